@@ -1,4 +1,7 @@
-/** The output of `version`: the etcdctl version that litectl is compatible with, plus litectl's own version as build metadata. */
+/**
+ * Formats the output of `version`. The reported version is the etcdctl release that litectl is compatible with. litectl's own version
+ * follows after a "+", as semver build metadata.
+ */
 import { litecdVersion } from "../base/versions.js";
 
 /** The etcdctl version whose command line, output and exit codes litectl matches. */

@@ -32,7 +32,8 @@ export interface Cluster {
     },
   ): Promise<MemberInfo[]>;
   /**
-   * Adds a voting member. The member counts towards the quorum immediately, even if it is not running. Starting with `addLearner` is safer.
+   * Adds a voting member. The member counts towards the quorum immediately, even if it is not running. It is safer to use `addLearner` and
+   * then `promote`.
    */
   add(peerUrls: readonly string[], options?: CallOptions): Promise<MemberInfo>;
   /** Adds a learner, which replicates the log but does not vote. Use `promote` to make it a voter. */
@@ -59,7 +60,7 @@ export interface MemberStatus {
   readonly dbSizeInUse: number;
   /** The database size, in bytes, at which the member raises the "nospace" alarm. 0 before etcd 3.6. */
   readonly dbSizeQuota: number;
-  /** The ID of the leader according to this member, or undefined if it has no leader. */
+  /** The ID of the leader according to this member, or undefined if the member has no leader. */
   readonly leader: bigint | undefined;
   /** The member's Raft commit index. */
   readonly raftIndex: bigint;
@@ -71,7 +72,7 @@ export interface MemberStatus {
   readonly learner: boolean;
   /** Problems reported by the member, such as active alarms or the lack of a leader. */
   readonly errors: readonly string[];
-  /** The target version of the downgrade in progress. Undefined if there is none, and before etcd 3.6. */
+  /** The target version of the downgrade in progress. Undefined if no downgrade is in progress or the server is older than etcd 3.6. */
   readonly downgradeTo: string | undefined;
 }
 /**
@@ -95,7 +96,7 @@ export interface HashKv {
   /** The last revision included in the hash. 0n before etcd 3.6. */
   readonly hashRevision: bigint;
 }
-/** An active alarm. It restricts the requests that the cluster serves until it is disarmed. */
+/** An active alarm. The cluster rejects some requests until the alarm is disarmed. */
 export interface Alarm {
   /** The ID of the member that raised the alarm. */
   readonly memberId: bigint;
@@ -104,8 +105,7 @@ export interface Alarm {
 }
 /**
  * Downgrades the cluster by one minor version. Versions are written as `major.minor`, and each call resolves with the current cluster
- * version. Some etcd 3.5 servers apply `enable` and `cancel` but then let the request time out. The call then rejects with the outcome
- * "unknown".
+ * version. Some etcd 3.5 servers apply `enable` or `cancel` but never respond. The call then times out with the outcome "unknown".
  */
 export interface Downgrade {
   /** Checks that the cluster can be downgraded to `version`. Rejects with code "InvalidDowngradeTargetVersion" if not. */
@@ -113,8 +113,8 @@ export interface Downgrade {
   /** Starts a downgrade. The members can then be replaced with the older version, one at a time. */
   enable(version: string, options?: CallOptions): Promise<string>;
   /**
-   * Cancels the downgrade, so that the cluster keeps its version. If no downgrade is in progress, servers before 3.6 reject with code
-   * "NoInflightDowngrade" and later servers succeed.
+   * Cancels the downgrade, so that the cluster keeps its version. If no downgrade is in progress, the call succeeds on etcd 3.6 and later,
+   * and rejects with code "NoInflightDowngrade" on older servers.
    */
   cancel(options?: CallOptions): Promise<string>;
 }
@@ -145,7 +145,7 @@ export interface Maintenance {
    * deadline.
    */
   defragment(options?: CallOptions): Promise<void>;
-  /** Downloads a member's whole database as a snapshot file. No request is sent until the download is read. */
+  /** Downloads a member's whole database as a snapshot file. No request is sent until the caller starts reading or saving the download. */
   snapshot(options?: SnapshotOptions): SnapshotDownload;
   /** Transfers leadership to another voting member. */
   moveLeader(memberId: bigint, options?: CallOptions): Promise<void>;
@@ -178,16 +178,18 @@ export interface SavedSnapshot {
   readonly version: string;
 }
 /**
- * A snapshot download. Each iteration, `stream()` call or `save()` call starts a separate download. A snapshot ends with the SHA-256 of its
- * preceding bytes. Every download verifies this digest and fails with a SnapshotError if the data is incomplete or corrupt.
+ * A snapshot download. Each `for await` loop, `stream()` call or `save()` call starts a separate download. The last 32 bytes of a snapshot
+ * are the SHA-256 of the preceding bytes. Every download verifies this digest and fails with a SnapshotError if the data is incomplete or
+ * corrupt.
  */
 export interface SnapshotDownload extends AsyncIterable<Bytes> {
   /** Returns the snapshot as a web stream. Cancelling the stream stops the download. */
   stream(): ReadableStream<Bytes>;
   /**
    * Saves the snapshot atomically: writes a temporary file in the same directory, fsyncs it and renames it. An existing file is replaced,
-   * and a symbolic link is followed. The file is readable only by its owner. A pipe or device is written to directly, and writing to a pipe
-   * waits for its reader.
+   * and a symbolic link is followed. Only the file's owner can read it.
+   *
+   * If `file` is a pipe or a device, no temporary file is used. Writing to a pipe blocks until the pipe has a reader.
    */
   save(file: string): Promise<SavedSnapshot>;
 }
@@ -263,7 +265,10 @@ export interface RoleAdmin {
    * client's namespace does not apply.
    */
   grant(name: string, permissions: Permission | readonly Permission[], options?: CallOptions): Promise<void>;
-  /** Revokes the permission on exactly each given range. Rejects with code "PermissionNotGranted" if there is none. */
+  /**
+   * Revokes the role's permission on each given range. A range must match the granted range exactly, or the call rejects with code
+   * "PermissionNotGranted".
+   */
   revoke(name: string, ranges: KeyRange | readonly KeyRange[], options?: CallOptions): Promise<void>;
 }
 /** Manages users and roles, and enables or disables authentication. */

@@ -181,7 +181,7 @@ function decodeKey(bytes: Bytes): Key {
   try {
     return strictDecoder.decode(bytes);
   } catch {
-    // Decoding invalid UTF-8 would produce a different key.
+    // The key is not valid UTF-8, so a string could not represent it exactly.
     return bytes;
   }
 }

@@ -45,7 +45,7 @@ function foreignBytes(given: unknown): Bytes | undefined {
   return types.isAnyArrayBuffer(given) ? new Uint8Array(given) : undefined;
 }
 
-/** The error names only the type of the input, because its content may be a secret. */
+/** Throws a TypeError that names the input's type. The message omits the content, which may be a secret. */
 function throwInvalidType(what: "key" | "value", given: unknown): never {
   throw new TypeError(`a ${what} must be a string or bytes, not ${describeType(given)}: ${adviceFor(what, given)}`);
 }

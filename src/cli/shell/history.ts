@@ -1,5 +1,5 @@
 /**
- * The command history of `litectl shell`, stored in a file that only its owner can read. Lines that may contain a password are not saved.
+ * The command history of `litectl shell`. Only the owner of the history file can read it. Lines that may contain a password are not saved.
  */
 import { appendFileSync, chmodSync } from "node:fs";
 import { privateFilePath, readPrivateFile, writePrivateFile } from "../../admin/connection/private-files.js";
@@ -48,7 +48,7 @@ export class History {
       appendFileSync(this.path, withLineFeed(line), { mode: 0o600 });
     } catch (error) {
       this.path = undefined;
-      await writeError(`Failed to save history, so it is disabled: ${systemErrorMessage(error)}`);
+      await writeError(`Failed to save the command history, so history is disabled: ${systemErrorMessage(error)}`);
     }
   }
 }

@@ -26,7 +26,7 @@ const keys = { interrupt: 0x03, endOfInput: 0x04, lineFeed: 0x0a, return: 0x0d }
 /** Keys that can end the current read. */
 const lineEndingKeys: readonly number[] = Object.values(keys);
 
-/** Readline's state for the current line. Node's types declare these fields read-only or omit them, but this class must write them. */
+/** Readline's state for the current line. `LineEditor` must write these fields, but Node's types omit them or declare them read-only. */
 interface EditedLine {
   line: string;
   cursor: number;
@@ -43,7 +43,7 @@ export class LineEditor implements Disposable {
   /** Command history, newest first. */
   private commandHistory: readonly string[];
 
-  /** `history` has the oldest line first. */
+  /** `history` must be ordered oldest first. */
   constructor(history: readonly string[], complete: Completer) {
     this.commandHistory = history.toReversed();
     // Readline calls `setRawMode` on its input when the process resumes after Ctrl-Z. Forward that call to the real terminal.
@@ -95,7 +95,7 @@ export class LineEditor implements Disposable {
     process.stdin.off("data", read).pause();
     const at = typed.lastIndexOf(keys.interrupt);
     if (at + 1 < typed.length) process.stdin.unshift(typed.subarray(at + 1));
-    if (at !== -1) process.stdout.write("^C"); // for a signal, the terminal echoes ^C itself
+    if (at !== -1) process.stdout.write("^C"); // if Ctrl-C arrived as a signal, the terminal already echoed ^C
     const isCancelled = at !== -1 || this.wasInterrupted;
     if (isCancelled) process.stdout.write("\n");
     return isCancelled;
@@ -167,8 +167,8 @@ export class LineEditor implements Disposable {
 }
 
 /**
- * Turns raw mode on or off. Always turns it off first, because Ctrl-Z can reset the terminal without Node noticing, and Node ignores a call
- * that appears to change nothing.
+ * Turns raw mode on or off. Ctrl-Z can reset the terminal without Node noticing, and Node ignores a request for the mode that it last set.
+ * Turning raw mode off first forces Node to apply the change.
  */
 function resetRawMode(isRaw: boolean): void {
   process.stdin.setRawMode(false);

@@ -101,7 +101,7 @@ export class RunningCommand implements CommandProcess, ShellState {
   }
 
   /**
-   * Delivers a signal to the command. If the command has no handler, it ends immediately. Otherwise the handler cleans up and ends the
+   * Delivers a signal to the command. A command without a signal handler ends immediately. Otherwise, the handler cleans up and ends the
    * command.
    */
   signal(name: NodeJS.Signals): void {

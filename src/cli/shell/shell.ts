@@ -16,7 +16,8 @@ import { Connections, RunningCommand, type ShellContext } from "./running-comman
 
 /** Runs commands until the input ends, and resolves with the exit code. `flags` apply to every command. */
 export async function runShell(program: Program, flags: ReadonlyMap<string, FlagValue>): Promise<number> {
-  if (virtualProcess() !== undefined) throw badArguments("already inside litectl shell");
+  if (virtualProcess() !== undefined)
+    throw badArguments("cannot start 'litectl shell' from inside another litectl shell");
   const shell = new Shell(program, flags);
   const isInteractive = process.stdin.isTTY && process.stdout.isTTY && process.env["TERM"] !== "dumb";
   for (const name of terminationSignals) process.on(name, shell.signal);
@@ -166,7 +167,7 @@ class Shell {
     }
   }
 
-  /** Runs the shell's own work, such as completion, with the flags and the connection that a command would have. */
+  /** Runs internal work, such as tab completion, with the same flags and connection as a command. */
   private asCommand<T>(work: () => Promise<T>): Promise<T> {
     const shellContext = { flags: this.flags, ask: undefined, input: undefined };
     return new RunningCommand(shellContext, this.connections).runInContext(work);

@@ -1,6 +1,6 @@
 /**
- * Flags and workloads of `check`. They are kept apart from `performance-check.ts`, which imports the client and is loaded only when a check
- * runs.
+ * Flags and workloads of `check`. They are in a separate file so that `performance-check.ts`, which imports the client, is loaded only when
+ * a check runs.
  */
 import { badFeature } from "../../admin/failure.js";
 import { boolean, type FlagValues, text } from "../command-line/flags.js";

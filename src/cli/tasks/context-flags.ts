@@ -1,6 +1,6 @@
 /**
  * Builds a context (a saved connection) from the flags of `context add` and `context set`. For a protected context, also records the
- * cluster's identity, so that the cluster is recognized when a command selects it by address.
+ * cluster's identity. This lets litectl recognize the protected cluster even when a command uses `--endpoints` instead of the context.
  */
 import { resolve } from "node:path";
 import type { Context } from "../../admin/connection/contexts.js";
@@ -24,8 +24,8 @@ export function checkContextName(name: string): void {
 }
 
 /**
- * Builds a context from the flags. Settings without a flag are taken from `before`, if given. An empty value clears a setting, and setting
- * the user clears the previous password command. Invalid endpoints or certificates throw the same Failure as when connecting.
+ * Builds a context from the flags. A setting whose flag is absent keeps its value from `before`. An empty flag value clears the setting.
+ * `--user` also clears the previous password command. Throws the same Failure for invalid endpoints or certificates as connecting would.
  */
 export async function buildContext(given: ReadonlyMap<string, FlagValue>, before?: Context): Promise<Context> {
   const unsupported = [...given.keys()].find((flag) => !storedFlags.includes(flag) && flag !== "write-out");
@@ -39,7 +39,8 @@ export async function buildContext(given: ReadonlyMap<string, FlagValue>, before
     return file === "" ? [] : [[flag, file] as const];
   });
   const user = given.has("user") ? values.user : (before?.user ?? "");
-  if (user.includes(":")) throw badArguments("a context cannot store a password: give only the name in --user");
+  if (user.includes(":"))
+    throw badArguments("a context cannot store a password: use --user NAME instead of --user NAME:PASSWORD");
   const command = given.has("password-command")
     ? await commandWords(values["password-command"])
     : given.has("user")
@@ -90,8 +91,8 @@ async function commandWords(command: string): Promise<readonly string[] | undefi
 const identityTimeoutMs = 2_000;
 
 /**
- * Records the cluster identity of a protected context. For an unprotected or removed context, clears the record. Returns false if the
- * cluster was unreachable.
+ * Records the cluster identity of a protected context. If the context is unprotected or was removed, clears the record instead. Returns
+ * false if the cluster was unreachable.
  */
 export async function recordClusterIdentity(name: string, context: Context | undefined): Promise<boolean> {
   const { fetchIdentity, rememberCluster } = await import("../../admin/connection/protected-clusters.js");

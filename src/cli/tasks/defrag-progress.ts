@@ -13,7 +13,7 @@ export class DefragProgress implements Disposable {
   private readonly line: ProgressLine;
   private at = -1;
   private startedMs = performance.now();
-  /** Totals for the finished members whose size is known. */
+  /** Total database size and elapsed time of the members that have finished. Members of unknown size are excluded. */
   private readonly finished = { bytes: 0, ms: 0 };
 
   private constructor(endpoints: readonly string[], sizes: readonly (number | undefined)[]) {

@@ -97,7 +97,7 @@ function putReport({ key }: PutRequest, { keyRevision, store }: PutRevisions): D
       };
 }
 
-/** Throws Failure (exit code 1) with the message of `lease revoke` if the lease does not exist. */
+/** Reports what `lease revoke` would delete. If the lease does not exist, throws the same Failure (exit code 1) as the real command. */
 export async function dryRunRevocation(session: Session, lease: bigint): Promise<void> {
   const { TTL, keys } = await session.raw.lease.leaseTimeToLive({ ID: lease, keys: true }, session.deadline());
   if (TTL < 0n) throw new Failure(ExitCode.Error, `failed to revoke lease (${status.LeaseNotFound.message})`);
@@ -133,8 +133,8 @@ export async function dryRunTxn(session: Session, request: Pick<TxnRequest, "com
 }
 
 /**
- * Returns the read that replaces a request in a dry run. A `get` becomes a count-only read, which fails in the same cases but returns no
- * keys.
+ * Converts a transaction operation to the read that a dry run sends instead. A `get` becomes a count-only read, which fails in the same
+ * cases as the `get` but returns no keys.
  */
 function toRead({ request }: RequestOp) {
   switch (request?.$case) {
@@ -160,8 +160,8 @@ function rangeIn(op: ResponseOp | undefined) {
 }
 
 /**
- * Throws Failure (exit code 1) with the server's message if a key is put twice, or is both put and deleted. The server cannot detect this
- * in a dry run, because it receives only reads, and reads may overlap.
+ * Throws Failure (exit code 1) with the server's message if a key is put twice, or is both put and deleted. The server cannot run this
+ * check itself, because a dry run sends only reads.
  */
 function checkDuplicateKeys(requests: readonly RequestOp[]): void {
   const deleted = requests.flatMap(({ request }) => {

@@ -1,4 +1,4 @@
-/** Prints the diff and the outcome of a key change, for `edit` and `revert`, and runs `revert --prefix`. */
+/** Prints the diff and the outcome of a key change for `edit` and `revert`. Also implements `revert --prefix`. */
 
 import { ExitCode, quietFailure } from "../../admin/failure.js";
 import { isSameValue, type KeyChange, type State } from "../../admin/keys/compare-and-swap.js";
@@ -22,7 +22,7 @@ export function readKeyState(session: Session, key: Uint8Array, revision?: bigin
   return session.store.get(key, { ...session.deadline(), ...at });
 }
 
-/** Returns a line diff of two values. Single-line JSON is indented first, and for binary values only the sizes are shown. */
+/** Returns a line diff of two values. Single-line JSON is indented before the comparison. For binary values, only the sizes are shown. */
 export function changeLines(before: Uint8Array | undefined, after: Uint8Array | undefined): readonly string[] {
   const [old, next] = [before, after].map((value) => (value === undefined ? "" : readableText(value)));
   if (old !== undefined && next !== undefined) return diffLines(...indentJsonPair(old, next));
@@ -87,7 +87,7 @@ export async function revertPrefix(
   const counts = { written: 0, deleted: 0, kept: 0, conflict: 0, expired: 0, lock: 0, held: 0, taken: 0 };
   const { isDryRun, revision: targetRevision } = plan;
   // Suggest `--to` with the revision, because a relative `--at` such as "10m" would select a different revision on the next attempt.
-  const advice = `To finish it, repeat the command with --to ${targetRevision}.`;
+  const advice = `To finish the revert, repeat the command with --to ${targetRevision}.`;
   using _ = reportingInterruption(() => {
     const done = formatCount(counts.written + counts.deleted, "key");
     if (!isDryRun) void writeError(`The revert was interrupted after at least ${done}. ${advice}`);
@@ -112,17 +112,19 @@ export async function revertPrefix(
     const text = isSame ? "No change" : isDryRun ? `Dry run: ${keys}` : `OK, ${keys}`;
     const skipped = counts.expired + counts.lock + counts.taken;
     const note =
-      skipped === 0 ? "" : `; skipped ${formatCount(skipped, "key")} with a lease (--no-leases restores such keys)`;
+      skipped === 0
+        ? ""
+        : `; skipped ${formatCount(skipped, "key")} with a lease (use --no-leases to restore leased keys)`;
     const held =
       counts.held === 0 ? "" : `; skipped ${formatCount(counts.held, "key")} in use by a lock or an election`;
     const conflicts =
-      counts.conflict === 0 ? "" : `; skipped ${formatCount(counts.conflict, "key")} changed concurrently`;
+      counts.conflict === 0 ? "" : `; skipped ${formatCount(counts.conflict, "key")} that changed during the revert`;
     await session.print({ kind: "report", text: `${text}${note}${held}${conflicts}\n`, data: {} });
   }
   if (counts.conflict > 0) throw quietFailure(ExitCode.Error);
 }
 
-/** Until disposed, calls `warn` before a signal or a closed stdout ends the process. */
+/** Calls `warn` if a signal or a closed stdout is about to end the process. Dispose of the result to cancel the warning. */
 function reportingInterruption(warn: () => void): Disposable {
   const unregister = onFatalSignal(warn);
   process.once("exit", warn);
@@ -136,7 +138,7 @@ function reportingInterruption(warn: () => void): Disposable {
 
 export const skipTexts = {
   expired: "its lease has ended",
-  lock: "it belonged to a lock or an election, and its lease holder would not release it",
+  lock: "it belonged to a lock or an election, and nobody would release it if it were restored",
   held: "a lock or an election is using it",
   taken: "it now belongs to another lease",
 } as const;
@@ -144,7 +146,7 @@ export const skipTexts = {
 const outcomeNotes = {
   written: "",
   deleted: "",
-  kept: ": kept, because it was created later (--delete-new deletes it)",
+  kept: ": kept, because it was created after the target revision (use --delete-new to delete it)",
   conflict: ": skipped, because it was changed concurrently",
   expired: `: skipped, because ${skipTexts.expired}`,
   lock: `: skipped, because ${skipTexts.lock}`,

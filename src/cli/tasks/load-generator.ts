@@ -85,8 +85,8 @@ interface RateLimiterOptions {
   readonly perSecond: number;
   readonly durationMs: number;
   /**
-   * A slot is permission to start one write. If slots were missed because all writers were busy, at most this many are granted late. Older
-   * slots are dropped.
+   * Maximum number of missed slots that are still granted late. A slot is permission to start one write, and is missed when all writers are
+   * busy. Older missed slots are dropped.
    */
   readonly backlogMax: number;
   readonly clock: Clock;

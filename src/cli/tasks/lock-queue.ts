@@ -18,7 +18,7 @@ const deleted = 1;
 /** The result of reaching the front of the queue. */
 export interface QueuePosition {
   readonly key: Uint8Array;
-  /** Revision of the response that showed the key at the front. */
+  /** Revision of the response that showed that the key had reached the front. */
   readonly revision: bigint;
 }
 
@@ -71,8 +71,8 @@ export class QueueEntry {
   }
 
   /**
-   * Waits until the queue has no older key. Returns the revision at which the last older key was seen to be deleted, or undefined if there
-   * was no wait.
+   * Waits until the queue has no older key. Returns the revision of the watch response that reported the last deletion, or undefined if no
+   * wait was needed.
    */
   private async waitForOthers(maxCreateRevision: bigint, options: CallOptions): Promise<bigint | undefined> {
     let seen: bigint | undefined;
@@ -104,7 +104,7 @@ export class QueueEntry {
   }
 }
 
-/** Yields the current leader and every change of the leader or its value, until `signal` aborts. */
+/** Yields the current leader, and yields again whenever the leader or its value changes. Stops when `signal` aborts. */
 export async function* leaders(raw: RawClient, name: string, signal: AbortSignal) {
   const prefix = byteTextToBytes(`${name}/`);
   const range = { key: prefix, rangeEnd: prefixEnd(prefix) };

@@ -7,8 +7,8 @@ import { systemErrorMessage } from "../../base/system-errors.js";
 export type OfflineTools = typeof import("../../server/offline/index.js");
 
 /**
- * Imports the offline tools, which loads SQLite, and passes the tools to `work`. Throws Failure with etcdutl's messages. `operation` names
- * the file operation in the message for a system error.
+ * Imports the offline tools and passes them to `work`. The import also loads SQLite. Converts errors to a Failure with etcdutl's message.
+ * The message for a system error starts with `operation`, as in "open PATH: …".
  */
 export async function withOfflineTools<T>(
   work: (tools: OfflineTools) => T | Promise<T>,

@@ -1,6 +1,6 @@
 /**
- * The load checks. `check perf` puts keys at a fixed rate for a minute, and `check datascale` measures the memory that a server needs for a
- * number of keys. Both write under their own prefix and delete their keys afterwards.
+ * Implements the two load checks. `check perf` puts keys at a fixed rate for a minute. `check datascale` measures how much memory a server
+ * needs to store a fixed number of keys. Both write under their own prefix and delete their keys afterwards.
  */
 import { randomBytes } from "node:crypto";
 import { ExitCode, Failure } from "../../admin/failure.js";
@@ -160,7 +160,7 @@ async function reclaimSpace(session: Session, revision: bigint, flags: CheckValu
 const metricsTimeoutMs = 10_000;
 const residentMemoryPattern = /^process_resident_memory_bytes(?:\{[^}]*\})?\s+(\S+)/m;
 
-/** Reads a server's resident memory in bytes from its metrics. Logs a warning and returns undefined if it is unavailable. */
+/** Reads a server's resident memory in bytes from its metrics. If the metric is unavailable, logs a warning and returns undefined. */
 async function residentBytes(session: Session, endpoint: string): Promise<number | undefined> {
   try {
     const value = Number(

@@ -39,8 +39,8 @@ export async function putWithLease(session: Session, request: PutRequest, ttl: b
 }
 
 /**
- * Revokes the lease. If the put was applied but its response was lost, revoking also deletes the key. That is acceptable, because the key
- * would have expired anyway.
+ * Revokes the lease. If the put was applied but its response was lost, this also deletes the key. Deleting the key is acceptable, because
+ * it would have expired anyway.
  */
 async function revokeLease(session: Session, lease: bigint): Promise<void> {
   try {

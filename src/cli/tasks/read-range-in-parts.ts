@@ -1,8 +1,9 @@
 /**
- * Reads a range of any size at a single revision, in parts that fit in memory, so that `get` can print it incrementally.
+ * Reads a range of any size at a single revision. The range is split into parts that fit in memory, so that `get` can print it
+ * incrementally.
  *
- * An ordinary Range request reads the first page and provides the response header. The SDK's scan reads the remaining keys, with
- * RangeStream if the server supports it and with pagination otherwise. A range that the server must sort or filter is read in one response.
+ * An ordinary Range request reads the first page and provides the response header. The SDK's `scan` reads the remaining keys. It uses
+ * RangeStream if the server supports it, and pagination otherwise. A range that the server must sort or filter is read in one response.
  */
 import type { RangeRequest, RangeResponse, ResponseHeader } from "../../../proto/gen/etcd/rpc.js";
 import { deadlineText } from "../../admin/error-text.js";
@@ -22,8 +23,8 @@ export const firstPageKeys = 64;
 const partKeys = 512;
 
 /**
- * Yields the range in one or more parts. The position of the final part is `whole` or `last`. Can throw a client error even after yielding
- * parts.
+ * Yields the range in one or more parts. The final part has the `position` "last", or "whole" if it is the only part. A client error can be
+ * thrown after some parts were yielded.
  */
 export async function* rangeParts(session: Session, request: RangeRequest): AsyncGenerator<RangePart> {
   if (!isScannable(request)) {
@@ -47,7 +48,8 @@ export async function* rangeParts(session: Session, request: RangeRequest): Asyn
  * instead. The reason is that etcd 3.7 sorts each chunk of a stream separately, which repeats some keys and omits others.
  */
 export async function* streamedParts(session: Session, request: RangeRequest): AsyncGenerator<RangePart> {
-  // A request with an explicit sort order is still sent to RangeStream, so that the server rejects it with its own message.
+  // This fallback covers only a sort target without a sort order. With an explicit sort order, the request goes to RangeStream so that the
+  // server rejects it with its own message.
   if (request.sortTarget !== 0 && request.sortOrder === 0) {
     yield* splitIntoParts(await session.raw.kv.range(request, session.deadline()));
     return;
@@ -72,7 +74,7 @@ async function* streamWithRetry(session: Session, request: RangeRequest): AsyncG
   }
 }
 
-/** Whether the range can be paginated: sorted by key and unfiltered. */
+/** Whether the range can be paginated, which requires that it is sorted by key and has no filters. */
 function isScannable(request: RangeRequest): boolean {
   const { rangeEnd, sortOrder, sortTarget, countOnly } = request;
   const { minModRevision, maxModRevision, minCreateRevision, maxCreateRevision } = request;
@@ -113,7 +115,7 @@ async function* withTotals(parts: AsyncIterable<Pairs>, totals: Omit<Chunk, "kvs
   for await (const kvs of parts) yield { kvs, ...totals };
 }
 
-/** Yields the chunks of a RangeStream call. The deadline applies to each wait for the server, and excludes time spent blocked on stdout. */
+/** Yields the chunks of a RangeStream call. The timeout restarts for each chunk, and does not count time spent blocked on stdout. */
 async function* streamChunks(session: Session, request: RangeRequest): AsyncGenerator<Chunk> {
   const stalled = new AbortController();
   const { timeoutMs } = session.deadline();

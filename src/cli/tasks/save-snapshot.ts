@@ -37,7 +37,7 @@ export async function saveSnapshot(session: Session, { path, examine, ...options
   }
 }
 
-/** Returns a Failure with exit code 5, used for every snapshot error except invalid arguments. */
+/** Returns a Failure with exit code 5. Every snapshot error uses this code, except for invalid arguments. */
 export function snapshotFailure(message: string, cause?: unknown): Failure {
   return new Failure(ExitCode.Interrupted, message, { cause });
 }
@@ -69,10 +69,11 @@ const standardOutput: Sink = { write: (data) => writeBytes(data as Uint8Array), 
 
 const digestBytes = 32;
 /**
- * The smallest database page size. A database's size is a multiple of it, so the remainder of a snapshot's size must be the digest's size.
+ * The smallest database page size. A snapshot is a whole number of pages followed by a digest, so `size % pageBytesMin` must equal
+ * `digestBytes`.
  */
 const pageBytesMin = 512;
-/** Bytes written between fsyncs. With a single fsync at the end, a member on the same disk could not write its Raft log for seconds. */
+/** Bytes written between fsyncs. One large fsync at the end could block the Raft log writes of a member on the same disk for seconds. */
 const syncBytes = 8 * 1024 * 1024;
 
 /** Streams the snapshot into the sink and checks its digest. */
@@ -95,7 +96,8 @@ async function receive(
     }
     onProgress({ done: sizeBytes, total: sizeBytes + Number(response.remainingBytes) });
     version = response.version === "" ? version : response.version;
-    // The stream ends with the digest of the preceding bytes. Leave the last `digestBytes` bytes out of the hash until more data arrives.
+    // The stream ends with the digest of the preceding bytes. The last `digestBytes` bytes may be that digest, so hash them only when more
+    // data arrives.
     const seen = Buffer.concat([held, response.blob]);
     hash.update(seen.subarray(0, -digestBytes));
     held = seen.subarray(-digestBytes);

@@ -37,7 +37,8 @@ interface AgentPlan {
 export async function startAgent(facts: SessionConfig, plan: AgentPlan): Promise<void> {
   if (lacksPassword(facts.values) && facts.context?.passwordCommand === undefined) {
     throw badArguments(
-      "snapshot agent does not prompt for a password: use --user, --password, ETCDCTL_PASSWORD or a context with --password-command",
+      "'snapshot agent' cannot prompt for a password: use --user NAME:PASSWORD, --password, ETCDCTL_PASSWORD " +
+        "or a context with --password-command",
     );
   }
   const agent = new SnapshotAgent({
@@ -70,7 +71,7 @@ interface AgentOptions {
   readonly intervalMs: number;
   readonly retention: Retention;
   readonly afterSave: AfterSave | undefined;
-  /** Opens a session, which the agent closes. Each snapshot uses a new session, because certificates may have been renewed. */
+  /** Opens a session, which the agent closes. Each snapshot uses a new session, so that renewed certificates are picked up. */
   readonly connect: () => Promise<Session>;
   readonly report: (level: "info" | "warn", message: string, facts: EventFields) => Promise<void>;
 }
@@ -78,7 +79,7 @@ interface AgentOptions {
 /** Initial retry delay. The delay doubles after each failure, up to `retryMsMax` or the snapshot interval, whichever is shorter. */
 const retryMsMin = 10_000;
 const retryMsMax = 5 * 60 * 1000;
-/** Maximum sleep before checking the clock again, because the clock may be adjusted or the machine suspended. */
+/** Maximum time to sleep before checking the clock again. A single long sleep would miss a clock adjustment or a system suspend. */
 const sleepMsMax = 60_000;
 
 class SnapshotAgent {
@@ -173,7 +174,8 @@ class SnapshotAgent {
       await this.#tidy();
       return undefined;
     } catch (error) {
-      // The servers are unreachable, the disk is full, or verification failed. Old snapshots are kept, and the caller reports the error.
+      // Possible causes are unreachable servers, a full disk or a failed verification. Old snapshots are kept, and the caller reports the
+      // error.
       return error instanceof Error ? error : new Error(String(error));
     }
   }
@@ -212,7 +214,7 @@ interface SavedSnapshot extends SnapshotSummary {
   readonly tookMs: number;
 }
 
-/** Idle timeout of the stream. It is long because a member copies its whole state before sending the first byte. */
+/** Idle timeout of the snapshot stream. The timeout is long because a member copies its whole state before sending the first byte. */
 const idleMsMax = 10 * 60 * 1000;
 /** Disk space to leave free for other programs. */
 const reservedBytes = 64 * 1024 * 1024;
@@ -243,11 +245,11 @@ async function takeSnapshot(session: Session, path: string, signal: AbortSignal)
 }
 
 /**
- * Throws Failure if the member's data may be stale. Stale snapshots would cause good ones to be removed, and `snapshot verify --max-age`
- * would not notice.
+ * Throws Failure if the member's data may be stale. Stale snapshots would look recent, so retention would remove good snapshots in their
+ * favour and `snapshot verify --max-age` would still pass.
  */
 async function assertCurrent(session: Session, { endpoint, status }: Source, signal: AbortSignal): Promise<void> {
-  const remedy = "use 'litectl snapshot save' to save it anyway";
+  const remedy = "use 'litectl snapshot save' to take a snapshot anyway";
   if (status.leader === 0n) throw snapshotFailure(`${staleSource(endpoint)}; ${remedy}`);
   // Skip the check on a learner, because a learner serves no linearizable reads.
   if (status.isLearner) return;
@@ -281,7 +283,10 @@ class IdleTimeout {
 
   constructor(ending: AbortSignal) {
     this.signal = AbortSignal.any([ending, this.#idle.signal]);
-    this.#timer = setTimeout(() => this.#idle.abort(snapshotFailure("the server stopped sending data")), idleMsMax);
+    this.#timer = setTimeout(
+      () => this.#idle.abort(snapshotFailure("the server stopped sending snapshot data")),
+      idleMsMax,
+    );
   }
 
   renew(): void {
@@ -333,8 +338,9 @@ async function runAfterSave(file: string, plan: AfterSave, signal: AbortSignal):
   signal.addEventListener("abort", stop, { once: true });
   try {
     const [code, endedBy] = (await once(child, "close")) as [number | null, NodeJS.Signals | null];
-    if (isTimedOut) throw snapshotFailure(`the command timed out after ${plan.timeoutMs / 1000} s`);
-    if (code !== 0) throw snapshotFailure(`the command failed with ${code === null ? endedBy : `exit code ${code}`}`);
+    if (isTimedOut) throw snapshotFailure(`the after-save command timed out after ${plan.timeoutMs / 1000} s`);
+    if (code !== 0)
+      throw snapshotFailure(`the after-save command failed with ${code === null ? endedBy : `exit code ${code}`}`);
     return performance.now() - startedMs;
   } catch (error) {
     throw error instanceof Error && "syscall" in error

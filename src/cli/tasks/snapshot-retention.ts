@@ -1,4 +1,4 @@
-/** The snapshot directory of `snapshot agent` and its retention policy. */
+/** Manages the snapshot directory of `snapshot agent` and applies the retention policy. */
 import { mkdir, open, readdir, rm, stat } from "node:fs/promises";
 import { join } from "node:path";
 import { syncHandle } from "../../base/disk-sync.js";
@@ -21,7 +21,7 @@ interface ExpiredSnapshot extends SnapshotFile {
 }
 
 const namePattern = /^snapshot-(\d{4}-\d\d-\d\d)T(\d\d)-(\d\d)-(\d\d)Z\.db(\.part)?$/;
-/** A `.part` file that has not been modified for this long was left by an agent that was killed. */
+/** Age at which an unmodified `.part` file is assumed to be a leftover of a killed agent. */
 const partAgeMsMax = 60 * 60 * 1000;
 
 /** The agent's snapshot directory. Each snapshot's file name holds its timestamp. Files with other names are left alone. */
@@ -85,8 +85,8 @@ export class SnapshotDirectory {
 }
 
 /**
- * Returns the newest `.db` file in a directory, or undefined if there is none. Uses the timestamp in the name for the agent's files, and
- * the modification time for others.
+ * Returns the newest `.db` file in a directory, or undefined if there is none. Files written by the agent are dated by the timestamp in
+ * their name. Other files are dated by their modification time.
  */
 export async function newestSnapshot(directory: string): Promise<SnapshotFile | undefined> {
   const names = (await readdir(directory)).filter((name) => name.endsWith(".db"));

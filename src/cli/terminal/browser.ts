@@ -18,10 +18,10 @@ const openers: Partial<Record<NodeJS.Platform, readonly string[]>> = {
 const redirectFileTtlMs = 30_000;
 
 /**
- * Opens `address` in the browser. The address is passed in a redirect file that only its owner can read, because other users can see
- * command-line arguments. A missing browser is not reported, since the caller also prints the address.
+ * Opens `address` in the browser. Other users can see command-line arguments, so the address is passed in a private HTML file that
+ * redirects to it. A missing browser is not reported, since the caller also prints the address.
  *
- * Returns a function that removes the file. Otherwise the file is removed after `redirectFileTtlMs`.
+ * Returns a function that removes the file. The file is also removed automatically after `redirectFileTtlMs`.
  */
 export function openBrowser(address: string): () => void {
   // Use the home directory on systems with Snap. Browsers installed as snaps cannot read the temporary directory or hidden files.

@@ -1,9 +1,9 @@
 /**
- * The display width of text on a terminal: two columns for East Asian wide characters and emoji, none for combining marks and control
- * characters.
+ * Measures the display width of text on a terminal. East Asian wide characters and emoji take two columns. Combining marks and control
+ * characters take none.
  *
- * Creating the segmenter takes milliseconds. This file is separate from `etcdctl-text.ts` so that commands without a table or a progress
- * line avoid that cost.
+ * Creating an `Intl.Segmenter` takes milliseconds. This file is separate from `etcdctl-text.ts` so that only commands with a table or a
+ * progress line pay that cost.
  */
 const segments = new Intl.Segmenter("en", { granularity: "grapheme" });
 

@@ -1,4 +1,4 @@
-/** Opens the user's editor on a temporary file that only its owner can read. */
+/** Opens a temporary file in the user's editor. Only the file's owner can read it. */
 import { existsSync } from "node:fs";
 import { mkdtemp, readFile, rm, writeFile } from "node:fs/promises";
 import { tmpdir } from "node:os";
@@ -17,8 +17,8 @@ export function chosenEditor(env: NodeJS.ProcessEnv = process.env): string | und
 const lineFeed = 0x0a;
 
 /**
- * Text that is being edited in a temporary file. Editors add a final line feed. If the text has no final line feed, this class adds one
- * when it writes the file and removes it when it reads the file.
+ * Text that is being edited in a temporary file. Most editors append a final line feed, which would change the text. If the text has no
+ * final line feed, this class adds one on write and strips it on read.
  */
 export class Draft {
   readonly path: string;
@@ -75,7 +75,7 @@ export class Draft {
     return writeFile(this.path, text === "" || text.endsWith("\n") ? text : `${text}\n`);
   }
 
-  /** Writes exactly `text` and leaves the file in place, so that it can be passed to `put`. */
+  /** Writes exactly `text` and leaves the file in place, so that the user can pass the file to `put` later. */
   async keep(text: string): Promise<void> {
     await writeFile(this.path, text);
   }

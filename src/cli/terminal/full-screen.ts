@@ -13,12 +13,11 @@ const leave = "\u001b[?25h\u001b[?1049l";
 const [home, eraseLine, eraseBelow] = ["\u001b[H", "\u001b[K", "\u001b[J"];
 
 /**
- * The keys that quit: `q`, Escape, Ctrl-C and Ctrl-D. Keys such as the arrows send longer sequences that start with Escape, and do not
- * match.
+ * The keys that quit: `q`, Escape, Ctrl-C and Ctrl-D. Arrow keys also send Escape, but as part of a longer sequence, so they do not quit.
  */
 const quitKeys: readonly string[] = ["q", "Q", "\u001b", "\u0003", "\u0004"];
 
-/** Returns the lines for a screen with `rows` rows. Control characters in them are escaped when drawn. */
+/** Returns the lines for a screen with `rows` rows. `Screen` escapes control characters when it draws the lines. */
 type Content = (rows: number) => readonly string[];
 
 /** The full-screen view. The caller must dispose of it. On a fatal signal, the terminal is restored before the process exits. */

@@ -29,8 +29,8 @@ export async function readPassword(): Promise<string> {
 }
 
 /**
- * Throws Failure (exit code 128) if a new password is not valid UTF-8. All invalid bytes would be converted to the same replacement
- * character, so several different passwords would then match.
+ * Throws Failure (exit code 128) if a new password is not valid UTF-8. Encoding would convert every invalid byte to the same replacement
+ * character, so different passwords would be treated as equal.
  */
 export function assertValidUtf8(password: string): void {
   if (/\p{Surrogate}/u.test(password)) throw badArguments("the password is not valid UTF-8");

@@ -13,16 +13,19 @@ const redrawMs = 1_000;
  */
 const eraseSequence = "\r\u001b[J";
 
-/** The effect of a signal. With "dies", the signal kills the process. With "ends-itself", the operation handles the signal and stops. */
+/**
+ * How a signal is handled while the line is shown. "dies" means that the signal kills the process. "ends-itself" means that the operation
+ * catches the signal and stops.
+ */
 type OnSignal = "dies" | "ends-itself";
 
-/** Draws nothing unless {@link showsProgress} is true. The caller must dispose of the line, which erases it. */
+/** A progress line, drawn only if {@link showsProgress} is true. The caller must dispose of the line to erase it. */
 export class ProgressLine implements Disposable {
   private readonly text: () => string;
   private readonly stop: () => void;
   private isDrawn = false;
 
-  /** `text` is called once a second for the line to draw. */
+  /** `text` returns the line to draw, and is called once a second. */
   constructor(text: () => string, onSignal: OnSignal = "dies") {
     this.text = text;
     this.stop = showsProgress() ? this.start(onSignal) : () => {};
@@ -76,8 +79,8 @@ export class ProgressLine implements Disposable {
 }
 
 /**
- * Whether stderr is a terminal that can erase a line. A terminal with TERM=dumb cannot, and is often read by a program that expects
- * etcdctl's output.
+ * Whether stderr is a terminal that can erase a line. TERM=dumb is excluded: such a terminal cannot erase, and its reader is often a
+ * program that expects etcdctl's output.
  */
 export function showsProgress(): boolean {
   return process.stderr.isTTY && process.env["TERM"] !== "dumb";
@@ -90,7 +93,7 @@ export interface Amount {
   readonly total: number | undefined;
 }
 
-/** Formats progress with the average rate since construction and, if the total is known, the time remaining. */
+/** Formats progress and the average rate since the meter was created. Adds the remaining time if the total is known. */
 export class ProgressMeter {
   private readonly startedMs = performance.now();
   private readonly format: (amount: number) => string;

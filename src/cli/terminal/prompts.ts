@@ -15,7 +15,7 @@ export function throwIfCommandEnded(): void {
   if (virtualProcess()?.isOver === true) throw quietFailure(endedCode);
 }
 
-/** Prompts on stderr for a line. Returns it trimmed, or an empty string at the end of input. */
+/** Shows a prompt on stderr and reads a line. Returns the trimmed line, or an empty string at the end of input. */
 export async function promptForLine(prompt: string): Promise<string> {
   const ask = virtualProcess()?.ask;
   if (ask !== undefined) return (await ask(prompt)).trim();
@@ -25,7 +25,7 @@ export async function promptForLine(prompt: string): Promise<string> {
 
 /** Options of `confirm`. */
 interface ConfirmOptions {
-  /** The choice that Enter alone selects. Default: no. */
+  /** The choice made by pressing only Enter. Default: no. */
   readonly initial?: boolean;
   /**
    * How long to wait for a reply. The default of one minute gives a user time to think, but does not block an unattended script for long.
@@ -94,7 +94,7 @@ export async function requireConfirmation(
   if (!answer) throw quietFailure(ExitCode.Error);
 }
 
-/** Prompts whether to retry after a failure. Enter means yes. Returns false if not interactive. */
+/** Asks the user whether to retry after a failure. Enter means yes. Returns false without prompting if there is no terminal. */
 export async function confirmRetry(prompt: string): Promise<boolean> {
   return canPrompt() && (await confirm(prompt, { initial: true })) === true;
 }

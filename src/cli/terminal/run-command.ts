@@ -3,7 +3,9 @@ import { spawn } from "node:child_process";
 import { byteTextToBytes } from "../../base/go-formats.js";
 import { systemErrorMessage } from "../../base/system-errors.js";
 
-/** How a command ended, with Go's error text. `exitCode` lets the caller exit with the same status. */
+/**
+ * How a command ended. `text` is the error text that Go would print. `exitCode` lets the caller exit with the same status as the command.
+ */
 type CommandOutcome =
   | { readonly kind: "success" }
   | { readonly kind: "failed"; readonly text: string; readonly exitCode: number }
@@ -33,8 +35,8 @@ function isValidUtf8(words: readonly (string | undefined)[]): boolean {
 }
 
 /**
- * Wraps the command in a shell script that builds the raw bytes and then execs the command. This is needed because Node can pass only valid
- * UTF-8 to a process.
+ * Wraps the command in a shell script, because Node can pass only valid UTF-8 to a process. The script rebuilds the raw bytes of the
+ * arguments and environment values, then execs the command.
  */
 function viaShell(command: readonly string[], env: NodeJS.ProcessEnv): readonly string[] {
   const variables = Object.entries(env).filter(([name, value]) => /^[a-z_]\w*$/i.test(name) && !isValidUtf8([value]));
@@ -50,7 +52,9 @@ function viaShell(command: readonly string[], env: NodeJS.ProcessEnv): readonly 
 /** The shell variable in which the script builds each word. Its name is chosen not to collide with a variable that the command uses. */
 const shellVariable = "litectl_word";
 
-/** Returns a line that sets the variable to the text plus a dot. The dot stops the shell from stripping trailing line feeds. */
+/**
+ * Returns a script line that sets `shellVariable` to `text` followed by a dot. The dot stops the shell from stripping trailing line feeds.
+ */
 function shellWord(text: string): string {
   const escapes = Array.from(byteTextToBytes(text), (byte) => `\\0${byte.toString(8).padStart(3, "0")}`);
   return `${shellVariable}=$(printf %b '${escapes.join("")}.')`;

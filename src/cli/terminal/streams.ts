@@ -10,15 +10,18 @@ import { escapeControls } from "./control-characters.js";
 
 const [lineFeed, carriageReturn] = [0x0a, 0x0d];
 
-/** Called before each write to a terminal. A progress line erases itself here, so that output does not overwrite a part of it. */
+/**
+ * Callbacks that run before each write to a terminal. A progress line registers here to erase itself, so that it does not mix with other
+ * output.
+ */
 export const beforeTerminalWrite = new Set<() => void>();
 
-/** Writes results. A terminal gets control characters as \xNN, because values may hold escape sequences. */
+/** Writes to stdout. On a terminal, control characters are printed as \xNN, because values may contain escape sequences. */
 export function writeOut(data: string | Uint8Array): Promise<void> {
   return write(process.stdout, data);
 }
 
-/** Writes raw bytes that are meant for a program, without escaping even on a terminal. */
+/** Writes binary output to stdout. The bytes are never escaped, even on a terminal. */
 export function writeBytes(data: Uint8Array): Promise<void> {
   return writeRaw(process.stdout, data);
 }
@@ -44,7 +47,10 @@ export function isAtTerminal(): boolean {
   return process.stdout.isTTY && process.env["TERM"] !== "dumb";
 }
 
-/** Whether stderr is an interactive terminal. TERM=dumb usually means a program, such as expect, that waits for etcdctl's exact output. */
+/**
+ * Whether stderr is an interactive terminal. TERM=dumb does not count, because it usually means that a program such as `expect` is waiting
+ * for etcdctl's exact output.
+ */
 export function isStderrInteractive(): boolean {
   return process.stderr.isTTY && process.env["TERM"] !== "dumb";
 }
@@ -70,8 +76,8 @@ function writeRaw(stream: NodeJS.WriteStream, data: string | Uint8Array): Promis
 }
 
 /**
- * Reads a command's stdin, by line or in full. If the first call reads a line, the input is decoded as text in any encoding that
- * `utf8Chunks` supports. Otherwise the bytes are passed through unchanged.
+ * Reads a command's stdin, by line or in full. If the first call is `line` or `textLine`, the input is converted to UTF-8 from any encoding
+ * that `utf8Chunks` supports. Otherwise the bytes are passed through unchanged.
  */
 export class InputReader {
   private readonly source: () => AsyncIterable<Buffer>;

@@ -58,7 +58,7 @@ async function run(ends: ClusterPair, plan: Relocation): Promise<RelocationRun> 
   return work;
 }
 
-/** Throws Failure (exit code 1) if a key exists at the destination with a different value. */
+/** Throws Failure (exit code 1) if a key exists at the destination with a different value or lease. */
 function refuseConflicts({ firstConflict: first, counts }: RelocationRun): void {
   if (first === undefined) return;
   const others = counts.conflict > 1 ? `, as do ${counts.conflict - 1} more` : "";

@@ -1,6 +1,6 @@
 /**
- * The flags and the connection to the destination cluster, for commands that use two clusters. Also parses the flags that map source
- * prefixes to destination prefixes.
+ * Defines the `--dest-*` flags and connects to the destination cluster, for commands that use two clusters. Also parses the flags that map
+ * source prefixes to destination prefixes.
  */
 
 import { areAnyProtected } from "../../admin/connection/private-files.js";
@@ -68,18 +68,23 @@ export async function createComparison(
 }
 
 /** Selects the destination by context name. */
-export const destContextFlag = { "dest-context": text("context of the destination, instead of its address") } as const;
+export const destContextFlag = {
+  "dest-context": text("name of the destination's context; replaces the address argument"),
+} as const;
 
 /** Connection settings and credentials for the destination. */
 export const destinationFlags = {
   "dest-cacert": text("verify certificates of the destination with this CA bundle"),
   "dest-cert": text("TLS client certificate file for the destination"),
   ...destContextFlag,
-  "dest-insecure-transport": boolean("disable TLS for the destination unless its URL or a TLS file flag enables it", {
-    initial: true,
-  }),
+  "dest-insecure-transport": boolean(
+    "disable TLS for the destination, unless its URL or a certificate flag enables TLS",
+    {
+      initial: true,
+    },
+  ),
   "dest-key": text("TLS client key file for the destination"),
-  "dest-password": text("password for the destination; if set, --dest-user must not include one"),
+  "dest-password": text("password for the destination; if set, --dest-user must be only a name"),
   "dest-user": text("name[:password] for the destination; prompts if the password is omitted"),
 } as const;
 

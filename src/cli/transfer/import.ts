@@ -1,6 +1,6 @@
 /**
- * Runs `import` on a file or stdin and prints the summary. Except in a dry run, the input is read twice. The first pass checks that it is
- * complete and has no conflicts, and the second pass writes its records.
+ * Runs `import` on a file or stdin and prints the summary. Except in a dry run, the input is read twice. The first pass checks that the
+ * input is complete and has no conflicts. The second pass writes the records.
  */
 import { randomUUID } from "node:crypto";
 import { createReadStream } from "node:fs";
@@ -26,7 +26,7 @@ import type { Session } from "../session/session.js";
 import { ProgressLine, ProgressMeter } from "../terminal/progress-line.js";
 import { standardInput, writeError } from "../terminal/streams.js";
 
-/** The input of an import, and the findings from reading it. */
+/** The input of an import, and what was found while reading it. */
 interface Input {
   readonly name: string;
   readonly chunks: () => AsyncIterable<Uint8Array>;
@@ -53,7 +53,7 @@ export async function importFrom(
   try {
     await run(work, input, { doing: plan.mode === "write" ? "importing" : "comparing", total });
   } catch (error) {
-    await work.drained().catch(() => {}); // wait so that in-flight writes are counted; the first error is thrown below
+    await work.drained().catch(() => {}); // wait for in-flight writes so that they are counted; the original error is rethrown below
     const { written, replaced } = work.counts;
     if (plan.mode === "write") {
       await writeError(
@@ -73,7 +73,7 @@ const chunkBytes = 256 * 1024;
 
 const spoolMemoryBytes = 32 * 1024 * 1024;
 
-/** Buffers piped input so that it can be read twice: the first part in memory, the rest in a temporary file. */
+/** Buffers piped input so that it can be read twice. The first `spoolMemoryBytes` stay in memory, and the rest goes to a temporary file. */
 class Spool implements AsyncDisposable {
   private readonly start: Uint8Array[] = [];
   private file: FileHandle | undefined;
@@ -97,12 +97,14 @@ class Spool implements AsyncDisposable {
       if (this.file === undefined) {
         const path = join(tmpdir(), `litectl-import-${randomUUID()}`);
         this.file = await open(path, "wx+", 0o600);
-        // Unlink immediately, so that the file disappears however the process ends.
+        // Unlink immediately, so that no file is left behind even if the process is killed.
         await unlink(path);
       }
       await this.file.appendFile(chunk);
     } catch (error) {
-      const problem = `cannot buffer the input (${openFailure(tmpdir(), error)}): import a file, or set TMPDIR`;
+      const problem =
+        `cannot buffer the input in a temporary file (${openFailure(tmpdir(), error)}): ` +
+        "import from a regular file, or set TMPDIR";
       throw new Failure(ExitCode.Error, problem, { cause: error });
     }
   }
@@ -200,7 +202,7 @@ function formatCounts(counts: Omit<ImportCounts, "conflict"> & { readonly leases
   const remarks = [
     replaced === 0 ? "" : `replaced: ${replaced}`,
     unchanged === 0 ? "" : `unchanged: ${unchanged}`,
-    kept === 0 ? "" : `skipped because they differ: ${kept}`,
+    kept === 0 ? "" : `skipped because they already exist and differ: ${kept}`,
     expired === 0 ? "" : `skipped because their leases expired: ${expired}`,
   ].filter((remark) => remark !== "");
   return `${things.join(", ")}${remarks.length === 0 ? "" : ` (${remarks.join("; ")})`}`;

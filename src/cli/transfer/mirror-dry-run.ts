@@ -13,9 +13,7 @@ import { ProgressLine, ProgressMeter } from "../terminal/progress-line.js";
 import { createComparison } from "./destination.js";
 import type { MirrorPlan } from "./mirror.js";
 
-/**
- * Prints how many keys would be written, replaced and deleted. Rejects with the same error as a real mirror if that would fail on startup.
- */
+/** Prints how many keys would be written, replaced and deleted. If a real mirror would fail on startup, rejects with the same error. */
 export async function dryRunMirror(source: Session, destination: Session, plan: MirrorPlan): Promise<void> {
   const diff = await createComparison(source, destination, plan);
   const meter = new ProgressMeter(String);
@@ -46,10 +44,10 @@ async function deletions(diff: Comparison, gone: ReadonlySet<string>): Promise<n
   return count;
 }
 
-/** Delay between progress requests to a server that has not reached the target revision, in ms. */
+/** Delay between watch progress requests while waiting for the watch to reach the target revision, in ms. */
 const retryMs = 20;
 
-/** Returns the destination names of the keys that the source deleted at or after revision `since`. */
+/** Returns the keys that were deleted at the source at or after revision `since`, mapped to the destination prefix. */
 async function deletedSince(source: Session, plan: MirrorPlan, since: bigint): Promise<ReadonlySet<string>> {
   const range = scanRange(plan.prefix);
   const { header } = await source.client.list(range, { ...source.longDeadline(), limit: 1, keysOnly: true });

@@ -17,12 +17,12 @@ export class LeaseMirror {
   private readonly destination: EtcdClient;
   private readonly withIdle: boolean;
   /**
-   * The copied leases by ID. If a copy misses its renewal, its promise is replaced by a pending lookup. The lookup resolves to undefined if
-   * the copy has expired.
+   * The copied leases by ID. When the client reports a copy as lost, its entry is replaced by a lookup at the destination. The lookup
+   * resolves to undefined if the copy has really expired.
    */
   private readonly copies = new Map<bigint, Promise<Lease | undefined>>();
 
-  /** If `withIdle` is true, leases that no mirrored key uses are copied too, since their holders may be about to attach keys. */
+  /** If `withIdle` is true, also copies leases that have no mirrored keys, because their holders may be about to attach keys. */
   constructor(
     { source, destination }: { readonly source: EtcdClient; readonly destination: EtcdClient },
     { withIdle }: { readonly withIdle: boolean },
@@ -55,7 +55,7 @@ export class LeaseMirror {
    */
   async sync(): Promise<void> {
     const listed = await this.source.leases.list(noDeadline).catch((error: unknown) => {
-      // etcd lists leases only for a user who can read the keys of all leases. Fall back to looking up each lease individually.
+      // etcd denies LeaseLeases unless the user can read the keys of every lease. Fall back to looking up each lease individually.
       if (this.withIdle || !isEtcdError(error, "PermissionDenied")) throw error;
       return [];
     });
@@ -66,7 +66,7 @@ export class LeaseMirror {
       // The list may come from a lagging member, so confirm with a LeaseTimeToLive request, which the leader serves.
       if ((await this.ttlAtSource(id)) === undefined) return await this.revoke(id, copy);
       if (copy !== undefined) return;
-      const problem = `lease ${hexId(id)} has expired or was revoked at the destination, which deleted its keys there`;
+      const problem = `lease ${hexId(id)} expired or was revoked at the destination, so its keys were deleted there`;
       throw new Failure(ExitCode.Error, `${problem}: empty the destination and start the mirror again`);
     });
     if (this.withIdle) await this.grant(listed);
@@ -87,13 +87,13 @@ export class LeaseMirror {
     // The lease already exists at the destination. It was granted by an earlier mirror or import, or by an attempt whose response was lost.
     const lease = await this.destination.leases.attach(id, noDeadline);
     if (lease.ttl === ttl) return lease;
-    const problem = `lease ${hexId(id)} has a TTL of ${ttl}s at the source, but exists with ${lease.ttl}s at the destination`;
-    throw new Failure(ExitCode.Error, `${problem}: revoke it there and start the mirror again`);
+    const problem = `lease ${hexId(id)} has a TTL of ${ttl}s at the source, but ${lease.ttl}s at the destination`;
+    throw new Failure(ExitCode.Error, `${problem}: revoke the lease at the destination and start the mirror again`);
   }
 
   /**
-   * Tracks a copy, and looks it up again if the client reports it as lost. The client does so after one TTL without a renewal. The lease
-   * may still exist, because servers extend leases after a restart or an election.
+   * Tracks a copied lease. The client reports a lease as lost after one TTL without a successful renewal. Servers extend leases after a
+   * restart or an election, so a lost lease may still exist and is looked up again.
    */
   private hold(lease: Lease): Lease {
     this.copies.set(lease.id, Promise.resolve(lease));

@@ -1,4 +1,4 @@
-/** Rejects a mirror that would watch its own writes and so rewrite the source's keys in an endless loop. */
+/** Rejects a mirror whose destination is inside the range that it watches. Such a mirror would copy its own writes in an endless loop. */
 
 import type { ClusterCalls } from "../../admin/connected-cluster.js";
 import { badArguments } from "../../admin/failure.js";
@@ -12,7 +12,7 @@ export interface MirrorClusters {
   readonly destination: ClusterCalls;
 }
 
-/** TTL of the probe lease, in seconds. The lease expires if the command is killed. */
+/** TTL of the probe lease that `isSameCluster` grants, in seconds. If the command is killed, the lease is left to expire. */
 const probeTtl = 60;
 const probesMax = 5;
 
@@ -46,8 +46,8 @@ async function isSameCluster({ source, destination }: MirrorClusters): Promise<b
       }
       return isAtSource;
     } catch (error) {
-      // LeaseNotFound means that the probe lease expired, for example during an outage. A negative lookup then proves nothing, so try
-      // again.
+      // LeaseNotFound means that the probe lease expired, for example during an outage. Not finding the lease at the source then proves
+      // nothing, so try again.
       if (!isEtcdError(error, "LeaseNotFound")) throw error;
       if (isAtSource) return true;
       if (attempt === probesMax) throw error;

@@ -1,4 +1,4 @@
-/** Writes the changes of a mirror to its destination, in transactions within the destination's limits. */
+/** Writes a mirror's changes to the destination, in transactions that fit the destination's request limits. */
 import type { DeepPartial, RequestOp, ResponseHeader } from "../../../proto/gen/etcd/rpc.js";
 import { ExitCode, Failure } from "../../admin/failure.js";
 import { isRequestTooLarge } from "../../admin/keys/revert.js";
@@ -55,7 +55,7 @@ export class MirrorWriter {
     }
   }
 
-  /** Writes changes of distinct keys in as few transactions as the limits allow. */
+  /** Writes the changes in as few transactions as the limits allow. Each key must appear at most once. */
   async writeBatched(changes: readonly Change[]): Promise<void> {
     for (let at = 0; at < changes.length; ) {
       const { batch, sizeBytes } = this.batchAt(changes, at);
@@ -74,21 +74,21 @@ export class MirrorWriter {
   async checkRevision(): Promise<void> {
     const key = this.lastKey;
     if (key === undefined) return;
-    // Read the revision with a txn whose failure branch contains a delete. That branch never runs, but it forces the txn through the Raft
-    // log, so the revision cannot come from a lagging member.
+    // Read the revision with a txn that has a delete in its failure branch. The delete never runs, but it forces the txn through the Raft
+    // log. The returned revision is therefore current, even on a lagging member.
     const failure = [toRequestOp({ key, value: undefined, lease: 0n })];
     this.trackRevision((await this.destination.kv.txn({ failure }, retryUntilDone)).header, 0n);
   }
 
   /**
-   * Records the destination's revision, and throws if it went backwards. That happens if the destination was wiped or restored, for example
-   * during an outage that a retried write outlasted.
+   * Records the destination's revision, and throws if the revision went backwards. That means that the destination was wiped or restored,
+   * for example while a write was being retried during an outage.
    */
   private trackRevision(header: ResponseHeader | undefined, advanceMin: bigint): void {
     const revision = header?.revision ?? 0n;
     if (revision < this.revision + advanceMin) {
       const problem = `the destination has lost data: its revision went back from ${this.revision} to ${revision - advanceMin}`;
-      throw new Failure(ExitCode.Error, `${problem}; empty it and start the mirror again`);
+      throw new Failure(ExitCode.Error, `${problem}; empty the destination and start the mirror again`);
     }
     this.revision = revision;
   }

@@ -50,8 +50,9 @@ const eventBytes = 256;
 const leaseSyncMs = 10_000;
 
 /**
- * Copies the source's keys in batches, then applies each revision in its own transaction, as etcdctl does. With `until`, several revisions
- * are merged into one batch instead. The SDK's mirror is not used, because it needs read permission on the destination.
+ * Copies the source's keys in batches, then applies each revision in its own transaction, as etcdctl does. If `plan.until` is set, several
+ * revisions are merged into one batch instead. This class does not use the SDK's mirror, which would need read permission on the
+ * destination.
  */
 export class Mirror {
   readonly state: MirrorState = { phase: "base", baseKeys: undefined, changes: 0, sizeBytes: 0, revision: 0n };
@@ -62,7 +63,7 @@ export class Mirror {
   private readonly leases: LeaseMirror | undefined;
   private readonly auth: AuthMirror | undefined;
 
-  /** Copies of leases are renewed until the destination's client is closed. */
+  /** The copied leases are renewed until the destination's client is closed. */
   constructor(ends: MirrorClusters, plan: MirrorPlan) {
     const [source, destination] = [ends.source.client, ends.destination.client];
     this.source = source;
@@ -99,7 +100,7 @@ export class Mirror {
     await this.writer.checkRevision();
   }
 
-  /** Users that the mirror has created, with a random password. */
+  /** Users that the mirror has created at the destination, each with a random password. */
   get newUsers(): readonly string[] {
     return this.auth?.newUsers ?? [];
   }
@@ -111,8 +112,8 @@ export class Mirror {
   }
 
   /**
-   * Whether the source was written to after the last mirrored revision. Always false without `until`. Also always false with a prefix,
-   * since keys outside the prefix also advance the revision.
+   * Whether the source has changed since the last mirrored revision. Returns false if the plan has no `until` key. Also returns false if
+   * the plan has a prefix, because writes outside the prefix advance the revision too.
    */
   async hasMissedChanges(): Promise<boolean> {
     const { prefix, until } = this.plan;
@@ -168,8 +169,9 @@ export class Mirror {
   }
 
   /**
-   * Applies the events of several revisions at once, writing only the last change of each key. One transaction per revision would never
-   * catch up with concurrent writers. Returns whether the `until` key was put, in which case later revisions are skipped.
+   * Applies the events of several revisions at once, writing only the last change of each key. With one transaction per revision, the
+   * mirror would never catch up with concurrent writers at the source. Returns true if the `until` key was put. Revisions after that put
+   * are skipped.
    */
   private async applyMerged(received: readonly Event[]): Promise<boolean> {
     const marker = received.find(({ type, kv }) => type === 0 && kv !== undefined && this.isMarker(kv.key));
@@ -251,7 +253,7 @@ class WatchResponseBatcher {
     return events;
   }
 
-  /** Returns the next response, or undefined if none arrives within `waitMs`. The read then stays pending for the next call. */
+  /** Returns the next response, or undefined if none arrives within `waitMs`. After a timeout, the next call continues the same read. */
   private async poll(waitMs: number): Promise<IteratorResult<WatchResponse> | undefined> {
     this.next ??= this.iterator.next();
     let timer: Timer | undefined;

@@ -1,9 +1,9 @@
 /**
  * Keeps a cache up to date. The updater scans the range and then watches from the next revision. It reloads the range if the events that it
- * needs have been compacted, or if the store's history was replaced (as by a restore from backup).
+ * needs have been compacted. It also reloads if the store's history was replaced, for example by a restore from backup.
  *
- * The SDK's `follow` method is not used, for two reasons. It indexes keys as strings, so keys that are not UTF-8 could collide. Also, the
- * cache must send progress requests on its watch.
+ * The SDK's `follow` method is not used, for two reasons. First, `follow` indexes keys as strings, so keys that are not valid UTF-8 could
+ * collide. Second, the cache must send progress requests on its watch.
  */
 import { setTimeout as delay } from "node:timers/promises";
 import { onAbort } from "../../base/abort.js";
@@ -17,15 +17,15 @@ const retryMs = 250;
 const progressTimeoutMs = 1_000;
 /** The state becomes "disconnected" if a reload gets no response for this long. */
 const silentMsMax = 2_000;
-/** Delay between progress requests, so that the cache can apply what the watch has received. */
+/** Delay between progress requests. The pause gives the cache time to apply the events that the watch has received. */
 const progressIntervalMs = 20;
 
 /**
- * The condition that a waiter waits for.
+ * The condition that resolves a `Waiter`.
  *
  * - "revision": the cache has reached the revision.
- * - "read": the cache has reached the revision of a linearizable read, and its watch is connected. A disconnected watch would not detect
- *   that the store's history was replaced.
+ * - "read": the cache has reached the revision of a linearizable read, and its watch is connected. The connection is required because a
+ *   disconnected watch cannot detect that the store's history was replaced.
  */
 type WaitCondition = "read" | "revision";
 
@@ -60,7 +60,7 @@ export class CacheUpdater<V> {
   /** When the current reload started or last received a response. -Infinity after a failed attempt. */
   private lastResponseAtMs = Number.NEGATIVE_INFINITY;
   private isPolling = false;
-  /** True from the discovery that the store's history was replaced until the reload completes. */
+  /** True if the store's history was replaced and the cache has not finished reloading. */
   private isOutdated = false;
   private isEnded = false;
 
@@ -120,7 +120,7 @@ export class CacheUpdater<V> {
     });
   }
 
-  /** Triggers a full reload, after a read has shown that the store lost revisions that the cache holds. */
+  /** Triggers a full reload. Called when a read shows that the store's revision is lower than the cache's revision. */
   forceReload(): void {
     this.isOutdated = true;
     // Closing the watch makes `run` reload. If there is no watch, a reload is already running.
@@ -154,7 +154,7 @@ export class CacheUpdater<V> {
     }
   }
 
-  /** Reads the whole range, and keeps retrying during an outage. Meanwhile, readers can still use the old cached keys. */
+  /** Reads the whole range, and keeps retrying during an outage. Meanwhile, the cache continues to serve its old contents. */
   private async readWithRetry(signal: AbortSignal): Promise<CacheContent<V>> {
     this.lastResponseAtMs = performance.now();
     for (;;) {
@@ -193,7 +193,10 @@ export class CacheUpdater<V> {
     return condition === "revision" || this.state !== "disconnected";
   }
 
-  /** Resolves the waiters whose condition is met. Directly after a reload, the cache is up to date even though no watch is running yet. */
+  /**
+   * Resolves the waiters whose condition is met. Directly after a reload, the cache is known to be up to date, so a "read" waiter does not
+   * need a connected watch.
+   */
   private resolveWaiters(content: "followed" | "reloaded" = "followed"): void {
     for (const waiter of this.waiters) {
       const condition = content === "reloaded" ? "revision" : waiter.condition;

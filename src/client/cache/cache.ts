@@ -45,7 +45,8 @@ const grpc = { cancelled: 1, deadlineExceeded: 4 } as const;
 
 /**
  * Creates a cache of `range` and resolves once the initial load is complete. `kv` can be a client, a namespace or a view with a codec. The
- * caller must close the cache, although closing the client also stops it. Rejects with the same errors as a scan, or with code "CacheFull".
+ * caller must close the cache when done. Closing the client also stops the cache. Rejects with the same errors as a scan, or with code
+ * "CacheFull".
  */
 export async function createCache<V>(kv: Kv<V>, range: KeyRange, options: CacheOptions<V> = {}): Promise<Cache<V>> {
   knownOptions.create.checkWithRange(range, options as CacheOptions, kv);
@@ -73,8 +74,9 @@ class RangeCache<V> implements Cache<V> {
     this.kv = kv;
     this.range = range;
     this.interval = rangeInterval(range);
-    // Servers refuse to watch an empty range, so the cache would fail as soon as it was loaded.
-    if (isEmpty(this.interval) || this.interval.end === "\0") throw new RangeError("the cache range is empty");
+    // Servers refuse to watch a range that cannot contain any key, such as one with start >= end. The cache would fail right after loading.
+    if (isEmpty(this.interval) || this.interval.end === "\0")
+      throw new RangeError("the cache range cannot contain any key: its end must sort after its start");
     this.options = options;
     this.feed = new CacheUpdater({ kv, range, options, onBatch: (batch) => this.publish(batch) });
   }
@@ -222,8 +224,8 @@ class RangeCache<V> implements Cache<V> {
   private async ensureFresh(options: CacheReadOptions): Promise<void> {
     this.checkOpen();
     const { consistency = "linearizable", minRevision = 0n } = options;
-    // `maxStaleMs` is a guarantee, so measure from the last confirming read. `staleMs` is unsuitable, because it stays 0 until a dead
-    // connection is detected.
+    // Measure staleness from the last read that confirmed that the cache was up to date. `staleMs` cannot enforce `maxStaleMs`, because it
+    // stays 0 until a dead connection is detected.
     const tooOld = performance.now() - this.feed.completeAtMs > (this.options.maxStaleMs ?? Number.POSITIVE_INFINITY);
     if (consistency === "linearizable" || tooOld) await this.catchUp(options);
     if (minRevision <= this.revision) return;
@@ -239,7 +241,7 @@ class RangeCache<V> implements Cache<V> {
     }
   }
 
-  /** Sends a revision read once the previous one has settled. */
+  /** Reads the store's revision once the previous read has settled. */
   private queueRevisionRead(before: Promise<bigint> | undefined): Promise<bigint> {
     const previousSettled = before === undefined ? Promise.resolve() : before.then(ignore, ignore);
     const result = previousSettled.then(() => {
@@ -261,8 +263,8 @@ class RangeCache<V> implements Cache<V> {
     const { content } = this.feed;
     const before = { reads: content.loadCount, revision: content.revision };
     const { header } = await this.kv.list(firstKey(this.range), read);
-    // A linearizable read can only be behind the cache if the store's history was replaced, as by a restore from backup. Reload in that
-    // case.
+    // If a linearizable read returns a lower revision than the cache has, the store's history was replaced, for example by a restore from
+    // backup. Reload in that case.
     if (header.revision < before.revision && content.loadCount === before.reads) this.feed.forceReload();
     await this.feed.waitForRevision(header.revision, "read");
     this.feed.completeAtMs = Math.max(this.feed.completeAtMs, startedMs);

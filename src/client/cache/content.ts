@@ -29,8 +29,8 @@ export class CacheContent<V> {
   loadCount = 0;
   private map = new SortedMap<KeyValue<V>>();
   /**
-   * The keys whose current value the codec cannot decode. Each maps to the last key-value pair that could be decoded, or to undefined if
-   * there was none.
+   * The keys whose current value the codec cannot decode. Each key maps to its last decodable key-value pair, or to undefined if it never
+   * had one.
    */
   private undecodable = new Map<string, KeyValue<V> | undefined>();
   private sizeBytes = 0;
@@ -214,8 +214,8 @@ export function covers(outer: Interval, inner: Interval): boolean {
 }
 
 /**
- * Returns the lowest possible key in the range. The cache reads this key to get the store's revision, since permission to read the range
- * includes this key.
+ * Returns the lowest possible key in the range. The cache reads this key to get the store's revision, because a user who can read the range
+ * can also read this key.
  */
 export function firstKey(range: KeyRange): Key {
   if (typeof range === "string" || range instanceof Uint8Array) return range;
@@ -233,8 +233,8 @@ interface Chunk<T> {
 }
 
 /**
- * A sorted map stored in chunks. A lookup takes two binary searches, an update shifts entries within one chunk, and a range scan seeks
- * directly to its start.
+ * A sorted map stored in chunks. A lookup takes two binary searches. An update shifts entries within only one chunk. A range scan seeks
+ * directly to its first key.
  */
 export class SortedMap<T> {
   size = 0;
@@ -297,7 +297,10 @@ export class SortedMap<T> {
     }
   }
 
-  /** Returns the index of the chunk where `key` belongs: the last chunk if `key` sorts after all keys, or 0 if the map is empty. */
+  /**
+   * Returns the index of the chunk where `key` belongs. A key that sorts after all keys belongs in the last chunk. Returns 0 if the map is
+   * empty.
+   */
   private chunkAt(key: KeyText): number {
     let low = 0;
     let high = this.chunks.length - 1;
@@ -311,7 +314,8 @@ export class SortedMap<T> {
   }
 
   private split(index: number, chunk: Chunk<T>): void {
-    // Keys often arrive in ascending order. For the last chunk, move only its last key to the new chunk, so that the old chunk stays full.
+    // Keys often arrive in ascending order. When splitting the last chunk, move only one key to the new chunk, so that the old chunk stays
+    // full.
     const last = index === this.chunks.length - 1;
     const at = last ? chunk.keys.length - 1 : chunk.keys.length >>> 1;
     this.chunks.splice(index + 1, 0, { keys: chunk.keys.splice(at), values: chunk.values.splice(at) });

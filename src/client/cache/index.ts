@@ -1,5 +1,5 @@
 /**
- * The public API of `litecd/cache`: an in-memory copy of a key range that a watch keeps up to date.
+ * The public API of `litecd/cache`: an in-memory copy of a key range, updated by a watch.
  *
  * @module litecd/cache
  */

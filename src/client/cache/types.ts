@@ -13,13 +13,13 @@ export interface CacheOptions<V = unknown> {
   /** Returns the size of a value in bytes. Required if `bytesMax` is set, unless the values are strings (measured as UTF-8) or bytes. */
   readonly valueBytes?: ((value: V) => number) | undefined;
   /**
-   * The maximum staleness of a "serializable" read, in milliseconds. If no read from the server has confirmed within this time that the
-   * cache is up to date, the read first waits for `catchUp`. Unlimited by default.
+   * The maximum staleness of a "serializable" read, in milliseconds. Staleness is measured from the last server read that confirmed that
+   * the cache was up to date. If the limit is exceeded, the read first waits for `catchUp`. Unlimited by default.
    */
   readonly maxStaleMs?: number | undefined;
   /**
-   * The timeout for the initial load and for each later wait for the server, in milliseconds. By default, the initial load has no timeout
-   * and each later wait has 8000 ms.
+   * The timeout for the initial load and for each later wait for the server, in milliseconds. By default, the initial load has no timeout,
+   * and later waits time out after 8000 ms.
    */
   readonly timeoutMs?: number | undefined;
   /** Aborting this signal closes the cache. */
@@ -63,9 +63,9 @@ export interface CacheList<V> {
 /**
  * The events of one or more complete revisions.
  *
- * The cache reloads its range if changes that it missed have been compacted, or if the store's history was replaced (as by a restore from
- * backup). It then delivers the differences between the old and new keys as one batch with `resync` set. Such a batch omits intermediate
- * changes. Its delete events have the revision of the reload.
+ * The cache reloads its range if it missed changes that have since been compacted. It also reloads if the store's history was replaced, for
+ * example by a restore from backup. After a reload, one batch with `resync` set lists the differences between the old and new contents.
+ * That batch omits intermediate changes, and its delete events have the revision of the reload.
  */
 export interface CacheBatch<V> {
   /** The last revision that the batch covers. */
@@ -90,8 +90,8 @@ export interface CacheWatchOptions {
 }
 
 /**
- * An in-memory copy of a key range. The cache stops when it is disposed, when its client is closed, or after an unrecoverable error. Reads
- * then reject with that error (see `failure`), or otherwise with code "ClientClosed".
+ * An in-memory copy of a key range. The cache stops when it is disposed, when its client is closed, or after an unrecoverable error. After
+ * an error, reads reject with that error (see `failure`). In the other cases, reads reject with code "ClientClosed".
  */
 export interface Cache<V> extends AsyncDisposable {
   /** The store revision that the cache has reached. The cache includes every change up to this revision and no later change. */

@@ -1,4 +1,4 @@
-/** The deadline (on a monotonic clock) and abort signals of one call. */
+/** Tracks the deadline and the abort signals of one call. The deadline uses a monotonic clock. */
 import { type LinkedSignal, linkSignals, onAbort, sleep } from "../../base/abort.js";
 import { timerMsMax } from "../../base/timers.js";
 import type { MonotonicClock } from "../options.js";
@@ -45,7 +45,7 @@ export class CallScope {
         act();
       };
       const stopWaiting = (): void => settle(() => resolve(undefined));
-      // Recheck the clock, because timers can fire a fraction of a millisecond early and are capped at `timerMsMax`.
+      // Check the remaining time whenever the timer fires. A timer can fire slightly early, and its delay is capped at `timerMsMax`.
       const arm = (): void => {
         if (this.remainingMs() === 0) stopWaiting();
         else timer = setTimeout(arm, Math.min(this.remainingMs(), timerMsMax));

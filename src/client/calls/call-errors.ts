@@ -1,4 +1,4 @@
-/** Builds the errors that end a call. Each names the SDK method, what went wrong and, where possible, the fix. */
+/** Builds the errors for failed calls. Where possible, a message names the SDK method, the cause and the fix. */
 import { Code } from "../../../proto/status.js";
 import { CompactedError, EtcdError, type EtcdErrorFacts, parseOversizeError, UnsupportedError } from "../errors.js";
 import type { Endpoint } from "../transport/endpoint-balancer.js";
@@ -41,8 +41,8 @@ export function toCallError(
 }
 
 /**
- * Returns the error message, adding the size and the relevant option if a limit was exceeded. Returns undefined if there is no server
- * message.
+ * Returns the error message. If a limit was exceeded, the message includes the size and the option that sets the limit. Returns undefined
+ * if the server sent no message and no limit was exceeded.
  */
 function errorMessage(
   { bytes, requestBytesMax }: RequestDescription,
@@ -83,7 +83,7 @@ interface TimeLimit {
   readonly everSent: boolean;
 }
 
-/** Builds a timeout error that lists each endpoint's last failure. If several failed, `cause` is an AggregateError. */
+/** Builds a timeout error that lists each endpoint's last failure. If several endpoints failed, `cause` is an AggregateError. */
 export function timedOut(
   { called }: RequestDescription,
   { timeoutMs, totalMs = timeoutMs, everSent }: TimeLimit,
@@ -100,7 +100,7 @@ export function timedOut(
   const causes = failed.map((failure) => failure.cause);
   return new EtcdError(text, {
     ...details,
-    // A call that started with no time left never tried to connect.
+    // A call that started with no time left never tried to connect, so it reports "TimedOut" rather than "ConnectFailed".
     code: everSent || timeoutMs <= 0 ? "TimedOut" : "ConnectFailed",
     grpcStatus: Code.DEADLINE_EXCEEDED,
     retryable: true,
@@ -121,14 +121,14 @@ export function abortedByCaller({ called }: RequestDescription, details: CallFac
 }
 
 export function unknownMember(memberId: bigint, details: CallFacts): EtcdError {
-  return new EtcdError(`no endpoint belongs to member ${memberId.toString(16)}`, {
+  return new EtcdError(`none of the client's endpoints belongs to member ${memberId.toString(16)}`, {
     ...details,
     code: "UnknownMember",
     grpcStatus: Code.OK,
   });
 }
 
-/** Copies the error with the outcome "unknown", for a call whose earlier attempt may have been applied. */
+/** Returns a copy of the error with its outcome set to "unknown". Used when an earlier attempt of the call may have been applied. */
 export function asUnknown(error: EtcdError): EtcdError {
   const { message, code, grpcStatus, endpoint, attempts, serverMessage, cause } = error;
   const details = { grpcStatus, endpoint, attempts, serverMessage, cause, outcome: "unknown" } as const;

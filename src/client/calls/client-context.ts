@@ -1,7 +1,8 @@
 /**
- * State shared by all calls of a client: settings, endpoints, credentials, and the known cluster topology. A probe is a Status request that
- * the client sends to learn an endpoint's cluster, member and leader. An endpoint is foreign if it belongs to a different cluster than the
- * client.
+ * State shared by all calls of a client: settings, endpoints, credentials, and the known cluster topology.
+ *
+ * - A probe is a Status request. The client sends one to learn an endpoint's cluster ID, member ID and leader.
+ * - A foreign endpoint belongs to a different cluster than the one that the client uses.
  */
 import type { ResponseHeader } from "../../../proto/gen/etcd/rpc.js";
 import { Code } from "../../../proto/status.js";
@@ -106,8 +107,8 @@ export class ClientContext {
   /**
    * Returns the gRPC metadata for a call. The default metadata objects are reused, so that a transport can cache their encoding.
    *
-   * Calls that need a leader set the require-leader header by default. Without that header, a member that has no leader would block a
-   * linearizable read for seven seconds.
+   * Calls that need a leader set the require-leader header by default. Without that header, a linearizable read on a leaderless member
+   * would block for seven seconds.
    */
   metadata(methodInfo: MethodFacts, token: string | undefined, options: CallOptions): Readonly<Record<string, string>> {
     const { metadataCache } = this;
@@ -126,7 +127,7 @@ export class ClientContext {
     if (dnsLookup !== undefined) return dnsLookup;
     if (typeof target === "object" && "endpoint" in target) return undefined;
     const { routing } = this.settings;
-    // The Status request may need a token, so the login must not wait for a probe.
+    // A probe may itself need a token, so a login that waited for a probe could deadlock.
     if (path === authMethods.authenticate.path) return undefined;
     if (target !== "any") return this.statusProbe.settled();
     if (routing === "pinned") return undefined;
@@ -139,8 +140,8 @@ export class ClientContext {
   }
 
   /**
-   * Returns a promise for leader discovery if the call must wait for the result. Otherwise returns undefined, and may start discovery in
-   * the background.
+   * Starts leader discovery if it is needed. Returns a promise if the call must wait for the result. Returns undefined if no discovery is
+   * needed or if it runs in the background.
    */
   leaderSearch(target: Target, methodInfo: MethodFacts): Promise<void> | undefined {
     if (!this.wantsLeader(target, methodInfo)) return undefined;
@@ -216,7 +217,7 @@ export class ClientContext {
     });
   }
 
-  /** Records a failed call, so that other endpoints are preferred for a while. */
+  /** Marks the endpoint as failed, so that other endpoints are preferred for a while. */
   markFailed(endpoint: Endpoint, cause: Error): void {
     endpoint.failure = { atMs: this.settings.clock.now(), cause };
     endpoint.verified = false;
@@ -236,8 +237,8 @@ export class ClientContext {
   }
 
   /**
-   * Whether more probes would be useless because no endpoint leads directly to the leader. That is the case if each endpoint either belongs
-   * to a known member other than the leader, or is `shared`. A shared endpoint serves several members, as a proxy or load balancer does.
+   * Whether no endpoint leads directly to the leader, which makes further probes useless. That is the case if every endpoint is either
+   * `shared` or known to belong to a follower. A shared endpoint, such as a proxy or a load balancer, serves several members.
    */
   private leaderHasNoEndpoint(): boolean {
     const allEndpoints = this.endpoints.all();
@@ -261,7 +262,7 @@ export class ClientContext {
     this.background = this.leader.refresh(() => this.probeAll());
   }
 
-  /** Waits until a new leader is known. On timeout, stops waiting for the failed leader's replacement, so that calls can use any member. */
+  /** Waits until a new leader is known. On timeout, forgets the failed leader, so that calls can use any member instead of waiting. */
   private async waitForNewLeader(): Promise<void> {
     const { clock } = this.settings;
     const untilMs = clock.now() + newLeaderWaitMsMax;

@@ -1,6 +1,6 @@
 /**
- * Connects to an endpoint for a call. If the endpoint is slow or hangs, the client also connects to the other endpoints, one after another
- * with a short delay. The call uses the first connection that is ready. The request itself is sent to only one endpoint.
+ * Connects to an endpoint for a call. If that connection is slow or hangs, the client also starts connecting to the other endpoints, at
+ * short intervals. The call uses the first connection that is ready. The request itself is sent to only one endpoint.
  */
 import { Code } from "../../../proto/status.js";
 import { linkSignals, sleep } from "../../base/abort.js";
@@ -33,8 +33,10 @@ interface ConnectOptions {
 }
 
 /**
- * Resolves once the endpoint is connected. May also resolve after a failed connection attempt, in which case sending the call reports the
- * error. Throws a TransportError if the endpoint cannot be connected, or {@link LostConnectRace} if another endpoint connected first.
+ * Resolves once the endpoint is connected. Throws {@link LostConnectRace} if another endpoint connected first.
+ *
+ * A failed connection attempt is reported in one of two ways. Either this function throws a TransportError, or it resolves and sending the
+ * request then fails.
  */
 export async function connectEndpoint(endpoint: Endpoint, connecting: ConnectOptions): Promise<void> {
   const { channel, alternatives, timeoutMs, signals } = connecting;
@@ -52,12 +54,16 @@ export async function connectEndpoint(endpoint: Endpoint, connecting: ConnectOpt
     callerAbort.dispose();
   }
   if (endpoint.connection(channel).isReady() || !connecting.isOver()) return;
-  // The deadline has passed, so the call cannot be sent to obtain the connection error. Report the endpoint's previous failure, if any.
+  // Sending the request would normally reveal the connection error, but the deadline has passed. Report the endpoint's previous failure
+  // instead, if it has one.
   const earlier = endpoint.failure?.cause;
   throw earlier instanceof TransportError ? earlier : new TransportError("no connection", neverSent);
 }
 
-/** Resolves with the first of `alternatives` to connect, staggering their start. Stays pending if none connects. */
+/**
+ * Connects to `alternatives` at intervals of `nextEndpointMs`, and resolves with the first endpoint that is ready. Stays pending if none
+ * connects.
+ */
 function firstConnected(
   alternatives: readonly Endpoint[],
   channel: Channel,

@@ -2,25 +2,27 @@
  * Endpoint selection, retries and failover for a call that does not complete on the fast path (see `Calls`).
  *
  * **Endpoint selection.** By default, writes go to the leader and reads are distributed round-robin. `routing` and `target` override this.
- * Serializable reads stick to one member so that they are monotonic. Learners and endpoints that failed recently are tried last.
+ * Serializable reads stick to one member so that they are monotonic. Learners and recently failed endpoints are tried last.
  *
  * The client learns the leader from Status responses and response headers. A wrong guess costs an extra hop but never fails the call. When
  * the connection to the leader breaks, writes wait up to 3 s for a new leader. Otherwise a follower would forward them to the dead leader
  * and block for 7 s.
  *
  * **Retries.** `retry.ts` classifies each failure. Reads are retried on any endpoint. A write is retried only if it was never sent, or if a
- * server rejected it before applying it. If a write's response is lost, the call fails with the outcome "unknown". With `retry:
- * "idempotent"`, such a write is retried too, and every later error of the call has the outcome "unknown". `lost-response.ts` determines
- * the result of a retried conditional transaction.
+ * server rejected it before applying it. If a write's response is lost, the call fails with the outcome "unknown". The "idempotent" retry
+ * mode resends that write instead. If the call still fails, its outcome is "unknown". `lost-response.ts` determines the result of a retried
+ * conditional transaction.
  *
  * A retry on another endpoint starts immediately. Once all endpoints have failed, the call backs off and continues until its deadline. If
- * the client has never connected, a permanent failure such as a wrong certificate ends the call without backoff. After a successful
- * connection, such a failure counts as an ordinary outage, since an expired certificate may be renewed.
+ * the client has never connected, a permanent failure such as a wrong certificate ends the call without backoff. Once the client has
+ * connected, the same failure is retried like an outage, because an expired certificate may be renewed.
  *
  * **Cluster identity.** A misconfigured endpoint may belong to another cluster and must receive no writes. Before the first write, the
  * client requests Status from all endpoints and adopts the cluster that most of them report. With one endpoint or pinned routing, it adopts
  * the first cluster that responds. A write is sent only on a connection whose cluster is known, which costs one Status request per
- * reconnect. A response from another cluster is discarded unless the caller targeted that endpoint. See also `store-check.ts`.
+ * reconnect. A response from another cluster is discarded unless the caller targeted that endpoint.
+ *
+ * **Store check.** Unrelated clusters can have the same cluster ID. `store-check.ts` detects endpoints that lead to such separate stores.
  */
 import type { ResponseHeader } from "../../../proto/gen/etcd/rpc.js";
 import { Code } from "../../../proto/status.js";
@@ -54,8 +56,8 @@ import { backoffMs, classifyFailure, type FailureClassification } from "./retry.
 import { authMethods, kvMethods, queues, sdkMethodName, serializableRange } from "./rpc-table.js";
 
 /**
- * Maximum time to retry a write while members report "no leader". This is enough for an election that is nearly over, but still lets a call
- * to a minority partition fail quickly.
+ * Maximum time to retry a write while members report "no leader". It is long enough for an election that is nearly over to finish. It is
+ * short enough that a call to a minority partition fails quickly.
  */
 const leaderlessMsMax = 600;
 /** An endpoint that sends no response at all for this long after a request is considered unreachable. */
@@ -63,9 +65,9 @@ const unresponsiveMsMin = 1_000;
 
 /** Internal options that other parts of the SDK can add to the caller's options. */
 export interface AttemptOptions extends CallOptions {
-  /** Prevents new attempts once aborted. An attempt that is already in flight continues. */
+  /** When this signal aborts, no new attempts start. An attempt that is already in flight continues. */
   readonly sendWhile?: AbortSignal | undefined;
-  /** The caller's original timeout, for error messages, when `timeoutMs` is only the remaining time. */
+  /** The caller's original timeout, shown in error messages. Set when `timeoutMs` holds only the remaining time. */
   readonly totalMs?: number;
 }
 
@@ -78,12 +80,12 @@ export interface FastPathAttempt {
 
 /** The retry state of one call or stream. Each attempt calls `choose`, `prepare`, and then `succeeded` or `recover`. */
 export class Attempts {
-  /** The first failure after which the write may or may not have been applied, if any. */
+  /** The error of the first attempt whose outcome is "unknown", meaning that the write may have been applied. */
   ambiguousError: EtcdError | undefined;
   /** When the last attempt was handed to the transport, on the client's clock. */
   sentAtMs = 0;
   private request: RequestDescription;
-  /** A `#` field, so that printing a watch cannot reveal the credentials in the context. */
+  /** This is a `#` field so that logging an object that references it, such as a watch, cannot print the credentials. */
   readonly #context: ClientContext;
   private readonly method: MethodFacts;
   private readonly options: AttemptOptions;
@@ -135,12 +137,15 @@ export class Attempts {
     this.#context.credentials.drop(this.#token);
   }
 
-  /** Replaces the last attempt's token after a server failed to respond to a request that carried it. */
+  /** Replaces the last attempt's token. Called when a server did not respond to a request with that token. */
   renewToken(): void {
     void this.#context.credentials.renew(this.#token);
   }
 
-  /** Sends an attempt. etcd can block on a stale token, so a range read with no deadline is resent once with a new token if it stalls. */
+  /**
+   * Sends an attempt. etcd can hang on a request that has a stale token. If a range read without a deadline stalls, the read is resent once
+   * with a new token.
+   */
   send<Req, Res>(connection: Connection, method: Method<Req, Res>, message: Req, wire: WireCall): Promise<Res> {
     const { credentials } = this.#context;
     const isReadWithoutDeadline = wire.deadlineMs === undefined && method.path === kvMethods.range.path;
@@ -159,8 +164,8 @@ export class Attempts {
   }
 
   /**
-   * Returns the endpoint to try next. If the leader was lost, a call that is routed to the leader first waits for a new leader. With
-   * "known-only", the call uses a follower instead of waiting.
+   * Returns the endpoint to try next. If the leader was lost, a call that is routed to the leader first waits for a new leader. If
+   * `leaders` is "known-only", the call uses a follower instead of waiting.
    */
   async choose(leaders: "awaited" | "known-only" = "awaited"): Promise<Endpoint> {
     this.checkBounds();
@@ -188,7 +193,7 @@ export class Attempts {
     const token = this.#context.token(this.method.path);
     this.#token = token instanceof Promise ? await this.scope.within(token) : token;
     const { storeCheck, statusProbe, settings } = this.#context;
-    // etcd may not respond to a request that carries another store's token, so the store check must finish first.
+    // etcd may never respond if the token was issued by a separate store, so finish the store check before sending a token.
     if (this.#token !== undefined && settings.routing !== "pinned" && this.isStoreChecked) {
       storeCheck.countMembersOnce(endpoint);
       if (!storeCheck.isClear) await this.refuseSeparateStores();
@@ -212,7 +217,7 @@ export class Attempts {
     };
   }
 
-  /** Records a response. If the response must not reach the caller, throws an error that should be passed to `recover`. */
+  /** Records a response. Throws if the response must not reach the application, and that error should then be passed to `recover`. */
   succeeded(endpoint: Endpoint, response: unknown): void {
     const header = getResponseHeader(response);
     // A read that targets a specific endpoint accepts a response from any cluster.
@@ -225,7 +230,7 @@ export class Attempts {
     if (this.method === serializableRange) this.#context.checkReadOrder(endpoint, header);
   }
 
-  /** Waits for any running comparison of endpoints, and throws if they are separate stores that share a cluster ID. */
+  /** Waits for the store check, if one is running. Throws if the endpoints lead to separate stores that have the same cluster ID. */
   async refuseSeparateStores(): Promise<void> {
     if (!this.isStoreChecked) return;
     const { storeCheck } = this.#context;
@@ -234,7 +239,10 @@ export class Attempts {
     if (refusal !== undefined) throw refusal;
   }
 
-  /** Whether to check for separate stores. Calls to a specific endpoint are exempt, and so is the login that they may need. */
+  /**
+   * Whether the store check applies to this call. Calls to a specific endpoint are exempt. Authenticate is also exempt, because those calls
+   * may need a token.
+   */
   private get isStoreChecked(): boolean {
     const targetsEndpoint = typeof this.target === "object" && "endpoint" in this.target;
     return !targetsEndpoint && this.method.path !== authMethods.authenticate.path;
@@ -320,7 +328,7 @@ export class Attempts {
           if (this.isLeaderlessTooLong()) return false;
         }
         if (code === "NotSupportedForLearner") this.#context.statusProbe.mark(endpoint, "learner");
-        // These errors are permanent, so the call fails once every endpoint has returned one.
+        // These errors are permanent, so the call fails once it has tried every endpoint.
         if (isPermanent(classification) && !this.hasOtherEndpoints(endpoint)) return false;
         await this.failOver(endpoint);
         return true;
@@ -332,7 +340,10 @@ export class Attempts {
     return this.leaderlessMsLeft() <= 0;
   }
 
-  /** Returns the time left to retry without a leader. Infinity for an endless call, or until a member reports "no leader". */
+  /**
+   * Returns the time left for retrying without a leader. Returns Infinity if the call is `endless`, or if no member has reported "no
+   * leader" yet.
+   */
   private leaderlessMsLeft(): number {
     if (this.leaderlessSinceMs === undefined || this.scope.endless) return Number.POSITIVE_INFINITY;
     return this.leaderlessSinceMs + leaderlessMsMax - this.#context.settings.clock.now();
@@ -347,7 +358,7 @@ export class Attempts {
     return !this.avoid.has(endpoint) && !this.#context.endpoints.isForeign(endpoint);
   }
 
-  /** Excludes the endpoint from the next attempts. Once all are excluded, backs off for at most `pauseMsMax` and starts over. */
+  /** Excludes the endpoint from the next attempts. Once all endpoints are excluded, backs off for at most `pauseMsMax` and starts over. */
   private async failOver(endpoint: Endpoint, pauseMsMax = Number.POSITIVE_INFINITY): Promise<void> {
     this.avoid.add(endpoint);
     if (this.hasOtherEndpoints(endpoint)) return;
@@ -369,7 +380,7 @@ export class Attempts {
     this.checkBounds();
   }
 
-  /** Returns the endpoints eligible for this call, so that a targeted call does not report failures of other endpoints. */
+  /** Returns the endpoints that this call can use. A timeout error lists the failures of only these endpoints. */
   private eligibleEndpoints(): readonly Endpoint[] {
     const one = typeof this.target === "object" ? this.pick() : undefined;
     return one === undefined ? this.#context.endpoints.all() : [one];
@@ -385,7 +396,7 @@ export class Attempts {
     }
   }
 
-  /** Finds the endpoint of the target member. Probes all endpoints until the member is found or all have responded. */
+  /** Finds the endpoint of the target member. Probes all endpoints until the member is found or every endpoint has responded. */
   private async findMember(): Promise<Endpoint> {
     const { target } = this;
     const context = this.#context;
@@ -430,7 +441,10 @@ export class Attempts {
     return { outcome, endpoint: endpoint?.name, attempts: this.count };
   }
 
-  /** Throws if the client is closed, the caller aborted, or the deadline has passed. Servers may report the deadline slightly early. */
+  /**
+   * Throws if the client is closed, the caller aborted, or the deadline has passed. A DEADLINE_EXCEEDED error that arrives slightly before
+   * the deadline also counts as a timeout.
+   */
   private checkBounds(endpoint?: Endpoint, error?: TransportError): void {
     const { request, scope } = this;
     const context = this.#context;
@@ -439,7 +453,7 @@ export class Attempts {
       if (isTimeout(scope.signal.reason)) this.renewAfterTimeout();
       throw abortedByCaller(request, this.callDetails(endpoint), scope.signal.reason);
     }
-    // Only a request that was definitely not applied may fail with the abort reason of `sendWhile`.
+    // If `sendWhile` has aborted, throw its abort reason, but only if the request was definitely not applied.
     const { sendWhile } = this.options;
     if (sendWhile !== undefined && !this.inFlight && !this.isAmbiguous) throwIfAborted(sendWhile);
     const earlyMs = error?.grpcStatus === Code.DEADLINE_EXCEEDED ? deadlineEarlyMsMax : 0;
@@ -456,7 +470,7 @@ export class Attempts {
     throw timedOut(request, bounds, this.callDetails(endpoint), causes);
   }
 
-  /** Renews the token after a timeout. The token may have caused the timeout, by stalling this call or the Status request before it. */
+  /** Renews the token after a timeout. A stale token may have stalled this call or the Status request before it. */
   private renewAfterTimeout(): void {
     const { credentials, state } = this.#context;
     if (state === "connected" && !queues(this.method.path)) void credentials.renew(this.#token ?? credentials.current);
@@ -485,7 +499,7 @@ function toUnsentError({ message, grpcStatus, lasting, cause }: TransportError):
   return new TransportError(message, { grpcStatus, sent: false, lasting, cause });
 }
 
-/** Returns the response header. Every etcd response has one, except that of the health check. */
+/** Returns the response header. Every etcd response has a header, except the health check response. */
 export function getResponseHeader(response: unknown): ResponseHeader | undefined {
   if (typeof response !== "object" || response === null || !("header" in response)) return undefined;
   return response.header as ResponseHeader | undefined;
