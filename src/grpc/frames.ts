@@ -176,7 +176,7 @@ const reservedHeaders: ReadonlySet<string> = new Set([
   "grpc-accept-encoding",
 ]);
 
-/** Parses alternating header names and values into metadata, by lowercase key and in order. */
+/** Converts alternating header names and values into metadata. Keys are lowercased, and the values of each key keep their order. */
 export function parseMetadata(rawHeaders: readonly string[]): ReadonlyMap<string, readonly string[]> {
   const metadata = new Map<string, string[]>();
   for (let at = 0; at + 1 < rawHeaders.length; at += 2) {

@@ -53,7 +53,7 @@ export class ClientConnection extends Connection {
   }
 
   protected override receiveFirstHeaders({ streamId }: Headers): void {
-    if (this.isIdle(streamId)) throw protocolError("HEADERS on a stream that the client did not open");
+    if (this.isIdle(streamId)) throw protocolError("received HEADERS on a stream that the client did not open");
     this.receiveOnClosedStream(streamId, "headers");
   }
 

@@ -3,8 +3,8 @@ import { protocolError } from "./frames.js";
 import { ConnectionError, errorCode } from "./protocol.js";
 
 /**
- * Maximum number of resets to remember. When the oldest reset is discarded, all streams up to its id count as reset by this side. Late
- * frames on those streams are then ignored, so the limit never causes a connection error.
+ * Maximum number of resets to remember. When the oldest record is discarded, every stream up to that record's id is treated as reset by
+ * this side. Late frames on those streams are then ignored, so the limit never causes a connection error.
  */
 const resetsMax = 1_000;
 /** Maximum number of gaps to remember. A gap is a range of stream ids that the client skipped. */
@@ -22,7 +22,7 @@ export class ClosedStreams {
   private lastOpened = 0;
   /** The side that reset each stream, by stream id, oldest first. */
   private readonly resets = new Map<number, ResetBy>();
-  /** Streams up to this id count as reset by this side. */
+  /** Streams up to this id are treated as if this side had reset them. */
   private assumedResetUpToId = 0;
   /** Ranges of ids that the client skipped. Some clients skip an id when a call is cancelled before it starts. */
   private readonly gaps: Gap[] = [];
@@ -45,8 +45,8 @@ export class ClosedStreams {
   }
 
   /**
-   * Records a reset by the peer. If the stream was never opened, records a reset by this side instead, so that later frames on the stream
-   * are ignored. Responding to those frames would refer to a stream that the peer may consider idle.
+   * Records a reset by the peer. A stream that was never opened is recorded as reset by this side, so that its later frames are ignored.
+   * The peer may consider such a stream idle, and RST_STREAM on an idle stream is a protocol error.
    */
   resetByPeer(id: number): void {
     if (this.resetBy(id) === undefined) this.remember(id, id > this.lastOpened ? "this side" : "the other");

@@ -4,9 +4,10 @@
  *
  * litecd does not use `node:http2`, which has these problems:
  *
- * - It resets calls that fail after their request was complete. Node's clients count those resets, and eventually drop the connection.
+ * - If a call fails after its request is complete, `node:http2` resets the stream. Node.js clients count those resets, and eventually drop
+ *   the connection.
  * - It closes a connection on which many calls are cancelled.
- * - A reset during connection shutdown occasionally never returns, which blocks the process.
+ * - Resetting a stream during connection shutdown occasionally hangs the process.
  * - It halves the throughput of small reads.
  */
 import type { Duplex } from "node:stream";
@@ -51,15 +52,15 @@ export interface ConnectionOptions {
   readonly connectionWindowBytes: number;
   /** Maximum header list size: names, values, and 32 bytes per field. Advertised in SETTINGS. */
   readonly headerListBytesMax: number;
-  /** Called once, on the peer's first SETTINGS frame, which confirms that it uses HTTP/2. */
+  /** Called once, when the peer's first SETTINGS frame arrives. That frame confirms that the peer uses HTTP/2. */
   readonly onFirstSettings?: () => void;
   /** Called on a PING from the peer. The ack is already queued. */
   readonly onPing?: () => void;
   /** Called on GOAWAY: the peer accepts no new requests, but finishes the requests in progress. `reason` is human-readable. */
   readonly onGoAway?: (reason: string) => void;
   /**
-   * Whether some written data has not reached the peer yet. While this callback returns true, an ended connection is not destroyed, so the
-   * caller must enforce its own timeout. Without the callback, an ended connection has 30 seconds to send its last frames.
+   * Returns whether some written data has not reached the peer yet. An ended connection is not destroyed while this callback returns true,
+   * so the caller must enforce its own timeout. Without the callback, an ended connection has 30 seconds to send its last frames.
    */
   readonly hasUndeliveredData?: () => boolean;
   /** Called when the socket has closed. `failure` is a human-readable error, if there was one. */
@@ -69,7 +70,10 @@ export interface ConnectionOptions {
 /** The headers or trailers of a message. */
 export interface Headers {
   readonly streamId: number;
-  /** The fields, as alternating names and values. A repeated header block can yield the same array, so callers can cache by identity. */
+  /**
+   * The fields, as alternating names and values. Identical header blocks may decode to the same array object, so callers can use the array
+   * as a cache key.
+   */
   readonly fields: readonly string[] | "too large";
   readonly end: End;
   readonly dependsOnItself: boolean;
@@ -86,7 +90,7 @@ export abstract class Connection implements StreamHost {
   protected readonly closedStreams = new ClosedStreams();
   /** The initial send window of each new stream. */
   protected sendWindowBytes = windowBytesDefault;
-  /** True once either side has sent GOAWAY. The connection ends with its last stream. */
+  /** True once either side has sent GOAWAY. The connection then ends when its last stream closes. */
   protected isDraining = false;
   private readonly socket: FrameSocket;
   private readonly blocks = new HeaderBlockAssembler();
@@ -135,7 +139,7 @@ export abstract class Connection implements StreamHost {
     return this.writer.takenBytes;
   }
 
-  /** Bytes not yet flushed to the OS, because the peer is not reading. */
+  /** Bytes not yet flushed to the OS. This count grows while the peer is not reading. */
   get waitingBytes(): number {
     return this.writer.waitingBytes;
   }
@@ -208,7 +212,7 @@ export abstract class Connection implements StreamHost {
     this.endIfDone();
   }
 
-  /** The id of the last stream that the peer opened, for GOAWAY. */
+  /** The id of the last stream that the peer opened. This id is sent in GOAWAY. */
   protected abstract get lastReceivedId(): number;
   /** Whether the stream with this id has not been opened yet. */
   protected abstract isIdle(streamId: number): boolean;
@@ -323,7 +327,7 @@ export abstract class Connection implements StreamHost {
 
   private receiveData(frame: Frame): void {
     const { streamId, payload, flags } = frame;
-    if (this.isIdle(streamId)) throw protocolError("DATA on an idle stream");
+    if (this.isIdle(streamId)) throw protocolError("received DATA on an idle stream");
     this.window.receive(payload.length);
     const data = unpadded(frame);
     const end = parseEndFlag(flags);
@@ -367,7 +371,7 @@ export abstract class Connection implements StreamHost {
 
   private receiveReset(frame: Frame): void {
     const { streamId } = frame;
-    if (!this.mayBeReset(streamId)) throw protocolError("RST_STREAM on an idle stream");
+    if (!this.mayBeReset(streamId)) throw protocolError("received RST_STREAM on an idle stream");
     const code = readReset(frame);
     this.closedStreams.resetByPeer(streamId);
     this.streams.get(streamId)?.receiveReset(code);
@@ -401,7 +405,7 @@ export abstract class Connection implements StreamHost {
 
   private receiveWindowUpdate(frame: Frame): void {
     const { streamId } = frame;
-    if (streamId !== 0 && this.isIdle(streamId)) throw protocolError("WINDOW_UPDATE on an idle stream");
+    if (streamId !== 0 && this.isIdle(streamId)) throw protocolError("received WINDOW_UPDATE on an idle stream");
     const incrementBytes = readWindowUpdate(frame);
     if (streamId === 0) {
       if (incrementBytes === 0) throw protocolError("WINDOW_UPDATE with an increment of 0");

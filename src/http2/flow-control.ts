@@ -8,8 +8,8 @@ import { ReceiveBuffer } from "./receive-buffer.js";
 import type { Stream } from "./stream.js";
 
 /**
- * Streams stop sending while this many bytes are buffered in the socket, so that a short response does not wait behind an entire long
- * response.
+ * Streams stop sending while at least this many bytes are buffered in the socket. This keeps a short response from being queued behind all
+ * of a long response.
  */
 const socketBufferBytesMax = 256 * 1024;
 
@@ -62,8 +62,8 @@ export class OutputSchedule {
 }
 
 /**
- * A peer may send at most `controlFramesMax` control or empty frames within `controlFramePeriodMs`. A frame with message data resets the count. Normal
- * clients send only a few such frames, plus an occasional ping.
+ * A peer may send at most `controlFramesMax` control or empty frames within `controlFramePeriodMs`. The count restarts whenever headers or
+ * message data are sent or received. Normal clients send only a few control frames, plus an occasional ping.
  */
 const controlFramesMax = 1_000;
 const controlFramePeriodMs = 10_000;
@@ -85,15 +85,15 @@ export class ControlFrameLimiter {
     this.count = 0;
   }
 
-  /** Resets the count when a frame with message data arrives. */
+  /** Resets the count. Called when headers or message data are sent or received. */
   clear(): void {
     this.count = 0;
   }
 }
 
 /**
- * Limit on the unread data of all streams of a connection. Below this limit, the connection window is replenished as soon as data arrives,
- * so that an unread stream cannot block other streams. Above the limit, the window is not replenished until data is read.
+ * Limit on the total unread data in a connection's streams. Below this limit, the connection window is replenished as data arrives, so that
+ * a slow reader cannot block other streams. Above the limit, the window is not replenished until data is read.
  */
 const unreadBytesMax = 64 * 1024 * 1024;
 
@@ -102,7 +102,7 @@ export class ReceiveWindow {
   private readonly fullBytes: number;
   private readonly increaseWindow: (bytes: number) => void;
   private leftBytes: number;
-  /** Bytes received but not yet returned to the window. */
+  /** Bytes received but not yet credited back to the peer with WINDOW_UPDATE. */
   private receivedBytes = 0;
   private unreadBytes = 0;
 

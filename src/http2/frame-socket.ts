@@ -1,6 +1,6 @@
 /**
- * Reads and writes frames on a duplex socket. Pauses reading while the peer is not reading the output. Closes gracefully, so that the peer
- * receives the last frames.
+ * Reads and writes frames on a duplex socket. Applies backpressure: if the peer stops reading, this side also pauses reading. Closes
+ * gracefully, so that the peer receives the last frames.
  */
 
 import type { Duplex } from "node:stream";
@@ -14,7 +14,7 @@ export interface FrameSocketEvents {
   onRead(): void;
   /** Called on a protocol violation by the peer. Nothing more is read. */
   onProtocolError(error: ConnectionError): void;
-  /** Whether some written data is known not to have reached the peer yet. Checked before an ended socket is destroyed. */
+  /** Returns true if some written data has not reached the peer yet. An ended socket is not destroyed while this returns true. */
   hasUndeliveredData(): boolean;
   /** Called when written data has been flushed to the OS. */
   onWritten(): void;
@@ -31,7 +31,7 @@ export interface FrameSocketEvents {
 const unsentBytesMax = 1024 * 1024;
 /** Timeout for flushing the last frames. */
 const lastFramesMsMax = 30_000;
-/** Timeout for the peer to close the connection after the flush. */
+/** How long to wait for the peer to close the connection after the last frames are flushed. */
 const closeMsMax = 1_000;
 
 export class FrameSocket {
@@ -114,8 +114,8 @@ export class FrameSocket {
   }
 
   /**
-   * Destroys the socket, unless the peer is still receiving data. A closed socket responds to the peer's next WINDOW_UPDATE with a TCP
-   * reset. The peer would then lose the remaining data, even data that was already handed to the kernel.
+   * Destroys the socket, unless the peer is still receiving data. If the socket were closed too early, the peer's next WINDOW_UPDATE would
+   * trigger a TCP reset. The peer would then lose the remaining data, even data that was already handed to the kernel.
    */
   private destroyIfDrained(ms: number): void {
     if (this.events.hasUndeliveredData()) this.destroyIn(ms);

@@ -29,7 +29,10 @@ export class FrameReader {
   /** The received chunks of an incomplete frame. */
   private parts: Buffer[] = [];
   private partBytes = 0;
-  /** The remaining bytes of the chunk that completed the frame in `bytes`. They are parsed next. */
+  /**
+   * A received chunk can finish one frame and also contain later frames. This field holds those later bytes, which are parsed after
+   * `bytes`.
+   */
   private unparsedBytes: Buffer = emptyBuffer;
   /**
    * Number of bytes needed before parsing can continue. Chunks are joined only when that many bytes have arrived, so that each chunk is
@@ -100,7 +103,7 @@ export class FrameReader {
     return !this.awaitsPreface;
   }
 
-  /** Saves the bytes of an incomplete frame. If `unparsedBytes` has more bytes, continues parsing with those bytes. */
+  /** Saves the bytes of an incomplete frame. Then continues parsing with `unparsedBytes`, if that buffer is not empty. */
   private saveRemainder(wantedBytes: number): Frame | undefined {
     const { unparsedBytes } = this;
     const remaining = this.bytes.subarray(this.at);
@@ -119,7 +122,8 @@ export class FrameReader {
 export function unpadded({ flags, payload }: Frame): Buffer {
   if ((flags & flag.padded) === 0) return payload;
   const [padding] = payload;
-  if (padding === undefined) throw new ConnectionError(errorCode.frameSizeError, "padded frame has no pad length");
+  if (padding === undefined)
+    throw new ConnectionError(errorCode.frameSizeError, "frame has the PADDED flag but no Pad Length field");
   if (padding >= payload.length)
     throw new ConnectionError(errorCode.protocolError, "padding exceeds the frame payload");
   return payload.subarray(1, payload.length - padding);
@@ -133,12 +137,12 @@ const copiedBytesMax = 4_096;
 const slabBytes = 64 * 1024;
 
 /**
- * An append-only buffer into which all connections write frame headers and small payloads. A new buffer is allocated when this one is full.
+ * An append-only buffer for frame headers and small payloads, shared by all connections. A new buffer is allocated when this one is full.
  */
 let slab = Buffer.allocUnsafeSlow(slabBytes);
 let slabAt = 0;
 
-/** Writes frames to a socket, batching all frames written in the same tick. */
+/** Writes frames to a socket, batching all frames written in the same event-loop iteration. */
 export class FrameWriter {
   private readonly socket: Duplex;
   private readonly onFlushed: () => void;
@@ -181,7 +185,7 @@ export class FrameWriter {
     else this.append(payload);
   }
 
-  /** Writes unframed bytes: the client preface. */
+  /** Writes bytes without a frame header. Used for the client preface. */
   raw(bytes: Uint8Array): void {
     const at = this.reserve(bytes.length);
     slab.set(bytes, at);
@@ -287,7 +291,7 @@ function notifyAll(listeners: readonly SentCallback[], outcome: "sent" | "droppe
 
 const idMask = 0x7fffffff;
 
-/** Validates a PRIORITY frame, and returns an error code if the frame is invalid. Priorities are ignored, but must be valid. */
+/** Validates a PRIORITY frame, and returns an error code if the frame is invalid. The priority itself is ignored. */
 export function validatePriority({ streamId, payload }: Frame): number | undefined {
   if (streamId === 0) throw protocolError("PRIORITY with stream id 0");
   if (payload.length !== 5) return errorCode.frameSizeError;

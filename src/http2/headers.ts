@@ -98,8 +98,8 @@ export interface HeaderBlock {
 }
 
 /**
- * Maximum wire size of a header block. Each frame adds `frameCostBytes` to the size, which also limits the number of empty frames.
- * Legitimate blocks are at least ten times smaller than this limit.
+ * Maximum wire size of a header block. Each frame counts as an extra `frameCostBytes`, so a peer cannot send unlimited empty frames.
+ * Legitimate blocks are at most a tenth of this limit.
  */
 const blockBytesMax = 256 * 1024;
 const frameCostBytes = 64;
@@ -166,8 +166,8 @@ function truncatedPriorityError({ flags, payload }: Frame): ConnectionError {
  */
 const headerMemoryBytesMax = 64 * 1024 * 1024;
 /**
- * Maximum number of decoded bytes per byte on the wire. The shortest Huffman code encodes 8 bits in 5 (RFC 7541, appendix B). Strings that
- * refer to an HPACK table entry are shared, and need no extra memory.
+ * Maximum number of decoded bytes per byte on the wire. The shortest Huffman code represents a byte with 5 bits (RFC 7541, appendix B).
+ * Strings that come from an HPACK table are shared with the table, and need no extra memory.
  */
 const bytesPerWireByte = 8 / 5;
 /** Memory overhead of each name or value string. */

@@ -48,7 +48,7 @@ export const clientPreface = Buffer.from("PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n");
 export const frameHeaderBytes = 9;
 /** The default maximum size of a frame payload. This implementation never negotiates a larger size. */
 export const framePayloadBytes = 16_384;
-/** The maximum flow-control window and stream id. */
+/** The maximum value of both a flow-control window and a stream id. */
 export const int31Max = 2 ** 31 - 1;
 /** The initial flow-control window of a connection and its streams. */
 export const windowBytesDefault = 65_535;
@@ -106,6 +106,6 @@ function validateSetting([id, value]: Setting): Setting {
   }
   const isValid =
     (id !== setting.enablePush || value <= 1) && (id !== setting.maxFrameSize || (value >= 16_384 && value < 2 ** 24));
-  if (!isValid) throw new ConnectionError(errorCode.protocolError, `invalid value ${value} for setting ${id}`);
+  if (!isValid) throw new ConnectionError(errorCode.protocolError, `invalid value ${value} for HTTP/2 setting ${id}`);
   return [id, value];
 }

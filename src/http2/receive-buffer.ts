@@ -8,13 +8,13 @@ import { framePayloadBytes } from "./protocol.js";
 
 const emptyBuffer = Buffer.alloc(0);
 /**
- * Limits preallocation. Memory for a message's announced length is allocated only if that length is at most this multiple of the bytes
- * received. Otherwise a sender could force a large allocation just by announcing a large message.
+ * Limits preallocation. A message's header announces its length, but memory for the whole message is allocated only after 1/8 of it has
+ * arrived. Otherwise a sender could force a large allocation just by announcing a large message.
  */
 const announcedFactorMax = 8;
 
 export class ReceiveBuffer {
-  /** The buffered bytes. This is a view of either the last chunk passed to `add` or `memory`. */
+  /** The buffered bytes: a view of `memory`, or of the last chunk passed to `add` if that chunk has not been copied. */
   private contents: Buffer = emptyBuffer;
   private memory: Buffer | undefined;
   /** The end offset of the contents in `memory`. */
@@ -77,7 +77,7 @@ export class ReceiveBuffer {
 /**
  * Returns the capacity to allocate. By default this is twice the needed size, so that each byte is copied about once.
  *
- * If the announced length is within `announcedFactorMax` times the needed size, allocates the announced length instead. That avoids
+ * If the announced length is at most `announcedFactorMax` times the needed size, returns enough for the whole message instead. That avoids
  * intermediate buffers, which are costly: V8 runs a full garbage collection for every few dozen megabytes of buffers. Some extra space is
  * added, because the last frame of a message may also contain the start of the next message.
  */

@@ -34,7 +34,7 @@ export class ServerConnection extends Connection {
   /** Cache of the last parsed headers. Most requests on a connection have the same fields. */
   private lastFields: readonly string[] | undefined;
   private lastHead: ParsedHeaders | undefined;
-  /** Streams with higher ids are not served. */
+  /** Streams with an id above this value are ignored. The value is lowered during a graceful shutdown. */
   private lastServedId = int31Max;
   private closeTimer: NodeJS.Timeout | undefined;
 
@@ -81,7 +81,10 @@ export class ServerConnection extends Connection {
     return streamId % 2 === 0 || (streamId > this.closedStreams.lastId && !this.closedStreams.wasReset(streamId));
   }
 
-  /** Some clients reset streams that they never opened, when a call is cancelled before it starts. */
+  /**
+   * Accepts a reset of any client stream id, even an unopened one. Some clients send such a reset when a call is cancelled before it
+   * starts.
+   */
   protected override mayBeReset(streamId: number): boolean {
     return streamId % 2 === 1;
   }
@@ -110,7 +113,7 @@ export class ServerConnection extends Connection {
   }
 
   protected override handleGoAway(): void {
-    // A server opens no streams that the client could refuse.
+    // Nothing to do: GOAWAY from a client only affects streams that the server opened, and this server opens none.
   }
 
   protected override endIfDone(): void {
@@ -122,7 +125,7 @@ export class ServerConnection extends Connection {
     super.failStreams(reason);
   }
 
-  /** Reports new requests, except for requests that the client has already cancelled. */
+  /** Calls `onRequest` for each new request, unless the client has already cancelled the request. */
   protected override notifyListeners(): void {
     const { newRequests } = this;
     this.newRequests = [];

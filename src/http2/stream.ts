@@ -62,8 +62,8 @@ interface Chunk {
 /** `write` returns false once this many bytes are buffered. */
 const waitingBytesMax = 16 * 1024;
 /**
- * Maximum bytes read between two WINDOW_UPDATE frames. On a slow link, these frames may be the sender's only sign of progress for a long
- * time.
+ * Maximum bytes read between two WINDOW_UPDATE frames. The limit keeps updates frequent, because on a slow link they may be the sender's
+ * only sign of progress.
  */
 const windowUpdateBytesMax = 64 * 1024;
 const emptyPayload = new Uint8Array();
@@ -95,7 +95,7 @@ export class Stream {
   private receiving: "open" | "unwanted" | "ended" = "open";
   private receiveWindowBytes: number;
   private readonly received = new UnreadData();
-  /** Bytes read but not yet returned to the window. */
+  /** Bytes read but not yet credited back to the peer with WINDOW_UPDATE. */
   private readBytes = 0;
   /** Bytes still expected, if the peer sent `content-length`. */
   private announcedBytes: number | undefined;
@@ -126,7 +126,7 @@ export class Stream {
     return this.resetBy;
   }
 
-  /** Whether the peer certainly did not process the request, because the request was never sent or was refused. */
+  /** True if the peer is known not to have processed the request: the request was never sent, or was refused. */
   get isUnprocessed(): boolean {
     return this.id === 0 || this.wasRefused;
   }
@@ -191,7 +191,7 @@ export class Stream {
     return false;
   }
 
-  /** Ends this side after the buffered data, with optional trailers. */
+  /** Ends this side of the stream once the buffered data is sent, optionally with trailers. */
   end(trailers?: readonly string[]): void {
     if (this.isOver || this.sending !== "open") return;
     this.trailers = trailers;
@@ -213,7 +213,7 @@ export class Stream {
     this.replenishWindow(this.dropReceived());
   }
 
-  /** Makes the stream reset as soon as this side has ended. By default, the peer gets some time to end its own side first. */
+  /** Resets the stream as soon as this side finishes sending. Without this call, the peer gets some time to finish its request. */
   refuseRest(): void {
     this.refusesRest = true;
   }
@@ -318,8 +318,8 @@ export class Stream {
   }
 
   /**
-   * Handles RST_STREAM. NO_ERROR after a complete response is not a failure: it only means that the server does not need the rest of the
-   * request.
+   * Handles RST_STREAM. A reset with NO_ERROR after a complete response is not a failure. It only means that the server does not need the
+   * rest of the request.
    */
   receiveReset(code: number): void {
     this.resetBy = code;
@@ -421,7 +421,7 @@ export class Stream {
     for (const { sent } of this.chunks.splice(0)) sent?.("dropped");
   }
 
-  /** Returns bytes to the receive window. Batches WINDOW_UPDATE frames instead of sending one per DATA frame. */
+  /** Credits `bytes` back to the receive window. Batches the credits, to avoid sending a WINDOW_UPDATE for each DATA frame. */
   private replenishWindow(bytes: number): void {
     this.readBytes += bytes;
     const enoughBytes = Math.min(this.host.streamWindowBytes / 2, windowUpdateBytesMax);

@@ -72,7 +72,7 @@ export async function resolveTargets(values: CommonValues, logger: Logger): Prom
   };
   const accept = values["insecure-discovery"] ? "all" : "tls";
   const endpoints = await discover(domain, { service, accept, resolveSrv }).catch((cause: Error) => {
-    const hint = accept === "tls" ? "; use --insecure-discovery to accept members without TLS" : "";
+    const hint = accept === "tls" ? "; add --insecure-discovery to allow non-TLS endpoints" : "";
     throw new StartRefused(`${cause.message}${hint}`, { cause });
   });
   logger.info("discovered cluster from SRV", { "srv-server": domain, endpoints });
@@ -83,7 +83,8 @@ export async function resolveTargets(values: CommonValues, logger: Logger): Prom
 }
 
 /**
- * Rejects endpoints whose password contains a comma. The list is split at commas, so parts of the password would be logged as endpoints.
+ * Rejects endpoints whose password contains a comma. `--endpoints` is split at commas, so parts of such a password would be logged as
+ * endpoints.
  */
 function refuseSplitPasswords(endpoints: readonly string[]): void {
   const parts = endpoints.join(",").split(",");
@@ -94,7 +95,8 @@ function refuseSplitPasswords(endpoints: readonly string[]): void {
     : /^unixs?:|^(https?:\/\/)?(\[[^\]]*\]|[^:/]*)(:\d+)?(\/|$)/i;
   if (before.every((endpoint) => complete.test(endpoint))) return;
   throw new StartRefused(
-    "invalid --endpoints: an endpoint is not host:port, or a password contains a comma; remove user and password, which are not used",
+    "invalid --endpoints: an endpoint is not host:port, or a password contains a comma. " +
+      "Remove any user name and password from the endpoints; the proxy ignores them",
   );
 }
 

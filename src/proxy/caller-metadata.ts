@@ -6,8 +6,8 @@ import type { CallContext } from "../server/api/types.js";
 export type Metadata = Readonly<Record<string, string>>;
 
 /**
- * A user, identified by auth token. To keep users apart, shared or cached data must either have `id` in its key, or be authorized
- * separately for each user.
+ * A user, identified by auth token. One user must never receive another user's data. Code that caches or shares data must either include
+ * `id` in its lookup key, or check each user's permissions separately.
  */
 export interface Caller {
   readonly id: string;
@@ -23,7 +23,7 @@ export function getCaller(context: CallContext): Caller {
   return { id: JSON.stringify(metadata), metadata };
 }
 
-/** Returns the metadata to forward with a call that is not coalesced. */
+/** Returns the metadata to forward to a member when a call is forwarded on its own, without coalescing. */
 export function getForwardableMetadata(context: CallContext): Metadata {
   return pickMetadata(context, forwardedKeys);
 }
@@ -32,8 +32,8 @@ export function getForwardableMetadata(context: CallContext): Metadata {
 const noMetadata: Metadata = {};
 
 /**
- * Returns the metadata with the given keys. Characters that are invalid in a header are replaced with "?". No valid token contains "?", so
- * the member still rejects an invalid token.
+ * Returns the metadata with the given keys. Characters that are invalid in a header are replaced with "?". The replacement cannot make an
+ * invalid token valid, because no valid token contains "?".
  */
 function pickMetadata({ metadata }: CallContext, keys: readonly string[]): Metadata {
   const entries = keys.flatMap((key) => {
@@ -61,7 +61,7 @@ export function isFromLearner({ message }: Error): boolean {
   return message === status.NotSupportedForLearner.message;
 }
 
-/** Returns an UNAVAILABLE error, which makes a client reopen its stream. */
+/** Returns an UNAVAILABLE error. Clients react to this code by reopening their stream. */
 export function unavailable(why: string): WireError {
   return new WireError({ code: Code.UNAVAILABLE, message: `litecd grpc-proxy: ${why}` });
 }

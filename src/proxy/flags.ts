@@ -13,9 +13,9 @@ import {
 
 const commonFlags = {
   "discovery-srv": text("domain to query for the members' SRV records"),
-  "discovery-srv-name": text("service name suffix of the SRV records"),
+  "discovery-srv-name": text("suffix to add to the service name when querying SRV records"),
   endpoints: list("comma-separated member endpoints", ["127.0.0.1:2379"]),
-  "insecure-discovery": boolean("accept members without TLS from SRV records"),
+  "insecure-discovery": boolean("allow non-TLS endpoints in SRV records"),
   "listen-addr": text("address to listen on for clients", { initial: "127.0.0.1:23790" }),
 } as const satisfies FlagTable;
 
@@ -27,7 +27,7 @@ export const gatewayFlags = {
 
 export const grpcProxyFlags = {
   ...commonFlags,
-  "advertise-client-url": text("address to advertise in the member list; empty to return the cluster's own list", {
+  "advertise-client-url": text("proxy address to return in member lists; if empty, return the cluster's members", {
     initial: "127.0.0.1:23790",
   }),
   "auto-tls": boolean("serve TLS with a generated certificate"),
@@ -47,7 +47,7 @@ export const grpcProxyFlags = {
   "experimental-enable-grpc-logging": boolean("log every gRPC call, without its messages"),
   "experimental-leasing-prefix": text("not supported: the proxy fails to start if this is set"),
   "experimental-serializable-ordering": boolean(
-    "never serve a serializable read at an older revision than an earlier response",
+    "never return a serializable read that is older than a previous response",
   ),
   "grpc-keepalive-interval": duration("interval between keepalive pings to a client; 0 to disable", 7_200n),
   "grpc-keepalive-min-time": duration("minimum interval between a client's keepalive pings", 5n),
@@ -64,8 +64,8 @@ export const grpcProxyFlags = {
   "max-send-bytes": integer("maximum size in bytes of a request to a member", { initial: 1_572_864n }),
   "metrics-addr": text("additional address for metrics and health, as http://host:port"),
   namespace: text("prefix to add to all client keys"),
-  "permit-without-stream": boolean("no effect: members are probed every second, with or without active calls"),
-  "resolver-prefix": text("key prefix under which proxies register, to appear in the member list"),
+  "permit-without-stream": boolean("ignored: the proxy always probes members every second"),
+  "resolver-prefix": text("key prefix where proxies register; member lists then return the registered proxies"),
   "resolver-ttl": integer("TTL in seconds of the proxy's registration"),
   "self-signed-cert-validity": integer("validity in years of the --auto-tls certificate", {
     initial: 1n,
@@ -73,7 +73,7 @@ export const grpcProxyFlags = {
   }),
   "tls-max-version": text("maximum TLS version for clients: TLS1.2 or TLS1.3"),
   "tls-min-version": text("minimum TLS version for clients: TLS1.2 or TLS1.3", { initial: "TLS1.2" }),
-  "trusted-ca-file": text("CA bundle for verifying client certificates, which are then required"),
+  "trusted-ca-file": text("CA bundle for verifying clients; if set, clients must present a certificate"),
 } as const satisfies FlagTable;
 
 export type CommonValues = FlagValues<typeof commonFlags>;

@@ -33,7 +33,7 @@ export interface ProxyParts {
   readonly cache: Cache;
   readonly renewals: Renewals;
   readonly watch: ReturnType<typeof createWatch>;
-  /** Empty if there is no namespace. */
+  /** The key prefix from `--namespace`, or empty if there is none. */
   readonly namespace: Uint8Array;
   /** Whether a serializable read must be at least as recent as every earlier response of the proxy. */
   readonly keepsOrder: boolean;
@@ -62,15 +62,16 @@ export function proxyMethods(parts: ProxyParts): ReadonlyMap<string, Method> {
   const { watch, renewals, listed, members } = parts;
   const forwarder = new Forwarder(parts);
   const own = [
-    // `watch` serves as both the plain handler and the pre-encoded handler, because it always yields encoded events.
+    // `watch` is passed twice: as the regular handler, and as the handler that yields already encoded responses. It always encodes its
+    // events itself.
     duplex(watchMethod, watch as never, watch),
     duplex(lease.leaseKeepAlive, (requests, context) => renewals.serve(requests, context)),
     ...(listed === undefined
       ? []
       : [
           unary(cluster.memberList, async (_, context) => {
-            // A request from another proxy is a health probe. The probe must fail if calls through this proxy would loop back to that
-            // proxy, or would reach no member.
+            // When another proxy calls MemberList, the call is a health probe. The probe must fail if this proxy cannot reach a member, or
+            // would forward calls back to the calling proxy.
             if (isFromProxy(context))
               await members.checkRoute({ metadata: forwardedMetadata(context), signal: context.signal });
             return { header: members.header ?? rpc.ResponseHeader.create(), members: listed() };
@@ -82,7 +83,7 @@ export function proxyMethods(parts: ProxyParts): ReadonlyMap<string, Method> {
 
 /** Methods whose streams can each have megabytes in flight. */
 const largeStreamMethods = new Set([kv.rangeStream.path, maintenance.snapshot.path]);
-/** Methods that invalidate the whole cache, because they change permissions or write keys that their request does not name. */
+/** Methods that invalidate the whole cache. They either change permissions, or write keys that cannot be determined from the request. */
 const invalidatesWholeCache =
   /\/(LeaseRevoke|Lock|Unlock|Campaign|Proclaim|Resign|Auth(Enable|Disable)|(User|Role)(Delete|ChangePassword|Revoke\w+))$/;
 
@@ -111,8 +112,8 @@ class Forwarder {
       const request = decode(rpc.RangeRequest, bytes);
       if (!request.serializable) {
         const response = await this.forward(route, bytes, context);
-        // Wait for watches that are being resumed. A client-side cache compares this response's revision with its watch, so after a restore
-        // the watch must fail before the response arrives.
+        // Hold the response until upstream watches have resumed. A client-side cache compares this response's revision with the revision of
+        // its own watch. If the cluster was restored from a backup, that watch must fail before the client sees this response.
         if (feeds.isResuming) await feeds.resumed(context.signal);
         return response;
       }
@@ -150,7 +151,8 @@ class Forwarder {
     if (response.revision >= highestRevision) return response;
     await this.parts.members.catchUp(context.signal);
     const retried = await this.forward(route, request, context);
-    // If the member is still behind, the store was restored from a backup. Accept the lower revision from now on.
+    // The member has caught up, so a lower revision means that the cluster was restored from a backup. Accept the lower revision from now
+    // on.
     if (retried.revision < highestRevision) this.highestRevision = retried.revision;
     return retried;
   }
@@ -213,7 +215,7 @@ function identity(bytes: Uint8Array): Uint8Array {
   return bytes;
 }
 
-/** Decodes a request. A malformed request is rejected with the same error as on a member. */
+/** Decodes a request. If the request is malformed, throws the same error that a member would return. */
 function decode<Message>(codec: Codec<Message>, bytes: Uint8Array): Message {
   try {
     return decodeMessage(codec, bytes);

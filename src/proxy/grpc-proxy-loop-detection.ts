@@ -1,7 +1,6 @@
 /**
  * Loop detection for the gRPC proxy. Each proxy adds its own random id to a header of the requests that it forwards. A proxy rejects any
- * request that already carries its id. This method detects a loop under any host name or address, and through TCP gateways and load
- * balancers.
+ * request that already carries its id. This works regardless of host names and addresses, and through TCP gateways and load balancers.
  */
 import { randomUUID } from "node:crypto";
 import type { CallContext } from "../server/api/types.js";

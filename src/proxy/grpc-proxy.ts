@@ -68,7 +68,8 @@ export async function startGrpcProxy(given: GrpcProxyValues, environment: ProxyE
   ports.serve();
   if (values["resolver-prefix"] !== "") {
     const { namespace, "resolver-prefix": prefix, "resolver-ttl": ttl } = values;
-    // The registry's client must not connect through this proxy, which would add the namespace a second time.
+    // The registry's client must not connect through this proxy. The registry's prefix already includes the namespace, and the proxy would
+    // add the namespace again.
     const direct = namespace === "" ? endpoints : await members.endpointsWithoutLoops();
     const client = { endpoints: direct, ...(settings.tls === undefined ? {} : { tls: settings.tls }) };
     registry = new ProxyRegistry({ client, prefix: namespace + prefix, ttl: Number(ttl), address: advertised, logger });
@@ -104,7 +105,8 @@ function validateFlags(values: GrpcProxyValues): void {
     [(values.cert === "") !== (values.key === ""), "--cert and --key must both be given, or neither"],
     [
       values["experimental-leasing-prefix"] !== "",
-      "--experimental-leasing-prefix is not supported: remove it; linearizable reads go to a member, and serializable reads are cached",
+      "--experimental-leasing-prefix is not supported: remove the flag. " +
+        "The proxy forwards linearizable reads to a member and caches serializable reads",
     ],
   ];
   const [, problem] = problems.find(([isWrong]) => isWrong) ?? [];
@@ -116,7 +118,7 @@ async function createClientTls(values: GrpcProxyValues, logger: Logger): Promise
   const scheme = isSecure(values) ? "https" : "http";
   const same = ["auto-tls", "cert-file", "key-file", "client-crl-file", "trusted-ca-file", "data-dir"] as const;
   const versions = ["self-signed-cert-validity", "tls-min-version", "tls-max-version"] as const;
-  // A generated certificate must cover the hosts of these URLs.
+  // With `--auto-tls`, the generated certificate must be valid for the hosts in these URLs.
   const urls = [values["listen-addr"], values["advertise-client-url"].replace(/^\w+:\/\//, "")]
     .filter((address) => (parseAddress(address)?.host ?? "") !== "")
     .map((address) => `${scheme}://${address}`);
@@ -194,7 +196,7 @@ function createComponents(values: GrpcProxyValues, members: Members, metrics: Me
     sharedEvents,
     enter: (request) => (hasNoNamespace ? request : prefixWatch(request, namespace)),
   });
-  // etcd exports the corresponding metrics as gauges, despite their `_total` suffix.
+  // These metrics are gauges to match etcd, even though some names end in `_total`.
   const gauge = (name: string, help: string, read: () => number): void =>
     metrics.add({
       name,
@@ -217,7 +219,7 @@ function createComponents(values: GrpcProxyValues, members: Members, metrics: Me
     "Memory used by events buffered for watchers.",
     () => feeds.bufferedBytes,
   );
-  gauge("litecd_grpc_proxy_watch_bytes", "Memory used by watches, as counted for the per-connection limit.", () =>
+  gauge("litecd_grpc_proxy_watch_bytes", "Memory used by watches that counts toward the per-connection limit.", () =>
     [...memoryByConnection.values()].reduce((sum, { bytes }) => sum + bytes, 0),
   );
   const help = "Events delivered to additional watchers from a shared upstream watch.";

@@ -68,8 +68,8 @@ async function ownMetrics(metrics: Metrics): Promise<Reply> {
 }
 
 /**
- * Returns the member's metrics plus this proxy's own metrics. If the upstream endpoint is another proxy, its proxy metrics are removed,
- * because metric names must be unique.
+ * Returns the member's metrics plus this proxy's own metrics. If the upstream endpoint is another proxy, that proxy's `*_grpc_proxy_*`
+ * metrics are removed, to avoid duplicate names.
  */
 async function memberMetrics({ members, tls, metrics }: HttpHandlerOptions): Promise<Reply> {
   const { endpoint } = members;

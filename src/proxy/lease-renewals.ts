@@ -1,7 +1,7 @@
 /**
  * Multiplexes the lease renewals of all clients over one upstream stream per auth token, and coalesces concurrent renewals of the same
- * lease. A client only gets the response to a renewal that was sent after the client's own request. The client therefore never
- * overestimates the remaining TTL.
+ * lease. A client never shares a renewal that was sent before its own request, because the client would then overestimate the remaining
+ * TTL.
  */
 import type { LeaseKeepAliveRequest, LeaseKeepAliveResponse } from "../../proto/gen/etcd/rpc.js";
 import { after, type Timer } from "../base/timers.js";
@@ -75,8 +75,8 @@ export class Renewals {
   }
 
   /**
-   * Renews a lease. Renewals are idempotent, so a transient error is retried once. A rejection ends the whole upstream stream, so a renewal
-   * is also retried if the member rejected an earlier renewal on that stream.
+   * Renews a lease. Renewals are idempotent, so a transient error is retried once. When a member rejects one renewal, it closes the whole
+   * upstream stream. The renewals that were queued behind the rejected renewal are then retried on a new stream.
    */
   private async renew(caller: Caller, id: bigint): Promise<LeaseKeepAliveResponse> {
     for (let transientFailures = 0; ; ) {

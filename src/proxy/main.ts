@@ -84,8 +84,8 @@ function withoutCredentials(word: string): string {
 }
 
 /**
- * Returns a usage error message without secrets. The parser's errors quote the command line, so this function parses the masked arguments
- * again and uses that error.
+ * Returns a usage error message without secrets. The parser's errors quote the command line, which may contain passwords. This function
+ * masks the arguments, parses them again, and returns the resulting error message.
  */
 function usageError(error: InputError, name: ProgramName, words: readonly string[]): string {
   try {
@@ -94,7 +94,7 @@ function usageError(error: InputError, name: ProgramName, words: readonly string
     if (!(maskedError instanceof InputError)) throw maskedError;
     return maskedError.message;
   }
-  // The masked arguments are valid, so the error was in the masked part, such as a quote in a password.
+  // The masked arguments parse successfully, so the invalid text was in a masked part, such as a quote in a password. Hide the whole value.
   return error.message.replace(/^invalid argument ".*" for "-/s, 'invalid argument "***" for "-');
 }
 

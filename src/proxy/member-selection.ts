@@ -1,6 +1,6 @@
 /**
  * Tracks the health of the members behind a proxy, and selects the member that receives calls. All calls go to one member while that member
- * is healthy. As with a direct connection, clients then do not see revisions go backwards.
+ * is healthy. This keeps clients from seeing revisions go backwards, just as a direct connection would.
  */
 import { randomInt } from "node:crypto";
 import {
@@ -61,8 +61,8 @@ type State = (typeof states)[number];
 export const callsMax = 1_000;
 const probe = { intervalMs: 1_000, unhealthyIntervalMs: 250, timeoutMs: 2_000 };
 /**
- * How long a member may be unhealthy before its calls are aborted. This applies only if another member is healthy. The time is longer than
- * an election.
+ * How long a member may be unhealthy before its calls are aborted. Calls are aborted only if another member is healthy. The value is longer
+ * than a leader election takes.
  */
 const unhealthyMsMax = 3_000;
 /** Maximum wait for a usable member. */
@@ -70,7 +70,7 @@ const waitMs = 5_000;
 /** A request with an auth token counts as stalled if a healthy member has not responded within `msMax`. */
 const stall = { msMax: 5_000, pollMs: 250 };
 
-/** etcd's Go client matches this text to conclude that a write was not sent. */
+/** The error for a request that was never sent. etcd's Go client matches this exact text to decide that a write is safe to retry. */
 const noConnection = { code: Code.UNAVAILABLE, message: "there is no connection available" };
 
 interface PooledConnection {
@@ -188,8 +188,8 @@ export class Members {
   }
 
   /**
-   * False only if the members report that there is no leader. Unreachable members do not count, because clients give up on a "no leader"
-   * error but retry on a connection error.
+   * Returns false only if a member reports that there is no leader, and no member is healthy or a learner. If all members are unreachable,
+   * returns true, because clients give up on a "no leader" error but retry on a connection error.
    */
   mayHaveLeader(): boolean {
     const has = (wanted: State): boolean => this.all.some(({ state }) => state === wanted);
@@ -197,8 +197,8 @@ export class Members {
   }
 
   /**
-   * Registers a listener that is called after each probe once no member has been reachable for `unhealthyMsMax`. Returns a function that
-   * removes the listener.
+   * Registers a listener for outages. Once all members have been unreachable for `unhealthyMsMax`, the listener is called after every
+   * probe. Returns a function that removes the listener.
    */
   onAllUnreachable(listener: () => void): () => void {
     this.allUnreachableListeners.add(listener);
@@ -206,10 +206,11 @@ export class Members {
   }
 
   /**
-   * Starts a timer that detects a stalled request. Returns a function that stops the timer, which the caller calls when the response
-   * arrives. Calls `listener` if the member has been healthy for `stall.msMax` without responding.
+   * Starts a timer that detects a stalled request with an auth token. Calls `listener` if the selected member has been healthy for
+   * `stall.msMax` without responding. Returns a function that stops the timer; call it when the response arrives.
    *
-   * After a restore, etcd blocks every request whose simple token is newer than the backup. Only the client can get a new token.
+   * Requests can stall after a restore from a backup: etcd blocks every request whose simple token was issued after the backup. The proxy
+   * cannot recover by itself, because only the client can get a new token.
    */
   onStalled({ metadata }: Caller, listener: () => void): () => void {
     if (Object.keys(metadata).length === 0) return () => {};
@@ -225,9 +226,9 @@ export class Members {
 
   /** Forwards a unary call. Rejects with a WireError. A request is retried only if it was definitely not sent. */
   async unary<Req, Res>(method: Method<Req, Res>, request: Req, callOptions: ForwardOptions): Promise<Res> {
-    // If no member is reachable, fail with "no leader", which every client treats as proof that a write was not applied. Authenticate is an
-    // exception. etcd's Go client logs in before it reopens a stream, and a "no leader" error at that point would end the stream
-    // permanently.
+    // If the client requires a leader and no member is reachable, fail with "no leader". Every client treats that error as proof that a
+    // write was not applied. Authenticate is an exception. etcd's Go client logs in before it reopens a stream, and a "no leader" error at
+    // that point would end the stream permanently.
     const failsAsLeaderless =
       callOptions.metadata["hasleader"] === "true" && method.path !== authMethods.authenticate.path;
     if (failsAsLeaderless && this.select() === undefined) throw new WireError(status.NoLeader);
@@ -274,7 +275,10 @@ export class Members {
     });
   }
 
-  /** Like {@link duplex}, for a watch stream whose progress notifications are reliable with any member version. */
+  /**
+   * Like {@link duplex}, but opens a watch stream. The stream is wrapped in `CheckedProgress`, because some member versions send unreliable
+   * progress notifications.
+   */
   watch(callOptions: ForwardOptions): Promise<Duplex<WatchRequest, WatchResponse>> {
     return this.attempt(callOptions, async ({ connection }, release) => {
       const stream = connection.duplex(unpooledWatch, { ...callOptions, deadlineMs: undefined });
@@ -368,13 +372,16 @@ export class Members {
     }
   }
 
-  /** Probes a member with MemberList. This call is served from memory, and is rejected by a learner or a member without a leader. */
+  /**
+   * Probes a member with MemberList. The call is cheap because it is served from memory. Learners and members without a leader reject the
+   * call, which reveals their state.
+   */
   private async probe(member: Member, occasion?: "first"): Promise<void> {
     const { signal } = member.gone;
     try {
       const list = await member.list({ metadata: withLeader, signal }).catch(async (error: unknown) => {
-        // Check for a loop separately. A proxy reports "no leader" before it checks for a loop, so two proxies that point at each other
-        // would keep reporting "no leader" forever.
+        // After a "no leader" error, check for a loop with a second request. A proxy reports "no leader" before it checks for a loop, so
+        // two proxies that point at each other would otherwise never detect the loop.
         throw (stateFromProbeError(error) === "leaderless" ? await this.loopError(member) : undefined) ?? error;
       });
       this.header = list.header;
@@ -399,8 +406,8 @@ export class Members {
   }
 
   /**
-   * Logs an error if two endpoints belong to separately bootstrapped clusters. The check runs when two endpoints report the same member id,
-   * which can also just mean that one member has two addresses.
+   * Logs an error if two endpoints belong to separately bootstrapped clusters. The check runs when two endpoints report the same member id.
+   * A matching id alone is not proof, because one member can have two addresses.
    */
   private reportSeparateStores(member: Member, id: bigint | undefined): void {
     member.id = id;
@@ -432,10 +439,11 @@ export class Members {
 
   /**
    * Updates the endpoints from the member list. A cluster may advertise addresses that are unreachable from this proxy, or the proxy's own
-   * address. Some endpoints are therefore retained even if they are not in the member list:
+   * address. To avoid losing access to the cluster, an endpoint that is not in the member list is retained in two cases:
    *
-   * - Any endpoint, while it is healthy.
-   * - A configured endpoint, while no listed endpoint is healthy or a listed endpoint leads back to this proxy.
+   * - The endpoint is healthy.
+   * - The endpoint was configured at startup, and the member list is unusable: none of its endpoints is healthy, or one leads back to this
+   *   proxy.
    */
   private sync({ members }: MemberListResponse): void {
     const { endpoints, syncMs, settings, logger } = this.options;
@@ -480,8 +488,8 @@ const unpooledWatch: typeof streamMethods.watch = {
 };
 
 /**
- * Returns the member state that a probe error implies. An auth error means "healthy", because the member checks for learner status and for
- * a leader first.
+ * Returns the member state that a probe error implies. An auth error means "healthy", because a learner or a member without a leader would
+ * have rejected the probe before checking auth.
  */
 function stateFromProbeError(error: unknown): State {
   if (!(error instanceof TransportError)) return "unreachable";

@@ -10,16 +10,16 @@ import { toShape } from "./upstream-watch.js";
 import { type Feeds, Subscription } from "./watch-coalescing.js";
 
 /**
- * Cache TTL. Revoking a permission or expiring a token causes no watch event, so a user can still get a cached response for up to this
- * long.
+ * Cache TTL. No watch event occurs when a permission is revoked or a token expires, so the user can still get cached responses for up to
+ * this long afterwards.
  */
 const ageMsMax = 5_000;
 const entriesMax = 2_048;
 const bytesMax = 64 << 20;
 const requestBytesMax = 4 << 10;
 /**
- * Number of repeated reads needed before a response is cached. Each read must follow the previous read within the TTL. The threshold exists
- * because every cache entry needs a watch on a member.
+ * Bounds on how many times a request must be read before its response is cached. The count restarts if two reads are more than the TTL
+ * apart. One-off reads are not cached, because every cache entry needs a watch on a member.
  */
 const readsNeeded = { min: 2, max: 64 };
 
@@ -29,11 +29,11 @@ export interface EncodedResponse {
   readonly revision: number;
 }
 
-/** Statistics on the recent reads with one request, used to decide whether to cache the response. */
+/** Statistics on how often one request is repeated, used to decide whether to cache its response. */
 interface ReadStats {
   lastMs: number;
   reads: number;
-  /** The number of reads needed to cache the response. Doubles whenever the entry is dropped without having had a hit. */
+  /** The number of reads needed to cache the response. Doubles whenever the cached response is dropped before its first hit. */
   readsNeeded: number;
 }
 
@@ -84,8 +84,8 @@ export class Cache {
     }
     this.misses += 1;
     if (known?.cached !== undefined) this.drop(key);
-    // If the cache is full, skip caching instead of evicting. In a scan over more keys than fit, eviction would remove every entry before
-    // its first hit.
+    // If the cache is full, skip caching instead of evicting. If a client cycled through more keys than the cache can hold, eviction would
+    // remove every entry before its first hit.
     if (this.entries.has(key) || demand.reads < demand.readsNeeded || this.entries.size >= entriesMax) return load();
     // Add the entry before the read, so that a concurrent write can invalidate the entry.
     const entry: Entry = { interval: rangeToInterval(request.key, request.rangeEnd), demand, hasHit: false };
@@ -130,7 +130,7 @@ export class Cache {
     return demand;
   }
 
-  /** Caches a response, and watches its range with the caller's token. A user who may read a range may also watch the range. */
+  /** Caches a response, and watches its range with the caller's token. Read permission on a range is enough to watch the range. */
   private store(key: string, entry: Entry, { request, caller }: Read, response: EncodedResponse): void {
     const onUpdate = (): void => {
       const subscription = entry.cached?.subscription;

@@ -1,6 +1,6 @@
 /**
- * Coalesces concurrent identical requests, so that their callers share one run of the work. A caller never gets the result of a run that
- * started before the caller's request.
+ * Coalesces concurrent identical requests, so that one execution (a "run") serves several callers. A caller never gets the result of a run
+ * that started before the caller's request.
  */
 
 interface Run<Result> {

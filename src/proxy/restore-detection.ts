@@ -1,9 +1,10 @@
 /**
  * Detects that the cluster behind the proxy was restored from a backup. The SDK checks for a restore whenever its watch stream breaks
- * (client/watch/restore-detection.ts). When the proxy resumes an upstream watch, its clients see no break, so the proxy must run the same
- * check. If the proxy cannot rule out a restore, it ends the client's stream.
+ * (client/watch/restore-detection.ts). Clients of the proxy do not notice when an upstream watch breaks and resumes, so the proxy must run
+ * the same check for them. If the proxy cannot rule out a restore, it ends the client's stream.
  *
- * A `Lineage` holds samples of the store's history as seen by one feed, which is one upstream watch on a member.
+ * A feed is one upstream watch on a member. Its `Lineage` holds samples of the history that the feed has seen, such as a key's value at a
+ * revision. If the cluster no longer matches a sample, the cluster was restored.
  */
 import { Event_EventType } from "../../proto/gen/etcd/kv.js";
 import { RangeRequest, type RangeResponse, type WatchResponse } from "../../proto/gen/etcd/rpc.js";
@@ -18,7 +19,7 @@ import type { ForwardOptions, Members } from "./member-selection.js";
 /** Maximum number of keys scanned to find the newest key of a range. */
 const sampleKeysMax = 1_000n;
 const sampleMsMax = 10_000;
-/** A proxy can have thousands of these samples, so they retain only short values and never whole messages. */
+/** Size limits for samples. A proxy can have thousands of samples, so a sample retains only a short value and never a whole message. */
 const retention = { valueBytesMax: 64, messageBytesMax: 0 };
 
 const historyReplacedReason = "the cluster's history has changed, which can happen after a restore from a backup";
@@ -28,11 +29,11 @@ export class Lineage {
   private clusterId = 0n;
   private isSampling = false;
   private isSampled = false;
-  /** True if the samples may be incomplete: clients may have read a put in the range that is newer than any put in `past`. */
+  /** True if the samples may be incomplete: clients may have read a key that was written later than every put recorded in `past`. */
   private isPartial = false;
   private hasPut = false;
 
-  /** Records a member's response. Must be called before the namespace is removed from its keys. */
+  /** Records a member's response. Must be called before the namespace prefix is removed from the response's keys. */
   record(response: WatchResponse): void {
     this.clusterId ||= response.header?.clusterId ?? 0n;
     this.past.recordEvents(response);
@@ -55,8 +56,8 @@ export class Lineage {
   }
 
   /**
-   * Records the range's key count and most recently modified key. The read runs once, in the background. It is needed because clients may
-   * have read keys for which the feed received no event.
+   * Records the range's key count and most recently modified key, with a background read that is skipped once it has succeeded. Watch
+   * events alone are not enough, because clients may have read keys for which the feed received no event.
    */
   sample(members: Members, range: ReadRange, { metadata }: Caller): void {
     if (this.isSampled || this.isSampling) return;
@@ -70,21 +71,22 @@ export class Lineage {
   }
 
   /**
-   * Called when the feed's stream breaks. A sample that is still being read can then no longer be trusted, because it may come from a
-   * restored cluster.
+   * Called when the feed's stream breaks. If a sample is still being read, marks the samples as incomplete, because the response may come
+   * from a restored cluster.
    */
   interrupt(): void {
     this.isPartial ||= this.isSampling;
   }
 
   /**
-   * Checks whether the cluster still has the recorded history. Returns undefined if so, and otherwise the reason why the watch cannot
-   * continue. Rejects with a WireError if a read fails.
+   * Checks whether the cluster still has the recorded history. Returns undefined if it does. Otherwise returns the reason why the watch
+   * cannot continue. Rejects with a WireError if a read fails.
    */
   async findMismatch(members: Members, { key }: ReadRange, callOptions: ForwardOptions): Promise<string | undefined> {
     if (this.isPartial && !this.hasPut)
       return "the proxy could not check whether the cluster was restored from a backup";
-    // Check a copy of the samples. The feed may record newer events in the meantime, which a read that was already sent would not include.
+    // Check a copy of the samples, because the feed may record newer events during the check. Reads that are already in flight would not
+    // include those events, which would look like a restore.
     const past = new ObservedHistory();
     past.join(this.past);
     const read = (request: Partial<RangeRequest>): Promise<RangeResponse> =>
@@ -99,15 +101,15 @@ export class Lineage {
         ? historyReplacedReason
         : undefined;
     } catch (error) {
-      // A learner rejects linearizable reads, so the check is impossible. A client of the learner could not run the check either.
+      // A learner rejects linearizable reads, so skip the check. A client connected directly to the learner could not run the check either.
       if (error instanceof WireError && isFromLearner(error)) return undefined;
       throw error;
     }
   }
 
   /**
-   * Reads the range's key count and most recently modified key. The reads are linearizable, because an upstream proxy would cache
-   * serializable reads and open watches for them.
+   * Reads the range's key count and most recently modified key. The reads are linearizable in case the endpoint is another proxy, which
+   * would cache serializable reads and open watches for them.
    */
   private async readNewest(members: Members, { key, rangeEnd }: ReadRange, callOptions: ForwardOptions): Promise<void> {
     const read = (request: Partial<RangeRequest>): Promise<RangeResponse> =>

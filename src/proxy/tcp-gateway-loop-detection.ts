@@ -16,7 +16,7 @@ export class LoopDetector {
   private readonly address: Address;
   /** The probe: an HTTP request that is harmless to a member. */
   private readonly request = Buffer.from(`GET /version HTTP/1.0\r\nLitecd-Gateway-Probe: ${randomUUID()}\r\n\r\n`);
-  /** Connections opened since the endpoint's last response or the last probe. */
+  /** Open connections that were made since the endpoint last responded or was last probed. */
   private readonly connectionsWithoutResponse = new Set<Socket>();
 
   constructor(address: Address) {
@@ -32,8 +32,8 @@ export class LoopDetector {
     if (this.connectionsWithoutResponse.size < connectionsWithoutResponseMax) return;
     this.connectionsWithoutResponse.clear();
     const probe = connect({ ...this.address, signal: AbortSignal.timeout(probeMsMax) });
-    // Ignore errors, because only the probe's arrival at this gateway matters. An unreachable endpoint is reported when client connections
-    // fail.
+    // Ignore errors: all that matters is whether the probe arrives back at this gateway. If the endpoint is unreachable, failing client
+    // connections will report the problem.
     probe.on("error", () => probe.destroy()).unref();
     probe.resume().write(this.request);
   }

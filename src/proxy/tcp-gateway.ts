@@ -35,13 +35,13 @@ export interface Remote extends Target {
 
 const connectMsMax = 5_000;
 /**
- * Minimum time to skip an endpoint that leads back to this gateway, regardless of `--retry-delay`. The time is long enough for the looping
- * connections to close.
+ * Minimum time to skip an endpoint that leads back to this gateway, even if `--retry-delay` is shorter. The pause gives the looping
+ * connections time to close.
  */
 const loopPauseMsMin = 5_000;
 /**
- * How long open connections keep working after SIGTERM. Both directions stay open during this time. Members drop their responses when a
- * connection is half-closed, and HTTP/2 needs the client's window updates to finish a large response.
+ * How long open connections keep working after SIGTERM. The gateway does not half-close them during this time, for two reasons. Members
+ * drop pending responses on a half-closed connection. HTTP/2 also needs window updates from the client to finish a large response.
  */
 const drainMs = 2_000;
 /** TCP keepalive detects a peer that disappeared without closing the connection. */
@@ -123,16 +123,16 @@ async function refuseLoop(listen: Address, remotes: readonly Remote[]): Promise<
 }
 
 /**
- * Resolves a host name. Returns an empty list if the lookup fails, because the name may resolve later. Connection attempts report the
- * lookup error.
+ * Resolves a host name. A failed lookup returns an empty list instead of throwing, because the name may resolve later. If the name still
+ * fails, the error is logged when the gateway tries to connect.
  */
 async function resolveIps(host: string): Promise<readonly string[]> {
   return (await lookup(host, { all: true }).catch(() => [])).map(({ address }) => address);
 }
 
 /**
- * Selects an endpoint as in RFC 2782: lowest priority first, then by weight, or round-robin if all weights are 0. If every endpoint is
- * marked dead, the marks are ignored, so that a recovered cluster is used without waiting for the retry delay.
+ * Selects an endpoint as in RFC 2782: lowest priority first, then by weight, or round-robin if all weights are 0. Endpoints marked dead are
+ * skipped, unless all endpoints are dead. The gateway can then use a recovered cluster without waiting for `--retry-delay`.
  */
 export function pick(
   remotes: readonly Remote[],

@@ -1,7 +1,7 @@
 /**
- * A feed is one upstream watch, on its own stream to a member, with a buffer of its latest events. Several client watches can read the same
- * feed. Each reader consumes the buffer at its own pace, and the feed never waits for a reader. If a reader's next event has already left
- * the buffer, the reader continues on another feed.
+ * A feed is one upstream watch, on its own stream to a member, with a buffer of its latest events. Several client watches (readers) can
+ * share a feed. Each reader consumes the buffer at its own pace, and the feed never waits for a reader. If a reader's next event has
+ * already been dropped from the buffer, the reader switches to another feed.
  */
 import type { Event } from "../../proto/gen/etcd/kv.js";
 import {
@@ -52,7 +52,7 @@ export interface FeedHost {
   readonly members: Members;
   /** Reports a change, positive or negative, in the size of the feed's buffer. */
   onBufferChange(feed: Feed, bytes: number): void;
-  /** Reports that readers are switching to another feed until `work` settles. */
+  /** Reports that readers are switching to another feed. The switch is over when `work` settles. */
   trackResume(work: Promise<unknown>): void;
   /** Removes the namespace from the keys of a member's events. */
   stripNamespace(response: WatchResponse): void;
@@ -77,7 +77,7 @@ export class Feed {
   isLive = false;
   header: ResponseHeader | undefined;
   ending: Ending | undefined;
-  /** True once the stream has broken. The feed ends after a pause, and accepts no new readers meanwhile. */
+  /** True once the stream has broken. A broken feed accepts no new readers, and ends after `pauseAfterBreakMs`. */
   isBroken = false;
   /** True if the connection failed after the request was sent to a member. */
   wasInterrupted = false;
@@ -121,8 +121,8 @@ export class Feed {
   }
 
   /**
-   * Requests progress, which advances {@link through} to at least the member's revision at the time of the call. Resolves with false if the
-   * member did not respond.
+   * Sends a progress request. The response advances {@link through} to at least the revision that the member had when this method was
+   * called. Resolves with false if the member did not respond.
    */
   progress(): Promise<boolean> {
     return this.progressRequests.run("", async () => {
@@ -207,7 +207,7 @@ export class Feed {
     } else if (revision < this.through) {
       // The member is behind, or was restored from a backup. Fail the clients' streams, so that clients run their own restore check, as
       // they would without a proxy.
-      this.end({ kind: "failed", error: unavailable(`the member's revision went back to ${revision}`) });
+      this.end({ kind: "failed", error: unavailable(`the member's revision decreased to ${revision}`) });
     } else this.isLive = revision === this.through;
   }
 
@@ -222,7 +222,7 @@ export class Feed {
     if (events.length === 0) return this.handleProgress(response);
     this.host.stripNamespace(response);
     this.fragments.push(events);
-    // Detach the events from the response. The `for await` loops over the stream retain their last response, which would keep the events in
+    // Detach the events from the response. A `for await` loop holds on to the last response it received, which would keep the events in
     // memory after their batch is dropped.
     response.events = [];
     if (!response.fragment) this.append(createBatch(header, this.fragments.splice(0)));
@@ -275,8 +275,8 @@ export class Feed {
 }
 
 /**
- * Returns the failure for a member that does not respond to requests with a client's token. The failure applies to all readers, because
- * trying each reader's token in sequence would take too long.
+ * Returns the failure to use when a member does not respond to requests with a client's token. The failure applies to all readers, because
+ * trying their tokens one by one would take too long.
  */
 export function stalledTokenEnding(): Extract<Ending, { readonly kind: "failed" }> {
   const why =
@@ -294,7 +294,10 @@ export function createBatch(header: ResponseHeader | undefined, parts: readonly 
   return { header, parts, bytes, first: eventRevision(parts[0]?.[0]), last: eventRevision(parts.at(-1)?.at(-1)) };
 }
 
-/** Normalizes a request: filters become a set, and an empty key becomes "\0". Copies the keys, so that the request is not retained. */
+/**
+ * Returns the normalized shape of a request: filters are sorted and deduplicated, and an empty key becomes "\0". The keys are copied, so
+ * that the shape does not keep the request in memory.
+ */
 export function toShape(request: Pick<Shape, "key" | "rangeEnd"> & Partial<Shape>): Shape {
   const { prevKv = false, fragment = false } = request;
   const key = Uint8Array.from(request.key.length === 0 ? [0] : request.key);

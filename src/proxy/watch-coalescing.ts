@@ -3,11 +3,11 @@
  *
  * - A feed is one upstream watch with a buffer of recent events. A live feed has caught up with the member.
  * - A shape is the key range and options of a watch. Watches with the same shape can share a feed.
- * - A subscription is one watch that reads from a feed.
- * - A lineage holds samples of the history that a feed has seen, which are used to detect a restore from a backup.
+ * - A subscription (or reader) is one watch that reads from a feed.
+ * - A lineage holds samples of the history that a feed has seen. The samples are used to detect a restore from a backup.
  *
- * A watch that starts in the past or falls behind reads from a catch-up feed, which other watches can share. Once the watch has caught up,
- * it returns to the live feed.
+ * A watch that starts at a past revision or falls behind reads from a separate catch-up feed, which other watches can share. Once the watch
+ * has caught up, it moves to the live feed.
  */
 import type { Event } from "../../proto/gen/etcd/kv.js";
 import { RangeRequest, type ResponseHeader, type WatchResponse } from "../../proto/gen/etcd/rpc.js";
@@ -54,7 +54,9 @@ export class Feeds implements FeedHost {
   private readonly checks = new Coalescer<WatchResponse>();
   private readonly compactionChecks = new Coalescer<boolean>();
   private readonly sweeping = setInterval(() => this.sweep(), sweepMs).unref();
-  /** For each feed, the results of its restore checks, keyed by the lineage of the feed that the readers came from. */
+  /**
+   * Results of restore checks. The outer key is the feed that readers switched to. The inner key is the lineage of the feed that they left.
+   */
   private readonly verdicts = new WeakMap<Feed, WeakMap<Lineage, Promise<Verdict>>>();
   private resumingCount = 0;
   private bytes = 0;
@@ -68,7 +70,7 @@ export class Feeds implements FeedHost {
     return this.bytes;
   }
 
-  /** Returns the number of upstream watches. `sharing` is the number of readers beyond the first on each upstream watch. */
+  /** Returns the number of upstream watches (`feeds`), and the number of readers beyond the first on each of them (`sharing`). */
   count(): { readonly feeds: number; readonly sharing: number } {
     const running = [...this.byShape.values()].flatMap((feeds) => [...feeds]).filter(({ ending }) => !ending);
     const sharing = running.reduce((sum, { readers }) => sum + Math.max(0, readers.size - 1), 0);
@@ -76,9 +78,9 @@ export class Feeds implements FeedHost {
   }
 
   /**
-   * Creates the watch on a member with the caller's token. The response shows whether the caller is authorized, and has the store's current
-   * revision. Concurrent checks with the same token share one request. If the shape has no live feed yet, the new watch becomes the live
-   * feed.
+   * Checks the caller's permissions by creating the watch on a member with the caller's token. The response also has the store's current
+   * revision. Concurrent checks with the same token and shape share one request. If the shape has no live feed yet, the new watch becomes
+   * the live feed.
    */
   check(shape: Shape, caller: Caller, start: bigint): Promise<WatchResponse> {
     const startRevision = start < 0n ? -1n : 0n;
@@ -102,8 +104,8 @@ export class Feeds implements FeedHost {
   }
 
   /**
-   * Whether a watch that starts in the past may be served from a feed's buffer. Returns false if the start revision has been compacted,
-   * because the client must then get the compaction error.
+   * Whether a watch that starts at a past revision may be served from a feed's buffer. Returns false if that revision has been compacted:
+   * the client must get the compaction error even if the events are still buffered.
    */
   async mayShare(shape: Shape, caller: Caller, revision: number): Promise<boolean> {
     if (this.best(shape, revision) === undefined) return true;
@@ -118,7 +120,7 @@ export class Feeds implements FeedHost {
         await this.members.unary(kvMethods.range, request, { ...caller, signal: AbortSignal.timeout(checkMsMax) });
         return true;
       } catch (error) {
-        // The watch then opens its own feed, and receives the member's actual error there.
+        // Returning false makes the watch open its own feed, on which the member reports the actual error.
         if (error instanceof WireError) return false;
         throw error;
       }
@@ -140,8 +142,8 @@ export class Feeds implements FeedHost {
   }
 
   /**
-   * Checks that the cluster behind `feed` still has the history recorded in `origin`, the lineage of a previous feed. All readers that come
-   * from the same feed share one check.
+   * Checks that the cluster still has the history recorded in `origin`. `origin` is the lineage of the feed that a reader left when it
+   * switched to `feed`. Readers that make the same switch share one check.
    */
   verify(feed: Feed, origin: Lineage, caller: Caller): Promise<Verdict> {
     const known = this.verdicts.get(feed) ?? new WeakMap<Lineage, Promise<Verdict>>();
@@ -192,13 +194,13 @@ export class Feeds implements FeedHost {
   }
 
   /**
-   * Runs the restore check. The check waits until the feed has connected, so that a restore after the check breaks the feed's stream and
-   * causes another check.
+   * Runs the restore check. Waits for the feed to connect first, so that no restore is missed: any later restore breaks the feed's stream,
+   * which triggers another check.
    */
   private async checkForRestore(feed: Feed, origin: Lineage, caller: Caller): Promise<Verdict> {
     if ((await feed.created) === undefined) return { kind: "unchecked" };
-    // Run the check even if the feed has ended. A large backlog may have filled the feed's buffer, and the next feed would end in the same
-    // way.
+    // Run the check even if the feed has already ended. A large backlog can end a feed by filling its buffer. Every replacement feed would
+    // end the same way, so the check would never run.
     while (feed.readers.size > 0) {
       const stalled = new AbortController();
       const stopWaiting = this.members.onStalled(caller, () => stalled.abort());
@@ -258,7 +260,7 @@ export class Feeds implements FeedHost {
       if (feed === first) continue;
       for (const reader of feed.readers)
         if (first !== undefined && reader instanceof Subscription) reader.moveTo(first);
-      // Request progress, since a feed that receives no events would not otherwise advance.
+      // Request progress, because the revision of a feed without events does not advance by itself.
       if (feed.readers.size > 0) void feed.progress();
     }
   }
@@ -284,8 +286,8 @@ export interface SubscriptionOptions {
   readonly revision: number;
   readonly progressNotify?: boolean;
   /**
-   * False if the start revision may have been compacted. The subscription then reads from its own feed until the member has served that
-   * revision.
+   * False if the start revision may have been compacted. The subscription then opens its own feed, and does not share a feed until it has
+   * passed the start revision.
    */
   readonly mayShare?: boolean;
   /**
@@ -293,15 +295,15 @@ export interface SubscriptionOptions {
    * restore check must also sample those keys.
    */
   readonly servesClient?: boolean;
-  /** The memory account of the client connection. The feed's memory counts against this account. */
+  /** Tracks the memory use of the client's connection. The feed's memory is added to that total. */
   readonly memory?: WatchMemory;
   /** Called when `take` may have something to return. */
   readonly onUpdate: () => void;
 }
 
 /**
- * If a reader is at least `batchesMin` batches behind, the batches are combined into one message of at most `bytesMax` bytes. A member
- * combines a backlog in the same way.
+ * If a reader has at least `batchesMin` pending batches, they are combined into one message, up to `batchesMax` batches or `bytesMax`
+ * bytes. Members also combine events for a lagging watcher.
  */
 const backlog = { batchesMin: 8, batchesMax: 256, bytesMax: 256 << 10 };
 
@@ -364,7 +366,7 @@ export class Subscription implements Reader {
     return isDue ? { kind: "progress", header: feed.header, revision: feed.through } : undefined;
   }
 
-  /** Whether all events up to `revision`, and no later events, have been delivered. False if the watch starts after `revision`. */
+  /** Whether events have been delivered up to exactly `revision`. False if the watch starts after `revision`. */
   hasReached(revision: number): boolean {
     return !this.isResuming && this.start <= revision && this.next === revision + 1;
   }
@@ -445,7 +447,10 @@ export class Subscription implements Reader {
   }
 }
 
-/** Returns the batches for one message. Fragmented batches keep the member's fragment boundaries. */
+/**
+ * Returns the batches to send in the next message. A fragmented batch is never combined with other batches, which preserves the member's
+ * fragment boundaries.
+ */
 function batchesForMessage(batches: readonly Batch[]): readonly Batch[] {
   if (batches.length < backlog.batchesMin) return batches.slice(0, 1);
   let bytes = 0;

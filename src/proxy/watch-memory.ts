@@ -4,8 +4,8 @@ import type { Feed, Shape } from "./upstream-watch.js";
 export const connectionBytesMax = 64 << 20;
 
 /**
- * Heap bytes per object, excluding keys, measured on Node 20. A feed is an upstream watch. Its size includes its stream to the member and
- * its history samples.
+ * Heap bytes per object, excluding keys, measured on Node 20. A feed is an upstream watch. The `feed` size includes the stream to the
+ * member and the samples used for restore detection.
  */
 const objectBytes = { stream: 7 << 10, watcher: 2 << 10, feed: 12 << 10 };
 
@@ -15,16 +15,16 @@ function watcherBytes({ id }: Shape): number {
 }
 
 /**
- * Returns the memory used by a feed. A feed stores its key range three times: twice in its `Shape`, which may outlive the first watcher,
- * and once in its history samples.
+ * Returns the memory used by a feed. A feed stores its key range three times: twice in its `Shape`, and once in its samples for restore
+ * detection. The `Shape` is counted here too, because the feed may outlive the watcher that created it.
  */
 function feedBytes({ id }: Shape): number {
   return objectBytes.feed + 3 * id.length;
 }
 
 /**
- * The memory account of one client connection. A shared feed counts in full for every connection that reads it, because the other
- * connections may close.
+ * Tracks the watch memory of one client connection. Every connection that reads a shared feed is charged the feed's full size, because it
+ * may end up as the only reader.
  */
 export class WatchMemory {
   bytes = 0;

@@ -23,7 +23,7 @@ export interface WatchOptions {
   readonly enter: (request: WatchCreateRequest) => WatchCreateRequest;
   /** Counts events that were delivered to additional watchers from a shared feed. */
   readonly sharedEvents: Counter;
-  /** Has an entry for each connection with a watch stream. */
+  /** Memory use by remote address, for each connection that has a watch stream. */
   readonly memoryByConnection: Map<string, WatchMemory>;
 }
 
@@ -31,7 +31,7 @@ const tooManyWatchesReason =
   "litecd grpc-proxy: this connection has too many watches; cancel some, or open another connection";
 /** Maximum queued responses before the stream stops reading requests. */
 const queuedResponsesMax = 128;
-/** Maximum time that events are held back during a progress request, while the proxy waits for progress from all feeds of the stream. */
+/** Maximum time to hold back events while a progress request waits for all of the stream's feeds to respond. */
 const holdMsMax = 250;
 
 type OutgoingResponse = WatchResponse | Encoded;
@@ -45,7 +45,9 @@ interface Watcher {
   readonly shape: Shape;
   /** The encoded `watch_id` field. */
   readonly idField: Uint8Array;
-  /** Undefined after the watch failed with a compaction. As in etcd, the watch id stays in use until the client cancels the watch. */
+  /**
+   * Undefined after the watch was ended by a compaction error. As in etcd, the watch id stays in use until the client cancels the watch.
+   */
   subscription: Subscription | undefined;
 }
 
@@ -134,15 +136,15 @@ class ClientStream {
     const { feeds, enter } = this.shared;
     const { caller } = this;
     const shape = toShape(enter(request));
-    // Check the memory limit here as well as below, because `feeds.check` opens a feed.
+    // Check the memory limit before `feeds.check`, which opens a feed. `rejectionReason` checks the limit again afterwards.
     if (!this.memory.fits(shape)) return this.refuse(tooManyWatchesReason);
     const response = await feeds.check(shape, caller, request.startRevision);
     const { header } = response;
     this.header = header;
     if (response.canceled) return this.send(response);
     if (request.startRevision < -1n) {
-      // Old etcd versions accept a start revision below -1, which the SDK uses to verify their progress notifications. Reject the watch, so
-      // that the SDK skips this verification for the proxy.
+      // Old etcd versions accept a start revision below -1. The SDK creates such watches to verify progress notifications (see
+      // client/watch/progress-verification.ts). Reject the watch, so that the SDK skips this verification for the proxy.
       return this.refuse(status.Compacted.message);
     }
     const revision = Number(header?.revision ?? 0n);
@@ -218,9 +220,9 @@ class ClientStream {
   }
 
   /**
-   * Handles a progress request. Clients resume after the revision in a progress notification. Every watcher must therefore have reached
-   * that revision, and no event already sent may have a higher revision. Feeds advance independently, so events are held back until the
-   * revision is known. As in etcd, the request may get no response.
+   * Handles a progress request. A client resumes its watches after the revision in a progress notification. So every watcher must have
+   * reached that revision, and no event with a higher revision may have been sent yet. Feeds advance independently, so events are held back
+   * until all feeds have responded. As in etcd, the request may get no response.
    */
   private async requestProgress(): Promise<void> {
     const feeds = new Set(this.subscriptions().map(({ feed }) => feed));
@@ -302,8 +304,8 @@ class ClientStream {
 let lastJoined: { readonly batches: readonly Batch[]; readonly bytes: Uint8Array } | undefined;
 
 /**
- * Concatenates the encoded batches into one buffer. Otherwise each batch would become a separate HTTP/2 frame, and the per-frame cost for
- * the client exceeds the cost of the bytes.
+ * Concatenates the encoded batches into one buffer. Otherwise each batch would become a separate HTTP/2 frame, and many small frames are
+ * slower for the client to process.
  */
 function concatBatches(batches: readonly Batch[]): Uint8Array {
   const known = lastJoined?.batches;

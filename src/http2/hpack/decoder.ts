@@ -14,12 +14,12 @@ export interface HeaderListLimits {
 const noBlock = Buffer.alloc(0);
 /** For header blocks up to this size, the decoder uses preallocated memory to cache the block and to collect its fields. */
 const smallBlockBytes = 256;
-/** Maximum continuation bytes of an integer. A larger integer would exceed any string length or table size. */
+/** Maximum number of continuation bytes in an integer. No valid string length or table size needs more. */
 const continuationsMax = 4;
 
 /**
- * Scratch array for collecting the fields of small blocks. Making an exact-size copy afterwards is cheaper than growing a new array.
- * Strings remain in this array after their connection closes, so large blocks must not use the array.
+ * Scratch array for collecting the fields of small blocks. Making an exact-size copy afterwards is cheaper than growing a new array. The
+ * array is never cleared, so large blocks do not use it: their strings would stay in memory after the connection closes.
  */
 const scratchList: string[] = [];
 
@@ -32,7 +32,7 @@ export class HeaderDecoder {
   private block: Buffer = noBlock;
   private at = 0;
 
-  /** Cache of the last block that did not change the table: its bytes, its fields, and the table's version at the time. */
+  /** Cache of the last block that left the dynamic table unchanged. `lastChanges` is the table's version when that block was decoded. */
   private lastBlock: Buffer = noBlock;
   private lastLength = 0;
   private lastFields: readonly string[] = [];
@@ -40,8 +40,8 @@ export class HeaderDecoder {
 
   /**
    * `tableBytesMax` is the SETTINGS_HEADER_TABLE_SIZE that this side advertised. The peer's table always starts at 4096 bytes, and the peer
-   * must signal any change. RFC 9113 4.3.1 requires such a signal after a smaller size is advertised. The decoder does not check that rule,
-   * because litecd never advertises a smaller size.
+   * must send a size update for any change. RFC 9113 4.3.1 also requires a size update after this side advertises less than 4096 bytes. The
+   * decoder does not check that rule, because litecd never advertises less.
    */
   constructor(limits: HeaderListLimits, tableBytesMax = tableBytesDefault) {
     this.limits = limits;
@@ -115,7 +115,8 @@ export class HeaderDecoder {
         value = (index <= staticCount ? staticValues[index] : table.valueAt(index - staticCount)) ?? "";
       } else {
         const isIndexed = first >= 0x40;
-        if (!isIndexed && first >= 0x20) throw new CompressionError("dynamic table size update after a header field");
+        if (!isIndexed && first >= 0x20)
+          throw new CompressionError("a dynamic table size update must come before all header fields");
         const index = this.readInteger(isIndexed ? 0x3f : 0x0f);
         name = index === 0 ? this.readString() : this.nameAt(index);
         value = this.readString();
@@ -133,7 +134,7 @@ export class HeaderDecoder {
   /** Looks up a field name in the static or dynamic table (RFC 7541 2.3.3). */
   private nameAt(index: number): string {
     const name = index <= staticCount ? staticNames[index] : this.table.nameAt(index - staticCount);
-    if (name === undefined) throw new CompressionError(`invalid table index ${index}`);
+    if (name === undefined) throw new CompressionError(`invalid HPACK table index ${index}`);
     return name;
   }
 

@@ -3,7 +3,7 @@
 import { huffmanBytes, writeHuffman } from "./huffman.js";
 import { DynamicTable, entrySizeBytes, staticCount, staticNames, staticValues, tableBytesDefault } from "./tables.js";
 
-/** The first static table index of each name. Entries with the same name are adjacent. */
+/** Maps each header name to its first index in the static table. Static entries with the same name are adjacent. */
 const staticIndexes: ReadonlyMap<string, number> = new Map(
   staticNames.map((name, index) => [name ?? "", index] as const).toReversed(),
 );
@@ -15,7 +15,10 @@ export class HeaderEncoder {
   private signalledBytesMax = tableBytesDefault;
   private leastBytesMax = tableBytesDefault;
 
-  /** Applies the peer's SETTINGS_HEADER_TABLE_SIZE. The next block signals the size in use, which is at most 4096 bytes. */
+  /**
+   * Applies the peer's SETTINGS_HEADER_TABLE_SIZE, capped at 4096 bytes. If the size changed, the next header block starts with a size
+   * update.
+   */
   setTableBytesMax(bytes: number): void {
     const bytesMax = Math.min(bytes, tableBytesDefault);
     this.leastBytesMax = Math.min(this.leastBytesMax, bytesMax);
@@ -23,8 +26,8 @@ export class HeaderEncoder {
   }
 
   /**
-   * Encodes alternating names and values, in latin1, as a header block. Blocks are cached by array identity while the dynamic table is
-   * unchanged. The caller must therefore not mutate `fields` or the returned block.
+   * Encodes alternating names and values, in latin1, as a header block. Passing the same `fields` array again may return a cached block, so
+   * the caller must not mutate `fields` or the returned block.
    */
   encode(fields: readonly string[]): Buffer {
     const { changes } = this.table;
@@ -95,7 +98,9 @@ export class BlockWriter {
     this.length = 0;
   }
 
-  /** Writes a prefix-coded integer. `kind` has the type bits of the first byte, and `mask` covers its prefix bits. */
+  /**
+   * Writes a prefix-coded integer. `kind` supplies the high bits of the first byte, and `mask` selects the low bits that hold the value.
+   */
   integer(kind: number, mask: number, value: number): void {
     this.ensureCapacity(integerBytesMax);
     if (value < mask) {
@@ -148,7 +153,8 @@ const writer = new BlockWriter();
 interface CachedBlock {
   readonly fields: readonly string[];
   /**
-   * The encoded block, cached when the list is encoded a second time. The block is valid only while the table's version equals `changes`.
+   * The encoded block. It is cached when `fields` is encoded a second time, and is valid only while the dynamic table's version equals
+   * `changes`.
    */
   block: Buffer | undefined;
   changes: number;
@@ -157,8 +163,8 @@ interface CachedBlock {
 const emptySlot: CachedBlock = { fields: [], block: undefined, changes: 0 };
 
 /**
- * Number of protected cache slots, which hold field lists seen more than once. The same number of probation slots hold lists seen only
- * once.
+ * The cache has two halves, each with this many slots. Protected slots hold field lists seen more than once. Probation slots hold lists
+ * seen only once.
  */
 const protectedSlots = 4;
 
@@ -200,8 +206,8 @@ export class RecentBlocks {
  *
  * - "indexed": the value repeats. The field is added to the table, and later uses are encoded as a single index.
  * - "plain": the value rarely repeats. The field is not added, because it would only evict other entries.
- * - "named": the value rarely repeats, but the name is common. The field is added if no table has its name, so that later fields can refer
- *   to the name.
+ * - "named": the value rarely repeats, but the name is common. The field is added only if its name is in neither the static nor the dynamic
+ *   table. Later fields can then refer to the name by index.
  * - "never": the value is a secret. The field is not added, and proxies must not index it either.
  */
 export type Representation = "indexed" | "named" | "plain" | "never";

@@ -269,9 +269,10 @@ const codeLengths = Uint8Array.from(codeBits);
 const codes = codesByLength();
 
 /**
- * `steps` is the decoding table. Its index is the decoder state in the upper bits and the next 8 input bits in the lower bits. If those 8
- * bits complete a code, the entry is the symbol, with the number of bits consumed in the upper byte. Otherwise the entry is `toState` plus
- * the next state.
+ * `steps` is the decoding table. An index into the table combines the decoder state (upper bits) with the next 8 input bits (lower bits).
+ *
+ * - If those 8 bits complete a code, the entry holds the symbol in its lower byte and the number of bits consumed in its upper byte.
+ * - Otherwise the entry holds the next state, marked with the `toState` flag.
  */
 const toState = 0x1000;
 const stepBits = 8;
@@ -337,7 +338,7 @@ export function writeHuffman(text: string, out: Uint8Array, at: number): number 
     bits = (bits << length) | code;
     for (bitCount += length; bitCount >= 8; ) out[end++] = bits >>> (bitCount -= 8);
   }
-  // Pad the last byte with the prefix of EOS, which is all ones.
+  // Pad the last byte with 1 bits, which are the first bits of the EOS code.
   if (bitCount > 0) out[end++] = (bits << (8 - bitCount)) | (0xff >> bitCount);
   return end;
 }

@@ -16,13 +16,16 @@ export function entrySizeBytes(name: string, value: string): number {
 
 /** The most recently indexed fields in one direction of a connection. */
 export class DynamicTable {
-  /** Version counter, incremented by insertions, evictions and resizes. While it is unchanged, a block decodes to the same fields. */
+  /**
+   * Version counter, incremented by insertions, evictions and resizes. A header block decodes to the same fields as long as the version is
+   * unchanged.
+   */
   changes = 0;
   /** Number of entries. */
   count = 0;
   bytesMax = tableBytesDefault;
   private bytes = 0;
-  /** `names` and `values` form a ring buffer, which grows until it wraps around. The strings have one character per byte. */
+  /** `names` and `values` form a ring buffer. The arrays grow on demand, up to `slotMask + 1` slots. The strings are latin1. */
   private readonly names: string[] = [];
   private readonly values: string[] = [];
   private readonly slotMask: number;
@@ -34,7 +37,7 @@ export class DynamicTable {
     this.slotMask = (1 << Math.ceil(Math.log2(countMax))) - 1;
   }
 
-  /** Returns the name of an entry, where index 1 is the newest, or undefined if there is no such entry. */
+  /** Returns the name at `index`, or undefined if there is no such entry. Index 1 is the newest entry. */
   nameAt(index: number): string | undefined {
     return index > 0 && index <= this.count ? this.names[(this.next - index) & this.slotMask] : undefined;
   }

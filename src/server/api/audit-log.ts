@@ -1,7 +1,7 @@
 /**
- * Audit log: records failed logins and changes to users, roles and members. Each line names the caller and the caller's address. The member
- * that receives a request writes the line, because no other member has that address. Fields are copied individually, so that no password,
- * hash or token can reach the log.
+ * Audit log: records failed logins and changes to users, roles and members. Each line names the caller and the caller's address. Only the
+ * member that receives a request writes the line, because other members do not have that address. Log fields are picked from the request
+ * one by one, so that no password, hash or token can reach the log.
  */
 import { isUtf8 } from "node:buffer";
 import { Permission_Type } from "../../../proto/gen/etcd/auth.js";
@@ -40,7 +40,10 @@ const refusalCodes: ReadonlySet<number> = new Set([
   Code.UNAUTHENTICATED,
 ]);
 
-/** Errors that prove that a change was not applied, but whose etcd status codes are not in `refusalCodes`. */
+/**
+ * Messages of other errors that prove that a change was not applied. These are matched by text, because their status codes are not in
+ * `refusalCodes`.
+ */
 const refusalMessages: ReadonlySet<string> = new Set(
   [status.MemberNotEnoughStarted, status.TooManyRequests, status.Unhealthy].map(({ message }) => message),
 );
@@ -66,7 +69,8 @@ export class AuditLog {
 
   /**
    * Runs `apply` and logs the change. A rejected change is not logged. A request that times out or is cancelled is logged, because the
-   * change may still be applied. Otherwise a caller could hide a change by disconnecting. `resultFields` adds log fields from the result.
+   * change may still be applied. Without that line, a caller could hide a change by disconnecting. `resultFields` adds log fields from the
+   * result.
    */
   async record<T>(
     { message, fields: changed, level }: Change,
@@ -76,7 +80,7 @@ export class AuditLog {
   ): Promise<T> {
     const user = caller.kind === "user" ? caller.name : undefined;
     const fields = { ...changed, "by-user": truncateForLog(user), ...sourceFields(context) };
-    // Check before applying, since the change may revoke the caller's role.
+    // Check for the root role before applying the change, because the change may revoke that role.
     const isAdmin = this.isAdmin(caller);
     try {
       const result = await apply();
@@ -92,13 +96,16 @@ export class AuditLog {
     }
   }
 
-  /** Logs a failed login. If the user does not exist, pass undefined as `user`: the name may be a password typed into the wrong field. */
+  /**
+   * Logs a failed login. If the user does not exist, pass undefined as `user`, because the supplied name may be a password typed into the
+   * wrong field.
+   */
   loginFailed(user: string | undefined, reason: string, context: CallContext): void {
     const name = truncateForLog(user);
     this.failedLogins.warn(`${remoteHost(context)} ${name}`, { "user-name": name, reason, ...sourceFields(context) });
   }
 
-  /** Logs the pending counts of suppressed lines. Called before the member stops. */
+  /** Logs how many lines the rate limits have suppressed so far. Called before the member stops. */
   flush(): void {
     this.failedLogins.endWindow();
     this.unknownOutcomes.endWindow();
@@ -180,7 +187,7 @@ function keyField(key: Uint8Array): string | undefined {
   return truncateForLog(isUtf8(key) ? Buffer.from(key).toString() : `0x${Buffer.from(key).toString("hex")}`);
 }
 
-/** Maximum length of a logged value. Log collectors split long lines, which would let a caller forge the start of a line. */
+/** Maximum length of a logged value. Log collectors split long lines, so a caller could use a long value to forge a separate log line. */
 const textLengthMax = 256;
 
 export function truncateForLog(text: string | undefined): string | undefined {
@@ -190,7 +197,10 @@ export function truncateForLog(text: string | undefined): string | undefined {
 const windowMs = 10_000;
 const linesPerWindowMax = 20;
 
-/** Logs one line per source in each time window, up to a total limit. Logs the number of suppressed lines when the window ends. */
+/**
+ * In each time window, logs at most one line per source and `linesPerWindowMax` lines in total. Logs the number of suppressed lines when
+ * the window ends.
+ */
 class RateLimitedLog {
   private readonly message: string;
   private readonly logger: Logger;

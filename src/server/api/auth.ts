@@ -1,7 +1,7 @@
 /**
  * The Auth service (users, roles, permissions and login), and `Guard`, which identifies the caller for every service. Changes go through
- * the Raft log, and the caller's permissions are checked when the entry is applied. Passwords are hashed before they are proposed, so
- * neither passwords nor token secrets reach the log.
+ * the Raft log, and the caller's permissions are checked when the entry is applied. Passwords are hashed before they are proposed. The Raft
+ * log never contains a password or a token secret.
  */
 import { createHash } from "node:crypto";
 import { Permission_Type, type Permission as WirePermission } from "../../../proto/gen/etcd/auth.js";
@@ -126,7 +126,10 @@ async function userAdd(
   return proposeAuthChange(deps, { $case: "userAdd", value: { name, passwordHash, noPassword } }, context);
 }
 
-/** If `password` is empty, stores `hashedPassword` (sent in base64) instead. If both are empty, the user cannot log in. */
+/**
+ * Changes a user's password. If `password` is empty, stores the base64-decoded `hashedPassword` instead. If both are empty, the user can no
+ * longer log in with a password.
+ */
 async function userChangePassword(
   deps: GuardedDependencies,
   { name, password, hashedPassword }: AuthUserChangePasswordRequest,
@@ -137,7 +140,7 @@ async function userChangePassword(
   return proposeAuthChange(deps, { $case: "userChangePassword", value: { name, passwordHash } }, context);
 }
 
-/** Hashes a password. Hashing is expensive, so the caller must be an administrator. */
+/** Hashes a password. Checks first that the caller is an administrator, so that other callers cannot trigger expensive hashing. */
 async function hashPassword(deps: GuardedDependencies, password: string, context: CallContext): Promise<string> {
   if (Buffer.byteLength(password) > passwordBytesMax) throw new WireError(status.PasswordTooLong);
   await assertAdmin(deps, context);
@@ -206,7 +209,7 @@ async function authenticate(
   }
 }
 
-/** Throws WireError AuthNotEnabled, AuthNoPasswordUser or AuthFailed. */
+/** Verifies a user name and password. Rejects with a WireError: AuthNotEnabled, AuthNoPasswordUser or AuthFailed. */
 async function checkPassword(
   { replica, passwords, audit }: GuardedDependencies,
   { name, password }: AuthenticateRequest,
@@ -230,8 +233,8 @@ async function checkPassword(
 }
 
 /**
- * Returns the hash that the password of an unknown user is checked against, so that the check takes as long as for a real user. The hash
- * belongs to an existing user, because stored hashes may have been created with a different `--bcrypt-cost`. A given name always gets the
+ * Returns a password hash to check when the user does not exist, so that the login takes as long as for a real user. The hash is borrowed
+ * from an existing user, because stored hashes may have a different cost than the current `--bcrypt-cost`. A given name always gets the
  * same hash.
  */
 function decoyHash(auth: AuthView, name: string): string | undefined {
@@ -265,7 +268,10 @@ export class Guard {
     this.options = options;
   }
 
-  /** Returns the calling user, or `anonymousCaller` if the call has no credentials or authentication is disabled. Rejects with InvalidAuthToken. */
+  /**
+   * Returns the calling user, or `anonymousCaller` if the call has no credentials or authentication is disabled. Rejects with
+   * InvalidAuthToken if the token is not valid.
+   */
   async caller(context: CallContext): Promise<Caller> {
     const auth = this.options.replica.state.auth();
     if (!auth.enabled) return anonymousCaller;

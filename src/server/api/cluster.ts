@@ -83,8 +83,8 @@ function wireMember({ id, name, peerUrls, clientUrls, learner }: Member): rpc.Me
 const hostAndPort = /^(?:\[[0-9a-fA-F:.%]+\]|[^\s\p{Cc}/:@?#[\]%]*):(\d{1,5})$/u;
 
 /**
- * Returns the URLs, trimmed. Throws MemberBadURLs if the list is empty or a URL is malformed: a bad URL in the Raft log would prevent
- * members from starting.
+ * Returns the URLs, trimmed. Throws MemberBadURLs if the list is empty or a URL is malformed. A bad URL must not reach the Raft log,
+ * because it would prevent members from starting.
  */
 function validPeerUrls(urls: readonly string[]): readonly string[] {
   const trimmed = urls.map((url) => url.trim());

@@ -52,7 +52,7 @@ export function readRangeInline(deps: ReadDependencies, request: RangeRequest, c
   return measureRead(deps, work, (result) => ({ kind: "range", request, result }));
 }
 
-/** Looks up a cached response. A cache hit is reported as a read, and so is a permission error. */
+/** Looks up a cached response. Calls `onRead` for a cache hit or a permission error, but not for a cache miss. */
 export function readFromCache<T>(
   { clock, onRead }: ReadDependencies,
   request: RangeRequest,
