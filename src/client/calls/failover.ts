@@ -55,10 +55,7 @@ import type { CallOptions, Target } from "./options.js";
 import { backoffMs, classifyFailure, type FailureClassification } from "./retry.js";
 import { authMethods, kvMethods, queues, sdkMethodName, serializableRange } from "./rpc-table.js";
 
-/**
- * Maximum time to retry a write while members report "no leader". It is long enough for an election that is nearly over to finish. It is
- * short enough that a call to a minority partition fails quickly.
- */
+/** Maximum time to retry a write that gets "no leader". Lets an election finish, but fails a call to a minority partition quickly. */
 const leaderlessMsMax = 600;
 /** An endpoint that sends no response at all for this long after a request is considered unreachable. */
 const unresponsiveMsMin = 1_000;
@@ -142,10 +139,7 @@ export class Attempts {
     void this.#context.credentials.renew(this.#token);
   }
 
-  /**
-   * Sends an attempt. etcd can hang on a request that has a stale token. If a range read without a deadline stalls, the read is resent once
-   * with a new token.
-   */
+  /** Sends an attempt. A range read without a deadline is resent once if it stalls, because etcd can hang on a stale token. */
   send<Req, Res>(connection: Connection, method: Method<Req, Res>, message: Req, wire: WireCall): Promise<Res> {
     const { credentials } = this.#context;
     const isReadWithoutDeadline = wire.deadlineMs === undefined && method.path === kvMethods.range.path;
@@ -239,10 +233,7 @@ export class Attempts {
     if (refusal !== undefined) throw refusal;
   }
 
-  /**
-   * Whether the store check applies to this call. Calls to a specific endpoint are exempt. Authenticate is also exempt, because those calls
-   * may need a token.
-   */
+  /** Whether the store check applies. It skips calls to a specific endpoint, and Authenticate, which those calls may need. */
   private get isStoreChecked(): boolean {
     const targetsEndpoint = typeof this.target === "object" && "endpoint" in this.target;
     return !targetsEndpoint && this.method.path !== authMethods.authenticate.path;
@@ -340,10 +331,7 @@ export class Attempts {
     return this.leaderlessMsLeft() <= 0;
   }
 
-  /**
-   * Returns the time left for retrying without a leader. Returns Infinity if the call is `endless`, or if no member has reported "no
-   * leader" yet.
-   */
+  /** Returns the time left to retry without a leader. Infinity if the call is `endless` or has not seen a "no leader" error. */
   private leaderlessMsLeft(): number {
     if (this.leaderlessSinceMs === undefined || this.scope.endless) return Number.POSITIVE_INFINITY;
     return this.leaderlessSinceMs + leaderlessMsMax - this.#context.settings.clock.now();
@@ -441,10 +429,7 @@ export class Attempts {
     return { outcome, endpoint: endpoint?.name, attempts: this.count };
   }
 
-  /**
-   * Throws if the client is closed, the caller aborted, or the deadline has passed. A DEADLINE_EXCEEDED error that arrives slightly before
-   * the deadline also counts as a timeout.
-   */
+  /** Throws if the client is closed, the caller aborted, or the deadline has passed. Treats a slightly early server timeout as final. */
   private checkBounds(endpoint?: Endpoint, error?: TransportError): void {
     const { request, scope } = this;
     const context = this.#context;
