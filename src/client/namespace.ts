@@ -1,7 +1,7 @@
 /**
- * Namespaces, which present the keys under a prefix as a separate key space. The call layer adds the prefix to requests and strips it from
- * responses, so reads, transactions, watches, leases and the raw client need no namespace code of their own. Revisions, leases, members,
- * users and permissions remain global.
+ * Namespaces, which present the keys under a prefix as a separate key space. `NamespacedCalls` adds the prefix to requests and strips it
+ * from responses. Reads, transactions, watches, leases and the raw client therefore need no namespace code of their own. Revisions, leases,
+ * members, users and permissions remain global.
  */
 import type * as wire from "../../proto/gen/etcd/kv.js";
 import type * as rpc from "../../proto/gen/etcd/rpc.js";
@@ -27,7 +27,7 @@ export interface PrefixMapping<Req, Res> {
   readonly stripPrefix?: (response: Res, prefix: Bytes) => void;
 }
 
-/** Calls restricted to the keys under a prefix. */
+/** A variant of `Calls` that restricts every RPC to the keys under a prefix. */
 export class NamespacedCalls extends Calls {
   readonly prefix: Bytes;
 
@@ -84,7 +84,10 @@ export class NamespacedCalls extends Calls {
     return { ...method, fromPartial: (partial) => addPrefix(method.fromPartial(partial), this.prefix) };
   }
 
-  /** Strips the prefix only after the call has finished, because resolving a lost response needs the full keys. */
+  /**
+   * Strips the prefix from a response. This runs only after the call has finished. Until then, the client may need the full keys to find
+   * out whether a write without a response was applied.
+   */
   private stripResponse<Req, Res>(method: Method<Req, Res>, response: Res): void {
     prefixMappingFor(method).stripPrefix?.(response, this.prefix);
   }
@@ -100,10 +103,7 @@ export function prefixMappingFor<Req, Res>({ path }: Pick<Method<Req, Res>, "pat
   return (prefixMappings.get(path) ?? {}) as unknown as PrefixMapping<Req, Res>;
 }
 
-/**
- * Rejects an empty key, as a server would. With the prefix added, the server would accept the key, but responses would contain an empty
- * key.
- */
+/** Rejects an empty key, as a server would. The server cannot make this check, because the prefix makes the key non-empty. */
 function rejectEmptyKey(key: Bytes): void {
   if (key.length > 0) return;
   const { code, message } = status.EmptyKey;
@@ -147,7 +147,7 @@ function prefixBranch(request: rpc.RequestOp["request"], prefix: Bytes): rpc.Req
   }
 }
 
-/** Adds the prefix to a watch request. An empty key is first replaced by the smallest possible key, which is how servers interpret it. */
+/** Adds the prefix to a watch request. Servers treat an empty watch key as "\0", so an empty key is replaced by "\0" first. */
 export function prefixWatch(create: rpc.WatchCreateRequest, prefix: Bytes): rpc.WatchCreateRequest {
   return prefixRange({ ...create, key: create.key.length > 0 ? create.key : Uint8Array.of(0) }, prefix);
 }
@@ -211,7 +211,10 @@ function mappingEntry<Req, Res>(
   return [method.path, mapping as unknown as PrefixMapping<never, never>];
 }
 
-/** Every method whose messages contain keys, by path. Permission methods are excluded because permissions are global. */
+/**
+ * The prefix mapping of every method whose messages contain keys, indexed by gRPC path. Permission methods are excluded because permissions
+ * are global.
+ */
 const prefixMappings = new Map<string, PrefixMapping<never, never>>([
   mappingEntry(kvMethods.range, { addPrefix: prefixRange, stripPrefix: ({ kvs }, prefix) => stripKvs(kvs, prefix) }),
   mappingEntry(kvMethods.put, { addPrefix: prefixKey, stripPrefix: ({ prevKv }, prefix) => stripKv(prevKv, prefix) }),

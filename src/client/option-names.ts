@@ -32,12 +32,12 @@ const read = [...call, "revision", "at", "minRevision", "consistency"] as const;
 const edge = [...read, "by", "keysOnly"] as const;
 const watch = [...call, "previous", "only", "progress", "highWaterMark", "overflow", "maxDisconnectedMs"] as const;
 
-/** Ignoring `ttl` on these methods would store a key that never expires. */
+/** The hint for methods that have no `ttl` option. Silently ignoring `ttl` would store a key that never expires. */
 const noTtl = { ttl: "grant a lease with keepAlive: false and pass it as { lease }" };
 
 /**
- * Hints for fields of etcd's PutRequest that are not options here. Ignoring such a field would remove the key's lease or overwrite its
- * value.
+ * Hints for fields of etcd's PutRequest that the SDK does not accept as options. Silently ignoring `ignoreLease` would remove the key's
+ * lease, and ignoring `ignoreValue` would overwrite its value.
  */
 const etcdPut = { ignoreLease: 'pass { lease: "keep" }', ignoreValue: "use bind()" };
 
@@ -86,8 +86,8 @@ export const known = {
   follow: optionNames<FollowOptions>()("follow()", [...watch, "onCompacted", "pageSize"]),
   history: optionNames<HistoryOptions>()("history()", bounds),
   /**
-   * The validators for a transaction that has no puts, or that already sets an expiry on a put. A stray expiry option is harmless there.
-   * `txnWithoutExpiry` rejects it in all other transactions.
+   * The validators for a transaction that has no puts, or that already sets an expiry on a put. In these two cases, a misplaced expiry
+   * option such as `ttl` is harmless. All other transactions use `txnWithoutExpiry`, which rejects the misplaced option.
    */
   txn: { spec: txnSpec.forWrite({ condition: withCompare }), options: txnOptions.forWrite({ condition: withCompare }) },
   txnWithoutExpiry: {
@@ -122,7 +122,7 @@ export const known = {
 
 /** Returns the option validators that apply to this transaction. */
 export function txnOptionNames(spec: TxnSpec<readonly Op[], readonly Op[]>): typeof known.txn {
-  // `then` may be missing or misspelled here. The option check reports that afterwards.
+  // The spec has not been validated yet, so `then` may be missing or misspelled.
   const puts = putsIn([spec.then ?? [], spec.else ?? []].flat());
   const hasExpiry = puts.some(({ options }) => options.ttl !== undefined || options.lease !== undefined);
   return puts.length === 0 || hasExpiry ? known.txn : known.txnWithoutExpiry;
@@ -178,7 +178,10 @@ export const knownPlainCallOptions = optionNames<PlainOptions>()("the call", [
   "onProgress",
 ]);
 
-/** Drops a `lease` option that only repeats the lease argument of `bind`. This happens when an application reuses its put options. */
+/**
+ * Drops the `lease` option if it equals the `lease` argument of `bind`. The two are equal when an application passes its `put` options to
+ * `bind`.
+ */
 export function withoutLease<T extends object>(options: T, lease: unknown): T {
   return Reflect.get(Object(options), "lease") === lease ? { ...options, lease: undefined } : options;
 }

@@ -60,15 +60,19 @@ export interface ClientOptions {
   /** The client's credentials. Not needed if authentication is disabled. */
   readonly auth?: PasswordAuth | TokenAuth | undefined;
   /**
-   * The routing policy. Defaults to "leader-writes". Routing to the leader requires one endpoint per member. Endpoints that serve several
-   * members, such as proxies, are used round-robin.
+   * The routing policy. Defaults to "leader-writes". Routing to the leader requires one endpoint per member. If the endpoints are proxies
+   * in front of several members, calls are distributed round-robin.
    */
   readonly routing?: Routing | undefined;
-  /** Whether a member without a leader should immediately reject calls that need one. Defaults to true. */
+  /**
+   * Whether a member that has no leader should fail calls immediately instead of waiting for a leader. Applies only to calls that need a
+   * leader. Defaults to true.
+   */
   readonly requireLeader?: boolean | undefined;
   /**
    * The default timeout of a call, in milliseconds. If unset, the timeout is 8 s, which is long enough to receive the server's own "request
-   * timed out" error. Unlike an explicit timeout, the 8 s default is extended while a large request or response is still being transferred.
+   * timed out" error. The 8 s timeout is extended while a large request or response is still being transferred. A timeout that you set is
+   * never extended.
    */
   readonly timeoutMs?: number | undefined;
   /** The timeout of a connection attempt, in milliseconds. Defaults to 3000. */
@@ -137,7 +141,7 @@ const timeoutMsDefault = 8_000;
 const connectTimeoutMsDefault = 3_000;
 /** Servers close connections that ping more often than every 5 s. */
 const keepAliveDefault = { timeMs: 10_000, timeoutMs: 5_000 };
-/** The deadline normally limits retries. `maxAttempts` matters only if a server rejects requests without delay. */
+/** The call's deadline normally ends the retries. `maxAttempts` is reached only if a server keeps rejecting requests immediately. */
 const retryDefault: RetryPolicy = { maxAttempts: 1_000, baseMs: 25, maxMs: 1_000 };
 const requestBytesMaxDefault = 2 * 1024 * 1024;
 

@@ -4,8 +4,9 @@ import { type Interval, isEmpty, type KeyText, prefixEnd } from "../base/keys.js
 import { type Bytes, describeType, isBytes, type Key, keyBytes } from "./bytes.js";
 
 /**
- * A range of keys: a single key, `{ prefix }`, `{ from, to }` for `from <= key < to` (unbounded without `to`), or `{ all: true }`. A prefix
- * combined with bounds selects their intersection, which may be empty. Any other field causes a TypeError.
+ * A range of keys: a single key, `{ prefix }`, `{ from, to }` or `{ all: true }`. `{ from, to }` selects `from <= key < to`, and has no
+ * upper bound if `to` is omitted. Combining `prefix` with `from` or `to` selects the keys that satisfy all of them. Any other field causes
+ * a TypeError.
  */
 export type KeyRange =
   | Key
@@ -47,9 +48,9 @@ export function wireRange(range: KeyRange): WireRange {
 }
 
 /**
- * Returns a wire range that matches no keys. The original bounds cannot be sent, because an empty end means a single key and a zero byte
- * means no upper bound. The result lies inside the prefix or, without a prefix, just after `start`. etcd's permission check then accepts it
- * from a user with access to those keys.
+ * Returns a wire range that matches no keys, for bounds with start >= end. Sending the original bounds is unsafe, because etcd gives a
+ * special meaning to an empty end (single key) and to "\0" (no upper bound). The result lies inside `prefix`, or just after `start` if
+ * there is no prefix. A user who may access the requested keys therefore passes etcd's permission check.
  */
 function emptyRange(prefix: Bytes, start: KeyText): WireRange {
   const point = keyAfter(prefix.length > 0 ? prefix : keyTextToBytes(start));
@@ -99,7 +100,7 @@ export function concat(first: Bytes, second: Bytes): Bytes {
   return joined;
 }
 
-/** Whether range end `one` sorts before range end `other`. */
+/** Whether the first range end sorts before the second. A single zero byte means no upper bound, and sorts last. */
 export function isBelowEnd(one: Bytes, other: Bytes): boolean {
   return !isNoEnd(one) && (isNoEnd(other) || isBelow(one, other));
 }

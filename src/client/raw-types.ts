@@ -84,7 +84,7 @@ export interface RawKv extends RawUnaries<typeof rpc.KVDefinition> {
 }
 /** The RPCs of etcd's `Lease` service. */
 export interface RawLease extends RawUnaries<typeof rpc.LeaseDefinition> {
-  /** Grants a lease. The lease is not renewed automatically, so call `keepAlive` to keep it alive. */
+  /** Grants a lease. The lease is not renewed automatically. Call `keepAlive` to renew it. */
   leaseGrant(request: rpc.DeepPartial<rpc.LeaseGrantRequest>, options?: CallOptions): Promise<rpc.LeaseGrantResponse>;
   /** Revokes a lease and deletes its keys. */
   leaseRevoke(
@@ -99,8 +99,8 @@ export interface RawLease extends RawUnaries<typeof rpc.LeaseDefinition> {
   /** Lists all leases. */
   leaseLeases(request: rpc.LeaseLeasesRequest, options?: CallOptions): Promise<rpc.LeaseLeasesResponse>;
   /**
-   * Renews the lease immediately and then after every third of its TTL, and yields each response. Ends after a response with TTL 0, which
-   * means that the lease does not exist. Rejects if the lease could not be renewed in time.
+   * Renews the lease immediately and then at intervals of one third of its TTL. Yields each response. Ends after a response with TTL 0,
+   * which means that the lease does not exist. Rejects if the lease could not be renewed in time.
    */
   keepAlive(id: bigint, options?: CallOptions): AsyncIterable<rpc.LeaseKeepAliveResponse>;
   /** Renews a lease once. */
@@ -127,7 +127,7 @@ export interface RawMaintenance extends RawUnaries<typeof rpc.MaintenanceDefinit
 }
 /** The RPCs of etcd's `Election` service. */
 export interface RawElection extends RawUnaries<typeof election.ElectionDefinition> {
-  /** Waits until the caller wins the election. The request names the lease that holds the leadership. */
+  /** Waits until the caller wins the election. Leadership is tied to the lease given in the request. */
   campaign(
     request: rpc.DeepPartial<election.CampaignRequest>,
     options?: CallOptions,
@@ -242,7 +242,7 @@ export interface RawAuth extends RawUnaries<typeof rpc.AuthDefinition> {
 }
 /** The RPCs of etcd's `Lock` service. */
 export interface RawLock extends RawUnaries<typeof lock.LockDefinition> {
-  /** Waits until the lock is acquired. The request names the lease that holds the lock. */
+  /** Waits until the lock is acquired. The lock is tied to the lease given in the request. */
   lock(request: rpc.DeepPartial<lock.LockRequest>, options?: CallOptions): Promise<lock.LockResponse>;
   /** Releases the lock. */
   unlock(request: rpc.DeepPartial<lock.UnlockRequest>, options?: CallOptions): Promise<lock.UnlockResponse>;

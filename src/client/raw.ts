@@ -1,4 +1,4 @@
-/** Builds the raw client from the RPC table. It exposes every RPC with etcd's protobuf messages. */
+/** Builds the raw client, which exposes every RPC with etcd's protobuf messages. */
 import { type DeepPartial, type TxnRequest, WatchCreateRequest, type WatchResponse } from "../../proto/gen/etcd/rpc.js";
 import { adviceForOption, refuseStrayArguments } from "../base/foreign-write-options.js";
 import type { CallOptions } from "./calls/options.js";
@@ -81,7 +81,10 @@ const rawAdvice = {
   deleteRange: { condition },
 };
 
-/** Throws a TypeError if the request or options contain an expiry or condition field, which the encoder would silently drop. */
+/**
+ * Throws a TypeError if the request or options contain an unsupported field that looks like an expiry or a condition, such as `ttl` or
+ * `ifRevision`. The protobuf encoder would silently drop that field.
+ */
 function rejectIgnoredFields(
   method: keyof typeof rawAdvice,
   request: object,
@@ -92,7 +95,7 @@ function rejectIgnoredFields(
   // Requests are often built by spreading a KeyValue that was read earlier, so allow its revision fields.
   const { modRevision: _mod, createRevision: _create, ...own } = request as Record<string, unknown>;
   const fields: Record<string, unknown> = { ...options, ...own };
-  // Allow `revision: 0n`, because an application may reuse a range request, with its default fields, for a delete.
+  // Allow `revision: 0n`. An application may pass a RangeRequest to `deleteRange`, and 0n is the default value of that field.
   if (fields["revision"] === 0n) delete fields["revision"];
   const given = { options: fields, known: new Set("lease" in Object(request) ? ["lease"] : []) };
   for (const name of Object.keys(fields)) {

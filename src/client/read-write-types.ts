@@ -5,7 +5,7 @@ import type { Lease } from "./lease/types.js";
 
 /** The result of `list`. */
 export interface RangeResult<V> {
-  /** The response header. Its `revision` is the store's current revision, even if an older one was read. */
+  /** The response header. Its `revision` is the store's current revision, even for a read at an older revision. */
   readonly header: Header;
   /** The keys and their values, in the requested order. */
   readonly kvs: KeyValue<V>[];
@@ -25,7 +25,7 @@ export interface PutResult<V> {
 
 /** The result of a delete. */
 export interface DeleteResult<V> {
-  /** The response header. If any key was deleted, its `revision` is that of the delete. */
+  /** The response header. If any key was deleted, its `revision` is the revision of the deletion. */
   readonly header: Header;
   /** The number of keys deleted. 0 is not an error. */
   readonly deleted: number;
@@ -39,7 +39,7 @@ export interface ReadOptions extends CallOptions {
   readonly revision?: RevisionInput | undefined;
   /**
    * Reads the store as of this time. Rejects with a TimeUnknownError if the server cannot map the time to a revision. Rejects with an
-   * UnsupportedError if the server does not record revision timestamps, as with etcd.
+   * UnsupportedError on servers such as etcd that do not record revision timestamps.
    */
   readonly at?: Date | undefined;
   /** Requires the responding member to have reached this revision. No minimum by default. */
@@ -122,18 +122,19 @@ export interface PutOptions extends CallOptions {
   /** The lease to attach the key to, or "keep" to leave its lease unchanged. By default, the key is detached from any lease. */
   readonly lease?: Lease | bigint | "keep" | undefined;
   /**
-   * Deletes the key after this many seconds (an integer), unless it is written again first. The key is attached to a lease that is not kept
-   * alive. Repeated puts of a key with the same `ttl` alternate between two leases, and keys with the same `ttl` in a transaction share a
-   * lease. Cannot be combined with `lease`.
+   * Deletes the key after this many seconds (an integer), unless the key is written again first. Cannot be combined with `lease`.
+   *
+   * The client attaches the key to a lease that it does not keep alive. To limit the number of leases, repeated puts of a key with the same
+   * `ttl` alternate between two leases. Within a transaction, keys with the same `ttl` share one lease.
    */
   readonly ttl?: number | undefined;
   /**
    * Writes only if the key's `modRevision` equals this value (0n means that the key must not exist). Otherwise rejects with a
    * ConflictError.
    *
-   * With `retry: "idempotent"`, the client handles a lost response by checking the key's history. If the first write after this revision
-   * has the same value and lease, the client assumes that this put succeeded. Competing writers should therefore use different values or
-   * leases.
+   * With `retry: "idempotent"`, the client handles a lost response by checking the key's history. If the first write after `ifRevision` has
+   * the same value and lease as this put, the client assumes that this put succeeded. Competing writers should use different values or
+   * leases, so that the client can distinguish their writes.
    */
   readonly ifRevision?: bigint | undefined;
   /** Writes only if the key does not exist, like `ifRevision: 0n`. Defaults to false. */
@@ -153,8 +154,10 @@ export interface BindOptions extends CallOptions {
 /** Options of `delete`. */
 export interface DeleteOptions extends CallOptions {
   /**
-   * Deletes only if the key's `modRevision` equals this value. Otherwise rejects with a ConflictError. Requires a single key. If a response
-   * is lost and the key no longer exists, the outcome is always "unknown", because history does not record who deleted a key.
+   * Deletes only if the key's `modRevision` equals this value. Otherwise rejects with a ConflictError. Requires a single key.
+   *
+   * If the response is lost and the key no longer exists, the client cannot determine who deleted the key. The error's `outcome` is then
+   * "unknown".
    */
   readonly ifRevision?: bigint | undefined;
   /** Whether to return the deleted entries. Defaults to false. */

@@ -21,7 +21,7 @@ import { resolveAtOption } from "./revision-times.js";
 import { rememberCount, rememberKeys } from "./watch/restore-detection.js";
 import { WatchSession } from "./watch/resumable-session.js";
 
-/** Rejects with an EtcdError, which is a CompactedError if the revision has been compacted. */
+/** Reads a range in a single response. Rejects with a CompactedError if the revision has been compacted, or with another EtcdError. */
 export async function readRange(
   calls: Calls,
   request: rpc.RangeRequest,
@@ -31,7 +31,7 @@ export async function readRange(
   const response = await readOnce(calls, request, options, called);
   const { minRevision } = options;
   if (minRevision === undefined || (response.header?.revision ?? 0n) >= minRevision) return response;
-  // The member may be lagging. A linearizable read waits until it has applied all committed entries.
+  // The member may be lagging. Retry with a linearizable read, which waits for the member to catch up.
   const fresh = await readOnce(calls, { ...request, serializable: false }, options, called);
   if ((fresh.header?.revision ?? 0n) >= minRevision) return fresh;
   throw new EtcdError(`the store has not reached revision ${minRevision}`, {
@@ -65,8 +65,8 @@ async function readOnce(
 const compactRevisionMsMax = 5_000;
 
 /**
- * Returns the store's compaction revision, or 0n on failure. The error of a read does not include that revision, so this function opens a
- * watch, whose cancel response does.
+ * Returns the store's compaction revision, or 0n on failure. A read's "compacted" error does not include the compaction revision. This
+ * function opens a watch at the same revision as the read, and takes the compaction revision from the server's cancel response.
  */
 async function compactRevisionAt(
   calls: Calls,
@@ -97,9 +97,9 @@ async function compactRevisionAt(
   }
 }
 
-/** One page of a scan, in key order. `kvs` may share memory with the frame that carried them. */
+/** One page of a scan, in key order. `kvs` may share memory with the gRPC response buffer. */
 interface WirePage {
-  /** The same for all pages. */
+  /** The revision at which the range is read. It is the same for all pages. */
   readonly revision: bigint;
   readonly kvs: readonly wire.KeyValue[];
   /** In the first page, the number of keys in the whole range. */
@@ -113,7 +113,9 @@ const pageBytes = 1024 * 1024;
  * MiB.
  */
 const firstPageKeys = 16;
-/** A higher limit would be faster, but would use more memory when large values follow small ones. */
+/**
+ * Default maximum number of keys per page. A higher limit would be faster, but would use more memory when large values follow small ones.
+ */
 const pageKeysMaxDefault = 512;
 
 /** For each client, the IDs of clusters that do not implement RangeStream. Later scans of those clusters use pagination directly. */
@@ -147,9 +149,9 @@ export function startScan<V>(
 /**
  * Yields the pages of a scan. There is at least one page, so that the revision is always reported.
  *
- * The first page is read with a unary Range, which fixes the revision and identifies the cluster. The rest is read with RangeStream if the
- * server supports it, and with pagination otherwise. If a stream breaks, the scan continues after the last key with a unary Range, which
- * has a deadline and failover. If that Range fails too, the scan fails.
+ * The first page is read with a unary Range, whose response determines the scan's revision and the cluster ID. The rest is read with
+ * RangeStream if the server supports it, and with pagination otherwise. If a stream breaks, the scan continues after the last key with a
+ * unary Range, which has a deadline and failover. If that Range fails too, the scan fails.
  */
 async function* scanPages(calls: Calls, range: KeyRange, options: ScanOptions): AsyncGenerator<WirePage> {
   const { rangeEnd } = wireRange(range);
@@ -171,7 +173,7 @@ async function* scanPages(calls: Calls, range: KeyRange, options: ScanOptions): 
     if (isSlow) continue;
     for await (const part of streamRange(calls, request, { ...options, clusterId: response.header?.clusterId ?? 0n })) {
       if (part === "all") return;
-      // Fall back to pagination, whose deadline can be extended while data is arriving.
+      // Fall back to pagination. Unlike the stream's timeout, the default deadline of a unary Range is extended while data is arriving.
       if (part === "too slow") {
         isSlow = true;
         break;
@@ -222,7 +224,7 @@ async function* streamRange(
       if (done === true) return;
       const { rangeResponse } = value;
       if (rangeResponse !== undefined && rangeResponse.kvs.length > 0) yield rangeResponse.kvs;
-      // Only the last message has a header, which distinguishes a complete stream from a truncated one.
+      // Only the last message has a header, so a header means that the stream is complete.
       if (rangeResponse?.header !== undefined) return yield "all";
     }
   } catch (error) {
@@ -264,13 +266,13 @@ function nextLimit(limit: number, keysMax: number, kvs: readonly wire.KeyValue[]
   return Math.max(1, Math.min(fitting, limit * 8, keysMax));
 }
 
-/** etcd can count this many keys in a few milliseconds. */
+/** A range with more keys than this is narrowed by `narrowRangeEnd`. etcd can count this many keys in a few milliseconds. */
 const countedKeysMax = 50_000;
 
 /**
- * Returns a closer range end for the next page, to make large scans cheaper. For every page, etcd counts all keys in the requested range,
- * and blocks writers while it counts. With a million keys, that takes 100 ms for each of 2,000 pages. For a large range, the next request
- * therefore covers only the keys that share the previous page's common prefix.
+ * Returns an earlier range end for the next page, to make large scans cheaper. For every page, etcd counts all keys in the requested range,
+ * and blocks writers while it counts. With a million keys, counting takes 100 ms per page, and there are 2,000 pages. For a large range,
+ * the next request therefore covers only the keys that share the previous page's common prefix.
  */
 function narrowRangeEnd({ kvs, count }: Pick<rpc.RangeResponse, "kvs" | "count">, end: Bytes): Bytes {
   const [first, last] = [kvs[0]?.key, kvs.at(-1)?.key];
@@ -281,8 +283,8 @@ function narrowRangeEnd({ kvs, count }: Pick<rpc.RangeResponse, "kvs" | "count">
 }
 
 /**
- * Returns a farther range end after the scan has reached `from`, the end of a narrowed range. The new end comes from a prefix that is one
- * byte shorter.
+ * Returns the next range end once the scan has reached `from`, the end set by `narrowRangeEnd`. The new range covers the prefix that is
+ * `from` without its last byte, and never extends past `end`.
  */
 function widenRangeEnd(from: Bytes, end: Bytes): Bytes {
   const candidateEnd = prefixEnd(from.subarray(0, -1));

@@ -26,7 +26,7 @@ export async function revisionAt(calls: Calls, time: Date, options: CallOptions)
   if (revision === 0n) throw new TimeUnknownError(time, earliest);
   const { log } = calls.context.settings;
   for (const message of [missing, unordered]) if (message !== undefined) log({ level: "warn", message });
-  // The result may be off by hours, so warn even if the application has no logger.
+  // With missing timestamps, the result may be off by hours. If the application has no logger, emit a process warning once per client.
   if (missing !== undefined && log === silent && !warnedClients.has(calls)) {
     warnedClients.add(calls);
     process.emitWarning(missing, { code: "LITECD_HISTORY_INCOMPLETE" });
@@ -40,7 +40,7 @@ const warnedClients = new WeakSet<Calls>();
 export async function resolveAtOption<Options extends ReadOptions>(calls: Calls, options: Options): Promise<Options> {
   const { at, revision, ...otherOptions } = options;
   if (at === undefined) return options;
-  if (revision !== undefined) throw new TypeError("at and revision are mutually exclusive");
+  if (revision !== undefined) throw new TypeError('the "at" and "revision" options cannot be used together');
   const bounds: CallOptions = {
     signal: otherOptions.signal,
     timeoutMs: otherOptions.timeoutMs,

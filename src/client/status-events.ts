@@ -12,7 +12,7 @@ export type ClientState = "idle" | "connected" | "disconnected" | "closed";
 /** An event from `client.status()`. */
 export type StatusEvent =
   | {
-      /** The first connection to an endpoint opened, or the last one closed. */
+      /** "connected": the endpoint's first connection opened. "disconnected": its last open connection closed. */
       readonly type: "connected" | "disconnected";
       /** The affected endpoint. */
       readonly endpoint: string;
@@ -48,7 +48,7 @@ export type StatusEvent =
       readonly type: "closed";
     };
 
-/** Maximum events buffered for a slow listener. Beyond this, the oldest are dropped. */
+/** Maximum number of events buffered for a slow listener. When the buffer is full, the oldest event is dropped. */
 const bufferedEventsMax = 256;
 
 export class StatusPublisher {
@@ -94,7 +94,7 @@ class StatusFeed implements AsyncIterableIterator<StatusEvent> {
     this.buffered.push(event);
   }
 
-  /** Ends the feed. Buffered events can still be read. */
+  /** Ends the iteration. Buffered events can still be read. */
   finish(last?: StatusEvent): void {
     if (last !== undefined) this.push(last);
     if (this.ended) return;
@@ -183,7 +183,7 @@ export class ConnectionTracker implements EndpointsListener {
   private logPermanentError(endpoint: Endpoint, cause: TransportError): void {
     if (this.loggedErrors.get(endpoint) === cause.message) return;
     this.loggedErrors.set(endpoint, cause.message);
-    const message = `cannot connect until this is fixed: ${cause.message}`;
+    const message = `connections will keep failing until this error is fixed: ${cause.message}`;
     this.log({ level: "warn", message, endpoint: endpoint.name, cause });
   }
 }

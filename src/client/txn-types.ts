@@ -23,7 +23,7 @@ export interface Compare {
   readonly operand: bigint | Key;
 }
 
-/** Completes a compare on a key or range by choosing the operator and operand. */
+/** The methods that complete a compare by choosing its operator and operand, as in `cmp.version(key).equal(1)`. */
 export interface Comparison<T> {
   /** True if the field equals `operand`. */
   equal(operand: T): Compare;
@@ -137,14 +137,14 @@ export type ResultsOf<T extends readonly Op[], V = string> = { -readonly [I in k
 export type TxnResult<T extends readonly Op[], E extends readonly Op[], V = string> =
   | {
       readonly succeeded: true;
-      /** The response header. If the transaction wrote anything, its `revision` is that of the writes. */
+      /** The response header. If the transaction wrote anything, `header.revision` is the revision of those writes. */
       readonly header: Header;
       /** The results of the `then` operations. */
       readonly results: ResultsOf<T, V>;
     }
   | {
       readonly succeeded: false;
-      /** The response header. If the transaction wrote anything, its `revision` is that of the writes. */
+      /** The response header. If the transaction wrote anything, `header.revision` is the revision of those writes. */
       readonly header: Header;
       /** The results of the `else` operations. */
       readonly results: ResultsOf<E, V>;

@@ -38,7 +38,7 @@ export const op = {
   },
   /** Writes a key. The value must be a string or bytes, because no codec is applied. */
   put: withArgumentCheck(known.opPut, 2, (key: Key, value: Key, options: OpPutOptions = {}): Op<"put"> => {
-    // Throw on an undefined value, which would otherwise silently keep the key's current value.
+    // `valueBytes` throws for undefined. Without this check, a put of undefined would silently keep the key's current value.
     if (value === undefined) valueBytes(value);
     known.opPut.check(options);
     return { kind: "put", key, value, options };
@@ -65,7 +65,10 @@ export const op = {
   },
 };
 
-/** Wraps an operation builder to validate its options (at `position`) and any extra arguments, without changing its signature. */
+/**
+ * Wraps an operation builder so that it also validates its options and any extra arguments. `position` is the index of the options
+ * argument. The wrapper has the same signature as the builder.
+ */
 function withArgumentCheck<Make extends (...given: never[]) => unknown>(
   names: Pick<typeof known.opPut, "checkArguments">,
   position: number,
@@ -79,8 +82,8 @@ function withArgumentCheck<Make extends (...given: never[]) => unknown>(
 }
 
 /**
- * Builders for the compares of a transaction. A compare on a range is true if it is true for every key in the range. For a missing key or
- * an empty range, numeric fields count as 0 and a compare on the value is false.
+ * Builders for the compares of a transaction. A compare on a range is true if it is true for every key in the range. If the key is missing
+ * or the range contains no keys, numeric fields count as 0, and `cmp.value` is always false.
  */
 export const cmp = {
   /** Compares the number of writes since the key was created, which is 0 for a missing key. */
@@ -136,7 +139,7 @@ function numberComparison(target: NumberTarget, range: KeyRange): Comparison<Lea
   return { equal: make("equal"), notEqual: make("notEqual"), greater: make("greater"), less: make("less") };
 }
 
-/** Throws a TypeError for an object that is not a lease, which would otherwise be compared as 0. */
+/** Converts a number or a lease to a bigint. Throws a TypeError for any other object, which would otherwise be compared as 0. */
 function toNumericOperand(operand: Lease | RevisionInput): bigint {
   if (typeof operand !== "object") return BigInt(operand);
   const id: unknown = operand?.id;
@@ -152,7 +155,7 @@ function valueComparison(range: KeyRange): Comparison<Key> {
   return { equal: make("equal"), notEqual: make("notEqual"), greater: make("greater"), less: make("less") };
 }
 
-/** `leaseFor` returns the lease for each `ttl` in the transaction. */
+/** Converts a transaction to a TxnRequest. `leaseFor` returns the lease for each `ttl` in the transaction. */
 export function txnRequest(spec: TxnSpec<readonly Op[], readonly Op[]>, leaseFor: LeaseFor): rpc.TxnRequest {
   const toRequestOp = (operation: Op): rpc.RequestOp => requestOp(operation, leaseFor);
   return {
@@ -186,7 +189,7 @@ export function toTxnResult<T extends readonly Op[], E extends readonly Op[], V>
     : { succeeded: false, header, results: branchResults<E, V>(response, codec, header) };
 }
 
-/** `T` is the tuple of the branch's operations. */
+/** Converts the responses of the branch that ran. `T` is the tuple type of that branch's operations. */
 function branchResults<T extends readonly Op[], V>(
   response: rpc.TxnResponse,
   codec: Codec<V>,

@@ -1,7 +1,7 @@
 /**
- * Runs a client's updates of the same key one at a time, so that they do not conflict with each other. The running update holds the key's
- * slot, and the others wait in a queue. The queue is only an optimization, because each write's compare already makes the update correct.
- * An update can therefore skip the queue where waiting could deadlock.
+ * Runs a client's `update()` calls for the same key one at a time, so that they do not conflict with each other. Each key has one slot. The
+ * running update holds the slot, and other updates wait in a queue. The queue is only an optimization, because each update writes with a
+ * compare-and-swap. It is therefore safe for an update to skip the queue to avoid a deadlock.
  */
 import { Code } from "../../proto/status.js";
 import { after } from "../base/timers.js";
@@ -13,8 +13,8 @@ import { EtcdError, type EtcdErrorFacts } from "./errors.js";
 /** Maximum number of queued updates per key. */
 const waitersMaxDefault = 10_000;
 /**
- * Maximum time for which a callback keeps the slot. A slower callback may be waiting for an update that is queued behind it, which would be
- * a deadlock.
+ * Maximum time that an update keeps the slot while its callback runs. The limit prevents a deadlock when the callback awaits another update
+ * that is queued behind it.
  */
 const callbackMsMax = 250;
 
@@ -37,7 +37,7 @@ const noSlot: UpdateSlot = { run: async (callback) => await callback(), release:
 
 export class UpdateQueues {
   private readonly context: ClientContext;
-  /** Queues by full key. An entry exists only while an update holds the key's slot. */
+  /** The queue for each key, including any namespace prefix. An entry exists only while an update holds the key's slot. */
   private readonly queues = new Map<string, Set<Waiter>>();
   private readonly waitersMax: number;
   private arrivals = 0;
@@ -80,7 +80,7 @@ export class UpdateQueues {
     await scope.within(new Promise<void>((resolve) => void (wake = resolve)));
     scope.dispose();
     queue.delete(waiter);
-    // The slot may have been granted just as the deadline passed. Return it anyway, so that the caller releases it.
+    // The slot may have been granted just as the deadline passed. Return the slot anyway, because otherwise it would never be released.
     if (slot !== undefined) return slot;
     throw waitFailure(closing, { signal, timeoutMs });
   }
@@ -97,8 +97,8 @@ export class UpdateQueues {
     const run = async <T>(callback: () => T | Promise<T>): Promise<T> => {
       const arrivedBefore = this.arrivals;
       const timer = after(callbackMsMax, () => {
-        // Let every update that arrived after the callback started skip the queue. The callback may have started such an update, directly
-        // or through an update of another key, and may be waiting for it.
+        // The callback may be waiting for a nested update of this key, started directly or through another key's update. To avoid a
+        // deadlock, updates that arrived after the callback started skip the queue.
         for (const waiter of queue) if (waiter.number > arrivedBefore) start(queue, waiter, noSlot);
         release();
       });

@@ -47,16 +47,17 @@ type KvSource = Pick<Kv<unknown>, "as">;
 
 /**
  * Replicates the keys under a prefix. First copies them at a single revision, writing only the keys that differ at the destination. Then
- * applies each later revision in its own transaction. The mirror starts when the result is iterated and stops when the loop is exited.
+ * applies each later revision in its own transaction. The mirror starts when you iterate over the result, and stops when you exit the loop.
  *
  * A revision is split into several transactions only if it exceeds `txnOpsMax` or `txnBytesMax`. Those transactions are applied in order,
  * and the last one advances the checkpoint. Leases are not copied. When a key expires at the source, the mirror deletes it at the
  * destination. The mirror assumes that it is the only writer under `toPrefix`. If another client writes a key there, that value remains
  * until the source changes the same key.
  *
- * Rejects with a CompactedError if the required history was compacted, or a HistoryReplacedError if the source's history was replaced. With
- * `extraKeys: "delete"`, the mirror copies everything again instead. Rejects with a ConflictError if another mirror uses the same
- * checkpoint. Errors from reading the source and writing the destination are passed on.
+ * Rejects with a CompactedError if the source has compacted revisions that the mirror still needs. Rejects with a HistoryReplacedError if
+ * the source's history was replaced, for example by a restore. With `extraKeys: "delete"`, the mirror recovers from both errors by copying
+ * everything again. Rejects with a ConflictError if another mirror uses the same checkpoint. Errors from reading the source and writing the
+ * destination are rethrown.
  */
 export async function* mirror(
   from: KvSource,
@@ -67,7 +68,9 @@ export async function* mirror(
   for (const bound of ["from", "to"]) {
     const value: unknown = Reflect.get(options, bound);
     if (typeof value !== "string" && !ArrayBuffer.isView(value)) continue;
-    throw new TypeError(`mirror() has no option "${bound}": it copies all keys under prefix to toPrefix`);
+    throw new TypeError(
+      `mirror() has no option "${bound}": use "prefix" to select the source keys and "toPrefix" to set their destination`,
+    );
   }
   const source = from.as(bytes);
   const prefix = keyBytes(options.prefix ?? "");
@@ -99,7 +102,7 @@ interface Step {
   readonly position: Position;
 }
 
-/** The `after` position of an initial copy that has not copied any key yet. */
+/** The value of `Position.after` (the last key copied) before the initial copy has copied any key. */
 const nothingYet: Bytes = new Uint8Array(0);
 
 class Mirror {
@@ -107,7 +110,7 @@ class Mirror {
   private readonly destination: Destination;
   private readonly options: MirrorOptions;
   private readonly checkpoint: Bytes | undefined;
-  /** The last put copied from the source's watch. */
+  /** The most recent put that was copied after the initial copy. `checkHistory` uses it to detect a replaced history. */
   private last: CopiedPut | undefined;
   private readonly counts = { puts: 0, deletes: 0, unchanged: 0 };
 
@@ -118,7 +121,7 @@ class Mirror {
     this.checkpoint = options.checkpoint === undefined ? undefined : keyBytes(options.checkpoint);
   }
 
-  /** `revision` is the source's current revision. */
+  /** Performs the initial copy if it is needed, and then replicates changes. `revision` is the source's current revision. */
   async *run(revision: bigint): AsyncGenerator<MirrorProgress, void, undefined> {
     const found = await this.destination.position();
     let position = this.options.mode === "copy" ? unfinished(found) : (found ?? this.begin());
@@ -207,7 +210,7 @@ class Mirror {
     }
   }
 
-  /** Packs the required writes into as few transactions as possible, and advances `resumePoint`. */
+  /** Turns `diffs` into as few transactions as possible. Advances `resumePoint.after` past each source key that has been handled. */
   private *packSteps(diffs: readonly KeyDiff[], revision: bigint, resumePoint: { after: Bytes }): Generator<Step> {
     const batch = new Batch(this.options);
     for (const diff of diffs) {
@@ -234,7 +237,7 @@ class Mirror {
     }
   }
 
-  /** Yields the steps for one revision: a single transaction if it fits. */
+  /** Yields the transactions that apply one revision's events. There are several only if the events exceed the transaction limits. */
   private *split(events: readonly WatchEvent<Bytes>[]): Generator<Step> {
     const revision = groupRevision(events);
     const batch = new Batch(this.options);

@@ -37,15 +37,16 @@ export interface MirrorOptions {
   /** The maximum size of keys and values per transaction, in bytes. Defaults to 1,500,000, just under the server's default limit. */
   readonly txnBytesMax?: number | undefined;
   /**
-   * The mirror fails if it cannot watch the source for this many milliseconds. With a checkpoint, the same limit applies to writing the
-   * destination. Unlimited by default. Reads during the initial copy, and writes without a checkpoint, use the client's timeout instead.
+   * The mirror fails if it cannot watch the source for this many milliseconds. With a checkpoint, the mirror also fails if it cannot write
+   * to the destination for this long. Unlimited by default. The client's timeout applies instead to reads during the initial copy, and to
+   * writes if there is no checkpoint.
    */
   readonly maxDisconnectedMs?: number | undefined;
-  /** Aborts the mirror, whose loop then rejects with code "Aborted". */
+  /** Aborts the mirror. The `for await` loop then throws an error with code "Aborted". */
   readonly signal?: AbortSignal | undefined;
 }
 
-/** The progress reported after each step. Counts start at zero for each `mirror` call. */
+/** The progress that `mirror` yields as it runs. Counts start at zero for each `mirror` call. */
 export interface MirrorProgress {
   /** "base": the initial copy at `revision` is in progress. "follow": all changes up to `revision` have been copied. */
   readonly phase: "base" | "follow";

@@ -4,6 +4,6 @@
  * @module litecd/otel
  */
 
-// The declarations need Node's types, which TypeScript 6 loads only on request.
+// The type declarations need Node's types, and TypeScript 6 does not load those types without this directive.
 /// <reference types="node" preserve="true" />
 export { type InstrumentOptions, instrument } from "./instrument.js";

@@ -29,9 +29,9 @@ import {
 
 /** Options of `instrument`. */
 export interface InstrumentOptions {
-  /** The tracer for spans. Defaults to one from the global provider. */
+  /** The tracer for spans. Defaults to a tracer from the global provider. */
   readonly tracer?: Tracer | undefined;
-  /** The meter for metrics. Defaults to one from the global provider. */
+  /** The meter for metrics. Defaults to a meter from the global provider. */
   readonly meter?: Meter | undefined;
 }
 
@@ -122,7 +122,7 @@ class CallSpans {
     this.tracer = tracer;
   }
 
-  /** The parent is the span that is active when the call is made. */
+  /** Starts the call's span as a child of the currently active span. */
   started({ call }: CallStart): void {
     const parent = context.active();
     const name = call.path.slice(1);
@@ -153,8 +153,8 @@ class CallSpans {
 }
 
 /**
- * Adds the trace context to the call's metadata with the global propagator. If no propagator is registered, sets the widely supported W3C
- * `traceparent` header.
+ * Uses the global propagator to add the trace context to the call's metadata. If no propagator is registered, sets the W3C `traceparent`
+ * header directly.
  */
 function propagate(active: Context, span: Span, metadata: Record<string, string>): void {
   propagation.inject(active, metadata);
@@ -169,7 +169,7 @@ function callAttributes({ path }: CallFacts): Attributes {
   return { "rpc.system": "grpc", "rpc.service": service, "rpc.method": method };
 }
 
-/** `endpoint` is as configured: a URL, `host:port` or a socket path. */
+/** Returns the `server.address` and `server.port` attributes of an endpoint, which may be a URL, `host:port` or a socket path. */
 function serverAttributes(endpoint: string | undefined): Attributes {
   if (endpoint === undefined) return {};
   const socket = /^unixs?:(?:\/\/)?(.*)$/.exec(endpoint)?.[1];

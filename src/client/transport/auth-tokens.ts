@@ -1,6 +1,6 @@
 /**
- * Auth token management. One login serves all waiting calls. The token is cached until a server rejects it, or until a request that carries
- * the token stalls.
+ * Auth token management. Concurrent calls share one login. The token is cached until a server rejects it, or until a request sent with the
+ * token gets no response (see `renew`).
  */
 import { Code } from "../../../proto/status.js";
 import { linkSignals, sleep } from "../../base/abort.js";
@@ -16,11 +16,13 @@ const noToken = "";
 
 /** Matches etcd's simple token: random letters, then the Raft index at which it was issued. */
 const simpleToken = /^[A-Za-z]+\.\d+$/;
-/** Minimum interval between token renewals. Without this limit, timeouts on a busy server would cause many logins and increase its load. */
+/**
+ * Minimum interval between token renewals. Without this limit, every timeout on a busy server would trigger a login and add to the load.
+ */
 const renewalPauseMs = { afterSuccess: 30_000, afterFailure: 5_000 };
 /**
- * Maximum time that new calls wait for a token renewal. After this time, calls use the old token. The old token may still work when login
- * does not, for example while the cluster has no quorum.
+ * Maximum time that new calls wait for a token renewal. After this time, calls use the old token. The old token may still work even if
+ * logins fail, for example while the cluster has no quorum.
  */
 const renewalWaitMsMax = 1_000;
 
@@ -32,13 +34,13 @@ export class Credentials {
   private renewal: Promise<void> | undefined;
   private renewableAtMs = Number.NEGATIVE_INFINITY;
 
-  /** `login` sends the Authenticate RPC. That call must not request a token from this object. */
+  /** `login` sends the Authenticate RPC. `login` must not call `token()`, or it would wait for itself. */
   constructor(auth: PasswordAuth | TokenAuth | undefined, login: PasswordLogin) {
     this.auth = auth;
     this.login = login;
   }
 
-  /** Whether a new token can be fetched after one is rejected. */
+  /** Whether a new token can be fetched if the server rejects the current token. */
   get canRefresh(): boolean {
     if (this.auth === undefined) return false;
     return "username" in this.auth || typeof this.auth.token === "function";
@@ -54,7 +56,7 @@ export class Credentials {
     return this.cached === noToken ? undefined : this.cached;
   }
 
-  /** Returns the token to send, undefined if none is needed, or a promise while the token is being fetched. */
+  /** Returns the token to send, or undefined if no token is needed. Returns a promise while the token is being fetched. */
   token(): string | undefined | Promise<string | undefined> {
     if (this.auth === undefined) return undefined;
     if (this.renewal !== undefined) return this.renewal.then(() => this.token());
@@ -66,14 +68,17 @@ export class Credentials {
     if (this.current === rejected) this.cached = undefined;
   }
 
-  /** Whether this is a simple token and a replacement can be fetched. Only simple tokens can make etcd stall a request: see `renew`. */
+  /**
+   * Whether `token` is an etcd simple token and a replacement can be fetched. Only simple tokens can make etcd stall a request: see
+   * `renew`.
+   */
   isRenewable(token: string | undefined): boolean {
     return token !== undefined && this.canRefresh && simpleToken.test(token);
   }
 
   /**
-   * Replaces a token after a request that carried it got no response. A simple token contains a Raft index, and etcd stalls the request
-   * until its own index reaches that value. After a restore from a backup, the wait may never end. Keeps the old token if a new token
+   * Replaces a token after a request sent with that token got no response. A simple token contains a Raft index, and etcd holds the request
+   * until it has applied that index. After a restore from a backup, etcd may never reach the index. Keeps the old token if a new token
    * cannot be fetched. Never rejects.
    */
   async renew(stalledToken: string | undefined): Promise<void> {
@@ -147,7 +152,7 @@ async function resolveProvider(provider: Provider<string>): Promise<string> {
   }
 }
 
-/** A read that has no deadline triggers a token renewal after this long without a response. */
+/** If a read without a deadline gets no response for this long, the client renews its token. */
 const stalledMsMax = 5_000;
 
 /** Thrown when a stalled read was cancelled so that it can be retried with a new token. */

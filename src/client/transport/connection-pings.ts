@@ -1,7 +1,7 @@
 /**
- * HTTP/2 keepalive pings and dead connection detection. While calls are in flight, a connection keeps the process alive, sends pings, and
- * is destroyed if the server stops responding. On a slow link a ping ack can be queued behind data, so any traffic counts as a sign of
- * life.
+ * HTTP/2 keepalive pings and dead connection detection. While calls are in flight, a connection sends pings and prevents the process from
+ * exiting. The connection is destroyed if the server stops responding. On a slow link, a ping acknowledgement can be queued behind data, so
+ * any traffic counts as a sign of life.
  */
 import type { Socket } from "node:net";
 import { timerMsMax } from "../../base/timers.js";
@@ -66,7 +66,7 @@ const idleChecksMax = 8;
 const blockedBytesMin = 16 * 1024;
 
 interface ConnectionActivity {
-  /** The raw socket under TLS. Its `bytesRead` counts bytes as soon as they arrive, before decryption. */
+  /** The TCP or Unix socket underneath any TLS layer. Its `bytesRead` counts bytes as soon as they arrive, before decryption. */
   readonly wire: Socket;
   /** Whether calls are in flight. Pings are sent only during calls. */
   readonly isBusy: () => boolean;

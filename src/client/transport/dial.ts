@@ -1,6 +1,6 @@
 /**
- * Opens an HTTP/2 connection to an endpoint, with or without TLS. If the host has several addresses, starts an attempt for each after a
- * short delay, and uses the first connection that completes the handshake.
+ * Opens an HTTP/2 connection to an endpoint, with or without TLS. If the host has several addresses, tries them in parallel with staggered
+ * starts, and uses the first connection that completes the handshake.
  */
 import { promises as dns } from "node:dns";
 import { once } from "node:events";
@@ -27,7 +27,10 @@ const headerListBytesMax = 64 * 1024;
 export interface DialResult {
   readonly http2: ClientConnection;
   readonly socket: Socket;
-  /** The raw socket under TLS, or `socket` itself without TLS. Its `bytesRead` counts bytes as soon as they arrive, before decryption. */
+  /**
+   * The socket underneath the TLS layer, or the same as `socket` if TLS is off. Its `bytesRead` counts bytes as soon as they arrive, before
+   * decryption.
+   */
   readonly wire: Socket;
 }
 
@@ -48,8 +51,8 @@ export async function dial(url: EndpointUrl, options: DialOptions): Promise<Dial
   const linked = linkSignals(signal, decided.signal);
   let opening: Promise<DialResult> | undefined;
   try {
-    // Stop waiting as soon as the signal aborts. A DNS lookup cannot be cancelled, and a handshake may keep waiting after its socket is
-    // destroyed.
+    // Stop waiting as soon as the signal aborts, even if the work continues. A DNS lookup cannot be cancelled, and a handshake may keep
+    // waiting after its socket is destroyed.
     const candidates = await unlessAborted(signal, resolveAddresses(url));
     const openAt = (candidate: DialAddress): Promise<DialResult> => open(candidate, options, linked.signal);
     opening = raceConnections(candidates, openAt, decided.signal);
@@ -88,8 +91,8 @@ async function resolveAddresses({ target, host }: EndpointUrl): Promise<readonly
 }
 
 /**
- * Returns the first connection to succeed. Each attempt starts shortly after the previous attempt starts, or as soon as the previous
- * attempt fails. If all attempts fail, rejects with the first attempt's error.
+ * Returns the first connection to succeed. Attempts start `nextAddressMs` apart, but an attempt starts early if the previous attempt fails.
+ * If all attempts fail, rejects with the first attempt's error.
  */
 async function raceConnections(
   candidates: readonly DialAddress[],

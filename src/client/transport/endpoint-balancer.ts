@@ -22,8 +22,8 @@ export interface Preference {
   /** Endpoints that have already failed for this call. They are tried last. */
   readonly avoid: ReadonlySet<Endpoint> | undefined;
   /**
-   * How to choose among equally healthy endpoints. "nearest": the lowest round-trip time. "same": the endpoint last picked with this
-   * policy, while it is healthy. "round-robin": each endpoint in rotation.
+   * How to choose among equally healthy endpoints. "nearest" picks the endpoint with the lowest round-trip time. "same" keeps picking the
+   * same endpoint while it is healthy. "round-robin" rotates through the endpoints.
    */
   readonly policy: "nearest" | "same" | "round-robin";
 }
@@ -75,8 +75,8 @@ export class Endpoints {
   }
 
   /**
-   * Replaces the endpoint list. New calls use the new list immediately. On removed endpoints, calls in flight finish, and streams are
-   * cancelled soon afterwards.
+   * Replaces the endpoint list. New calls use the new list immediately. Calls in flight on a removed endpoint are allowed to finish.
+   * Streams on a removed endpoint are cancelled once they are idle, or after `drainMsMax`.
    */
   replace(names: string | readonly string[]): void {
     this.configure(endpointList(names));
@@ -108,8 +108,8 @@ export class Endpoints {
   }
 
   /**
-   * Returns a promise that resolves when the SRV lookup has succeeded or failed, or undefined if the endpoint list is already known. The
-   * promise never rejects.
+   * Returns undefined if the endpoint list is already known. Otherwise returns a promise that resolves when the SRV lookup has succeeded or
+   * failed. The promise never rejects.
    */
   pendingLookup(): Promise<void> | undefined {
     if (this.list.length > 0) return undefined;
@@ -237,8 +237,8 @@ export class Endpoints {
   }
 
   /**
-   * Ranks healthy endpoints first, then those that failed recently, then learners, and last those that already failed for this call. Ties
-   * are broken by round-robin or latency, or by list order if routing is pinned.
+   * Returns the best endpoint. The order of preference is: healthy endpoints, endpoints that failed recently, learners, and endpoints that
+   * already failed for this call. Ties are broken by round-robin or latency, or by list order if routing is pinned.
    */
   private best(avoid: ReadonlySet<Endpoint> | undefined, policy: Preference["policy"]): Endpoint {
     const { list } = this;
@@ -337,7 +337,7 @@ const drainMsMax = 5_000;
 /** One endpoint: its connections, and the known state of the member behind it. */
 export class Endpoint {
   readonly name: string;
-  /** The id of the member that responded last. Undefined if several members respond at this endpoint. */
+  /** The id of the member that sent the latest response. Undefined if several members respond at this endpoint. */
   memberId: bigint | undefined;
   /**
    * True if several members respond at this endpoint, as they do behind a proxy. Such an endpoint cannot be used to reach a specific
@@ -361,8 +361,8 @@ export class Endpoint {
   /** Number of responses received. Shows whether an endpoint that is slow on one call is still responding to other calls. */
   responseCount = 0;
   /**
-   * The open connections. They hold request headers that contain the auth token, so the field is #private, which hides it when an
-   * application prints a watch.
+   * The open connections. Their cached request headers contain the auth token. The field is #private so that the token does not appear when
+   * an application prints an object that references this endpoint, such as a watch.
    */
   readonly #connections = new Map<Channel, Connection>();
   private readonly busy = { calls: 0, streams: 0 };
@@ -387,13 +387,13 @@ export class Endpoint {
       else this.verified = false;
       this.onConnection(this, event);
     });
-    // A call can get here after the client was closed, and must not leave a connection open.
+    // If the client was already closed, close the new connection so that it does not leak.
     if (this.closed) made.close();
     else this.#connections.set(channel, made);
     return made;
   }
 
-  /** Records which member responded. If an earlier member id reappears after a different id, several members share the endpoint. */
+  /** Records which member responded. If responses come from member A, then B, then A again, marks the endpoint as `shared`. */
   identify(memberId: bigint): void {
     if (memberId === this.memberId || memberId === 0n || this.shared) return;
     if (this.members.has(memberId)) {

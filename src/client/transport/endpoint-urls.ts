@@ -19,7 +19,7 @@ export interface EndpointUrl {
 
 /** An endpoint that cannot be parsed. */
 export class EndpointError extends TypeError {
-  /** The message without the endpoint. */
+  /** The reason that the endpoint is invalid, without the `endpoint "…":` prefix of `message`. */
   readonly why: string;
 
   constructor(endpoint: string, why: string) {
@@ -36,7 +36,7 @@ export function splitEndpoints(texts: readonly string[]): readonly string[] {
   const parts: string[] = [];
   for (const part of texts.flatMap((text) => text.split(","))) {
     const before = parts.at(-1);
-    // Detect a comma that was part of a password, and rejoin the two parts. Only an http or https URL can contain a password.
+    // If the split happened at a comma inside a password, rejoin the two parts. Only an http or https URL can contain a password.
     const continuesPassword = /^[^:/]*(?::[^/]*)?@/.test(part) && /^\s*https?:\/\/[^@]*:[^@]*$/i.test(before ?? "");
     if (continuesPassword) parts.splice(-1, 1, `${before},${part}`);
     else parts.push(part);
@@ -79,15 +79,15 @@ function unixEndpoint(path: string, secure: boolean): EndpointUrl {
   const problem = socketPathProblem(path);
   if (problem !== undefined) throw new EndpointError(`unix:${path}`, problem);
   const file = path.slice(path.lastIndexOf("/") + 1);
-  // Use the file name only if it is printable ASCII, because other characters are invalid in a header. etcd's clients do not support other
-  // socket names.
+  // Use the file name as `:authority` only if it is printable ASCII, because other characters are invalid in a header. etcd's clients
+  // cannot connect to a socket with such characters in its name.
   const authority = /^[!-~]+$/.test(file) ? file : "localhost";
   return { target: `unix:${path}`, secure, host: "localhost", authority };
 }
 
 function tcpEndpoint(authorityAndPath: string, shown: string, secure: boolean): EndpointUrl {
   if (authorityAndPath.startsWith(passwordPlaceholder)) {
-    const remedy = "encode them as %2F, %3F and %23, or remove the credentials, which are ignored anyway";
+    const remedy = "encode these characters as %2F, %3F and %23, or remove the credentials (they are ignored in a URL)";
     throw new EndpointError(
       shown,
       `a username or password that contains /, ? or # makes the address ambiguous: ${remedy}`,
@@ -122,7 +122,7 @@ export interface SrvRecord {
   readonly name: string;
   /** The port on that host. */
   readonly port: number;
-  /** Records with a lower priority are tried first. */
+  /** Records with a lower priority number are tried first. */
   readonly priority: number;
   /** Among records with the same priority, those with a higher weight are tried first. */
   readonly weight: number;

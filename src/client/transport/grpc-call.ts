@@ -11,7 +11,7 @@ import { type Duplex, deadlineEarlyMsMax, type Method, TransportError, type Wire
 /** The settings of one call. */
 export interface CallSettings<Res> {
   readonly method: Pick<Method<never, Res>, "decode">;
-  /** `wire.signal` must not be aborted yet. */
+  /** The call's metadata, deadline and abort signal. The signal must not be aborted yet. */
   readonly wire: WireCall;
   /** Maximum size of a received message. */
   readonly bytesMax: number;
@@ -68,7 +68,7 @@ abstract class Call<Res> implements StreamListener {
 
   onClose(failure: string | undefined): void {
     const code = grpcCodeForReset(this.stream.resetCode);
-    // etcd resets a call at its deadline, and the reset can arrive before the local timer fires.
+    // etcd resets the stream when the deadline expires, possibly before the local timer fires. Report that reset as an exceeded deadline.
     if (code === Code.CANCELLED && performance.now() >= this.dueMs - deadlineEarlyMsMax)
       this.status ??= deadlineExceeded;
     this.finish(this.status ?? { code, message: `the call was interrupted: ${failure}` });
@@ -88,7 +88,7 @@ abstract class Call<Res> implements StreamListener {
   protected readMessage(): Res | undefined {
     try {
       const bytes = this.reader?.next();
-      // Copy the bytes, or a decoded value would keep the whole receive buffer alive.
+      // Copy the bytes first. Otherwise a decoded value would keep the whole receive buffer alive.
       return bytes === undefined ? undefined : this.settings.method.decode(Buffer.from(bytes));
     } catch (cause) {
       if (cause instanceof WireError) throw toTransportError(cause, "sent");

@@ -22,8 +22,8 @@ export function channelOptions(settings: ConnectionSettings, url: EndpointUrl): 
     "grpc.max_send_message_length": -1,
     "grpc.initial_reconnect_backoff_ms": reconnectBackoffMs.initial,
     "grpc.max_reconnect_backoff_ms": reconnectBackoffMs.max,
-    // Repeat the DNS lookup after each failed attempt, since a member may have restarted with a different address. The default interval is
-    // 30 s.
+    // Repeat the DNS lookup after each failed attempt, since a member may have restarted with a different address. By default, grpc-js
+    // waits 30 s between lookups.
     "grpc.dns_min_time_between_resolutions_ms": reconnectBackoffMs.initial,
     "grpc.service_config_disable_resolution": 1,
     "grpc.use_local_subchannel_pool": 1,

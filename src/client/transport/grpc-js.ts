@@ -71,8 +71,8 @@ class GrpcJsConnection implements Connection {
 
   async ready({ timeoutMs, signal }: { timeoutMs: number; signal: AbortSignal | undefined }): Promise<void> {
     const timeUp = new AbortController();
-    // Read the clock before starting the timer. When the timer fires, a connection attempt started by this call is then at least
-    // `timeoutMs` old.
+    // Read the clock before starting the timer. This order ensures that an attempt started here is at least `timeoutMs` old when the timer
+    // fires, so that `abandonStuckAttempt` can recognize it as stuck.
     let sinceMs = performance.now();
     // This timer also keeps the process alive while connecting. grpc-js keeps the process alive only during calls, and no call has started
     // yet.
@@ -122,7 +122,10 @@ class GrpcJsConnection implements Connection {
     });
   }
 
-  /** Replaces the channel if an attempt takes too long. grpc-js waits forever for a peer that accepts the connection but sends nothing. */
+  /**
+   * Replaces the channel if a connection attempt takes too long. Otherwise grpc-js would wait forever for a server that accepts the
+   * connection but sends nothing.
+   */
   private abandonStuckAttempt(): void {
     if (this.attemptSinceMs === undefined || this.closed) return;
     const durationMs = performance.now() - this.attemptSinceMs;
@@ -183,7 +186,7 @@ class GrpcJsConnection implements Connection {
   }
 
   private dial(): Client {
-    // The public option type only approximates grpc-js's `Interceptor`.
+    // The cast is needed because the SDK's public interceptor type only approximates grpc-js's `Interceptor`.
     const interceptors = (this.settings.interceptors ?? []) as unknown as Interceptor[];
     return new Client(this.url.target, new SocketCredentials(this.connector, this.settings.keepAlive), {
       ...channelOptions(this.settings, this.url),
@@ -259,8 +262,8 @@ interface EncodedRequest {
 }
 
 /**
- * Makes a unary call directly on the channel, which takes about 14% less time than using the grpc-js stub. For each call, the stub captures
- * a stack trace, creates an event emitter and runs the interceptor chain.
+ * Makes a unary call directly on the channel, which takes about 14% less time than using the grpc-js stub. The stub is slower because it
+ * captures a stack trace, creates an event emitter and runs the interceptor chain for each call.
  */
 function channelUnary<Req, Res>(
   channel: Channel,
@@ -331,7 +334,10 @@ function stubUnary<Req, Res>(
 
 const invalidResponseDetails = { grpcStatus: Code.INTERNAL, sent: true };
 
-/** Reads a stream at the reader's pace, so that HTTP/2 applies backpressure to the server. Cancels the stream when the reader stops. */
+/**
+ * Yields a stream's messages only as fast as the caller consumes them, so that HTTP/2 applies backpressure to the server. Cancels the
+ * stream when the caller stops iterating.
+ */
 function messages<Res>(
   stream: ClientReadableStream<Res> | ClientDuplexStream<unknown, Res>,
   signal: AbortSignal | undefined,
@@ -425,8 +431,8 @@ function transportError({ code, details }: Pick<Status, "code" | "details">, cau
 }
 
 /**
- * Caches one grpc-js Metadata object for each metadata record. Most calls share a record. Reuse is safe because grpc-js copies the Metadata
- * object.
+ * Caches the conversion of a plain metadata object to a grpc-js Metadata object. Most calls pass the same plain object. Reusing the result
+ * is safe because grpc-js copies it.
  */
 class MetadataCache {
   private readonly cache = new WeakMap<Readonly<Record<string, string>>, Metadata>();

@@ -1,5 +1,5 @@
 /**
- * The built-in gRPC transport, implemented directly on HTTP/2 because a gRPC library uses several times as much CPU per call. Each
+ * The built-in gRPC transport. It is implemented directly on HTTP/2, because a gRPC library uses several times as much CPU per call. Each
  * Connection serves one endpoint, and dials on first use.
  */
 import { Code } from "../../../proto/status.js";
@@ -235,7 +235,10 @@ interface CachedFields {
   readonly fields: readonly string[];
 }
 
-/** Builds and caches request headers. Most calls share their metadata and so get the same array, which HPACK encodes only once. */
+/**
+ * Builds and caches request headers. Calls with the same metadata, path and timeout get the same header array, so HPACK encodes those
+ * headers only once.
+ */
 class RequestFields {
   private readonly scheme: string;
   private readonly authority: string;

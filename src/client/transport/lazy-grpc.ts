@@ -82,8 +82,8 @@ class LazyConnection implements Connection {
   }
 
   /**
-   * Throws if the endpoint is invalid. The error marks only this endpoint as permanently unavailable, because other endpoints may still
-   * work.
+   * Throws a `lasting` TransportError if the endpoint is invalid. Unlike a TypeError, this error lets the client fail over to other
+   * endpoints.
    */
   private checkEndpoint(): void {
     try {

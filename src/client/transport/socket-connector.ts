@@ -1,6 +1,6 @@
 /**
- * Prepares a connected socket for HTTP/2, with or without TLS. If the handshake fails, the error names the certificate, the reason and the
- * option to check. A gRPC library would report only one generic line of text.
+ * Prepares a connected socket for HTTP/2, with or without TLS. If the TLS handshake fails, the error names the certificate, the reason and
+ * the option to check. gRPC libraries report only a generic error in that case.
  */
 import type { X509Certificate } from "node:crypto";
 import { connect as connectTcp, type Socket } from "node:net";
@@ -24,7 +24,7 @@ import { type ConnectionSettings, type TlsOptions, TransportError } from "./tran
 /** Timeout for probing whether a server uses TLS or plaintext. */
 const probeMs = 1_000;
 
-/** Successive attempts to connect to one address of an endpoint. */
+/** Sets up the sockets for one address of an endpoint. The same object can be reused for retries. */
 interface Attempt {
   /** Called before each socket is created. Rejects if the connection cannot succeed. */
   begin(): Promise<void>;
@@ -40,7 +40,7 @@ export interface SocketConnector {
   attempt(): Attempt;
   /** Marks HTTP/2 as established, so that a later disconnect does not count as a failed attempt. */
   connected(): void;
-  /** Returns the cause of the last failed attempt, if it is more specific than gRPC's error. */
+  /** Returns the cause of the last failed attempt, or undefined if no TLS-related cause was found. */
   diagnosis(): Promise<TransportError | undefined>;
 }
 
@@ -162,7 +162,7 @@ class TlsConnector implements SocketConnector {
 
 class PlainConnector implements SocketConnector {
   readonly secure = false;
-  /** The address that accepted a connection but did not respond with HTTP/2. */
+  /** The address of a server that accepted the connection and then closed it without an HTTP/2 response. */
   private silent: Address | undefined;
 
   attempt(): Attempt {
@@ -213,12 +213,15 @@ function errorCode(error: unknown): string {
   return error instanceof Error && "code" in error ? String(error.code) : "";
 }
 
-/** A TLS server responds to plaintext with a 7-byte alert, whereas an HTTP/2 SETTINGS frame has at least 9 bytes. */
+/**
+ * Whether the bytes received look like a TLS alert. A TLS server responds to plaintext with a 7-byte alert, whereas an HTTP/2 SETTINGS
+ * frame has at least 9 bytes.
+ */
 function looksLikeAlert(socket: Socket): boolean {
   return socket.bytesRead === 7;
 }
 
-/** Whether the server uses TLS, even if it rejects this client. Sends nothing after the handshake. */
+/** Whether the server uses TLS. A TLS alert that rejects this client also counts. Sends no application data. */
 function acceptsTls(address: Address): Promise<boolean> {
   return new Promise((resolve) => {
     const socket = connectTls({ ...address, ALPNProtocols: ["h2"], rejectUnauthorized: false });

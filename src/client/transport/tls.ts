@@ -73,7 +73,7 @@ export class TlsIdentity {
     const { lastValid } = this;
     if (lastValid !== undefined && nowMs - this.checkedMs < (this.tls.reloadIntervalMs ?? 0)) return lastValid;
     try {
-      // Stat the files before reading them, so that a change in between is detected next time.
+      // Stat the files before reading them. If a file changes between the two steps, the next load detects the change.
       const stamp = await fileStamp(this.tls);
       const current =
         lastValid?.stamp === stamp ? lastValid : { ...buildMaterial(this.tls, await readAll(this.tls)), stamp };
@@ -89,7 +89,10 @@ export class TlsIdentity {
     }
   }
 
-  /** Warns once per reason, since the files are read again on every connection until they are valid. */
+  /**
+   * Logs a warning, unless the previous warning had the same reason. Invalid files are reloaded for every connection, which would otherwise
+   * repeat the warning.
+   */
   private warn(error: unknown): void {
     const why = error instanceof Error ? error.message : String(error);
     if (why === this.lastWarning) return;
@@ -102,7 +105,7 @@ export class TlsIdentity {
   }
 }
 
-/** The options that hold PEM. */
+/** The TLS options whose values are PEM data. */
 type PemName = "ca" | "cert" | "key";
 type PemBytes = Partial<Readonly<Record<PemName, Buffer>>>;
 const pemNames: readonly PemName[] = ["ca", "cert", "key"];
@@ -163,7 +166,7 @@ function buildMaterial(tls: TlsOptions, pems: PemBytes): TlsMaterial {
     ...(ca === undefined ? {} : { ca }),
     ...(cert === undefined ? {} : { cert }),
     ...(key === undefined ? {} : { key }),
-    // As in Go, trust any certificate in the file, even an intermediate or the server's own.
+    // As in Go, trust every certificate in `ca`, even an intermediate CA or the server's own certificate.
     allowPartialTrustChain: true,
   });
   return { context, ca, clientCert, pems };
@@ -248,9 +251,9 @@ export function startTls(
 }
 
 /**
- * Returns the options for `tls.connect`. The host is sent as SNI unless it is an IP address, which RFC 6066 does not allow. The certificate
- * is checked against the host in both cases. TLS sessions are never resumed, because resumption skips certificate verification and the
- * certificate may have expired.
+ * Returns the options for `tls.connect`. The host is sent as SNI unless it is an IP address, which RFC 6066 forbids in SNI. The certificate
+ * is checked against the host in both cases. TLS sessions are never resumed, because a resumed session would skip verification and could
+ * accept an expired certificate.
  */
 function handshakeOptions(tls: TlsOptions, context: SecureContext, host: string): ConnectionOptions {
   const servername = tls.serverName ?? (isIP(host) === 0 ? host : undefined);

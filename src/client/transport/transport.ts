@@ -47,7 +47,7 @@ export interface WireCall {
   readonly deadlineMs: number | undefined;
   /**
    * If true, the deadline restarts whenever part of a large request or response is transferred, so that a slow link does not cause a
-   * timeout. No deadline is then sent to the server. Default: false. A transport may ignore this option.
+   * timeout. In this mode, the deadline is not sent to the server. Default: false. A transport may ignore this option.
    */
   readonly isPatient?: boolean;
   /** Cancels the call. */
@@ -64,8 +64,8 @@ export class TransportError extends Error {
   /** False only if the request was certainly not sent. */
   readonly sent: boolean;
   /**
-   * True if the endpoint will keep failing until a certificate or an option is changed. If the client has never connected, such an error
-   * fails calls immediately. Otherwise calls keep waiting for a connection.
+   * True if the endpoint will keep failing until a certificate or an option is changed. If the client has never connected, a lasting error
+   * fails calls immediately. If the client has connected before, calls keep waiting for a connection.
    */
   readonly lasting: boolean;
 
@@ -81,8 +81,8 @@ export class TransportError extends Error {
 }
 
 /**
- * A change in the state of a connection. "connected" and "disconnected" alternate. "failed" is a connection attempt that failed after
- * `durationMs`.
+ * A change in the state of a connection. "connected" and "disconnected" events alternate. A "failed" event reports an unsuccessful
+ * connection attempt.
  */
 export interface ConnectionEvent {
   /** The kind of event. */
@@ -110,8 +110,8 @@ export interface Connection {
   /** True if a call can be sent now. */
   isReady(): boolean;
   /**
-   * Resolves when a connection attempt has finished. If the attempt failed, either this method or the next call rejects with the reason.
-   * This method also rejects after `timeoutMs`, or if the signal aborts. The attempt itself is abandoned after `connectTimeoutMs`.
+   * Waits for a connection attempt to finish. If the attempt failed, either this method or the next RPC rejects with the reason. This
+   * method also rejects after `timeoutMs`, or if the signal aborts. The attempt itself continues until `connectTimeoutMs` has passed.
    */
   ready(options: {
     /** Maximum wait, in ms. */
@@ -139,13 +139,13 @@ export type Pem =
     };
 
 /**
- * TLS options. Setting `cert` and `key` enables mutual TLS. Changed files are reloaded for each new connection. If the files are
+ * TLS options. Setting `cert` and `key` enables mutual TLS. Each new connection reloads any files that have changed. If the files are
  * inconsistent, as in the middle of a rotation, the last valid certificates and key remain in use.
  */
 export interface TlsOptions {
   /**
-   * One or more trusted certificates in one PEM: root CAs, intermediate CAs without their root, or the server's own certificate. Default:
-   * Node's root CAs, which NODE_EXTRA_CA_CERTS and --use-system-ca can extend.
+   * The trusted certificates, in one PEM. They can be root CAs, intermediate CAs (the root is not needed), or the server's own certificate.
+   * Default: Node's root CAs, including any added by NODE_EXTRA_CA_CERTS or --use-system-ca.
    */
   readonly ca?: Pem | undefined;
   /** The client certificate, followed by any intermediate certificates. */
@@ -212,7 +212,7 @@ export interface Transport {
 }
 
 /**
- * Tolerance for a deadline that expires early, in ms. The client, the transport and the server each measure a deadline with their own
- * clock.
+ * How early a deadline may appear to expire, in ms. The client, the transport and the server each run their own timer, and the timers can
+ * differ slightly.
  */
 export const deadlineEarlyMsMax = 5;

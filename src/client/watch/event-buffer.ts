@@ -58,7 +58,7 @@ export class WatchInbox implements AsyncIterable<WatchResponse> {
     if (this.readers.length > 0) wake(this.readers);
   }
 
-  /** Adds a progress message. If the newest unread message is also a progress message, replaces that message, which is now obsolete. */
+  /** Adds a progress message. If the newest unread message is also a progress message, the new message replaces it. */
   pushProgress(response: WatchResponse): void {
     const newest = this.empty ? undefined : this.entries.at(-1);
     if (newest !== undefined && newest.response.events.length === 0) {
@@ -80,7 +80,7 @@ export class WatchInbox implements AsyncIterable<WatchResponse> {
     wake(this.writers);
   }
 
-  /** Fails the inbox. The reader gets the error once, after the buffered messages. */
+  /** Ends the inbox with an error. The reader first gets the buffered messages, and then gets the error once. */
   fail(error: unknown): void {
     this.ending ??= { error };
     wake(this.readers);

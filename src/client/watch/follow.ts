@@ -15,8 +15,8 @@ const retryMs = 250;
 
 /**
  * Returns the iterable for `follow`, which reads nothing until it is iterated. Each `for await` loop has its own watch, which is closed
- * when the loop exits. If undelivered events were compacted or the store was restored from a backup, the loop yields a new snapshot. If
- * `onCompacted` is "throw", the loop throws the watch's error instead.
+ * when the loop exits. If undelivered events were compacted or the store was restored from a backup, the iterable yields a new snapshot. If
+ * `onCompacted` is "throw", the iterable throws the watch's error instead.
  */
 export function startFollow<V>(
   source: Source<V>,

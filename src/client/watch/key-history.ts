@@ -15,7 +15,7 @@ interface Source<V> {
   readonly moments: (revisions: readonly bigint[], options: HistoryOptions) => Promise<ReadonlyMap<bigint, Moment>>;
 }
 
-/** Delay between progress requests while the watch has not reached the revision at which the history ends. */
+/** Delay between progress requests while waiting for the watch to catch up. */
 const retryMs = 20;
 
 /** Returns the iterable for `history`, which reads nothing until it is iterated. Each `for await` loop reads the history again. */
@@ -49,8 +49,8 @@ async function* changesWithTimestamps<V>(
 }
 
 /**
- * Yields the key's changes in batches, up to the revision of an initial read. If the key exists, the watch stops at the key's mod revision.
- * If the key does not exist, the watch must run until it reaches the revision of the read.
+ * Yields the key's changes in batches. First reads the key, to find the revision at which to stop. If the key exists, the watch stops at
+ * the key's mod revision. If the key does not exist, the watch runs until it reaches the store's revision at the time of that read.
  */
 async function* readChanges<V>(
   source: Source<V>["kv"],
@@ -89,8 +89,8 @@ async function* eventsUntil<V>(
   end: { readonly revision: bigint; readonly last: bigint | undefined },
   signal: AbortSignal,
 ): AsyncGenerator<readonly WatchEvent<V>[], void, undefined> {
-  // Do not move this statement into the caller's loop. In bundled code, `using` inside a loop rethrows an error from one iteration in all
-  // later iterations.
+  // Do not move this statement into the caller's loop. After bundling, a `using` statement inside a loop would rethrow one iteration's
+  // error in every later iteration.
   await using watch = open();
   // If the key does not exist, close the watch once it reaches the end revision. The loop below can still read events received before the
   // close.
@@ -103,7 +103,7 @@ async function* eventsUntil<V>(
     const last = wanted.at(-1);
     if (wanted.length < events.length || (last !== undefined && eventRevision(last) === end.last)) return;
   }
-  // Closing the client ends its watches without an error, but leaves the history incomplete. This `await` throws in that case.
+  // Throw if the client was closed. Closing the client ends the loop above without an error, even though the history is incomplete.
   await (closed ?? watch.requestProgress({ signal }));
 }
 

@@ -1,8 +1,9 @@
 /**
  * Multiplexes watchers on one stream, and routes each response to its watcher.
  *
- * The first `created` response shows whether the server accepts watch ids chosen by the client. If so, create requests are pipelined.
- * Otherwise, as with etcd's grpc-proxy, create requests are sent one at a time, because a response does not identify its request.
+ * The first `created` response shows whether the server accepts watch ids chosen by the client. If so, create requests are pipelined. Some
+ * servers, such as etcd's grpc-proxy, assign their own ids. Their responses cannot be matched to requests by id, so create requests are
+ * sent one at a time.
  */
 import { WatchCreateRequest, type WatchRequest, type WatchResponse } from "../../../proto/gen/etcd/rpc.js";
 import { broadcastId, type Coverage, FragmentAssembler } from "./resume-position.js";
@@ -23,10 +24,7 @@ interface StreamWatcher {
   removed: boolean;
 }
 
-/**
- * The first client-chosen watch id. Server-assigned ids count from 0, so a response with an id this high shows that the server accepted the
- * client's id.
- */
+/** The first client-chosen watch id. Server-assigned ids start at 0, so they cannot be mistaken for ids this high. */
 const firstId = 1n << 40n;
 
 export class WatcherMultiplexer {
@@ -49,7 +47,7 @@ export class WatcherMultiplexer {
   private highestRevision = 0n;
   private fragment = false;
 
-  /** With `ids` set to "ours", the client chooses watch ids if the server supports that. */
+  /** If `ids` is "ours", the client chooses the watch ids where the server allows it. If `ids` is "theirs", the server assigns them. */
   constructor(ids: "ours" | "theirs", send: (request: WatchRequest) => void) {
     this.ids = ids;
     this.send = send;
@@ -100,7 +98,10 @@ export class WatcherMultiplexer {
     this.cancel(entry.id);
   }
 
-  /** Creates every watcher on a new gRPC stream, at its resume revision. `messages` selects whether large responses are fragmented. */
+  /**
+   * Sends a create request for every watcher on a new gRPC stream. Each watcher starts at the next revision that it needs. `messages`
+   * selects whether large responses are fragmented.
+   */
   open(messages: "whole" | "fragments"): void {
     this.opened = true;
     this.fragment = messages === "fragments";
@@ -166,13 +167,16 @@ export class WatcherMultiplexer {
     this.pendingCreates = this.pendingCreates.filter((each) => each !== entry);
     if (response.canceled) this.onRefused(entry, response);
     else this.onConfirmed(entry, response);
-    // Send all queued creates if the server accepts our ids, otherwise only the next one.
+    // If the server accepts client-chosen ids, send all queued create requests. Otherwise send only the next request.
     const next =
       this.acceptsClientIds === true ? this.queue.splice(0) : this.queue.splice(0, this.awaitsCreated ? 0 : 1);
     for (const watcher of next) this.create(watcher);
   }
 
-  /** Finds the create request for a response. A rejection has no id, but responses arrive in request order. */
+  /**
+   * Finds the create request that a response belongs to. A rejection has no watch id. It belongs to the oldest pending request, because
+   * responses arrive in request order.
+   */
   private findPendingCreate(response: WatchResponse): StreamWatcher | undefined {
     const [oldest] = this.pendingCreates;
     if (response.canceled || this.acceptsClientIds !== true) return oldest;
@@ -202,12 +206,13 @@ export class WatcherMultiplexer {
   }
 
   /**
-   * Decides whether a progress response applies to a watcher. The response does not apply if the server created it before the watcher
-   * joined. The response is certainly newer than the watcher in two cases:
+   * Decides whether a progress response applies to a watcher. The response applies only if the server generated it after creating the
+   * watcher. That order is certain in two cases:
    *
-   * - Its revision is higher than the revision at which the watcher was created.
-   * - More progress responses have arrived than progress requests were sent before the watcher joined. Responses arrive in order, and each
-   *   request gets at most one response.
+   * - The response's revision is higher than the revision at which the watcher was created.
+   * - The response is for a progress request sent after the watcher's create request. Counting the responses shows this, because they
+   *   arrive
+   *   in order and each request gets at most one response.
    */
   private coverage(entry: StreamWatcher, response: WatchResponse): Coverage {
     const revision = response.header?.revision ?? 0n;

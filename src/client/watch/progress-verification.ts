@@ -3,17 +3,20 @@
  * with the store's revision, even if earlier events have not been sent yet. This module holds back each progress response until a check
  * shows that the earlier events have arrived.
  *
- * These versions serve unsynced watchers in passes, one pass every 100 ms. The output of a pass is queued in order on each stream. A
- * "marker" is a watcher that starts at revision -2. Every store treats that revision as compacted, so the next pass cancels the marker
- * without reading any data. The cancellation therefore marks a position in the stream's queue.
+ * These etcd versions send past events to unsynced (lagging) watchers in a "pass" that runs every 100 ms. Each stream delivers the output
+ * of a pass in order. To detect a pass, the client creates a "marker", which is a watcher that starts at revision -2. etcd treats that
+ * revision as compacted, so the next pass cancels the marker without reading any data. When the cancellation arrives, all output of earlier
+ * passes has arrived too.
  *
- * A check sends one "wave" of markers, waits for their cancellations, and then sends a second wave. A whole pass runs between the two
- * waves. If no event at or below the response's revision arrives during the check, no such event was pending.
+ * A check sends a group of markers (a "wave"), waits for their cancellations, and then does the same with a second wave. At least one whole
+ * pass runs between the two waves. If no event at or below the progress response's revision arrives during the check, the response is safe
+ * to deliver. Two cases need extra care:
  *
- * - A pass reads up to 1,000 revisions with events per watcher, and sends nothing if a filter removes all their events. A watcher with
- *   filters therefore needs one check for every 1,000 revisions that it may be behind.
- * - With 512 or more unsynced watchers, a pass serves only a random 512, and the server cancels the same markers repeatedly. A repeated
- *   cancellation fails the check. Each wave has several markers, which keeps the chance of missing this case below about 1 in 1,000.
+ * - A pass reads at most 1,000 revisions for each watcher. If the watcher's filters remove all those events, the pass sends nothing, even
+ *   though the watcher is still behind. A watcher with filters therefore needs one check for every 1,000 revisions that it may be behind.
+ * - With 512 or more unsynced watchers, a pass serves only 512 of them, chosen at random. In this state, etcd also cancels the same marker
+ *   repeatedly, so a repeated cancellation fails the check. Each wave has several markers, which keeps the chance of not detecting this
+ *   state below about 1 in 1,000.
  */
 import {
   type StatusResponse,
@@ -32,8 +35,8 @@ type WatchDuplex = Duplex<WatchRequest, WatchResponse>;
 
 export interface CheckedProgressOptions {
   /**
-   * Calls Status to get the server's version, at the first progress request. The call must use the stream's connection, because members of
-   * one cluster may run different versions.
+   * Calls Status to get the server's version. Used once, when the first progress request is sent. The call must use the stream's
+   * connection, because members of one cluster may run different versions.
    */
   readonly status: () => Promise<StatusResponse>;
   /** Called if the server rejects a marker because the stream's token is no longer valid. The stream then fails with UNAVAILABLE. */
@@ -56,7 +59,10 @@ const heldMax = 64;
  */
 const retry = { timeoutMs: 2_000, backoffMs: 200, doublingsMax: 6 };
 
-/** Auth errors from Status. Only etcd versions that report progress correctly require authentication for Status. */
+/**
+ * Auth errors that Status can return. Such an error means that no checks are needed, because the affected etcd versions do not require
+ * authentication for Status.
+ */
 const authRefusals: ReadonlySet<StatusName | undefined> = new Set<StatusName>([
   "UserEmpty",
   "PermissionDenied",
@@ -64,7 +70,7 @@ const authRefusals: ReadonlySet<StatusName | undefined> = new Set<StatusName>([
   "AuthOldRevision",
 ]);
 
-/** Whether this version of etcd responds to progress requests ahead of events. */
+/** Whether this version of etcd can send a progress response before the events that precede it. */
 export function reportsProgressEarly(version: string): boolean {
   const [, minor, patch] = /^3\.(\d+)\.(\d+)/.exec(version)?.map(Number) ?? [];
   if (minor === undefined || patch === undefined) return false;
@@ -74,7 +80,7 @@ export function reportsProgressEarly(version: string): boolean {
 interface Check {
   /** The revision of the newest held response when the check began. */
   readonly revision: bigint;
-  /** The markers of both waves. `awaited` has the markers that the server has not cancelled yet. */
+  /** The ids of the markers sent so far in this check. `awaited` has the markers that the server has not cancelled yet. */
   readonly sent: bigint[];
   readonly awaited: Set<bigint>;
   /** True once an event at or below `revision` has arrived during the check. More such events may follow. */
@@ -83,23 +89,23 @@ interface Check {
 
 interface Watched {
   readonly key: Uint8Array;
-  /** Set only for a watcher with filters: the revision up to which the server has processed it. */
+  /** Set only for a watcher with filters. The server has processed this watcher's events at least up to this revision. */
   filteredThrough: bigint | undefined;
 }
 
 /**
- * Wraps a watch stream so that a progress response never arrives before an event that it covers. The response may arrive after newer
- * events.
+ * Wraps a watch stream so that a progress response is never delivered before an event at or below its revision. The response may be
+ * delivered after newer events.
  */
 export class CheckedProgress implements WatchDuplex {
   readonly #inner: WatchDuplex;
   readonly #options: CheckedProgressOptions;
   /**
-   * Which server's progress responses need no check: a member id, "any" or "none". Undefined until Status returns. Trust is tied to a
-   * member id because a load balancer may send Status and the stream to different members.
+   * The server whose progress responses are delivered without a check: a member id, "any" or "none". Undefined until Status returns. The
+   * member id matters because a load balancer may send the Status call and the watch stream to different members.
    */
   private trusted: bigint | "any" | "none" | undefined;
-  /** Number of progress requests that are waiting for Status. */
+  /** Number of progress requests that are delayed until the Status call returns. */
   private deferred = 0;
   /** Create requests that have no response yet. The server responds in order. */
   private readonly creates: WatchCreateRequest[] = [];
@@ -160,7 +166,8 @@ export class CheckedProgress implements WatchDuplex {
       const { version, header } = await this.#options.status();
       this.trusted = reportsProgressEarly(version) ? "none" : (header?.memberId ?? "any");
     } catch (error) {
-      // If the version is unknown, use checks. They are correct on every version, and only add latency.
+      // If Status failed for a reason other than auth, the version is unknown, so run checks. Checks work on every version and only add
+      // latency.
       this.trusted = error instanceof Error && authRefusals.has(statusName(error.message)) ? "any" : "none";
     }
     for (; this.deferred > 0 && !this.isOver; this.deferred--) {
@@ -196,8 +203,8 @@ export class CheckedProgress implements WatchDuplex {
       const message = `the server rejected a watcher used to verify progress: ${reason}`;
       throw new TransportError(message, { grpcStatus: Code.UNAVAILABLE, sent: true });
     }
-    // The server rejected the negative revision outright, so its progress responses can be trusted. Only etcd versions that report progress
-    // correctly do so, and litecd's proxy, which runs these checks itself.
+    // The server rejected the marker's negative revision at creation, so its progress responses can be trusted. Only two kinds of server do
+    // this: etcd versions that report progress correctly, and litecd's proxy, which runs these checks itself.
     this.trusted = "any";
     this.timer?.cancel();
     this.check = undefined;
@@ -255,8 +262,8 @@ export class CheckedProgress implements WatchDuplex {
     this.endCheck();
     this.failures = Math.max(0, this.failures - 1);
     const isReached = this.advanceFiltered(check.revision) && !check.isBehind;
-    // A progress request sent during the check expects the newer revision, so postpone delivery until the next check. Never postpone twice
-    // in a row, or frequent requests could delay delivery forever.
+    // If a newer progress response arrived during the check, its requester expects that newer revision. Postpone delivery until the next
+    // check has verified the newer response too. Never postpone twice in a row, or frequent requests could delay delivery forever.
     const postpones = isReached && !this.wasPostponed && (this.held.at(-1)?.header?.revision ?? 0n) > check.revision;
     if (isReached) this.wasPostponed = postpones;
     const covered = this.held.filter(({ header }) => (header?.revision ?? 0n) <= check.revision);
@@ -265,7 +272,10 @@ export class CheckedProgress implements WatchDuplex {
     return released;
   }
 
-  /** Advances the watchers with filters by one pass. Returns whether all of them have reached `revision`. */
+  /**
+   * Advances `filteredThrough` of each filtered watcher by the number of revisions in one pass. Returns whether all filtered watchers have
+   * reached `revision`.
+   */
   private advanceFiltered(revision: bigint): boolean {
     let isReached = true;
     for (const watched of this.watched.values()) {
@@ -278,8 +288,8 @@ export class CheckedProgress implements WatchDuplex {
   }
 
   /**
-   * Schedules a new check after a backoff. The backoff has jitter, because the check may have failed when many streams sent markers at the
-   * same time.
+   * Schedules a new check after a backoff. The backoff has jitter, because markers sent by many streams at the same time can cause checks
+   * to fail.
    */
   private failCheck(): void {
     this.endCheck();

@@ -29,7 +29,10 @@ export interface WatchStreamParts {
    * responds.
    */
   readonly now: (range: ReadRange, signal: AbortSignal) => Promise<ResponseHeader | undefined>;
-  /** Whether the store's history certainly differs from `observed`, as after a restore from a backup. Rejects if no server responds. */
+  /**
+   * Returns true if the store's history certainly differs from `observed`, for example after a restore from a backup. Rejects if no server
+   * responds.
+   */
   readonly contradicts: (observed: ObservedHistory, signal: AbortSignal) => Promise<boolean>;
 }
 
@@ -37,7 +40,7 @@ export interface WatchStreamParts {
 export interface WatchTimings {
   /** Interval of liveness checks, and of progress requests while a watcher is waiting for progress. */
   readonly tickMs: number;
-  /** How long a server may stay silent with a create request pending before the stream fails over. */
+  /** The stream fails over if a create request is pending and the server sends nothing for this long. */
   readonly confirmMs: number;
   /** Interval for reading the store's revision while the server ignores progress requests. */
   readonly revisionPollMs: number;
@@ -46,7 +49,7 @@ export interface WatchTimings {
    * prevent them from resuming.
    */
   readonly idleProgressMs: number;
-  /** How long a server may stay silent despite progress requests before the stream fails over. */
+  /** The stream fails over if the server sends nothing for this long, despite progress requests. */
   readonly staleMs: number;
   readonly watchersPerStream: number;
 }
@@ -67,7 +70,7 @@ export class WatchStream {
   private readonly liveness: LivenessCheck;
   /** Samples of the events that the watchers have received. Used after a reconnect to detect a restore from a backup. */
   private observed = new ObservedHistory();
-  /** Cancels the history check of the previous gRPC stream. */
+  /** Cancels the `verifyHistory` check that was started for the previous gRPC stream. */
   private stopCheck: () => void = () => {};
   private duplex: Duplex<WatchRequest, WatchResponse> | undefined;
   private attempts: Attempts | undefined;
@@ -106,12 +109,14 @@ export class WatchStream {
     return this.watchers.size;
   }
 
-  /** Whether another watcher may join. A server that has rejected the stream's token would also reject a new watcher. */
+  /**
+   * Whether another watcher may join. False after the server has rejected the stream's token, because a new watcher would be rejected too.
+   */
   get acceptsWatchers(): boolean {
     return this.kind === "shared" && !this.tokenRefused && !this.closer.signal.aborted;
   }
 
-  /** The stream's history samples. A watcher that moves to another stream takes these samples along. */
+  /** Samples of the events received on this stream. A watcher that moves to another stream passes these samples to that stream. */
   get seen(): ObservedHistory {
     return this.observed;
   }
@@ -222,8 +227,8 @@ export class WatchStream {
       for await (const response of duplex) {
         if (first) onResponse();
         first = false;
-        // `attempts.succeeded` records the endpoint's state. Repeat the call only when the Raft term changes, because the leader stays the
-        // same within a term.
+        // `attempts.succeeded` records the endpoint's health and the current leader. The leader cannot change within a Raft term, so one
+        // call per term is enough.
         if (response.header !== undefined && response.header.raftTerm !== term) attempts.succeeded(endpoint, response);
         term = response.header?.raftTerm ?? term ?? 0n;
         this.handleResponse(response);
@@ -248,10 +253,14 @@ export class WatchStream {
   }
 
   /**
-   * Before watchers resume, verifies that the store still has the history that they saw. If the history was replaced, ends those watchers.
+   * Before watchers resume, verifies that the store still has the history that they received. If the history was replaced, ends those
+   * watchers.
    *
-   * The new stream is already open, so a server that is replaced after this check breaks the stream and causes another check. The check
-   * needs a leader. Watchers that do not require a leader wait at most `confirmMs`, and the check then continues in the background.
+   * This check runs after the new stream has been opened. If the server is replaced after the check, the stream breaks, and the reconnect
+   * runs the check again.
+   *
+   * The check needs a leader. If `requireLeader` is false, the watchers resume after at most `confirmMs`, while the check continues in the
+   * background.
    */
   private async verifyHistory(): Promise<void> {
     const { calls, options, timings } = this.parts;
@@ -359,8 +368,8 @@ export class WatchStream {
 
 /**
  * Maximum size of an unfragmented message. The client requests fragmentation only after a message exceeds this size, because etcd's
- * fragmentation takes time quadratic in the number of events. Fragmenting a history of many small events would cost seconds of server CPU,
- * and such a history fits within this limit.
+ * fragmentation takes time quadratic in the number of events. Fragmenting a response with many small events would cost seconds of server
+ * CPU. This limit is high enough that such responses need no fragmentation.
  */
 const wholeBytesMax = 64 * 1024 * 1024;
 
@@ -385,8 +394,8 @@ function unresponsiveError(what: string): TransportError {
 /** Minimum number of progress requests without a response before a stream counts as dead. */
 const probesMin = 2;
 /**
- * Maximum multiplier of `staleMs`. The multiplier grows while reconnecting does not bring progress responses, as happens behind etcd's
- * grpc-proxy.
+ * Maximum multiplier of `staleMs`. The multiplier doubles each time a silent stream is abandoned. This happens repeatedly behind etcd's
+ * grpc-proxy, which does not respond to progress requests.
  */
 const staleFactorMax = 32;
 
@@ -420,7 +429,7 @@ class LivenessCheck {
 
   /**
    * Records a message. A `created` response proves only that the server is alive. Any other message also proves that the server delivers
-   * events or progress, which resets the timeout multiplier.
+   * events or progress, so `staleFactor` is reset.
    */
   recordMessage(message: "created" | "update"): void {
     this.lastMessageMs = this.clock.now();
@@ -460,8 +469,8 @@ class LivenessCheck {
   }
 
   /**
-   * Doubles the timeout after a silent stream was abandoned. The server may be healthy but never send progress, and frequent reconnects
-   * would not help.
+   * Doubles the timeout after a silent stream was abandoned. Some healthy servers never send progress responses, and reconnecting to them
+   * frequently would not help.
    */
   extendTimeout(): void {
     this.staleFactor = Math.min(staleFactorMax, this.staleFactor * 2);
