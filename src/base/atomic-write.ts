@@ -8,8 +8,9 @@ import { dirname, isAbsolute } from "node:path";
 import { syncHandle } from "./disk-sync.js";
 
 /**
- * Calls `work` to write a temporary file, `name` + `suffix`, and then renames it to `name`. On failure, an existing file is unchanged and
- * the temporary file is removed. `name` need not be valid UTF-8. Opening a pipe waits for a reader. Rejects with the system error.
+ * Calls `work` to write the temporary file `name` + `suffix`, and then renames that file to `name`. On failure, removes the temporary file,
+ * leaves any existing file unchanged and rejects with the system error. `name` need not be valid UTF-8. If `name` is a pipe, the call waits
+ * for a reader.
  */
 export async function writeAtomically<T>(
   name: string | Buffer,
@@ -48,8 +49,8 @@ export interface PendingFile {
 const ownerOnly = 0o600;
 
 /**
- * Creates the temporary file. A regular file with that name, left by a killed process, is replaced. Anything else with that name is an
- * error.
+ * Creates the temporary file, replacing any regular file that a killed process left at that path. Throws if anything else, such as a
+ * symlink, is at that path.
  */
 async function openTemporaryFile(tempPath: Buffer): Promise<FileHandle> {
   // Ignore errors from `lstat`. Usually the file does not exist, and `open` reports any other problem.
@@ -82,8 +83,8 @@ async function isSpecialFile(name: Buffer): Promise<boolean> {
     const found = await stat(name);
     return !found.isFile() && !found.isDirectory();
   } catch (error) {
-    // A symlink loop must fail here, or `followSymlinks` would never end. Otherwise the file is new, or opening the temporary file will
-    // report the error.
+    // Throw on a symlink loop, because `followSymlinks` would never return. Any other error either means that the file is new, or will
+    // recur when the temporary file is opened.
     if (errorCode(error) === "ELOOP") throw error;
     return false;
   }
@@ -95,7 +96,8 @@ async function followSymlinks(name: Buffer): Promise<Buffer> {
   try {
     target = await readlink(name, { encoding: "buffer" });
   } catch (error) {
-    // EIO may come from an unreadable symlink, which the rename would replace. Other errors mean that there is no link to follow.
+    // EIO may mean that the path is a symlink that cannot be read. Throw, or the rename would replace that symlink. Other errors mean that
+    // there is no link to follow.
     if (errorCode(error) === "EIO") throw error;
     return name;
   }

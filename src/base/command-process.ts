@@ -1,6 +1,6 @@
 /**
- * The virtual process of a CLI command. A command normally uses Node's real `process`. In `litectl shell`, the process outlives each
- * command, so every command gets a virtual process with its own signals and stdin.
+ * The virtual process of a CLI command. A command normally uses Node's real `process`. `litectl shell` runs many commands in one process,
+ * so it gives each command a virtual process with its own signals and stdin.
  */
 import type { EventEmitter } from "node:events";
 
@@ -13,7 +13,7 @@ export interface CommandProcess {
   readonly ask: ((prompt: string) => Promise<string>) | undefined;
   /** True once the command has been terminated. Some of its code may still be running, but that code can neither connect nor print. */
   readonly isOver: boolean;
-  /** Terminates the command, as the signal would terminate a process. */
+  /** Terminates the command, as `signal` would terminate a real process. */
   readonly end: (signal: NodeJS.Signals) => void;
 }
 

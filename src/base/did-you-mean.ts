@@ -9,8 +9,8 @@ export function suggestions(typed: string, known: readonly string[]): readonly s
 }
 
 /**
- * Returns the known word that `typed` is a typo of, or else the only known word that starts with `typed`. Returns undefined if there is
- * neither.
+ * Returns the known word closest to `typed`, if the difference is small enough to be a typo. Otherwise returns the known word that starts
+ * with `typed`, if there is exactly one. Otherwise returns undefined.
  */
 export function closestMatch(typed: string, known: readonly string[]): string | undefined {
   const lower = typed.toLowerCase();

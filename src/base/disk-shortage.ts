@@ -1,4 +1,4 @@
-/** Formats and parses the low disk space entry in the `errors` of a member's Status response. */
+/** Formats and parses the "disk nearly full" entry in the `errors` field of a member's Status response. */
 import { humanSize } from "./format-numbers.js";
 
 export interface DiskShortage {
@@ -14,7 +14,7 @@ export function formatShortage({ dir, freeBytes, neededBytes }: DiskShortage): s
   return `disk nearly full: ${freeBytes} bytes free of ${neededBytes} needed in ${dir}`;
 }
 
-/** Parses the low disk space entry in `errors`. Returns undefined if there is none. */
+/** Finds and parses the "disk nearly full" entry in `errors`. Returns undefined if there is none. */
 export function findShortage(errors: readonly string[]): DiskShortage | undefined {
   for (const text of errors) {
     const [, free, needed, dir] = /^disk nearly full: (\d+) bytes free of (\d+) needed in (.*)$/s.exec(text) ?? [];

@@ -29,7 +29,10 @@ export function syncDataAsync(descriptor: number, done: (error: Error | null) =>
   fdatasync(descriptor, (error) => done(error ?? tryFlushDriveCache(descriptor)));
 }
 
-/** Like {@link syncDescriptor}, for a `FileHandle`. Runs in the thread pool, with the same exception as {@link syncDataAsync}. */
+/**
+ * Like {@link syncDescriptor}, for a `FileHandle`. Runs in the thread pool. With Bun on macOS, the final flush of the drive's cache still
+ * blocks the calling thread.
+ */
 export async function syncHandle(file: FileHandle): Promise<void> {
   await file.sync();
   flushDriveCache(file.fd);
@@ -76,12 +79,13 @@ function tryFlushDriveCache(descriptor: number): Error | null {
 
 function loadFullSync(): (descriptor: number) => number {
   const { dlopen, read } = process.getBuiltinModule("bun:ffi") as Ffi;
-  // fcntl is variadic, which the FFI cannot express on arm64. F_FULLFSYNC only takes the two fixed arguments.
+  // fcntl is variadic, and the FFI cannot pass variadic arguments on arm64. The call still works, because F_FULLFSYNC needs only the two
+  // fixed arguments.
   const { symbols } = dlopen("/usr/lib/libSystem.B.dylib", {
     fcntl: { args: ["i32", "i32"], returns: "i32" },
     __error: { args: [], returns: "ptr" },
   });
-  // The address of this thread's errno. Each thread has its own instance of this module.
+  // The address of this thread's errno. It is safe to cache, because each thread has its own instance of this module.
   const errno = symbols["__error"]();
   return (descriptor) => (symbols.fcntl(descriptor, fullSyncCommand) === -1 ? read.i32(errno, 0) || -1 : 0);
 }

@@ -4,7 +4,8 @@
  */
 
 /**
- * Hints on what to use instead of an unknown expiry or condition option. If `expiry` is absent, the write can safely ignore expiry options.
+ * Hints on what to use instead of an unknown expiry or condition option. `expiry` is absent for operations that can safely ignore an
+ * expiry, such as a delete.
  */
 export interface WriteAdvice {
   readonly expiry?: string;
@@ -33,10 +34,10 @@ export function adviceForOption(
   name: string,
   { options, known }: { readonly options: Options; readonly known: ReadonlySet<string> },
 ): string | undefined {
-  // The caller may pass a key-value pair from an earlier read as options, to reuse its lease.
+  // The options may be a key-value pair from an earlier read, passed to reuse its lease. Do not mistake its revision fields for conditions.
   if (options["createRevision"] !== undefined && (options["key"] ?? options["modRevision"]) !== undefined)
     return undefined;
-  // If the supported option is also set, the caller gets the intended behaviour.
+  // The unknown option is harmless if litecd's equivalent, such as `ttl` or `ifRevision`, is also set.
   const isSet = (own: string): boolean => known.has(own) && options[own] !== undefined && options[own] !== false;
   if (isExpiry(name, options[name])) return ["ttl", "lease"].some(isSet) ? undefined : advice.expiry;
   if (isCondition(name, options[name])) return ["ifRevision", "ifAbsent"].some(isSet) ? undefined : advice.condition;
@@ -44,8 +45,8 @@ export function adviceForOption(
 }
 
 /**
- * Throws a TypeError if `options` is not an options object, as in `put(key, value, 60)`, or if a later argument holds an expiry or
- * condition that would be ignored.
+ * Throws a TypeError if `options` is not an options object, as in `put(key, value, 60)`. Also throws if an extra argument holds an expiry
+ * or a condition, which the call would ignore.
  */
 export function refuseStrayArguments(call: string, advice: WriteAdvice, [options, ...extra]: readonly unknown[]): void {
   // Allow `keys.map(op.delete)`, which passes an index and the array as extra arguments.
@@ -57,7 +58,7 @@ export function refuseStrayArguments(call: string, advice: WriteAdvice, [options
     );
   if (!isBareValue(options) && !extra.some(isStray)) return;
   const hints = [advice.expiry, advice.condition].filter((hint) => hint !== undefined).join("; ");
-  throw new TypeError(`${call} takes its options as one object, and would ignore this argument: ${hints}`);
+  throw new TypeError(`${call} takes all options in one object and would ignore one of the arguments passed: ${hints}`);
 }
 
 /**

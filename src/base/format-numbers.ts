@@ -5,14 +5,14 @@ export function hexId(id: bigint): string {
   return BigInt.asUintN(64, id).toString(16);
 }
 
-/** Formats a lease id as 16 hex digits. Lease ids are signed, and Go counts the sign toward the width. */
+/** Formats a lease id as hex, padded to 16 characters. As in Go, the minus sign of a negative id counts as one of the 16. */
 export function leaseId(id: bigint): string {
   return id < 0n ? `-${(-id).toString(16).padStart(15, "0")}` : id.toString(16).padStart(16, "0");
 }
 
 const sizeUnits = ["B", "kB", "MB", "GB", "TB", "PB", "EB"];
 
-/** Formats a size in powers of 1000, with one decimal below ten: "20 kB", "2.1 MB". */
+/** Formats a size in powers of 1000: "20 kB", "2.1 MB". Numbers below 10 get one decimal place. */
 export function humanSize(bytes: bigint): string {
   if (bytes < 10n) return `${bytes} B`;
   const size = Number(bytes);

@@ -4,8 +4,8 @@
  */
 
 /**
- * Returns the process-wide value for `name`, creating it on first use. Other releases may share the value, so its shape must never change
- * for a given name.
+ * Returns the process-wide value for `name`, creating it on first use. Different versions of this package may share the value, so its shape
+ * must never change for a given name.
  */
 export function globalSingleton<T>(name: string, make: () => T): T {
   const key = Symbol.for(`litecd.${name}`);

@@ -1,6 +1,6 @@
 /**
  * Go-compatible parsing and formatting of strings, integers, booleans, durations and JSON. Error messages match Go's, because scripts
- * written for etcdctl see them.
+ * written for etcdctl may depend on them.
  */
 import { isUtf8 } from "node:buffer";
 
@@ -9,8 +9,8 @@ export class InputError extends Error {
   override readonly name = "InputError";
 }
 
-// Byte text: strings that can hold arbitrary bytes, as Go strings can. A byte that is not valid UTF-8 is represented by a lone surrogate,
-// U+DC80 to U+DCFF, so that the same parsers work for text keys and binary keys.
+// "Byte text" is a string that can hold arbitrary bytes, as a Go string can. A byte that is not valid UTF-8 is represented by a lone
+// surrogate, U+DC80 to U+DCFF. This lets the same parsers handle text keys and binary keys.
 
 /** Converts bytes to byte text. `byteTextToBytes` is the exact inverse. */
 export function byteText(bytes: Uint8Array): string {
@@ -122,7 +122,7 @@ function paddedHex(value: number, width: number): string {
 /** Matches an escape sequence after the backslash: an octal or hex byte, a code point, or a letter. */
 const escapePattern = /^(?:([0-7]{3})|x([0-9a-fA-F]{2})|u([0-9a-fA-F]{4})|U([0-9a-fA-F]{8})|(.))/su;
 
-/** Decodes the body of an interpreted literal. Returns undefined for an invalid escape, an unescaped quote or a newline. */
+/** Decodes the body of a double-quoted literal. Returns undefined for an invalid escape, an unescaped quote or a newline. */
 function decodeEscapes(body: string): string | undefined {
   const parts: Uint8Array[] = [];
   let remaining = body;
@@ -187,7 +187,7 @@ const limits = {
 const digits = { 2: /^[01]+$/, 8: /^[0-7]+$/, 10: /^[0-9]+$/, 16: /^[0-9a-fA-F]+$/ } as const;
 const prefixes = { 2: "0b", 8: "0o", 10: "", 16: "0x" } as const;
 
-/** Converts the magnitude to a literal that BigInt accepts. Returns undefined if Go would reject it. */
+/** Converts `magnitude`, a number without its sign, to a literal that BigInt accepts. Returns undefined if Go would reject the number. */
 function toBigIntLiteral(magnitude: string, base: 0 | 10 | 16): string | undefined {
   if (base !== 0) return digits[base].test(magnitude) ? prefixes[base] + magnitude : undefined;
   const [, prefix = "", body = ""] = /^(0[xX]|0[oO]|0[bB]|0(?=[0-9_]))?(.*)$/su.exec(magnitude) ?? [];
@@ -292,7 +292,7 @@ export function milliseconds(nanoseconds: bigint): number {
 
 // JSON in the format of encoding/json: 64-bit integers are unquoted, and bytes are base64.
 
-/** The name and JSON text of an object member. An undefined text omits the member, as `omitempty` does. */
+/** The name and JSON text of an object's field. If the text is undefined, the field is omitted, as with Go's `omitempty`. */
 export type JsonMember = readonly [name: string, value: string | undefined];
 
 export function jsonObject(members: readonly JsonMember[]): string {
@@ -327,7 +327,8 @@ const jsonEscapes: ReadonlyMap<string, string> = new Map([
 ]);
 /** Lowest code point that `byteText` uses to represent an invalid UTF-8 byte. */
 const byteMin = 0xdc80;
-// Go also escapes invalid UTF-8, characters that could end a script element, and the two Unicode line separators.
+// Characters to escape. Besides those that JSON requires, Go escapes invalid UTF-8, the HTML characters `<`, `>` and `&`, and the
+// separators U+2028 and U+2029.
 // oxlint-disable-next-line no-control-regex -- control characters are what is being replaced
 const special = /["\\<>&\u2028\u2029\u0000-\u001f\udc80-\udcff]/gu;
 

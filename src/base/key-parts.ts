@@ -8,8 +8,8 @@ export interface KeyPart {
 }
 
 /**
- * Returns the tree node for the segment of `key` that starts at offset `from`. The node is a prefix if a separator follows the segment, and
- * otherwise the key itself. Leading separators count as part of a segment, so no segment is empty.
+ * Returns the tree node for the segment of `key` that starts at offset `from`. If a separator follows the segment, the node is a prefix.
+ * Otherwise the node is the key itself. Leading separators count as part of a segment, so no segment is empty.
  */
 export function keyPartAt(key: string, from: number, separator: string): KeyPart {
   let start = from;

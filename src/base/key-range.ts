@@ -16,14 +16,14 @@ const fieldNames: ReadonlySet<string> = new Set(["all", "prefix", "from", "to"])
 const expectedFormsMessage = "a range must be a key, { prefix }, { from, to } or { all: true }";
 
 /**
- * Returns the intersection of a range's fields, which may be empty. Throws a TypeError if the object is not a range or has an unknown
- * field. `toBytes` converts a key, and throws for anything else.
+ * Returns the interval of keys that satisfy all fields of `range`. The interval may contain no keys. Throws a TypeError if the object is
+ * not a range or has an unknown field. `toBytes` must convert a key to bytes, and throw for any other value.
  */
 export function rangeObjectInterval<Key>(range: RangeFields<Key>, toBytes: (key: Key) => Uint8Array): Interval {
   checkFields(range);
   const text = (key: Key | undefined): string => keyText(toBytes(key as Key));
-  // The field that defines the range must have a value. Otherwise `{ prefix: undefined, from }` would select far more than the intended
-  // prefix.
+  // The first of `all`, `prefix` and `from` that is present must not be undefined. Otherwise `{ prefix: undefined, from }` would select far
+  // more keys than intended.
   const defining = "all" in range ? "all" : "prefix" in range ? "prefix" : "from";
   const prefix = defining === "prefix" || range.prefix !== undefined ? text(range.prefix) : "";
   const start = defining === "from" || range.from !== undefined ? text(range.from) : "";
@@ -41,7 +41,7 @@ function checkFields(range: object): void {
   for (const [name, value] of Object.entries(range)) {
     if (value === undefined || fieldNames.has(name)) continue;
     throw new TypeError(
-      `a range has no field ${JSON.stringify(name)}: its fields are prefix, from, to and all, and options are a separate argument`,
+      `unknown range field ${JSON.stringify(name)}: a range accepts only prefix, from, to and all. Pass options as a separate argument`,
     );
   }
 }
@@ -71,10 +71,13 @@ export function refuseRangeOption(call: string, range: unknown, [name, value]: r
   );
 }
 
-/** Options that narrow a read. */
+/** Read options that select only some of the keys in a range. */
 const narrowing = ["limit", "range", "modRevision", "createRevision"];
 
-/** Throws a TypeError if a delete has an option, such as `limit`, that was meant to protect some keys in the range from deletion. */
+/**
+ * Throws a TypeError if a delete has a read option such as `limit`, or a second key in place of its options. Ignoring the option would
+ * delete more keys than the caller intended.
+ */
 export function refuseNarrowedDelete(call: string, range: unknown, options: unknown): void {
   if (typeof options === "string" || ArrayBuffer.isView(options)) {
     throw new TypeError(`${call} takes options after the range, not a second key: pass { from, to } as the range`);
@@ -84,14 +87,17 @@ export function refuseNarrowedDelete(call: string, range: unknown, options: unkn
   if (name !== undefined) throw new TypeError(`${call} has no option "${name}": it deletes every key in the range`);
 }
 
-/** Applies `refuseRangeOption` to every field of `options`. Use only for functions that have no valid option named like a range field. */
+/**
+ * Applies `refuseRangeOption` to every field of `options`. Do not use it for a function with a valid option such as `prefix` or `from`,
+ * which would be rejected.
+ */
 export function refuseRangeOptions(call: string, range: unknown, options: object | undefined): void {
   for (const option of Object.entries(options ?? {})) refuseRangeOption(call, range, option);
 }
 
 /**
- * Whether a `prefix` option can safely be ignored. That is the case for a single key, and for a range that lies entirely inside the prefix.
- * Such an option appears when an application passes its whole configuration as options.
+ * Whether a `prefix` option can safely be ignored: true if `range` is a single key, or lies entirely inside the prefix. A stray `prefix` is
+ * common when an application passes its whole configuration as options.
  */
 function isRedundantPrefix(range: unknown, prefix: unknown): boolean {
   if (typeof range !== "object" || range === null || ArrayBuffer.isView(range)) return true;

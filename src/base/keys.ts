@@ -49,8 +49,8 @@ export function contains(interval: Interval, key: KeyText): boolean {
 }
 
 /**
- * Returns the `range_end` that selects all keys with `prefix`: the prefix plus one, or "no upper bound" if every byte of the prefix is
- * 0xff.
+ * Returns the `range_end` that selects all keys with `prefix`: the prefix with any trailing 0xff bytes removed and its last byte
+ * incremented. If every byte is 0xff, returns a single zero byte, which means no upper bound.
  */
 export function prefixEnd(prefix: Uint8Array): Uint8Array {
   const last = prefix.findLastIndex((byte) => byte !== 0xff);

@@ -1,7 +1,7 @@
 /**
- * Runtime validation of option names for callers without type checking. JavaScript silently ignores a misspelled option, so a key might
- * never expire or a wait might never time out. A name that resembles a valid option is an error. Any other unknown name only causes one
- * warning, because applications often pass whole configuration objects.
+ * Runtime validation of option names for callers without type checking. Without it, a misspelled option would be ignored, so a key might
+ * never expire or a wait might never time out. An unknown name that resembles a valid option is an error. Any other unknown name only
+ * causes one warning, because applications often pass whole configuration objects.
  */
 
 import { adviceForOption, refuseStrayArguments, type WriteAdvice } from "./foreign-write-options.js";
@@ -11,7 +11,9 @@ import { refuseRangeOption } from "./key-range.js";
 type WarningLog = (entry: { readonly level: "warn"; readonly message: string }) => void;
 type GivenOptions = Readonly<Record<string, unknown>>;
 
-/** Property that exposes a client's `log` callback to functions built on the client's public API. */
+/**
+ * The key under which a client exposes its `log` callback. It lets helpers that take a client as an argument warn about unknown options.
+ */
 export const logCallback: unique symbol = Symbol.for("litecd.toldTo") as never;
 
 /** For each option, the names that other client libraries use for it. */
@@ -62,16 +64,16 @@ export class OptionNames<T extends object> {
   }
 
   /**
-   * For a write method, throws a TypeError if `options` is not an options object, as in `put(key, value, 60)`, or if an extra argument
-   * would be ignored.
+   * Throws a TypeError if `options` is not an options object, as in `put(key, value, 60)`. Also throws if an extra argument holds an expiry
+   * or a condition. Does nothing unless this validator came from `forWrite`.
    */
   checkArguments(options: unknown, extra: readonly unknown[] = []): void {
     if (this.writeAdvice !== undefined) refuseStrayArguments(this.call, this.writeAdvice, [options, ...extra]);
   }
 
   /**
-   * Throws a TypeError for a name that resembles a valid option. Other unknown names are reported to the log callback of `client`, if
-   * given. `called` overrides the function name in messages when several functions share these options.
+   * Throws a TypeError for an unknown name that resembles a valid option or is unsafe to ignore. Other unknown names are reported to the
+   * log callback of `client`, if given. `called` overrides the function name in messages when several functions share these options.
    */
   check(options: T | undefined, client?: object, called?: string): void {
     if (options === undefined) return;
@@ -81,7 +83,10 @@ export class OptionNames<T extends object> {
     }
   }
 
-  /** Like `check`, for a function that takes a key or a range: also throws for an option that belongs in the range. */
+  /**
+   * Like `check`, for a function that takes a key or a range. Also throws for an option, such as `prefix`, that should be part of the range
+   * argument.
+   */
   checkWithRange(range: unknown, options: T | undefined, client?: object, called?: string): void {
     if (options === undefined) return;
     for (const name in options) {
@@ -121,8 +126,8 @@ export class OptionNames<T extends object> {
 }
 
 /**
- * Declares the option names of a function whose options type is `T`. A missing or extra name is a compile error. `advice` lists unsupported
- * names that would be dangerous to ignore, each with a hint on what to use instead.
+ * Declares the option names of a function whose options type is `T`. Omitting a key of `T`, or listing any other name, is a compile error.
+ * `advice` maps unsupported names that would be dangerous to ignore to hints on what to use instead.
  */
 export function optionNames<T extends object>() {
   return <const Names extends readonly (keyof T & string)[]>(

@@ -1,7 +1,7 @@
 /**
  * Keeps the library running under a test runner's fake timers. The bundler replaces the library's uses of `setTimeout` and similar globals
- * with this file's exports. Until a test server starts, the exports call the current globals, which may be fake. From then on, they call
- * the real functions.
+ * with this file's exports. By default, the exports call the current globals, which may be fake. Once a test server has started, they call
+ * the real timer functions.
  */
 import { performance } from "node:perf_hooks";
 import { globalSingleton } from "./global-singleton.js";

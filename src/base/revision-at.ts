@@ -24,9 +24,9 @@ export interface FoundRevision {
   readonly revision: bigint;
   /** The earliest time for which the server can find a revision, or undefined if there is no such time. */
   readonly earliest: Date | undefined;
-  /** A warning message if `revision` may be too old, so that it lacks changes made before the requested time. Otherwise undefined. */
+  /** A warning that `revision` may lack some changes made before the requested time. Undefined if there is no such risk. */
   readonly missing: string | undefined;
-  /** A warning message if `revision` may be too new, so that it includes changes made after the requested time. Otherwise undefined. */
+  /** A warning that `revision` may include changes made after the requested time. Undefined if there is no such risk. */
   readonly unordered: string | undefined;
 }
 
@@ -45,9 +45,9 @@ export async function findRevision(
     backupEndMs === undefined
       ? "a clock in the cluster was wrong after that time"
       : `the cluster was restored from a backup whose history ends at ${format(new Date(Number(backupEndMs)))}`;
-  const missing = `revision ${revision} is the last one known at ${format(time)}, but later changes may be missing: ${cause}`;
+  const missing = `revision ${revision} is the last one known at ${format(time)}, but it may lack changes made before that time: ${cause}`;
   // Find the last revision that was certainly written before the requested time. Older servers record only whole seconds and omit
-  // `orderedRevision`, so use the revision of the previous second.
+  // `orderedRevision`. For those servers, use the revision of the previous second.
   const lastCertainRevision = response.orderedRevision ?? (await call({ seconds: seconds - 1n })).revision;
   const revisionsText =
     lastCertainRevision + 1n === revision

@@ -7,11 +7,11 @@
 /** The state of one member, as an endpoint reported it. */
 interface StoreSample {
   readonly memberId: bigint;
-  /** Whether a quorum confirmed, before the sample was taken, that the member is up to date. */
+  /** True if a linearizable call just before the sample confirmed that the member was up to date. */
   readonly isCurrent: boolean;
   readonly revision: bigint;
   readonly raftIndex: bigint;
-  /** The member list in a comparable form. Undefined if the list is missing or came from a proxy or from another member. */
+  /** The member list as a string, for comparison. Undefined if the call failed, or if a proxy or another member responded. */
   readonly members: string | undefined;
 }
 
@@ -37,20 +37,20 @@ interface MemberList {
 export interface StoreCalls {
   status(): Promise<Status | undefined>;
   memberList(linearizable: boolean): Promise<MemberList | undefined>;
-  /** Adds an entry to the Raft log that changes no key. */
+  /** Appends a Raft log entry without changing any key. */
   readonly advanceLog?: (() => Promise<unknown>) | undefined;
 }
 
 /**
- * Number of consecutive rounds that must each show a contradiction. A single contradiction may be caused by a restart or a restore between
- * two samples.
+ * Number of consecutive sampling rounds that must each show a contradiction, such as a decreasing revision. One round is not enough,
+ * because a restart or a restore between two samples can also cause a contradiction.
  */
 const rounds = 2;
 
 /**
- * Returns evidence that the two endpoints are separate stores, or undefined if there is none. The endpoints are sampled alternately, so a
- * single store would never appear to go backwards. To compare endpoints with different member ids, set `linearizable`, which needs a
- * quorum.
+ * Returns evidence that the two endpoints are separate stores, or undefined if there is none. Samples the endpoints alternately: if they
+ * are one store, the revision never decreases from one sample to the next. To compare endpoints with different member ids, set
+ * `linearizable`, which needs a quorum.
  */
 export async function proveSeparate(
   pair: readonly [StoreCalls, StoreCalls],
@@ -59,7 +59,8 @@ export async function proveSeparate(
   const proof = await sampleRounds(pair, linearizable);
   const { advanceLog } = pair[0];
   if (proof !== undefined || linearizable || advanceLog === undefined) return proof;
-  // Separate stores can happen to be at the same revision and Raft index. Append a log entry, which then appears in only one store.
+  // Separate stores can happen to be at the same revision and Raft index. Append a log entry through one endpoint, so that the indexes of
+  // separate stores differ.
   await advanceLog();
   return sampleRounds(pair, linearizable);
 }
@@ -68,7 +69,7 @@ export async function proveSeparate(
 export function separateStoresMessage([one, other]: readonly [string, string], reason: string): string {
   return (
     `${one} and ${other} are separate stores with the same cluster id: ${reason}. ` +
-    "Use the endpoints of one store only, and run 'litectl doctor' with all of them"
+    "Use the endpoints of one store only. For details, run 'litectl doctor' with the endpoints of both stores"
   );
 }
 
@@ -93,7 +94,8 @@ async function takeSample(calls: StoreCalls, linearizable: boolean): Promise<Sto
   const status = await calls.status();
   if (status?.header === undefined) return undefined;
   const { memberId, revision } = status.header;
-  // A load balancer may send the two calls to different members, and a gRPC proxy may list proxies.
+  // The list may not be this member's. A load balancer may send the two calls to different members, and a gRPC proxy may list proxies
+  // instead of members.
   const isOwnList = list?.header?.memberId === memberId && list.members.some(({ ID }) => ID === memberId);
   const members = isOwnList
     ? list.members.map(({ ID, name, clientURLs }) => `${ID} ${name} ${clientURLs.join()}`)

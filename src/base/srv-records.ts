@@ -4,8 +4,8 @@ import { readFile } from "node:fs/promises";
 import { hostname } from "node:os";
 
 /**
- * Tries the name with and without each search domain, and returns the first records found. If every lookup fails, rejects with Node's error
- * for the unmodified name.
+ * Looks up the name as given and with each search domain appended, and returns the first records found. If every lookup fails, rejects with
+ * Node's error for the name as given.
  */
 export async function srvRecords(name: string): Promise<readonly SrvRecord[]> {
   const failures = new Map<string, unknown>();

@@ -1,6 +1,6 @@
 /**
- * Makes the stack traces of SDK errors include the application's call site. V8 follows the chain of `await`s from where an error is created
- * back to the caller. This works only if every function in between awaits and the stack trace limit is high enough.
+ * Makes the stack traces of SDK errors include the application's call site. To build an async stack trace, V8 follows the chain of `await`s
+ * back to the caller. This works only if every function in the chain uses `await`, and if `Error.stackTraceLimit` is high enough.
  */
 
 /** Maximum number of SDK frames between the application's call and the creation of the error. */

@@ -1,6 +1,6 @@
 /**
- * Decodes text files as editors and shells save them: UTF-8, or UTF-16 in either byte order with a byte order mark (BOM). Windows calls
- * UTF-16 "Unicode", and PowerShell uses it for `>` redirection.
+ * Decodes text files in the encodings that editors and shells use: UTF-8, or UTF-16 with a byte order mark (BOM). UTF-16 is common on
+ * Windows, where editors call it "Unicode" and PowerShell uses it for `>` redirection.
  */
 
 /** Decodes a whole file and strips the BOM. Invalid bytes become U+FFFD. */

@@ -10,8 +10,8 @@ export interface Timer {
 }
 
 /**
- * Calls `callback` after at least `ms`. Node's timers can fire about 1 ms early, because they truncate fractions and count from the start
- * of the event-loop iteration. With a delay above `timerMsMax`, the timer never fires.
+ * Calls `callback` after at least `ms`. A plain Node timer can fire about 1 ms early, because Node truncates fractional delays and counts
+ * from the start of the event-loop iteration. If `ms` exceeds `timerMsMax`, `callback` is never called.
  */
 export function after(ms: number, callback: () => void): Timer {
   const dueMs = performance.now() + ms;
@@ -41,8 +41,8 @@ export function after(ms: number, callback: () => void): Timer {
 const conflictMs = { base: 5, max: 500 };
 
 /**
- * Returns the delay before the next attempt after `conflicts` conflicts: exponential backoff with full jitter, so that the same writers do
- * not collide again.
+ * Returns the delay before retrying a write that has conflicted `conflicts` times. Uses exponential backoff with full jitter, so that the
+ * same writers are unlikely to collide again.
  */
 export function conflictBackoffMs(conflicts: number): number {
   return Math.random() * Math.min(conflictMs.max, conflictMs.base * 2 ** Math.min(conflicts, 10));

@@ -1,6 +1,6 @@
 /**
- * Records the username and password behind a token callback. litectl, for example, configures its client with a token callback. The client
- * needs the password when it must log in at one specific endpoint.
+ * Records the username and password that a token callback uses to log in. litectl, for example, gives its client a token callback instead
+ * of a password. The client still needs the password when it must log in at one specific endpoint.
  */
 
 interface Login {
@@ -11,7 +11,7 @@ interface Login {
 /** The username and password with which each token callback logs in. */
 export const tokenPasswords: WeakMap<object, Login> = new WeakMap();
 
-/** Returns the credentials behind a token callback, or undefined if they are unknown. */
+/** Returns the credentials that a token callback uses, or undefined if they are unknown. */
 export function loginForToken(token: string | object): Login | undefined {
   return typeof token === "string" ? undefined : tokenPasswords.get(token);
 }

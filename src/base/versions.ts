@@ -4,8 +4,8 @@
 export const serverVersion = "3.7.0";
 
 /**
- * Version of the storage format and peer protocol, as x.y.0. Members negotiate with this version, and clients never see it. The first
- * litecd releases use 3.7. CONTRIBUTING.md explains when to increase the version.
+ * The member version: the version of the storage format and peer protocol, as x.y.0. Members use it to negotiate the cluster version, and
+ * clients never see it. The first litecd releases have member version 3.7. CONTRIBUTING.md explains when to increase it.
  */
 export const memberVersion = "3.8.0";
 
@@ -14,13 +14,17 @@ export const litecdVersion = "1.0.0";
 
 /**
  * Converts a member version (see `memberVersion`) to the version reported to clients, as x.y.0. `memberVersion` maps to `serverVersion`,
- * and an older member version maps to a correspondingly older minor version. Returns undefined if there is no version.
+ * the minor version before `memberVersion` maps to the one before `serverVersion`, and so on. Returns undefined if `agreed` is undefined or
+ * invalid.
  */
 export function versionForClients(agreed: string | undefined): string | undefined {
   return shiftMinor(agreed, -1);
 }
 
-/** Converts a client's `x.y` or semantic version to a member version, as x.y.0. Returns undefined if the text is neither. */
+/**
+ * The inverse of `versionForClients`: converts a version from a client to a member version, as x.y.0. Returns undefined unless the text is
+ * `x.y` or a semantic version.
+ */
 export function versionFromClient(text: string): string | undefined {
   return shiftMinor(text, 1);
 }
@@ -34,14 +38,14 @@ function shiftMinor(version: string | undefined, direction: 1 | -1): string | un
 
 /**
  * Returns the storage version reported to clients (`Status.storageVersion`, `SnapshotResponse.version`). This is the oldest version that
- * can open this member's files and snapshots. While the cluster contains older members, it equals the cluster version.
+ * can open this member's files and snapshots. While the cluster contains older members, the storage version equals the cluster version.
  */
 export function storageVersionFor(clusterVersion: string | undefined): string {
   const version = versionForClients(clusterVersion);
   return version === undefined || compareVersions(version, serverVersion) > 0 ? serverVersion : version;
 }
 
-/** A minor version, x.y. Members negotiate only minor versions, because patch releases do not differ in ways visible to other members. */
+/** A minor version, x.y. Members negotiate only minor versions, because patch releases never change how members interact. */
 export interface MinorVersion {
   readonly major: number;
   readonly minor: number;

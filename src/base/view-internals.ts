@@ -1,6 +1,6 @@
 /**
- * Gives recipes, such as locks and elections, access to the internals of a view. A view is a client, or the result of its `namespace()` or
- * `as()` method.
+ * Gives higher-level features, such as locks and elections, access to the internals of a view. A view is a client, or the result of a
+ * client's `namespace()` or `as()` method.
  */
 
 /** Property that holds a view's `ViewInternals`. It is a registered symbol, so all copies of the package share it. */
@@ -13,14 +13,14 @@ export interface ViewInternals<Leases> {
   readonly prefix: Uint8Array;
 }
 
-/** Throws a TypeError if `view` is neither a client nor a view of one. */
+/** Returns the leases and key prefix of a view. Throws a TypeError if `view` is not a view. */
 export function getViewInternals<Leases>(view: object): ViewInternals<Leases> {
   const given = Object(view) as { readonly leases?: Leases; readonly [viewInternals]?: ViewInternals<Leases> };
   const internals = given[viewInternals];
   // Prefer the public property, because the application may have wrapped or mocked its client.
   const leases = given.leases ?? internals?.leases;
   if (leases === undefined) {
-    throw new TypeError("the first argument must be a client from createClient(), or a namespace of one");
+    throw new TypeError("the first argument must be a client from createClient(), or the result of client.namespace()");
   }
   return { leases, prefix: internals?.prefix ?? new Uint8Array() };
 }

@@ -1,7 +1,7 @@
 /**
- * Applies Go's rules to certificate chains that OpenSSL rejects with INVALID_PURPOSE. In Go, an extended key usage of "any" allows every
- * purpose, and the handshake ignores the basic key usage. OpenSSL reports only its last error, so INVALID_PURPOSE may hide other errors.
- * This module therefore repeats all other chain checks, and rejects any chain that it cannot verify.
+ * Applies Go's rules to certificate chains that OpenSSL rejects with INVALID_PURPOSE. Go is more lenient: it accepts an extended key usage
+ * of "any" for every purpose, and ignores the basic key usage. OpenSSL reports only its last error, so INVALID_PURPOSE may hide other
+ * errors. This module therefore repeats all other chain checks, and rejects any chain that it cannot verify.
  */
 import { X509Certificate } from "node:crypto";
 import * as tls from "node:tls";
@@ -14,7 +14,10 @@ export type Purpose = "server" | "client";
 const usageFor = { server: "2b06010505070301", client: "2b06010505070302" } as const;
 const anyUsage = "551d2500";
 
-/** OIDs of the signature algorithms that Go accepts, as hex-encoded DER: ECDSA and RSA with SHA-256, SHA-384 or SHA-512, and Ed25519. */
+/**
+ * OIDs of the signature algorithms that Go accepts, as hex-encoded DER. They are ECDSA and RSA (each with SHA-256, SHA-384 or SHA-512) and
+ * Ed25519.
+ */
 const acceptedSignatures: ReadonlySet<string> = new Set([
   "2a8648ce3d040302",
   "2a8648ce3d040303",
@@ -77,7 +80,10 @@ function* pathsFrom(
   }
 }
 
-/** Whether every certificate on the path is valid, and allows the purpose and the path length. */
+/**
+ * Whether every certificate on the path is within its validity period, allows `purpose` and has only supported extensions. Also checks each
+ * CA's path length constraint.
+ */
 function isValidPath(path: readonly ChainCertificate[], purpose: Purpose, nowMs: number): boolean {
   return path.every(({ certificate, facts: { usages, hasUnsupportedExtensions, intermediatesMax } }, index) => {
     const allows = usages === undefined || usages.some((id) => id === anyUsage || id === usageFor[purpose]);
@@ -112,7 +118,7 @@ function parseTrustedCas(ca: string | Uint8Array | undefined): readonly ChainCer
   return blocks.flatMap((pem) => tryParseCertificate(() => new X509Certificate(pem)));
 }
 
-/** Returns Node's default root CAs. The list includes CAs added through the environment, if this version of Node exposes those CAs. */
+/** Returns Node's default root CAs. Includes CAs added through environment variables, if this version of Node can list them. */
 function nodeRoots(): readonly string[] {
   const { getCACertificates } = tls as { getCACertificates?: (type: "default") => readonly string[] };
   return getCACertificates?.("default") ?? tls.rootCertificates;

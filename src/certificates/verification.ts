@@ -1,6 +1,6 @@
 /**
- * Verifies the peer's certificate after a TLS handshake. Node's built-in verification cannot be overridden selectively, so sockets are
- * created without it and verified here, before any data is sent or read.
+ * Verifies the peer's certificate after a TLS handshake. Node offers no way to override a single check of its built-in verification.
+ * Sockets are therefore created with verification disabled, and are verified here before any data is sent or read.
  */
 import { checkServerIdentity, type DetailedPeerCertificate, type TLSSocket } from "node:tls";
 import { checkPurpose, type PresentedChain, type Purpose } from "./key-usage-check.js";
@@ -56,8 +56,8 @@ export function verifyServer(socket: TLSSocket, { host, ca }: ExpectedServer): E
   const verdict = socket.authorized ? undefined : String(socket.authorizationError ?? "UNSPECIFIED");
   const problem = verifyChain(verdict, "server", { chain: [...certificateChain(certificate)], ca });
   if (problem !== undefined) return problem;
-  // Go requires a subject alternative name, whereas Node also accepts the common name. Apply Go's requirement to a chain that was accepted
-  // only under Go's key usage rules.
+  // Go requires a subject alternative name (SAN), whereas Node also accepts the common name. If the chain passed only under Go's key usage
+  // rules, require a SAN as Go does.
   const isNamed = verdict === undefined || certificate.subjectaltname !== undefined;
   return isNamed ? checkServerIdentity(host, certificate) : new VerificationError("ERR_TLS_CERT_ALTNAME_INVALID");
 }
@@ -79,7 +79,7 @@ export function verifyChain(
     case "unfit":
       return new VerificationError(verdict);
     case "unknown":
-      // OpenSSL also detected the unknown issuer, but reports only its last error.
+      // The issuer is not trusted. OpenSSL detected that too, but reported only its last error, INVALID_PURPOSE.
       return new VerificationError("UNABLE_TO_GET_ISSUER_CERT_LOCALLY");
   }
 }

@@ -49,7 +49,7 @@ export abstract class BaseCommand<Table extends FlagTable = FlagTable> extends C
   protected readonly globals: FlagTable = globalFlags;
   protected given: ReadonlyMap<string, FlagValue> = new Map();
   private args: readonly string[] = [];
-  /** The program that runs this command. A command uses it to run other commands. */
+  /** The program that is running this command. Lets a command such as `shell` run other commands. */
   protected readonly program: Program;
 
   constructor(argv: string[], config: Config, program: Program) {
@@ -57,7 +57,7 @@ export abstract class BaseCommand<Table extends FlagTable = FlagTable> extends C
     this.program = program;
   }
 
-  /** Runs the command. Throws Failure, or a client error, which is printed with etcdctl's message. */
+  /** Runs the command. Throws Failure or a client error. A client error is printed with the message that etcdctl would print. */
   protected abstract execute(call: Call<Table>): Promise<void>;
 
   override async run(): Promise<void> {
@@ -88,7 +88,8 @@ export abstract class BaseCommand<Table extends FlagTable = FlagTable> extends C
   }
 
   /**
-   * Returns a function that resolves `--at` or the revision flag to a revision, or to 0n if neither is set. Throws Failure (exit code 128).
+   * Returns a function that determines the revision to read, from `--at` or the command's revision flag. That function returns 0n if
+   * neither flag is set. Throws Failure (exit code 128) if the flags are invalid.
    */
   protected async revisionResolver(given: RevisionFlags): Promise<(session: Session) => Promise<bigint>> {
     if (this.given.get("at") === "" && given.at === "") await writeError("Warning: --at is empty and is ignored");
@@ -113,7 +114,7 @@ export abstract class BaseCommand<Table extends FlagTable = FlagTable> extends C
 
   /**
    * Returns a printer for commands that do not connect. Does not load the active context, because the command may be about to fix a broken
-   * context. Throws Failure (exit code 4) if the format is unknown or does not support reports.
+   * context. Throws Failure (exit code 4) if the output format is unknown or cannot print a result of kind "report".
    */
   protected async reportPrinter(): Promise<ResultPrinter> {
     const formatFlags = new Map([...this.given].filter(([name]) => name === "write-out")).set("context", "");
@@ -213,7 +214,10 @@ function formatFlagValue(flag: Flag, value: FlagValue): string {
   return Array.isArray(value) ? `[${value.join(",")}]` : String(value);
 }
 
-/** Changes a failure's exit code from 1 to 2. For commands that, like diff(1), use 1 for a result and 2 or more for an error. */
+/**
+ * Changes a failure's exit code from 1 to 2. Used by commands that follow diff(1), where exit code 1 is a normal result and 2 or more is an
+ * error.
+ */
 export async function toErrorExitCode(error: unknown): Promise<unknown> {
   if (error instanceof Failure) {
     const { exitCode, message, cause, isReported } = error;

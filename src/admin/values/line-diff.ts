@@ -37,7 +37,7 @@ export function diffLines(before: string, after: string): string[] {
   return shown;
 }
 
-/** Lines `from` (0-based) to `to` (exclusive) of the first text, and the lines that replace them in the second. */
+/** A replacement. `from` (0-based) and `to` (exclusive) select lines of the first text. `lines` replaces them in the second text. */
 export interface Replaced {
   readonly from: number;
   readonly to: number;
@@ -79,7 +79,9 @@ function advance(position: { before: number; after: number }, lines: readonly Li
   }
 }
 
-/** Formats `first,count` for a hunk header, omitting a count of 1. Lines with the other side's marker are not counted. */
+/**
+ * Formats `first,count` for a hunk header, omitting a count of 1. Lines marked with `others` belong to the other text and are not counted.
+ */
 function span(first: number, group: readonly Line[], others: "-" | "+"): string {
   const count = group.filter(({ mark }) => mark !== others).length;
   return count === 1 ? `${first}` : `${count === 0 ? first - 1 : first},${count}`;
@@ -103,14 +105,14 @@ function marked(mark: Line["mark"], lines: Lines): readonly Line[] {
 }
 
 /**
- * Maximum edit distance. If more edits are needed, the whole region is shown as replaced, because time and memory are quadratic in the
- * distance.
+ * Maximum edit distance to search, since time and memory grow quadratically with it. If more edits are needed, the whole region is shown as
+ * replaced.
  */
 const changesMax = 400;
 
 /**
- * Finds the shortest edit script with Myers' algorithm. For each edit distance, `reached` records the furthest point on each diagonal, for
- * backtracking from the end.
+ * Finds the shortest edit script with Myers' algorithm. For each edit distance, `reached` records the furthest point on each diagonal.
+ * `backtrack` rebuilds the edits from those points.
  */
 function changes(before: Lines, after: Lines): readonly Line[] {
   const replaced = [...marked("-", before), ...marked("+", after)];
@@ -158,7 +160,7 @@ function backtrack(reached: readonly ReadonlyMap<number, number>[], before: Line
 }
 
 /**
- * Formats lines with their markers. A long line is shortened to the part where it differs from the line that it replaces or is replaced by.
+ * Formats lines with their markers. A long line is shortened to an excerpt around the first difference between its old and new versions.
  */
 function excerpts(lines: readonly Line[]): readonly string[] {
   const partners = pairReplacedLines(lines);
@@ -174,8 +176,8 @@ function excerpts(lines: readonly Line[]): readonly string[] {
 }
 
 /**
- * Maps each removed line to its replacement, and each replacement to the removed line. Covers only blocks with equally many removed and
- * added lines.
+ * Maps each removed line to its replacement, and each replacement to the removed line. A block of changes is skipped unless it removes as
+ * many lines as it adds.
  */
 function pairReplacedLines(lines: readonly Line[]): ReadonlyMap<Line, Line> {
   const partners = new Map<Line, Line>();

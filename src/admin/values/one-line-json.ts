@@ -58,12 +58,12 @@ function inOneLine(json: string, { colon, comma, brace, bracket }: Style): strin
 }
 
 /**
- * Limits on nesting depth and on the factor by which indenting may enlarge the text. JSON that exceeds them is not indented, since a few
- * kilobytes of `[` would expand to gigabytes.
+ * The maximum nesting depth, and the maximum ratio of indented size to original size. JSON that exceeds either limit is not indented, since
+ * a few kilobytes of `[` would expand to gigabytes.
  */
 const limits = { depth: 100, growth: 20 } as const;
 
-/** Indents a JSON object or array with one member per line. Returns undefined for any other text. */
+/** Indents a JSON object or array, with one field or element per line. Returns undefined for any other text, or if `limits` is exceeded. */
 export function indentedJson(text: string): string | undefined {
   if (!/^\s*[[{]/.test(text) || !isJson(text)) return undefined;
   const parts: string[] = [];

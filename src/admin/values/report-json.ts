@@ -1,6 +1,7 @@
 /**
- * JSON output for the commands that only litectl has, which have no etcd response to print. 64-bit numbers are written exactly. A field
- * that holds bytes is written as text if possible. Otherwise it is written as base64, with `_base64` appended to its name.
+ * JSON output for litectl's own commands. Unlike etcdctl's commands, they print a report instead of an etcd response. 64-bit numbers are
+ * written without rounding. A field that holds bytes is written as text if possible. Otherwise it is written as base64, with `_base64`
+ * appended to its name.
  */
 import { isUtf8 } from "node:buffer";
 

@@ -2,7 +2,7 @@
 
 export type Syntax = "JSON" | "YAML";
 
-/** Returns the syntax of a text that contains an object or a list. A bare scalar counts as plain text. */
+/** Detects whether the text is a JSON or YAML object or list. Returns undefined for anything else, including a bare scalar. */
 export async function detectSyntax(text: string): Promise<Syntax | undefined> {
   if (!/[:[{]|^- /m.test(text)) return undefined;
   if (jsonProblem(text) === undefined) return /^\s*[[{]/.test(text) ? "JSON" : undefined;

@@ -5,7 +5,7 @@ import { formats } from "../output/formats.js";
 
 /** Details of the failed command line that hints can use. */
 export interface FailedCommand {
-  /** The unabbreviated command path; empty if the line names no command. */
+  /** The full names of the command and its parent groups, such as `["lease", "grant"]`. Empty if the command line names no command. */
   readonly path: readonly string[];
   readonly args: readonly string[];
   /** Long names of all flags that the command accepts. */
@@ -24,7 +24,9 @@ export function findHint(text: string, circumstances: FailedCommand): string | u
   return undefined;
 }
 
-/** A substring or pattern of an error message, and its hint. `parts` is the regex match with its groups. */
+/**
+ * A substring or pattern of an error message, and its hint. A hint that is a function receives the regex match and its groups as `parts`.
+ */
 type Remedy = readonly [
   problem: string | RegExp,
   remedy: string | ((parts: readonly string[], failed: FailedCommand) => string),
@@ -60,7 +62,7 @@ const usage: readonly Remedy[] = [
   ],
   [/^required flag\(s\) (.*) not set$/, (_, failed) => `Run ${help(failed)} for a description of the flags.`],
   ["unsupported output format", (_, failed) => choiceHint("--write-out", failed.format, formats)],
-  [/ not supported as output format$/, "-w json works with every command that prints a response."],
+  [/ not supported as output format$/, "Use -w json, which works with every command that prints a response."],
   [/^bad sort order (.*)$/s, ([, typed = ""]) => choiceHint("--order", typed, ["ASCEND", "DESCEND"])],
   [
     /^bad sort target (.*)$/s,
@@ -95,14 +97,17 @@ const authentication: readonly Remedy[] = [
   [status.PermissionDenied.message, (_, failed) => permissionHint(failed)],
   [status.AuthNotEnabled.message, "Remove --user, or enable authentication with 'litectl auth enable'."],
   [status.RootUserNotExist.message, "Authentication requires the root user. To create it, run: litectl user add root"],
-  [status.RootRoleNotExist.message, "To grant the role, run: litectl user grant-role root root"],
+  [
+    status.RootRoleNotExist.message,
+    "The root user needs the root role. To grant it, run: litectl user grant-role root root",
+  ],
   [status.UserNotFound.message, "To list the users, run: litectl user list"],
   [status.UserAlreadyExist.message, "To change the password of an existing user, use 'litectl user passwd'."],
   [status.RoleNotFound.message, "List the roles with 'litectl role list', or create one with 'litectl role add'."],
   [status.RoleNotGranted.message, "Use 'litectl user get' to see a user's roles."],
   [
     status.PermissionNotGranted.message,
-    "The range must exactly match the granted range. Use 'litectl role get' to see a role's permissions.",
+    "To revoke a permission, give exactly the range that was granted. Use 'litectl role get' to see a role's permissions.",
   ],
 ];
 
@@ -113,7 +118,7 @@ const data: readonly Remedy[] = [
   ],
   [status.EmptyKey.message, 'A key cannot be empty. To select all keys, use "" with --prefix.'],
   [status.LeaseProvided.message, "--ignore-lease keeps the key's current lease, so remove --lease."],
-  [status.DuplicateKey.message, "A transaction may put or delete a key only once."],
+  [status.DuplicateKey.message, "A transaction may change each key only once."],
   [status.TooManyOps.message, "Split the transaction, or raise --max-txn-ops on the server."],
   [
     status.Compacted.message,
@@ -123,8 +128,8 @@ const data: readonly Remedy[] = [
   [status.FutureRev.message, "The store has not reached that revision yet."],
   [
     status.NoSpace.message,
-    "The database has reached its quota and rejects writes. Compact the history up to a recent revision\n" +
-      "(\"Revision\" in 'litectl endpoint status -w fields'), defragment, and disarm the alarm:\n" +
+    'The database has reached its quota and rejects writes. Look up the current revision ("Revision" in\n' +
+      "'litectl endpoint status -w fields'). Then compact, defragment, and disarm the alarm:\n" +
       "  litectl compaction REVISION && litectl defrag --cluster && litectl alarm disarm\n" +
       "To raise the quota, set --quota-backend-bytes on the server. A nearly full disk also causes this error;\n" +
       "run 'litectl doctor' to find the cause.",
@@ -133,7 +138,10 @@ const data: readonly Remedy[] = [
     status.RequestTooLarge.message,
     "To allow larger requests, raise --max-request-bytes on the server (1.5 MiB by default).",
   ],
-  [/trying to send message larger than max/, "Raise litectl's --max-request-bytes. The server has its own limit too."],
+  [
+    /trying to send message larger than max/,
+    "Raise litectl's --max-request-bytes. You may also need to raise the server's flag of the same name.",
+  ],
   [/received message larger than max/i, "Raise --max-recv-bytes, or request fewer keys with --limit."],
   [
     status.LeaseNotFound.message,
@@ -160,7 +168,7 @@ const cluster: readonly Remedy[] = [
   [status.Stopped.message, "The member is shutting down. Try again, or use another member with --endpoints."],
   [
     status.NotSupportedForLearner.message,
-    "A learner serves few requests until it is promoted. Use a voting member with --endpoints.",
+    "The endpoint is a learner, which rejects most requests until it is promoted. Use a voting member with --endpoints.",
   ],
   [status.MemberNotFound.message, "To list the members and their IDs, run: litectl member list"],
   [
@@ -173,7 +181,7 @@ const cluster: readonly Remedy[] = [
   ],
   [
     status.Unhealthy.message,
-    "A member counts as healthy 5 s after it connects. To check, run: litectl endpoint health --cluster",
+    "A member is down, or has been connected for less than 5 s. To check, run: litectl endpoint health --cluster",
   ],
   [status.LearnerNotReady.message, "The learner is still catching up. Try again shortly."],
   [
@@ -191,7 +199,7 @@ const cluster: readonly Remedy[] = [
   [/^etcdclient: no available endpoints$/, "--endpoints (or ETCDCTL_ENDPOINTS) is empty."],
   [
     /^dns lookup errors: /,
-    "--discovery-srv must be a domain with SRV records. To connect without them, use --endpoints.",
+    "--discovery-srv must be a domain with SRV records. To connect without DNS discovery, use --endpoints.",
   ],
   [/Received HTTP status code (\d+)/i, "The endpoint is not an etcd server. Check --endpoints (or ETCDCTL_ENDPOINTS)."],
   [
@@ -251,7 +259,7 @@ const readWriteCommands: readonly string[] = ["copy", "edit", "move", "revert", 
  */
 function permissionHint({ path, args, user }: FailedCommand): string {
   const name = user === "" ? undefined : userName(user);
-  const who = name === undefined ? "The user of the certificate or token" : `User ${quoted(name)}`;
+  const who = name === undefined ? "The user identified by the certificate or token" : `User ${quoted(name)}`;
   const command = path.join(" ");
   const permission = permissionByCommand.get(command);
   const [key = ""] = args;
@@ -287,7 +295,7 @@ const tlsRemedies: readonly (readonly [finding: RegExp, remedy: string])[] = [
   [/was not issued by a CA in|was not signed with the key of/, caHint],
   [
     /is not valid for .*, only for/,
-    "Use one of those names in --endpoints, or issue a certificate that includes the name you use.",
+    "In --endpoints, use a name that the certificate is valid for, or issue a certificate that includes the name you use.",
   ],
   [
     /the server's certificate .* (?:has expired|is not a server certificate|was revoked)|issuer's certificate .* has expired/,
@@ -306,6 +314,6 @@ const tlsRemedies: readonly (readonly [finding: RegExp, remedy: string])[] = [
   ],
   [
     /holds no certificate|cannot be read|is not the key of|holds no private key/,
-    "The file has changed or is not in PEM format. Check --cacert, --cert and --key.",
+    "A certificate or key file has changed or is not in PEM format. Check --cacert, --cert and --key.",
   ],
 ];

@@ -1,6 +1,6 @@
 /**
- * Prints hints about a failure on stderr, after the etcdctl-compatible error message. A terminal gets plain text. A script gets a hint only
- * for a timeout or an "EOF" error. That hint is formatted like etcdctl's log lines, so that the script ignores it.
+ * Prints hints about a failure on stderr, after the etcdctl-compatible error message. On a terminal, hints are plain text. Otherwise, only
+ * timeouts and "EOF" errors get a hint, formatted like etcdctl's log lines so that scripts ignore it.
  */
 import { status } from "../../../proto/status.js";
 import { CertificateFileProblem } from "../../admin/connection/certificate-files.js";
@@ -23,7 +23,9 @@ export async function explain(error: unknown, tree: Root, argv: readonly string[
     if (logFields !== undefined) await writeLog("warn", "the request timed out", logFields);
     const cause = error instanceof Failure && error.message === "EOF" ? errorMessages(error)[1] : undefined;
     if (cause !== undefined)
-      await writeLog("warn", cause, { hint: "a blank line must end the compares and the success requests" });
+      await writeLog("warn", cause, {
+        hint: "end the compares with a blank line, and the success requests with another",
+      });
     return;
   }
   const { parseFailedLine } = await import("./failure-diagnostics.js");
@@ -52,8 +54,8 @@ async function memberCause(tree: Root, argv: readonly string[]): Promise<Record<
 }
 
 /**
- * Checks for a member that is paused for lack of disk space, and for a lost quorum. In both cases the client retries a login or request
- * until its deadline. A paused member also reports that it has no leader, so a pause is reported in preference to a lost quorum.
+ * Checks for two causes of a timeout: a member that is paused for lack of disk space, and a lost quorum. In both cases the client retries
+ * until its deadline. If both are found, returns the pause, because a paused member also reports that it has no leader.
  */
 async function pauseOrLostQuorum(line: FailedLine): Promise<{ lines: readonly string[]; hint: string } | undefined> {
   const { diagnoseLostQuorum, diagnosePausedEndpoints } = await import("./failure-diagnostics.js");
@@ -110,8 +112,8 @@ async function timeoutHints(error: unknown, line: FailedLine): Promise<readonly 
 }
 
 /**
- * Returns hints if a nearly full disk caused the error, and undefined otherwise. The disks must be checked because a full disk causes the
- * same errors as an exceeded quota or a lost quorum.
+ * Returns hints if a nearly full disk caused the error, and undefined otherwise. The error text alone cannot show this, because a full disk
+ * causes the same errors as an exceeded quota or a lost quorum.
  */
 async function diskHints(text: string, defaultHint: string, line: FailedLine): Promise<readonly string[] | undefined> {
   const isNoSpace = text.includes(status.NoSpace.message);
@@ -127,7 +129,7 @@ async function diskHints(text: string, defaultHint: string, line: FailedLine): P
   if (!isNoSpace) return isAnyPaused ? [...lines, pauseAdvice] : undefined;
   return hasAlarm
     ? [...lines, defaultHint]
-    : [...lines, "Free some space or enlarge the disk. Writes then resume automatically."];
+    : [...lines, "Free some disk space or enlarge the disk. Writes will then resume automatically."];
 }
 
 async function revisionHints(text: string, line: FailedLine): Promise<readonly string[]> {

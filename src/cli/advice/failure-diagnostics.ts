@@ -27,7 +27,7 @@ export interface FailedLine {
   readonly values: GlobalValues;
   /** Flags set on the command line or in the environment. */
   readonly given: ReadonlyMap<string, FlagValue>;
-  /** Whether the command's target cluster is known. If not, no server may be contacted. */
+  /** Whether the command's target cluster is known. If it is unknown, the diagnostics must not contact any server. */
   readonly hasTarget: boolean;
 }
 
@@ -112,7 +112,7 @@ export async function diagnoseLostQuorum(line: FailedLine): Promise<string | und
   return text === undefined ? undefined : `${text}.`;
 }
 
-/** The key for revision lookups. Any key works, because only the revision in the response is used. */
+/** The key used in revision lookups. Any key works, because the lookups read only a revision from the response. */
 const anyKey = Uint8Array.of(0);
 
 /** Returns the oldest revision that compaction has left readable, or undefined if the lookup fails. */
@@ -138,7 +138,7 @@ export function currentRevision(line: FailedLine): Promise<bigint | undefined> {
 export interface FullDisks {
   /** A sentence for each member whose disk is nearly full. */
   readonly lines: readonly string[];
-  /** Whether any of those members is paused for lack of disk space. `hasAlarm` is whether any member reports the NOSPACE alarm. */
+  /** True if any member is paused for lack of disk space. The next field, `hasAlarm`, is true if any member reports the NOSPACE alarm. */
   readonly isAnyPaused: boolean;
   readonly hasAlarm: boolean;
 }

@@ -34,8 +34,8 @@ export const permissionFlags = {
 } as const satisfies FlagTable;
 
 /**
- * Returns the key range of a permission from the arguments `[key, end]` and the flags. An empty key without a flag means the single key
- * `\x00`. Throws Failure (exit code 128).
+ * Returns the key range of a permission from the arguments `[key, end]` and the flags. Without `--prefix` or `--from-key`, an empty key
+ * means the single key `\x00`. Throws Failure (exit code 128) if the arguments and flags conflict.
  */
 export function permissionRange(args: readonly string[], flags: PermissionFlags) {
   const [key = "", end] = args;
@@ -54,7 +54,10 @@ export function leaseIdArgument(text: string): bigint {
   return hexArgument(text, "signed", (problem) => `bad lease ID arg (${problem}), expecting ID in Hex`);
 }
 
-/** Returns the single member argument. Throws Failure (exit code 128) with etcdctl's message. */
+/**
+ * Returns the command's only argument, which identifies a member. Throws Failure (exit code 128) with etcdctl's message unless there is
+ * exactly one argument.
+ */
 export function singleMember(args: readonly string[]): string {
   const [text] = args;
   if (text === undefined || args.length !== 1) throw badArguments("member ID is not provided");

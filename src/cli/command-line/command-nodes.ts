@@ -90,8 +90,8 @@ function inheritedFlags(tree: Root, path: readonly string[]): FlagTable {
 }
 
 /**
- * Rebuilds a command's own flags from its oclif definitions. The result has the right names and shows whether each flag takes a value, but
- * its types and defaults are placeholders.
+ * Rebuilds a command's own flags from its oclif definitions. Only the names, the summaries and whether each flag takes a value are
+ * accurate. Value types and defaults are placeholders.
  */
 function ownFlags(CommandClass: CommandClass | undefined): FlagTable {
   const entries = Object.entries(CommandClass?.flags ?? {}).map(([name, { type, char, summary = "" }]) => {

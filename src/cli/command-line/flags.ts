@@ -41,12 +41,12 @@ export function text(summary: string, options: { short?: string; initial?: strin
   return { kind: "string", summary, initial: "", ...options };
 }
 
-/** A duration in Go's syntax, for a flag that etcd also has. */
+/** Defines a duration flag in Go's syntax. Use it for flags that etcdctl also has. */
 export function duration(summary: string, seconds: bigint, options: UnitOption = {}): DurationFlag {
   return { kind: "duration", summary, initial: seconds * 1_000_000_000n, ...options };
 }
 
-/** A duration that also accepts days, as in `7d`, for a flag that etcd does not have. */
+/** Defines a duration flag that also accepts days, as in `7d`. Use it for flags that etcdctl does not have. */
 export function durationWithDays(summary: string, seconds: bigint, options: UnitOption = {}): DurationFlag {
   return { ...duration(summary, seconds, options), days: true };
 }
@@ -62,7 +62,7 @@ export const atFlag = text(
 
 /** Flags accepted before or after any command. Each has an ETCDCTL_* environment variable. */
 export const globalFlags = {
-  "auth-jwt-token": text("token to send instead of logging in"),
+  "auth-jwt-token": text("auth token to use instead of a password"),
   cacert: text("verify server certificates with this CA bundle"),
   cert: text("TLS client certificate file"),
   "command-timeout": duration("timeout for short commands, excluding prompts", 5n),
@@ -72,7 +72,7 @@ export const globalFlags = {
   "discovery-srv-name": text("service name to query in DNS discovery"),
   endpoints: list("servers to connect to", ["127.0.0.1:2379"]),
   hex: boolean("print byte strings in hex"),
-  "insecure-discovery": boolean("accept insecure SRV records", { initial: true }),
+  "insecure-discovery": boolean("allow non-TLS endpoints in SRV records", { initial: true }),
   "insecure-skip-tls-verify": boolean("do not verify the server's certificate (for tests only)"),
   "insecure-transport": boolean("use plaintext unless an endpoint or a certificate flag requires TLS", {
     initial: true,
@@ -82,7 +82,7 @@ export const globalFlags = {
   key: text("TLS client key file"),
   "max-recv-bytes": integer("maximum response size in bytes; 0 means 2147483647"),
   "max-request-bytes": integer("maximum request size in bytes; 0 means 2 MiB"),
-  password: text("password; if set, --user is only the name"),
+  password: text("password; --user is then just the user name"),
   user: text("name[:password]; prompts if the password is omitted"),
   "write-out": text("output format: simple, fields, json, protobuf, table, or wide (all columns)", {
     short: "w",
@@ -100,8 +100,8 @@ export const contextFlags = {
 } as const satisfies FlagTable;
 
 /**
- * The flags that select a cluster and a user. They are overridden as a set, by a context (a saved connection) or by a line in `litectl
- * shell` that selects another cluster.
+ * The flags that select a cluster and a user. They are always overridden together, never one at a time. A context (a saved connection)
+ * overrides them, as does a `litectl shell` command that selects another cluster.
  */
 export const connectionFlags: readonly string[] = [
   ["auth-jwt-token", "cacert", "cert", "discovery-srv", "discovery-srv-name", "endpoints", "insecure-discovery"],

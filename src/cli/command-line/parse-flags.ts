@@ -1,6 +1,6 @@
 /**
- * Parses flags from the command line and the environment with etcdctl's grammar instead of oclif's: flags and arguments in any order,
- * `-wjson`, combined short flags, `--flag=false` and `--`. No I/O.
+ * Parses flags from the command line and the environment, with etcdctl's grammar instead of oclif's. The grammar allows flags and arguments
+ * in any order, `-wjson`, combined short flags, `--flag=false` and `--`. No I/O.
  */
 import { goQuote, InputError, parseBoolean, parseDuration, parseInteger } from "../../base/go-formats.js";
 import { environmentName, type Flag, type FlagTable, type FlagValue, type FlagValues } from "./flags.js";
@@ -177,7 +177,7 @@ interface EnvironmentValues {
   readonly values: ReadonlyMap<string, FlagValue>;
   /** Variables whose flag is also on the command line. etcdctl treats such a conflict as a fatal error. */
   readonly conflicts: readonly string[];
-  /** Unrecognized ETCDCTL_* variables. Names only, because a value may be a password. */
+  /** The names of unrecognized ETCDCTL_* variables. Values are omitted, because they may be passwords. */
   readonly unknown: readonly string[];
 }
 

@@ -1,8 +1,8 @@
 /**
  * Parses the value of `--at`: a duration, a time of day, ISO 8601, or a time as printed by litectl, `date` or `git log`.
  *
- * The formats are listed explicitly instead of using a natural-language date library. Such libraries silently skip the parts that they
- * cannot parse, such as the time zone in git's format.
+ * This module lists the formats explicitly instead of using a natural-language date library. Such libraries silently skip the parts that
+ * they cannot parse, such as the time zone in git's format.
  */
 
 import { badArguments } from "../../admin/failure.js";
@@ -22,9 +22,9 @@ const [day, month, year] = [String.raw`(?<day>\d\d?)`, "(?<month>[a-z]+)", Strin
 const formats = [
   `(?:(?<relative>today|yesterday) )?${clock}${zone}`,
   String.raw`${year}-(?<month>\d\d)-(?<day>\d\d)(?:[t ]${clock}${zone})?`,
-  // The formats of litectl, the web console, `date -R`, and `date` in many English locales.
+  // The format of litectl, the web console and `date -R`. Plain `date` also uses it in many English locales.
   `${weekday}${day} ${month}(?: ${year})?,? ${clock}${zone}`,
-  // The formats of `date`.
+  // Two other formats of `date`.
   `${weekday}(?:${month} ${day}) ${clock}${zone} ${year}`,
   `${weekday}${day} ${month} ${clock}${zone} ${year}`,
   // The format of `git log`.
@@ -100,18 +100,19 @@ function calendarTime(fields: Fields, now: Date, invalid: (reason: string) => Er
       `${zoneName.toUpperCase()} is not the local time zone at that time; use UTC or an offset such as +0200`,
     );
   }
-  if (time === undefined) throw invalid("a clock change skipped that local time; add UTC or an offset such as +0200");
+  if (time === undefined)
+    throw invalid("that local time does not exist because of a clock change; add UTC or an offset such as +0200");
   if (other !== undefined && other <= now) {
     throw invalid(
-      `that local time occurred twice; add ${offsetText(time)} for the first or ${offsetText(other)} for the second`,
+      `that local time occurred twice because of a clock change; add ${offsetText(time)} for the first or ${offsetText(other)} for the second`,
     );
   }
   return { time, isWholeSecond: fraction === undefined };
 }
 
 /**
- * Returns the parsed date and time in ms, treating them as UTC. A missing date or year is taken from the UTC fields of `today`. Returns
- * undefined if the date or time is out of range.
+ * Returns the date and time in `fields` as a Unix timestamp in ms, as if they were in UTC. A missing date or year is taken from the UTC
+ * fields of `today`. Returns undefined if the date or time is out of range.
  */
 function wallClockMs(fields: Fields, today: Date): number | undefined {
   const { hour = "0", minute = "0", second = "0", half, fraction } = fields;
@@ -166,11 +167,11 @@ function localTimes(wallMs: number): readonly Date[] {
 }
 
 /**
- * Returns the abbreviations that `date` may print for the local time zone. Abbreviations of other zones are rejected, because CST or IST,
- * for example, can mean several zones.
+ * Returns the abbreviations that `date` may print for the local time zone. The parser rejects abbreviations of other zones, because a name
+ * such as CST or IST can mean several zones.
  *
- * Several English locales are queried, because each has only the abbreviations of its own region. If none has an abbreviation, the initials
- * of the zone's full name are used, which covers zones such as JST.
+ * Queries several English locales, because each locale has only the abbreviations of its own region. If no locale has one, uses the
+ * initials of the zone's full name, as in JST for Japan Standard Time.
  */
 function localZoneNames(time: Date): readonly string[] {
   const nameIn = (locale: string, timeZoneName: "short" | "long"): string =>

@@ -10,13 +10,13 @@ export interface CommandNode {
   readonly flags?: FlagTable;
   readonly children?: Readonly<Record<string, CommandNode>>;
   /**
-   * The program name, if this node acts as a separate program, as `utl` acts as "etcdutl". An unknown subcommand of such a node is an
-   * error.
+   * Set if this node acts as a separate program, and holds that program's name. For example, `utl` acts as "etcdutl". If set, an unknown
+   * subcommand throws UnknownCommand.
    */
   readonly program?: string;
   /**
-   * Marks a command that etcdctl does not have. If an abbreviation matches both a marked and an unmarked command, the unmarked command
-   * wins. Marked commands are never suggested for a typo.
+   * Marks an extension: a command that etcdctl does not have. If an abbreviation matches both an extension and an etcdctl command, the
+   * etcdctl command wins. Extensions are never suggested for a typo.
    */
   readonly isExtension?: true;
 }
@@ -43,7 +43,10 @@ export interface Resolved<Node extends CommandNode> {
   readonly words: readonly string[];
 }
 
-/** Walks down the tree as long as the words name commands. Throws UnknownCommand if the first word names none. */
+/**
+ * Follows the command names in `argv` down the tree, and returns the deepest node reached. Throws UnknownCommand for an unknown name
+ * directly under the root, or under a node that has `program` set.
+ */
 export function resolveCommand<Node extends CommandNode>(
   root: Node & { readonly children: Readonly<Record<string, Node>> },
   argv: readonly string[],
@@ -97,8 +100,8 @@ function match(children: Readonly<Record<string, CommandNode>>, name: string): s
 }
 
 /**
- * Returns the commands that are neither extensions nor separate programs. They take precedence for abbreviations, and only they are
- * suggested for a typo. This makes litectl resolve and suggest commands as etcdctl does.
+ * Returns the commands that are neither extensions nor separate programs. An abbreviation matches these commands first, and typo
+ * suggestions include no others. As a result, litectl resolves and suggests commands as etcdctl does.
  */
 function primaryNames(children: Readonly<Record<string, CommandNode>>): string[] {
   return Object.keys(children).filter((name) => !children[name]?.isExtension && children[name]?.program === undefined);

@@ -1,6 +1,7 @@
 /**
  * Splits a line into words like a POSIX shell. Supports whitespace, quotes, backslashes, comments, and ~ for the home directory. Other
- * shell syntax, such as pipes and variables, is rejected, so that an accepted line means the same as in a shell. No I/O.
+ * shell syntax, such as pipes and variables, is rejected. Any line that is accepted therefore has the same meaning here as in a shell. No
+ * I/O.
  */
 import { InputError } from "../../base/go-formats.js";
 
@@ -116,5 +117,7 @@ class Splitter {
 }
 
 function unsupportedSyntax(character: string): InputError {
-  return new InputError(`shell syntax ${character} is not supported: put it in single quotes to use it literally`);
+  return new InputError(
+    `the shell character "${character}" is not supported here: put it in single quotes to use it literally`,
+  );
 }

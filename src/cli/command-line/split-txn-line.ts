@@ -6,7 +6,10 @@ import { unquote } from "../../base/go-formats.js";
 /** Matches a "…" literal, a '…' string, or anything up to the next whitespace. An unclosed quote character is dropped. */
 const wordPattern = /"(?:[^"\\]|\\.)*"|'[^']*'|[^'"\s]\S*/gsu;
 
-/** Splits a line of `txn` or `watch -i` into words, as byte text. Throws Failure (exit code 3) for an invalid escape in a "…" literal. */
+/**
+ * Splits a line of `txn` or `watch -i` into words. The words are byte text (see go-formats.ts). Throws Failure (exit code 3) for an invalid
+ * escape in a "…" literal.
+ */
 export function splitWords(line: string): readonly string[] {
   return (line.match(wordPattern) ?? []).map((word) => {
     if (word.startsWith("'")) return word.slice(1, -1);

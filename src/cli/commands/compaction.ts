@@ -25,7 +25,7 @@ export default class Compaction extends BaseCommand<typeof flags> {
   }
 }
 
-/** Parses the revision. Unlike other invalid arguments, an invalid revision exits with code 1. */
+/** Parses the revision. An invalid revision exits with code 1, whereas other invalid arguments exit with 128. */
 function parseRevision(text: string): bigint {
   try {
     return parseInteger(text, { base: 10, sign: "signed" });

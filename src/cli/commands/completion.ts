@@ -8,10 +8,10 @@ const flags = {} as const;
 export default class Completion extends BaseCommand<typeof flags> {
   static override summary = "Generate completion script";
   static override description =
-    "Prints a script that completes commands, flags and their values, and the cluster's keys, members, leases, users and\n" +
-    "roles. Keys are completed up to the next slash. Lookups use the connection flags on the line being typed. Completion\n" +
-    "times out after 900 ms, but lookups always get 500 ms. The shell reports a timeout. To change the limit, set\n" +
-    "LITECTL_COMPLETION_TIMEOUT, for example to 3s; 0 disables lookups.";
+    "Prints a script that completes commands, flags, flag values, keys (up to the next slash), members, leases, users and\n" +
+    "roles. Cluster lookups use the connection flags on the line being typed. Completion reports a timeout after 900 ms,\n" +
+    "or later if needed to give the lookup 500 ms. To change the limit, set LITECTL_COMPLETION_TIMEOUT, for example to\n" +
+    "3s; 0 disables lookups.";
   static override usage = "completion <shell>";
   static override examples = [
     "source <(litectl completion bash)",

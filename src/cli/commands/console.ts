@@ -28,10 +28,10 @@ const flags = {
 export default class ConsoleCommand extends BaseCommand<typeof flags> {
   static override summary = "Opens the web console";
   static override description =
-    "Serves and opens a web console for keys, history, live changes, members, leases, locks and permissions. Ctrl-C stops\n" +
-    "it. It accepts only local connections and requires the secret after the # in its URL, so do not share that URL. It\n" +
-    "uses your permissions, also in your other contexts, and is read-only without --write. A protected context is writable\n" +
-    "only if the console was started in it. Pass a shared link to open the console at that key.\n\n" +
+    "Opens a web console for keys, history, live changes, members, leases, locks and permissions. Ctrl-C stops it. The\n" +
+    "console accepts only local connections. Do not share its URL, which has a secret after the #. The console has your\n" +
+    "permissions in all your contexts, but is read-only without --write. To change a protected context, start the console\n" +
+    "in that context. Pass a shared link to open the console at that key.\n\n" +
     "-w json prints {address}.";
   static override usage = "console [options] [link]";
   static override examples = [
@@ -54,7 +54,8 @@ interface ConsoleOptions extends ServeOptions {
   readonly linkPort: number;
   readonly opensBrowser: boolean;
   /**
-   * The parts of a shared link that open the console at a key. In the console's URL, `query` goes before the secret and `route` after it.
+   * The parts of a shared link that select a context and a key. In the console's URL, `query` goes before the secret and `route` goes after
+   * the secret.
    */
   readonly link: { readonly query: string; readonly route: string };
 }
@@ -63,7 +64,9 @@ interface ConsoleOptions extends ServeOptions {
 function parseOptions(args: readonly string[], values: FlagValues<typeof flags>): ConsoleOptions {
   const link = /^[^?#]*(\?context=[\w.-]+)?#(\/\w+\/[\w%/.!~*'()-]*)$/.exec(args[0] ?? "");
   if (args.length > (link === null ? 0 : 1)) {
-    throw badArguments("console takes only a link to a key as its argument: select the cluster with --endpoints");
+    throw badArguments(
+      "'console' takes at most one argument: a shared link to a key. To select the cluster, use --endpoints",
+    );
   }
   for (const flag of ["port", "link-port"] as const) {
     if (values[flag] > 65_535n) throw badArguments(`--${flag} must be at most 65535`);
@@ -72,7 +75,8 @@ function parseOptions(args: readonly string[], values: FlagValues<typeof flags>)
   const isAddress = /^https?:\/\/[^?#@]+$/.test(values.url) && URL.canParse(values.url);
   if (values.url !== "" && !isAddress)
     throw badArguments("--url must be a URL such as https://tools.example.com/etcd/");
-  if (isAddress && values.port === 0n) throw badArguments("--url requires --port, the port that the proxy forwards to");
+  if (isAddress && values.port === 0n)
+    throw badArguments("--url requires --port: set it to the port that the proxy forwards to");
   return {
     port: Number(values.port),
     url: isAddress ? new URL(values.url.replace(/\/?$/, "/")) : undefined,
@@ -88,8 +92,8 @@ async function openContextSession(
   mainSession: Session,
 ): Promise<Session> {
   if (user !== undefined && passwordCommand === undefined) {
-    const hint = `set a --password-command for it, or run litectl --context ${name} console`;
-    throw new Failure(ExitCode.BadConnection, `context ${name} needs the password of ${user}: ${hint}`);
+    const hint = `set --password-command on the context, or run 'litectl --context ${name} console'`;
+    throw new Failure(ExitCode.BadConnection, `context ${name} needs the password of user ${user}: ${hint}`);
   }
   const { openContext } = await import("../transfer/destination.js");
   return await openContext(mainSession, name);

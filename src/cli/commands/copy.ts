@@ -11,7 +11,7 @@ export const relocationFlags = {
   "dry-run": boolean("report what would change without writing"),
   "no-leases": boolean("drop the keys' leases, so that they never expire"),
   overwrite: boolean("replace destination keys that differ"),
-  prefix: boolean("replace the prefix <from> with <to> in all keys; dev/ to qa means dev/ to qa/"),
+  prefix: boolean("treat <from> and <to> as prefixes; <to> gets a final / if <from> has one"),
 } as const;
 
 const copyFlags = { ...destContextFlag, ...relocationFlags } as const;
@@ -25,7 +25,7 @@ export default class Copy extends BaseCommand<typeof copyFlags> {
     "can see a partial copy. If the command is interrupted, run it again to finish.\n\n" +
     "--dest-context copies to another cluster, where <to> defaults to <from>. Leases are recreated there with their full\n" +
     "TTL.\n\n" +
-    "-w json prints {copied, replaced, unchanged, dry_run}; copied is the total, including replaced and unchanged keys.";
+    '-w json prints {copied, replaced, unchanged, dry_run}; "copied" includes the replaced and unchanged keys.';
   static override usage = "copy [options] <from> <to>";
   static override examples = [
     "litectl copy config/web config/web.old",
@@ -60,7 +60,7 @@ export function parseRelocation(
   const kind = isOtherCluster ? "copy" : operation;
   const [from, typed = isOtherCluster ? from : undefined] = args;
   if (from === undefined || typed === undefined || args.length > 2)
-    throw badArguments(`${kind} takes two keys: FROM TO`);
+    throw badArguments(`'${kind}' takes two arguments: the source and the destination`);
   const to = flags.prefix && from.endsWith("/") && endsInName(typed) ? `${typed}/` : typed;
   if (!flags.prefix && (from === "" || to === "")) throw badArguments("a key cannot be empty");
   if (!isOtherCluster) checkNames(from, to, flags.prefix);
@@ -81,6 +81,6 @@ function checkNames(from: string, to: string, isPrefix: boolean): void {
     throw badArguments("the source prefix cannot be empty, because it would include the destination");
   if (isPrefix && to.startsWith(from)) {
     const problem = `the destination ${goQuote(to)} is inside the source prefix ${goQuote(from)}`;
-    throw badArguments(`${problem}: end both with a separator such as /`);
+    throw badArguments(`${problem}: end both prefixes with a separator such as /`);
   }
 }

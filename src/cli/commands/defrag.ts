@@ -46,10 +46,7 @@ async function defragment(session: Session, endpoint: string, progress: DefragPr
     const { message } = session.failure(error, ExitCode.Error);
     await writeError(`Failed to defragment etcd member[${endpoint}]. took ${took()}. (${message})`);
     if (session.isDeadline(error)) {
-      await writeLog(
-        "info",
-        "the member keeps defragmenting if it has started; raise --command-timeout to wait longer",
-      );
+      await writeLog("info", "the member may still be defragmenting; raise --command-timeout to wait longer");
     }
     return false;
   }

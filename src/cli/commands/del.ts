@@ -70,7 +70,7 @@ function restoreHint({ context, endpoints, given }: Session, prefix: string, rev
   const endpointFlags = hasEndpointsFlag ? ["--endpoints", endpoints.join(",")] : [];
   const targetFlags = context === undefined ? endpointFlags : ["--context", context.name];
   const words = ["litectl", "revert", "--prefix", prefix, "--to", String(revision), ...targetFlags];
-  return `To restore the keys before the next compaction (except locks and keys whose lease has ended), run: ${words.map(shellWord).join(" ")}`;
+  return `Until the next compaction, you can restore the keys, except for locks and keys whose lease has ended. To do so, run: ${words.map(shellWord).join(" ")}`;
 }
 
 function shellWord(word: string): string {

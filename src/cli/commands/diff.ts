@@ -29,7 +29,7 @@ const flags = {
 export default class DiffCommand extends BaseCommand<typeof flags> {
   static override summary = "Compares the keys of two clusters, or of two revisions of one cluster";
   static override description =
-    "Lists every key that differs: - is missing at the destination, + exists only there, ~ has a different value.\n" +
+    'Lists every key that differs: "-" if missing at the destination, "+" if only there, "~" if the value differs.\n' +
     "The exit code is 0 if there are no differences, 1 if there are some, and 2 or more on error.\n" +
     "Each side is read at a single revision, so concurrent writes may show up as differences.\n" +
     "With --at or --rev and no destination, compares the cluster's past state with its current state.";
@@ -55,7 +55,8 @@ export default class DiffCommand extends BaseCommand<typeof flags> {
   protected async execute({ args, flags: values }: Call<typeof flags>): Promise<void> {
     const isHistorical = values.at !== "" || values.rev !== 0n;
     const hasDestination = args.length > 0 || values["dest-context"] !== "" || !isHistorical;
-    const missing = "diff takes one destination argument, or --at or --rev to compare with an earlier revision";
+    const missing =
+      "'diff' needs either one destination argument, or --at or --rev to compare with an earlier revision";
     if (args.length > 1) throw badArguments(missing);
     const address = hasDestination ? destinationAddress(args[0], values, missing) : undefined;
     const move = parseKeyMove(values);

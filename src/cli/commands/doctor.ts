@@ -24,9 +24,9 @@ export default class Doctor extends BaseCommand<typeof flags> {
     `Checks for common problems: quorum and leader; unreachable, lagging or inconsistent members; alarms; space; uncompacted history;
 accumulating leases; versions; URLs; certificates; clocks; slow disks and networks.
 Queries each member's API and /metrics at its advertised URLs, and changes no data. To measure disk latency, it writes no-op log
-entries for one second. To compare data, each member in turn reads all its keys. If space is low, all values are read to find what
-uses it. Skipped checks are listed. With authentication enabled, a full check needs the root role. Without a quorum, login fails
-and only /metrics of --endpoints is read, so list all members there.
+entries for one second. To compare data, each member in turn reads all its keys. If space is low, it reads all values to see what
+takes space. Skipped checks are listed. With authentication enabled, a full check needs the root role. Without a quorum, login
+fails and only /metrics is read, so list every member in --endpoints.
 The exit code is 0 if the cluster is healthy, 1 if something needs attention, and 2 or more if its health could not be determined.
 -w json prints {"well": boolean, "members": number, "findings": [{"name", "level": "critical" or "warning", "member", "what",
 "meaning", "help"}], "unseen": [{"name", "member", "why"}]}. Check names are stable. "member" is omitted for cluster-wide entries,
@@ -48,7 +48,7 @@ and "members" is 0 if the number is unknown.`;
   }
 
   protected async execute({ args }: Call<typeof flags>): Promise<void> {
-    if (args.length > 0) throw badArguments("doctor takes no arguments: select the cluster with --endpoints");
+    if (args.length > 0) throw badArguments("'doctor' takes no arguments: select the cluster with --endpoints");
     const { examine, examineWithoutLogin } = await import("../../admin/health/diagnosis.js");
     const sessionConfig = await this.sessionConfig("report");
     let isExamined = false;
@@ -60,8 +60,8 @@ and "members" is 0 if the number is unknown.`;
     } catch (error) {
       if (isExamined) throw error;
       const { Session: SessionClass } = await import("../session/session.js");
-      // The failure may be a login that lacked a quorum, so try again without logging in. With authentication enabled, the member list is
-      // then unavailable.
+      // The login may have failed for lack of a quorum, so try again without logging in. If authentication is enabled, this second attempt
+      // cannot read the member list.
       await using session = await SessionClass.open(withoutLogin(sessionConfig));
       const diagnosis = await ProgressLine.during(progressText, () => examineWithoutLogin(session));
       if (diagnosis === undefined) throw error;
@@ -77,7 +77,7 @@ and "members" is 0 if the number is unknown.`;
 
 const progressText = (): string => "checking the members";
 
-/** Returns the configuration without the user. Also removes `--member`, because resolving it needs the member list, which needs a login. */
+/** Returns the configuration without the user. Also removes `--member`, because looking up a member requires a login. */
 function withoutLogin(sessionConfig: SessionConfig): SessionConfig {
   const given = new Map([...sessionConfig.given].filter(([name]) => name !== "member"));
   return { ...sessionConfig, given, values: { ...sessionConfig.values, user: "" } };

@@ -17,21 +17,20 @@ import { canPrompt, confirm, confirmRetry } from "../terminal/prompts.js";
 import { writeError } from "../terminal/streams.js";
 
 const flags = {
-  "dry-run": boolean("show the diff and keep the file without writing"),
+  "dry-run": boolean("only show the diff and keep the edited file"),
   "skip-syntax-check": boolean("allow a JSON or YAML value to become invalid"),
 } as const;
 
 export default class Edit extends BaseCommand<typeof flags> {
   static override summary = "Edits the value of a key in a text editor";
   static override description =
-    "Opens the value in $VISUAL, $EDITOR or vi, using a temporary file that only you can read, then shows the diff and\n" +
-    "writes it. The key keeps its lease, and a missing key starts empty. JSON and YAML values must stay valid.\n" +
+    "Opens the value in $VISUAL, $EDITOR or vi, using a temporary file that only you can read. Then shows the diff and\n" +
+    "writes the value. The key keeps its lease, and a missing key starts empty. JSON and YAML values must stay valid.\n" +
     "Single-line JSON is indented for editing and stored on one line again.\n\n" +
     "If another client changes the key meanwhile, edits to different lines are merged and written after you confirm.\n" +
-    "Conflicting lines open in the editor with both versions. Without a terminal, nothing is written. If your edits are\n" +
-    "not written, the file is kept and its path is printed. A GUI editor needs its wait option, as in 'code --wait'.\n\n" +
-    "-w json prints {key, outcome, revision, dry_run}: outcome is written or unchanged, and revision is the key's mod\n" +
-    "revision.";
+    "Conflicting lines open in the editor with both versions. Merging needs a terminal. If your edits are not written,\n" +
+    "the file is kept and its path is printed. A GUI editor needs its wait option, as in 'code --wait'.\n\n" +
+    '-w json prints {key, outcome: "written" or "unchanged", revision, dry_run}; "revision" is the key\'s mod revision.';
   static override usage = "edit [options] <key>";
   static override examples = [
     "litectl edit config/web.yaml",
@@ -42,9 +41,10 @@ export default class Edit extends BaseCommand<typeof flags> {
 
   protected async execute({ args, flags: values }: Call<typeof flags>): Promise<void> {
     const [key] = args;
-    if (key === undefined || key === "" || args.length !== 1) throw badArguments("edit takes one key");
+    if (key === undefined || key === "" || args.length !== 1) throw badArguments("'edit' takes one argument: the key");
     const editor = chosenEditor() ?? (canPrompt() ? "vi" : undefined);
-    if (editor === undefined) throw badArguments("vi needs a terminal: set EDITOR to a program that edits the file");
+    if (editor === undefined)
+      throw badArguments("the default editor, vi, needs a terminal: set EDITOR to a program that works without one");
     await using session = await this.connect("report");
     await editKey(session, byteTextToBytes(key), {
       editor,
@@ -64,8 +64,8 @@ interface EditOptions {
 }
 
 /**
- * Edits a key. The value is edited in a temporary file, the draft. Throws Failure, whose message includes the draft's path if the draft has
- * changes that were not written to the key.
+ * Edits a key's value in a temporary file, called the draft. Throws Failure on error. If the draft has changes that were not written to the
+ * key, the error message includes the draft's path.
  */
 export async function editKey(session: Session, key: Uint8Array, options: EditOptions): Promise<void> {
   const before = await readKeyState(session, key);
@@ -140,7 +140,7 @@ async function validateEdit(
   const { syntaxProblem } = await import("../../admin/values/syntax.js");
   const problem = await syntaxProblem(syntax, typed);
   if (problem === undefined) return undefined;
-  const message = `The value was ${syntax}, but the edited text is not valid ${syntax}: ${problem}`;
+  const message = `The original value was ${syntax}, but the edited text is not valid ${syntax}: ${problem}`;
   return { message, reason: `invalid ${syntax}`, hint: " (use --skip-syntax-check to write it anyway)" };
 }
 
@@ -170,8 +170,8 @@ async function writeChange(
  * Resolves a concurrent change. If the two edits touch different lines, merges them and asks for confirmation. Otherwise opens both
  * versions in the editor.
  *
- * Returns undefined if the user gives up, if there is no terminal, or if one side deleted the key. In those cases the changes have already
- * been printed.
+ * Returns undefined if the user gives up, if there is no terminal, or if one side deleted the key. In those cases, this function has
+ * already printed the changes.
  */
 async function mergeConcurrentChange(
   { key, before, after }: KeyChange,
@@ -196,12 +196,15 @@ async function mergeConcurrentChange(
   const name = goQuote(key);
   if (isCleanMerge) {
     const next = { key, before: theirs, after: Buffer.from(form.stored(merged.text)) };
-    await writeError(`${name} was changed on other lines while you edited it. Merging would apply these changes:`);
+    await writeError(
+      `${name} changed while you were editing it. The changes do not overlap yours. Merging would apply this diff:`,
+    );
     await writeError(changeLines(theirs.value, next.after).join("\n"));
-    return (await confirm("Write this?")) === true ? next : undefined;
+    return (await confirm("Write the merged value?")) === true ? next : undefined;
   }
   await showBothChanges({ key, before, after }, theirs);
-  if (!(await confirmRetry("Both changes affect the same lines. Open both versions in the editor?"))) return undefined;
+  if (!(await confirmRetry("Your change conflicts with the other client's. Open both versions in the editor?")))
+    return undefined;
   await draft.write(merged.text);
   return { key, before: theirs, after: Buffer.from(form.stored(await editUntilValid(task, merged))) };
 }
@@ -209,14 +212,16 @@ async function mergeConcurrentChange(
 /** Prints the concurrent change and the user's change. */
 async function showBothChanges({ before, after }: KeyChange, theirs: State): Promise<void> {
   const others =
-    theirs === undefined ? "Another client deleted the key:" : `Theirs, at revision ${theirs.modRevision}:`;
+    theirs === undefined
+      ? "Another client deleted the key:"
+      : `Another client's change, at revision ${theirs.modRevision}:`;
   const lines = [others, ...changeLines(before?.value, theirs?.value), "Yours:", ...changeLines(before?.value, after)];
   await writeError(lines.join("\n"));
 }
 
 /**
- * If the draft has changes that were not written to the key, keeps the file and returns a message with its path. The file is converted to
- * the form in which the value would be stored. An unchanged draft is deleted.
+ * If the draft has changes that were not written to the key, keeps the file and returns a message with its path. The file is rewritten in
+ * the value's stored form, such as single-line JSON, so that `put` can use it. An unchanged draft is deleted.
  */
 async function keepOrRemoveDraft({ draft, form }: EditTask): Promise<string | undefined> {
   const content = await draft.readIfExists();
@@ -226,7 +231,7 @@ async function keepOrRemoveDraft({ draft, form }: EditTask): Promise<string | un
     return undefined;
   }
   await draft.keep(form.stored(typed));
-  return `Your text is saved in ${draft.path}. To write it, run: litectl put KEY < FILE`;
+  return `Your text is saved in ${draft.path}. To write it to the key, run: litectl put KEY < FILE`;
 }
 
 /** Adds the draft's path to the error, if the draft has changes that were not written to the key. */

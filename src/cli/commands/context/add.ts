@@ -16,9 +16,9 @@ export default class ContextAdd extends BaseCommand<typeof contextOwnFlags> {
     "Saves --endpoints, --cacert, --cert, --key and --user under a name, in a file that only you can read.\n\n" +
     "Passwords are not stored. litectl prompts for the password, or reads the first line that --password-command prints.\n" +
     "That command runs without a shell, so use sh -c '...' for pipes and variables.\n\n" +
-    "With --protected, you must type the context's name before changing its cluster, even if you give the cluster by\n" +
-    "address or as the destination of a command. Scripts pass --confirm-context instead. An unprotected context for the\n" +
-    "same cluster needs no confirmation.\n\n" +
+    "With --protected, you must type the context's name before changing its cluster. This also applies if you select the\n" +
+    "cluster by address or as a destination, but not through an unprotected context. Scripts pass --confirm-context\n" +
+    "instead of typing the name.\n\n" +
     '-w json prints {context, outcome: "added"}.';
   static override usage = "context add [options] <name>";
   static override examples = [
@@ -30,7 +30,8 @@ export default class ContextAdd extends BaseCommand<typeof contextOwnFlags> {
 
   protected async execute({ args }: Call<typeof contextOwnFlags>): Promise<void> {
     const [name] = args;
-    if (name === undefined || args.length !== 1) throw badArguments("context add takes one argument, the name");
+    if (name === undefined || args.length !== 1)
+      throw badArguments("'context add' takes one argument: the context name");
     checkContextName(name);
     const printer = await this.reportPrinter();
     const added = await buildContext(this.given);

@@ -25,7 +25,7 @@ export default class ContextList extends BaseCommand<typeof flags> {
   protected readonly tables = { own: flags };
 
   protected async execute({ args }: Call<typeof flags>): Promise<void> {
-    if (args.length > 0) throw badArguments("context list accepts no arguments");
+    if (args.length > 0) throw badArguments("'context list' takes no arguments");
     const { contexts, current } = readContexts();
     const { used, remark } = await this.activeContext(current);
     const printer = await this.reportPrinter();

@@ -15,7 +15,8 @@ export default class ContextRemove extends BaseCommand<typeof flags> {
 
   protected async execute({ args }: Call<typeof flags>): Promise<void> {
     const [name] = args;
-    if (name === undefined || args.length !== 1) throw badArguments("context remove takes one argument, the context");
+    if (name === undefined || args.length !== 1)
+      throw badArguments("'context remove' takes one argument: the context name");
     const printer = await this.reportPrinter();
     const { changeContexts, getContext } = await import("../../../admin/connection/contexts.js");
     await changeContexts(({ contexts, current }) => {

@@ -17,7 +17,7 @@ export default class ContextRename extends BaseCommand<typeof flags> {
   protected async execute({ args }: Call<typeof flags>): Promise<void> {
     const [from, to] = args;
     if (from === undefined || to === undefined || args.length !== 2) {
-      throw badArguments("context rename takes two arguments: the old name and the new name");
+      throw badArguments("'context rename' takes two arguments: the old name and the new name");
     }
     checkContextName(to);
     const printer = await this.reportPrinter();

@@ -20,7 +20,8 @@ export default class ContextSet extends BaseCommand<typeof contextOwnFlags> {
 
   protected async execute({ args }: Call<typeof contextOwnFlags>): Promise<void> {
     const [name] = args;
-    if (name === undefined || args.length !== 1) throw badArguments("context set takes one argument, the context");
+    if (name === undefined || args.length !== 1)
+      throw badArguments("'context set' takes one argument: the context name");
     const printer = await this.reportPrinter();
     const { changeContexts, getContext, readContexts } = await import("../../../admin/connection/contexts.js");
     const before = getContext(name, readContexts());
@@ -28,7 +29,9 @@ export default class ContextSet extends BaseCommand<typeof contextOwnFlags> {
     await changeContexts((known) => {
       // Another process may have changed the context since it was read and validated above.
       if (JSON.stringify(getContext(name, known)) !== JSON.stringify(before)) {
-        throw badArguments(`context ${name} was changed concurrently: check it and try again`);
+        throw badArguments(
+          `another process changed context ${name} at the same time: check its settings and try again`,
+        );
       }
       return { ...known, contexts: { ...known.contexts, [name]: context } };
     });

@@ -19,7 +19,7 @@ export default class ContextShow extends BaseCommand<typeof flags> {
   protected readonly tables = { own: flags };
 
   protected async execute({ args }: Call<typeof flags>): Promise<void> {
-    if (args.length > 1) throw badArguments("context show takes at most one context");
+    if (args.length > 1) throw badArguments("'context show' takes at most one argument: the context name");
     const printer = await this.reportPrinter();
     const { name, ...context } = await this.selectContext(args[0]);
     const { passwordCommand, protected: isProtected = false, ...connection } = context;

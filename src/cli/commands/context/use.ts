@@ -20,7 +20,8 @@ export default class ContextUse extends BaseCommand<typeof flags> {
 
   protected async execute({ args }: Call<typeof flags>): Promise<void> {
     const [name] = args;
-    if (name === undefined || args.length !== 1) throw badArguments("context use takes one argument, the context");
+    if (name === undefined || args.length !== 1)
+      throw badArguments("'context use' takes one argument: the context name");
     const printer = await this.reportPrinter();
     const print = (text: string): Promise<void> => {
       return writeOut(printer.print({ kind: "report", text, data: { context: name, outcome: "used" } }));

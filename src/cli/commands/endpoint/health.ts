@@ -26,8 +26,8 @@ export default class EndpointHealthCheck extends BaseCommand<typeof flags> {
     await Promise.all(checks);
     await session.print({ kind: "endpointHealth", endpoints });
     const unhealthy = endpoints.filter((one) => !one.isHealthy);
-    // Check whether the endpoints belong to different clusters. With a login, include the unhealthy endpoints: they may have failed only
-    // because a different cluster issued the token.
+    // Check whether the endpoints belong to different clusters. If a user is logged in, include the unhealthy endpoints too. They may have
+    // failed only because the auth token came from a different cluster.
     const reached = endpoints.filter(({ isHealthy }) => isHealthy || session.user !== "");
     const { separateStoresProblem } = await import("../../../admin/health/diagnosis.js");
     const problem = await separateStoresProblem(
@@ -51,8 +51,8 @@ async function check(session: Session, endpoint: string): Promise<EndpointHealth
 }
 
 /**
- * Tests the endpoint with a linearizable read, which needs a quorum. Returns the error message, if any. "Permission denied" counts as
- * healthy.
+ * Tests the endpoint with a linearizable read, which needs a quorum. Returns the error message, if any. A "permission denied" error counts
+ * as healthy.
  */
 async function proposalProblem(session: Session, endpoint: string): Promise<string | undefined> {
   try {

@@ -9,7 +9,7 @@ import { isAtTerminal, writeError } from "../../terminal/streams.js";
 
 const flags = {
   "litecd-version": boolean(
-    'also show the litecd version of each member ("none" for etcd); VERSION is the etcd API version',
+    'also show each member\'s litecd version ("none" for etcd); the VERSION column is the API version',
   ),
 } as const;
 
@@ -49,8 +49,8 @@ export default class EndpointStatusList extends BaseCommand<typeof flags> {
 const unknownVersion = "unknown";
 
 /**
- * Reads the litecd version from the HTTP path `/version`, because the Status RPC has no field for it. Every release serves that path.
- * Prints errors to stderr.
+ * Reads the litecd version from the HTTP path `/version`, because the Status RPC has no field for the litecd version. Every release serves
+ * that path. On failure, prints the error to stderr and returns "unknown".
  */
 async function readLitecdVersion(session: Session, endpoint: string): Promise<string> {
   const { readPage } = await import("../../../admin/members/http-pages.js");
@@ -66,7 +66,7 @@ async function readLitecdVersion(session: Session, endpoint: string): Promise<st
   }
 }
 
-/** Timeout for fetching member names. It is short because the table can show endpoints instead of names. */
+/** Timeout for fetching member names. It is short because names are optional: without them, the table shows endpoints. */
 const namesMsMax = 1_000;
 
 /** Fetches the member names from the first endpoint that responded. */
