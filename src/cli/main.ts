@@ -12,21 +12,21 @@ void main(process.argv.slice(2));
 async function main(argv: readonly string[]): Promise<void> {
   // Fast path: scripts often check the version, so load nothing else.
   if (argv.length === 1 && argv[0] === "version") return void process.stdout.write(versionText());
-  // Keeps the event loop alive while a command waits on something unreferenced, such as a backoff timer. The process exits explicitly
-  // below.
+  // This timer keeps the process alive while a command waits only for an `unref`ed handle, such as a backoff timer. `process.exit` below
+  // ends the process.
   setInterval(() => {}, 2 ** 31 - 1);
   const { runCommandLine } = await import("./program.js");
   process.exit(await runCommandLine(argv));
 }
 
 /**
- * Exits when stdout or stderr cannot be written. A broken pipe exits silently, as a Go program does on SIGPIPE. Any other failure, such as
- * a full disk, exits with an error.
+ * Exits when stdout or stderr cannot be written. On a broken pipe, the process exits silently, as a Go program does on SIGPIPE. On any
+ * other failure, such as a full disk, it exits with code 1.
  */
 function exitOnWriteError(): void {
   process.stdout.on("error", (error: NodeJS.ErrnoException) => {
     if (error.code === "EPIPE") process.exit(ExitCode.BrokenPipe);
-    // Exit without waiting for this write to finish. Otherwise oclif's listener for the same event would run and throw.
+    // Exit without waiting for this write to finish. Otherwise oclif's own listener for stdout errors would run next and throw.
     process.stderr.write(`Error: write /dev/stdout: ${systemErrorMessage(error)}\n`);
     process.exit(ExitCode.Error);
   });

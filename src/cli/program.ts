@@ -49,7 +49,8 @@ async function run(argv: readonly string[]): Promise<void> {
 }
 
 /**
- * The hidden commands that completion scripts call, as in etcdctl. "notes" prints the candidates with descriptions, and "words" without.
+ * The hidden commands that completion scripts call, as in etcdctl. Each maps to an output mode: "notes" includes the candidates'
+ * descriptions, and "words" omits them.
  */
 const completionHelpers: Readonly<Record<string, "notes" | "words">> = {
   __complete: "notes",
@@ -80,7 +81,7 @@ const programs: ReadonlyMap<string, string> = new Map([
   ["etcdutl", "litectl utl"],
 ]);
 
-/** Command names familiar from shells and other stores, and the command to suggest for each. */
+/** Maps command names from shells and other stores to the litectl command to suggest. */
 const familiarNames: ReadonlyMap<string, string> = new Map([
   ["cat", "get"],
   ["cp", "copy"],
@@ -93,7 +94,8 @@ const familiarNames: ReadonlyMap<string, string> = new Map([
 ]);
 
 /**
- * Returns an oclif configuration without loading it. The commands do not need a loaded configuration, and loading would slow down startup.
+ * Returns an oclif `Config` without calling its `load` method. The commands do not need the loaded data, and loading would slow down
+ * startup.
  */
 function configuration(): Config {
   return new Config({ root: import.meta.dirname });
@@ -114,7 +116,10 @@ function groupUsage(node: Group | Root, path: readonly string[]): string {
   return `Usage:\n  ${["litectl", ...path, "[command]"].join(" ")}\n\nCommands: ${Object.keys(node.children).join(" ")}`;
 }
 
-/** Runs `help`, `help COMMAND` or `help GROUP COMMAND`. `programPath` is the path of a nested program, such as `utl`, or empty. */
+/**
+ * Runs `help`, `help COMMAND` or `help GROUP COMMAND`. `programPath` holds the words before `help`: `["utl"]` for `litectl utl help`, or
+ * none.
+ */
 async function helpTopic(programPath: readonly string[], words: readonly string[]): Promise<void> {
   const { node: programNode } = await resolve(programPath);
   const names = programNode.kind === "root" || programNode.kind === "group" ? Object.keys(programNode.children) : [];

@@ -16,14 +16,14 @@ const flags = {
   auth: boolean("also export users and roles, without passwords"),
   prefix: text("export only keys with this prefix"),
   rev: integer("export the keys as of this revision"),
-  times: boolean("also export each key's last write time and user; litectl before 1.0 cannot read such a file"),
+  times: boolean("also export when and by whom each key was last written; needs litectl 1.0 or later to import"),
 } as const;
 
 export default class ExportCommand extends BaseCommand<typeof flags> {
   static override summary = "Exports keys and their leases as JSON Lines";
   static override description =
-    "Reads all keys, or those with a prefix, at a single revision and writes them to the file or to stdout (-).\n" +
-    "Each line is a JSON object. The last line holds a hash of the others, so that 'import' can detect changes.\n" +
+    "Writes all keys, or those with a prefix, to the file or to stdout (-). The keys are read at a single revision.\n" +
+    "Each line is a JSON object. The last line is a hash of the other lines, so that 'import' can detect edits.\n" +
     "The file appears only when complete, and only its owner can read it. Output to a pipe is streamed.";
   static override usage = "export [options] [filename]";
   static override examples = [
@@ -35,7 +35,7 @@ export default class ExportCommand extends BaseCommand<typeof flags> {
 
   protected async execute({ args, flags: values }: Call<typeof flags>): Promise<void> {
     const [path] = args;
-    if (args.length > 1) throw badArguments("export takes at most one file name");
+    if (args.length > 1) throw badArguments("'export' takes at most one file name");
     if (values.rev < 0n) throw badArguments("--rev must not be negative");
     const resolveRevision = await this.revisionResolver({ revision: values.rev, at: values.at });
     await using session = await this.connect("summary");

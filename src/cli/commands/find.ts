@@ -21,11 +21,11 @@ export default class Find extends BaseCommand<typeof flags> {
   static override summary = "Finds keys by name and by value";
   static override description =
     "Finds keys that match a glob pattern. With a prefix, the pattern applies to the rest of the key.\n" +
-    "* matches any text within a level, ** any text, ? one character, [a-z] one character in the set and [!a-z] one outside\n" +
-    "it; \\ escapes the next character. Only keys that start with the pattern's literal prefix are read.\n" +
+    "* matches any text within one level, and ** matches across levels. ? matches one character, [a-z] one in the set, and\n" +
+    "[!a-z] one not in the set. \\ escapes the next character. Only keys with the pattern's literal prefix are read.\n" +
     "--value takes a JavaScript regular expression, in which ^ and $ match the start and end of a line.\n" +
     "The exit code is 0 if a key matches, 1 if none does, and 2 or more on error.\n\n" +
-    "With -w json each line is an object with key, revision and, with --value, match, line and line_number.";
+    "-w json prints {key, revision} per line. --value adds {match, line, line_number}.";
   static override usage = "find [options] <pattern> [prefix]";
   static override examples = [
     "litectl find 'config/*/port'",
@@ -63,7 +63,7 @@ const matchMsMax = 5_000;
 
 async function parsePlan(args: readonly string[], values: FlagValues<typeof flags>): Promise<FindPlan> {
   const [pattern, prefix = ""] = args;
-  if (pattern === undefined || args.length > 2) throw badArguments("find takes a pattern and an optional prefix");
+  if (pattern === undefined || args.length > 2) throw badArguments("'find' takes a pattern and an optional prefix");
   if (values.separator === "") throw badArguments("--separator must not be empty: use a separator such as / or .");
   if (values.limit < 0n) throw badArguments("--limit must be a positive number, or 0 for no limit");
   const { compileGlob } = await import("../../admin/keys/glob.js");
@@ -78,13 +78,13 @@ async function parsePlan(args: readonly string[], values: FlagValues<typeof flag
 
 /** Returns a hint for a search without results. */
 function noMatchHint(pattern: string, { value }: FindPlan): string {
-  if (value !== undefined) return "no value matches: the regular expression is case-sensitive";
+  if (value !== undefined) return "no value matches (--value is case-sensitive)";
   if (pattern.includes("**")) return "no key matches";
   if (/[*?[]/.test(pattern)) return "no key matches: * matches within one level; use ** to match across levels";
   return `no key matches: the pattern must match the whole key; try '**${pattern}*', or --value to search values`;
 }
 
-/** Prints the matches and returns their number. */
+/** Prints the matches and returns how many were printed. */
 async function print(session: Session, search: Search, limit: number, revision: bigint): Promise<number> {
   const { printReport } = await import("../output/report.js");
   const meter = new ProgressMeter(String);

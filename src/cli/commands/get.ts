@@ -1,4 +1,4 @@
-/** `get`: prints a key or a range of keys. `txn` takes the same flags and arguments in its request lines. */
+/** `get`: prints a key or a range of keys. A `get` line in the input of `txn` uses the same flags and arguments. */
 import type { RangeRequest } from "../../../proto/gen/etcd/rpc.js";
 import { badArguments, badFeature } from "../../admin/failure.js";
 import { goQuote } from "../../base/go-formats.js";
@@ -92,7 +92,7 @@ export function getRequest(args: readonly string[], flags: GetFlags): RangeReque
   };
 }
 
-/** Parses `--consistency`. Throws Failure (exit code 4) for an unknown value, and quotes `reportedValue` in the message. */
+/** Parses `--consistency`. For an unknown value, throws Failure (exit code 4) with `reportedValue` in the message. */
 export function isSerializable(consistency: string, reportedValue: string): boolean {
   if (consistency !== "l" && consistency !== "s")
     throw badFeature(`unknown consistency flag ${goQuote(reportedValue)}`);
@@ -138,8 +138,8 @@ function sorting(flags: GetFlags): Pick<RangeRequest, "sortOrder" | "sortTarget"
   if (sortOrder === undefined) throw badFeature(`bad sort order ${flags.order}`);
   const sortTarget = targets.get(flags["sort-by"].toUpperCase());
   if (sortTarget === undefined) throw badFeature(`bad sort target ${flags["sort-by"]}`);
-  // Ascending key order is the default, so send no sort order. An explicit order makes the server read the whole range before applying the
-  // limit.
+  // Keys are returned in ascending order by default, so there is no need to request that order. An explicit order would make the server
+  // read the whole range before applying the limit.
   return sortTarget === 0 && sortOrder === 1 ? { sortOrder: 0, sortTarget } : { sortOrder, sortTarget };
 }
 

@@ -14,12 +14,12 @@ const flags = {
 export default class History extends BaseCommand<typeof flags> {
   static override summary = "Shows the revision history of a key";
   static override description =
-    "Shows every uncompacted revision of a key, oldest first. On a terminal, also shows the time and user of each change,\n" +
-    "which litecd records and etcd does not.\n" +
+    "Shows every uncompacted revision of a key, oldest first. On a terminal, also shows the time and user of each change\n" +
+    "(litecd only).\n" +
     `${decodeText}\n\n` +
-    "With -w json each line is an object with revision and change: created, changed, deleted or compacted (older history\n" +
-    "is gone). Puts also have version, value and any lease. If known, time (UTC), user and expired_lease (the lease whose\n" +
-    "end deleted the key) are included. uncertain marks a time from a wrong clock.";
+    '-w json prints {revision, change} per line. "change" is created, changed, deleted or compacted (older history is gone).\n' +
+    'Puts add {version, value, lease}. If known, "time" (UTC) and "user" are included. "expired_lease" is the lease whose\n' +
+    'expiry deleted the key. "uncertain" means that the leader\'s clock was wrong.';
   static override usage = "history [options] <key>";
   static override examples = ["litectl history config/colour", "litectl history config/colour --diff"];
   static override flags = oclifFlags(flags);
@@ -27,7 +27,7 @@ export default class History extends BaseCommand<typeof flags> {
 
   protected async execute({ args, flags: { decode, diff } }: Call<typeof flags>): Promise<void> {
     const [key] = args;
-    if (key === undefined || args.length > 1) throw badArguments("history takes one key");
+    if (key === undefined || args.length > 1) throw badArguments("'history' takes one argument: the key");
     const decoding = parseDecoding(decode);
     await using session = await this.connect("report");
     if (diff && session.printer.format !== "simple") throw badFeature("--diff is only for `--write-out=simple`");

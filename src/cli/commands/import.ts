@@ -9,7 +9,7 @@ const flags = {
   auth: boolean("also import users and roles; new users get a random password"),
   ...moveFlags,
   "dry-run": boolean("report what would be written without writing"),
-  existing: text("policy for existing keys that differ: refuse, skip or overwrite", { initial: "refuse" }),
+  existing: text("what to do if a key exists and differs: refuse, skip or overwrite", { initial: "refuse" }),
   "max-txn-ops": integer("maximum operations per transaction", { initial: 128n, sign: "unsigned" }),
   "no-leases": boolean("import keys without leases, so that they never expire"),
   prefix: text("import only keys with this prefix"),
@@ -20,16 +20,15 @@ const flags = {
 export default class Import extends BaseCommand<typeof flags> {
   static override summary = "Imports the output of 'export' or 'get -w json'";
   static override description =
-    "Reads the file or stdin and writes its keys in transactions. Identical existing keys count as imported, so you can\n" +
-    "rerun an interrupted import. --existing controls keys that differ. The whole input is read first: if it is\n" +
-    "incomplete or a key would be refused, nothing is written. Piped input over 32 MiB is buffered in a temporary file.\n\n" +
+    "Reads the file or stdin and writes the keys in transactions. Keys that already exist unchanged count as imported, so you\n" +
+    "can rerun an interrupted import. The whole input is checked first. If it is incomplete, or --existing refuses a key,\n" +
+    "nothing is written. Piped input over 32 MiB is buffered in a temporary file.\n\n" +
     'A handwritten line needs only a key and a value: {"key":"greeting","value":"hello"}.\n' +
-    "The output of 'etcdctl get --prefix -w json' is also accepted, even if indented, from the gateway, or reduced to its\n" +
-    "list of keys. It has lease IDs but no TTLs, so keys with a lease need --no-leases. Output of --keys-only,\n" +
-    "--count-only or --limit is rejected. Output of 'consul kv export' is accepted if all its flags are 0.\n\n" +
-    "-w json prints {written, unchanged, replaced, kept, expired, auth, leases}: the number of keys that were new,\n" +
-    "identical, overwritten, skipped by --existing or skipped for an expired lease; then the number of users and roles,\n" +
-    "and of leases. With --dry-run, the counts show what would happen.";
+    "Also accepts the output of 'etcdctl get --prefix -w json' or the JSON gateway, even if indented or reduced to the list\n" +
+    "of keys. That output has no TTLs, so keys with a lease need --no-leases. Output of --keys-only, --count-only or --limit\n" +
+    "is rejected. Output of 'consul kv export' is accepted if every \"flags\" field is 0.\n\n" +
+    '-w json counts keys as "written" (new), "unchanged", "replaced", "kept" (skipped by --existing) or "expired" (lease\n' +
+    'expired). It also counts "auth" (users and roles) and "leases". With --dry-run, the counts show what would happen.';
   static override usage = "import [options] [filename]";
   static override examples = [
     "litectl import --dry-run backup.jsonl",
@@ -40,9 +39,9 @@ export default class Import extends BaseCommand<typeof flags> {
 
   protected async execute({ args, flags: values }: Call<typeof flags>): Promise<void> {
     const [path] = args;
-    if (args.length > 1) throw badArguments("import takes at most one file name");
+    if (args.length > 1) throw badArguments("'import' takes at most one file name");
     if ((path ?? "-") === "-" && process.stdin.isTTY)
-      throw badArguments("import takes a file name, or an export on stdin");
+      throw badArguments("'import' needs input: give a file name, or pipe an export to stdin");
     const plan = parsePlan(values);
     await warnOfUnevenPrefixes(plan.move);
     await using session = await this.connect("summary");
@@ -51,7 +50,9 @@ export default class Import extends BaseCommand<typeof flags> {
   }
 }
 
-/** Throws Failure (exit code 4) for an unknown policy, and Failure (exit code 128) for conflicting flags. */
+/**
+ * Builds the import plan from the flags. Throws Failure with exit code 4 for an unknown `--existing` policy, or 128 for conflicting flags.
+ */
 function parsePlan(values: FlagValues<typeof flags>): ImportPlan {
   const move = parseKeyMove(values);
   const existing = (["refuse", "skip", "overwrite"] as const).find((policy) => policy === values.existing);
@@ -61,7 +62,7 @@ function parsePlan(values: FlagValues<typeof flags>): ImportPlan {
     throw badArguments("--no-leases and --remaining-ttl cannot be set at the same time, choose one");
   }
   if (values.auth && Buffer.compare(move.prefix, move.destPrefix) !== 0) {
-    throw badArguments("--auth cannot move permissions to another prefix: import keys and users separately");
+    throw badArguments("--auth cannot be used with a different destination prefix: import keys and users separately");
   }
   return {
     move,

@@ -19,7 +19,7 @@ const ttlFallback = 60;
 export default class Lock extends BaseCommand<typeof flags> {
   static override summary = "Acquires a named lock";
   static override description =
-    "Acquires a named lock and holds it until the given command exits or, without a command, until interrupted.\n" +
+    "Acquires a named lock and holds it until the command exits. Without a command, holds it until interrupted.\n" +
     "The command gets ETCD_LOCK_KEY and ETCD_LOCK_REV in its environment.";
   static override usage = "lock <lockname> [exec-command arg1 arg2 ...]";
   static override examples = ["litectl lock deploy -- make deploy"];

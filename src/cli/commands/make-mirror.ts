@@ -22,11 +22,11 @@ import type { Mirror, MirrorPlan, MirrorState } from "../transfer/mirror.js";
 
 const flags = {
   at: atFlag,
-  auth: boolean("copy users and roles, without passwords, at the start and again when --until is reached"),
+  auth: boolean("copy users and roles (without passwords) at the start, and again before --until exits"),
   ...destinationFlags,
   ...moveFlags,
   "dry-run": boolean("report how many keys would be written and deleted at the destination, and exit"),
-  leases: boolean("copy leases with the same IDs, and renew the copies while they exist at the source"),
+  leases: boolean("copy leases with their IDs, and renew each copy while the original exists"),
   "max-txn-ops": integer("maximum operations per transaction at the destination", { initial: 128n, sign: "unsigned" }),
   prefix: text("copy only keys with this prefix"),
   rev: integer("if above 1, copy only the changes from this revision on"),
@@ -38,13 +38,13 @@ export default class MakeMirror extends BaseCommand<typeof flags> {
   static override description =
     "Copies the keys at --endpoints to the destination, then mirrors every change until interrupted. Prints the number of\n" +
     "copied changes every 30 s. Leases need --leases, and users and roles need --auth. Keys that exist only at the\n" +
-    "destination are kept. Existing keys are copied in batches, then each revision in its own transaction.\n\n" +
-    "Use --until to migrate to another cluster: stop the writers and put the key. The mirror exits with code 0 once the\n" +
-    "destination is complete. To keep up with a busy source it merges pending revisions, so the destination skips\n" +
-    "intermediate states. It prints only a summary; -w json prints {revision, leases, users, roles}.\n\n" +
-    "--dry-run compares both sides; -w json prints {endpoints, written, replaced, unchanged, deleted, dry_run}. endpoints\n" +
-    "are the destination's, and written includes replaced and unchanged keys. With --rev, deleted counts the keys deleted\n" +
-    "at the source since that revision.";
+    "destination are kept. The initial copy is written in batches. After that, each revision is one transaction.\n\n" +
+    "To migrate a cluster, stop the writers and then put the --until key. The mirror exits with code 0 once the destination\n" +
+    "is complete. With --until, the mirror merges revisions to keep up, so the destination skips intermediate states. Only\n" +
+    "a summary is printed; -w json prints {revision, leases, users, roles}.\n\n" +
+    '--dry-run compares both sides; -w json prints {endpoints, written, replaced, unchanged, deleted, dry_run}. "endpoints"\n' +
+    'is the destination. "written" includes replaced and unchanged keys. With --rev, "deleted" counts the keys deleted at\n' +
+    "the source since that revision.";
   static override usage = "make-mirror [options] <destination>";
   static override examples = [
     "litectl make-mirror --prefix /config/ --dest-prefix /copy/ 10.0.0.7:2379",
@@ -88,13 +88,13 @@ function checkFlags(values: FlagValues<typeof flags>, { prefix, destPrefix }: Pr
   if (values["dry-run"] && (auth || leases || until !== "")) {
     throw badArguments("--dry-run only compares keys: remove --auth, --leases and --until");
   }
-  // Under another prefix, copied permissions would refer to the wrong keys. Such a mirror may also run within one cluster, where `--leases`
-  // would renew the source's own leases forever.
+  // With a different destination prefix, copied permissions would refer to the wrong keys. The source and destination could also be the
+  // same cluster. `--leases` would then renew the original leases forever.
   if ((auth || leases) && Buffer.compare(prefix, destPrefix) !== 0) {
     throw badArguments("--auth and --leases cannot be used with a different destination prefix");
   }
   if (until !== "" && !until.startsWith(values.prefix)) {
-    throw badArguments("the key of --until must start with --prefix, because the mirror watches no other keys");
+    throw badArguments("the --until key must start with --prefix, because the mirror watches only that prefix");
   }
 }
 
@@ -106,7 +106,9 @@ async function summarize(source: Session, mirror: Mirror): Promise<void> {
   await source.print({ kind: "summary", message, counts: { revision, leases, users, roles } });
   if (mirror.newUsers.length > 0) {
     const names = mirror.newUsers.map((name) => goQuote(name)).join(", ");
-    await writeError(`Passwords are not copied. Before 'auth enable', set the passwords of ${names}.`);
+    await writeError(
+      `Passwords were not copied. Set the passwords of ${names} at the destination before you run 'auth enable' there.`,
+    );
   }
   if (await mirror.hasMissedChanges()) {
     await writeError(`Warning: the source changed after revision ${revision}, and those changes were not copied`);
@@ -114,8 +116,8 @@ async function summarize(source: Session, mirror: Mirror): Promise<void> {
 }
 
 function buildPlan(values: FlagValues<typeof flags>, move: PrefixMapping, revision: bigint): MirrorPlan {
-  // `--rev` names the first revision to copy. `--at` names a revision that counts as already copied, so copying starts at the next
-  // revision.
+  // `--rev` is the first revision to copy. With `--at`, the revision at that time counts as already copied, so copying starts one revision
+  // later.
   const since = values.at === "" ? revision : revision + 1n;
   return {
     ...move,
@@ -128,7 +130,7 @@ function buildPlan(values: FlagValues<typeof flags>, move: PrefixMapping, revisi
 }
 
 /**
- * Runs the mirror and shows progress on a terminal. Without `--until`, also prints the number of copied changes to stdout periodically, as
+ * Runs the mirror and shows progress on a terminal. Without `--until`, also prints the number of copied changes to stdout every 30 s, as
  * etcdctl does.
  */
 async function runWithProgress(mirror: Mirror, { until }: MirrorPlan): Promise<void> {
@@ -154,7 +156,7 @@ async function printTotals({ state }: Mirror, progress: ProgressLine, signal: Ab
   }
 }
 
-/** Returns a function that formats the progress line, with the rate since its previous call. */
+/** Returns a function that formats the progress line. Each call reports the rate since the previous call. */
 function progressText({ state }: Mirror): () => string {
   const startedMs = performance.now();
   let before = { changes: 0, sizeBytes: 0, atMs: startedMs };
@@ -166,7 +168,7 @@ function progressText({ state }: Mirror): () => string {
     const bytesPerSecond = BigInt(Math.round((sizeBytes - before.sizeBytes) / seconds));
     before = { changes, sizeBytes, atMs: nowMs };
     const rate = `${humanSize(BigInt(sizeBytes))}, ${perSecond}/s, ${humanSize(bytesPerSecond)}/s`;
-    if (phase === "follow") return `following, at revision ${revision}: ${changes} changes, ${rate}`;
+    if (phase === "follow") return `mirroring at revision ${revision}: ${changes} changes, ${rate}`;
     const total = baseKeys === undefined ? "" : ` of ${baseKeys}`;
     return `copying existing keys: ${changes}${total} keys, ${rate}${timeLeft(state, nowMs - startedMs)}`;
   };

@@ -20,8 +20,8 @@ const flags = {
 export default class Man extends BaseCommand<typeof flags> {
   static override summary = "Shows a manual page, or installs all of them";
   static override description =
-    "Shows a command's manual page using 'man'. Without a command, shows litectl's page; 'litectl man litecd' shows the\n" +
-    "server's. With --to, installs all pages under a directory instead.";
+    "Shows a command's manual page using 'man'. Without a command, shows litectl's page. 'litectl man litecd' shows the\n" +
+    "server's page. With --to, installs all pages instead.";
   static override usage = "man [options] [command]";
   static override examples = ["litectl man snapshot save", "sudo litectl man --to /usr/local/share/man"];
   static override flags = oclifFlags(flags);
@@ -30,7 +30,8 @@ export default class Man extends BaseCommand<typeof flags> {
   protected async execute({ args, flags: { to } }: Call<typeof flags>): Promise<void> {
     const pages = join(packageFolder(), "man");
     if (to === "") return show(pages, args);
-    if (args.length > 0) throw badArguments("--to installs all pages and cannot be combined with a command");
+    if (args.length > 0)
+      throw badArguments("--to installs all manual pages, so it cannot be combined with a command name");
     await install(pages, utf8Path(to));
   }
 }

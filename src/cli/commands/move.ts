@@ -8,13 +8,13 @@ import { parseRelocation, relocationFlags } from "./copy.js";
 export default class Move extends BaseCommand<typeof relocationFlags> {
   static override summary = "Renames a key, or all keys with a prefix";
   static override description =
-    "Moves values and leases. If a destination key exists and differs, nothing is moved unless you pass --overwrite. A\n" +
-    "concurrent write to a key that has not moved yet moves with the key.\n\n" +
-    "Each key exists under exactly one of the two names at any time, unless its value nearly fills the request size limit.\n" +
+    "Moves keys with their values and leases. If a destination key exists and differs, nothing is moved unless you pass\n" +
+    "--overwrite. If a key is written before it is moved, the new value is moved.\n\n" +
+    "Each key exists under exactly one of the two names at any time, unless its value is close to the request size limit.\n" +
     "Up to 64 keys and 1 MiB in total are moved atomically. Larger moves take several transactions, so other clients can\n" +
     "see a partial move. If the command is interrupted, run it again to finish.\n\n" +
-    "-w json prints {moved, replaced, unchanged, dry_run}; moved is the total, including keys that replaced a different\n" +
-    "value or found an identical one.";
+    '-w json prints {moved, replaced, unchanged, dry_run}. "moved" is the total. "replaced" and "unchanged" count the\n' +
+    "destination keys that already existed.";
   static override usage = "move [options] <from> <to>";
   static override examples = [
     "litectl move config/wbe config/web",

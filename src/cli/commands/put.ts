@@ -1,4 +1,7 @@
-/** `put`: sets a key, reading the value from stdin if none is given. `txn` takes the same flags and arguments in its request lines. */
+/**
+ * `put`: sets a key. Without a value argument, reads the value from stdin. A `put` line in the input of `txn` uses the same flags and
+ * arguments.
+ */
 import type { PutRequest } from "../../../proto/gen/etcd/rpc.js";
 import { badArguments } from "../../admin/failure.js";
 import { leaseId } from "../../base/format-numbers.js";
@@ -27,9 +30,9 @@ export default class Put extends BaseCommand<typeof commandFlags> {
   static override summary = "Puts the given key into the store";
   static override description =
     "Puts the given key into the store.\n\n" +
-    "If the key or value starts with '-', put -- before the arguments.\n" +
+    "If the key or value starts with '-', add -- before the arguments.\n" +
     "Without a value argument, all of stdin is the value, including newlines.\n\n" +
-    "With -w json, --dry-run prints {key, outcome: created | replaced, revision, dry_run}. revision is the key's mod\n" +
+    'With -w json, --dry-run prints {key, outcome: created | replaced, revision, dry_run}. "revision" is the key\'s mod\n' +
     "revision, or the store's revision for a new key.";
   static override usage = "put [options] <key> <value>\n  litectl put [options] <key> < file";
   static override examples = [
@@ -85,8 +88,8 @@ async function putWithTtl(session: Session, request: PutRequest, seconds: bigint
 const usage = "put command needs 1 argument and input from stdin or 2 arguments";
 
 /**
- * Builds the request from the arguments and flags. Throws Failure if they are invalid. If there is no value argument, calls `readValue`,
- * which must not return an empty value.
+ * Builds the request from the arguments and flags. Without a value argument, gets the value from `readValue`. Throws Failure if the
+ * arguments or flags are invalid, or if `readValue` returns an empty value.
  */
 export async function putRequest(
   args: readonly string[],

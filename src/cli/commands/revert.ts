@@ -8,11 +8,9 @@ import type { Session } from "../session/session.js";
 
 const flags = {
   at: atFlag,
-  "delete-new": boolean("with --prefix, also delete keys created after that revision"),
+  "delete-new": boolean("with --prefix, also delete keys created after the target revision"),
   "dry-run": boolean("show the diff without writing"),
-  "no-leases": boolean(
-    "also restore keys whose lease has ended; deleted keys are restored without a lease and never expire",
-  ),
+  "no-leases": boolean("restore keys even if their lease has ended; deleted keys get no lease and never expire"),
   prefix: boolean("revert all keys with this prefix"),
   to: integer("revision to revert to"),
 } as const;
@@ -20,16 +18,16 @@ const flags = {
 export default class Revert extends BaseCommand<typeof flags> {
   static override summary = "Restores keys to their values at an earlier revision";
   static override description =
-    "Restores the key's value at that revision, or deletes the key if it did not exist then, and shows the diff. Nothing is\n" +
-    "written if the key changes concurrently. The key keeps its current lease. Compacted revisions cannot be restored.\n\n" +
+    "Restores the key's value at the target revision and shows the diff. If the key did not exist then, it is deleted.\n" +
+    "Nothing is written if the key changes concurrently. The key keeps its current lease. Compacted revisions cannot be used.\n\n" +
     "A deleted key is restored with its old lease. It is skipped if that lease has ended, or if it was a lock or election\n" +
-    "key (one named after its lease). A key that a lock or election is using is never deleted. A key that now has a\n" +
-    "different lease is skipped. Without --prefix, a skipped key gives exit code 1.\n\n" +
+    "key (named after its lease). A key in use by a lock or election is never deleted. A key that now has a different lease\n" +
+    "is skipped. Without --prefix, the exit code is 1 if the key is skipped.\n\n" +
     "With --prefix, deleted keys are restored, and newer keys are kept unless you pass --delete-new. The revert is atomic\n" +
-    "if it fits in one transaction (by default 128 keys and 1.5 MiB). Otherwise it runs in batches, skips keys that change\n" +
-    "concurrently, and exits with code 1 if any did.\n\n" +
-    "-w json prints {key, outcome, revision, dry_run}: outcome is written, deleted or unchanged, and with --prefix also\n" +
-    "kept, conflict, expired, lock, held or taken. revision is that of the change, or the key's in a dry run.";
+    "if it fits in one transaction (by default 128 keys and 1.5 MiB). A larger revert runs in batches. If keys change\n" +
+    "concurrently, it skips them and exits with code 1.\n\n" +
+    '-w json prints {key, outcome, revision, dry_run}. "outcome" is written, deleted or unchanged. With --prefix it can also\n' +
+    'be kept, conflict, expired, lock, held or taken. "revision" is the new revision (the key\'s mod revision in a dry run).';
   static override usage = "revert [options] <key> (--to <revision> | --at <time>)";
   static override examples = [
     "litectl revert config/colour --to 41",
@@ -49,10 +47,11 @@ export default class Revert extends BaseCommand<typeof flags> {
       to,
     } = values;
     if (name === undefined || args.length !== 1 || (name === "" && !isPrefix))
-      throw badArguments("revert takes one key");
+      throw badArguments("'revert' takes one argument: the key or prefix");
     if (deletesNew && !isPrefix) throw badArguments("--delete-new requires --prefix");
     const resolveRevision = await this.revisionResolver({ revision: to, at, flag: "--to" });
-    if (at === "" && to <= 0n) throw badArguments("revert needs a revision of 1 or more in --to, or a time in --at");
+    if (at === "" && to <= 0n)
+      throw badArguments("'revert' needs --to with a revision of 1 or more, or --at with a time");
     await using session = await this.connect("report");
     const revision = await resolveRevision(session);
     if (!isPrefix) return await revertOne(session, { key: byteTextToBytes(name), revision, isDryRun, ignoresLeases });
@@ -86,7 +85,7 @@ async function revertOne(
   const [old, before] = [await readKeyState(session, key, to), await readKeyState(session, key)];
   const change = { key, before, after: old?.value, lease: ignoresLeases ? undefined : old?.lease };
   const skipError = (reason: keyof typeof skipTexts): Failure => {
-    const remedy = reason === "held" ? "use del to delete it anyway" : "use --no-leases to restore the value anyway";
+    const remedy = reason === "held" ? "use 'del' to delete it anyway" : "use --no-leases to restore the value anyway";
     return new Failure(ExitCode.Error, `${goQuote(key)} was not reverted, because ${skipTexts[reason]}: ${remedy}`);
   };
   const modRevision = before?.modRevision ?? 0n;
@@ -98,7 +97,7 @@ async function revertOne(
   const revision = await apply(session.store, change, session.deadline()).catch((error: unknown) => {
     if (session.isError(error, "LeaseNotFound")) throw skipError("expired");
     if (!session.isError(error, "Conflict")) throw error;
-    const problem = `${goQuote(key)} was changed concurrently, so nothing was written: check it and try again`;
+    const problem = `${goQuote(key)} was changed concurrently, so nothing was written: check its value and try again`;
     throw new Failure(ExitCode.Error, problem, { cause: error });
   });
   await reportChange(session, change, { revision, mode: "done" });

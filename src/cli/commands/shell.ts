@@ -9,16 +9,16 @@ export default class Shell extends BaseCommand<typeof flags> {
   static override description =
     "Type commands without the leading 'litectl', using shell quoting. Tab completes commands, flags and keys. Ctrl-C stops\n" +
     "a command, and Ctrl-D or 'exit' quits. Flags given before 'shell' apply to every command.\n\n" +
-    "del asks for confirmation unless you pass --yes. History is saved in a file that only you can read, except for lines\n" +
-    "that may contain a password or that start with a space.\n\n" +
-    "With piped input there are no prompts, and the shell stops at the first failed command with that command's exit code.";
+    "'del' asks for confirmation unless you pass --yes. History is saved in a file that only you can read. Lines that may\n" +
+    "contain a password or that start with a space are not saved.\n\n" +
+    "With piped input there are no prompts. The shell stops at the first failed command and returns its exit code.";
   static override usage = "shell";
   static override examples = ["litectl shell", "litectl shell < commands.txt"];
   static override flags = oclifFlags(flags);
   protected readonly tables = { own: flags };
 
   protected async execute({ args }: Call<typeof flags>): Promise<void> {
-    if (args.length > 0) throw badArguments("shell accepts no arguments: it reads commands from stdin");
+    if (args.length > 0) throw badArguments("'shell' takes no arguments: it reads commands from stdin");
     const { runShell } = await import("../shell/shell.js");
     const exitCode = await runShell(this.program, this.given);
     if (exitCode !== 0) throw quietFailure(exitCode, `exit status ${exitCode}`);

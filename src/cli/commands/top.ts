@@ -18,22 +18,22 @@ const flags = {
 const intervalMin = 100_000_000n;
 
 export default class Top extends BaseCommand<typeof flags> {
-  static override summary = "Shows live cluster activity: members, calls, latency, space and the most written keys";
+  static override summary = "Shows live cluster activity: members, calls, latency, size and most-written keys";
   static override description =
-    `Samples the members every two seconds and redraws the screen until q or Ctrl-C. In a pipe or with -w, prints each sample.
-CALLS/S and FSYNC (mean time to persist a batch of log entries) come from each member's /metrics, and show - if it is unavailable.
+    `Samples the members every two seconds and redraws the screen until you press q or Ctrl-C. In a pipe or with -w, prints each sample.
+CALLS/S and FSYNC (mean time to persist a batch of log entries) come from each member's /metrics, or show "-" if unavailable.
 READ is the latency of a linearizable read from this machine. Writes are grouped by the first two levels of the key. They are
 counted with a watch on all keys, so every written value is sent to litectl.
--w json prints one object per line: {"time", "seconds", "revision", "revisions_per_second", "members": [{"id", "name", "role":
-"leader", "follower", "learner", "silent" or "unknown", "error", "calls_per_second", "read_ms", "fsync_ms", "size_bytes",
-"in_use_bytes", "quota_bytes"}], "keys": [{"prefix", "writes_per_second"}], "keys_error"}. Unknown values are omitted.`;
+-w json prints one object per line: {time, seconds, revision, revisions_per_second, members: [{id, name, role, error,
+calls_per_second, read_ms, fsync_ms, size_bytes, in_use_bytes, quota_bytes}], keys: [{prefix, writes_per_second}], keys_error}.
+"role" is leader, follower, learner, silent (no response) or unknown. Unknown values are omitted.`;
   static override usage = "top [options]";
   static override examples = ["litectl top", "litectl top --once -w json | jq .revisions_per_second"];
   static override flags = oclifFlags(flags);
   protected readonly tables = { own: flags };
 
   protected async execute({ args, flags: { interval, once } }: Call<typeof flags>): Promise<void> {
-    if (args.length > 0) throw badArguments("top takes no arguments: select the cluster with --endpoints");
+    if (args.length > 0) throw badArguments("'top' takes no arguments: select the cluster with --endpoints");
     if (milliseconds(interval) > timerMsMax) throw badArguments("--interval must be at most 596h");
     if (interval < intervalMin) throw badArguments(`--interval must be at least ${formatDuration(intervalMin)}`);
     await using session = await this.connect("report");
@@ -67,7 +67,7 @@ export async function runTop(session: Session, { intervalMs, once }: SamplingOpt
   }
 }
 
-/** Maximum wait, before the first sample, for the creation of the watch that counts writes. */
+/** Maximum wait for the server to create the watch that counts writes. Sampling starts after this wait. */
 const watchMsMax = 2_000;
 
 /**
@@ -81,7 +81,7 @@ async function runFullScreen(sampler: LoadSampler, intervalMs: number): Promise<
   const quit = aborted(screen.quitSignal);
   screen.show(() => ["measuring ..."]);
   for (;;) {
-    // Rejects only when the user quits.
+    // `delay` rejects only when the user quits.
     await delay(intervalMs, undefined, { signal: screen.quitSignal }).catch(() => undefined);
     if (screen.quitSignal.aborted) return;
     const result = await Promise.race([sampler.measure().catch(asFailure), quit]);

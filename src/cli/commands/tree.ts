@@ -18,7 +18,7 @@ const flags = {
   rev: integer("read at this revision; 0 is the latest"),
   separator: text("separator between the levels of a key", { initial: "/" }),
   sizes: boolean("show key and value sizes, and the largest key; reads all values"),
-  sort: text("name, count, size or history; the last two imply --sizes", { initial: "name" }),
+  sort: text("sort by name, count, size or history; size and history imply --sizes", { initial: "name" }),
 } as const;
 
 const orders: readonly Order[] = ["name", "count", "size", "history"];
@@ -30,9 +30,9 @@ export default class TreeCommand extends BaseCommand<typeof flags> {
     "are read at a single revision. Unless sorted by name, a level shows at most 10000 entries.\n\n" +
     "Use --sort history when space runs low: it adds each entry's size including old revisions. Servers do not report\n" +
     "that size, so it is estimated from the versions and sizes of the current keys.\n\n" +
-    "With -w json each line is an object with key or prefix, keys and, with --sizes, bytes, largest_key and\n" +
-    "largest_bytes. --sort history adds history_bytes.\n" +
-    "The omitted entries of a level are summed up in an object with below, parts, keys and bytes.";
+    '-w json prints one object per line, with "key" or "prefix", and the count in "keys". --sizes adds {bytes, largest_key,\n' +
+    'largest_bytes}. --sort history adds "history_bytes".\n' +
+    "A level's omitted entries are totalled in {below, parts, keys, bytes}.";
   static override usage = "tree [options] [prefix]";
   static override examples = ["litectl tree", "litectl tree /registry/ --depth 2", "litectl tree --sort size config/"];
   static override flags = oclifFlags(flags);
@@ -58,7 +58,7 @@ export default class TreeCommand extends BaseCommand<typeof flags> {
 
 function parsePlan(args: readonly string[], values: FlagValues<typeof flags>): TreePlan {
   const [prefix = ""] = args;
-  if (args.length > 1) throw badArguments("tree takes at most one prefix");
+  if (args.length > 1) throw badArguments("'tree' takes at most one prefix");
   if (values.depth < 1n) throw badArguments("--depth must be at least 1");
   if (values.separator === "") throw badArguments("--separator must not be empty: use a separator such as / or .");
   const order = orders.find((known) => known === values.sort);
@@ -77,7 +77,7 @@ async function fetchCompactRevision(session: Session, reader: KeyReader, prefix:
   return fetchForRange(reader, intervalToKeyRange(prefixInterval(prefix)), session.longDeadline());
 }
 
-/** Lines per write. On a terminal, each line is written immediately. */
+/** Number of lines to buffer before each write. On a terminal, each line is written immediately. */
 const linesPerWrite = 256;
 
 async function print(session: Session, tree: Tree, plan: TreePlan): Promise<void> {

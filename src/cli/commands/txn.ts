@@ -22,10 +22,10 @@ const flags = {
 export default class Txn extends BaseCommand<typeof flags> {
   static override summary = "Txn processes all the requests in one transaction";
   static override description =
-    "Reads compares, success requests and failure requests from stdin. A blank line ends each section; the end of\n" +
-    'input also ends the last one. Compares look like mod("key") > "0", with the targets create, mod, ver, val and\n' +
-    "lease. Requests are put, get and del with their arguments and flags.\n\n" +
-    "With -w json, --dry-run prints {endpoints, succeeded, changes, dry_run}, with changes as for put and del.";
+    "Reads compares, success requests and failure requests from stdin. A blank line ends each section, and is optional after\n" +
+    'the last one. Compares look like mod("key") > "0", with the targets create, mod, ver, val and lease. Requests are\n' +
+    "put, get and del with their arguments and flags.\n\n" +
+    'With -w json, --dry-run prints {endpoints, succeeded, changes, dry_run}. "changes" lists each put and del.';
   static override usage = "txn [options]";
   static override flags = oclifFlags(flags);
   protected readonly tables = { own: flags };
@@ -52,9 +52,9 @@ export default class Txn extends BaseCommand<typeof flags> {
 }
 
 /**
- * Reads one section of the transaction, which ends at a blank line. Each line is parsed immediately, so that errors are reported early. The
- * end of input also ends the last section, because a file may lack the final blank line. On a terminal, the end of input cancels the
- * transaction.
+ * Reads one section of the transaction, which ends at a blank line. Each line is parsed immediately, so that errors are reported early.
+ *
+ * In a file or pipe, the last section may omit its blank line. On a terminal, the end of input always cancels the transaction.
  */
 async function readSection<T>(
   parse: (line: string) => Promise<T>,
@@ -156,15 +156,15 @@ function parseCompareNumber(text: string, base: 10 | 16, line: string): bigint {
   }
 }
 
-/** A parsed request, with the warning for a range deletion without `--range`. */
+/** A parsed request. `warning` is set if the request deletes a range without `--range`. */
 interface TxnRequestLine {
   readonly op: RequestOp;
   readonly warning: string | undefined;
 }
 
 /**
- * Parses a `put`, `get` or `del` line with that command's arguments and flags. Throws Failure (exit code 3) if the line is not a request,
- * or the command's own failure for invalid arguments.
+ * Parses a `put`, `get` or `del` line with that command's arguments and flags. Throws Failure (exit code 3) if the line is not a request.
+ * For invalid arguments, throws the same Failure as the standalone command.
  */
 export async function parseRequest(line: string): Promise<TxnRequestLine> {
   const words = splitWords(line);

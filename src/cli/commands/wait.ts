@@ -18,11 +18,11 @@ const flags = {
 export default class Wait extends BaseCommand<typeof flags> {
   static override summary = "Waits until a key exists, is deleted, changes or has a given value";
   static override description =
-    "Reads the key, watches it from that revision, and exits as soon as the condition holds, even briefly. Prints the key\n" +
-    "and its value at that revision like 'get', or nothing for a deleted key.\n" +
+    "Reads the key, then watches it, and exits as soon as the condition holds, even briefly. Prints the key and its value\n" +
+    "like 'get', or nothing for a deleted key.\n" +
     "Keeps waiting through server outages. The exit code is 0, or 124 if --timeout expires first.\n\n" +
-    "-w json prints {key, condition, exists, revision, value, lease}: revision is when the condition held, and value and\n" +
-    "lease are omitted if absent. Binary data is base64-encoded as key_base64 and value_base64.";
+    '-w json prints {key, condition, exists, revision, value, lease}. The condition held at "revision". "value" and "lease"\n' +
+    'are omitted if absent. Binary data is printed as "key_base64" and "value_base64".';
   static override usage = "wait [options] <key> --for <condition>";
   static override examples = [
     "litectl wait service/ready --for exists --timeout 30s && ./start",
@@ -33,10 +33,10 @@ export default class Wait extends BaseCommand<typeof flags> {
 
   protected async execute({ args, flags: { for: condition, timeout } }: Call<typeof flags>): Promise<void> {
     const [key] = args;
-    if (key === undefined || key === "" || args.length !== 1) throw badArguments("wait takes one key");
+    if (key === undefined || key === "" || args.length !== 1) throw badArguments("'wait' takes one argument: the key");
     const wanted = parseCondition(condition);
     if (timeout < 0n || milliseconds(timeout) > timerMsMax) {
-      throw badArguments("--timeout must be a duration such as 30s, at most 596h, or 0s to wait forever");
+      throw badArguments("--timeout must be between 0s and 596h (0s waits forever)");
     }
     await using session = await this.connect("report");
     await waitFor(session, byteTextToBytes(key), { wanted, timeoutNs: timeout });
@@ -63,7 +63,7 @@ type Pair = KeyValue<Uint8Array>;
 interface KeyState {
   readonly revision: bigint;
   readonly pair: Pair | undefined;
-  /** Whether the key has, or may have, changed since the first read. */
+  /** True if the key may have changed since the first read. */
   readonly isChanged: boolean;
 }
 
@@ -103,7 +103,7 @@ const unmet: Readonly<Record<Condition["kind"], string>> = {
   exists: "was not created",
   deleted: "was not deleted",
   changed: "did not change",
-  value: "was not set to that value",
+  value: "was not set to the expected value",
 };
 
 /** Yields the current state of the key, and then its state after each change. */

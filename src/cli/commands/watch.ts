@@ -1,4 +1,4 @@
-/** `watch`: prints the events on a key or range, and optionally runs a command for each. */
+/** `watch`: prints the events on a key or range, and optionally runs a command for each event. */
 import type { KeyValue } from "../../../proto/gen/etcd/kv.js";
 import type { WatchCreateRequest, WatchResponse } from "../../../proto/gen/etcd/rpc.js";
 import { status } from "../../../proto/status.js";
@@ -37,9 +37,9 @@ export default class Watch extends BaseCommand<typeof watchFlags> {
   static override summary = "Watches events stream on keys or prefixes";
   static override description =
     "Watches events stream on keys or prefixes.\n\n" +
-    "A command after -- runs for every event, with ETCD_WATCH_REVISION, ETCD_WATCH_EVENT_TYPE, ETCD_WATCH_KEY and\n" +
-    "ETCD_WATCH_VALUE in its environment; the last two also in base64 as ETCD_WATCH_KEY_BASE64 and ETCD_WATCH_VALUE_BASE64.\n\n" +
-    "On a terminal, shows each event's time, revision and change, and with --prev-kv a line diff of the value.\n" +
+    "A command after -- runs for every event, with ETCD_WATCH_REVISION, ETCD_WATCH_EVENT_TYPE, ETCD_WATCH_KEY,\n" +
+    "ETCD_WATCH_VALUE, ETCD_WATCH_KEY_BASE64 and ETCD_WATCH_VALUE_BASE64 in its environment.\n\n" +
+    "On a terminal, shows each event's time, revision and change. --prev-kv adds a line diff of the value.\n" +
     `Use -w simple for the same output as in a pipe.\n\n${decodeText}`;
   static override usage = "watch [options] [key] [range_end] [-- command [arguments...]]";
   static override examples = [
@@ -64,8 +64,8 @@ export default class Watch extends BaseCommand<typeof watchFlags> {
   }
 
   /**
-   * Runs `watch -i`. Each line can start a watch, and all watches run concurrently until the input ends. `--at` is the default for every
-   * line.
+   * Runs `watch -i`. Each input line can start a watch, and all watches run concurrently until the input ends. An `--at` on the command
+   * line applies to every input line that has no `--at` or `--rev` of its own.
    */
   private async interactive(env: WatchEnvironment, decoding: Decoding | undefined, flags: LineFlags): Promise<never> {
     const defaultResolver =
@@ -138,13 +138,13 @@ async function eventPrinter(session: Session, decoding: Decoding | undefined): P
 class PrintedWatch {
   private readonly session: Session;
   readonly order: WatchSpec;
-  /** The store's revision when the watch was created. Later revisions are live events. */
+  /** The store's revision when the watch was created. Events with a higher revision are live rather than replayed from history. */
   beganAt = 0n;
   private readonly print: EventPrinter;
   private readonly watch: RawWatch;
   /** Why the server canceled the watch. */
   reason = "";
-  /** Number of progress requests that still need a response. They are sent one at a time. */
+  /** Number of progress requests that still need a response. The requests are sent one at a time. */
   private pendingProgress = 0;
   private isCreated = false;
 
@@ -182,8 +182,8 @@ class PrintedWatch {
   }
 
   /**
-   * Prints a progress notification if the user requested one. The client also sends its own progress requests while it catches up, and the
-   * responses to those are not printed.
+   * Prints a progress notification if the user requested one. Ignores the responses to the progress requests that the client sends by
+   * itself while catching up.
    */
   private async onProgress(response: WatchResponse): Promise<void> {
     if (!this.order.request.progressNotify && this.pendingProgress === 0) return;
@@ -237,7 +237,7 @@ async function runForEach(command: readonly string[], { header, events }: WatchR
   }
 }
 
-/** `ETCDCTL_WATCH_KEY` and `ETCDCTL_WATCH_RANGE_END`; empty if not set. */
+/** The values of `ETCDCTL_WATCH_KEY` and `ETCDCTL_WATCH_RANGE_END`. An unset variable is an empty string. */
 interface WatchEnvironment {
   readonly key: string;
   readonly rangeEnd: string;
@@ -249,7 +249,7 @@ interface WatchSpec {
   readonly command: readonly string[];
 }
 
-/** The arguments and how many come before `--` (undefined if there is no `--`). */
+/** The arguments of a command line. `argsBeforeDashes` counts the arguments before `--`, and is undefined if there is no `--`. */
 interface DashedArguments {
   readonly args: readonly string[];
   readonly argsBeforeDashes: number | undefined;
@@ -265,7 +265,7 @@ export function watchEnvironment(env: Readonly<Record<string, string | undefined
 
 type LineFlags = FlagValues<typeof watchLineFlags>;
 
-/** Parses the command line of a non-interactive watch. Throws Failure (exit code 128). */
+/** Parses the command line of a non-interactive watch. Throws Failure (exit code 128) if the arguments are invalid. */
 export function parseWatchSpec(line: DashedArguments, flags: LineFlags, env: WatchEnvironment): WatchSpec {
   const { keys, command } = keysAndCommand(line, env);
   if (keys.length === 0) throw badArguments("bad number of arguments");

@@ -1,4 +1,4 @@
-/** Maps command arguments and flag values to their kind of completion: fixed words, files, or names fetched from the cluster. */
+/** Defines how each command argument and flag value is completed: with fixed words, file names, or names fetched from the cluster. */
 import { decodings } from "../output/decode-flag.js";
 import { formats } from "../output/formats.js";
 
@@ -21,7 +21,7 @@ export type WordKind =
   /** A command path, such as `lease grant`. */
   | { readonly kind: "commands" }
   | { readonly kind: "contexts" }
-  /** A new name or free text, which has no candidates. */
+  /** Has no candidates. Used for new names and free text. */
   | { readonly kind: "nothing" };
 
 const nothing: WordKind = { kind: "nothing" };
@@ -62,7 +62,7 @@ const argumentKinds: Readonly<Record<string, WordKind>> = {
   "user name": cluster("users"),
 };
 
-/** Commands whose argument names a new role or user, so existing names are not offered. */
+/** Commands whose argument is the name of a new role or user. Completion does not offer existing names for these commands. */
 const creators: readonly string[] = ["role add", "user add"];
 
 /** Returns the kind of the argument at the 0-based `index` of the command at `path`. */
@@ -72,7 +72,7 @@ export function argumentKind(path: readonly string[], usage: string, index: numb
   return name === undefined ? nothing : (argumentKinds[name] ?? nothing);
 }
 
-/** Returns the argument names in a usage line. `get [options] <key> [range_end]` has two. */
+/** Returns the argument names in a usage line. For `get [options] <key> [range_end]`, returns `key` and `range_end`. */
 export function argumentNames(usage: string): readonly string[] {
   const [line = ""] = usage.split("\n");
   const withoutFlags = line.replaceAll(/--[\w-]+[ =]<[^>]*>/gu, "");

@@ -2,7 +2,8 @@
  * Fetches completion candidates from the cluster: keys, members, leases, users and roles. This module is loaded on demand because it
  * imports the client.
  *
- * Keys are completed one level at a time, like paths. A level is a key cut off after the first slash that follows the typed prefix.
+ * Keys are completed one level at a time, like paths. A level is the start of a key, up to the first slash after the typed text. For
+ * example, if `con` is typed, the level of `config/web/port` is `config/`.
  */
 
 import { type Connection, openConnection } from "../../admin/connection/connection.js";
@@ -27,7 +28,7 @@ interface CandidateQuery {
 
 interface CandidateList {
   readonly candidates: readonly Candidate[];
-  /** False if the search timed out before it was complete. */
+  /** False if the search timed out. */
   readonly isComplete: boolean;
 }
 
@@ -37,8 +38,7 @@ export async function fetchCandidates(query: CandidateQuery): Promise<CandidateL
   const shell = currentShellState();
   if (shell === undefined && needsTerminal(values)) return completeList([]);
   const open = (): Promise<Connection> => {
-    // Completion must never prompt for a password. Inside `litectl shell`, a connection that an earlier command logged in is reused
-    // instead.
+    // Completion must never prompt for a password. Inside `litectl shell`, it can reuse the authenticated connection of an earlier command.
     return needsTerminal(values)
       ? Promise.reject(new Error("not logged in: run any command to log in first"))
       : openConnection(values, given);
@@ -51,7 +51,7 @@ export async function fetchCandidates(query: CandidateQuery): Promise<CandidateL
   return await sources[source](client.raw, partial, { timeoutMs });
 }
 
-/** Maximum number of candidates. More than fit on a screen are not useful. */
+/** Maximum number of candidates. A list much longer than the screen is not useful. */
 const candidatesMax = 200;
 const slash = 0x2f;
 
@@ -87,14 +87,14 @@ interface Part {
 }
 
 /**
- * If a range has more keys than this, it is split into several requests. That is faster, because the server counts every key in the range
- * of each request.
+ * A range with more keys than this is split into smaller ranges. The server counts every key in a request's range, even with a limit, so
+ * smaller ranges are faster.
  */
 const splitThresholdKeys = 10_000;
 
 /**
- * Lists the levels in a range, page by page. The keys of a single level can fill a whole page, so each request starts after the last level
- * seen.
+ * Lists the levels in a range, page by page. The keys of a single level can fill a whole page, so each request skips the remaining keys of
+ * the last level seen.
  */
 async function listLevels(search: Search, { range, sharedBytes }: Part): Promise<CandidateList> {
   const candidates: Candidate[] = [];
@@ -190,8 +190,8 @@ function named(name: string): readonly Candidate[] {
 }
 
 /**
- * Returns a candidate only if the bytes are UTF-8 text without control characters. An inserted line feed, for example, would run the
- * command.
+ * Returns a candidate only if the bytes are UTF-8 text without control characters. For example, inserting a line feed would make the shell
+ * run the command.
  */
 function toCandidates(bytes: Uint8Array): readonly Candidate[] {
   const word = Buffer.from(bytes).toString();

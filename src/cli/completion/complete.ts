@@ -1,6 +1,6 @@
 /**
- * The hidden commands `__complete` and `__completeNoDesc`. The shell completion scripts call them with the words up to the cursor. The
- * commands have a time limit and return no candidates on failure, so that an error never disturbs the line being typed.
+ * The hidden commands `__complete` and `__completeNoDesc`. The shell completion scripts call them with the words up to the cursor. Both
+ * commands have a time limit. On failure they return no candidates, so that an error never disturbs the line being typed.
  */
 import { parseDuration } from "../../base/go-formats.js";
 import { acceptedFlags, getChildren, type Root, type TreeNode } from "../command-line/command-nodes.js";
@@ -32,8 +32,8 @@ interface Completions {
 const noCompletions: Completions = { candidates: [], directive: Directive.NoFiles };
 
 /**
- * Returns the completions at the cursor. The last word of `typed` is the word at the cursor and may be empty. `startedMs` is when the user
- * began to wait (default: process start). Never rejects.
+ * Returns the completions at the cursor. The last word of `typed` is the word at the cursor and may be empty. The time limit counts from
+ * `startedMs`, which defaults to the start of the process. Never rejects.
  */
 export async function complete(tree: Root, typed: readonly string[], startedMs = 0): Promise<Completions> {
   try {
@@ -54,14 +54,14 @@ export function formatCompletions({ candidates, directive, remark }: Completions
   return [...lines, `:${directive}\n`].join("\n");
 }
 
-/** Prefix of an output line that holds a message for the user instead of a candidate. etcdctl's completion scripts use the same prefix. */
+/** Marks an output line as a message for the user rather than a candidate. etcdctl's completion scripts use the same prefix. */
 export const remarkPrefix = "_activeHelp_ ";
 
 /** A line up to the cursor, without the words that name the command. */
 interface CursorLine {
   /** The words before the word at the cursor. */
   readonly before: readonly string[];
-  /** The part of the word at the cursor that has been typed. */
+  /** The typed part of the word at the cursor. */
   readonly partial: string;
 }
 
@@ -104,7 +104,7 @@ async function completeArgument(tree: Root, found: ResolvedLine, index: number):
   const { node, path, usage, line } = found;
   switch (node.kind) {
     case "command":
-      // The arguments are a command path, as for `help`.
+      // The arguments name another command, as in `litectl man snapshot save`.
       if (argumentKind(path, usage, 0).kind === "commands") return childrenAt(tree, line);
       return completeWord(argumentKind(path, usage, index), found, line.partial);
     case "root":
@@ -221,7 +221,7 @@ function timeoutAfter(timeoutMs: number): Promise<string> {
 
 /** Total time limit for a completion. The result should appear within a second, and the shell itself needs part of that time. */
 const timeLimitMs = 900;
-/** The environment variable that overrides the time limit, with a Go duration. 0 disables requests to the cluster. */
+/** The environment variable that overrides the time limit. Its value is a Go duration, and 0 disables requests to the cluster. */
 const timeLimitVariable = "LITECTL_COMPLETION_TIMEOUT";
 
 function totalTimeoutMs(): number {
@@ -237,7 +237,7 @@ function remainingMs(startedMs: number): number {
   return Math.max(Math.min(requestTimeoutMinMs, wanted), wanted - (performance.now() - startedMs));
 }
 
-/** The role of the word at the cursor. */
+/** The kind of word at the cursor: a flag, a flag's value or an argument. */
 type CursorPosition =
   | { readonly kind: "flag" }
   /** `lead` is the part of the word before the value: `--name=` or empty. */
@@ -247,7 +247,7 @@ type CursorPosition =
   /** The word follows `--`, so it belongs to the command line of another program. */
   | { readonly kind: "foreign" };
 
-/** Determines the role of the word at the cursor. An unknown flag is assumed to take no value. */
+/** Determines the kind of word at the cursor. An unknown flag is assumed to take no value. */
 function cursorPosition({ before, partial }: CursorLine, table: FlagTable): CursorPosition {
   let index = 0;
   for (let at = 0; at < before.length; at++) {
@@ -279,8 +279,8 @@ function flagBeforeValue(word: string, table: FlagTable): string | undefined {
 }
 
 /**
- * Like `flagBeforeValue`, for a group of short flags. The first flag that takes a value consumes the rest of the word. It takes the next
- * word only if it is the last letter.
+ * Like `flagBeforeValue`, for a group of short flags such as `-iw`. A short flag normally takes its value from the rest of the same word.
+ * It takes the next word only if it is the last letter in the group.
  */
 function shortFlagBeforeValue(letters: string, table: FlagTable): string | undefined {
   for (const [at, letter] of Array.from(letters).entries()) {

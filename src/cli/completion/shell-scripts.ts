@@ -12,7 +12,7 @@ type Shell = (typeof shells)[number];
 interface Program {
   /** The program's name on the command line, such as `litectl`. */
   readonly name: string;
-  /** The litectl subcommand that the name maps to: `utl` for etcdutl. */
+  /** The litectl subcommand that `name` stands for, such as `["utl"]` for etcdutl. Empty for litectl itself. */
   readonly prefix: readonly string[];
 }
 
@@ -85,8 +85,8 @@ ${bashAlias(program)}`;
 }
 
 /**
- * Returns the bash function that splits a line into words. COMP_WORDS cannot be used, because it is also split at `=`, `:` and `@`, and
- * does not show which quote is open.
+ * Returns the bash function that splits a line into words. COMP_WORDS is not suitable: it also splits at `=`, `:` and `@`, and does not
+ * show which quote is open.
  */
 function bashSplit(name: string): string {
   return `# Splits $1 into the unquoted "words", without evaluating anything, and sets "quote" to the quote left open.
@@ -111,8 +111,8 @@ __${name}_split() {
 }
 
 /**
- * Returns the bash function that escapes a candidate, which is needed because Readline inserts candidates verbatim. If a character cannot
- * be escaped inside the open quote, the function closes the quote before that character and reopens it afterwards.
+ * Returns the bash function that escapes a candidate. Escaping is needed because Readline inserts candidates verbatim. If a character
+ * cannot be escaped inside the open quote, the function closes the quote before that character and reopens it afterwards.
  */
 function bashEscape(name: string): string {
   return `# Sets REPLY to $1, escaped for insertion after the open quote $2, which may be empty.
@@ -138,8 +138,8 @@ __${name}_escape() {
 }
 
 /**
- * Returns the line that also registers the completion for `etcdctl`, if that is an alias of this program. Bash looks up completions by the
- * alias name.
+ * Returns the script line that also registers completion for `etcdctl`, if `etcdctl` is an alias of this program. Bash does not expand
+ * aliases when it looks up a completion.
  */
 function bashAlias({ name, prefix }: Program): string {
   if (prefix.length > 0) return "";

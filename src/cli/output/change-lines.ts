@@ -47,7 +47,7 @@ function valueChange(
   const [first, ...lines] = diffLines(old, next);
   if (first === undefined) {
     const isSame = Buffer.compare(before.value, after.value) === 0;
-    return `${formatter(isSame ? "(the same value)" : "(the bytes differ, but display the same)", "dim")}\n`;
+    return `${formatter(isSame ? "(the same value)" : "(the bytes differ, but the displayed value is the same)", "dim")}\n`;
   }
   // Omit the first hunk header if the hunk starts at the first line.
   const shown = /^@@ -[01]\b/.test(first) ? lines : [first, ...lines];
@@ -56,18 +56,20 @@ function valueChange(
 
 type Event = WatchResponse["events"][number];
 
-/** The time and author of an event, if known. `seen` means that the server has no timestamp and `time` is the arrival time. */
+/**
+ * The time and author of an event, if known. If `seen` is set, the server has no timestamp, and `time` is when litectl received the event.
+ */
 export type EventTimestamp = Moment & { readonly seen?: true };
 
 interface WatchedRange {
   readonly key: Uint8Array;
   readonly rangeEnd: Uint8Array;
-  /** The store revision when the watch started. Events with a higher revision are live. */
+  /** The store revision when the watch started. Events with a higher revision are live rather than replayed from history. */
   readonly beganAt: bigint;
   readonly options: CallOptions;
 }
 
-/** Fetches the revision timestamps of events. If the server cannot provide them, live events get their arrival time. */
+/** Fetches the revision timestamps of events. If the server cannot provide timestamps, uses the current time for live events. */
 export async function fetchEventTimestamps(
   client: EtcdClient,
   events: readonly Event[],
@@ -138,7 +140,7 @@ interface HistoryView {
 export function historyReport(entry: HistoryEntry, plan: HistoryView): ReportItem {
   const { revision, kind } = entry;
   if (entry.kind === "compacted") {
-    const text = `compacted at revision ${revision}: earlier changes are gone`;
+    const text = `compacted at revision ${revision}: earlier changes are not available`;
     return { text: (formatter) => `${formatter(text, "dim")}\n`, data: { revision, change: kind } };
   }
   const text = (formatter: TextFormatter): string =>

@@ -1,4 +1,4 @@
-/** The `--decode` flag. By default, a pipe gets raw values as from etcdctl, and a terminal gets readable values. */
+/** The `--decode` flag. By default, values are printed raw to a pipe, as in etcdctl, and formatted for reading on a terminal. */
 import { badFeature } from "../../admin/failure.js";
 import type { Decoding } from "../../admin/values/decode-for-display.js";
 import { type FlagTable, text } from "../command-line/flags.js";
@@ -12,9 +12,9 @@ export const decodeFlags = {
 
 /** The paragraph about `--decode` in command descriptions. */
 export const decodeText =
-  "On a terminal, JSON is indented and a binary value is replaced by a description. --decode selects a decoding, also for\n" +
-  "a pipe: json indents, gzip decompresses, none prints raw values, and k8s shows a Kubernetes object as JSON, with field\n" +
-  "numbers instead of names outside its metadata. The flag is ignored for values in another format.";
+  "On a terminal, JSON is indented and a binary value is replaced by a description. --decode also works in a pipe: json\n" +
+  "indents, gzip decompresses, none prints raw values, and k8s shows a Kubernetes object as JSON (fields outside the\n" +
+  "metadata are numbered, not named). Values in another format are not decoded.";
 
 interface Pair {
   readonly key: Uint8Array;
@@ -35,8 +35,8 @@ export function parseDecoding(flag: string): Decoding | undefined {
 }
 
 /**
- * Returns the function that converts key-value pairs for display. It applies `decoding`, if set. It also makes values readable, by
- * indenting JSON and describing binary values. By default it does so only on a terminal; see `readable`.
+ * Returns the function that converts key-value pairs for display. That function applies `decoding`, if set. On a terminal, or if `readable`
+ * is "always", it also indents JSON and replaces binary values with a description.
  *
  * Throws Failure (exit code 4) if a decoding is combined with an output format other than `simple`.
  */

@@ -22,7 +22,7 @@ export function hexBytes(bytes: Uint8Array): string {
     .replace(/../g, (digits) => `\\x${digits}`);
 }
 
-/** Returns the share of the database that defragmentation would free, using integer division as etcdctl does. */
+/** Returns the percentage of the database that defragmentation would free, using integer division as etcdctl does. */
 export function percentNotInUse(sizeBytes: bigint, inUseBytes: bigint): string {
   return `${sizeBytes === 0n ? 0n : 100n - (inUseBytes * 100n) / sizeBytes}%`;
 }

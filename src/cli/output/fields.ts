@@ -1,4 +1,4 @@
-/** The fields format: `"Name" : value` lines, strings quoted as Go's %q. */
+/** The `fields` output format: one `"Name" : value` line per field. Strings are quoted as with Go's `%q`. */
 import type { KeyValue } from "../../../proto/gen/etcd/kv.js";
 import type * as rpc from "../../../proto/gen/etcd/rpc.js";
 import { hexId, leaseId } from "../../base/format-numbers.js";
@@ -72,7 +72,7 @@ function text(lines: readonly Line[]): string {
   return lines.map(([name, value]) => `"${name}" : ${value}\n`).join("");
 }
 
-/** A list item, followed by a blank line. */
+/** Formats a list item and appends a blank line. */
 function item(lines: readonly Line[]): string {
   return `${text(lines)}\n`;
 }

@@ -7,12 +7,12 @@ export function timeText(time: Date, now = new Date()): string {
   return `${time.getDate()} ${month}${year} ${clockText(time)}`;
 }
 
-/** {@link timeText} with milliseconds. */
+/** Like {@link timeText}, but adds milliseconds. */
 export function exactTimeText(time: Date): string {
   return `${timeText(time)}.${String(time.getMilliseconds()).padStart(3, "0")}`;
 }
 
-/** {@link timeText} without the date if the date is today. */
+/** Like {@link timeText}, but omits the date if it is today. */
 export function shortTimeText(time: Date, now = new Date()): string {
   return time.toDateString() === now.toDateString() ? clockText(time) : timeText(time, now);
 }

@@ -12,7 +12,7 @@ export function parseFormat(name: string): Format {
   return format;
 }
 
-/** Loads the printer of a format on demand, since a command uses only one printer and some printers import libraries. */
+/** Loads the printer of a format. Printers are loaded on demand, because a command uses only one and some of them import libraries. */
 export async function loadPrinter(format: Format): Promise<Printer> {
   switch (format) {
     case "simple":
@@ -42,7 +42,7 @@ export class ResultPrinter {
     this.style = style;
   }
 
-  /** Throws Failure (exit code 4) if the format cannot show results of this kind. Call it before a request is sent. */
+  /** Throws Failure (exit code 4) if the format cannot show results of this kind. Call this method before sending the request. */
   mustSupport(kind: ResultKind): void {
     if (this.printer[kind] === undefined) throw badFeature(`${this.format} not supported as output format`);
   }

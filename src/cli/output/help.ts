@@ -10,7 +10,7 @@ export interface CommandHelp {
   readonly text: string;
   readonly examples: readonly string[];
   readonly flags: FlagTable;
-  /** "usage" is the short form printed after an error, without description or examples. */
+  /** "usage" selects the short help that is printed after an error. The short help has no description or examples. */
   readonly part: "whole" | "usage";
 }
 
@@ -36,8 +36,8 @@ export function maxLineWidth(stream: "stdout" | "stderr"): number {
 /** Minimum wrap width. A narrower terminal does its own wrapping. */
 const columnsMin = 40;
 /**
- * Used to detect hand-wrapped help text. A line break counts as wrapping if the next word would have reached this column on the line
- * before.
+ * The column at which help text is hand-wrapped in the source. If the first word of a line would have reached this column on the previous
+ * line, the two lines belong to one paragraph.
  */
 const marginColumns = 108;
 
@@ -75,7 +75,7 @@ export interface HelpSection {
   readonly entries: readonly (readonly [name: string, summary: string])[];
 }
 
-/** Returns the help of the root or of a group, which lists its commands. */
+/** Returns the help for litectl itself or for a command group. This help lists the available commands. */
 export function listHelp(head: { text: string; usage: string }, sections: readonly HelpSection[]): string {
   const columns = maxLineWidth("stdout");
   const lists = sections.map(({ title, entries }) => `${title}:\n${aligned(entries, columns)}`);

@@ -1,4 +1,7 @@
-/** The json format: one line per response, matching what Go's encoding/json prints for the response structs of etcd's Go client. */
+/**
+ * The `json` output format: one line per response. Each line matches the `encoding/json` output for the response struct of etcd's Go
+ * client.
+ */
 import type { KeyValue } from "../../../proto/gen/etcd/kv.js";
 import type * as rpc from "../../../proto/gen/etcd/rpc.js";
 import { readableText, reportText } from "../../admin/values/report-json.js";
@@ -100,7 +103,7 @@ function line(members: readonly JsonMember[]): string {
   return `${jsonObject(members)}\n`;
 }
 
-/** Formats a JSON array. An empty list is printed as null, as etcdctl prints a nil Go slice. */
+/** Formats a JSON array. An empty list is printed as `null`, because etcdctl prints a nil Go slice that way. */
 function list(items: readonly string[]): string {
   return `${items.length === 0 ? "null" : jsonArray(items)}\n`;
 }

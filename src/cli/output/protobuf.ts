@@ -1,4 +1,4 @@
-/** The protobuf format: the bytes of the response message, with nothing between the messages of a stream. */
+/** The `protobuf` output format: the encoded response message. The messages of a stream are written without delimiters. */
 import * as rpc from "../../../proto/gen/etcd/rpc.js";
 import { type HeaderOnly, type Printer, partEdges, type ResultOf } from "./results.js";
 
@@ -30,7 +30,7 @@ export const protobufPrinter: Printer = {
   userList: ({ response }) => rpc.AuthUserListResponse.encode(response).finish(),
   authStatus: ({ response }) => rpc.AuthStatusResponse.encode(response).finish(),
   downgrade: ({ response }) => rpc.DowngradeResponse.encode(response).finish(),
-  // These responses contain only `header`, as field 1. All such messages encode to the same bytes, so PutResponse can encode any of them.
+  // A `change` response has only one field, `header` (field 1). PutResponse has the same field 1, so it produces the same bytes.
   change: ({ response }) => rpc.PutResponse.encode({ header: response.header, prevKv: undefined }).finish(),
 };
 
@@ -39,8 +39,8 @@ function encodeHeaderOnly({ header }: HeaderOnly): Uint8Array {
 }
 
 /**
- * Encodes one part of a large range that is printed incrementally. Fields are encoded in field-number order, so the concatenated parts
- * equal the message of the whole range.
+ * Encodes one part of a large range that is printed incrementally. Concatenating the parts gives the encoding of the whole response,
+ * because fields are encoded in field-number order.
  */
 function rangePart({ response, ...part }: ResultOf<"range">): Uint8Array {
   const { begins, ends } = partEdges(part);

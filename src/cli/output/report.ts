@@ -1,6 +1,6 @@
 /**
- * Output of the commands that etcdctl lacks, such as `find`, `history` and `tree`. It is JSON with `-w json`, coloured text on a terminal,
- * and the same text with raw bytes in a pipe.
+ * Output of the commands that etcdctl lacks, such as `find`, `history` and `tree`. With `-w json`, the output is JSON. Otherwise it is
+ * text: coloured and escaped on a terminal, raw in a pipe.
  */
 
 import type { ReportData } from "../../admin/values/report-json.js";

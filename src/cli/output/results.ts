@@ -4,7 +4,7 @@ import type * as rpc from "../../../proto/gen/etcd/rpc.js";
 import type { Difference } from "../../admin/keys/compare-keys.js";
 import type { ReportData } from "../../admin/values/report-json.js";
 
-/** Every printable result. `message` is the line that the simple format prints if the response has nothing to show. */
+/** Every printable result. Some results have a `message`, which is the text that the `simple` format prints. */
 export type Result =
   | ({ readonly kind: "range"; readonly valueOnly?: boolean } & Partial<Pick<RangePart, "position">> &
       Pick<RangePart, "response">)
@@ -18,7 +18,7 @@ export type Result =
   | { readonly kind: "leaseKeepAlive"; readonly response: rpc.LeaseKeepAliveResponse }
   | { readonly kind: "alarm"; readonly response: rpc.AlarmResponse }
   | { readonly kind: "memberList"; readonly response: rpc.MemberListResponse }
-  /** `name` and `peerUrls` are the arguments of `member add`. The output includes them in the settings for starting the new member. */
+  /** `name` and `peerUrls` are the arguments of `member add`. They appear in the printed environment variables for the new member. */
   | {
       readonly kind: "memberAdd";
       readonly response: rpc.MemberAddResponse;
@@ -43,7 +43,9 @@ export type Result =
   | { readonly kind: "userList"; readonly response: rpc.AuthUserListResponse }
   | { readonly kind: "authStatus"; readonly response: rpc.AuthStatusResponse }
   | { readonly kind: "downgrade"; readonly response: rpc.DowngradeResponse; readonly message: string }
-  /** The outcome of a command that sends many requests: a message and the counts that it mentions. */
+  /**
+   * The outcome of a command that sends many requests, such as `export`. The `simple` format prints `message`, and `json` prints `counts`.
+   */
   | { readonly kind: "summary"; readonly message: string; readonly counts: Readonly<Record<string, bigint | number>> }
   /** A key that differs between two clusters. */
   | { readonly kind: "difference"; readonly difference: Difference; readonly key: Uint8Array }
@@ -55,7 +57,10 @@ export type Result =
       readonly time: Date;
       readonly facts: EventFields;
     }
-  /** Output that only litectl has: `text` for the simple format, `data` for JSON, and optionally a table. */
+  /**
+   * The result of a litectl-only command or flag. The `simple` format prints `text`, `json` prints `data`, and the table formats print
+   * `table`.
+   */
   | {
       readonly kind: "report";
       readonly text: string | Uint8Array;
@@ -76,7 +81,10 @@ export interface Style {
   readonly hex: boolean;
 }
 
-/** The formatting functions of a format, by kind of result. A missing kind fails with "… not supported as output format". */
+/**
+ * A format's formatting functions, one per kind of result. If a kind has no function, printing it fails with "… not supported as output
+ * format".
+ */
 export type Printer = {
   readonly [Kind in ResultKind]?: (result: ResultOf<Kind>, style: Style) => string | Uint8Array;
 };
@@ -93,7 +101,9 @@ export interface EndpointHealth {
 export interface EndpointStatus {
   readonly endpoint: string;
   readonly status: rpc.StatusResponse;
-  /** Only with `--litecd-version`: the version, "none" for etcd, or "unknown" if it could not be read. */
+  /**
+   * The server's litecd version, set only with `--litecd-version`. It is "none" for an etcd server, and "unknown" if it could not be read.
+   */
   readonly litecdVersion?: string | undefined;
 }
 

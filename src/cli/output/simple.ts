@@ -1,4 +1,4 @@
-/** The simple format: text for users and for shell `read` loops. Keys and values are raw bytes. */
+/** The `simple` output format: plain text for users and for shell `read` loops. Keys and values are printed as raw bytes. */
 import type { KeyValue } from "../../../proto/gen/etcd/kv.js";
 import type * as rpc from "../../../proto/gen/etcd/rpc.js";
 import { leaseId } from "../../base/format-numbers.js";
@@ -138,7 +138,7 @@ function healthLine({ endpoint, tookNs }: EndpointHealth): string {
   return `${endpoint} is healthy: successfully committed proposal: took = ${formatDuration(tookNs)}`;
 }
 
-/** Prints the added member and the environment variables to start it with. */
+/** Formats the output of `member add`, including the environment variables for starting the new member. */
 function memberAdd({ response, name, peerUrls }: ResultOf<"memberAdd">): string {
   const { header, member, members } = response;
   const id = member?.ID ?? 0n;

@@ -1,4 +1,4 @@
-/** The table format: box characters, header centred, cells right-aligned, no rules between rows. */
+/** The `table` and `wide` output formats. Tables are drawn with box characters, with centred headings and right-aligned cells. */
 import Table from "cli-table3";
 import { byteTextToBytes } from "../../base/go-formats.js";
 import { escapeToOneLine } from "../terminal/control-characters.js";
@@ -36,7 +36,7 @@ export const widePrinter: Printer = {
   report: ({ table: rows, text }) => (rows === undefined ? text : table(rows.columns, rows.rows)),
 };
 
-/** The printer of `-w table`. On a terminal, wide tables have fewer columns so that they fit. */
+/** The printer of `-w table`. On a terminal, the member and status tables omit some columns to fit the screen. */
 export const tablePrinter: Printer = {
   ...widePrinter,
   memberList: (result, style) => {
@@ -49,17 +49,19 @@ export const tablePrinter: Printer = {
   },
 };
 
-/**
- * Maximum rows rendered with the table library, whose running time is quadratic in the number of rows. Larger tables use {@link boxTable}.
- */
+/** Maximum number of rows to render with the table library. The library takes quadratic time, so larger tables use {@link boxTable}. */
 export const libraryRowsMax = 1_000;
 
-/** Renders a table whose cells are in column order. On a terminal, control characters are escaped before widths are measured. */
+/**
+ * Renders a table. Each row lists its cells in the order of `columns`. On a terminal, control characters are escaped before widths are
+ * measured.
+ */
 export function table(columns: readonly string[], rows: readonly (readonly string[])[]): string {
   const cells = process.stdout.isTTY
     ? rows.map((row) => row.map((cell) => escapeToOneLine(byteTextToBytes(cell))))
     : rows;
-  // In a pipe, control characters are printed raw, as in etcdctl. The library would alter them, so such tables use `boxTable`.
+  // In a pipe, control characters are printed raw, as in etcdctl. The library would alter them, so a table that contains any uses
+  // `boxTable`.
   const isPlain = cells.every((row) => row.every((text) => !/\p{Cc}/u.test(text)));
   return isPlain && rows.length <= libraryRowsMax
     ? libraryTable(columns, cells)
@@ -93,7 +95,7 @@ function narrowTable(columns: readonly NarrowColumn[], rows: readonly (readonly 
   ].join("");
 }
 
-/** Columns are not shrunk below this width, which fits the longest heading. */
+/** Minimum width to which a column is shrunk. The longest heading fits in this width. */
 const cellWidthMin = 12;
 
 /** Wraps text to `columnsMax` columns, at a space where possible. */

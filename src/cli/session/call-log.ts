@@ -5,7 +5,7 @@ import { formatDuration } from "../../base/go-formats.js";
 import { observe } from "../../client/index.js";
 import { writeLog } from "../terminal/streams.js";
 
-/** Logs until disposed. Never logs keys, values, passwords or tokens. */
+/** Starts logging, and stops when the returned object is disposed. Never logs keys, values, passwords or tokens. */
 export function logCalls(): Disposable {
   const observers = [
     observe("litecd:connection", ({ type, endpoint, durationMs, cause }) => {

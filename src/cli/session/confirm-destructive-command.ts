@@ -1,7 +1,7 @@
 /**
- * Confirmation before destructive commands. A context is a saved connection, and `context add --protected` marks it as protected. To change
- * the cluster of a protected context, the user must type the context's name. In `litectl shell`, `del` also shows a yes/no prompt for other
- * clusters.
+ * Confirmation before destructive commands. A context is a saved connection, and `context add --protected` marks it as protected. Before
+ * changing data in a protected cluster, the user must type the context's name. For an unprotected cluster, the only prompt is the yes/no
+ * prompt of `del` in `litectl shell`.
  */
 import { setTimeout as delay } from "node:timers/promises";
 import { ExitCode, Failure, quietFailure } from "../../admin/failure.js";
@@ -29,10 +29,7 @@ function requiredConfirmation({ context, given }: Pick<SessionConfig, "context" 
   return virtualProcess()?.ask !== undefined ? { kind: "yes" } : { kind: "none" };
 }
 
-/**
- * Commands that never delete or overwrite existing data. All others, including commands added later, need confirmation in a protected
- * context.
- */
+/** Commands that never delete or overwrite existing data. Any command that is not listed here needs confirmation in a protected context. */
 const nonDestructiveCommands: ReadonlySet<string> = new Set(
   [
     ["alarm list", "auth status", "diff", "downgrade validate", "elect", "export", "get", "lock", "make-mirror"],
@@ -52,7 +49,7 @@ interface CommandInvocation {
 
 /** Whether the command may delete or overwrite data. `console --write` counts as destructive. */
 function isDestructive({ usage, given }: CommandInvocation): boolean {
-  // With `--dest-context`, this cluster is only read.
+  // With `--dest-context`, the command writes to the destination and only reads this cluster.
   if (given.get("dry-run") === true || given.has("dest-context")) return false;
   return !nonDestructiveCommands.has(commandName(usage)) || given.get("write") === true;
 }
@@ -72,8 +69,8 @@ export async function confirmChange(line: CommandInvocation, config: SessionConf
 }
 
 /**
- * Like `confirmChange`, for a cluster selected by address instead of by context. Returns the session, or closes it and throws if the
- * command must not proceed.
+ * Like `confirmChange`, for a cluster selected by address instead of by context. Prompts if the cluster belongs to a protected context.
+ * Returns the session if the command may proceed. Otherwise closes the session and throws.
  */
 export async function confirmChangeByAddress(line: CommandInvocation, session: Session): Promise<Session> {
   try {
@@ -89,7 +86,7 @@ export async function confirmChangeByAddress(line: CommandInvocation, session: S
   }
 }
 
-/** Prompts for confirmation if a command's destination cluster, given by context or by address, is protected. */
+/** Prompts for confirmation if a command's destination cluster is protected. The destination may be given by context or by address. */
 export async function confirmDestinationChange(destination: Session, given: CommandInvocation["given"]): Promise<void> {
   const { context } = destination;
   if (context === undefined) return confirmIfProtected(destination, given, "");
@@ -123,8 +120,8 @@ async function confirmIfProtected(session: Session, given: CommandInvocation["gi
 const identityTimeoutMs = 1_000;
 
 /**
- * Records the identity (such as the cluster ID) of a protected context's cluster, if it is still missing. It is missing if the cluster was
- * unreachable when the context was added.
+ * Saves the identity (such as the cluster ID) of a protected context's cluster, unless it is already saved. The identity is missing if the
+ * cluster was unreachable when the context was added.
  */
 async function recordIdentity(session: Session): Promise<void> {
   const { context } = session;
@@ -154,7 +151,7 @@ async function promptForName({ name, action, isNamed: wasNamed }: NamePrompt): P
     const what = wasNamed
       ? `context ${quoted} is protected`
       : `this cluster belongs to the protected context ${quoted}`;
-    throw new Failure(ExitCode.Error, `${what}: pass --confirm-context ${name} to change it`);
+    throw new Failure(ExitCode.Error, `${what}: pass --confirm-context ${name} to allow the change`);
   }
   const what = wasNamed ? `Context ${name} is protected.` : `This cluster belongs to the protected context ${name}.`;
   const typed = await withPromptTimeout(
@@ -162,16 +159,16 @@ async function promptForName({ name, action, isNamed: wasNamed }: NamePrompt): P
   );
   if (typed === name) return;
   if (typed === undefined) {
-    const hint = `use --confirm-context ${name} to skip it`;
+    const hint = `use --confirm-context ${name} to skip the prompt`;
     throw new Failure(ExitCode.Error, `the prompt timed out, so nothing was changed (${hint})`);
   }
-  await writeError("The name does not match. Nothing was changed.");
+  await writeError("That is not the context's name. Nothing was changed.");
   throw quietFailure(ExitCode.Error);
 }
 
 /**
- * Timeout of the prompt for the context's name. Without it, a script that runs in a terminal would wait forever. The timeout does not apply
- * in `litectl shell`.
+ * Timeout of the prompt for the context's name. Without a timeout, an unattended script on a terminal would wait forever. The timeout does
+ * not apply in `litectl shell`.
  */
 const promptTimeoutMs = 60_000;
 
@@ -183,6 +180,6 @@ function withPromptTimeout(input: Promise<string>): Promise<string | undefined> 
 function describeDeletion([key = "", end]: readonly string[], given: CommandInvocation["given"]): string {
   if (key === "" && (given.get("prefix") === true || given.get("from-key") === true)) return "Delete all keys";
   if (given.get("prefix") === true) return `Delete every key that starts with ${key}`;
-  if (given.get("from-key") === true) return `Delete every key from ${key} on`;
+  if (given.get("from-key") === true) return `Delete every key from ${key} onward`;
   return end === undefined ? `Delete ${key}` : `Delete every key from ${key} up to ${end}`;
 }

@@ -3,8 +3,8 @@ import { badArguments, ExitCode } from "../../admin/failure.js";
 import type { Session } from "./session.js";
 
 /**
- * Returns the configured endpoints or, with `cluster`, the client URLs of all members. Throws Failure (exit code 1) if the member list is
- * unavailable.
+ * Returns the configured endpoints. If `cluster` is true, returns the client URLs of all members instead. Throws Failure (exit code 1) if
+ * the member list is unavailable.
  */
 export async function chosenEndpoints(session: Session, cluster: boolean): Promise<readonly string[]> {
   if (!cluster) return session.endpoints;
@@ -20,7 +20,7 @@ export async function chosenEndpoints(session: Session, cluster: boolean): Promi
   }
 }
 
-/** Nanoseconds since an earlier `process.hrtime.bigint()`. */
+/** Returns the nanoseconds since `startedNs`, a value from `process.hrtime.bigint()`. */
 export function elapsedNs(startedNs: bigint): bigint {
   return process.hrtime.bigint() - startedNs;
 }

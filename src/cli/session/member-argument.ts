@@ -1,16 +1,16 @@
-/** Resolves a member argument, which is either an ID, as in etcdctl, or a name. */
+/** Resolves a command argument that identifies a member. The argument is a member ID, as in etcdctl, or a member name. */
 import { badArguments, Failure } from "../../admin/failure.js";
 import type { Session } from "./session.js";
 
 /**
- * A hex string of at least this length is always treated as an ID, and a shorter one may be a name. Member IDs have 16 hex digits, or
- * rarely a few less.
+ * A hex string of at least this length is always treated as a member ID. A shorter string may be a name. Member IDs usually have 16 hex
+ * digits, and rarely a few less.
  */
 const idDigitsMin = 12;
 
 /**
- * Resolves `text` to a member ID. `parseId` parses an ID, and throws Failure (exit code 128) with etcdctl's message if the ID is invalid.
- * That error is rethrown only if no member is named `text`.
+ * Resolves `text` to a member ID. For an invalid ID, `parseId` must throw Failure (exit code 128) with etcdctl's message. That error is
+ * rethrown only if no member is named `text`.
  */
 export async function resolveMemberId(
   session: Session,

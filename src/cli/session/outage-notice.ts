@@ -23,9 +23,10 @@ export function createPrompter(passwordCommand: readonly string[] | undefined): 
 const noticeDelayMs = 1_000;
 
 /**
- * Reports on stderr why a client has no connection, without repeating a message. A terminal gets a notice after a short delay. A script
- * gets a log line in etcdctl's format, and only for problems that need intervention, such as an expired certificate. The owner must dispose
- * of this object.
+ * Reports on stderr why a client has no connection. The same message is not repeated. The caller must dispose of this object.
+ *
+ * On a terminal, a notice appears after a short delay. Otherwise the report is a log line in etcdctl's format. That line is written only
+ * for problems that need intervention, such as an expired certificate.
  */
 export class OutageNotice implements Disposable {
   private readonly client: EtcdClient;
@@ -36,7 +37,7 @@ export class OutageNotice implements Disposable {
   private reason = "";
   private lastMessage: string | undefined;
 
-  /** Create the notice just before the client is used. */
+  /** Create this object just before the client is used, because the delay before the first notice starts here. */
   constructor(client: EtcdClient) {
     this.client = client;
     this.wasConnected = client.state === "connected";

@@ -1,6 +1,6 @@
 /**
- * Key readers for users who may read only some keys. A reader reads only the permitted ranges, and litectl prints a warning that lists
- * those ranges.
+ * Creates key readers for users who may read only some keys. These readers skip the forbidden ranges, and litectl prints a warning that
+ * lists the permitted ranges.
  */
 
 import type { KeyReader } from "../../admin/keys/ranges.js";
@@ -22,8 +22,8 @@ interface PrefixPair {
 }
 
 /**
- * Returns readers for both sides of a comparison. The readers are limited to the keys that the users on both sides may read. Otherwise a
- * key that only one user can read would show as a difference.
+ * Returns readers for both sides of a comparison. Both readers return only the keys that are readable on both sides. Otherwise a key that
+ * is readable on only one side would show as a difference.
  */
 export async function comparisonReaders(
   here: Session,
@@ -52,8 +52,10 @@ function createReader({ client }: Session, intervals: readonly Interval[]): KeyR
 }
 
 /**
- * Returns the ranges that the user may read, and prints a warning, if only part of `wanted` is readable. Otherwise returns `everything`,
- * which applies no filter and leaves it to the server to deny the read. Also returns `everything` if the permissions cannot be fetched.
+ * If the user may read only part of `wanted`, prints a warning and returns the readable ranges.
+ *
+ * Returns `everything` (no filter) if all or none of `wanted` is readable, or if the permissions cannot be fetched. The server then allows
+ * or denies the read.
  */
 async function readableIntervals(session: Session, wanted: Interval): Promise<readonly Interval[]> {
   const { user, values } = session;

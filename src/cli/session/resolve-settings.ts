@@ -21,19 +21,19 @@ export interface Settings {
   /** The active context, if any. */
   readonly context: NamedContext | undefined;
   /**
-   * ETCDCTL_* variables whose flag is also on the command line. If there are any, no context is loaded. `unknown` lists unrecognized
-   * ETCDCTL_* variables.
+   * `conflicts` lists the ETCDCTL_* variables whose flag is also on the command line. No context is loaded if there is a conflict.
+   * `unknown` lists unrecognized ETCDCTL_* variables.
    */
   readonly conflicts: readonly string[];
   readonly unknown: readonly string[];
 }
 
-/** The environment variable that selects the context for commands that set neither `--context` nor endpoints. */
+/** The environment variable that selects the context. It applies only if the command sets neither `--context` nor endpoints. */
 const contextVariable = "LITECTL_CONTEXT";
 
 /**
- * Resolves the settings for the command-line flags `onLine`. `inherited` lists the flags that have environment variables. Throws Failure if
- * the context cannot be used.
+ * Resolves a command's settings. `onLine` holds the flags from the command line. `inherited` lists the flags that can be set by environment
+ * variables. Throws Failure if the context cannot be used.
  */
 export async function resolveSettings(onLine: Given, inherited: FlagTable): Promise<Settings> {
   const typed = withShellFlags(onLine);
@@ -45,7 +45,9 @@ export async function resolveSettings(onLine: Given, inherited: FlagTable): Prom
   return { ...mergeContext(context, given), ...problems };
 }
 
-/** Adds the shell's flags. A line that selects its own cluster inherits none of the shell's connection flags. */
+/**
+ * Adds the flags that `litectl shell` was started with. If the command selects its own cluster, the shell's connection flags are left out.
+ */
 function withShellFlags(onLine: Given): Given {
   const flags = currentShellState()?.flags ?? new Map<string, FlagValue>();
   if (flags.size === 0) return onLine;
@@ -55,7 +57,8 @@ function withShellFlags(onLine: Given): Given {
 
 async function selectContext(typed: Given, given: Given): Promise<NamedContext | undefined> {
   const onLine = typed.get("context");
-  // A variable counts as setting the endpoints even if its value is invalid. etcdctl then uses its default endpoint, so litectl must too.
+  // An endpoint variable disables the default context even if its value is invalid. With an invalid value, etcdctl uses its default
+  // endpoint, and litectl must do the same.
   const variables = ["endpoints", "discovery-srv"]
     .map(environmentName)
     .filter((name) => (process.env[name] ?? "") !== "");

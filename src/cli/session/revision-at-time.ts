@@ -35,7 +35,7 @@ async function revisionAt(session: Session, past: PastTime, flag: string): Promi
     format,
   ).catch((error: unknown) => {
     if (!session.isError(error, "Unsupported")) throw error;
-    const problem = `this server does not record revision timestamps (litecd does): give a revision with ${flag}`;
+    const problem = `this server does not record revision timestamps (only litecd does): use ${flag} instead of --at`;
     throw new Failure(ExitCode.Error, problem, { cause: error });
   });
   if (revision === 0n) {

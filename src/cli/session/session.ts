@@ -36,7 +36,8 @@ export interface SessionConfig {
 }
 
 /**
- * Default timeout of each call of a long-running command. It outlasts a leader election, so that an election does not abort the command.
+ * Default timeout of each call in a long-running command. The timeout is longer than a leader election, so that an election does not abort
+ * the command.
  */
 const longDeadlineMs = 30_000;
 
@@ -99,7 +100,10 @@ export class Session implements AsyncDisposable, ConnectedCluster {
     return this.openedClient;
   }
 
-  /** Returns a new client that logs in only at this endpoint, or undefined if there is no password. The caller must close it. */
+  /**
+   * Returns a new client that logs in at this endpoint only. Returns undefined if the session has no password. The caller must close the
+   * client.
+   */
   loginAt(endpoint: string): EtcdClient | undefined {
     const { options, address } = this.connection;
     const auth = options.auth !== undefined && "token" in options.auth ? loginForToken(options.auth.token) : undefined;
@@ -121,7 +125,7 @@ export class Session implements AsyncDisposable, ConnectedCluster {
     return flagValues(table, this.given);
   }
 
-  /** Whether the endpoints come from a context and are not overridden. */
+  /** True if the endpoints come from a context and no flag overrides them. */
   get isNamed(): boolean {
     return this.values.endpoints === this.context?.endpoints && this.values["discovery-srv"] === "";
   }
@@ -140,7 +144,7 @@ export class Session implements AsyncDisposable, ConnectedCluster {
     return this.connection.endpoints;
   }
 
-  /** Returns call options with a full `--command-timeout`. */
+  /** Returns call options whose timeout is the whole `--command-timeout`. */
   deadline(): CallOptions & { readonly timeoutMs: number } {
     return { timeoutMs: milliseconds(this.values["command-timeout"]) };
   }
@@ -150,15 +154,18 @@ export class Session implements AsyncDisposable, ConnectedCluster {
     return this.isDeadlineGiven ? this.deadline() : { timeoutMs: longDeadlineMs };
   }
 
-  /** Shares one `--command-timeout` between several calls. The returned function gives call options with the time that is left. */
+  /**
+   * Shares one `--command-timeout` between several calls. Returns a function that creates call options with the remaining time as the
+   * timeout.
+   */
   remaining(): () => CallOptions {
     const endMs = performance.now() + milliseconds(this.values["command-timeout"]);
     return () => ({ timeoutMs: Math.max(0, endMs - performance.now()) });
   }
 
   /**
-   * Waits up to `--dial-timeout` for any response from a server. Commands whose calls have no deadline call this first. On timeout, throws
-   * the client's error, which has details about the endpoints.
+   * Waits up to `--dial-timeout` for any response from a server. A command uses this method before it sends requests that have no deadline.
+   * On timeout, throws the client's error, which has details about the endpoints.
    */
   async waitUntilReachable(): Promise<void> {
     const request = { key: Uint8Array.of(0), serializable: true, countOnly: true };

@@ -1,4 +1,4 @@
-/** `lease keep-alive`: renews a lease once, or until it expires or is revoked. */
+/** `lease keep-alive`: keeps renewing a lease until it expires or is revoked. With `--once`, renews it a single time. */
 import { status } from "../../../../proto/status.js";
 import { badArguments, ExitCode, Failure } from "../../../admin/failure.js";
 import { leaseId } from "../../../base/format-numbers.js";

@@ -6,7 +6,7 @@ import { BaseCommand, type Call, oclifFlags } from "../../base-command.js";
 import { leaseIdArgument } from "../../command-line/argument-checks.js";
 import { boolean } from "../../command-line/flags.js";
 
-const flags = { "dry-run": boolean("show which keys would be deleted without revoking") } as const;
+const flags = { "dry-run": boolean("list the keys that would be deleted, but keep the lease") } as const;
 
 export default class LeaseRevoke extends BaseCommand<typeof flags> {
   static override summary = "Revokes leases";

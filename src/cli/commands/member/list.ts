@@ -14,7 +14,7 @@ export default class MemberList extends BaseCommand<typeof flags> {
   protected readonly tables = { own: flags };
 
   protected async execute({ flags: { consistency } }: Call<typeof flags>): Promise<void> {
-    // As in etcdctl, the error quotes the default of `get --consistency` instead of the given value.
+    // For an invalid `--consistency`, etcdctl's error quotes the default value ("l") instead of the given value. litectl does the same.
     const linearizable = !isSerializable(consistency, getFlags.consistency.initial);
     await using session = await this.connect("memberList");
     const response = await session.raw.cluster.memberList({ linearizable }, session.deadline());

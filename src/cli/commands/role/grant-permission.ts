@@ -29,7 +29,10 @@ export default class RoleGrantPermission extends BaseCommand<typeof permissionFl
     const range = permissionRange(args.slice(2), flags);
     await using session = await this.connect("change");
     if (firstKey === "" && range.rangeEnd.length === 0) {
-      await writeLog("warn", "an empty key without --prefix or --from-key is the single key \\x00, not all keys");
+      await writeLog(
+        "warn",
+        "an empty key grants access only to the key \\x00; add --prefix or --from-key to cover all keys",
+      );
     }
     const request = { name: role, perm: { permType, ...range } };
     const response = await session.raw.auth.roleGrantPermission(request, noDeadline);

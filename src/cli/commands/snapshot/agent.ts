@@ -20,8 +20,8 @@ export default class SnapshotAgentCommand extends BaseCommand<typeof flags> {
   static override description =
     "Saves a snapshot from the first endpoint that responds, verifies it, and then removes snapshots beyond --keep or\n" +
     "older than --keep-for. The newest is always kept. A failed snapshot is retried without waiting for --interval.\n" +
-    "Use --after-save to copy snapshots to another machine. If it fails or times out, it is retried until the snapshot is\n" +
-    "removed; --keep also applies to snapshots that were not copied. With --once, a failure gives exit code 5.\n" +
+    "Use --after-save to copy snapshots elsewhere. If that command fails or times out, it is retried while the snapshot\n" +
+    "exists. --keep also removes snapshots that were not copied. With --once, a failure gives exit code 5.\n" +
     "Prints one line per event (an object with -w json) and exits on SIGTERM or SIGINT. Other files in the directory are\n" +
     "left alone. Use a separate directory for each cluster.";
   static override examples = [

@@ -1,4 +1,4 @@
-/** `snapshot restore`: the same command as `utl snapshot restore`. It is also available here because etcdctl 3.5 has it. */
+/** `snapshot restore`: an alias of `utl snapshot restore`, for compatibility with etcdctl 3.5. */
 import { oclifFlags } from "../../base-command.js";
 import { type FlagTable, globalFlags } from "../../command-line/flags.js";
 import UtlSnapshotRestore, { restoreFlags } from "../utl/snapshot/restore.js";

@@ -15,9 +15,9 @@ export default class SnapshotSave extends BaseCommand<typeof flags> {
   static override summary = "Stores an etcd node backend snapshot to a given file";
   static override usage = "snapshot save <filename>";
   static override description =
-    "Saves the data of one member. With a context, uses the first member that responds, unless --member selects one.\n" +
-    "The file appears only when complete, and only its owner can read it. A pipe or device is written to directly. Use\n" +
-    "- for stdout; messages then go to stderr.";
+    "Saves the data of one member. With a context, uses the first member that responds, unless you pass --member.\n" +
+    "The file appears only when complete, and only its owner can read it. Output to a pipe or device is streamed. Use - for\n" +
+    "stdout; messages then go to stderr.";
   static override examples = [
     "litectl snapshot save backup.db",
     "litectl snapshot save - | ssh backup.example.com 'cat > backup.db'",
@@ -48,7 +48,9 @@ export default class SnapshotSave extends BaseCommand<typeof flags> {
   }
 }
 
-/** Warns if the member has no leader. The snapshot is already saved, so a failed Status call is ignored. */
+/**
+ * Warns that the snapshot may be stale if the member has no leader. A failed Status call is ignored, because the snapshot is already saved.
+ */
 async function warnIfStale(session: Session, endpoint: string): Promise<void> {
   const status = await session.raw.maintenance
     .status({}, session.at(endpoint, { timeoutMs: 1_000 }))

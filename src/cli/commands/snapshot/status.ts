@@ -1,4 +1,4 @@
-/** `snapshot status`: the same command as `utl snapshot status`. It is also available here because etcdctl 3.5 has it. */
+/** `snapshot status`: an alias of `utl snapshot status`, for compatibility with etcdctl 3.5. */
 import { oclifFlags } from "../../base-command.js";
 import { type FlagTable, globalFlags } from "../../command-line/flags.js";
 import UtlSnapshotStatus from "../utl/snapshot/status.js";

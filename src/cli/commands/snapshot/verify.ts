@@ -19,9 +19,9 @@ export default class SnapshotVerify extends UtlCommand<typeof flags> {
   static override summary = "Verifies the integrity of a snapshot";
   static override usage = "snapshot verify [options] <filename>";
   static override description =
-    "Checks the digest at the end of a snapshot, which `snapshot status` ignores, then the database's structure,\n" +
-    "checksums and table consistency. Prints the same output as `snapshot status`. Accepts litecd and etcd snapshots.\n\n" +
-    "Given a directory, checks the newest snapshot in it. The exit code is 1 if there is none or if it is older than\n" +
+    "Checks a litecd or etcd snapshot: its digest, database structure, checksums and table consistency. The output is the\n" +
+    "same as for 'snapshot status', which does not check the digest.\n\n" +
+    "Given a directory, checks the newest snapshot in it. Exits with code 1 if there is no snapshot or if it is older than\n" +
     "--max-age, so that monitoring can detect that backups have stopped.";
   static override examples = [
     "litectl snapshot verify backup.db",

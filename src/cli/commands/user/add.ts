@@ -15,7 +15,7 @@ export default class UserAdd extends BaseCommand<typeof flags> {
   static override summary = "Adds a new user";
   static override description =
     "Adds a new user.\n\n" +
-    "With --interactive=false the first line of stdin is the password, including spaces; etcdctl stops at a space.";
+    "With --interactive=false, the password is the whole first line of stdin. Unlike in etcdctl, it may contain spaces.";
   static override usage = "user add <user name or user:password> [options]";
   static override flags = oclifFlags(flags);
   protected readonly tables = { own: flags };

@@ -13,7 +13,7 @@ export default class UserPasswd extends BaseCommand<typeof flags> {
   static override summary = "Changes password of user";
   static override description =
     "Changes a user's password.\n\n" +
-    "With --interactive=false the first line of stdin is the password, including spaces; etcdctl stops at a space.";
+    "With --interactive=false, the password is the whole first line of stdin. Unlike in etcdctl, it may contain spaces.";
   static override usage = "user passwd <user name> [options]";
   static override flags = oclifFlags(flags);
   protected readonly tables = { own: flags };

@@ -1,4 +1,4 @@
-/** `utl completion`: prints the shell completion script for `etcdutl`, used as an alias of `litectl utl`. */
+/** `utl completion`: prints a shell completion script for the name `etcdutl`, for users who alias that name to `litectl utl`. */
 import { type Call, oclifFlags } from "../../base-command.js";
 import { scriptFor } from "../../completion/shell-scripts.js";
 import { writeOut } from "../../terminal/streams.js";

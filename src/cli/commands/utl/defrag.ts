@@ -12,7 +12,7 @@ export default class UtlDefrag extends UtlCommand<typeof flags> {
   static override summary = "Defragments the storage of the etcd";
   static override usage = "utl defrag --data-dir <directory>";
   static override description =
-    "Waits up to --timeout if a member has the directory open. An etcd (bbolt) directory is rejected with exit code 4.";
+    "Waits up to --timeout if the directory is in use. An etcd (bbolt) directory is rejected with exit code 4.";
   static override flags = oclifFlags({ ...utlGlobalFlags, ...flags });
   protected readonly tables = { own: flags };
 

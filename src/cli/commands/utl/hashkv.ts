@@ -12,8 +12,8 @@ export default class UtlHashKv extends UtlCommand<typeof flags> {
   static override summary = "Prints the KV history hash of a given file";
   static override usage = "utl hashkv <filename>";
   static override description =
-    "Like `litectl endpoint hashkv`, but for a snapshot, a state file or a stopped member's data directory, from litecd\n" +
-    "or etcd. An etcd file needs about its own size in temporary disk space.";
+    "Like 'litectl endpoint hashkv', but reads a snapshot, a state file or a stopped member's data directory, from litecd\n" +
+    "or etcd. Hashing an etcd file needs temporary disk space of about the file's size.";
   static override flags = oclifFlags({ ...utlGlobalFlags, ...flags });
   protected readonly tables = { own: flags };
 

@@ -1,4 +1,4 @@
-/** `utl migrate`: converts the data of a stopped member for an older litecd. */
+/** `utl migrate`: converts a stopped member's data to the format of an older litecd. */
 import { type Call, oclifFlags } from "../../base-command.js";
 import { targetVersion } from "../../command-line/argument-checks.js";
 import { boolean, text } from "../../command-line/flags.js";
@@ -8,7 +8,7 @@ import { UtlCommand, utlGlobalFlags } from "../../utl-command.js";
 
 const flags = {
   "data-dir": text("data directory of a stopped member (required)"),
-  force: boolean("ignored: log entries that the older version cannot read are always dropped"),
+  force: boolean("has no effect: log entries that the older version cannot read are always dropped"),
   "target-version": text("storage version to migrate to, X.Y (required)"),
 } as const;
 
@@ -18,8 +18,8 @@ export default class UtlMigrate extends UtlCommand<typeof flags> {
   static override usage = "utl migrate --data-dir <directory> --target-version <X.Y>";
   static override description =
     "Converts the files to the format of an older litecd, as a member does when it stops during a downgrade. Exits with\n" +
-    "code 4 if no litecd release used that version, or if the cluster was not prepared for the downgrade. Older files are\n" +
-    "upgraded automatically when the member starts.";
+    "code 4 if no litecd release used the target version, or if the cluster was not prepared for the downgrade. To upgrade\n" +
+    "older files, just start the member.";
   static override flags = oclifFlags({ ...utlGlobalFlags, ...flags });
   protected readonly tables = { own: flags };
 

@@ -1,4 +1,4 @@
-/** `utl version`: prints the versions. */
+/** `utl version`: prints the version information in etcdutl's format. */
 import { oclifFlags } from "../../base-command.js";
 import { writeOut } from "../../terminal/streams.js";
 import { UtlCommand, utlGlobalFlags } from "../../utl-command.js";

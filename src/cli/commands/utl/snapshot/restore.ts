@@ -18,7 +18,7 @@ export const restoreFlags = {
   "data-dir": text("directory to write; <name>.etcd by default"),
   "initial-advertise-peer-urls": text("peer URLs of this member", { initial: "http://localhost:2380" }),
   "initial-cluster": text("members of the new cluster", { initial: "default=http://localhost:2380" }),
-  "initial-cluster-token": text("token of the new cluster, used to derive its IDs", { initial: "etcd-cluster" }),
+  "initial-cluster-token": text("token from which the new cluster's IDs are derived", { initial: "etcd-cluster" }),
   "initial-memory-map-size": integer("ignored; accepted for compatibility with etcdutl", {
     initial: 10_737_418_240n,
     sign: "unsigned",
@@ -26,7 +26,7 @@ export const restoreFlags = {
   "mark-compacted": boolean("mark the bumped revision as compacted (required with --bump-revision)"),
   name: text("name of this member", { initial: "default" }),
   "skip-hash-check": boolean("skip the digest check (for a file copied from a data directory)"),
-  "wal-dir": text("log directory, which must not exist; by default inside the data directory"),
+  "wal-dir": text("WAL directory to create; by default inside the data directory"),
 } as const;
 type RestoreFlags = typeof restoreFlags;
 
@@ -34,9 +34,9 @@ export default class UtlSnapshotRestore extends UtlCommand<RestoreFlags> {
   static override summary = "Restores an etcd member snapshot to an etcd directory";
   static override usage = "utl snapshot restore <filename> [options]";
   static override description =
-    "Creates a litecd data directory for a member of a new cluster, with the snapshot's keys, leases and users, and new\n" +
-    "cluster and member IDs. Restore every member from the same snapshot with the same --initial-cluster. Alarms are not\n" +
-    "restored. Also accepts etcd snapshots and, with --skip-hash-check, the member/snap/db file of a stopped etcd.";
+    "Creates a litecd data directory for a member of a new cluster. Keys, leases and users are restored, but alarms are not.\n" +
+    "The cluster and member IDs are new. Restore every member from the same snapshot with the same --initial-cluster.\n" +
+    "Also accepts etcd snapshots and, with --skip-hash-check, the member/snap/db file of a stopped etcd.";
   static override flags = oclifFlags({ ...utlGlobalFlags, ...restoreFlags });
   protected readonly tables = { own: restoreFlags };
 
@@ -150,7 +150,7 @@ function mismatch({ name, peerUrls }: ClusterMember, advertised: readonly string
   }
   const surplus = advertised.filter((url) => !peerUrls.includes(url));
   if (surplus.length === 0) return undefined;
-  // After `--initial-cluster=`, the message lists the advertised URLs instead of that flag's URLs. This matches etcdutl.
+  // The message shows the advertised URLs after `--initial-cluster=`, although they are not that flag's value. etcdutl does the same.
   return `--initial-advertise-peer-urls has ${surplus.join(",")} but missing from --initial-cluster=${named(advertised)}`;
 }
 
