@@ -22,8 +22,8 @@ const knownExtensionIds: ReadonlySet<string> = new Set(Object.values(extensions)
 export function parseCertificateFields(certificate: Uint8Array): CertificateFields {
   const [body, algorithm] = parseDerChildren(parseDerValues(certificate)[0], tags.sequence);
   const found = parseExtensions(parseDerChildren(body, tags.sequence));
-  const usages = found.get(extensions.usages)?.value;
-  const limit = found.get(extensions.constraints)?.value;
+  const usages = parseExtensionValue(found.get(extensions.usages));
+  const limit = parseExtensionValue(found.get(extensions.constraints));
   return {
     signatureAlgorithm: oidHex(parseDerChildren(algorithm, tags.sequence)[0]),
     usages: usages === undefined ? undefined : parseDerChildren(usages, tags.sequence).map(oidHex),
@@ -36,7 +36,12 @@ export function parseCertificateFields(certificate: Uint8Array): CertificateFiel
 
 interface Extension {
   readonly critical: boolean;
-  readonly value: DerValue | undefined;
+  /** Not parsed yet, because the value of an unknown extension need not be DER. */
+  readonly value: Uint8Array;
+}
+
+function parseExtensionValue(extension: Extension | undefined): DerValue | undefined {
+  return extension && parseDerValues(extension.value)[0];
 }
 
 /** Parses the extensions. They are the last field of the certificate body (TBSCertificate), marked by the tag 0xa3. */
@@ -46,7 +51,7 @@ function parseExtensions(fields: readonly DerValue[]): ReadonlyMap<string, Exten
   return new Map(
     parseDerChildren(parseDerValues(wrapped.content)[0], tags.sequence).map((extension) => {
       const [id, ...otherFields] = parseDerChildren(extension, tags.sequence);
-      const [value] = parseDerValues(otherFields.at(-1)?.content ?? new Uint8Array());
+      const value = otherFields.at(-1)?.content ?? new Uint8Array();
       const critical = otherFields[0]?.tag === tags.boolean && otherFields[0].content[0] !== 0;
       return [oidHex(id), { critical, value }];
     }),

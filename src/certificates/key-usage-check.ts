@@ -53,11 +53,13 @@ export function checkPurpose(
   { chain, ca }: PresentedChain,
   nowMs: number = Date.now(),
 ): "fit" | "unknown" | "unfit" {
-  const [leaf, ...others] = chain
+  const [first = [], ...rest] = chain
     .slice(0, chainLengthMax)
-    .flatMap((der) => tryParseCertificate(() => new X509Certificate(der)));
+    .map((der) => tryParseCertificate(() => new X509Certificate(der)));
+  // The handshake proves that the peer owns only the first certificate, so no other may take its place.
+  const [leaf] = first;
   if (leaf === undefined) return "unknown";
-  const paths = [...pathsFrom(leaf, { anchors: parseTrustedCas(ca), others })];
+  const paths = [...pathsFrom(leaf, { anchors: parseTrustedCas(ca), others: rest.flat() })];
   if (paths.length === 0) return "unknown";
   return paths.some((path) => isValidPath(path, purpose, nowMs)) ? "fit" : "unfit";
 }

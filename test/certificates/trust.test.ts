@@ -2,10 +2,12 @@
  * litecd trusts exactly the certificates that Go trusts. Each case runs against the SDK, a server's listener and peer connections, and
  * against the real etcdctl and etcd.
  */
+import { X509Certificate } from "node:crypto";
 import { type AddressInfo, connect as connectTcp, createServer, type Socket } from "node:net";
 import { connect, createServer as createSecureServer, type TLSSocket } from "node:tls";
 import type * as X509 from "@peculiar/x509";
 import { afterAll, beforeAll, describe, expect, it } from "vitest";
+import { checkPurpose } from "../../src/certificates/key-usage-check.js";
 import { createClient } from "../../src/client/index.js";
 import { RefusalLog, type Secured, TlsAcceptor } from "../../src/server/tls/acceptor.js";
 import type { Captured } from "../cli/captured.js";
@@ -54,6 +56,15 @@ async function namesOfAllowedTest(): Promise<X509.Extension> {
     Buffer.from("allowed.test"),
   );
   return new Extension("2.5.29.30", true, value);
+}
+
+/** Issues a certificate with anyExtendedKeyUsage and a private extension that is not DER. The root CA follows it in the chain. */
+async function issueWithOpaqueExtension(issuer: TestCa): Promise<IssuedCertificate> {
+  const { Extension } = await import("@peculiar/x509");
+  const more = [new Extension("1.3.6.1.4.1.32473.1", false, Buffer.from("not DER"))];
+  const issued = await issuer.issue({ usages: ["any"], more });
+  const cert = issued.cert + root.ca;
+  return { ...issued, cert, certFile: issuer.write(`opaque-${issued.serial}.crt`, cert) };
 }
 
 /** A certificate issued by the root CA. */
@@ -121,6 +132,16 @@ const cases: readonly Case[] = [
     make: async () => ({ presented: await untrustedCa.issue({ usages: ["any"] }), ca: root.caFile }),
   },
   {
+    what: "with anyExtendedKeyUsage and an opaque extension",
+    trusted: true,
+    make: async () => ({ presented: await issueWithOpaqueExtension(root), ca: root.caFile }),
+  },
+  {
+    what: "with anyExtendedKeyUsage and an opaque extension, from an untrusted CA",
+    trusted: false,
+    make: async () => ({ presented: await issueWithOpaqueExtension(untrustedCa), ca: root.caFile }),
+  },
+  {
     what: "with anyExtendedKeyUsage, from a chain that exceeds a path length constraint",
     trusted: false,
     make: async () => {
@@ -176,6 +197,12 @@ function outcome(socket: TLSSocket): Promise<string> {
     socket.once("close", () => resolve("connection closed"));
   }).finally(() => socket.destroy()) as Promise<string>;
 }
+
+it("never verifies a later certificate of the chain in place of a leaf that cannot be parsed", async () => {
+  const valid = new X509Certificate((await root.issue({ usages: ["any"] })).cert).raw;
+  expect(checkPurpose("client", { chain: [valid], ca: root.ca })).toBe("fit");
+  expect(checkPurpose("client", { chain: [Buffer.from("not DER"), valid], ca: root.ca })).toBe("unknown");
+});
 
 describe.each(cases)("a certificate $what", (given) => {
   describe(`is ${isTrusted(given, "server") ? "accepted" : "rejected"} as a server certificate`, () => {

@@ -21,15 +21,15 @@ export interface CertificateOptions {
   readonly validHours?: { readonly from: number; readonly until: number };
   /** Key algorithm. Defaults to "EC". */
   readonly algorithm?: "EC" | "RSA";
+  readonly more?: readonly X509.Extension[];
 }
 
 type Usage = "server" | "client" | "any";
 
 /** Constraints on an intermediate CA. By default there are none. */
-export interface CaConstraints extends Pick<CertificateOptions, "usages" | "validHours"> {
+export interface CaConstraints extends Pick<CertificateOptions, "usages" | "validHours" | "more"> {
   /** Maximum number of intermediate CAs below this one. */
   readonly intermediatesMax?: number;
-  readonly more?: readonly X509.Extension[];
 }
 
 /** A certificate with its key. */
@@ -118,6 +118,7 @@ export class TestCa {
         ...usageExtension(usages),
         ...(keyUsage === undefined ? [] : [new x509.KeyUsagesExtension(x509.KeyUsageFlags[keyUsage], true)]),
         ...(names.length === 0 ? [] : [new x509.SubjectAlternativeNameExtension(names.map(alternativeName))]),
+        ...(options.more ?? []),
       ],
     });
     const pkcs8 = Buffer.from(await webcrypto.subtle.exportKey("pkcs8", keys.privateKey)).toString("base64");
