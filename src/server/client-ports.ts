@@ -38,7 +38,7 @@ export interface ClientPorts {
   readonly metricsUrls: readonly string[];
   /** Returns the given URLs with port 0 replaced by the port that was bound. */
   advertised(urls: readonly string[]): readonly string[];
-  /** Starts serving, including connections that were accepted earlier. */
+  /** Starts serving clients, including those whose connections were accepted and held before this call. */
   serve(): void;
   close(): Promise<void>;
 }
@@ -59,12 +59,12 @@ export async function openClientPorts(options: ClientPortsOptions): Promise<Clie
     clientUrls: config.listenClientUrls,
     clientHttpUrls: config.listenClientHttpUrls,
     metricsUrls: config.listenMetricsUrls,
-    // Without --client-cert-auth, the certificate's common name does not identify a user.
+    // Use the certificate's common name as the user name only with --client-cert-auth.
     grpc: (socket, { certificateName }) => rpc.accept(socket, config.clientCertAuth ? certificateName : undefined),
     http: (socket) => http.accept(socket),
     metrics,
   });
-  // Metrics URLs serve immediately, even while the member is still waiting for its peers.
+  // The metrics URLs are served immediately, even while the member waits for its peers. All other listeners wait for `serve`.
   const listeners = await openListeners(
     requests.map((request) => (request.http1 === metrics ? request : { ...request, hold: true })),
     {

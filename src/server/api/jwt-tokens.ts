@@ -13,7 +13,7 @@ import type { Identity, TokenProvider } from "./tokens.js";
 export interface JwtTokensOptions {
   /** JWT algorithm name, such as RS256. */
   readonly method: string;
-  /** Paths of PEM files. For HS methods, the raw contents of the private key file are the secret. */
+  /** Paths of the PEM key files. For the HMAC methods (such as HS256), the private key file contains the raw secret instead of PEM. */
   readonly publicKeyFile: string | undefined;
   readonly privateKeyFile: string | undefined;
   readonly ttlMs: number;
@@ -29,7 +29,7 @@ interface VerifiedToken {
 /** Maximum number of verified tokens that are cached to avoid repeating the signature check. */
 const cachedTokensMax = 1024;
 
-/** The keys given in `--auth-token` cannot be used. */
+/** Thrown if the keys given in `--auth-token` cannot be used. */
 export class JwtKeyError extends Error {
   override readonly name = "JwtKeyError";
 }
@@ -52,7 +52,7 @@ export class JwtTokens implements TokenProvider {
     this.keys = keys;
   }
 
-  /** Rejects with {@link JwtKeyError}. */
+  /** Loads and tests the keys. Rejects with {@link JwtKeyError} if they cannot be used. */
   static async open(options: JwtTokensOptions): Promise<JwtTokens> {
     const tokens = new JwtTokens(options, await loadJose(), await readKeys(options));
     await tokens.testKeys();
@@ -124,7 +124,7 @@ export class JwtTokens implements TokenProvider {
   }
 }
 
-/** Key type and curve that each signing method requires, as Node names them. All other methods require RSA keys. */
+/** The key type and curve that each signing method requires, using Node's names. Methods not listed here require RSA keys. */
 const keyTypes = new Map([
   ["ES256", "ec prime256v1"],
   ["ES384", "ec secp384r1"],
@@ -139,7 +139,7 @@ function assertKeyMatchesMethod(method: string, { asymmetricKeyType, asymmetricK
   const kind = [asymmetricKeyType, asymmetricKeyDetails?.namedCurve].filter((part) => part !== undefined).join(" ");
   const needed = keyTypes.get(method) ?? "rsa";
   if (kind !== needed)
-    throw new JwtKeyError(`auth-token: the key type is ${kind}, but sign-method=${method} requires ${needed}`);
+    throw new JwtKeyError(`auth-token: the key type is ${kind}, but sign-method=${method} requires key type ${needed}`);
   const bits = asymmetricKeyDetails?.modulusLength;
   if (bits !== undefined && bits < rsaBitsMin) {
     throw new JwtKeyError(`auth-token: the RSA key has ${bits} bits: use a key with at least ${rsaBitsMin} bits`);

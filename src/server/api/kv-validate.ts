@@ -1,6 +1,6 @@
 /**
  * Validates KV requests before anything is read or proposed. The checks run in etcd's order and throw etcd's errors. Unknown enum values
- * are rejected here, because a request must not fail on such a value when its Raft log entry is applied.
+ * are rejected here, so that they never reach the Raft log and cause a failure when the entry is applied.
  */
 import type {
   CompactionRequest,
@@ -34,14 +34,14 @@ export function validateDeleteRange(request: DeleteRangeRequest): void {
   require(request.key.length > 0, status.EmptyKey);
 }
 
-/** A revision below 1 never existed, so it counts as compacted. */
+/** Rejects a revision below 1 as already compacted, since such a revision never existed. */
 export function validateCompaction(request: CompactionRequest): void {
   require(request.revision > 0n, status.Compacted);
 }
 
 /**
- * Validates a transaction. Its size is the length of its longest list (compare, success or failure). The size of a transaction plus the
- * sizes of all transactions that enclose it must not exceed `opsMax`.
+ * Validates a transaction. Its size is the length of its longest list (compare, success or failure), and must not exceed `opsMax`. For a
+ * nested transaction, the sizes of the enclosing transactions also count toward that limit.
  */
 export function validateTxn(request: TxnRequest, opsMax: number): void {
   for (const steps = txnChecks(request, opsMax); steps.next().done !== true; );
@@ -63,7 +63,7 @@ export function operationCount({ compare, success, failure }: TxnRequest): numbe
   return count;
 }
 
-/** Whether both branches of a transaction only read. A nested transaction counts as a write. */
+/** Whether both branches of a transaction contain only reads. A nested transaction counts as a write. */
 export function isReadOnly({ success, failure }: TxnRequest): boolean {
   return [...success, ...failure].every(({ request }) => request?.$case === "requestRange");
 }
@@ -102,7 +102,7 @@ function validateOp({ request }: RequestOp, opsMaxBelow: number): void {
   }
 }
 
-/** The keys and ranges that a list of operations may write, including nested transactions. */
+/** The keys and ranges that a list of operations may write, including writes in nested transactions. */
 interface Writes {
   readonly puts: Set<KeyText>;
   readonly deletes: Interval[];

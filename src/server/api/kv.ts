@@ -87,8 +87,8 @@ async function txn(deps: KvDependencies, request: rpc.TxnRequest, context: CallC
 const sliceOperationsMax = 2000;
 
 /**
- * Validates a large transaction in time slices. Also yields to the event loop before the first slice and after the last one, because
- * decoding the request and encoding the Raft command are both slow.
+ * Validates a large transaction in time slices. The steps before and after validation (decoding the request and encoding the Raft command)
+ * are slow too. This function therefore also yields to the event loop at its start and end.
  */
 async function validateInSlices({ clock, limits }: KvDependencies, request: rpc.TxnRequest): Promise<void> {
   await yieldToEventLoop(clock);
@@ -102,7 +102,10 @@ async function validateInSlices({ clock, limits }: KvDependencies, request: rpc.
   await yieldToEventLoop(clock);
 }
 
-/** Runs a read-only transaction. A transaction with only compares is linearizable here, whereas etcd serves it from local state. */
+/**
+ * Runs a read-only transaction. If the transaction has compares but no operations, litecd makes it linearizable, whereas etcd serves it
+ * from local state.
+ */
 async function readOnlyTxn(deps: KvDependencies, request: rpc.TxnRequest, context: CallContext): Promise<TxnResult> {
   const { replica, guard } = deps;
   if (!isSerializable(request)) await replica.linearizableRead(context);

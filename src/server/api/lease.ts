@@ -74,7 +74,7 @@ async function* keepAlive(
   context: CallContext,
 ): AsyncGenerator<rpc.LeaseKeepAliveResponse> {
   for await (const { ID } of requests) {
-    // Take the header first: the revision may advance while the renewal is in flight.
+    // Build the header first, so that its revision is not later than the renewal.
     const header = headerNow(replica);
     const caller = await guard.caller(context);
     if (replica.state.auth().isEnforcedFor(caller))
@@ -86,8 +86,8 @@ async function* keepAlive(
 }
 
 /**
- * Returns a lease's remaining TTL, which only the leader tracks. If the request asks for the lease's keys, this member reads them after a
- * linearizable read. The caller needs read permission on those keys.
+ * Returns a lease's remaining TTL, which only the leader tracks. If the request asks for the lease's keys, this member waits for ReadIndex
+ * and then reads the keys locally. The caller needs read permission on those keys.
  */
 async function timeToLive(
   deps: LongReadDependencies,
@@ -115,8 +115,8 @@ async function timeToLive(
 }
 
 /**
- * Lists the stored leases. On the leader, the list is sorted by remaining TTL. The leader's expiry heap provides only the order, because
- * the heap can lag behind the stored leases.
+ * Lists the stored leases. On the leader, the list is sorted by remaining TTL, using the leader's lease timers. The timers are used only
+ * for sorting, because they can lag behind the stored leases.
  */
 async function leases(deps: LongReadDependencies, context: CallContext): Promise<rpc.LeaseLeasesResponse | Encoded> {
   const { replica, guard } = deps;

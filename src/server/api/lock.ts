@@ -56,12 +56,15 @@ async function confirmLock(deps: LockDependencies, entry: QueueEntry, context: C
 /** Deletes the key of a caller that stopped waiting. Ignores the caller's signal, which may already be aborted. */
 export async function leaveQueue(deps: LockDependencies, entry: QueueEntry, context: CallContext): Promise<void> {
   const request = { key: entry.key, rangeEnd: new Uint8Array(), prevKv: false };
-  // Copy each field: a spread would drop the getters of the context's class, including the credentials.
+  // Copy each field explicitly. Some fields, including the credentials, are class getters, which a spread would not copy.
   const { metadata, certificateName, remote } = context;
   await deps.kv.deleteRange(request, { metadata, certificateName, remote, signal: new AbortController().signal });
 }
 
-/** Runs a Lock or Election call. As in etcd, errors of the inner calls reach the client with code UNKNOWN and their original message. */
+/**
+ * Runs a Lock or Election call. As in etcd, an error from an underlying KV or Lease call reaches the client with code UNKNOWN and its
+ * original message.
+ */
 export async function withWrappedErrors<T>(context: CallContext, work: () => Promise<T>): Promise<T> {
   try {
     return await work();
@@ -119,8 +122,8 @@ export interface Candidate {
 }
 
 /**
- * Creates the caller's key with its lease, unless the key exists. The same transaction reads the queue, so that it fails for a caller
- * without read permission. Such a caller must not be enqueued, because it could neither wait for the lock nor leave the queue.
+ * Creates the caller's key with its lease, unless the key exists. The same transaction also reads the queue, which makes the transaction
+ * fail if the caller lacks read permission. This keeps out callers that could neither wait for the lock nor leave the queue.
  */
 export async function enqueue(
   { kv }: LockDependencies,
@@ -187,7 +190,7 @@ export async function waitForOlderKeys(
 ): Promise<void> {
   for (;;) {
     const maxCreateRevision = entry.createRevision - 1n;
-    // No key is created before revision 2, and a `maxCreateRevision` of 0 would mean no limit.
+    // Skip the read, since a `maxCreateRevision` of 0 would mean no limit. No older key can exist: the first write has revision 2.
     if (maxCreateRevision < 1n) return;
     const request = { ...rangeByCreateRevision(prefix, RangeRequest_SortOrder.DESCEND), maxCreateRevision };
     const response = await deps.kv.range(request, context);
@@ -204,8 +207,8 @@ interface WatchedRange {
 }
 
 /**
- * Yields events from a start revision. Ends if a compaction removes events that have not been yielded yet. The caller must then read the
- * keys again.
+ * Yields watch events, beginning at `startRevision`. Ends if a compaction removes events that have not been yielded yet. The caller must
+ * then read the keys again.
  */
 export async function* watchEvents(
   { hub, clock, guard, replica }: LockDependencies,
@@ -250,13 +253,13 @@ function rangeByCreateRevision(prefix: Uint8Array, sortOrder: RangeRequest_SortO
   return { ...RangeRequest.create({ key: prefix, rangeEnd: prefixEnd(prefix) }), ...order };
 }
 
-/** Returns the first key-value pair read by the transaction's operation at this index, if any. */
+/** Returns the first key-value pair in the transaction's response number `at`, if any. */
 function firstKeyValue({ responses }: TxnResponse, at: number): KeyValue | undefined {
   const response = responses[at]?.response;
   return response?.$case === "responseRange" ? response.value.kvs[0] : undefined;
 }
 
 function getHeader({ header }: { readonly header: ResponseHeader | undefined }): ResponseHeader {
-  invariant(header !== undefined, "every KV response carries a header");
+  invariant(header !== undefined, "a KV response must have a header");
   return header;
 }

@@ -61,7 +61,7 @@ export function createMaintenance(deps: GuardedDependencies, serving: ServingSta
 }
 
 /**
- * Lists, raises or clears alarms. Unknown enum values are rejected here, because a request must not fail on such a value when its Raft log
+ * Lists, raises or clears alarms. Unknown enum values are rejected here, so that they never reach the Raft log and cause a failure when the
  * entry is applied.
  */
 async function alarm(
@@ -109,12 +109,12 @@ function currentStatus({ replica, limits }: GuardedDependencies): rpc.StatusResp
   };
 }
 
-/** Formats an alarm as etcd does in the status errors: protobuf text format, with zero fields omitted. */
+/** Formats an alarm for the `errors` field of a status response. Like etcd, uses protobuf text format and omits fields that are zero. */
 function alarmText({ memberId, type }: Alarm): string {
   return memberId === 0n ? `alarm:${type}` : `memberID:${memberId} alarm:${type}`;
 }
 
-/** Revision 0 means the current revision. A negative revision never existed, so it counts as compacted. */
+/** Hashes the key-value history up to a revision, where 0 means the current revision. A negative revision is rejected as compacted. */
 async function hashKv({ replica }: GuardedDependencies, request: rpc.HashKVRequest): Promise<rpc.HashKVResponse> {
   if (request.revision < 0n) throw new WireError(status.Compacted);
   if (request.revision > BigInt(replica.state.revision())) throw new WireError(status.FutureRev);
@@ -132,7 +132,7 @@ const blobBytes = 32_768;
 /** Bytes read from the snapshot at a time. */
 const chunkBytes = 8 * blobBytes;
 
-/** Maximum number of concurrent snapshot downloads, including those that are still waiting. */
+/** Maximum number of concurrent snapshot downloads, including downloads that are waiting to start. */
 const transfersMax = 16;
 
 /** Streams a snapshot in blobs, followed by its SHA-256. `transfers` holds the downloads in flight across all calls. */
@@ -148,7 +148,7 @@ async function* snapshot(
   let stream: SnapshotStream | undefined;
   try {
     stream = await replica.maintenance.openSnapshot(context);
-    // Free the slot on abort: a stalled client never resumes this generator, so `finally` would not run.
+    // Free the slot as soon as the stream aborts. The `finally` block is not enough, because it never runs if the client stops reading.
     onAbort(stream.signal, () => transfers.delete(slot));
     yield* streamBlobs(stream, storageVersionFor(replica.state.clusterVersion()), context);
   } finally {
@@ -166,7 +166,7 @@ async function* streamBlobs(
   for (let remaining = stream.sizeBytes; remaining > 0; ) {
     const chunk = new Uint8Array(Math.min(chunkBytes, remaining));
     const bytes = await stream.read(chunk);
-    invariant(bytes === chunk.length, "a snapshot is shorter than its declared size", { bytes, remaining });
+    invariant(bytes === chunk.length, "a snapshot must not be shorter than its declared size", { bytes, remaining });
     digest.update(chunk);
     for (let at = 0; at < chunk.length; at += blobBytes) {
       if (signal.aborted) throw abortErrorOr(signal, status.Canceled);
@@ -216,13 +216,13 @@ async function proposeDowngrade(
 }
 
 /**
- * Converts the client's target version to the member version that is written to the Raft log. The target must be exactly one minor version
- * below the cluster version, and compatible with this member.
+ * Validates the client's target version and converts it to a member version (litecd's internal numbering) for the Raft log. The target must
+ * be exactly one minor version below the cluster version, and compatible with this member.
  */
 async function validateDowngrade(deps: GuardedDependencies, text: string, { signal }: CallContext): Promise<string> {
   const target = versionFromClient(text);
   if (target === undefined) throw new WireError(status.WrongDowngradeVersionFormat);
-  // This member's state may be stale.
+  // Catch up before reading the cluster version, because this member's state may be stale.
   await deps.replica.linearizableRead({ signal });
   const current = parseMinor(deps.replica.state.clusterVersion() ?? "");
   if (current === undefined) throw new WireError(status.ClusterVersionUnavailable);
@@ -264,7 +264,7 @@ export class ServingStatus {
     return () => this.listeners.delete(listener);
   }
 
-  /** Adds (1) or removes (-1) a reason to report NOT_SERVING. */
+  /** Counts the reasons to report NOT_SERVING: pass 1 to add a reason, or -1 to remove one. */
   change(by: 1 | -1): void {
     this.pauses += by;
     for (const listener of this.listeners) listener();

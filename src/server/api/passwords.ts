@@ -13,7 +13,7 @@ import { ensureWorkingDirectory } from "../runtime/os-integration.js";
 export interface Passwords {
   /** Rejects with TooManyRequests if the queue is full. */
   hash(password: string, options: WaitOptions): Promise<string>;
-  /** A missing or malformed `hash` takes as long to check as a wrong password. */
+  /** Checks a password against `hash`. If `hash` is missing or malformed, the check fails but takes as long as for a wrong password. */
   matches(password: string, hash: string | undefined, options: WaitOptions): Promise<boolean>;
   /** Stops the threads, and rejects pending requests with Stopped. */
   close(): Promise<void>;
@@ -52,7 +52,7 @@ interface Job {
 }
 
 /**
- * Source code of the worker threads. The code is a string because Node has no separate file to run when the server runs from its TypeScript
+ * Source code of the worker threads. It is a string because no separate JavaScript file exists when the server runs from its TypeScript
  * sources or from a bundle. An invalid bcrypt hash matches no password.
  */
 const threadSource = `
@@ -97,7 +97,7 @@ export class PasswordThreads implements Passwords {
     await Promise.all(workers.map((worker) => worker.terminate()));
   }
 
-  /** Returns a well-formed hash with the configured cost that matches no password. */
+  /** Returns a hash that matches no password. The hash is well-formed and has the configured cost. */
   private dummyHash(): string {
     return `$2b$${String(this.cost).padStart(2, "0")}$${".".repeat(53)}`;
   }

@@ -42,8 +42,8 @@ export function putCostBytes(put: PutRequest): number {
 }
 
 /**
- * Returns the cost of the more expensive branch, including nested transactions. Nesting deeper than `depthMax` is not counted, because
- * validation rejects it later.
+ * Returns the bytes that a transaction counts against the quota: the larger total of its two branches, including nested transactions.
+ * Transactions nested deeper than `depthMax` are not counted, because validation rejects them later.
  */
 export function txnCostBytes(txn: TxnRequest, depthMax: number): number {
   return Math.max(opsCostBytes(txn.success, depthMax), opsCostBytes(txn.failure, depthMax));
@@ -80,7 +80,10 @@ export class Quota {
     this.deps = deps;
   }
 
-  /** Raises this member's NOSPACE alarm and rejects with NoSpace if adding `costBytes` would reach the quota. A cost of 0 always passes. */
+  /**
+   * Checks whether a write of `costBytes` fits within the quota. If not, raises this member's NOSPACE alarm and rejects with NoSpace. A
+   * cost of 0 always passes.
+   */
   async check(costBytes: number, context: CallContext): Promise<void> {
     if (costBytes === 0 || this.passes(costBytes)) return;
     const { replica, logger } = this.deps;

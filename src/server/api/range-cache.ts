@@ -1,5 +1,6 @@
 /**
- * Encodes Range responses, and caches those for the latest revision. An identical request gets the cached response until the next write.
+ * Encodes and caches Range responses. Only reads of the latest revision are cached. An identical request gets the cached response until the
+ * next write.
  */
 import { encoded } from "../../../proto/encoded.js";
 import { type RangeRequest, RangeResponse } from "../../../proto/gen/etcd/rpc.js";
@@ -20,8 +21,8 @@ type Generation = Map<string, Encoded>;
 export class RangeResponseCache {
   private readonly replica: Replica;
   /**
-   * The cache has two generations, and the older one is evicted as a whole. Evicting single entries would be slow, because a Map iterator
-   * has to skip all previously deleted entries to find the oldest.
+   * The cache has two generations, and the older generation is evicted as a whole. Evicting one entry at a time would be slow: to find the
+   * oldest entry, a Map iterator has to skip all previously deleted entries.
    */
   private newer: Generation = new Map();
   private older: Generation = new Map();

@@ -49,7 +49,7 @@ import type { LongReadDependencies, ReadQueue } from "./worker-reads.js";
 const unaryFirstChunkKeys = 32;
 /** How long chunks are read before yielding to the event loop. */
 const timeSliceMs = 5;
-/** Maximum attempts at a chunked read. A read is retried if its revision is compacted before the read finishes. */
+/** Maximum number of attempts at a chunked read. A read of the latest revision is retried if that revision is compacted during the read. */
 const attemptsMax = 3;
 
 export interface RangeDependencies extends LongReadDependencies {
@@ -112,7 +112,7 @@ async function readCachedOrChunked(call: RangeCall): Promise<RangeResponse | Enc
       deps.responseCache.store(request, revision, response);
       return response;
     } catch (error) {
-      // A read of the latest revision must not fail because of a concurrent compaction.
+      // Retry a read of the latest revision, which must not fail because of a concurrent compaction.
       const compacted = error instanceof WireError && error.message === status.Compacted.message;
       if (!compacted || request.revision > 0n) throw error;
     }
@@ -134,7 +134,7 @@ async function readChunked(call: RangeCall): Promise<ChunkedResponse> {
   if (!isDone(request, progress)) {
     const workerResult = await continueOnWorker(call, first);
     if (workerResult !== undefined) return await finishWorkerRead(workerResult, first, call);
-    // Most reads finish in their first time slice, and so never queue behind long reads.
+    // Read one time slice before queueing. Most reads finish within that slice, and so never wait behind long reads.
     await readChunksForTimeSlice(call, progress);
     if (!isDone(request, progress)) await deps.chunkedReadQueue.run(() => readRemainingChunks(call, progress));
   }
@@ -168,7 +168,10 @@ function secondChunkPosition(
   return { keys, bytes, lastKey: lastKeyInChunk(first), revision: first.revision };
 }
 
-/** Builds the response from the worker's result, and reads any remaining chunks. The worker may have used a newer revision. */
+/**
+ * Builds the response from the worker's result, and reads any remaining chunks. If the worker restarted the read at a newer revision, the
+ * first chunk is discarded.
+ */
 async function finishWorkerRead(
   workerResult: WorkerRangeResult,
   first: RangeChunk,
@@ -197,7 +200,10 @@ async function readRemainingChunks(call: RangeCall, progress: RangeProgress): Pr
   }
 }
 
-/** Reads at least one chunk, and continues until the time slice ends. A slow chunk is read on the worker thread instead. */
+/**
+ * Reads at least one chunk, and continues until the time slice ends. If the next chunk is expected to be slow, reads only that chunk, on
+ * the worker thread.
+ */
 async function readChunksForTimeSlice(call: RangeCall, progress: RangeProgress): Promise<void> {
   const { deps, request, caller } = call;
   const chunkBytes = deps.limits.requestBytesMax;
@@ -217,8 +223,8 @@ async function readChunksForTimeSlice(call: RangeCall, progress: RangeProgress):
 const streamFirstChunkKeys = 10;
 
 /**
- * Streams a range, all of it read at one revision. Only the last message has `header`, `count` and `more`, so merging the messages gives
- * the unary response.
+ * Streams a range in chunks, which are all read at the same revision. Only the last message has `header`, `count` and `more`, so merging
+ * the messages gives the unary response.
  */
 export async function* rangeStream(
   deps: LongReadDependencies,
@@ -251,7 +257,7 @@ export async function* rangeStream(
   yield { rangeResponse: { ...ending, kvs: chunk.pairs.map(decodePair) } };
 }
 
-/** Streams a result that was read in one call, because it had to be sorted or counted. */
+/** Streams a range that was already read in full, because it had to be sorted or counted. */
 async function* streamWholeRange(
   { replica, clock, limits }: LongReadDependencies,
   whole: RangeResult | WholeRange,
@@ -283,8 +289,8 @@ function partialResponse(kvs: readonly KeyValue[]): RangeStreamResponse {
 }
 
 /**
- * Rejects filters, and explicit sort orders other than ascending by key. Clients then fall back to a unary Range. As in etcd, a sort target
- * without a sort order is allowed.
+ * Rejects revision filters, and any explicit sort order except ascending by key. Clients then fall back to a unary Range. As in etcd, a
+ * sort target without a sort order is allowed.
  */
 function validateRangeStream(request: RangeRequest): void {
   validateRange(request);

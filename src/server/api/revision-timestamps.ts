@@ -1,6 +1,6 @@
 /**
- * The Times service, a litecd extension. It finds the revision that was current at a given time, and looks up when and by which user a
- * revision was written.
+ * The Times service, a litecd extension. It finds the revision that was current at a given time. It also looks up when a revision was
+ * written, and by which user.
  */
 import type * as times from "../../../proto/gen/litecd/times.js";
 import { Code, status, WireError } from "../../../proto/status.js";
@@ -11,7 +11,7 @@ import type { GuardedDependencies } from "./dependencies.js";
 import { type CallContext, headerAt, headerNow, type TimesHandlers } from "./types.js";
 
 const revisionsMax = 1000;
-/** Revisions looked up before yielding to the event loop. */
+/** Number of revisions to look up before yielding to the event loop. */
 const revisionsPerSlice = 100;
 
 export function createTimes(deps: GuardedDependencies): TimesHandlers {

@@ -47,8 +47,8 @@ export class SimpleTokens implements TokenProvider {
   }
 
   /**
-   * Another member may have just issued the token. If this member has not applied the token's Raft entry yet, it catches up before
-   * checking.
+   * Returns the token's user. If another member has just issued the token, this member may not have applied its Raft entry yet. In that
+   * case, this member catches up before checking the token.
    */
   async identify(token: string, options: WaitOptions): Promise<Identity | undefined> {
     const [, secret = "", digits = ""] = pattern.exec(token) ?? [];
@@ -83,8 +83,8 @@ export interface TokenStoreOptions {
 }
 
 /**
- * The valid simple tokens, which each member derives from applied entries. Only digests of the secrets are stored, and only in memory, as
- * in etcd: a restart invalidates all tokens on that member.
+ * Holds the valid simple tokens. Each member builds its own store from the Raft entries that it applies. The store contains only digests of
+ * the secrets. As in etcd, it is kept in memory, so a restart invalidates all tokens on that member.
  */
 export class TokenStore {
   private readonly options: TokenStoreOptions;
@@ -99,7 +99,7 @@ export class TokenStore {
     return this.tokens.size;
   }
 
-  /** Must be called for every applied batch, before the waiting calls get their responses. */
+  /** Updates the tokens from a batch of applied Raft entries. Must be called for every batch, before its requests get their responses. */
   applied(batch: readonly Applied[]): void {
     for (const { index, auth } of batch) {
       if (auth === undefined) continue;
@@ -119,7 +119,9 @@ export class TokenStore {
     }
   }
 
-  /** Called after a snapshot is installed. Invalidates all tokens, since the skipped entries may have revoked any of them. */
+  /**
+   * Called after a snapshot is installed. Invalidates all tokens, since the Raft entries that the snapshot replaces may have revoked some.
+   */
   restored(): void {
     this.tokens.clear();
   }

@@ -24,12 +24,14 @@ export interface CallContext {
   readonly certificateName: string | undefined;
 }
 
-/** Rejects with a WireError (proto/status.ts). Any other rejection is a bug and is sent as UNKNOWN. */
+/**
+ * A unary handler. It reports errors by rejecting with a WireError (proto/status.ts). Any other rejection is a bug and is sent as UNKNOWN.
+ */
 export type Unary<Req, Res> = (request: Req, context: CallContext) => Promise<Res>;
 export type ServerStream<Req, Res> = (request: Req, context: CallContext) => AsyncIterable<Res>;
 export type Duplex<Req, Res> = (requests: AsyncIterable<Req>, context: CallContext) => AsyncIterable<Res>;
 
-/** A response that is already encoded: chunks of one message, each consisting of complete fields. */
+/** A response that is already encoded as protobuf. The chunks together form one message, and no field spans two chunks. */
 export class Encoded {
   readonly chunks: readonly Uint8Array[];
 

@@ -1,6 +1,6 @@
 /**
- * The Watch service. The watch hub matches events to watchers. This file passes a client's requests to a stream of the hub, and sends that
- * stream's messages back in order.
+ * The Watch service. The watch hub matches events to watchers. This file opens one hub stream per call, passes the client's requests to
+ * that stream, and sends the stream's messages back in order.
  */
 import { encoded } from "../../../proto/encoded.js";
 import { Event } from "../../../proto/gen/etcd/kv.js";
@@ -117,8 +117,8 @@ async function handle(feed: WatchFeed, request: WatchRequest["requestUnion"], as
 type PermissionCheck = (request: WatchCreateRequest) => Promise<void>;
 
 /**
- * Checks read permission on the request's own key and range end. The watcher's interval cannot be used, because it does not distinguish a
- * single key from a range that contains one key.
+ * Checks read permission, using the key and range end from the request. The interval derived from those fields is not enough: it does not
+ * distinguish a single key from a range that contains one key.
  */
 async function assertReadable(
   { replica, guard }: GuardedDependencies,
@@ -242,14 +242,14 @@ function* fragments(response: WatchResponse, bytesMax: number, budget: Budget): 
   return [...parts, { ...response, events: batch, fragment: false }];
 }
 
-/** Returns the encoded size of an event, including its tag and a length prefix of up to five bytes. */
+/** Returns the encoded size of an event, plus the maximum size of its protobuf tag (1 byte) and length prefix (5 bytes). */
 function encodedBytes(event: Event): number {
   return encoded((writer) => Event.encode(event, writer)).length + 6;
 }
 
 /**
- * The error that ends watches while this member is paused. Clients then resume on another member. The "no leader" error is not used,
- * because it permanently ends a watch in etcd's client.
+ * The error that ends watches while this member is paused for lack of disk space. Clients then resume on another member. The "no leader"
+ * error is not used, because it permanently ends a watch in etcd's client.
  */
 const suspended: WireStatus = {
   code: Code.UNAVAILABLE,
@@ -294,7 +294,7 @@ export class WatchFeed {
         this.taken.wake();
         yield message;
       } else if (this.stream.behind && !this.stream.catchingUp) {
-        // Run one catch-up step per event-loop iteration, so that a long catch-up does not block the loop.
+        // The stream is catching up on past events. Run one step per event-loop iteration, so that a long catch-up does not block the loop.
         if (stepped) await yieldToEventLoop(this.options.clock);
         stepped = true;
         this.stream.catchUp((error) => this.fail(error));

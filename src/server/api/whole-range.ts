@@ -1,6 +1,6 @@
 /**
- * Range reads that run inline (on the main thread) if they are short, and on the worker thread if they are long. This covers whole ranges
- * that are counted, sorted or filtered, and chunks at historical revisions.
+ * Runs short range reads inline (on the main thread), and long ones on the worker thread. This applies to two kinds of read: whole ranges
+ * that must be counted, sorted or filtered, and single chunks at a historical revision.
  */
 import { type RangeRequest, RangeResponse } from "../../../proto/gen/etcd/rpc.js";
 import { firstChunkRequest, splitPairs } from "../state/range-chunks.js";
@@ -26,7 +26,7 @@ export async function readWholeRange(call: RangeCall): Promise<RangeResult | Who
   return { pairs: workerResult.list, count: Number(count), more, revision: workerResult.revision };
 }
 
-/** Reads a chunk on the worker thread if that is expected to be slow. Returns undefined if the caller must read the chunk inline. */
+/** Reads a chunk on the worker thread if the read is expected to be slow. Returns undefined if the caller must read the chunk inline. */
 export async function readChunkOnWorkerIfLong(call: RangeCall, request: RangeRequest): Promise<RangeChunk | undefined> {
   const workerResult = await readOnWorkerIfLong(call, { kind: "chunk", request });
   return (

@@ -40,7 +40,7 @@ export async function readOnWorkerIfLong(
   });
 }
 
-/** Runs long reads one at a time, because many partial responses at once could exhaust memory. */
+/** Runs long reads one at a time, because building many large responses at once could exhaust memory. */
 export class ReadQueue {
   private last: Promise<unknown> = Promise.resolve();
 

@@ -10,11 +10,13 @@ import type { InitialMember, ServerConfig } from "./config.js";
 export interface ClusterView {
   readonly clusterId: bigint;
   readonly members: readonly ViewedMember[];
-  /** The cluster version (x.y.z), in litecd's own numbering; empty until the leader has set it. */
+  /** The cluster version (x.y.z), in litecd's internal version numbering. Empty until the leader has set it. */
   readonly clusterVersion: string;
   /** Ids of removed members, which must not rejoin. */
   readonly removed: readonly bigint[];
-  /** Identifies the history that the member's data belongs to, which distinguishes clusters with the same id. Absent if unknown. */
+  /**
+   * Identifies the data that the cluster started from, such as a snapshot. Distinguishes clusters that have the same id. Absent if unknown.
+   */
   readonly origin?: string | undefined;
 }
 
@@ -26,7 +28,7 @@ export interface ViewedMember {
   readonly learner: boolean;
 }
 
-/** The ids of a member that joins a cluster. */
+/** The cluster id and member id that a joining member adopts. */
 export interface JoiningIdentity {
   readonly clusterId: bigint;
   readonly memberId: bigint;
@@ -54,13 +56,16 @@ export function otherPeerUrls({ initialCluster, name }: ServerConfig): readonly 
 
 /**
  * Returns the reason why an initial member must not bootstrap, if any. A member must not bootstrap if it already belonged to this cluster
- * and has lost its data. With an empty log, the member could vote for a leader that lacks entries that the member once acknowledged.
+ * and has lost its data. It would have forgotten the entries that it acknowledged, and could help elect a leader that lacks them.
  */
 export function newClusterProblem(config: ServerConfig, view: ClusterView): string | undefined {
   return rejoinProblem(view, computeMemberId(config.initialAdvertisePeerUrls, config.initialClusterToken));
 }
 
-/** A member with client URLs has started before. If it has lost its data, it must be added again under a new id. */
+/**
+ * Returns an error message if the member has started before, which its client URLs show. After losing its data, such a member must be added
+ * again under a new id.
+ */
 function lostDataProblem({ id, clientUrls }: ViewedMember): string | undefined {
   return clientUrls.length > 0 ? `member ${id.toString(16)} has already been bootstrapped` : undefined;
 }
@@ -68,7 +73,8 @@ function lostDataProblem({ id, clientUrls }: ViewedMember): string | undefined {
 /**
  * Returns the ids of a joining member, or the reason why it cannot join. `ours` is this member's version.
  *
- * Some views may be stale. The member is accepted if any view lists it, unless any view shows that it was removed or has started before.
+ * Some views may be stale, so one view that lists the member is enough to accept it. However, the member is rejected if any view shows that
+ * it was removed or has started before.
  */
 export function joiningIdentity(
   config: ServerConfig,
@@ -175,11 +181,13 @@ const hints: readonly (readonly [problem: RegExp, remedy: string])[] = [
   ],
   [
     /members cannot be in the same cluster$/,
-    "undo the 'member add' with 'etcdctl member remove', start a separate litecd cluster and copy the data: see docs/guides/moving.md",
+    "remove this member with 'etcdctl member remove', then start a separate litecd cluster and copy the data to it: " +
+      "see docs/guides/moving.md",
   ],
   [
     /^error validating peerURLs/,
-    "--initial-cluster must match the value that 'litectl member add' printed: see 'litectl member list'",
+    "--initial-cluster must match the value that 'litectl member add' printed; " +
+      "run 'litectl member list' to see the current members",
   ],
   [/^the cluster has no member at/, "add this member first: 'litectl member add NAME --peer-urls URL'"],
   [

@@ -65,7 +65,7 @@ function canSharePorts(): boolean {
 function warnIfAbove(flag: FlagName, value: number, usualMax: number): readonly ConfigWarning[] {
   if (value <= usualMax) return [];
   const fields = { flag: `--${flag}`, value: String(value), "recommended-max": String(usualMax) };
-  return [{ message: "this flag is above the recommended maximum", fields }];
+  return [{ message: "the value of this flag is above the recommended maximum", fields }];
 }
 
 function memberConfig(values: FlagValues, settings: Settings) {
@@ -165,7 +165,7 @@ function authConfig(values: FlagValues) {
   };
 }
 
-/** With only `--name`, the initial cluster is a single member with that name and the advertised peer URLs. */
+/** Returns the initial members. If `--name` is set but `--initial-cluster` is not, this member is the only one. */
 function initialCluster(values: FlagValues, settings: Settings): readonly InitialMember[] {
   if (!settings.isSet("initial-cluster") && values.name !== "default") {
     return [{ name: values.name, peerUrls: values["initial-advertise-peer-urls"] }];
@@ -173,7 +173,10 @@ function initialCluster(values: FlagValues, settings: Settings): readonly Initia
   return withErrorPrefix("--initial-cluster", 1, () => parseInitialCluster(values["initial-cluster"]));
 }
 
-/** Periodic retention is a duration, or a bare number of hours; revision retention is a number of revisions. */
+/**
+ * Parses the auto-compaction flags. In periodic mode, the retention is a duration or a number of hours. In revision mode, the retention is
+ * a number of revisions.
+ */
 function autoCompaction(values: FlagValues): AutoCompaction {
   const retention = values["auto-compaction-retention"];
   const count = /^\d+$/.test(retention) ? Number(retention) : undefined;
@@ -238,7 +241,7 @@ function checkUrls(values: FlagValues, settings: Settings): void {
   }
 }
 
-/** An empty host is not accepted. To listen on all interfaces, use 0.0.0.0 or [::]. */
+/** Whether a listen URL may use this host. An empty host is rejected: to listen on all interfaces, use 0.0.0.0 or [::]. */
 function isBindable(host: string): boolean {
   return host === "localhost" || /^\d{1,3}(\.\d{1,3}){3}$/.test(host) || host.includes(":");
 }
@@ -315,7 +318,7 @@ function logConfig(values: FlagValues): LogConfig {
   };
 }
 
-/** Output names that mean stderr. systemd forwards a service's stderr to the journal. */
+/** Values of `--log-outputs` that mean stderr. "systemd/journal" is included because systemd forwards stderr to the journal. */
 const standardError: ReadonlySet<string> = new Set(["default", "stderr", "systemd/journal"]);
 
 function logOutput(word: string): LogOutput {
@@ -323,7 +326,7 @@ function logOutput(word: string): LogOutput {
   return word === "stdout" ? { kind: "stdout" } : { kind: "file", path: word };
 }
 
-/** The default of `maxsize`, in MiB. */
+/** Default maximum size of a log file (`maxsize`), in MiB. */
 const rotationSizeDefault = 100;
 
 function rotation(json: string, outputs: readonly LogOutput[]): LogRotation {

@@ -23,7 +23,7 @@ export function readConfigFile(content: string, settings: Settings): readonly Co
   ];
 }
 
-/** `prefix` is the path of the section, with a trailing dot. */
+/** Applies the keys of one section and returns warnings. `prefix` is the section's path with a trailing dot, or empty at the top level. */
 function readMapping(keys: Mapping, prefix: string, settings: Settings): readonly ConfigWarning[] {
   return Object.entries(keys).flatMap(([key, value]) => {
     const path = prefix + key;
@@ -71,15 +71,15 @@ function setValue({ path, target, value }: Assignment, settings: Settings): void
 }
 
 /**
- * Returns a warning for an unquoted number that litecd 0.1.0 converted to a string with different text. A member or cluster created by that
- * version still has the converted name, so the warning shows the value to use.
+ * Returns a warning if litecd 0.1.0 would have changed the text of this unquoted number, for example from 1e3 to "1000". A member or
+ * cluster created by that version still uses the changed text, so the warning shows the value to set.
  */
 function legacyNameWarning(path: string, value: unknown): readonly ConfigWarning[] {
   const legacyValue = legacyStringValue(value);
   if (legacyValue === undefined) return [];
   const message =
     "litecd 0.1.0 read this unquoted number as a different string; " +
-    "if that version created this member, use the value in the 'keeps' field";
+    "if that version created this member, copy the setting from this warning's 'keeps' field into the config file";
   return [{ message, fields: { written: `${path}: ${formatAsWritten(value)}`, keeps: `${path}: ${legacyValue}` } }];
 }
 
@@ -89,7 +89,10 @@ interface Parsed {
   readonly repeated: readonly string[];
 }
 
-/** The line breaks of YAML 1.1. The yaml package recognizes only LF and CRLF, and would read the others as part of a comment or value. */
+/**
+ * Matches the YAML 1.1 line breaks other than LF, which are replaced by LF before parsing. The yaml package recognizes only LF and CRLF,
+ * and would read the others as part of a comment or value.
+ */
 const lineBreaks = /\r\n?|[\u0085\u2028\u2029]/g;
 
 function parseDocument(content: string): Parsed {
@@ -97,9 +100,9 @@ function parseDocument(content: string): Parsed {
   const yaml = createRequire(import.meta.url)("yaml") as typeof import("yaml");
   try {
     const document = yaml.parseDocument(content.replace(lineBreaks, "\n"), {
-      // By default, the yaml package writes warnings to stderr, and they quote lines of the config file.
+      // Suppress the yaml package's warnings. By default it writes them to stderr, including lines from the config file.
       logLevel: "error",
-      // etcd's parser reads yes and no as booleans, but does not support dates or base-60 numbers.
+      // Match etcd's parser, which reads yes and no as booleans (YAML 1.1), but does not support dates or base-60 numbers.
       version: "1.1",
       customTags: (tags) => tags.filter((tag) => typeof tag === "string" || !isUnsupportedTag(tag)),
     });
@@ -116,7 +119,7 @@ function parseDocument(content: string): Parsed {
   }
 }
 
-/** Preserves the source text of numbers and booleans. A key is replaced by its source text. */
+/** Preserves the source text of a number or boolean. A value is wrapped in `Unquoted`, and a mapping key becomes its source text. */
 function preserveSourceText(position: unknown, node: Scalar): void {
   const { value, source } = node;
   if (source === undefined || (typeof value !== "number" && typeof value !== "boolean")) return;

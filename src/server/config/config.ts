@@ -24,7 +24,7 @@ export type AutoCompaction =
       readonly retentionRevisions: number;
     };
 
-/** A log destination. The flag value "default" means stderr, as in etcd outside systemd. */
+/** A log destination. In `--log-outputs`, "default" means stderr, as it does for an etcd that is not run by systemd. */
 export type LogOutput =
   | { readonly kind: "stderr" }
   | { readonly kind: "stdout" }
@@ -82,7 +82,7 @@ export interface DiscoveryService {
     | undefined;
 }
 
-/** Auth token type and options. Whether the keys suit the signing method is checked when the files are read. */
+/** Auth token type and options. The keys are checked against the signing method later, when the key files are read. */
 export type AuthTokenConfig =
   | { readonly kind: "simple" }
   | {
@@ -146,7 +146,10 @@ export interface ServerConfig {
   readonly preVote: boolean;
   /** Whether to start the first election as soon as a quorum is reachable, without waiting for the election timeout. Default: true. */
   readonly initialElectionTickAdvance: boolean;
-  /** Whether to periodically write the remaining TTL of long leases to the Raft log. Default: false. */
+  /**
+   * Whether to periodically write the remaining TTL of long leases to the Raft log, so that a new leader does not reset the TTL. Default:
+   * false.
+   */
   readonly leaseCheckpoint: boolean;
 
   /** URLs to listen on for peer traffic. Default: `http://localhost:2380`. */
@@ -170,7 +173,7 @@ export interface ServerConfig {
   readonly discovery: Discovery;
   /** "new" bootstraps a cluster and "existing" joins one. Applies only to an empty data directory. */
   readonly initialClusterState: "new" | "existing";
-  /** Token that gives clusters with the same peer URLs different ids. Default: "etcd-cluster". */
+  /** Token from which the cluster and member ids are derived. Distinguishes clusters with the same peer URLs. Default: "etcd-cluster". */
   readonly initialClusterToken: string;
   /** Whether to reject membership changes that could cause quorum loss. Default: true. */
   readonly strictReconfigCheck: boolean;
@@ -265,7 +268,7 @@ export interface TracingConfig {
   readonly serviceName: string;
   /** Instance id in traces; empty for none. */
   readonly instanceId: string;
-  /** Traces sampled per million calls. A call that belongs to a client's trace follows the client's sampling decision. */
+  /** Number of calls to trace per million. If a call is part of a client's trace, the client's sampling decision applies instead. */
   readonly samplingPerMillion: number;
 }
 

@@ -1,7 +1,7 @@
 /**
- * Warns about cluster flags that contradict a member's data directory. These flags apply only when the directory is empty. An operator who
- * changes them later would not notice that the change is ignored. A flag that is merely outdated after a membership change causes no
- * warning.
+ * Warns about cluster flags that contradict a member's data directory. These flags apply only when the directory is empty. Without a
+ * warning, an operator who changes them later would not notice that the change is ignored. There is no warning for a flag that is merely
+ * outdated after a membership change.
  */
 import { computeClusterId, computeMemberId } from "./bootstrap-checks.js";
 import type { ConfigWarning, InitialMember, ServerConfig } from "./config.js";
@@ -18,11 +18,11 @@ interface KnownMember {
 export interface StoredCluster {
   readonly clusterId: bigint;
   readonly memberId: bigint;
-  /** Empty for a member that joined and has not received the state yet. */
+  /** The current members. Empty if this member has joined but has not received the cluster's state yet. */
   readonly members: readonly KnownMember[];
   /** Members added or updated by entries in the Raft log, which may not have been applied yet. */
   readonly logged: readonly KnownMember[];
-  /** The initial members; empty for a member that joined or was restored. */
+  /** The members that bootstrapped the cluster. Empty if this member joined later or was restored from a snapshot. */
   readonly initialMembers: readonly KnownMember[];
   readonly removedCount: number;
 }
@@ -36,14 +36,14 @@ const startOver =
   "to form or join another cluster, stop this member, save its data if it is needed, and start with an empty --data-dir";
 
 function initialCluster(config: ServerConfig, stored: StoredCluster): ConfigWarning | undefined {
-  // A single-member list is the default, and is normal in a cluster that has grown from one member.
+  // Do not warn if the flag lists only one member. That is the default, and is normal in a cluster that has grown from one member.
   if (config.initialCluster.length < 2) return undefined;
   if (computeClusterId(config.initialCluster, config.initialClusterToken) === stored.clusterId) return undefined;
   const known = [...stored.members, ...stored.logged, ...stored.initialMembers];
   const unknown = config.initialCluster.filter((named) => {
     return named.name !== config.name && !known.some((member) => isSameMember(named, member));
   });
-  // An unknown entry may be a removed member, of which only the id is stored. Allow one unknown entry for each removed member.
+  // Only the ids of removed members are stored, so their entries in the flag look unknown. Allow one unknown entry per removed member.
   if (unknown.length <= stored.removedCount) return undefined;
   return {
     message: "--initial-cluster is ignored: the data directory belongs to a cluster with different members",
@@ -70,7 +70,7 @@ function peerUrls(config: ServerConfig, { memberId, members, logged }: StoredClu
     fields: {
       "peer-urls-in-flag": given,
       "peer-urls-in-data": formatUrls(own.peerUrls),
-      hint: `to move this member, run 'litectl member update ${memberId.toString(16)} --peer-urls ${given}'`,
+      hint: `to change this member's peer URLs, run 'litectl member update ${memberId.toString(16)} --peer-urls ${given}'`,
     },
   };
 }

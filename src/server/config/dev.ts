@@ -6,7 +6,7 @@ import { ConfigError, type Settings } from "./settings.js";
 export interface DevConfig {
   /** Number of members. */
   readonly memberCount: number;
-  /** First of the consecutive ports: a client port and a peer port for each member. 0 picks free ports. */
+  /** The first port to use. Each member takes two consecutive ports: one for clients and one for peers. 0 picks free ports. */
   readonly portBase: number;
   /** Directory for persistent data. If undefined, the data is deleted on exit. */
   readonly dataDir: string | undefined;
@@ -14,7 +14,7 @@ export interface DevConfig {
   readonly memberFlags: readonly string[];
 }
 
-/** Flags that conflict with `--dev`, which sets them itself. */
+/** Flags that cannot be used with `--dev`, because `--dev` chooses the members' names, addresses and directories itself. */
 const decidedByDev: readonly FlagName[] = [
   "name",
   "wal-dir",
@@ -48,7 +48,10 @@ const tlsFlags = [
 
 const ownFlags: readonly string[] = ["dev", "dev-port", "data-dir"] satisfies readonly FlagName[];
 
-/** Returns undefined without `--dev`. Throws ConfigError if another flag conflicts with `--dev` or enables TLS. */
+/**
+ * Builds the `--dev` config, or returns undefined if `--dev` is not set. Throws ConfigError if another flag conflicts with `--dev` or
+ * enables TLS.
+ */
 export function devConfig(settings: Settings): DevConfig | undefined {
   const values = settings.values();
   if (values.dev === undefined) {
@@ -60,7 +63,9 @@ export function devConfig(settings: Settings): DevConfig | undefined {
     throw new ConfigError(`--${decided} cannot be used with --dev, which chooses names and addresses itself`);
   const wanted = tlsFlags.find((flag) => settings.isSet(flag) && values[flag] !== false && values[flag] !== "");
   if (wanted !== undefined)
-    throw new ConfigError(`--${wanted} cannot be used with --dev, which uses plaintext on loopback only`);
+    throw new ConfigError(
+      `--${wanted} cannot be used with --dev: a development cluster does not use TLS, and listens only on loopback`,
+    );
   const passedOn = settings.commandArguments().filter(({ name }) => !ownFlags.includes(name));
   return {
     memberCount: values.dev,
@@ -68,7 +73,7 @@ export function devConfig(settings: Settings): DevConfig | undefined {
     dataDir: settings.isSet("data-dir") && values["data-dir"] !== "" ? values["data-dir"] : undefined,
     memberFlags: [
       ...(settings.isSet("log-level") ? [] : ["--log-level=error"]),
-      // Data that is deleted on exit does not need to survive a power failure.
+      // Skip fsync by default if the data is deleted on exit, since such data does not need to survive a power failure.
       ...(settings.isSet("unsafe-no-fsync") || settings.isSet("data-dir") ? [] : ["--unsafe-no-fsync"]),
       ...passedOn.map(({ name, value }) => `--${name}=${value}`),
     ],

@@ -1,4 +1,4 @@
-/** Parses `--feature-gates`, and lists the known gates and which of them have an effect. */
+/** Parses `--feature-gates`. Also lists the known gates, and records which of them have an effect in litecd. */
 import type { Feature } from "./config.js";
 import { BadValue, type Flag } from "./flag-types.js";
 
@@ -19,8 +19,8 @@ const gates: ReadonlyMap<string, string | undefined> = new Map([
 ]);
 
 /**
- * Gates that have an effect. LeaseCheckpointPersist is listed because litecd always does what the gate requests: it stores lease
- * checkpoints on disk.
+ * Gates that have an effect. LeaseCheckpointPersist is included because litecd always stores lease checkpoints on disk, which is what that
+ * gate requests.
  */
 const effective: ReadonlySet<string> = new Set([
   "CompactHashCheck",
@@ -33,7 +33,7 @@ const effective: ReadonlySet<string> = new Set([
 /** Gates that are BETA in etcd. All others are ALPHA. */
 const beta: ReadonlySet<string> = new Set(["FastLeaseKeepAlive", "NonBlockingDefrag", "TxnModeWriteWithSharedBuffer"]);
 
-/** Names that set all gates of a stage. A gate that is set by its own name takes precedence. */
+/** Group names, each of which sets all gates of one stage. A gate that is also set individually overrides its group. */
 const groups: ReadonlyMap<string, Feature["stage"]> = new Map([
   ["AllAlpha", "ALPHA"],
   ["AllBeta", "BETA"],
@@ -52,7 +52,7 @@ export function listFeatures(given: FeatureGates): readonly Feature[] {
   }));
 }
 
-/** Returns the given gates that have no effect. */
+/** Returns the gates that are set but have no effect. */
 export function gatesWithoutEffect(given: FeatureGates): readonly string[] {
   return [...given.keys()].filter((gate) => !effective.has(gate));
 }

@@ -8,15 +8,18 @@ export interface Flag<Value> {
   /** The value's type as shown in the help; undefined for boolean flags, which take no argument. */
   readonly argument: string | undefined;
   /**
-   * The value used when the flag is given without an argument. For such a flag, the next word on the command line is its argument only if
-   * the word is a number.
+   * The value to use if the flag is given without an argument. If `bareText` is set, the flag's argument is optional: the next command-line
+   * word is taken as the argument only if it is a number.
    */
   readonly bareText?: string;
   /** The default value, in command-line syntax. */
   readonly defaultText: string;
   readonly effect: Effect;
   readonly meaning: string;
-  /** Exit code for an invalid value on the command line: 2 by default, or 1 if etcd validates the value after parsing all flags. */
+  /**
+   * Exit code for an invalid value on the command line. The default is 2. Set to 1 for flags that etcd validates only after parsing all
+   * flags, since etcd then exits with 1.
+   */
   readonly badValueExit?: 1;
   /** Parses a string. Throws {@link BadValue}. */
   parse(text: string): Value;
@@ -115,7 +118,7 @@ function describeInteger({ min, max, unit }: IntegerConstraints, written: string
   return max === Number.MAX_SAFE_INTEGER ? `an integer of at least ${min}` : `an integer from ${min} to ${max}`;
 }
 
-/** A bounded integer flag that is undefined if absent, and 1 if given without a value. */
+/** An integer flag with an optional argument. Its value is undefined if the flag is absent, and 1 if the flag has no argument. */
 export function optionalCount(meaning: string, bounds: Required<Omit<Bounds, "unit">>): Flag<number | undefined> {
   const count = integer(1, "now", meaning, bounds);
   const parse = (word: string): number | undefined => (word === "" ? undefined : count.parse(word));
@@ -229,7 +232,10 @@ function durationMs(given: string): number | undefined {
   return sign === "-" ? -totalMs : totalMs;
 }
 
-/** Returns a hint such as "5m is 300", or undefined if the string has no valid unit suffix or is not an integer number of `unit`. */
+/**
+ * Converts a value with a unit suffix to `unit`, and returns a hint such as "5m is 300". Returns undefined if the suffix is invalid or the
+ * result is not an integer.
+ */
 function unitHint(given: string, unit: Unit): string | undefined {
   if (unit === "bytes" || unit === "MiB") return sizeHint(given, unit === "bytes" ? 1 : 1024 ** 2);
   const ms = durationMs(given.trim());
@@ -309,7 +315,9 @@ export class Unquoted {
     this.written = written;
   }
 
-  /** Whether converting the value to a string gives the source text: true for 5, false for 1e3, 0123, 1_000 and yes. */
+  /**
+   * Whether the value is a number that converts back to exactly its source text: true for `5`, false for `1e3`, `0123`, `1_000` and `yes`.
+   */
   isPlain(): boolean {
     return typeof this.value === "number" && String(this.value) === this.written;
   }
@@ -331,8 +339,8 @@ function yamlValue(value: unknown): unknown {
 }
 
 /**
- * Joins config file values with commas and parses the result. Throws the errors of `parse`, {@link BadValue} for a value that is not a
- * scalar, and {@link NeedsQuotes} if YAML's value differs from the source text.
+ * Joins config file values with commas and passes the result to `parse`, which may throw. Throws {@link BadValue} if a value is not a
+ * scalar. Throws {@link NeedsQuotes} if YAML changes the text of an unquoted value, as with `1e3` or `yes`.
  */
 export function parseWritten<Value>(words: readonly unknown[], parse: (text: string) => Value): Value {
   // Parse first, so that an invalid value is reported as invalid and not as missing quotes.
@@ -358,7 +366,9 @@ export function formatQuoted(value: unknown): string {
   return formatValue(value, ({ written }) => JSON.stringify(written));
 }
 
-/** Returns the string that litecd 0.1.0 converted this value to, in quotes, or undefined if 0.1.0 also rejected the value. */
+/**
+ * Returns the quoted string that litecd 0.1.0 would have used for this value. Returns undefined for booleans, which 0.1.0 also rejected.
+ */
 export function legacyStringValue(value: unknown): string | undefined {
   const words = Array.isArray(value) ? value : [value];
   if (words.some((word) => typeof yamlValue(word) === "boolean")) return undefined;

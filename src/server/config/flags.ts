@@ -59,7 +59,7 @@ const member = {
   "max-request-bytes": integer(
     1_572_864,
     "now",
-    "Maximum request size in bytes. A value above 63 MiB must be the same on all members.",
+    "Maximum request size in bytes. If set above 63 MiB, it must be the same on all members.",
     { unit: "bytes" },
   ),
   "max-concurrent-streams": integer(
@@ -125,7 +125,8 @@ const clustering = {
   "auto-compaction-retention": text(
     "0",
     "now",
-    "History to retain: a duration or a number of hours in periodic mode, a count in revision mode; 0 disables compaction.",
+    "History to retain: a duration or a number of hours (periodic mode), or a number of revisions (revision mode). " +
+      "0 disables auto-compaction.",
   ),
   "auto-compaction-mode": lateChoice(
     ["periodic", "revision"],
@@ -147,7 +148,11 @@ const security = {
   "client-crl-file": text("", "now", "Certificate revocation list (CRL) file for client certificates."),
   "client-cert-allowed-cn": list("", "now", "Common names allowed in client certificates (litecd extension)."),
   "client-cert-allowed-hostname": list("", "now", "Host names allowed in client certificates."),
-  "trusted-ca-file": text("", "now", "CA file used to verify client certificates. If set, clients must present one."),
+  "trusted-ca-file": text(
+    "",
+    "now",
+    "CA file used to verify client certificates. If set, clients must present a certificate.",
+  ),
   "auto-tls": toggle(false, "now", "Generate a self-signed certificate for the client URLs."),
   "peer-cert-file": text("", "now", "TLS certificate file for peer connections."),
   "peer-key-file": text("", "now", "Private key file for --peer-cert-file."),
@@ -158,7 +163,11 @@ const security = {
     "Client certificate file for outgoing peer connections, instead of --peer-cert-file.",
   ),
   "peer-client-key-file": text("", "now", "Private key file for --peer-client-cert-file."),
-  "peer-trusted-ca-file": text("", "now", "CA file used to verify peer certificates. If set, peers must present one."),
+  "peer-trusted-ca-file": text(
+    "",
+    "now",
+    "CA file used to verify peer certificates. If set, peers must present a certificate.",
+  ),
   "peer-auto-tls": toggle(false, "now", "Generate a self-signed certificate for peer connections."),
   "peer-crl-file": text("", "now", "Certificate revocation list (CRL) file for peer certificates."),
   "peer-cert-allowed-cn": list("", "now", "Common names allowed in peer certificates."),
@@ -207,7 +216,7 @@ const monitoring = {
   "distributed-tracing-sampling-rate": integer(
     0,
     "now",
-    "Traces sampled per million calls. A call in a client's trace follows the client's sampling decision.",
+    "Number of calls to trace per million. If a call is part of a client's trace, the client decides instead.",
     { max: 1_000_000 },
   ),
 } as const;
@@ -230,8 +239,8 @@ const logging = {
   "log-rotation-config-json": text(
     '{"maxsize": 100, "maxage": 0, "maxbackups": 0, "localtime": false, "compress": false}',
     "now",
-    "Log rotation settings: maxsize in MiB, maxage in days (0 means no limit), maxbackups in files (0 means no limit), " +
-      "localtime to use local time in file names, and compress to use gzip.",
+    'Log rotation settings: "maxsize" (MiB per file), "maxage" (days to keep files), "maxbackups" (files to keep), ' +
+      '"localtime" (local time in file names) and "compress" (gzip). For "maxage" and "maxbackups", 0 means no limit.',
   ),
 } as const;
 
@@ -259,7 +268,7 @@ const maintenance = {
   "bootstrap-defrag-threshold-megabytes": integer(
     0,
     "now",
-    "Defragment after startup if it would free at least this many MiB; 0 disables it.",
+    "Defragment after startup if that would free at least this many MiB; 0 means never.",
     {
       unit: "MiB",
     },
@@ -273,7 +282,8 @@ const unsafe = {
   "force-new-cluster": toggle(
     false,
     "now",
-    "Keep the data and remove all other members. Applies once, and is refused while the other members have a quorum.",
+    "Remove all other members from the cluster and keep the data. Ignored if also set at the previous start. " +
+      "Refused while the other members have a quorum.",
   ),
   "unsafe-no-fsync": toggle(false, "now", "Disable fsync. A power failure can then lose acknowledged writes."),
 } as const;
@@ -289,7 +299,11 @@ const development = {
 } as const;
 
 const general = {
-  "config-file": text("", "now", "Read all settings from this YAML or JSON file, ignoring other flags and variables."),
+  "config-file": text(
+    "",
+    "now",
+    "Read all settings from this YAML or JSON file, and ignore other flags and environment variables.",
+  ),
 } as const;
 
 /** The flags, grouped by their heading in `--help`. */
@@ -350,7 +364,7 @@ const formerlyExperimental: readonly FlagName[] = [
   "watch-progress-notify-interval",
 ];
 
-/** Returns the flag for an `experimental-` name of etcd 3.5, if any. */
+/** Returns the flag that corresponds to an etcd 3.5 name with the `experimental-` prefix, if any. */
 export function findFlagByExperimentalName(name: string): FlagName | undefined {
   return formerlyExperimental.find((flag) => name === `experimental-${flag}`);
 }

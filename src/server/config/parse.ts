@@ -170,7 +170,7 @@ interface Argument {
   readonly text: string | undefined;
 }
 
-/** Sets one flag. If the flag was given without `=value`, its value may be taken from `rest`, the remaining arguments. */
+/** Sets one flag. If the flag was given without `=value` and takes a value, consumes that value from `rest` (the remaining arguments). */
 function setArgument({ name, text }: Argument, rest: string[], settings: Settings): void {
   const target = findTarget(name);
   if (target === undefined) throw unknownFlag(name);
@@ -278,8 +278,8 @@ function flagsWithoutEffect(settings: Settings): readonly ConfigWarning[] {
 const wildcardUrl = /^(https?):\/\/0\.0\.0\.0:(\d+)$/;
 
 /**
- * Derives the advertised URLs that are not set, as etcd does. This applies to a member that listens on all interfaces. The default URL
- * would not work for such a member: other machines cannot reach `localhost`, and the default port may be wrong.
+ * Derives unset advertised URLs from this machine's address, as etcd does. This applies only to a member that listens on all interfaces.
+ * The default URLs would not work for such a member: other machines cannot reach `localhost`, and the default port may be wrong.
  */
 function withAdvertisedUrls(
   config: ServerConfig,

@@ -21,7 +21,7 @@ export class ConfigError extends Error {
   }
 }
 
-/** The setting that a flag name refers to: a flag, or the feature gate that replaces a boolean flag of etcd 3.5. */
+/** The setting that a flag name refers to. This is normally a flag, but some boolean flags of etcd 3.5 map to a feature gate. */
 export type Target =
   | { readonly kind: "flag"; readonly flag: FlagName; readonly spelling: string }
   | { readonly kind: "gate"; readonly gate: string; readonly spelling: string };
@@ -51,7 +51,8 @@ const gateSwitch = toggle(false, "later", "");
 /** The flags that were set. All other flags have their defaults. */
 export class Settings {
   /**
-   * Where the settings came from. With `listen-client-urls`, the command line must also set `advertise-client-urls`, but a file need not.
+   * Where the settings came from. Validation differs in one rule: as a flag, `listen-client-urls` requires `advertise-client-urls`, but in
+   * a file it does not.
    */
   readonly source: "flags" | "file";
   private readonly given = new Map<FlagName, unknown>();
@@ -115,7 +116,10 @@ export class Settings {
   }
 }
 
-/** Runs `work`, and converts a BadValue to a ConfigError that starts with `subject`: the flag, variable or key being parsed. */
+/**
+ * Runs `work`, and converts a BadValue to a ConfigError. The error message starts with `subject`, which names the flag, variable or key
+ * being parsed.
+ */
 export function withErrorPrefix<T>(subject: string, exitCode: 1 | 2, work: () => T): T {
   try {
     return work();

@@ -20,8 +20,8 @@ export function tlsConfig(values: FlagValues) {
 }
 
 function clientTlsConfig(values: FlagValues, protocol: TlsProtocol): TlsConfig {
-  // These flags are validated but unused. etcd's JSON gateway connects to the server with this certificate, but litecd's JSON gateway runs
-  // in-process.
+  // Validate these two flags, although litecd does not use them. etcd's JSON gateway needs them to connect to the server, whereas litecd's
+  // JSON gateway runs in-process.
   keyPairFiles(values, "client-cert-file", "client-key-file");
   return {
     side: "client",
@@ -144,7 +144,8 @@ function warningsForSide(tls: TlsConfig, urls: readonly string[]): readonly Conf
     ],
     [
       !tls.requireCertificate && isUsed && (tls.nameRule.kind !== "any" || tls.crlFile !== undefined),
-      "allowed certificate names or a revocation list are set, but client certificates are not required: every connection is accepted",
+      "every connection is accepted: allowed certificate names and revocation lists have no effect " +
+        "unless client certificates are required",
     ],
     [
       tls.requireCertificate && isUsed && tls.trustedCaFile === undefined,
@@ -160,7 +161,8 @@ function warningsForSide(tls: TlsConfig, urls: readonly string[]): readonly Conf
 
 const sharedCaWarning: ConfigWarning = {
   message:
-    "client certificates are also valid as peer certificates: both use the same CA, and --peer-cert-allowed-cn is not set",
+    "clients can authenticate as peers: client and peer certificates use the same CA, " +
+    "and --peer-cert-allowed-cn is not set",
   fields: { side: "peer" },
 };
 
@@ -169,7 +171,7 @@ function sharesCa({ clientTls, peerTls, listenPeerUrls }: ServerConfig): boolean
   return peerTls.trustedCaFile !== undefined && peerTls.trustedCaFile === clientTls.trustedCaFile;
 }
 
-/** Maps Go's cipher suite names, which `--cipher-suites` takes, to OpenSSL's. OpenSSL has dropped the last few as insecure. */
+/** Maps Go's cipher suite names (used in `--cipher-suites`) to OpenSSL's names. OpenSSL has dropped the 3DES and RC4 suites as insecure. */
 const opensslNames: Readonly<Record<string, string>> = {
   TLS_AES_128_GCM_SHA256: "TLS_AES_128_GCM_SHA256",
   TLS_AES_256_GCM_SHA384: "TLS_AES_256_GCM_SHA384",

@@ -58,7 +58,7 @@ async function fetchStatus({ clientUrl }: DevMember): Promise<Status | undefined
     const response = await fetch(`${clientUrl}/v3/maintenance/status`, { method: "POST", body: "{}", signal });
     return response.ok ? ((await response.json()) as Status) : undefined;
   } catch {
-    // The leader is only shown in the summary, so a failed request is harmless.
+    // Ignore the failure. The status is needed only to mark the leader in the summary.
     return undefined;
   }
 }
@@ -113,7 +113,7 @@ function describe({ directory, persistent, members }: DevLayout, { children, too
     ...lines,
     `export ETCDCTL_ENDPOINTS=${endpoints}`,
     `The data is in ${directory} and ${persistent ? "is kept on exit" : "is deleted on exit"}. Stop with Ctrl-C.`,
-    "With that variable set, run 'litectl console' to view the cluster in a browser.",
+    "After exporting ETCDCTL_ENDPOINTS, run 'litectl console' to view the cluster in a browser.",
     "",
   ].join("\n");
 }
@@ -162,7 +162,7 @@ interface DevChild {
   readonly pid: number | undefined;
   /** Resolves when the member is ready. Rejects with DevRefused if it exits first. */
   readonly ready: Promise<void>;
-  /** Resolves with a description of the exit code, signal or spawn error when the process exits. */
+  /** Resolves when the process exits, with a description of the exit code, signal or spawn error. */
   readonly exited: Promise<string>;
   signal(signal: "SIGTERM" | "SIGKILL"): void;
 }
@@ -182,7 +182,7 @@ function startChild({ name, program, flags, onLine }: DevChildOptions): DevChild
     // The member uses the IPC channel to report that it is ready and to detect that its parent has exited. stdin and stdout are unused.
     // They are pipes because "ignore" requires /dev/null.
     stdio: ["pipe", "pipe", "pipe", "ipc"],
-    // Only the parent should receive Ctrl-C, so that it can shut the members down gracefully.
+    // Detach the child so that only the parent receives Ctrl-C. The parent then shuts the members down gracefully.
     detached: true,
   });
   child.stdin?.end();

@@ -45,7 +45,8 @@ export async function createLayout(
   const saved = persistent ? readSavedPorts(directory) : undefined;
   if (persistent && saved === undefined && existsSync(join(directory, "member"))) {
     throw new DevRefused(
-      `${directory} is the data directory of a single member; start it without --dev, or use another directory`,
+      `${directory} is the data directory of a regular member, not of a --dev cluster; ` +
+        "run without --dev, or use another directory",
     );
   }
   if (saved !== undefined) assertSameCluster(saved, { memberCount, portBase, directory });
@@ -54,7 +55,9 @@ export async function createLayout(
   if (taken !== undefined) {
     if (!persistent) rmSync(directory, { recursive: true });
     const advice = saved === undefined ? "choose other ports with --dev-port" : "use another directory with --data-dir";
-    throw new DevRefused(`port ${taken} is in use, possibly by this same cluster: stop that program, or ${advice}`);
+    throw new DevRefused(
+      `port ${taken} is in use (this cluster may already be running): stop the program that uses the port, or ${advice}`,
+    );
   }
   if (persistent && saved === undefined)
     writeFileSync(join(directory, portsFile), `${JSON.stringify({ ports })}\n`, { mode: 0o600 });

@@ -28,7 +28,7 @@ const retryMaxMs = 30_000;
 export interface ServiceDependencies {
   readonly clock: Clock;
   readonly logger: Logger;
-  /** Aborts the wait for the service and for the other members. That wait has no timeout. */
+  /** Stops waiting for the discovery service and for the other members. Without this signal, discovery waits indefinitely. */
   readonly signal: AbortSignal;
 }
 
@@ -122,7 +122,7 @@ async function registerMember(registration: Registration, deps: RegistryDependen
   await client.put(ownKey, registration.member, { signal, retry: "idempotent" });
   logger.info("register member itself successfully", { memberKey: ownKey, memberInfo: registration.member });
   const registered = await waitForMembers(prefix, size, deps);
-  // Check again: several members may have competed for the last slot.
+  // Check again: other members may have registered concurrently and filled the cluster first.
   assertNotFull(registered, { ownKey, size });
   return registered.slice(0, size).map(({ value }) => value.trim());
 }
@@ -137,7 +137,7 @@ function parseClusterSize(found: KeyValue<string> | undefined, registry: string)
   throw new DiscoveryFailed(`discovery: size key is bad: ${JSON.stringify(found.value)} is not a positive integer`);
 }
 
-/** Throws unless this member is, or can still become, one of the first `size` members to register. Those members form the cluster. */
+/** Throws if the cluster is full. The first `size` members to register form the cluster, and this member must be one of them. */
 function assertNotFull(members: readonly KeyValue<string>[], { ownKey, size }: { ownKey: string; size: number }): void {
   const at = members.findIndex(({ key }) => key === ownKey);
   if ((at === -1 ? members.length : at) < size) return;
@@ -150,7 +150,7 @@ function assertNewName(members: readonly KeyValue<string>[], own: { ownKey: stri
   const taken = members.find(({ key, value }) => key !== own.ownKey && parseMemberName(value) === name);
   if (taken === undefined) return;
   const advice = "give each member a unique --name, or use a new token";
-  throw new DiscoveryFailed(`discovery: ${taken.value} has registered with the same name: ${advice}`);
+  throw new DiscoveryFailed(`discovery: ${taken.value} has registered with the same name as this member: ${advice}`);
 }
 
 function parseMemberName(member: string): string {

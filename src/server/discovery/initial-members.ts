@@ -52,9 +52,9 @@ function withInitialCluster(config: ServerConfig, initialCluster: readonly Initi
 }
 
 /**
- * Handles an initial cluster that lists this member under other URLs than the member advertises. If both resolve to the same addresses,
- * switches to the listed URLs, because the other initial members use those. Any other mismatch is reported later, when the initial cluster
- * is validated.
+ * Handles the case where this member's URLs in the initial cluster differ from its advertised URLs. If both lists resolve to the same
+ * addresses, uses the URLs from the initial cluster, as the other members do. Any other mismatch is reported later, when the initial
+ * cluster is validated.
  */
 async function withMatchingUrls(
   config: ServerConfig,
@@ -68,7 +68,7 @@ async function withMatchingUrls(
   return resolved[0] !== undefined && resolved[0] === resolved[1] ? withInitialCluster(config, initialCluster) : config;
 }
 
-/** Returns a string that is equal for URL lists that resolve to the same addresses, or undefined if a host does not resolve. */
+/** Resolves the URLs and joins them in sorted order, so that two lists can be compared. Returns undefined if a host does not resolve. */
 async function resolvedUrls(urls: readonly string[], names: NameService): Promise<string | undefined> {
   try {
     const resolved = await Promise.all(urls.map((url) => resolvedUrl(url, names)));
@@ -105,8 +105,8 @@ interface Found {
 }
 
 /**
- * Finds the initial members in the SRV records of `_etcd-server-ssl._tcp` and `_etcd-server._tcp`. This member is recognized by its
- * address. Rejects with {@link DiscoveryFailed} if there are no records or none matches this member.
+ * Finds the initial members in the SRV records of `_etcd-server-ssl._tcp` and `_etcd-server._tcp`. This member's own record is identified
+ * by its resolved address and port. Rejects with {@link DiscoveryFailed} if no record matches this member.
  */
 async function discoverByDns(
   query: SrvQuery,
@@ -134,7 +134,7 @@ async function discoverByDns(
     logger.info("got bootstrap from DNS for etcd-server", { node: `${name}=${peerUrls.join(",")}` });
   }
   if (found.some(({ isSelf }) => isSelf)) return members;
-  const where = `no record of ${query.domain} resolves to ${query.peerUrls.join(",")} (--initial-advertise-peer-urls)`;
+  const where = `no SRV record in ${query.domain} resolves to ${query.peerUrls.join(",")} (--initial-advertise-peer-urls)`;
   throw new DiscoveryFailed(`cannot find local etcd member ${JSON.stringify(query.name)} in SRV records: ${where}`);
 }
 

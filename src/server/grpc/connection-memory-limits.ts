@@ -1,7 +1,7 @@
 /**
- * Per-connection memory limits for partial messages, queued requests and unread responses. Without these limits, a client could exhaust
- * memory before authenticating. A request that exceeds the byte limit fails. New requests wait while too many responses are unread or too
- * many handlers are running.
+ * Per-connection memory limits for partially received messages, queued requests and responses that the client has not read. Without these
+ * limits, a client could exhaust memory before authenticating. A request fails if too many request bytes are buffered. New requests wait
+ * while too many response bytes are unsent or too many handlers are running.
  */
 import { Code, WireError } from "../../../proto/status.js";
 
@@ -16,8 +16,8 @@ export interface LoadLimits {
 export const defaultLoadLimits: LoadLimits = { unfinishedBytesMax: 256 << 20, unsentBytesMax: 128 << 20 };
 
 /**
- * Maximum concurrent handlers per connection. The handler of a cancelled call counts until it finishes. Otherwise a client could bypass the
- * limit on concurrent calls by cancelling them.
+ * Maximum number of concurrent handlers per connection. The handler of a cancelled call still counts until it finishes. Otherwise a client
+ * could start unlimited handlers by cancelling each call.
  */
 const handlersMax = 10_000;
 
@@ -97,7 +97,7 @@ export class ConnectionLoad {
     if (!this.full) this.waiting.shift()?.();
   }
 
-  /** Releases all waiters when the connection closes. */
+  /** Call when the connection closes. Drops the calls that wait for a handler slot, and resumes all queued requests. */
   close(): void {
     this.isClosed = true;
     this.calls.clear();

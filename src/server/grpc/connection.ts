@@ -50,17 +50,17 @@ export interface ConnectionEvents {
 const streamWindowBytes = 1 << 20;
 const connectionWindowBytes = 4 << 20;
 /**
- * Maximum decompressed size of a request's headers. Compressed headers can be a thousand times smaller, so their size is not a useful
- * limit.
+ * Maximum size of a request's headers after decompression. Limiting the compressed size would not be enough, because headers can expand a
+ * thousandfold.
  */
 const headerListBytesMax = 64 * 1024;
 /**
- * Cap on concurrent streams per connection, however high `--max-concurrent-streams` is. No real client opens this many streams, which use
- * about 60 MB.
+ * Hard limit on concurrent streams per connection, even if `--max-concurrent-streams` is higher. This many streams use about 60 MB, and no
+ * real client needs more.
  */
 const streamsMax = 10_000;
 
-/** Base class for a source of calls. Holds the state that its calls share. */
+/** Base class of `Connection` and `VirtualConnection`. Holds the state that the calls of one connection share. */
 class CallSource implements CallHost {
   readonly clock: Clock;
   readonly logger: Logger;
@@ -146,7 +146,8 @@ export class Connection extends CallSource {
 
   private handleRequest(stream: Stream, head: ParsedHeaders): void {
     if (!this.load.busy) return this.events.onRequest(this, stream, head);
-    // Queue the call instead of failing it. The overload may come from another user of this connection who cancelled thousands of calls.
+    // Queue the call instead of failing it. The connection may be shared, and another caller may have caused the overload by cancelling
+    // thousands of calls.
     const cancelWait = this.load.whenFree(() => {
       stream.resume();
       this.events.onRequest(this, stream, head);
@@ -199,8 +200,8 @@ export class Connection extends CallSource {
   }
 
   /**
-   * Closes the connection if the ping times out and no data was transferred meanwhile. On a slow link, the ping can be queued behind other
-   * data.
+   * Closes the connection if the ping times out and no data was transferred meanwhile. If data was transferred, waits again, because on a
+   * slow link the ping can be queued behind that data.
    */
   private awaitPingAck(movedBytes: number, mark: string | undefined): void {
     const { timeoutMs } = this.options.keepalive;
@@ -218,7 +219,7 @@ export class Connection extends CallSource {
   }
 }
 
-/** Represents a connection that does not use gRPC (the JSON gateway). Its calls share memory limits and a remote address. */
+/** A client connection to the JSON gateway, which does not use gRPC. Its calls share memory limits and a remote address. */
 export class VirtualConnection extends CallSource {
   private readonly inUse: Set<VirtualConnection>;
 
@@ -250,7 +251,7 @@ export class VirtualConnection extends CallSource {
   }
 }
 
-/** Number of too-frequent pings that are tolerated. */
+/** Number of times that a client may ping too early. One more early ping closes the connection. */
 const strikesMax = 2;
 /** Minimum interval between client pings while no call is active. */
 const idleMinTimeMs = 2 * 3_600_000;

@@ -10,8 +10,7 @@ import type { DuplexMethod, Method, ServerStreamMethod, UnaryMethod } from "./ty
 export type Admit = (call: Call, request: unknown) => void;
 
 /**
- * Starts serving a call. As in etcd, the `admit` check runs after the request is read for a unary call, and immediately for a streaming
- * call.
+ * Starts serving a call. As in etcd, a streaming call is checked with `admit` immediately, and a unary call only after its request is read.
  */
 export function serve(method: Method, call: Call, admit: Admit): void {
   switch (method.kind) {
@@ -31,7 +30,7 @@ export function serve(method: Method, call: Call, admit: Admit): void {
 }
 
 function admitStream(call: Call, admit: Admit): void {
-  if (call.finished) return; // its deadline had already passed
+  if (call.finished) return; // the call's deadline has already passed
   try {
     admit(call, undefined);
   } catch (error) {

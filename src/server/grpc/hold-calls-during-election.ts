@@ -1,9 +1,10 @@
 /**
  * Delays calls that require a leader (`hasleader: true`) during an election, instead of failing them.
  *
- * A "no leader" error permanently ends the watches of etcd's Go client. This happens even if the error is the response to the Authenticate
- * call that precedes a watch. etcd avoids the error because its followers report a dead leader until the election timeout. A litecd
- * follower stops reporting a dead leader immediately, so clients that reconnect must wait for the new leader.
+ * A "no leader" error permanently ends the watches of etcd's Go client. This happens even if the error comes from the Authenticate call
+ * that precedes a watch. etcd avoids the error because its followers keep reporting the old leader until the election timeout. A litecd
+ * follower reports "no leader" as soon as it detects that the leader is down. Without the delay, clients that reconnect during the election
+ * would lose their watches.
  */
 import { parseMetadata, parseTimeoutMs } from "../../grpc/frames.js";
 import type { Clock } from "../runtime/clock.js";
@@ -23,7 +24,7 @@ interface HeldCall {
 
 const pollMs = 5;
 
-/** No-op callbacks for a paused stream, which only reports its close event. */
+/** No-op callbacks for a paused stream. Only the close event of such a stream needs handling. */
 export const pausedListener = { onData: () => undefined, onEnd: () => undefined, onDrain: () => undefined };
 
 /**
@@ -45,9 +46,9 @@ export class ElectionHold {
   }
 
   /**
-   * Calls `begin` when the election ends, unless the client disconnects first. A call waits for at most one election timeout, and at most
-   * half of its own timeout. It is better to fail with "no leader", which proves that a write was not applied, than to let the deadline
-   * expire.
+   * Calls `begin` when the election ends, unless the client disconnects first. The wait is limited to one election timeout, and to half of
+   * the call's own timeout. After that, `begin` runs anyway and the call can fail with "no leader". That error proves that a write was not
+   * applied, whereas an expired deadline does not.
    */
   hold({ stream, headers }: IncomingStream, begin: () => void): void {
     const { clock, electionTimeoutMs } = this.options;
