@@ -1,19 +1,19 @@
 /**
  * Adds millisecond precision to revision timestamps. The `moment` table stores whole seconds, and the `moment_ms` table stores the
- * milliseconds. Both come from time marks, the log entries in which the leader records its clock.
+ * milliseconds. Both tables are filled from time marks, the log entries in which the leader records its clock.
  *
- * Some litecd releases have the same `memberVersion` as this one but do not support milliseconds. They share logs and state files with this
- * version. For that reason, `moment_ms` is not covered by the schema version and is not part of any hash. The table is created when its
- * first row is inserted.
+ * Some older litecd releases have the same `memberVersion` as this release but do not support milliseconds. State files and hashes must
+ * stay compatible with those releases, so `moment_ms` is excluded from the schema version and from every hash. The table is created when
+ * its first row is inserted.
  *
- * An older release leaves `moment_ms` untouched. `time_ms_until` in `meta` records the revision up to which the table is complete.
- * Revisions that the table does not cover have timestamps in whole seconds.
+ * An older release applies entries without updating `moment_ms`, so the table can fall behind. The `time_ms_until` value in the `meta`
+ * table is the revision up to which `moment_ms` is complete. Revisions that `moment_ms` does not cover have timestamps in whole seconds.
  */
 import { RowCheck, rowChecksum } from "../sqlite/checksum.js";
 import type { Database, Statement } from "../sqlite/database.js";
 import type { StateSource, StateStore } from "./state-file-connection.js";
 
-/** The period in which the commands after a time mark were proposed: [startMs, startMs + spanMs), according to the leader's clock. */
+/** The period in which the commands that follow a time mark were proposed. It covers [startMs, startMs + spanMs) on the leader's clock. */
 export interface TimeSpan {
   /** Start of the period, in Unix ms. */
   readonly startMs: number;
@@ -174,10 +174,10 @@ export interface RevisionRun {
   readonly span: TimeSpan | undefined;
 }
 
-/** Maximum number of rows that one lookup reads. One second has far fewer time marks than this. */
+/** Maximum number of rows that one lookup reads. A lookup covers one second, which has far fewer time marks than this limit. */
 const runsMax = 1000;
 
-/** Splits the revisions from `first` to `last` by their spans. */
+/** Splits the revisions from `first` to `last` into runs of revisions that have the same span. */
 export function revisionRuns(
   { tables: { meta, spans } }: StateSource,
   { first, last }: Omit<RevisionRun, "span">,

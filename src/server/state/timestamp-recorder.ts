@@ -1,14 +1,15 @@
 /**
  * Records revision timestamps. The leader writes its clock reading to the log in an entry called a time mark, and the following revisions
  * get that time. All members therefore record the same timestamps, and only the leader's clock matters. Earlier litecd releases apply the
- * same marks, so the effect of a mark on the `moment` table must never change. Milliseconds are stored separately; see timestamp-milliseconds.ts.
+ * same marks, so the effect of a mark on the `moment` table must never change. Milliseconds are stored separately; see
+ * timestamp-milliseconds.ts.
  *
  * Clocks can be wrong, so each timestamp is flagged as reliable or unreliable. Reliable timestamps never decrease as the revision
- * increases. If a mark is earlier than some stored timestamps, either the mark or those timestamps must be wrong. Two durations decide
- * which: the period that those timestamps cover, and the forward jump in time that preceded them. If the period is shorter than the jump,
- * the timestamps are considered wrong. Otherwise the mark is considered wrong.
+ * increases. If a mark is earlier than some stored timestamps, either the mark or those timestamps must be wrong. To decide which, the
+ * recorder measures how far the clock jumped forward just before those timestamps. If the timestamps cover less time than the jump, they
+ * are flagged as unreliable. Otherwise the mark is unreliable.
  *
- * No timestamps are recorded while the cluster may include an older litecd that writes no marks, because the members would then disagree.
+ * No timestamps are recorded while the cluster may include a litecd release without time marks, because the members' states would diverge.
  */
 import { compareVersions } from "../../base/versions.js";
 import type { Caller } from "./auth-types.js";
@@ -30,7 +31,8 @@ export function supportsTimeMarks(clusterVersion: string | undefined): boolean {
 /** 1 December 2026. An earlier clock reading must be wrong, since no litecd recorded timestamps before then. */
 const secondsMin = 1_796_083_200;
 /**
- * Maximum time by which a new leader's clock may lag the previous leader's clock. Timestamps do not advance until the new clock catches up.
+ * How far a new leader's clock may lag the previous leader's clock and still count as reliable. Timestamps do not advance until the new
+ * clock catches up.
  */
 export const driftSecondsMax = 2;
 
@@ -41,8 +43,8 @@ export class TimestampRecorder {
   /** The time of the latest reliable mark. If a later revision has a different time, that time is unreliable. */
   #reliableSeconds = 0;
   /**
-   * The first revision of a term that has no time mark yet, or 0 if there is no such term. This revision and later revisions will get the
-   * time of the term's first mark.
+   * The first revision that is waiting for the current term's first time mark, or 0 if the term already has a mark. When the mark is
+   * applied, all revisions from this one onward get the mark's time.
    */
   #waitingFrom = 0;
   #newest: RevisionTimestamp | undefined;
@@ -52,7 +54,7 @@ export class TimestampRecorder {
   load(store: StateSource): void {
     const { meta, timestamps } = store.tables;
     const version = meta.text("cluster_version");
-    // A cluster without a version has just been bootstrapped, or restored together with its timestamps.
+    // A cluster without a version was just bootstrapped, or was restored together with its timestamps. Both cases record timestamps.
     this.#isRecording = version === undefined || supportsTimeMarks(version);
     this.#seconds = meta.number("time") ?? 0;
     this.#reliableSeconds = meta.number("time_sure") ?? 0;
@@ -75,8 +77,8 @@ export class TimestampRecorder {
   }
 
   /**
-   * Applies a time mark, which sets the time of the following revisions. `span` is the packed time in ms. It is 0 if the leader runs a
-   * release without millisecond support.
+   * Applies a time mark, which sets the time of the following revisions. `span` is the mark's time in ms, encoded by `packSpan`. `span` is
+   * 0 if the leader runs a release without millisecond support.
    */
   mark(store: StateStore, { revision, compactRevision }: ReadableRevisions, clockSeconds: number, span: number): void {
     if (!this.#isRecording) return;
@@ -119,8 +121,8 @@ export class TimestampRecorder {
     const seconds = this.#seconds;
     const isDoubtful = seconds === 0 || seconds !== this.#reliableSeconds;
     const newest = this.#newest;
-    // Revisions with the same second and author share a row. The exception is the first revision that waits for a mark. It starts a new
-    // row, because the mark will not update earlier rows.
+    // Revisions with the same second and author share a row. However, the revision at `#waitingFrom` always starts a new row, because the
+    // term's first mark updates only the rows from that revision onward.
     const extendsRow =
       newest?.seconds === seconds && newest.isDoubtful === isDoubtful && newest.user === user && newest.lease === lease;
     if (extendsRow && revision !== this.#waitingFrom) return;
@@ -129,8 +131,8 @@ export class TimestampRecorder {
   }
 
   /**
-   * Checks a clock reading against the stored timestamps. Returns the time to use, or undefined if the reading must be wrong. If the stored
-   * timestamps came from a clock that was ahead, flags them as unreliable. The result must not depend on rows that compaction deletes,
+   * Checks a clock reading against the stored timestamps. Returns the time to use, or undefined if the reading must be wrong. Also flags
+   * stored timestamps as unreliable if they came from a clock that was ahead. The result must not depend on rows that compaction deletes,
    * because members delete those rows at different times.
    */
   #validateClock({ tables: { timestamps } }: StateStore, compactRevision: number, seconds: number): number | undefined {
@@ -168,7 +170,7 @@ interface ClockState {
 
 /** Returns the author of a command's changes. */
 export function commandAuthor(caller: Caller, body: CommandBody): Author {
-  // `onlyInTerm` distinguishes a lease expiry from a revocation by a client, which is not restricted to one term.
+  // Only a lease expiry sets `onlyInTerm`. A revocation by a client leaves the field at 0.
   if (body.$case === "leaseRevoke" && body.value.onlyInTerm !== 0n) return { user: "", lease: body.value.id };
   return { user: caller.kind === "user" ? caller.name : "", lease: 0n };
 }

@@ -1,6 +1,6 @@
 /**
- * The `moment` table, which stores the timestamp and author of each revision. A row covers the revisions from its `first` up to the start
- * of the next row.
+ * The `moment` table, which stores the timestamp and author of each revision. A row covers the revisions from its `first` column up to the
+ * start of the next row.
  */
 import { RowCheck, rowChecksum } from "../sqlite/checksum.js";
 import type { Database, Statement } from "../sqlite/database.js";
@@ -90,8 +90,8 @@ export class TimestampTable {
   }
 
   /**
-   * Finds the rows that compacting the changes in [from, to] may leave empty. Such a row covers one of those changes, or the previous
-   * change of the same key. Returns the first revision of each row.
+   * Finds the rows that may have no changes left once the changes in [from, to] are compacted. A row qualifies if it covers one of those
+   * changes, or the previous change to the same key. Returns the first revision of each row.
    */
   touched(from: bigint, to: bigint): readonly bigint[] {
     return this.#touched.all({ from, to }).flatMap(([first]) => first ?? []);

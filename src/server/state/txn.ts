@@ -101,8 +101,8 @@ function assertRunnable(store: StateSource, path: ExecutionPath, readable: Reada
 }
 
 /**
- * Checks that every range can be read. As in etcd, a negative revision below the compact revision fails as compacted. Outside a
- * transaction, a negative revision always means the latest revision.
+ * Checks that every range can be read. As in etcd, a negative revision that is less than the compact revision fails with the "compacted"
+ * error. This applies only inside a transaction; elsewhere, a negative revision always means the latest revision.
  */
 function assertRanges(operations: readonly RequestOp[], readable: ReadableRevisions): void {
   for (const { request } of operations) {

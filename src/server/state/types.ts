@@ -32,7 +32,7 @@ export interface Applied {
   readonly result: CommandResult;
   /** The changes of the new revision, in order; undefined if the entry created no revision. */
   readonly changes: AppliedChanges | undefined;
-  /** The leases that this entry granted, revoked or checkpointed. They are used to update the expiry timers. */
+  /** The leases that this entry granted, revoked or checkpointed. The member uses this list to update its expiry timers. */
   readonly leases: readonly LeaseChange[];
   /** The membership change of a `change` entry; absent for other entries. */
   readonly membership?: MembershipChange;
@@ -53,17 +53,17 @@ export type CommandResult =
   | { readonly kind: "ok"; readonly revision: number; readonly response: CommandResponse }
   | { readonly kind: "failed"; readonly revision: number; readonly status: WireStatus };
 
-/** The response of each command, using protobuf types (bigint). Headers are undefined except inside transactions. */
+/** The response to each command, using protobuf types (bigint). Headers are undefined except inside transactions. */
 export type CommandResponse =
   | { readonly kind: "put"; readonly previous: KeyValue | undefined }
-  /** A large result has the encoded `list` instead of `previous`. */
+  /** If the result is large, the previous key-value pairs are encoded in `list` instead of being stored in `previous`. */
   | {
       readonly kind: "deleteRange";
       readonly deleted: number;
       readonly previous: readonly KeyValue[];
       readonly list?: EncodedList;
     }
-  /** A large result has the encoded `list` instead of the responses of the operations. */
+  /** If the result is large, the operations' responses are encoded in `list` instead of being stored in `response`. */
   | { readonly kind: "txn"; readonly response: TxnOutcome; readonly list?: EncodedList }
   | { readonly kind: "compact" }
   | { readonly kind: "leaseGrant"; readonly id: bigint; readonly ttlSeconds: number }
@@ -78,7 +78,7 @@ export type CommandResponse =
 export type TxnOutcome = TxnResponse;
 
 /**
- * The changes of one revision. There can be a million changes, and iterating over them may require unpacking them, so prefer `counts` where
+ * The changes of one revision. A revision can have a million changes, and iteration may have to unpack each of them. Prefer `counts` where
  * possible.
  */
 export interface AppliedChanges {
@@ -101,7 +101,10 @@ export interface ChangeCounts {
 export interface RevisionChanges {
   readonly revision: number;
   readonly changes: readonly Change[];
-  /** The start of the next page, which may be inside this revision. Set only on the last element of a full {@link ChangePage}. */
+  /**
+   * The start of the next page, which may be inside this revision. Set only on the last revision of a page, and only if the page is full.
+   * See {@link ChangePage}.
+   */
   readonly next?: ChangePosition;
 }
 
@@ -151,18 +154,18 @@ export type StateMark = StoredMark;
 export interface RangeChunk {
   readonly pairs: readonly Uint8Array[];
   readonly more: boolean;
-  /** See {@link RangeResult}. */
+  /** The store's revision at the time of the read. */
   readonly revision: number;
 }
 
 /** A request to the worker thread to continue a range read. */
 export interface WorkerRangeRequest {
-  /** Key limit and target size of a chunk. */
+  /** Maximum number of keys in the chunk. `bytes` is the chunk's target size. */
   readonly keys: number;
   readonly bytes: number;
   /**
-   * The last key read so far, and the revision at which it was read. If the store has a newer revision, the worker restarts from the
-   * beginning of the range.
+   * The last key read so far; `revision` is the revision at which it was read. If the store has a newer revision, the worker restarts from
+   * the beginning of the range.
    */
   readonly lastKey: Uint8Array | undefined;
   readonly revision: number;
@@ -172,7 +175,7 @@ export interface WorkerRangeRequest {
 export interface WorkerRangeResult {
   /** Whether the result starts at the beginning of the range instead of after {@link WorkerRangeRequest.lastKey}. */
   readonly restarted: boolean;
-  /** See {@link RangeResult}. */
+  /** The store's revision at the time of the read. */
   readonly revision: number;
   /** The key-value pairs, encoded as the `kvs` field of a response. */
   readonly pairs: Uint8Array<ArrayBuffer>;
@@ -182,14 +185,14 @@ export interface WorkerRangeResult {
   readonly last: Uint8Array | undefined;
 }
 
-/** A read that runs as a whole, because it cannot be split any further. */
+/** A read that must run in one step, because it cannot be split any further. */
 export type WholeRead =
   | { readonly kind: "range"; readonly request: RangeRequest }
   /** One chunk of a range, as in {@link StateReader.rangeChunk}. */
   | { readonly kind: "chunk"; readonly request: RangeRequest }
   | { readonly kind: "txn"; readonly request: TxnRequest }
   | { readonly kind: "leaseKeys"; readonly id: bigint }
-  /** `order` holds the IDs to list first. */
+  /** Lists all leases. The leases whose IDs are in `order` come first. */
   | { readonly kind: "leases"; readonly order: BigInt64Array };
 
 /** The encoded repeated field of a response, in memory that can be transferred between threads. */
@@ -197,9 +200,9 @@ export type EncodedList = Uint8Array<ArrayBuffer>;
 
 /** The encoded response to a {@link WholeRead}, without its header. */
 export interface EncodedRead {
-  /** See {@link RangeResult}. */
+  /** The store's revision at the time of the read. */
   readonly revision: number;
-  /** The encoded fields other than the repeated field, which is in `list`. */
+  /** All encoded fields except the repeated field, which is in `list`. */
   readonly head: Uint8Array;
   readonly list: EncodedList;
   /** Number of items in the list. */
@@ -247,8 +250,8 @@ export interface StateProbe {
 }
 
 /**
- * Reads the local state. Methods throw WireError for a compacted or future revision. Methods that are given a caller also throw WireError
- * if the caller lacks permission. The permissions and the data come from the same SQLite commit. Without a caller, a method runs with the
+ * Reads the local state. Methods throw WireError for a compacted or future revision. Methods that are given a `caller` also throw WireError
+ * if that caller lacks permission. Permissions and data are read from the same SQLite commit. Without a `caller`, a method runs with the
  * server's own permissions.
  */
 export interface StateReader {
@@ -269,7 +272,7 @@ export interface StateReader {
    * worker is busy. Absent if the reader has no worker. Does not check permissions.
    */
   readonly rangeOnWorker?: RangeOnWorker | undefined;
-  /** Whether a range has more than `than` keys. Deleted keys count too, until they are compacted. */
+  /** Whether the number of keys in a range exceeds `than`. Deleted keys count too, until they are compacted. */
   hasMoreKeys(request: RangeRequest, than: number): boolean;
   /** Whether a read would block the event loop for more than about 10 ms. */
   isLongRead(read: WholeRead): boolean;
@@ -281,14 +284,14 @@ export interface StateReader {
   /** Runs a transaction that has only range operations. Throws if it is not read-only. */
   readTxn(request: TxnRequest, caller?: Caller): { readonly response: TxnOutcome; readonly revision: number };
   /**
-   * Returns the changes of up to `revisionsMax` whole revisions starting at `from`, oldest first. Stops after the revision at which the
-   * encoded key-value pairs reach `bytesMax` (default: no limit). With `page`, returns only one page of that result.
+   * Returns the changes of up to `revisionsMax` whole revisions starting at `from`, oldest first. Stops after the revision that brings the
+   * total size of the encoded key-value pairs to `bytesMax` (default: no limit). With `page`, returns only one page of that result.
    */
   changesSince(from: number, revisionsMax: number, bytesMax?: number, page?: ChangePage): readonly RevisionChanges[];
-  /** The caller needs read permission for every key of every lease. */
+  /** Returns all leases. The caller needs read permission for every key of every lease. */
   leases(caller?: Caller): readonly Lease[];
   lease(id: bigint): Lease | undefined;
-  /** The caller needs permission for every key of the lease. */
+  /** Returns the keys attached to a lease. The caller needs permission for every one of those keys. */
   leaseKeys(id: bigint, accessRequest?: AccessRequest): readonly Uint8Array[];
   /** Throws WireError unless the caller has permission for every key of the lease. Does not read all of the keys. */
   assertLeaseAllowed(accessRequest: AccessRequest, id: bigint): void;
@@ -297,7 +300,7 @@ export interface StateReader {
   /** Throws WireError unless the caller has permission for every key in the range. */
   assertAllowed(accessRequest: AccessRequest, range: KeyRange): void;
   members(): readonly Member[];
-  /** Returns the Raft configuration that consists of the members. */
+  /** Returns the current members as a Raft configuration. */
   membership(): Membership;
   /** Whether this ID belongs to a removed member, which can never rejoin. */
   isRemoved(id: bigint): boolean;
@@ -310,14 +313,17 @@ export interface StateReader {
   downgradeTarget(): string | undefined;
   /** The latest reliable timestamp, in Unix seconds; 0 if there is none. */
   reliableSeconds(): number;
-  /** Returns the revision that was current at the end of a Unix second. With `milliseconds`, uses the end of that millisecond instead. */
+  /**
+   * Returns the revision that was current at the end of a Unix second. With `milliseconds`, returns the revision at the end of that
+   * millisecond within the second.
+   */
   revisionAt(seconds: number, milliseconds?: number): RevisionAtTime;
   /** Returns the timestamp and author of a revision, provided that the revision changed a key in the requested range. */
   timestamp(request: TimestampRequest, caller?: Caller): TimestampResult;
   hashKv(revision: number): HashResult;
   /**
-   * Returns the HashKV at a compaction's revision, as if that compaction had not happened yet. Returns undefined if some of the required
-   * changes have already been deleted.
+   * Computes the HashKV result at a compaction's revision, as if that compaction had not happened yet. Returns undefined if some of the
+   * required changes have already been deleted.
    */
   hashCompaction(compaction: Compaction): HashResult | undefined;
   /** Returns a hash of the entire state. The result can be compared between litecd members, but not with etcd. */
@@ -342,9 +348,9 @@ export type TimestampResult =
 /**
  * The part of the WAL to checkpoint:
  *
- * - `most`: the frames that are pending now, while another connection continues to write.
- * - `rest`: the remaining frames, on the writing connection.
- * - `truncate`: like `rest`, and the WAL file is also truncated.
+ * - `most`: checkpoints the frames written so far, while another connection continues to write.
+ * - `rest`: checkpoints the remaining frames. Runs on the connection that writes.
+ * - `truncate`: does the same as `rest`, and also truncates the WAL file.
  */
 export type CheckpointPart = "most" | "rest" | "truncate";
 
@@ -378,15 +384,15 @@ export interface State extends Machine {
   makeDurable(): number;
   /** Runs one step of physical compaction over at most `rowsMax` rows (default 1000). Returns false when nothing is left to do. */
   compactStep(rowsMax?: number, probe?: StateProbe): boolean;
-  /** Runs the self-check on up to `rowsMax` more rows. Throws StorageFailure `corrupt`. */
+  /** Runs the integrity self-check on up to `rowsMax` more rows. Throws a StorageFailure (`corrupt`) if the check fails. */
   check(rowsMax: number): CheckStep;
   /** Checkpoints the WAL. Does a bounded amount of work; called when the member is idle. */
   checkpoint(part: CheckpointPart): void;
   /** Writes a consistent copy without free pages to `path`, which must not exist. The copy is durable on return. */
   exportTo(path: string): void;
   /**
-   * Opens a read point on the latest SQLite commit. Returns undefined if the cluster version needs an older schema, because only `exportTo`
-   * can write an older schema.
+   * Opens a read point on the latest SQLite commit. Returns undefined if the cluster version requires an older schema. In that case use
+   * `exportTo`, which can convert the schema.
    */
   holdReadPoint(): HeldReadPoint | undefined;
   /** Opens a copy of the state in the same directory, so that entries can be applied to the copy. The caller must close the copy. */
@@ -406,9 +412,9 @@ export type CopyPace = "running" | "paused";
 export interface StateCopy {
   /** Name of the copy's file, without the directory. */
   readonly file: string;
-  /** Throws ExportFailed if the disk is full, which makes the copy unusable. */
+  /** Applies entries to the copy. If the disk is full, throws ExportFailed, and the copy can no longer be used. */
   apply(entries: readonly Entry[], pace: CopyPace): void;
-  /** Makes everything applied so far durable. Throws like `apply`. */
+  /** Makes everything applied so far durable. Throws ExportFailed if the disk is full. */
   makeDurable(): void;
   /** Safe to call after a failure. */
   close(): void;

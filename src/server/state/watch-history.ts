@@ -21,7 +21,7 @@ export function previousReader(store: StateSource, compactRevision: () => number
   };
 }
 
-/** Revision of a store that was never written to. No change has this revision. */
+/** The revision of a store before its first write. No change has this revision. */
 const revisionBeforeWrites = 1;
 
 /** A request for whole revisions, starting at `from` and ending when a limit is reached. At least one revision is read. */
@@ -74,7 +74,7 @@ export function changesSince(
     bytes += row.kv.length;
     count += 1;
   }
-  // The latest revision must also contain a change. Otherwise the end of the history is missing.
+  // If the read reached the end of the history, it must have found a change in the latest revision. Otherwise the newest rows are missing.
   const end = revisionId(revision, 0);
   if (!isTruncated && end >= contiguousFrom && end >= first && (preceding ?? 0n) < end) revisions.missing(end);
   return found;
@@ -92,8 +92,8 @@ export function contiguousHistoryStart(
 }
 
 /**
- * Whether change `id` can directly follow change `preceding`. It must be the next change of the same revision, or the first change of the next
- * revision.
+ * Whether change `id` can directly follow change `preceding`. This is true if `id` is the next change of the same revision, or the first
+ * change of the next revision.
  */
 export function follows(id: bigint, preceding: bigint): boolean {
   return id === preceding + 1n || id === revisionId(revisionOf(preceding) + 1, 0);

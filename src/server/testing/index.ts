@@ -29,8 +29,8 @@ const known = optionNames<TestServerOptions>()("startTestServer()", [
 ]);
 
 /**
- * Starts a test server and resolves when it is ready. With `endpoint`, resolves when the existing etcd has responded. After this call, all
- * litecd servers and clients in the process ignore fake timers.
+ * Starts a test server and resolves when the server is ready. If `endpoint` is set, connects to that existing etcd instead, and resolves
+ * when etcd has responded. After this call, all litecd servers and clients in the process ignore fake timers.
  */
 export async function startTestServer(options: TestServerOptions = {}): Promise<TestServer> {
   known.check(options);
@@ -132,12 +132,12 @@ async function useExistingServer(options: TestServerOptions, running: readonly s
 /** Timeout for the first response from an existing etcd. */
 const readyMsMax = 5_000;
 
-/** An endpoint without a scheme uses plain HTTP, as in the SDK. */
+/** Adds `http://` to an endpoint that has no scheme, as the SDK does. */
 function toUrl(endpoint: string): string {
   return endpoint.includes("://") ? endpoint : `http://${endpoint}`;
 }
 
-/** The clients created for a test, which are closed with the server. */
+/** Tracks the clients created for a test, so that closing the test server also closes them. */
 class Clients {
   private readonly defaults: ClientOptions;
   private readonly made = new Set<EtcdClient>();

@@ -24,8 +24,8 @@ export interface LocalServer {
 }
 
 /**
- * Maximum attempts to start. Another test may bind a port between the time it is chosen and the time it is used. Each attempt chooses new
- * ports.
+ * Maximum number of attempts to start the members. Another test may take a chosen port before a member binds it, so each attempt chooses
+ * new ports.
  */
 const attemptsMax = 5;
 
@@ -215,7 +215,10 @@ interface CertificateAuthority {
 
 const ownerOnly = { mode: 0o600 };
 
-/** Generates a CA, and server and client certificates that are valid for a day. Writes the server's files to the directory. */
+/**
+ * Generates a CA, a server certificate and a client certificate, all valid for a day. Writes the files that the server needs to
+ * `directory`.
+ */
 export async function makeCertificates(directory: string): Promise<ServerCertificates> {
   const issuer = await createCa();
   const [server, root] = await Promise.all([issue(issuer, "litecd-test"), issue(issuer, "root")]);
@@ -277,8 +280,8 @@ function makeKeys(): Promise<webcrypto.CryptoKeyPair> {
 }
 
 /**
- * Returns the validity period of a certificate. It starts an hour ago, to allow for clock skew. `Date.now` is not used, because a test may
- * fake it while OpenSSL checks against the real time.
+ * Returns the validity period for a new certificate. The period starts an hour in the past, to allow for clock skew. Avoids `Date.now`,
+ * because a test may fake that clock, whereas OpenSSL checks against the real time.
  */
 function validity(): { notBefore: Date; notAfter: Date } {
   const nowMs = performance.timeOrigin + performance.now();

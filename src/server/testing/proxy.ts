@@ -1,11 +1,11 @@
-/** A TCP proxy for fault injection, and the implementation of the test server's `Faults`, which puts one proxy in front of each member. */
+/** A TCP proxy for fault injection. Also implements the test server's `Faults` interface by putting one proxy in front of each member. */
 import { connect, createServer, type Socket } from "node:net";
 import type { Faults } from "./types.js";
 
 /** How the proxy treats data: "pass" forwards it, "hold" buffers it, and "swallow" drops it silently, like a network partition. */
 export type Flow = "pass" | "hold" | "swallow";
 
-/** A TCP proxy between clients and a server that injects network faults on demand. */
+/** A TCP proxy that sits between clients and a server and injects network faults on demand. */
 export interface TcpProxy extends AsyncDisposable {
   /** URL of the proxy: `http://127.0.0.1:port`. */
   readonly endpoint: string;
@@ -30,7 +30,7 @@ export interface TcpProxy extends AsyncDisposable {
   }): void;
   /** Sets the latency added in each direction, in ms. */
   delay(ms: number): void;
-  /** Resets all connections once clients have received this many more bytes, and then resolves. */
+  /** Resets all connections after another `bytes` bytes have been forwarded to clients. Resolves once the connections are reset. */
   cutAfterReplies(bytes: number): Promise<void>;
   /** Resets all connections and stops listening. */
   stop(): Promise<void>;
@@ -69,7 +69,7 @@ class DelayedBytes {
   }
 }
 
-/** Starts a proxy on a free port that forwards to `target`, a URL with a host and a port. The caller must stop it. */
+/** Starts a proxy on a free port. The proxy forwards to `target`, a URL with a host and a port. The caller must stop the proxy. */
 export async function startTcpProxy(target?: string): Promise<TcpProxy> {
   const proxy = new BreakableProxy();
   if (target !== undefined) proxy.forwardTo(target);
@@ -209,7 +209,7 @@ class BreakableProxy implements TcpProxy {
   }
 }
 
-/** Injects faults between clients and members, with a proxy in front of each member. The creator must close it. */
+/** Injects faults between clients and members, using a proxy in front of each member. Call `close` to stop the proxies. */
 export class ProxyFaults implements Faults {
   private readonly proxies: readonly TcpProxy[];
 
@@ -275,10 +275,10 @@ export class ProxyFaults implements Faults {
 }
 
 function unavailable(): never {
-  throw new TypeError("the server was started without faults: use startTestServer({ faults: true })");
+  throw new TypeError("fault injection is not enabled for this test server: use startTestServer({ faults: true })");
 }
 
-/** `Faults` of a server without proxies: every method except `heal` throws. */
+/** The `Faults` implementation for a server without proxies. Every method except `heal` throws. */
 export const noFaults: Faults = {
   cut: unavailable,
   refuse: unavailable,

@@ -20,8 +20,8 @@ export interface TestServerOptions {
   readonly logger?: Logger | undefined;
   /**
    * Endpoints of an existing etcd to use instead of in-process members. An undefined or empty value is ignored. With an existing etcd,
-   * `members`, `tls`, `auth`, `config` and `logger` have no effect. Existing keys are safe, because the server's clients use a key prefix
-   * that is unique to this test server.
+   * `members`, `tls`, `auth`, `config` and `logger` have no effect. Existing keys are safe, because clients created with
+   * `TestServer.client` use a key prefix that is unique to this test server.
    */
   readonly endpoint?: string | readonly string[] | undefined;
   /** TLS and authentication options for connecting to the existing etcd. */
@@ -53,7 +53,7 @@ export interface TestServer extends AsyncDisposable {
   client(options?: Partial<ClientOptions>): EtcdClient;
   /** Heals all faults, restarts stopped members, and removes keys, leases, alarms, and all users and roles except root. */
   reset(): Promise<void>;
-  /** Closes the server's clients, stops its members and deletes their directories. */
+  /** Closes the clients created with `client`, stops the members and deletes their directories. */
   close(): Promise<void>;
 }
 

@@ -1,6 +1,6 @@
 /**
- * Server-side TLS for accepted connections: performs the handshake with a timeout, verifies the client and passes on the connections that
- * succeed. Other connections are closed and the reason is logged.
+ * Server-side TLS for accepted connections. Performs the handshake with a timeout, verifies the client, and passes the connection to
+ * `onSecured`. If either step fails, closes the connection and logs the reason.
  */
 import type { X509Certificate } from "node:crypto";
 import type { Socket } from "node:net";
@@ -32,7 +32,7 @@ export interface Secured {
   readonly socket: TLSSocket;
   /** The underlying socket. */
   readonly plain: Socket;
-  /** The Common Name of the verified certificate. Undefined if no certificate was required or it has no Common Name. */
+  /** The Common Name of the verified certificate. Undefined if no certificate was required, or if the certificate has no Common Name. */
   readonly commonName: string | undefined;
 }
 
@@ -70,7 +70,7 @@ export class TlsAcceptor {
     this.addressCheck = names && new AddressCheck(names);
   }
 
-  /** Takes over a connection from which nothing has been read. */
+  /** Starts TLS on a new connection. Nothing may have been read from the socket yet. */
   accept(plain: Socket): void {
     const { admission, protocols } = this.options;
     const loaded = admission.credentials.current();
@@ -79,8 +79,8 @@ export class TlsAcceptor {
       secureContext: loaded.context,
       ALPNProtocols: [...protocols],
       requestCert: admission.requireCertificate,
-      // For a TLSSocket that is created directly, Node rejects only handshakes that have no certificate; `verifyClient` validates the rest.
-      // Bun would also validate the certificates itself, so the option is off there.
+      // For a directly created TLSSocket, this option makes Node reject only clients that present no certificate. `verifyClient` validates
+      // the certificates that are presented. Under Bun the option would also trigger Bun's own validation, so it is turned off there.
       rejectUnauthorized: admission.requireCertificate && process.versions["bun"] === undefined,
     });
     const handshake = this.begin(plain, loaded);
@@ -142,7 +142,7 @@ export class TlsAcceptor {
       if (chainError !== undefined)
         return `client certificate: ${verifyErrorTexts[chainError.code] ?? chainError.code}`;
       const problem = checkNameRule(certificate, rule) ?? revocation?.problem(chain);
-      // A Unix socket has no remote address; file permissions control access to it.
+      // A Unix socket has no remote address to check. File permissions control access instead.
       if (problem !== undefined || plain.remoteAddress === undefined) return problem;
       return await this.addressCheck?.problem(certificate, plain.remoteAddress);
     } catch (error) {
@@ -248,8 +248,9 @@ export class RefusalLog {
 }
 
 /**
- * Returns OpenSSL's verification error code for the client certificate, or undefined if the certificate is valid. Uses an internal method
- * that Node calls only in its own TLS server. The tests for this file fail on a Node version that lacks the method.
+ * Returns OpenSSL's verification error code for the client certificate, or undefined if the certificate is valid. Node performs this check
+ * only in its own TLS server, so this function calls an internal Node method. If a Node version removes that method, this file's tests
+ * fail.
  */
 export function getVerifyError(secured: TLSSocket): string | undefined {
   const ssl = Reflect.get(secured, "ssl") as { verifyError(): (Error & { readonly code: string }) | undefined };
@@ -257,8 +258,8 @@ export function getVerifyError(secured: TLSSocket): string | undefined {
 }
 
 /**
- * Marks the socket as connected and makes it emit errors normally. Must be called after the handshake. Uses the same internals as Node's
- * own TLS server. The tests for this file fail on a Node version where this does not work.
+ * Marks the socket as connected and makes it emit errors normally. Must be called after the handshake. Uses the same Node internals as
+ * Node's own TLS server. If a Node version changes those internals, this file's tests fail.
  */
 export function releaseControl(secured: TLSSocket): void {
   Reflect.set(secured, "secureConnecting", false);

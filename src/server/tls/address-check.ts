@@ -1,4 +1,4 @@
-/** Checks that a peer connects from an address listed in its certificate, either directly or through DNS. */
+/** Checks that a peer's certificate lists the address that the peer connects from, either as an IP address or as a DNS name. */
 import type { X509Certificate } from "node:crypto";
 import { lookup, reverse } from "node:dns/promises";
 import { plainAddress } from "../../base/sockets.js";
@@ -32,16 +32,17 @@ interface Lookup {
 }
 
 /**
- * Checks a peer's address, and succeeds on the first DNS lookup that matches. Lookups cannot be cancelled, and while DNS is unresponsive
- * each lookup blocks one of the process's few resolver threads. Lookups therefore start one after another with a short delay, beginning
- * with the lookup that matched last time. Concurrent handshakes share identical lookups. Results are not cached, so a DNS change takes
- * effect immediately.
+ * Checks a peer's address against its certificate. The check succeeds as soon as one DNS lookup matches.
+ *
+ * Lookups cannot be cancelled, and while DNS is unresponsive, each lookup blocks one of the process's few resolver threads. To use fewer
+ * threads, lookups start a short delay apart, beginning with the lookup that matched last time. Concurrent handshakes share identical
+ * lookups. Results are not cached, so a DNS change takes effect immediately.
  */
 export class AddressCheck {
   private readonly names: NameService;
   private readonly clock: Pick<Clock, "after">;
   private readonly inFlight = new Map<string, Promise<readonly string[]>>();
-  /** The subject of the last matching lookup, keyed by peer address. */
+  /** Maps a peer address to the `subject` of the lookup that last matched for that peer. */
   private readonly lastMatch = new Map<string, string>();
 
   constructor(names: NameService, clock: Pick<Clock, "after"> = systemClock) {
@@ -71,7 +72,7 @@ export class AddressCheck {
     return undefined;
   }
 
-  /** Resolves as soon as one lookup matches, or with undefined when all have finished. */
+  /** Resolves with the first lookup that matches, or with undefined if none matches. */
   private async firstMatch(lookups: readonly Lookup[]): Promise<Lookup | undefined> {
     const waiting = [...lookups];
     const running = new Map<Lookup, Promise<readonly [Lookup, readonly string[]]>>();
@@ -96,7 +97,7 @@ export class AddressCheck {
     return undefined;
   }
 
-  /** Runs a lookup. A failure yields no results, since another name may still match. */
+  /** Runs a lookup. A failed lookup returns an empty list instead of throwing, since another name may still match. */
   private resolve({ kind, subject }: Lookup): Promise<readonly string[]> {
     const key = `${kind} ${subject}`;
     const results =

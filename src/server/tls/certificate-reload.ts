@@ -1,10 +1,10 @@
 /**
- * Loads and reloads TLS certificates, keys and CA bundles. From a server's TLS settings, builds the policy for accepting clients and the
- * dialer for peers.
+ * Loads and reloads TLS certificates, keys and CA bundles. Also turns a server's TLS settings into a policy for accepting clients and a
+ * dialer for connecting to peers.
  *
  * All files, including the CA bundle, are reloaded for every handshake so that they can be rotated at runtime. If the new files are
  * incomplete, unreadable or mismatched, the previous credentials stay in use and the reason is logged. At startup, unusable files cause an
- * error before anything else is opened.
+ * error before the server opens anything else.
  */
 import { constants, type X509Certificate } from "node:crypto";
 import { createSecureContext, type SecureContext, type SecureContextOptions } from "node:tls";
@@ -71,7 +71,7 @@ export async function openTls(config: TlsConfig, options: OpenTlsOptions): Promi
 
 const defaultProtocol: TlsProtocol = { minVersion: "TLSv1.2", maxVersion: "TLSv1.3", ciphers: [] };
 
-/** Returns the dialer for members without TLS settings, which verifies peers against Node's built-in roots. */
+/** Returns the dialer for members without TLS settings. This dialer verifies peers against Node's built-in root certificates. */
 export function defaultDialer(logger: Logger): TlsDialer {
   let loaded: Credentials | undefined;
   const credentials = (): Credentials =>
@@ -123,7 +123,7 @@ export class Credentials {
   private readonly now: () => number;
   private bytes: FileContents;
   private loaded: LoadedCredentials;
-  /** The last reload error, so that it is logged only once. */
+  /** The last reload error. Stored so that a repeated error is logged only once. */
   private lastReloadError: string | undefined;
 
   /** Throws {@link TlsRefused}. `now` returns the Unix time in ms. */
@@ -234,8 +234,8 @@ function isSame(one: Buffer | undefined, other: Buffer | undefined): boolean {
 }
 
 /**
- * The default TLS 1.3 suites, all of which are secure. In etcd, the cipher suite flag does not affect TLS 1.3, because Go cannot configure
- * its suites.
+ * The default TLS 1.3 suites, all of which are secure. In etcd, the cipher suite flag does not affect TLS 1.3, because Go does not allow
+ * configuring TLS 1.3 suites.
  */
 const suites13 = ["TLS_AES_128_GCM_SHA256", "TLS_AES_256_GCM_SHA384", "TLS_CHACHA20_POLY1305_SHA256"];
 

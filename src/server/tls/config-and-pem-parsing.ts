@@ -1,12 +1,12 @@
 /**
- * The server's TLS settings, and the reading and parsing of the PEM files that they refer to. A file is either loaded completely or
+ * Defines the server's TLS settings, and reads and parses the PEM files that the settings refer to. A file is either loaded completely or
  * rejected with a one-line error. Reloading at runtime is in certificate-reload.ts.
  */
 import { createPrivateKey, type KeyObject, X509Certificate } from "node:crypto";
 import { readFileSync } from "node:fs";
 import { resolve } from "node:path";
 
-/** A pair of PEM files: a certificate, followed by any intermediates, and its private key. */
+/** The PEM files of a certificate and its private key. The certificate file may also contain intermediate certificates after the leaf. */
 export interface KeyPairFiles {
   /** Path of the certificate chain. */
   readonly certFile: string;

@@ -12,8 +12,8 @@ import type { RevocationList } from "./revocation.js";
 
 export interface DialerOptions {
   /**
-   * Returns the credentials. It is called for each connection instead of at startup, because Node's root certificates are slow to load and
-   * most members do not need them.
+   * Returns the credentials. This is a function so that loading can wait until the first connection. Node's root certificates are slow to
+   * load, and most members never need them.
    */
   readonly credentials: () => Credentials;
   /** "ca" verifies the peer against the CA. "none" skips verification, for members with self-signed certificates. */

@@ -102,8 +102,8 @@ export function revokedSerials(list: Uint8Array): ReadonlySet<bigint> {
 const emptySequence: DerValue = { tag: tags.sequence, content: new Uint8Array() };
 
 /**
- * Returns the revokedCertificates field, which is omitted if the list is empty. The fields before it are version (optional), signature,
- * issuer, thisUpdate and nextUpdate (optional).
+ * Returns the CRL's revokedCertificates field, or an empty sequence if the field is omitted because nothing is revoked. The preceding
+ * fields are version (optional), signature, issuer, thisUpdate and nextUpdate (optional).
  */
 function findRevokedCertificates(fields: readonly DerValue[]): DerValue {
   const begin = fields[0]?.tag === tags.integer ? 1 : 0;

@@ -62,8 +62,8 @@ function replaceFile(path: string, text: string): void {
 }
 
 /**
- * Generates a self-signed CA certificate with the curve P-256, which every client supports. etcd uses P-521, which BoringSSL rejects, and
- * with it Chrome and most gRPC libraries.
+ * Generates a self-signed CA certificate with the curve P-256, which every client supports. etcd uses P-521, which BoringSSL (used by
+ * Chrome and most gRPC libraries) rejects.
  */
 async function makePair({ hosts, validityYears }: SelfSignedOptions) {
   const x509 = certificateLibrary();
@@ -100,7 +100,7 @@ export function certificateLibrary(): typeof import("@peculiar/x509") {
     load("reflect-metadata"); // the x509 library needs this package but does not load it
     return load("@peculiar/x509") as typeof import("@peculiar/x509");
   } catch (error) {
-    throw new Error(`install the packages @peculiar/x509 and reflect-metadata (${errorReason(error)})`, {
+    throw new Error(`cannot load @peculiar/x509 and reflect-metadata; install both packages (${errorReason(error)})`, {
       cause: error,
     });
   }

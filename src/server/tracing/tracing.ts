@@ -1,7 +1,9 @@
 /**
- * Distributed tracing for `--enable-distributed-tracing`: a span per unary call, with child spans for Raft, apply and reads. This module is
- * loaded only when the flag is set. Spans are exported with the gRPC client that is already a dependency. The OpenTelemetry packages would
- * add 27 MB to the installation of every SDK user.
+ * Distributed tracing for `--enable-distributed-tracing`. Each unary call gets a span, with child spans for Raft, apply and reads. This
+ * module is loaded only when the flag is set.
+ *
+ * Spans are exported with the gRPC client that litecd already depends on. The OpenTelemetry packages are not used, because they would add
+ * 27 MB to every SDK installation.
  */
 import { AsyncLocalStorage } from "node:async_hooks";
 import { Client, credentials } from "@grpc/grpc-js";
@@ -38,8 +40,8 @@ export class Tracing {
   /** The span of the current call. */
   private readonly current = new AsyncLocalStorage<OpenSpan>();
   /**
-   * Timing of the last applied batch. A call resumes before the next batch is applied, so this is the batch that contained the call's
-   * entry.
+   * Start and end time of the last applied batch. A call that proposed an entry resumes before the next batch is applied. When the call
+   * reads this field, the times therefore belong to the batch that contained its entry.
    */
   private applied = { startedMs: 0, endedMs: 0 };
 
@@ -242,8 +244,8 @@ class Tracer {
   }
 
   /**
-   * Parses a W3C `traceparent` header. Returns the parent span if the trace is sampled and "no" if it is not. Returns undefined if the
-   * header is missing or malformed, in which case {@link shouldSample} decides.
+   * Parses a W3C `traceparent` header. Returns the parent span if the trace is sampled, and "no" if it is not. Returns undefined if the
+   * header is missing or malformed; {@link shouldSample} then decides whether to trace the call.
    */
   parseTraceparent(traceparent: string | undefined): Parent | "no" | undefined {
     const [, traceId = "", spanId = "", flags = ""] = pattern.exec(traceparent ?? "") ?? [];

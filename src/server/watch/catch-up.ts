@@ -1,7 +1,7 @@
 /**
  * Catch-up for unsynced (slow) watchers. Missed changes are read from the state in blocks of whole revisions, and each watcher's events are
- * then selected from a block. Recent blocks are cached together with the events last selected from them. Watchers that fell behind together
- * therefore share one read and one message.
+ * then selected from a block. Recent blocks are cached, each with its most recently selected events. The cache lets watchers that fell
+ * behind at the same time share one read and one message.
  */
 import { status, WireError } from "../../../proto/status.js";
 import { contains, type Interval, isSingleKey, type KeyText, lowerBound } from "../../base/keys.js";
@@ -30,9 +30,12 @@ export interface Block {
   readonly changes: readonly BlockChange[];
   readonly byKey: ReadonlyMap<KeyText, readonly BlockChange[]>;
   readonly bytes: number;
-  /** The block's keys in sorted order. They are computed only for a large block, when a second range is selected from the block. */
+  /**
+   * The block's keys in sorted order, for range lookups. Computed lazily, and only for a large block from which events are selected more
+   * than once.
+   */
   sortedKeys: readonly KeyText[] | undefined;
-  /** The events that were last selected from this block. Only one selection is cached, because each may be as large as the block. */
+  /** The events that were last selected from this block. Only one selection is cached, because a selection can be as large as the block. */
   last: { readonly need: CatchUpNeed; readonly portion: SelectedEvents } | undefined;
 }
 
@@ -64,8 +67,8 @@ export class CatchUpReader {
     const { state } = this.source;
     const known = this.blocks.find((block) => block.from <= from && from <= block.through);
     if (known !== undefined) return known;
-    // Read the store's revision before the changes. A concurrent write can then add changes to the block, but the block never lacks a
-    // change up to `head`.
+    // Read `head` before reading the changes, so that the read cannot miss a change at or below `head`. A concurrent write can only add
+    // changes after `head`.
     const head = state.revision();
     if (from > head) return undefined;
     const content = new BlockContent();
@@ -140,7 +143,7 @@ class BlockContent {
   bytes = 0;
   private revisions = 0;
 
-  /** Returns the number of revisions in the block that precede `revision`, which is where the next page starts. */
+  /** Returns the number of revisions in the block that precede `revision`. The caller passes the revision at which the next page starts. */
   revisionsBefore(revision: number): number {
     return this.changes.at(-1)?.revision === revision ? this.revisions - 1 : this.revisions;
   }
@@ -204,8 +207,8 @@ function* collectEvents(block: Block, { options, next, bytesMax }: CatchUpNeed, 
 }
 
 /**
- * If a range has at most this many changes in a block, the changes are looked up by key. Without the lookup, thousands of watchers on small
- * ranges would each scan the whole block.
+ * If a range has at most this many changes in a block, the changes are looked up by key. Otherwise the whole block is scanned. The lookup
+ * avoids thousands of full scans when many watchers each watch a small range.
  */
 const narrowChangesMax = 500;
 

@@ -15,7 +15,7 @@ export interface WatcherGroups {
 
 /**
  * Delivers a revision, and returns the number of events offered to watchers. A large revision takes several time slices. Watchers may be
- * added or removed between slices, but an added watcher must start after this revision.
+ * added or removed between slices, but a watcher added then must have a later start revision.
  */
 export function* deliver(applied: AppliedChanges, groups: WatcherGroups, budget: Budget): Work<number> {
   const { revision } = applied;
@@ -59,7 +59,7 @@ function* buildEvents(changes: readonly WatchedChange[], options: WatchOptions, 
   return batch;
 }
 
-/** Returns the same number for options that produce the same events. */
+/** Returns a key that is equal for any two sets of options that produce the same events. */
 function optionsKey({ puts, deletes, previousKv }: WatchOptions): number {
   return (puts ? 1 : 0) + (deletes ? 2 : 0) + (previousKv ? 4 : 0);
 }

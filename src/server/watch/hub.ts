@@ -39,7 +39,7 @@ const changeOverheadBytes = 48;
 
 export class WatchHub {
   /**
-   * Queue for long-running work of streams: reading missed changes and encoding large messages. Live events have their own queue, so they
+   * Queue for the streams' long-running work: reading missed changes and encoding large messages. Live events have their own queue, so they
    * never wait for this work.
    */
   readonly streamWork: WorkQueue;
@@ -50,7 +50,7 @@ export class WatchHub {
   private readonly streams = new Map<WatchStream, number>();
   /** The last fully delivered revision. The events up to this revision have been sent or queued for every synced watcher. */
   private deliveredRevision: number;
-  /** The revision being delivered, or `deliveredRevision` if there is none. */
+  /** The revision being delivered. Equals `deliveredRevision` when no delivery is in progress. */
   private startedRevision: number;
   private lastApplied = 0;
   /** Total size of the queued revisions whose delivery has not started. */
@@ -100,7 +100,7 @@ export class WatchHub {
 
   /** Sends the periodic progress notifications that are due. Returns the time at which `tick` must be called next. */
   tick(nowMs: number): number {
-    // Wait at most one interval. A stream that opens after this call cannot be due any earlier.
+    // Schedule the next tick at most one interval from now. A stream that opens after this call cannot be due before then.
     let nextMs = nowMs + this.options.progressNotifyIntervalMs;
     for (const [stream, dueMs] of this.streams) {
       const nextDueMs = nowMs < dueMs ? dueMs : this.nextProgressMs(nowMs);
@@ -128,7 +128,7 @@ export class WatchHub {
     for (const listener of this.suspensionListeners) listener();
   }
 
-  /** Registers a listener for changes of {@link suspended}. Returns a function that removes it. */
+  /** Registers a listener for changes of {@link suspended}. Returns a function that removes the listener. */
   onSuspension(listener: () => void): () => void {
     this.suspensionListeners.add(listener);
     return () => this.suspensionListeners.delete(listener);
@@ -171,7 +171,7 @@ export class WatchHub {
     for (const stream of this.host.awaitingProgress) stream.sendRequestedProgress();
   }
 
-  /** Discards undelivered revisions. Watchers then read what they missed from the state. */
+  /** Discards undelivered revisions. Watchers then catch up by reading the missed changes from the state. */
   private dropBacklog(): void {
     this.deliveries.clear();
     this.backlogBytes = 0;
@@ -287,8 +287,8 @@ export class IntervalTree<T> {
     let node = this.root;
     while (node !== undefined) {
       if (contains(node.interval, key)) return true;
-      // If the left subtree extends past the key, it is enough to search there. If no interval on the left contains the key, then some
-      // interval on the left starts after the key. In that case, every interval on the right starts after the key too.
+      // If an interval in the left subtree ends after the key, only that subtree needs to be searched. Either that interval contains the
+      // key, or it starts after the key. In the second case, every interval in the right subtree also starts after the key.
       node = node.left !== undefined && extendsPast(node.left, key) ? node.left : node.right;
     }
     return false;

@@ -48,7 +48,7 @@ export interface SharedStreamState {
   readonly tally: WatchTally;
   /** Highest revision whose changes were offered to every synced watcher. */
   deliveredRevision(): number;
-  /** Highest revision whose delivery has started. A new watcher that needs this revision must read it from the state. */
+  /** Highest revision whose delivery has started. A new watcher that needs this revision or an earlier one must catch up from the state. */
   startedRevision(): number;
   /** Highest revision that the hub has received. */
   appliedRevision(): number;
@@ -80,7 +80,7 @@ export class WatchStream implements EventSink {
   private queuedBytes = 0;
   private nextId = 0n;
   private catchUpJob: Work | undefined;
-  /** The revision that must be delivered before the pending progress request gets its response. */
+  /** A pending progress request is not served until this revision has been delivered. */
   private progressAfter = 0;
 
   constructor(host: SharedStreamState, onReady: () => void) {
@@ -187,7 +187,7 @@ export class WatchStream implements EventSink {
   offer(watcher: Watcher, revision: number, batch: EventBatch): void {
     invariant(
       watcher.synced && revision >= watcher.next,
-      "a live event was offered to a watcher that is not ready for it",
+      "a watcher that is offered a live event must be synced and must not have received that revision",
       {
         watchId: watcher.id,
         revision,
@@ -338,7 +338,7 @@ export class WatchStream implements EventSink {
   }
 }
 
-/** Whether a synced watcher is up to date with `revision`. False for a watcher whose start revision is later. */
+/** Whether a synced watcher is up to date with `revision`. False if the watcher's start revision is after `revision`. */
 function isUpToDate(watcher: Watcher, revision: number): boolean {
   return watcher.options.startRevision <= revision && watcher.next <= revision + 1;
 }

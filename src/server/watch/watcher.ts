@@ -18,7 +18,7 @@ export interface WatchOptions {
   readonly previousKv: boolean;
   /** Whether to send periodic progress messages; see {@link WatchStream}. */
   readonly progressNotify: boolean;
-  /** Whether the sender may split large messages. Copied to every events message. */
+  /** Whether large messages may be split into fragments. This value is copied into each `EventsMessage`. */
   readonly fragment: boolean;
 }
 
@@ -32,9 +32,9 @@ export interface Watcher {
   readonly id: bigint;
   readonly options: WatchOptions;
   readonly sink: EventSink;
-  /** The first revision that has not been queued yet. Earlier revisions are never sent. */
+  /** The first revision that has not been queued for this watcher yet. Changes before this revision are skipped. */
   next: number;
-  /** Whether the watcher receives live changes. Otherwise it reads from the state until it has caught up. */
+  /** Whether the watcher receives live changes. An unsynced watcher reads missed changes from the state until it has caught up. */
   synced: boolean;
   /** Whether the watcher has had no events since the last check for periodic progress notifications. */
   quiet: boolean;
@@ -161,17 +161,17 @@ export interface WatchLimits {
    * missed.
    */
   readonly blockRevisionsMax: number;
-  /** Size limit of a catch-up block. The block ends after the revision at which its keys and values reach this size. */
+  /** Size limit of a catch-up block, counting keys and values. The revision that reaches this limit is the last one in the block. */
   readonly blockBytesMax: number;
-  /** Size limit of a catch-up message. The message ends after the revision at which it reaches this size. */
+  /** Size limit of a catch-up message. The revision that reaches this limit is the last one in the message. */
   readonly catchUpMessageBytesMax: number;
   /** Maximum watchers served by one catch-up step. */
   readonly stepWatchersMax: number;
   /** Maximum estimated work before yielding to the event loop; see `costs`. */
   readonly sliceCostMax: number;
   /**
-   * Maximum bytes of the revisions that wait while an earlier revision is being delivered. Above this limit, the waiting revisions are
-   * discarded and all watchers catch up from the state.
+   * Maximum total size of the revisions that are queued for delivery. Above this limit, the queued revisions are discarded and all watchers
+   * catch up from the state.
    */
   readonly backlogBytesMax: number;
 }

@@ -2,11 +2,11 @@
  * Runs long synchronous jobs in time slices, and yields to the event loop between slices. One revision can hold a million changes. Handling
  * them all at once would block Raft heartbeats for longer than an election timeout.
  *
- * Jobs run one after another. Only one job at a time therefore holds partial results, and a job can reuse the cached results of earlier
+ * Jobs run one after another, so only one job at a time holds partial results in memory. A job can also reuse the cached results of earlier
  * jobs.
  */
 
-/** A job yields whenever {@link Budget.spend} returns true. */
+/** A job, written as a generator. The job must yield whenever {@link Budget.spend} returns true. */
 export type Work<Result = void> = Generator<void, Result, void>;
 
 export interface Budget {
@@ -57,8 +57,8 @@ export class WorkQueue implements Budget {
   }
 
   /**
-   * Resets the budget if the queue is idle. Without this call, jobs share the budget of the current slice, no matter how far apart they
-   * arrive.
+   * Resets the budget if the queue is idle. Without a reset, a new job gets only the budget that earlier jobs left over, even if those jobs
+   * ran long ago.
    */
   refill(): void {
     if (!this.isActive) this.spent = 0;

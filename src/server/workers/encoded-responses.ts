@@ -12,11 +12,11 @@ import { encodePairs } from "../state/range-chunks.js";
 import type { CommandResult, EncodedList, EncodedRead, StateReader, WholeRead } from "../state/types.js";
 
 /**
- * Cloning or encoding a key-value pair costs about as much as copying this many bytes. This is also an upper bound on the size of a pair's
- * fields other than key and value.
+ * Estimated overhead of cloning or encoding one key-value pair, expressed in bytes copied. Also an upper bound on the size of a pair's
+ * fields other than the key and the value.
  */
 const pairOverheadBytes = 128;
-/** A result up to this size is not encoded here. It is sent to the main thread by structured cloning. */
+/** Results up to this size are sent to the main thread by structured cloning instead of being encoded on the worker thread. */
 const clonedBytesMax = 128 * 1024;
 /** Maximum size of a gRPC message. */
 const messageBytesMax = 2 ** 31 - 1;
@@ -82,8 +82,8 @@ export function getEncodedList(result: CommandResult | undefined): EncodedList |
 }
 
 /**
- * Whether a result should be encoded on this thread. Returns false for a result above gRPC's message limit. An encoding failure here would
- * halt the member, whereas on the main thread it fails only the request.
+ * Whether a result is large enough to be encoded on this thread. Returns false if the result exceeds gRPC's message limit, because encoding
+ * it could fail. On this thread, that failure would halt the member; on the main thread, it fails only the request.
  */
 function isLong(pairs: readonly KeyValue[], responses = 0): boolean {
   return (

@@ -1,6 +1,7 @@
 /**
  * Implements `LogRunner` and `StateRunner` on the calling thread, for tests and for the simulator. Each runner runs its tasks in order and
- * calls their callbacks in order. The simulator delays both with `defer`. Without `defer`, tasks and callbacks run synchronously.
+ * calls their callbacks in order. The simulator uses the `defer` option to delay tasks and callbacks. Without `defer`, they run
+ * synchronously.
  */
 import { statSync } from "node:fs";
 import { join } from "node:path";
@@ -30,7 +31,10 @@ export interface InlineOptions {
   readonly clock: Pick<Clock, "monotonicMs">;
   readonly observer: WorkObserver | undefined;
   readonly onFatal: (error: unknown) => void;
-  /** The task queue. A log and its state share one queue, so that their tasks run in a single order, as they do on the store thread. */
+  /**
+   * The task queue. A member's log runner and state runner share one queue, so that their tasks run in a single order, as they do on the
+   * store thread.
+   */
   readonly order: SerialWork;
   /** Delays each task and, separately, each callback. If undefined, both run immediately. */
   readonly defer?: Defer | undefined;
@@ -150,7 +154,7 @@ class SerialWorker {
     }, this.defer);
   }
 
-  /** After a failure, skips `work` but still calls `done`. */
+  /** Runs `work` and then calls `done`. After a failure, skips `work` but still calls `done`. */
   close(work: () => void, done: () => void): void {
     this.work.push(() => {
       if (!this.failed) this.attempt(work);
@@ -189,7 +193,10 @@ function catchExportFailure(write: () => void): ExportFailed | undefined {
   return undefined;
 }
 
-/** Runs `hash`, and returns a WireError as a plain value, because an error loses its class when it is sent between threads. */
+/**
+ * Runs `hash`. If `hash` throws a WireError, returns the error as a plain value, because an error loses its class when it is sent between
+ * threads.
+ */
 export function hashOutcome(hash: () => HashResult): HashOutcome {
   try {
     return { kind: "hashed", result: hash() };
@@ -199,10 +206,10 @@ export function hashOutcome(hash: () => HashResult): HashOutcome {
   }
 }
 
-/** Returns the summary of a fresh copy of a valid state file. */
+/** Returns the summary of a state file that was just exported. The file must contain a state. */
 export function summarizeCopy(path: string): StateSummary {
   const facts = readStateSummary(path);
-  invariant(facts !== undefined, "a copy of the state file contains no state", { path });
+  invariant(facts !== undefined, "an exported copy of the state file must contain a state", { path });
   return facts;
 }
 
@@ -225,7 +232,7 @@ export class CopyUpdater {
     this.open = open;
   }
 
-  /** Returns the failure if the disk is full, which makes the copy unusable. */
+  /** Applies entries to the copy. If the disk is full, returns ExportFailed, and the copy can no longer be used. */
   apply({ file, entries, pace }: CopyStep): ExportFailed | undefined {
     if (this.copy?.file !== file) this.closeCopy();
     const copy = (this.copy ??= this.open(file));
@@ -246,7 +253,7 @@ export class CopyUpdater {
 /** Calls `work` exactly once, immediately or later. */
 export type Defer = (work: () => void) => void;
 
-/** Runs tasks one at a time in submission order, no matter how long each task's `defer` function delays it. */
+/** Runs tasks one at a time in submission order, even if `defer` delays the tasks by different amounts. */
 export class SerialWork {
   private readonly waiting: { readonly work: () => void; readonly defer: Defer }[] = [];
   private busy = false;

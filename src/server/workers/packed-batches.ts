@@ -17,8 +17,8 @@ const kindCodes: Readonly<Record<EntryKind, number>> = { noop: 0, command: 1, ch
 
 const countBytes = 4;
 /**
- * Size of an entry's header. It holds the index and the term as 8-byte floats (both are safe integers), the kind in 1 byte, and the length
- * in 4 bytes.
+ * Size of a packed entry's header: index (8 bytes), term (8), kind (1) and data length (4). The index and the term are safe integers, so
+ * they are stored as floats.
  */
 const headerBytes = 21;
 
@@ -57,7 +57,7 @@ export function unpackEntries(packed: ArrayBuffer): readonly Entry[] {
     });
     at = dataEnd;
   }
-  invariant(at === bytes.length, "a packed batch of entries has trailing bytes", { at, bytes: bytes.length });
+  invariant(at === bytes.length, "a packed batch of entries must not have trailing bytes", { at, bytes: bytes.length });
   return entries;
 }
 
@@ -68,20 +68,20 @@ export function unpackOwnEntries(packed: ArrayBuffer): Entry[] {
 
 function decodeKind(code: number | undefined): EntryKind {
   const kind = code === undefined ? undefined : kinds[code];
-  invariant(kind !== undefined, "a packed entry has an unknown kind", { code });
+  invariant(kind !== undefined, "a packed entry must have a known kind", { code });
   return kind;
 }
 
 /**
- * A packed batch of apply results. Changes and simple results are stored in `buffer`; other results are plain objects. Send it with
- * `postMessage(packed, transferList(packed))`.
+ * A packed batch of apply results. Changes and simple results are stored in `buffer`; other results are plain objects in `extras`. Send the
+ * batch with `postMessage(packed, transferList(packed))`.
  */
 export interface PackedApplied {
-  /** Holds `slots` numbers of 8 bytes each, followed by the keys and values of all changes. */
+  /** Starts with 8-byte numbers (`slots` is their count), followed by the keys and values of all changes. */
   readonly buffer: ArrayBuffer;
   readonly slots: number;
   readonly entries: number;
-  /** The data that does not fit in `buffer`. Sorted by `at`, which is the entry's position in the batch. */
+  /** The data that cannot be packed into `buffer`. Sorted by `at`, which is the entry's position in the batch. */
   readonly extras: readonly PackedExtra[];
 }
 
@@ -94,7 +94,7 @@ interface PackedExtra {
   readonly compaction: Applied["compaction"];
 }
 
-/** Identifies the requests that are waiting on the receiving thread, by member ID (`origin`) and the member's start counter (`boot`). */
+/** Identifies the process that proposed a request: `origin` is the member ID, and `boot` is the member's start counter. */
 export type RequestOrigin = Pick<RequestId, "origin" | "boot">;
 
 /** Codes for simple results. All other results are in `extras`. */
@@ -116,8 +116,8 @@ const resultCodes = {
 const entrySlots = 8;
 
 /**
- * Packs apply results. If `own` is given, the results of all other requests omit their key-value pairs, because only the requester needs
- * those pairs.
+ * Packs apply results. `own`, if given, identifies this process. Results of requests from other processes then omit their key-value pairs,
+ * because only the process that proposed a request needs those pairs.
  */
 export function packApplied(applied: readonly Applied[], own?: RequestOrigin): PackedApplied {
   const sizes = applied.map(({ changes }) => packedSize(changes));
@@ -145,7 +145,7 @@ export function transferList({ buffer, extras }: PackedApplied): ArrayBuffer[] {
   return [buffer, ...extras.flatMap(({ result }) => getEncodedList(result)?.buffer ?? [])];
 }
 
-/** Unpacks apply results. Previous values are read through `source`, which must use this thread's connection. */
+/** Unpacks apply results. `source` reads each change's previous value (prev_kv), and must use this thread's SQLite connection. */
 export function unpackApplied(
   packed: PackedApplied,
   source: { readonly previous: PreviousReader },
@@ -245,7 +245,7 @@ function decodeResponse(code: number, count: number, revision: number): CommandR
       return { kind: "txn", response: { header: undefined, succeeded: count % 2 === 1, responses } };
     }
   }
-  invariant(false, "a packed result has an unknown code", { code, count });
+  invariant(false, "a packed result must have a known result code", { code, count });
 }
 
 function writeEntry(writer: SlotWriter, entry: Applied, code: number, count: number): void {

@@ -40,7 +40,7 @@ export function writeChanges(writer: SlotWriter, changes: AppliedChanges | undef
 }
 
 /**
- * Returns the packed changes as a lazy iterable, and advances the reader past them. `previous` must read through this thread's connection.
+ * Returns the packed changes as a lazy iterable, and advances the reader past them. `previous` must use this thread's SQLite connection.
  */
 export function readChanges(
   reader: SlotReader,

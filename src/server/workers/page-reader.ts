@@ -1,18 +1,18 @@
 /**
  * Reads the bytes of a live database as of one SQLite commit, without writing a copy. The code follows the "Reader Algorithm" of SQLite's
- * file format (https://sqlite.org/fileformat2.html#walread). A page is read from its last frame in the write-ahead log (WAL) up to that
- * commit. If the page has no such frame, it is read from the database file.
+ * file format (https://sqlite.org/fileformat2.html#walread). Each page comes from the last write-ahead log (WAL) frame that holds the page,
+ * ignoring frames after the commit. If there is no such frame, the page comes from the database file.
  *
- * A connection must hold a read transaction on the same commit throughout. SQLite then gives two guarantees
- * (https://sqlite.org/wal.html#concurrency). No checkpoint overwrites a page that this reader takes from the database file, and the WAL is
- * not reset while this reader uses it. Nothing here depends on when checkpoints run or on how far they get.
+ * While the reader is in use, a SQLite connection must hold a read transaction on the same commit. SQLite then gives two guarantees
+ * (https://sqlite.org/wal.html#concurrency). First, no checkpoint overwrites a page that this reader takes from the database file. Second,
+ * the WAL is not reset while this reader uses it. The reader is therefore correct regardless of when checkpoints run or how far they get.
  */
 import { read } from "node:fs";
 import type { CommitPages } from "../state/types.js";
 
 /**
- * Descriptors of a database and its WAL. Close them only after the last connection has closed, because closing a file drops all of the
- * process's locks on that file.
+ * File descriptors of a database and its WAL. Close them only after the last SQLite connection has closed, because closing a file drops all
+ * of the process's locks on that file.
  */
 export interface DatabaseFiles {
   readonly database: number;
@@ -49,9 +49,9 @@ export class PageReader {
   }
 
   /**
-   * Fills `target` with the bytes at `position`. The whole range must lie inside the database. The header is changed to rollback journal
-   * mode, so that the resulting file can be opened on read-only media. Rejects on a system error, or if the files do not contain the
-   * commit.
+   * Fills `target` with the bytes at `position`. The whole range must lie inside the database. In the returned bytes, the database header
+   * specifies rollback journal mode, so that the copy can be opened on read-only media. Rejects on a system error, or if the files do not
+   * contain the commit.
    */
   read(target: Uint8Array, position: number): Promise<void> {
     const reading = this.#read(target, position).finally(() => this.#inFlight.delete(reading));
@@ -82,8 +82,8 @@ export class PageReader {
   }
 
   /**
-   * Fills `part` with the bytes at `offset` of a page that must come from the WAL. The lock-byte page may be in neither file, and is then
-   * filled with zeros.
+   * Fills `part` from a page's WAL frame, starting at `offset` within the page. The lock-byte page may be absent from both the WAL and the
+   * database file; in that case `part` is filled with zeros.
    */
   async #overlay(index: WalIndex, page: number, part: Uint8Array, offset: number): Promise<void> {
     const number = index.frames.get(page);
@@ -94,7 +94,8 @@ export class PageReader {
     }
     const frame = Buffer.allocUnsafe(frameBytes);
     await this.#readWal(frame, walHeaderBytes + number * frameBytes);
-    if (pageOfFrame(frame, index.salt) !== page) throw new Error(`frame ${number + 1} of the WAL was overwritten`);
+    if (pageOfFrame(frame, index.salt) !== page)
+      throw new Error(`WAL frame ${number + 1} was overwritten while it was still needed`);
     part.set(frame.subarray(frameHeaderBytes + offset, frameHeaderBytes + offset + part.length));
   }
 
@@ -117,14 +118,15 @@ export class PageReader {
 
   async #readWal(target: Uint8Array, position: number): Promise<void> {
     const bytes = await readAt(this.#files.wal, target, position);
-    if (bytes < target.length) throw new Error(`the WAL ends before frame ${this.#commit.walFrames}`);
+    if (bytes < target.length)
+      throw new Error(`the WAL is too short: expected at least ${this.#commit.walFrames} frames`);
   }
 }
 
-/** Returns the page number in a frame's header. Throws if the frame belongs to a different generation of the WAL. */
+/** Returns the page number in a frame's header. Throws if the frame's salt shows that it belongs to a different generation of the WAL. */
 function pageOfFrame(frame: Buffer, expectedSalt: Buffer): number {
   if (expectedSalt.compare(frame, salt.inFrame, salt.inFrame + salt.bytes) !== 0) {
-    throw new Error("a frame of the WAL has the wrong salt");
+    throw new Error("a WAL frame has the wrong salt: it does not match the WAL header");
   }
   return frame.readUInt32BE(0);
 }

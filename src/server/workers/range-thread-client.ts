@@ -6,7 +6,7 @@ import type { ReadOutcome, WholeRead, WorkerRangeRequest, WorkerRangeResult } fr
 import type { RangeWork } from "./range-thread.js";
 import type { ThreadLink } from "./thread-link.js";
 
-/** Maximum number of reads queued for the range thread. Above this limit, the main thread runs reads itself. */
+/** Maximum number of `read` calls in flight on the range thread. At this limit, the main thread runs further reads itself. */
 const inFlightMax = 4;
 
 interface RangeThreadClientOptions {
@@ -35,7 +35,7 @@ export class RangeThreadClient {
   }
 
   /**
-   * Sends one time slice of a range read to the range thread. Returns false if the thread is busy or closed, or if there is only one CPU.
+   * Asks the range thread to read a range for one time slice. Returns false if the thread is busy or closed, or if there is only one CPU.
    */
   read(request: RangeRequest, chunk: WorkerRangeRequest, done: (result: WorkerRangeResult) => void): boolean {
     if (this.closed || this.wholeReads > 0 || this.inFlight >= inFlightMax || availableParallelism() === 1)
@@ -50,7 +50,8 @@ export class RangeThreadClient {
   }
 
   /**
-   * Runs a read to completion on the range thread. There is no limit here, because each gRPC service sends only one such read at a time.
+   * Runs a read to completion on the range thread. `inFlightMax` does not apply, because each gRPC service sends only one such read at a
+   * time.
    */
   readWhole(read: WholeRead, caller: Caller, done: (outcome: ReadOutcome | undefined) => void): void {
     if (this.closed) return done(undefined);
@@ -62,7 +63,10 @@ export class RangeThreadClient {
     });
   }
 
-  /** Switches to another state file. If the thread has the old file open, it switches immediately, so that the deleted file is closed. */
+  /**
+   * Switches to another state file. If the thread has the old file open, the thread switches immediately, so that it does not keep a
+   * deleted file open.
+   */
   switchFile(file: string): void {
     this.file = file;
     if (this.isOpen && !this.closed) this.open();

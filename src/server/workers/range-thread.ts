@@ -32,8 +32,8 @@ export interface RangeWork {
 }
 
 /**
- * Maximum duration and response size of one time slice. Both are limited because other reads are waiting and the response is held in
- * memory. The main thread reads the rest of the range in chunks.
+ * Maximum duration and response size of one time slice. The duration is limited because other reads are waiting, and the size because the
+ * response is held in memory. The main thread reads the rest of the range in chunks.
  */
 const sliceMs = 20;
 const sliceBytes = 4 * 1024 * 1024;
@@ -41,8 +41,8 @@ const sliceBytes = 4 * 1024 * 1024;
 let handle: StateReaderHandle | undefined;
 
 /**
- * Reads one time slice of a range from the latest SQLite commit. That commit is at least as new as any commit that the main thread had seen
- * when it sent the request.
+ * Reads a range from the latest SQLite commit for one time slice. The result includes every commit that the main thread had seen when it
+ * sent the request.
  */
 function read(state: StateReaderHandle, { request, continuation }: RangeWork["read"]["request"]): WorkerRangeResult {
   const endMs = performance.now() + sliceMs;
@@ -103,7 +103,7 @@ function concatenate(parts: readonly Uint8Array[], bytes: number): Uint8Array<Ar
 serve<RangeWork>(
   {
     open: ({ dir, file }) => {
-      // With a no-op scheduler, a read transaction stays open until `invalidate` is called.
+      // Because `afterIteration` does nothing, a read transaction stays open until `invalidate` is called.
       if (handle === undefined) handle = openStateReader({ dir, file, afterIteration: () => undefined });
       else handle.switchFile(file);
       handle.invalidate("no auth");

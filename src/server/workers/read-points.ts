@@ -16,8 +16,8 @@ interface ReadPoint {
   readonly id: number;
   readonly pages: PageReader;
   /**
-   * Owns the descriptors of the state file that this read point reads. They stay valid even if a defragmentation replaces and deletes that
-   * file.
+   * Owns the file descriptors that this read point uses. The descriptors stay valid even if a defragmentation replaces and deletes the
+   * state file.
    */
   readonly checkpoints: Checkpoints;
 }
@@ -73,8 +73,8 @@ export class ReadPoints {
   }
 
   /**
-   * Releases a read point. If it was the last read point in its file, also waits until the WAL is truncated, so that the next snapshot
-   * transfer starts with a short WAL.
+   * Releases a read point. If no other read point uses the same state file, also waits until the WAL is truncated. The next snapshot
+   * transfer then starts with a short WAL.
    */
   private async release(point: ReadPoint): Promise<void> {
     const { id, pages, checkpoints } = point;

@@ -28,7 +28,10 @@ export interface LogRunner {
   switchStateFile(file: string, done: () => void): void;
   /** Rereads some entries and verifies their checksums. */
   check(rowsMax: number, done: (step: TimedCheck) => void): void;
-  /** The caller must close the state next. Once the state is closed, all earlier work has finished and the log is closed too. */
+  /**
+   * Starts closing the log. The caller must close the state runner next. The log is only guaranteed to be closed, and its work finished,
+   * once the state runner has closed.
+   */
   close(done: () => void): void;
 }
 
@@ -38,8 +41,8 @@ export interface LogRunner {
  */
 export interface StateRunner {
   /**
-   * Reads synchronously. A read sees at least every `apply` whose `done` has been called. The reader stays valid when `open` switches
-   * files.
+   * Reads the state synchronously. A read sees at least every `apply` whose `done` has been called. The reader stays valid when `open`
+   * switches files.
    */
   readonly reader: StateReader;
   /** Name of the file that is open. */
@@ -52,9 +55,9 @@ export interface StateRunner {
   check(rowsMax: number, done: (step: TimedCheck) => void): void;
   /** One step of physical compaction. */
   compactStep(step: CompactionStep, done: (progress: CompactionProgress) => void): void;
-  /** Checkpoints the WAL if that is due. Call when the member may be idle. */
+  /** Checkpoints the WAL if a checkpoint is due. Call when the member may be idle. */
   checkpoint(): void;
-  /** Frees the WAL's disk space soon, unless a long read is using the WAL. */
+  /** Schedules a checkpoint that frees the WAL's disk space. The space is not freed while a long read is using the WAL. */
   truncateWal(): void;
   /** Returns the size of the WAL file. The file grows while a long read prevents the WAL from being reset. */
   walBytes(): number;
@@ -75,15 +78,15 @@ export interface StateRunner {
    * open until `leaveCopy` is called, or until `open` makes the copy the current state file. Does not block other work.
    */
   applyToCopy(step: CopyStep, done: (failure: ExportFailed | undefined) => void): void;
-  /** Makes the entries applied to the copy durable, or reports that the disk is full. */
+  /** Makes the entries applied to the copy durable. `done` receives a failure if the disk is full. */
   syncCopy(done: (failure: ExportFailed | undefined) => void): void;
   /** Closes the copy, if one is open, so that it can be deleted. */
   leaveCopy(done: () => void): void;
   /** Computes etcd's HashKV at a revision (0 means the latest). Takes seconds for a large state. */
   hashKv(revision: number, done: (outcome: HashOutcome) => void): void;
   /**
-   * Computes the HashKV at a compaction's revision, as if that compaction had not happened yet. The result is undefined if some of the
-   * required changes have already been deleted.
+   * Computes the HashKV result at a compaction's revision, as if that compaction had not happened yet. The result is undefined if some of
+   * the required changes have already been deleted.
    */
   hashCompaction(compaction: Compaction, done: (hash: HashResult | undefined) => void): void;
   /** Hashes the entire state. The result can be compared between litecd members, but not with etcd. */
@@ -103,7 +106,7 @@ export interface StateImage {
   readonly sizeBytes: number;
   /** Fills `target` with the bytes at `position`. */
   read(target: Uint8Array, position: number): Promise<void>;
-  /** Resolves when the disk space pinned by the image has been freed. */
+  /** Closes the image. Resolves when the disk space pinned by the image has been freed. */
   close(): Promise<void>;
 }
 
@@ -130,7 +133,9 @@ export type StateSummary = StateFileSummary;
 export interface CopyStep {
   readonly file: string;
   readonly entries: readonly Entry[];
-  /** If the original state is `paused`, the copy skips its checkpoints to keep the pause short. */
+  /**
+   * Whether the original state is running or paused. While the original is paused, the copy skips its checkpoints to keep the pause short.
+   */
   readonly pace: CopyPace;
 }
 
@@ -145,7 +150,7 @@ export interface WorkObserver {
   stateApplied(batch: AppliedBatch): void;
   /** Called after each compaction step. */
   compactedStep(step: CompactedStep): void;
-  /** Called with the number of bytes that the scrubber has read. */
+  /** Called with the number of bytes that the scrubber (the background integrity check) has read. */
   scrubbed(bytes: number): void;
   /** Called when the scrubber completes a pass. */
   scrubFinished(): void;
@@ -167,8 +172,8 @@ export interface AppliedBatch {
 export interface ApplyTimes {
   readonly durationsMs: Float64Array;
   /**
-   * One code per entry: 2 * the command's index in `operations`, plus 1 if the command failed. The code is {@link noCommand} if the entry
-   * held no command.
+   * One code per entry. The code is twice the command's index in `operations`, plus 1 if the command failed. An entry without a command has
+   * the code {@link noCommand}.
    */
   readonly codes: Uint8Array;
   /** The kinds of commands in the batch. */

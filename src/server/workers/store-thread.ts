@@ -2,8 +2,8 @@
  * The store thread owns a member's files. It writes and syncs the Raft log, and applies committed entries to the state. The main thread
  * therefore never waits for an fsync or a checkpoint, which keeps heartbeats on time.
  *
- * The log and the state share one thread, because waking a second thread would take as long as a small put. Sharing a thread can make
- * applying wait for the member's own fsync, which is acceptable because etcd also waits for it.
+ * The log and the state share one thread, because waking a second thread would take as long as a small put. As a result, applying an entry
+ * may have to wait for the local log's fsync. This is acceptable, because etcd also waits for that fsync.
  */
 import type { HardState, LogCompaction, SnapshotMeta } from "../raft/types.js";
 import { type LogStoreOptions, openLogStore } from "../raft-log/log-store.js";
@@ -48,7 +48,7 @@ export type StateThreadOptions = Omit<StateOptions, "onFailure">;
 
 interface OpenState {
   readonly options: StateThreadOptions;
-  /** Identifies the requests that this process has proposed. Only the responses to those requests are needed in full. */
+  /** Identifies the requests that this process has proposed. Only those requests need their full responses sent to the main thread. */
   readonly caller: RequestOrigin;
 }
 

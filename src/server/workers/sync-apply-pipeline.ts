@@ -1,7 +1,9 @@
 /**
- * Overlaps syncing the Raft log with applying entries, on the store thread. While new log entries are being synced, older entries that are
- * already durable can be applied. Two rules always hold. An entry is never applied before it is durable in the log. Work on the state, such
- * as applying entries, runs in submission order.
+ * Lets the store thread sync the Raft log and apply entries at the same time. While new log entries are being synced, older entries that
+ * are already durable can be applied. Two rules always hold:
+ *
+ * - An entry is never applied before it is durable in the log.
+ * - Work on the state, such as applying entries, runs in submission order.
  */
 import type { LogBatch, PipelinedLogStore } from "../raft-log/types.js";
 
@@ -46,8 +48,8 @@ export class Pipeline {
   }
 
   /**
-   * Queues work on the state. Work runs in submission order. It waits until the log is durable up to `index`, or until no log write is left
-   * to sync. It runs in a later event-loop iteration, so that log batches that have just arrived are written first.
+   * Queues work on the state. Work runs in submission order. Each item waits until the log is durable up to `index`, or until all log
+   * writes have been synced. The item then runs in a later event-loop iteration, so that newly arrived log batches are written first.
    */
   perform(index: number, work: () => void): void {
     this.queuedWork.push({ index, work });
@@ -69,7 +71,8 @@ export class Pipeline {
         this.sync();
         return;
       }
-      // No state work is ready to run during the sync, so sync on this thread. That is faster than handing the sync to Node's thread pool.
+      // No work on the state could run during this sync, so a blocking sync delays nothing. It is also faster than a sync on Node's thread
+      // pool.
       this.log.sync();
     }
     done();

@@ -27,8 +27,8 @@ interface Failed {
 }
 
 /**
- * Records the first failure of a group of threads. The threads fail together: later failures are not reported, and no more responses are
- * delivered.
+ * Records the first failure in a group of threads. After that failure, the whole group counts as failed: later failures are not reported,
+ * and no more responses are delivered.
  */
 export class FailureLatch {
   private listener: ((error: unknown) => void) | undefined;
@@ -71,7 +71,7 @@ export class ThreadLink<Work extends WorkTable<Work>> {
   private readonly whenEnded: (() => void)[] = [];
   private onDrained: () => void = () => undefined;
   private closing = false;
-  /** Whether the thread was asked to close its resources. If the thread exits without being asked, it has failed. */
+  /** Whether the thread was asked to close its resources. An exit before that request counts as a failure. */
   private released = false;
   private ended = false;
 
@@ -101,7 +101,7 @@ export class ThreadLink<Work extends WorkTable<Work>> {
     done: (response: Work[Kind]["response"]) => void,
     transfer: readonly Transferable[] = [],
   ): void {
-    invariant(!this.closing, "a request was sent to a closed thread", { thread: this.name, kind });
+    invariant(!this.closing, "a request must not be sent to a closed thread", { thread: this.name, kind });
     if (this.latch.failed) return;
     this.waiting.push(done);
     this.start().postMessage({ kind, request } satisfies Request, transfer);
@@ -125,7 +125,8 @@ export class ThreadLink<Work extends WorkTable<Work>> {
   }
 
   private finish(): void {
-    // After a failure, terminate the thread. It ignores messages, and its files must not be closed normally.
+    // After a failure, terminate the thread instead of sending "close". A failed thread ignores messages, and its files must not go through
+    // a normal close.
     if (this.latch.failed) void this.worker?.terminate();
     else if (this.waiting.length === 0 && !this.released) this.release();
   }
@@ -148,7 +149,9 @@ export class ThreadLink<Work extends WorkTable<Work>> {
     }
     const done = this.waiting.shift();
     this.guard(() => {
-      invariant(done !== undefined, "a thread sent a response without a request", { thread: this.name });
+      invariant(done !== undefined, "a thread must not send a response when no request is pending", {
+        thread: this.name,
+      });
       done(reply.response);
     });
   }
@@ -228,7 +231,7 @@ type Handlers<Work extends WorkTable<Work>> = {
 
 /**
  * Runs inside a worker thread, and responds to requests in order until the thread is closed or fails. If a handler returns a promise, later
- * requests start without waiting for that promise. `close` releases the thread's resources. It is not called after a failure.
+ * requests start without waiting for that promise. The `close` callback releases the thread's resources, and is not called after a failure.
  */
 export function serve<Work extends WorkTable<Work>>(handlers: Handlers<Work>, close: () => void): void {
   const port = parentPort;
@@ -258,7 +261,7 @@ export function serve<Work extends WorkTable<Work>>(handlers: Handlers<Work>, cl
         port.close();
         return;
       }
-      invariant(kind in handlers, "a thread received an unknown request kind", { kind });
+      invariant(kind in handlers, "a worker thread must have a handler for each kind of request", { kind });
       const pendingRequest = {};
       pending.push(pendingRequest);
       const served = handlers[kind as keyof Work](request);
@@ -272,6 +275,6 @@ export function serve<Work extends WorkTable<Work>>(handlers: Handlers<Work>, cl
 
 /** Asserts that a resource was opened by an earlier request, and returns it. */
 export function opened<T>(held: T | undefined): T {
-  invariant(held !== undefined, "a thread received a request before its files were opened");
+  invariant(held !== undefined, "a worker thread's files must be opened before a request uses them");
   return held;
 }

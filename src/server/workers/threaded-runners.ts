@@ -38,9 +38,9 @@ import { Checkpoints } from "./wal-checkpoints.js";
 
 interface ThreadsOptions {
   readonly log: LogStoreOptions;
-  /** Returns the options for opening the state. It receives the contents of the opened log, which include the state file's name. */
+  /** Returns the options for opening the state. `initial` is the contents of the opened log, which include the state file's name. */
   readonly state: (initial: InitialState) => StateThreadOptions;
-  /** Called once, with the first failure of any thread after opening. The process must then exit. */
+  /** Called once if any thread fails after the files have been opened. The process must then exit. */
   readonly onFatal: (error: unknown) => void;
   readonly observer: WorkObserver | undefined;
 }
@@ -48,8 +48,8 @@ interface ThreadsOptions {
 /** A member's open data directory. The owner must close the log first and then the state. */
 export interface Durable {
   /**
-   * The contents of the log when it was opened. With worker threads, `initial.entries` is emptied at the first append. The Raft core has
-   * taken the entries by then.
+   * The contents of the log when it was opened. With worker threads, `initial.entries` is emptied at the first append, since the Raft core
+   * has already loaded the entries by then.
    */
   readonly initial: InitialState;
   readonly log: LogRunner;
@@ -108,8 +108,8 @@ function openState(
 }
 
 /**
- * The worker threads before they have opened any file. The owner must pass this object to {@link openThreads} or close it. The store thread
- * starts loading its code immediately, while the owner is still deciding what to open.
+ * The worker threads before they have opened any file. The owner must either pass this object to {@link openThreads} or call `close`. The
+ * store thread starts immediately, so that its code loads while the owner is still deciding what to open.
  */
 export class SpawnedThreads {
   readonly latch = new FailureLatch();
@@ -167,7 +167,7 @@ interface ThreadedStateOptions {
   readonly onFailure: (failure: unknown) => void;
 }
 
-/** Estimated pages dirtied per deleted row: its page, that page's siblings if it becomes empty, and their parent. */
+/** Estimated number of pages that deleting a row modifies: the row's page, its parent, and its two siblings if the page becomes empty. */
 const pagesPerDeletion = 4;
 
 class ThreadedState implements StateRunner {
@@ -184,7 +184,8 @@ class ThreadedState implements StateRunner {
   private switching = false;
   private readonly postponed: (() => void)[] = [];
   /**
-   * `writeBacks` sync the copies that the helper thread is writing. `reports` track finished copies whose result has not been reported yet.
+   * The background syncs of the copies that the helper thread is writing. When a copy is written, it is tracked in `reports` until its
+   * result has been reported.
    */
   private readonly writeBacks = new Set<WriteBack>();
   private readonly reports = new Set<Promise<void>>();
@@ -313,10 +314,7 @@ class ThreadedState implements StateRunner {
     });
   }
 
-  /**
-   * Closes all connections. The writing connection is closed last, because the entire WAL is checkpointed only if that connection is the
-   * last to close.
-   */
+  /** Closes all SQLite connections. The writing connection is closed last, because otherwise SQLite would not checkpoint the entire WAL. */
   close(done: () => void): void {
     const { helper, rangeWorker } = this.options;
     this.closing = true;
@@ -392,7 +390,10 @@ interface WrittenCopy {
   readonly outcome: ExportOutcome;
 }
 
-/** Throws StorageFailure if the contents of the disk are unknown. */
+/**
+ * Stops syncing the copy and returns the export's result. A full disk is returned as ExportFailed. Any other sync failure throws
+ * StorageFailure, because the contents of the disk are then unknown.
+ */
 async function finishExport({ path, writeBack, outcome }: WrittenCopy): Promise<StateSummary | ExportFailed> {
   try {
     await writeBack.stop();
@@ -410,8 +411,8 @@ const syncPauseMs = 1;
 
 /**
  * Syncs a file repeatedly while another thread writes it, from the file's creation until {@link WriteBack.stop}. Syncing a gigabyte at once
- * would stall every other fsync on the machine for 200 ms, including the Raft log's fsync. Skipping the sync would not help, because the OS
- * would cause the same stall when it flushes the file half a minute later.
+ * would stall every other fsync on the machine for 200 ms, including the Raft log's fsync. Not syncing at all would cause the same stall
+ * half a minute later, when the OS flushes the file.
  */
 export class WriteBack {
   private readonly running: Promise<void>;
@@ -419,7 +420,7 @@ export class WriteBack {
 
   constructor(path: string) {
     this.running = this.run(path);
-    // The failure is reported to the caller of `stop`.
+    // Avoid an unhandled rejection. The caller of `stop` receives the failure.
     this.running.catch(() => undefined);
   }
 

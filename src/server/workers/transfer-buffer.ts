@@ -5,8 +5,8 @@
 
 const slotBytes = 8;
 /**
- * In a buffer up to this size, byte strings are returned as views. In a larger buffer they are copied, because one event queued for a slow
- * watcher would otherwise keep the whole buffer in memory.
+ * Up to this buffer size, `SlotReader` returns byte strings as views into the buffer. Above this size it returns copies, because one event
+ * queued for a slow watcher would otherwise keep the whole buffer in memory.
  */
 const sharedBytesMax = 64 * 1024;
 

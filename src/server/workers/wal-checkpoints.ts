@@ -15,22 +15,22 @@ export interface CheckpointOptions {
   /** Checkpoints the WAL while writes continue. */
   readonly checkpointMost: (done: () => void) => void;
   /**
-   * Checkpoints the remaining frames while writes are paused. Only such a checkpoint lets the WAL be reset. With `rest`, the checkpoint
-   * runs only if the WAL is long. With `truncate`, it always runs, and the WAL file is truncated.
+   * Checkpoints the remaining frames while writes are paused. The WAL can be reset only after this kind of checkpoint. With `rest`, the
+   * checkpoint runs only if the WAL is long. With `truncate`, it always runs, and the WAL file is truncated.
    */
   readonly checkpointRest: (part: "rest" | "truncate", done: () => void) => void;
   readonly onFailure: (error: unknown) => void;
 }
 
 /**
- * A checkpoint is worthwhile once this many entries or this many bytes have been applied. Entries count too, because even a small put
- * dirties several 4 KiB pages.
+ * A checkpoint is worthwhile once `entriesMin` entries or `bytesMin` bytes have been applied. Bytes alone would underestimate the WAL's
+ * growth, because even a small put dirties several 4 KiB pages.
  */
 const entriesMin = 1000;
 const bytesMin = 4 * 1024 * 1024;
 /**
- * Under load, the next checkpoint waits until this interval has passed or this many bytes have been applied. A frequently changed page is
- * then copied only once.
+ * Under load, the next checkpoint waits until `intervalMs` has passed or `bytesMax` bytes have been applied. With fewer checkpoints, a
+ * frequently changed page is copied less often.
  */
 const intervalMs = 1000;
 const bytesMax = 64 * 1024 * 1024;
@@ -141,7 +141,7 @@ export class Checkpoints {
     this.inProgress = true;
     this.uncheckpointed.clear();
     this.checkpointMost(() =>
-      // Run a second pass, to leave fewer frames for the final checkpoint, which blocks the thread that applies entries.
+      // Run a second pass to leave fewer frames for `checkpointRest`. That final checkpoint blocks the thread that applies entries.
       this.checkpointMost(() =>
         this.options.checkpointRest(truncations > 0 ? "truncate" : "rest", () => {
           this.inProgress = false;
@@ -173,11 +173,11 @@ export class Checkpoints {
   }
 
   /**
-   * Releases the owner's reference to the descriptors. No connection in this process may still have the files open, because closing a file
-   * drops all of the process's locks on that file.
+   * Releases the owner's reference to the descriptors. All of this process's SQLite connections to the files must be closed first, because
+   * closing a file drops all of the process's locks on that file.
    *
-   * The descriptors are closed on Node's thread pool. The last close of a deleted file frees its disk space, which takes a second per
-   * gigabyte.
+   * The descriptors are closed on Node's thread pool, because closing can be slow. The last close of a deleted file frees its disk space,
+   * which takes a second per gigabyte.
    */
   releaseFiles(): void {
     this.stop();
@@ -200,8 +200,8 @@ class SyncedFile {
   }
 
   /**
-   * Starts a sync. Returns false if a sync is already in flight or the file is closed. A sync in flight may miss recent writes, so the
-   * caller must try again.
+   * Starts a sync. Returns false if a sync is already in flight or the file is closed. The sync in flight may not cover recent writes, so
+   * the caller must retry later.
    */
   sync(done: () => void = () => undefined): boolean {
     if (this.syncing || this.closed) return false;
