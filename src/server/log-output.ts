@@ -9,8 +9,8 @@ import { createLogger, type Logger, type LogLevel } from "./runtime/logger.js";
 export interface OpenLog {
   readonly logger: Logger;
   /**
-   * Toggles between "debug" and the configured level, and returns the new level. Only SIGUSR2 triggers this. There is no HTTP endpoint for
-   * it, so that clients cannot change the level.
+   * Switches between "debug" and the configured level, and returns the new level. If "debug" is the configured level, switches between
+   * "debug" and "info". Only SIGUSR2 calls this method. There is no HTTP endpoint, because clients must not be able to change the level.
    */
   toggleDebug(): LogLevel;
 }
@@ -60,7 +60,7 @@ export interface LogFileOptions {
   readonly path: string;
   readonly rotation: LogRotation | undefined;
   readonly now: () => Date;
-  /** Called on every failure. A full disk loses log lines, but does not stop the member. */
+  /** Called whenever a write, rotation or cleanup fails. If the disk is full, log lines are lost, but logging does not stop the member. */
   readonly onFailure: (error: unknown) => void;
 }
 
@@ -81,7 +81,7 @@ export class LogFile {
     this.file = openSync(options.path, "a", 0o600);
     const found = fstatSync(this.file);
     this.sizeBytes = found.size;
-    // Devices and pipes are not rotated. The path is absolute, because the process may change its working directory.
+    // Devices and pipes are not rotated. Store an absolute path, because the process may change its working directory.
     const rotation = found.isFile() ? options.rotation : undefined;
     this.options = { ...options, rotation, path: resolve(options.path) };
   }

@@ -14,7 +14,7 @@ import { brokenPipeSignal, defaultHost, notifySystemd, type StandardOutput } fro
 import { boundNewSpace } from "./runtime/v8-new-space.js";
 import { growOldSpaceWithBuffers } from "./runtime/v8-old-space.js";
 
-/** The parts of `process` that the program uses. */
+/** The parts of `process` that `main` uses. */
 export interface World {
   /** The first two elements are the Node executable and the script. */
   readonly argv: readonly string[];
@@ -32,7 +32,7 @@ export interface World {
 
 type WorldEvent = "SIGTERM" | "SIGINT" | "SIGUSR2" | "disconnect" | "uncaughtException" | "unhandledRejection";
 
-/** The part of the server that the program uses. */
+/** The part of the server module that `main` uses. */
 export interface Program {
   startServer(options: {
     readonly config: ServerConfig;
@@ -94,7 +94,10 @@ export async function main(world: World, load: () => Promise<Program> = loadServ
   }
 }
 
-/** Reports a config error as the last line: plain text for an invalid command line, otherwise a log line, as in etcd. */
+/**
+ * Prints any warnings and then the config error. As in etcd, an invalid command line is reported in plain text, and any other config error
+ * is logged.
+ */
 async function reportConfigError(
   world: World,
   { message, exitCode, warnings }: ParsedConfig & { readonly kind: "error" },
@@ -120,8 +123,8 @@ function defaultLogger(world: World, format: LogConfig["format"]): Logger {
 }
 
 /**
- * Returns the log format to use when the configuration is invalid. It is "console" on a terminal unless JSON was requested, and JSON
- * otherwise.
+ * Returns the log format to use when the configuration is invalid. Returns "console" if stderr is a terminal and JSON was not requested.
+ * Otherwise returns "json".
  */
 function formatWithoutConfig({ argv, env, stderr }: World): LogConfig["format"] {
   const requested = / --?log-format[= ](\w+)/.exec(argv.join(" "))?.[1] ?? env["ETCD_LOG_FORMAT"];
@@ -129,8 +132,8 @@ function formatWithoutConfig({ argv, env, stderr }: World): LogConfig["format"] 
 }
 
 /**
- * Whether plain text may be written to stderr. That requires a terminal that does not also receive a JSON log, which a program may be
- * parsing.
+ * Whether plain text may be written to stderr. Stderr must be a terminal. A JSON log must not be going to stdout or stderr, because another
+ * program may be parsing that output.
  */
 function allowsPlainText({ stderr }: World, { log }: ServerConfig): boolean {
   return stderr.isTTY === true && (log.format !== "json" || log.outputs.every(({ kind }) => kind === "file"));
@@ -181,8 +184,8 @@ async function runMember(world: World, { config, logger, load, unread }: Start):
 }
 
 /**
- * Logs the error with its hint. The hint is printed as plain text if `allowsPlainText` permits it, and is a field of the log line
- * otherwise.
+ * Logs a startup or shutdown error, with a hint on how to fix it. If `allowsPlainText` is true, the hint is printed as plain text.
+ * Otherwise the hint is a field of the log line.
  */
 async function reportFailure(
   world: World,
@@ -242,7 +245,10 @@ async function proxy(world: World, { name, words, unread }: ProxyStart): Promise
   else if (!unread.aborted) world.exitCode = code;
 }
 
-/** Exits on any uncaught error, since in-memory state cannot be trusted after a bug. Returns the handler, for other fatal errors. */
+/**
+ * Makes the process exit on any uncaught error, since in-memory state cannot be trusted after a bug. Returns the error handler, so that the
+ * caller can use it for other fatal errors.
+ */
 function exitOnUncaughtErrors(world: World, logger: Logger, message: string): (error: unknown) => void {
   const onFatal = (error: unknown): void => {
     const evidence = error instanceof InvariantError ? error.details : {};
@@ -265,8 +271,8 @@ const signals: readonly Signal[] = [
 ];
 
 /**
- * Returns a signal that aborts on SIGTERM or SIGINT, or when stdout or stderr is closed. It also aborts when the parent's IPC channel
- * disconnects, so that `--dev` members do not outlive their parent. A second SIGTERM or SIGINT exits immediately.
+ * Returns an AbortSignal that aborts on SIGTERM or SIGINT, or when stdout or stderr is closed. It also aborts when the IPC channel to the
+ * parent process closes, so that `--dev` members do not outlive their parent. A second SIGTERM or SIGINT ends the process immediately.
  */
 function shutdownSignal(world: World, unread: AbortSignal, onSignal: (signal: Signal) => void): AbortSignal {
   const controller = new AbortController();
@@ -301,14 +307,20 @@ function isRemoval(error: unknown): boolean {
   return (error as { reason?: unknown }).reason === "memberRemoved";
 }
 
-/** Returns the error's own exit code, if it has one. An invariant violation is fatal. */
+/**
+ * Returns the error's `exitCode` property, if present. Otherwise returns `exitFatal` for an invariant violation and `exitFailed` for any
+ * other error.
+ */
 function exitCodeFor(error: unknown): number {
   const { exitCode } = error as { exitCode?: unknown };
   if (typeof exitCode === "number") return exitCode;
   return error instanceof InvariantError ? exitFatal : exitFailed;
 }
 
-/** Formats an error: only the message for an expected error (one with a code or a reason), and the stack trace otherwise. */
+/**
+ * Returns the message of an expected error, or the stack trace of an unexpected one. An error is expected if it has a `code` or `reason`
+ * property.
+ */
 function formatError(error: unknown): string {
   if (!(error instanceof Error)) return String(error);
   const expected = "reason" in error || "code" in error;

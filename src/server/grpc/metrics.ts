@@ -68,13 +68,13 @@ export class CallMetrics {
   /** Returns the counters for a method. */
   of(method: Method): MethodCounts {
     const counts = this.counts.get(method);
-    invariant(counts !== undefined, "every method has counters", { path: method.path });
+    invariant(counts !== undefined, "every method must have counters", { path: method.path });
     return counts;
   }
 
   /**
    * Counts a request by the API version that the client reports. Clients can send any version string, so the number of label values is
-   * capped. Beyond the cap, new versions are counted as "unknown".
+   * capped at `versionsMax`. Once the cap is reached, new versions are counted as "unknown".
    */
   countRequest(type: "unary" | "stream", version = "unknown"): void {
     const cached = this.requestCounters.get(`${type} ${version}`);

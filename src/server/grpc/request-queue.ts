@@ -6,7 +6,7 @@ export interface FlowControl {
   resume(): void;
 }
 
-/** Maximum buffered requests before the call is paused. */
+/** Number of buffered requests at which the call is paused. */
 const bufferedMax = 64;
 
 type Result<Request> = IteratorResult<Request, undefined>;

@@ -22,8 +22,8 @@ import type { MethodCounts } from "./metrics.js";
 import type { CallHost, Method } from "./types.js";
 
 /**
- * The stream operations that a call uses. A gRPC call has an HTTP/2 stream. The JSON gateway supplies its own implementation, so that its
- * calls get the same checks, metrics and limits as gRPC calls.
+ * The stream operations that a call uses. For a gRPC call, an HTTP/2 stream implements them. The JSON gateway supplies its own
+ * implementation, so that gateway calls get the same checks, metrics and limits as gRPC calls.
  */
 export type CallStream = Pick<
   Stream,
@@ -46,8 +46,8 @@ export interface Receiver {
 }
 
 /**
- * Minimum size of a response that counts against the connection's memory limit. The limit on concurrent calls already bounds the memory of
- * smaller responses.
+ * Responses of at least this size count against the connection's memory limit. Smaller responses are not counted, because the limit on
+ * concurrent calls already bounds their total size.
  */
 const largeResponseBytes = 4 * 1024;
 
@@ -180,7 +180,8 @@ export class Call implements CallContext, StreamListener {
 
   resume(): void {
     this.isPaused = false;
-    // Deliver buffered requests before resuming the stream: a single frame may hold thousands, which can pause the call again.
+    // Deliver buffered requests before resuming the stream. A single frame may hold thousands of requests, and delivering them can pause
+    // the call again.
     this.deliver();
     if (!this.isPaused) this.incoming.stream.resume();
   }
@@ -212,7 +213,7 @@ export class Call implements CallContext, StreamListener {
 
   /** Sends the single response and ends the call with OK. */
   finishWith<Message>(codec: Codec<Message>, message: Message): void {
-    if (this.gone) return; // counted as cancelled when the stream closes
+    if (this.gone) return; // The call is counted as cancelled when its stream closes.
     const frame = this.frame(codec, message);
     this.respond();
     this.settle(okStatus);
@@ -265,7 +266,7 @@ export class Call implements CallContext, StreamListener {
     return this.host.load.trackHandler();
   }
 
-  /** Whether the client has too many unread responses for another request to be handled. */
+  /** Whether a new request must wait because the client has too many unread responses. */
   get mustWait(): boolean {
     return this.host.load.full;
   }
@@ -328,7 +329,7 @@ export class Call implements CallContext, StreamListener {
     this.hasEnded = true;
     this.cancelDeadline?.();
     this.whenDrained?.();
-    this.setChargedBytes(0); // cannot throw
+    this.setChargedBytes(0); // Releasing bytes cannot throw.
     const { handled, handlingSeconds } = this.counts;
     handled[wireStatus.code] = (handled[wireStatus.code] ?? 0) + 1;
     handlingSeconds?.observe((this.host.clock.monotonicMs() - this.startedMs) / 1000);

@@ -49,7 +49,9 @@ export interface RpcServerOptions {
   /** The election timeout. Streams that require a leader are ended after three election timeouts without a leader. */
   readonly electionTimeoutMs: number;
   readonly hasLeader: () => boolean;
-  /** Whether the leader was lost less than an election timeout ago. Calls that require a leader then wait instead of failing. */
+  /**
+   * Whether the leader was lost less than an election timeout ago. During that time, calls that require a leader wait instead of failing.
+   */
   readonly isElecting?: (() => boolean) | undefined;
   /** Whether this member is a learner, which rejects most calls. */
   readonly isLearner: () => boolean;
@@ -72,7 +74,10 @@ export interface PlainHttpRequest extends ParsedHeaders {
 export interface RpcServer {
   /** Takes over an HTTP/2 connection. `certificateName` is the name in the client's verified certificate. */
   accept(socket: Socket, certificateName?: string): void;
-  /** Creates a virtual connection, which groups the calls of a JSON gateway client at `remote`. Close it when the client disconnects. */
+  /**
+   * Creates a virtual connection, which groups the calls of one JSON gateway client. `remote` is the client's address. Close the virtual
+   * connection when the client disconnects.
+   */
   virtualConnection(remote: string): VirtualConnection;
   /** Serves a call on a virtual connection. The stream translates between the client's protocol and gRPC. */
   serveVirtual(incoming: IncomingStream, virtualConnection: VirtualConnection): void;
@@ -80,7 +85,7 @@ export interface RpcServer {
   close(graceMs: number): Promise<void>;
 }
 
-/** Allowance above the maximum request size before the gRPC layer rejects a message. */
+/** Number of bytes by which a message may exceed `--max-request-bytes` before the gRPC layer rejects it. */
 const messageOverheadBytes = 512 * 1024;
 
 export function createRpcServer(options: RpcServerOptions): RpcServer {
@@ -177,13 +182,16 @@ class Http2RpcServer implements RpcServer {
 
   private start(incoming: IncomingStream, host: CallHost, method: Method): void {
     const { stream } = incoming;
-    // A call can arrive before the client receives GOAWAY. Serve it unless it is a stream, which would never end.
+    // During shutdown, a call can arrive before the client has received GOAWAY. Serve unary calls, but reject streams, which might never
+    // end.
     if (this.closing && method.kind !== "unary") return refuse(stream, { httpStatus: 200, status: status.Stopped });
     const call = new Call(incoming, host, method);
     serve(method, call, (admitted, request) => this.admit(method, admitted, request));
   }
 
-  /** Validates the headers common to all methods, with etcd's order and error texts. Returns the rejection, if any. */
+  /**
+   * Validates the headers common to all methods, in the same order and with the same error texts as etcd. Returns the rejection, if any.
+   */
   private checkHeaders(headers: FieldMap): Refusal | undefined {
     const contentType = headers["content-type"] ?? "";
     if (!isGrpcContentType(contentType)) {
@@ -245,8 +253,8 @@ function timeoutProblem(timeout: string | undefined): string | undefined {
 }
 
 /**
- * Whether a request is routed to the gRPC server, by the same loose test as in etcd. `checkHeaders` later rejects content types that only
- * resemble gRPC's.
+ * Whether a request should be routed to the gRPC server. As in etcd, the content type only has to contain "application/grpc".
+ * `checkHeaders` validates the content type strictly later.
  */
 function mayBeGrpc(headers: FieldMap): boolean {
   return headers["content-type"]?.includes("application/grpc") === true;
@@ -324,9 +332,9 @@ export function learnerServes(method: Method, request: unknown): boolean {
 }
 
 /**
- * The error that a paused member sends to etcd's Go client in place of "no leader". On "no leader", that client abandons its writes,
- * watches and leases. This exact text makes the client retry any request, even a write, at its next endpoint. To avoid applying a write
- * twice, send this error only before the handler runs, or to end a stream.
+ * The error that a member sends to etcd's Go client while the member is paused for lack of disk space. It replaces "no leader", which would
+ * make the client abandon its writes, watches and leases. This exact text makes the client retry any request, even a write, at its next
+ * endpoint. To avoid applying a write twice, send this error only before the handler runs, or to end a stream.
  */
 const tryAnotherMember: WireStatus = { code: Code.UNAVAILABLE, message: "there is no connection available" };
 

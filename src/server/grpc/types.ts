@@ -44,8 +44,8 @@ interface Definition<Request, Response> {
 
 /**
  * Creates a unary method. Like {@link serverStream} and {@link duplex}, this function type-checks the handler against the codecs. It then
- * erases the types so that all methods fit in one table. Erasing them is safe because a decoded request only reaches its own method's
- * handler.
+ * erases the types so that all methods fit in one table. Erasing the types is safe because each handler receives only requests that its own
+ * codec decoded.
  */
 export function unary<Req, Res>(
   { path, requestType: request, responseType: response }: Definition<Req, Res>,

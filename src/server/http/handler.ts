@@ -21,7 +21,9 @@ export interface HttpHandlerOptions {
   readonly versions: HttpVersions;
   readonly access: AccessRules;
   readonly logger: Logger;
-  /** Serves a JSON gateway request and returns true, or returns false for other requests. Unset with `--enable-grpc-gateway=false`. */
+  /**
+   * Serves a JSON gateway request and returns true. Returns false for any other request. Undefined if `--enable-grpc-gateway=false` is set.
+   */
   readonly gateway?: ((request: IncomingMessage, response: ServerResponse) => boolean) | undefined;
   /**
    * Which endpoints to serve. "metrics" is for `--listen-metrics-urls`: it serves only the metrics and health endpoints, without access
@@ -55,7 +57,7 @@ export function createHttpHandler(options: HttpHandlerOptions): RequestListener 
   };
 }
 
-/** Returns a listener that serves only these endpoints, without access rules. */
+/** Returns a request listener that serves only the given endpoints and applies no access rules. */
 export function serveEndpoints(endpoints: ReadonlyMap<string, Endpoint>, logger: Logger): RequestListener {
   const options = { logger, paths: "metrics", access: { corsOrigins: [], hostWhitelist: [] } } as const;
   return (request, response) => void handleRequest({ endpoints, options }, request, response);
@@ -188,8 +190,8 @@ export interface AccessRules {
   /** Origins allowed by CORS. An empty list or `*` allows all. */
   readonly corsOrigins: readonly string[];
   /**
-   * Host names allowed in plaintext requests. An empty list or `*` allows all. The list prevents DNS rebinding, in which a web page points
-   * its own host name at this server to bypass the browser's same-origin policy.
+   * Host names allowed in plaintext requests. An empty list or `*` allows all. The list prevents DNS rebinding attacks. In such an attack,
+   * a website points its own host name at this server to bypass the browser's same-origin policy.
    */
   readonly hostWhitelist: readonly string[];
 }
@@ -198,7 +200,10 @@ function allowsAll(list: readonly string[]): boolean {
   return list.length === 0 || list.includes("*");
 }
 
-/** Applies the access rules and sets the CORS headers. Returns a reply for a disallowed host or an OPTIONS request, otherwise undefined. */
+/**
+ * Applies the access rules and sets the CORS headers. Returns the reply to send if the host is not allowed or the method is OPTIONS.
+ * Returns undefined if the request may proceed.
+ */
 export function applyAccessRules(
   rules: AccessRules,
   request: IncomingMessage,
@@ -260,7 +265,7 @@ const profilesIndex = `Profiles of this process, for Chrome's developer tools (P
 /debug/vars                      command line and memory statistics
 `;
 
-/** Serves /debug/vars with etcd's variable names, one per line like Go's expvar. Does not require `--enable-pprof`. */
+/** Serves /debug/vars with etcd's variable names. Like Go's expvar, it prints one variable per line. Does not require `--enable-pprof`. */
 export function debugVarsReply(raftStatus: (() => object) | undefined): Reply {
   const values = {
     cmdline: redactSecrets(process.argv),
@@ -274,7 +279,10 @@ export function debugVarsReply(raftStatus: (() => object) | undefined): Reply {
   return textReply(`{\n${lines.join(",\n")}\n}\n`, { "Content-Type": "application/json; charset=utf-8" });
 }
 
-/** Returns memory statistics under Node's names and, where possible, also under Go's names for tools that expect them. */
+/**
+ * Returns memory statistics under Node's field names. Where Go has an equivalent field, the Go name is included too, for tools that expect
+ * it.
+ */
 function memoryStats(): Readonly<Record<string, number>> {
   const usage = process.memoryUsage();
   const { rss, heapTotal, heapUsed, external } = usage;

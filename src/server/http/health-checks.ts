@@ -1,4 +1,4 @@
-/** The checks behind /health, /livez and /readyz. They follow etcd's checks, and add litecd's own checks for low disk space. */
+/** The checks behind /health, /livez and /readyz. They are the same as etcd's, plus litecd's own checks for low disk space. */
 
 import { type DiskShortage, describeShortage } from "../../base/disk-shortage.js";
 import type { Metrics } from "../metrics/definitions.js";
@@ -13,7 +13,7 @@ export interface HttpHealth {
   disk?(): { readonly diskShortage?: DiskShortage | undefined; readonly paused?: boolean };
   /** Resolves when the member can serve a linearizable read. Rejects with the error that a client would see. */
   linearizableRead(signal: AbortSignal): Promise<void>;
-  /** Resolves when the member can read its own state. */
+  /** Resolves when the member can read its local state database. */
   serializableRead(): Promise<void>;
 }
 

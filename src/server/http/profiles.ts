@@ -31,8 +31,8 @@ export function cpuProfile(request: ProfileRequest): Promise<Reply> {
 }
 
 /**
- * Records memory that is allocated during `?seconds=N` (default 30) and still live at the end, by function. This is much cheaper than a
- * heap snapshot.
+ * Records which functions allocate memory during the next `?seconds=N` (default 30). Only memory that is still live at the end is reported.
+ * This is much cheaper than a heap snapshot.
  */
 export async function heapProfile(request: ProfileRequest): Promise<Reply> {
   if (process.versions["bun"] !== undefined)
@@ -49,7 +49,7 @@ type Recording = (session: Session, recorded: () => Promise<void>) => Promise<un
 async function profile({ query, signal }: ProfileRequest, fileName: string, record: Recording): Promise<Reply> {
   const seconds = Number(query.get("seconds") ?? secondsDefault);
   if (!(seconds > 0 && seconds <= secondsMax)) {
-    return errorReply(400, `seconds must be greater than 0 and at most ${secondsMax}`);
+    return errorReply(400, `the "seconds" parameter must be greater than 0 and at most ${secondsMax}`);
   }
   if (inProgress) return errorReply(503, "another profile is in progress; try again when it has finished");
   inProgress = true;

@@ -53,14 +53,14 @@ class InjectedHttpServer implements HttpServer {
    */
   private readonly requests = new Map<Socket, (() => void)[]>();
   private readonly headerMsMax: number;
-  /** Header timeout timers of the connections that are waiting for a request. */
+  /** For each connection that is waiting for a request, the timer that closes the connection if no headers arrive. */
   private readonly headerTimers = new Map<Socket, NodeJS.Timeout>();
   private closing = false;
 
   constructor(handler: RequestListener, { headerMsMax = headerMsMaxDefault, upgrades }: HttpServerOptions) {
     this.headerMsMax = headerMsMax;
-    // Decline upgrades in this callback where the runtime supports it. Such a runtime may consume the request body before the "upgrade"
-    // event, which would then be too late to serve the request normally.
+    // Decline unwanted upgrades in `shouldUpgradeCallback`, if the runtime supports it. Declining in the "upgrade" event would be too late,
+    // because these runtimes may have consumed the request body by then.
     const options = { shouldUpgradeCallback: (request: IncomingMessage) => upgrades?.acceptsUpgrade(request) === true };
     this.server = createServer(options as ServerOptions, (request, response) => {
       if (this.closing) response.shouldKeepAlive = false;
@@ -135,9 +135,9 @@ class InjectedHttpServer implements HttpServer {
 const upgradeHeader = /^(?:upgrade|http2-settings)$/i;
 
 /**
- * Serializes a request without its upgrade headers, so that Node can parse it again as an ordinary request. This is needed because Node
- * does not serve upgrade requests itself once an "upgrade" listener is set. For example, `curl --http2` requests an unsupported h2c upgrade
- * and must get an HTTP/1 response.
+ * Serializes a request without its upgrade headers, so that Node can parse it again as an ordinary request. Once an "upgrade" listener is
+ * set, Node passes every upgrade request to that listener, even those that litecd declines. For example, `curl --http2` asks for an h2c
+ * upgrade, which litecd does not support, and still needs an HTTP/1 response.
  */
 export function withoutUpgrade({ method, url, httpVersion, rawHeaders }: IncomingMessage, head: Buffer): Buffer {
   const lines = [`${method} ${url} HTTP/${httpVersion}`];
@@ -155,13 +155,16 @@ function withoutUpgradeOptions(options: string): string {
   return remaining.join(",").trim();
 }
 
-/** A non-gRPC request over HTTP/2, which browsers and curl negotiate in the TLS handshake. */
+/** A non-gRPC request that arrived over HTTP/2. Browsers and curl send these after negotiating HTTP/2 in the TLS handshake. */
 export interface Http2Request extends ParsedHeaders {
   readonly stream: Stream;
   readonly socket: Socket;
 }
 
-/** Serves an HTTP/2 request with an HTTP/1 handler. The adapters implement only the parts of Node's API that litecd's handlers use. */
+/**
+ * Serves an HTTP/2 request with an HTTP/1 handler. The request and response objects that the handler receives implement only the parts of
+ * Node's API that litecd uses.
+ */
 export function serveOverHttp2(handler: RequestListener, { stream, socket, headers, rawHeaders }: Http2Request): void {
   const request = new RequestOverHttp2(stream, { headers, rawHeaders }, socket);
   const response = new ResponseOverHttp2(stream, headers[":method"] === "HEAD" ? "headers-only" : "body");

@@ -1,6 +1,6 @@
 /**
- * A single JSON gateway call. Towards the gRPC server, the call acts like an HTTP/2 stream of gRPC frames. With the client, it exchanges
- * JSON over HTTP or a WebSocket.
+ * A single JSON gateway call. To the gRPC server, the call looks like an HTTP/2 stream of gRPC frames. The client sends and receives JSON
+ * over HTTP or a WebSocket.
  */
 import type { IncomingMessage, ServerResponse } from "node:http";
 import type { Duplex } from "node:stream";
@@ -18,7 +18,7 @@ import { errorBody, streamErrorBody, toHttpStatus } from "./http-mapping.js";
 import { JsonProblem, JsonSplitter, parseJson, TooLong } from "./json-parser.js";
 import { ChunkedMessage, decodeToJson, encodeJson, type JsonChunk } from "./protobuf-json.js";
 
-/** Called when a chunk has been written, or with the write error. */
+/** Called when a chunk has been written. Receives the error if the write failed. */
 type Written = (error?: Error | null) => void;
 
 /** The destination of a call's responses. */
@@ -31,7 +31,7 @@ export interface GatewayCallOptions {
   readonly method: JsonMethod;
   readonly connection: VirtualConnection;
   readonly writer: ResponseWriter;
-  /** Starts the gRPC call: immediately for bidirectional streams, otherwise once the request has arrived. */
+  /** Starts the gRPC call. A bidirectional stream starts immediately. Any other call starts once its request has arrived. */
   readonly startCall: (stream: CallStream) => void;
   /** Called when the call is ready for more request data. */
   readonly onReady: () => void;
@@ -39,7 +39,10 @@ export interface GatewayCallOptions {
   readonly requestMsMax: number;
 }
 
-/** Allowed size ratio of JSON to protobuf. Base64 adds a third to bytes fields, and field names add more. */
+/**
+ * A JSON request may be this many times larger than the protobuf size limit. Base64 makes bytes fields a third larger, and field names add
+ * more.
+ */
 export const jsonFactor = 2;
 /** Responses above this size are converted and written in chunks. */
 const longMessageBytes = 256 * 1024;
@@ -64,7 +67,7 @@ export class GatewayCall implements CallStream {
     | { readonly message: ChunkedMessage; readonly bytes: number; readonly leftBytes: number }
     | undefined;
   private listener: StreamListener | undefined;
-  /** Request frames not yet delivered to the call. */
+  /** Request frames not yet delivered to the gRPC call. */
   private requests: Buffer[] = [];
   private requestComplete = false;
   private endDelivered = false;
@@ -95,7 +98,7 @@ export class GatewayCall implements CallStream {
 
   /** Accepts a chunk of the request body. Returns false under backpressure; wait for `onReady` before sending more. */
   receive(chunk: Buffer): boolean {
-    if (this.ignoresInput) return true; // like etcd, ignore data after a call's single request
+    if (this.ignoresInput) return true; // As in etcd, ignore any data after a call's single request.
     try {
       for (const text of this.splitter.push(chunk)) {
         this.deliver(text);
@@ -172,7 +175,7 @@ export class GatewayCall implements CallStream {
     this.destroy();
   }
 
-  /** Delivers buffered request frames to the call until it pauses. */
+  /** Delivers buffered request frames to the gRPC call until that call pauses. */
   private flushRequests(): void {
     const { listener } = this;
     if (listener === undefined) return;
@@ -214,8 +217,8 @@ export class GatewayCall implements CallStream {
         const { value, done } = chunks.next();
         if (done === true) return written();
         this.options.writer.message(value, (error) => {
-          // Stop after an error. Writes to a dead socket fail without any I/O, so continuing would keep the event loop from delivering the
-          // socket's close event.
+          // Stop after an error. Writes to a closed socket fail without any I/O. Further writes would therefore keep the event loop busy
+          // and delay the socket's close event.
           if (error) this.destroy();
           // Yield between chunks so that a fast reader cannot starve other clients.
           if (value.isLast) writeNext();
@@ -234,7 +237,7 @@ export class GatewayCall implements CallStream {
     return this.hasEnded || this.concluded || (this.hasStarted && this.options.method.kind !== "duplex");
   }
 
-  /** Converts a frame, or part of one, to JSON chunks. Yields nothing for a frame header whose message follows separately. */
+  /** Converts a frame, or part of one, to JSON chunks. Yields nothing if `bytes` holds only the frame header. */
   private *toJsonChunks(bytes: Buffer): Generator<JsonChunk, void> {
     const { response } = this.options.method;
     if (this.partialResponse !== undefined) {
@@ -249,7 +252,11 @@ export class GatewayCall implements CallStream {
     const whole = { isFirst: true, isLast: true };
     const message = bytes.subarray(frameHeaderBytes);
     if (message.length < length) {
-      invariant(message.length === 0, "a frame is written either whole or as a header alone", { length });
+      invariant(
+        message.length === 0,
+        "the first write of a frame must contain either the whole frame or only its header",
+        { length },
+      );
       this.partialResponse = { message: new ChunkedMessage(response), bytes: length, leftBytes: length };
     } else if (length > longMessageBytes) yield* new ChunkedMessage(response).chunks(message, whole);
     else yield { json: decodeToJson(response, message), ...whole };
@@ -311,7 +318,7 @@ function parseStatus(fields: readonly string[]): WireStatus {
 }
 
 const jsonType = { "Content-Type": "application/json" };
-/** Clients can use this header to check that the request reached the gRPC server. */
+/** Clients can use `Grpc-Metadata-Content-Type` to check that the request reached the gRPC server. */
 const grpcResponseHeaders = { ...jsonType, "Grpc-Metadata-Content-Type": "application/grpc" };
 
 export function createHttpWriter(kind: JsonMethod["kind"], response: ServerResponse): ResponseWriter {
@@ -381,9 +388,12 @@ class StreamWriter implements ResponseWriter {
 
 /** Browsers cannot set WebSocket headers, so a client may send its token in the list of subprotocols: `Bearer, <token>`. */
 const tokenProtocol = "Bearer";
-/** Maximum buffered chunks per message. Each chunk has a fixed memory cost, however small it is. */
+/** Maximum number of chunks buffered for one incoming WebSocket message. Even a tiny chunk has a fixed memory overhead. */
 const bufferedChunksMax = 16 * 1024;
-/** Pings get no pong while this many bytes are waiting to be sent. The pending data already shows the client that the server is alive. */
+/**
+ * The server ignores pings while this many bytes are waiting to be sent. The pending data already shows the client that the server is
+ * alive.
+ */
 const unreadBytesMax = 64 * 1024;
 
 export interface Handshake {

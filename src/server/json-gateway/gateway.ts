@@ -27,7 +27,10 @@ import { callHeaders, errorBody, gatewayPaths } from "./http-mapping.js";
 
 export interface GatewayOptions {
   readonly rpc: RpcServer;
-  /** Maximum time to receive a request, in ms, except on bidirectional streams. Defaults to 5 min, like the header timeout. */
+  /**
+   * Maximum time to receive a request, in ms. Does not apply to bidirectional streams. Defaults to 5 min, like the HTTP server's timeout
+   * for request headers.
+   */
   readonly requestMsMax?: number;
 }
 
@@ -79,7 +82,7 @@ export class Gateway {
     (await this.webSockets)(handshake, (socket) => this.serveSocket(request, socket, path));
   }
 
-  /** Serves one call on a WebSocket. The concatenated messages are treated like an HTTP request body. */
+  /** Serves one call on a WebSocket. The incoming WebSocket messages are joined and parsed like an HTTP request body. */
   private serveSocket(request: IncomingMessage, socket: WebSocket, path: string): void {
     const target = findTarget(path);
     if (target === undefined) return createSocketWriter("unary", socket).end(notFound, () => undefined);
@@ -119,7 +122,7 @@ function findTarget(path: string): Target | undefined {
   const grpcPath = gatewayPaths.get(path);
   if (grpcPath === undefined) return undefined;
   const method = methods[grpcPath];
-  invariant(method !== undefined, "every gateway path maps to a gRPC method", { path, grpcPath });
+  invariant(method !== undefined, "every JSON gateway path must map to a gRPC method", { path, grpcPath });
   return { grpcPath, method };
 }
 

@@ -90,7 +90,10 @@ export function toHttpStatus(code: number): number {
   return httpStatuses[code] ?? 500;
 }
 
-/** Returns the body of a failed unary call. etcd 3.4 clients read `error`; 3.6 clients read the other fields. */
+/**
+ * Returns the response body for a failed unary call. Clients written for etcd 3.4 read `error`. Clients written for 3.6 read `code` and
+ * `message`.
+ */
 export function errorBody({ code, message }: WireStatus): string {
   return JSON.stringify({ error: message, code, message });
 }
@@ -103,7 +106,7 @@ export function streamErrorBody({ code, message }: WireStatus): string {
 }
 
 const prefix = "grpc-metadata-";
-/** A WebSocket's subprotocols may hold a token: `Bearer, <token>`. */
+/** Extracts the auth token from a WebSocket subprotocol list of the form `Bearer, <token>`. */
 const tokenProtocol = /^Bearer\s*,\s*([^\s,]+)/;
 /** Headers that are reserved for the gRPC protocol and gRPC clients. A client of the JSON gateway may not set them. */
 const reserved = /^(?::|grpc-|content-type$|te$|user-agent$)/;

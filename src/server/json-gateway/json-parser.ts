@@ -35,7 +35,8 @@ export class TooLong extends Error {
 }
 
 /**
- * Maximum nesting of objects and arrays. The effective limit is about a third lower, because later checks reject deeply nested messages.
+ * Maximum nesting depth of objects and arrays in the parser. Later validation of the request is stricter, so the usable depth is about a
+ * third lower.
  */
 export const jsonDepthMax = 200;
 
@@ -89,7 +90,7 @@ class Parser {
     this.at += 1;
     if (this.consume("}")) return members;
     do {
-      if (this.next() !== '"') throw this.unexpected("a quoted name");
+      if (this.next() !== '"') throw this.unexpected("a quoted field name");
       const name = this.string();
       if (members.has(name)) throw new JsonProblem(`duplicate field ${quoteForError(name)}`);
       if (!this.consume(":")) throw this.unexpected('":"');
@@ -203,7 +204,9 @@ export class JsonSplitter {
   private pendingBytes = 0;
   private depth = 0;
   private inString = false;
-  /** Bytes to skip in the next chunk because the previous chunk ended with a backslash. */
+  /**
+   * Number of bytes to skip at the start of the next chunk: 1 if the previous chunk ended in the middle of a backslash escape, otherwise 0.
+   */
   private escapedBytes = 0;
 
   /** `bytesMax` is the size limit per object. */
@@ -217,8 +220,8 @@ export class JsonSplitter {
   }
 
   /**
-   * Yields the objects that end in this chunk. Data after an object is not scanned until the next object is requested, so exhaust the
-   * generator before pushing more. Throws `JsonProblem` or `TooLong`, after which the splitter is unusable.
+   * Yields the objects that end in this chunk. The chunk is scanned lazily, so exhaust the generator before calling `push` again. Throws
+   * `JsonProblem` or `TooLong`, after which the splitter is unusable.
    */
   *push(chunk: Buffer): Generator<string, void> {
     let from = this.depth > 0 ? 0 : findObjectStart(chunk, 0);
@@ -227,7 +230,8 @@ export class JsonSplitter {
     let quoteAt = -1;
     while (at < chunk.length) {
       if (this.inString) {
-        // `Buffer.indexOf` is the fastest way through long strings. Both positions are cached to keep the scan linear.
+        // `Buffer.indexOf` is the fastest way to scan long strings. The positions of the next backslash and the next quote are cached to
+        // keep the scan linear.
         if (escapeAt < at) escapeAt = byteOrEnd(chunk, backslash, at);
         if (quoteAt < at) quoteAt = byteOrEnd(chunk, quote, at);
         this.inString = escapeAt < quoteAt || quoteAt === chunk.length;

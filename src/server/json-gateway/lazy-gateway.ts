@@ -10,8 +10,8 @@ export interface LazyGatewayOptions extends GatewayOptions {
   readonly logger: Logger;
   readonly access: AccessRules;
   /**
-   * Whether the request has a client certificate whose CommonName would authenticate it over gRPC. The JSON gateway cannot use that name,
-   * so it rejects such requests.
+   * Whether the request has a client certificate whose CommonName would identify the user over gRPC. The JSON gateway cannot authenticate
+   * by CommonName, so it rejects these requests.
    */
   readonly hasCertificateName: (request: IncomingMessage) => boolean;
 }
@@ -75,7 +75,7 @@ export class LazyGateway implements Upgrades {
   }
 
   private failed(error: unknown): Reply {
-    this.options.logger.error("gateway request failed", { error });
+    this.options.logger.error("JSON gateway request failed", { error });
     return errorReply(500, "Internal Server Error");
   }
 }
@@ -86,13 +86,13 @@ function getGatewayPath({ url = "" }: IncomingMessage): string | undefined {
   return /^\/v3(?:beta)?\//.test(path) ? path.replace(/^\/v3beta\//, "/v3/") : undefined;
 }
 
-const socketsMissing = errorReply(501, "WebSockets require the ws package, which is not installed: npm install ws");
+const socketsMissing = errorReply(501, "WebSockets require the ws package: run 'npm install ws' on the server");
 
 function isMissing(error: unknown): boolean {
   return error instanceof Error && "code" in error && error.code === "ERR_MODULE_NOT_FOUND";
 }
 
-/** Writes an HTTP error response to a raw socket that Node's HTTP server released for an upgrade. */
+/** Writes an HTTP error response directly to the socket of an upgrade request. Node's HTTP server has already released that socket. */
 function refuse(socket: Socket, { httpStatus, body, headers }: Reply): void {
   const allHeaders = { ...headers, "Content-Length": String(Buffer.byteLength(body)), Connection: "close" };
   const lines = Object.entries(allHeaders).map(([name, value]) => `${name}: ${value}`);

@@ -29,12 +29,12 @@ function writeMessage(writer: BinaryWriter, type: MessageType, value: JsonValue)
   for (const [name, member] of value as ReadonlyMap<string, JsonValue>) {
     const field = type.byName.get(name);
     if (field === undefined) continue;
-    // A field has two accepted names, and only one of them may appear.
+    // A field may be given by its .proto name or its lowerCamelCase name, but not by both.
     if (seen.has(field.name)) throw new JsonProblem(`duplicate field ${JSON.stringify(name)}`);
     seen.add(field.name);
     if (member === null) continue;
     if (field.oneof !== undefined) {
-      const choice = `one of ${field.oneof}`;
+      const choice = `another field of oneof ${field.oneof}`;
       if (seen.has(choice)) throw new JsonProblem(`cannot set ${name}: ${choice} is already set`);
       seen.add(choice);
     }
@@ -53,7 +53,7 @@ function writeField(writer: BinaryWriter, field: JsonField, value: JsonValue): v
     case "bytes":
       return void writer.tag(field.number, delimited).bytes(parseBase64(field, value));
     case "string":
-      // A lone surrogate would be encoded as a different character.
+      // Reject a lone surrogate, because UTF-8 encoding would replace it with a different character.
       if (typeof value !== "string" || /\p{Surrogate}/u.test(value)) throw invalid(field, value);
       return void writer.tag(field.number, delimited).string(value);
     case "bool":
@@ -79,8 +79,8 @@ function writeEnum(writer: BinaryWriter, field: JsonField, value: JsonValue): vo
 /**
  * Decodes standard or URL-safe base64, with or without padding. Ignores the line breaks that MIME encoders add.
  *
- * etcd is stricter: it accepts padding only if the total length, including line breaks, is a multiple of 4. Clients cannot predict that
- * length.
+ * etcd is stricter: it accepts padding only if the total length, including line breaks, is a multiple of 4. litecd does not copy this rule,
+ * because clients cannot predict that length.
  */
 function parseBase64(field: JsonField, value: JsonValue): Uint8Array {
   if (typeof value !== "string") throw invalid(field, value);
@@ -143,7 +143,10 @@ function readMessage(reader: BinaryReader, end: number, typeName: string | undef
   while (reader.pos < end) {
     const tag = reader.uint32();
     const field = byNumber.get(tag >>> 3);
-    invariant(field !== undefined, "every field is in the generated table", { message: name, tag });
+    invariant(field !== undefined, "every response field must be in the generated JSON field table", {
+      message: name,
+      tag,
+    });
     const value = readAny(reader, field, tag);
     if (field === list) text += `,${value}`;
     else {
@@ -209,8 +212,8 @@ export interface ChunkPosition {
 }
 
 /**
- * Target length of a JSON chunk. A chunk ends after the value that reaches this length. A nested message above this size is converted field
- * by field.
+ * Target length of a JSON chunk. A chunk ends with the first value that brings it to this length. A nested message above this size is
+ * converted field by field.
  */
 const chunkCharacters = 256 * 1024;
 
@@ -240,14 +243,14 @@ export class ChunkedMessage {
 }
 
 /**
- * Yields the JSON of a message in fragments, starting after the opening brace. A list stays open at the end of an input part, because the
- * next part may continue the list.
+ * Yields the JSON of a message in fragments, starting after the opening brace. The protobuf input may arrive in parts. A JSON array is left
+ * open at the end of a part, because the next part may add items to it.
  */
 class ObjectText {
   private readonly type: MessageType;
   private list: JsonField | undefined;
   private isEmpty = true;
-  /** Non-repeated fields that arrived while a list was open. */
+  /** JSON text of the non-repeated fields that arrived while an array was open. `end` writes this text after closing the array. */
   private deferred = "";
 
   constructor(typeName: string | undefined) {
@@ -258,7 +261,10 @@ class ObjectText {
     while (reader.pos < end) {
       const tag = reader.uint32();
       const field = this.type.byNumber.get(tag >>> 3);
-      invariant(field !== undefined, "every field is in the generated table", { message: this.type.name, tag });
+      invariant(field !== undefined, "every response field must be in the generated JSON field table", {
+        message: this.type.name,
+        tag,
+      });
       if (field.repeated !== true && this.list !== undefined) {
         this.deferred += `,"${field.name}":${readValue(reader, field)}`;
       } else if (field.kind === "message") {
@@ -312,7 +318,11 @@ export function messageType(name: string | undefined): MessageType {
   const known = knownMessages.get(name ?? "");
   if (known !== undefined) return known;
   const fields = messages[name ?? ""];
-  invariant(name !== undefined && fields !== undefined, "every message is in the generated table", { name });
+  invariant(
+    name !== undefined && fields !== undefined,
+    "every message type must be in the generated JSON field table",
+    { name },
+  );
   const type: MessageType = {
     name,
     byNumber: new Map(fields.map((field) => [field.number, field])),
@@ -326,7 +336,9 @@ export function enumType(name: string | undefined): EnumType {
   const known = knownEnums.get(name ?? "");
   if (known !== undefined) return known;
   const values = enums[name ?? ""];
-  invariant(name !== undefined && values !== undefined, "every enum is in the generated table", { name });
+  invariant(name !== undefined && values !== undefined, "every enum type must be in the generated JSON field table", {
+    name,
+  });
   const pairs = Object.entries(values);
   const type = { numbers: new Map(pairs), words: new Map(pairs.map(([word, number]) => [number, word])) };
   knownEnums.set(name, type);

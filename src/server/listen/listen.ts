@@ -32,12 +32,12 @@ export interface ListenOptions {
   readonly reusePort?: boolean;
   /** Called when a client uses plaintext on a TLS-only port, or vice versa. `remote` is `address:port`. */
   readonly onMismatch?: (remote: string, reason: string) => void;
-  /** Admission control for new connections. By default, all are admitted. */
+  /** Decides whether to accept each new connection. By default, all connections are accepted. */
   readonly admit?: Admit;
 }
 
 export interface Listeners {
-  /** The bound URLs in request order, with port 0 replaced by the assigned port. */
+  /** The bound URLs, in the order of the `ListenRequest`s. Port 0 is replaced by the assigned port. */
   readonly urls: readonly string[];
   /** Starts serving the URLs that were opened with `hold`, including the connections that are already waiting. */
   serve(): void;
@@ -132,8 +132,8 @@ export interface ClientPlan {
 }
 
 /**
- * Returns the listeners to open. gRPC and HTTP share `clientUrls`, unless `clientHttpUrls` gives HTTP separate URLs. Metrics URLs serve
- * only the metrics and health endpoints.
+ * Returns the listeners to open. If `clientHttpUrls` is empty, `clientUrls` serve both gRPC and HTTP. Otherwise `clientUrls` serve only
+ * gRPC. Metrics URLs serve only the metrics and health endpoints.
  */
 export function clientRequests(plan: ClientPlan): readonly ListenRequest[] {
   const { grpc, http, metrics } = plan;

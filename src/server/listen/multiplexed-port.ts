@@ -28,7 +28,7 @@ export interface SecuredConnection {
   readonly commonName: string | undefined;
 }
 
-/** Creates a port's TLS acceptor, which performs handshakes and closes the connections that fail them. */
+/** Creates a port's TLS acceptor. The acceptor performs the handshake on a connection, and closes the connection if the handshake fails. */
 export type Secure = (
   protocols: readonly AlpnProtocol[],
   onSecured: (connection: SecuredConnection) => void,
@@ -44,7 +44,7 @@ export interface ProtocolHandlers {
 
 export interface PortOptions {
   readonly where: ListenOptions;
-  /** Handlers for plaintext connections. At least one of this field and `secured` must be set. */
+  /** Handlers for plaintext connections. `plaintext`, `secured` or both must be set. */
   readonly plaintext: ProtocolHandlers | undefined;
   readonly secured: (ProtocolHandlers & { readonly secure: Secure }) | undefined;
   readonly hold: boolean;
@@ -57,8 +57,9 @@ export interface PortOptions {
 }
 
 /**
- * Admission control for a new connection. "normal" admits the connection without limits. "short-lived" admits the connection for HTTP/1
- * only and closes it after {@link shortLivedMs}, so that health checks still work when the server is at its connection limit.
+ * Decides whether to accept a new connection. "normal" accepts the connection without limits. "short-lived" accepts the connection for
+ * HTTP/1 only, and closes it after {@link shortLivedMs}. Short-lived connections let health checks work while the server is at its
+ * connection limit.
  */
 export type Admit = (socket: Socket) => "normal" | "short-lived" | "refused";
 
@@ -145,7 +146,7 @@ export class Port {
       this.pendingConnections.delete(socket);
     });
     if (this.state === "serving") this.dispatch(socket, route);
-    // While the port is held, only errors are handled. A normal disconnect is detected later, when the socket is read.
+    // Until `serve` is called, only socket errors are handled. A normal disconnect is detected later, when the socket is read.
     else socket.once("error", () => socket.destroy());
   }
 
@@ -161,7 +162,7 @@ export class Port {
     // The connection stays in `pendingConnections` until the handshake completes.
     if (startHandshake !== undefined) return startHandshake(socket);
     this.mismatch(socket, "the client uses TLS, but this port is plaintext");
-    // The HTTP/1 server replies with a 400 error, which TLS clients report clearly.
+    // Let the HTTP/1 server reply with status 400. A TLS client turns that plaintext reply into a clear error.
     this.handOver(socket, plaintext?.http1);
   }
 
@@ -243,8 +244,8 @@ export function isSecure(url: string): boolean {
 /**
  * Starts listening, replacing any stale Unix socket file. Rejects with the system error.
  *
- * As in etcd, a wildcard host means both IPv4 and IPv6, or only IPv4 on a machine without IPv6. `siblings` are the caller's other listen
- * addresses: `0.0.0.0` binds only IPv4 if a sibling uses the same port with an IPv6 address.
+ * As in etcd, a wildcard host binds both IPv4 and IPv6. On a machine without IPv6, it binds only IPv4. `siblings` are the caller's other
+ * listen addresses. If a sibling has an IPv6 address and the same port, `0.0.0.0` binds only IPv4.
  */
 export async function listenAt(
   server: Server,
@@ -259,8 +260,8 @@ export async function listenAt(
   try {
     await bind(server, { ...where, host: "::" });
   } catch (error) {
-    // Assume that the machine has no IPv6, because the error code for that case varies by system. Any other problem will fail the IPv4 bind
-    // too. The exception is EADDRINUSE: the port may be in use on IPv6 only.
+    // Fall back to IPv4, because the machine may have no IPv6. The error code for missing IPv6 varies by system, and most other problems
+    // will fail the IPv4 bind too. EADDRINUSE is rethrown, since the port may be in use on IPv6 only.
     if ((error as NodeJS.ErrnoException).code === "EADDRINUSE") throw error;
     await bind(server, { ...where, host: "0.0.0.0" });
   }
@@ -320,8 +321,9 @@ const handshakeByte = 0x16;
 export type Protocol = "tls" | "http1" | "http2";
 
 /**
- * Reads the first bytes of a connection, pushes them back onto the socket, and calls `onDetected` with the protocol that they identify. If the
- * connection ends, fails or is idle for `timeoutMs` first, the socket is destroyed and `onDetected` is not called.
+ * Reads the first bytes of a connection, pushes them back onto the socket, and calls `onDetected` with the protocol that they identify. The
+ * connection may end, fail or stay idle for `timeoutMs` before the protocol is known. In that case the socket is destroyed and `onDetected`
+ * is not called.
  */
 export function detectProtocol(socket: Socket, timeoutMs: number, onDetected: (protocol: Protocol) => void): void {
   let received: Buffer = Buffer.alloc(0);
@@ -355,8 +357,8 @@ export function sniffProtocol(bytes: Uint8Array): Protocol | undefined {
 }
 
 /**
- * Throws if the path in a Unix socket URL is too long. The OS would truncate the path, so clients would not find the socket, and the
- * leftover socket file would block the next start.
+ * Throws if the path in a Unix socket URL is too long. The OS would truncate such a path, and clients would not find the socket. The socket
+ * file with the truncated name would also be left behind and block the next start.
  */
 export function assertSocketPathFits(url: string): void {
   const path = /^unixs?:\/\/(.*)$/s.exec(url)?.[1] ?? "";

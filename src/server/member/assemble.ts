@@ -1,7 +1,7 @@
 /**
  * Assembles a member from its Raft log, state database and peer connections. Also implements two startup steps: starting the first election
- * early, and publishing the member's name and client URLs. Production and the simulator inject different dependencies, so this file does no
- * I/O and uses only the injected clock.
+ * early, and publishing the member's name and client URLs. This file also runs in the simulator, so it does no I/O itself and uses only the
+ * injected clock.
  */
 import { WireError } from "../../../proto/status.js";
 import { RaftCore } from "../raft/core.js";
@@ -26,8 +26,8 @@ const watchTickMsMin = 10;
 const raftLimits: RaftLimits = {
   messageBytesMax: mebibyte / 2,
   inflightMessagesMax: 256,
-  // These bytes plus one append must fit in a peer connection's bulk queue (peer/link.ts). If the queue drops a message, all in-flight
-  // appends are resent.
+  // `inflightBytesMax` plus one more append message must fit in a peer connection's send queue for bulk data (peer/link.ts). Otherwise the
+  // queue could drop a message, and all in-flight appends would have to be resent.
   inflightBytesMax: 12 * mebibyte,
   uncommittedBytesMax: 64 * mebibyte,
   appliedLagEntriesMax: 5000,
@@ -91,7 +91,7 @@ export interface MemberDependencies extends Omit<ReplicaOptions, "onApplied" | "
   readonly onApplied?: AppliedListener;
   /** Called when a snapshot has replaced the state, after the watch hub has been notified. */
   readonly onRestored?: () => void;
-  /** Closes the peer connections. Called after the member has stopped, while its state can still be read. */
+  /** Closes the peer connections. Called after the replica has stopped and before the state database is closed. */
   readonly closePeers?: () => Promise<void>;
 }
 
@@ -156,7 +156,7 @@ export function assembleMember(deps: MemberDependencies): AssembledMember {
   };
 }
 
-/** Returns a scheduler that reports any exception as a fatal error. */
+/** Returns a scheduler that passes any exception from the scheduled work to `onFatal`. */
 function fatalOnError({ schedule, onFatal }: MemberDependencies): (work: () => void) => void {
   return (work) =>
     schedule(() => {
@@ -177,15 +177,15 @@ export interface FirstElectionOptions {
 }
 
 const checkIntervalMs = 10;
-/** Heartbeat intervals that a restarting member waits for a message from an existing leader. */
+/** Number of heartbeat intervals that a restarted member waits for a message from an existing leader. */
 const heartbeatsAwaited = 3;
 
 /**
  * Starts the first election as soon as a quorum is reachable and no leader is known (`--initial-election-tick-advance`). Otherwise the
  * election would start only after one to two election timeouts. Starting early is safe, because a pre-vote comes first.
  *
- * The checks stop when there is a leader, when this member has campaigned, or after two election timeouts. Returns a function that cancels
- * the checks.
+ * This function polls until there is a leader, this member has campaigned, or two election timeouts have passed. Returns a function that
+ * stops the polling.
  */
 export function startEarlyElection(options: FirstElectionOptions): () => void {
   const { clock, electionMs } = options;
@@ -245,8 +245,8 @@ const retryMs = 100;
  * Publishes the member's name and client URLs through the Raft log, before the member serves clients. Retries without a time limit until a
  * leader commits the entry.
  *
- * A member that is paused for lack of disk space cannot publish. If it has published before, it starts anyway, so that it can report the
- * shortage.
+ * A member that is paused for lack of disk space cannot publish. If an earlier start published the same name and URLs, this function
+ * returns anyway. The member can then start and report the shortage to clients.
  */
 export async function publish(options: PublishOptions): Promise<void> {
   const { replica, clock, logger, signal } = options;
@@ -259,7 +259,7 @@ export async function publish(options: PublishOptions): Promise<void> {
       // A WireError means that there is no leader yet, or that the leader changed during the request. Retry in both cases.
       if (!(error instanceof WireError)) throw error;
       const fields = { "local-member-id": replica.status().memberId, error };
-      // A pause for lack of disk space has already been logged, with its reason.
+      // Do not log the failure if the member is paused for lack of disk space. The pause has already been logged.
       if (replica.status().paused !== true)
         logger.warn("failed to publish local member to cluster through raft", fields);
       await new Promise<void>((resolve) => clock.after(retryMs, resolve));
@@ -269,10 +269,10 @@ export async function publish(options: PublishOptions): Promise<void> {
 }
 
 /**
- * Makes one attempt to publish. A member that has already published only checks for a quorum.
+ * Makes one attempt to publish. If the name and URLs are already published, only checks that a quorum is available.
  *
- * A joining member waits until it has received the state before it proposes. Otherwise the leader's snapshot could include the proposal,
- * and the proposal would never get a response.
+ * A joining member waits for its first snapshot before it proposes. Otherwise that snapshot could already include the proposed entry. The
+ * member would then never apply the entry itself, and would never get a result.
  */
 async function attempt({ replica, name, clientUrls, signal }: PublishOptions): Promise<void> {
   const { memberId } = replica.status();

@@ -1,6 +1,6 @@
 /**
- * Bootstraps a new cluster or joins an existing one when the data directory is empty. As in etcd, the member queries its peers first.
- * config/bootstrap-checks.ts evaluates their responses.
+ * Bootstraps a new cluster or joins an existing one when the data directory is empty. As in etcd, the member queries its peers first. The
+ * responses are evaluated in config/bootstrap-checks.ts.
  */
 import { existsSync, readdirSync } from "node:fs";
 import type { Answer, Question } from "../../../proto/gen/internal/peer.js";
@@ -42,18 +42,18 @@ export interface BootstrapOptions {
   readonly requestPeer: PeerUrlRequester;
   /** Default: the system resolver. */
   readonly names?: NameService;
-  /** Aborts the start: every wait rejects with the signal's reason. */
+  /** Aborts startup. Any pending wait then rejects with the signal's reason. */
   readonly signal: AbortSignal;
 }
 
 /** The initial data that a new member writes to its data directory. */
 export interface BootstrapPlan {
   readonly bootstrap: Bootstrap;
-  /** The peers that a joining member connects to until it has the membership. Empty for an initial member. */
+  /** The peers that a joining member connects to until it has received the member list. Empty when bootstrapping a new cluster. */
   readonly firstPeers: readonly FirstPeer[];
   /**
-   * The origin of the cluster being joined, if a member reported one. An origin identifies the history that a cluster's data belongs to
-   * (raft-log/origin.ts).
+   * The origin of the cluster being joined, if a peer reported one. An origin is an ID for a cluster's data history (raft-log/origin.ts).
+   * `--force-new-cluster` creates a new origin.
    */
   readonly origin?: string | undefined;
 }
@@ -73,14 +73,14 @@ export class BootstrapRefused extends Error {
 const unfinishedLog = /^raft\.db(-wal|-shm|-journal)?$/;
 
 /**
- * Timeouts for querying peers. An initial member only checks whether it was a member before, so it can continue without a response. A
- * joining member needs a response, so it waits longer.
+ * Timeouts for querying peers. When bootstrapping, a member only checks that it has not been in the cluster before, and can continue
+ * without a response. A joining member needs a response, so it waits longer.
  */
 const bootstrapTimeoutMs = 1000;
 const joinTimeoutMs = 5000;
 /**
- * Extra wait after one peer accepts a joining member. During this time, other peers can still report that the joining member was a member
- * before.
+ * How long a joining member keeps waiting after the first peer has accepted it. During this time, another peer can still report that the
+ * member was removed or has started before.
  */
 const objectionMs = 1000;
 
@@ -129,8 +129,8 @@ async function planNewCluster(options: BootstrapOptions): Promise<BootstrapPlan>
 }
 
 /**
- * Plans a join. It is enough that one peer lists this member, unless another peer reports that this member was removed or has started
- * before.
+ * Plans how to join an existing cluster. At least one peer must list this member. The join is refused if any peer reports that this member
+ * was removed or has started before.
  */
 async function planJoin(options: BootstrapOptions): Promise<BootstrapPlan> {
   const seen: ClusterView[] = [];
@@ -149,7 +149,7 @@ async function planJoin(options: BootstrapOptions): Promise<BootstrapPlan> {
   return { bootstrap, firstPeers: otherMembers(seen, identity.memberId), origin };
 }
 
-/** Returns the other members from all views that include this member. */
+/** Returns the other members, taken from every peer response (`ClusterView`) that lists this member. */
 function otherMembers(seen: readonly ClusterView[], memberId: bigint): readonly FirstPeer[] {
   const viewsWithMember = seen.filter(({ members }) => members.some(({ id }) => id === memberId));
   const byId = new Map(viewsWithMember.flatMap(({ members }) => members).map((member) => [member.id, member]));
@@ -157,9 +157,9 @@ function otherMembers(seen: readonly ClusterView[], memberId: bigint): readonly 
   return [...byId.values()];
 }
 
-/** Returns the peers to connect to, for a member that joined earlier but stopped before it received the membership. */
+/** Returns the peers to connect to. Used by a member that joined earlier but stopped before it received the member list. */
 export async function findFirstPeers(options: BootstrapOptions, memberId: bigint): Promise<readonly FirstPeer[]> {
-  // Only initial members use a discovery service.
+  // A discovery service is used only to bootstrap a new cluster, so it is not queried here.
   if (options.config.discovery.kind === "service") return [];
   const config = await resolveInitialCluster(options.config, options);
   for await (const view of queryClusterViews({ ...options, config }, { timeoutMs: joinTimeoutMs })) {
@@ -202,7 +202,7 @@ async function* queryClusterViews(options: BootstrapOptions, limits: QueryLimits
       pending.delete(url);
       if (response?.kind?.$case === "clusterView") yield response.kind.value;
       else if (error instanceof PeerIsEtcd) {
-        logger.warn("a member of --initial-cluster runs etcd", { "peer-url": url, error });
+        logger.warn("a peer in --initial-cluster is an etcd server, not a litecd server", { "peer-url": url, error });
         onEtcd?.(error);
       } else
         logger.info("failed to get the member list from a peer", { "peer-url": url, error: describe(response, error) });

@@ -29,7 +29,8 @@ export interface ClusterVersionOptions {
   /** This member's version. */
   readonly memberVersion: string;
   /**
-   * Maximum wait for a new cluster's version, in ms. The leader waits up to half of this time for initial members that have not responded.
+   * Maximum wait for a new cluster's version to be decided, in ms. Before deciding, the leader waits up to half of this time for all
+   * initial members to respond.
    */
   readonly bootstrapWaitMs: number;
   /** Interval between downgrade checks, in ms; 0 disables them. */
@@ -39,8 +40,9 @@ export interface ClusterVersionOptions {
 }
 
 /**
- * Intervals between version checks, in ms. The interval is short while the cluster version is unknown, because a new cluster does not serve
- * until then. It is long once the cluster version equals this member's version, because the cluster version cannot increase further.
+ * Intervals between version checks, in ms. The interval is shortest while the cluster version is unknown, because a new cluster waits for
+ * its version before serving clients. The interval is longest once the cluster version equals this member's version, because no further
+ * increase is possible.
  */
 const checkMs = { unknown: 10, older: 500, ours: 4000 } as const;
 const requestTimeoutMs = 1000;
@@ -98,7 +100,8 @@ export class ClusterVersion {
         const { leader, memberId } = replica.status();
         if (leader === memberId) await work();
       } catch (error) {
-        // A proposal fails when leadership or the quorum is lost. An invariant violation must stop the member instead.
+        // Proposals can fail when leadership or the quorum is lost, so errors are only logged. An invariant violation is rethrown, because
+        // it must stop the member.
         if (error instanceof InvariantError) throw error;
         if (!signal.aborted) logger.warn("failed to update the cluster version", { error });
       }
@@ -129,7 +132,7 @@ export class ClusterVersion {
     if (next !== undefined) await this.set(next);
   }
 
-  /** Whether to keep waiting for initial members, which rarely start at the same time. */
+  /** Whether to keep waiting for the other initial members to respond. The members of a new cluster rarely start at the same time. */
   private mayWait(): boolean {
     const { clock, bootstrapWaitMs } = this.options;
     this.bootstrapSinceMs ??= clock.monotonicMs();
@@ -137,8 +140,8 @@ export class ClusterVersion {
   }
 
   /**
-   * Advances a downgrade. Acts only if two consecutive checks see the same target, so a downgrade that is canceled in between has no
-   * effect.
+   * Performs the next step of a downgrade, but only if the previous check saw the same target version. A downgrade that is canceled between
+   * two checks therefore has no effect.
    */
   private async checkDowngrade(): Promise<void> {
     const { replica, logger } = this.options;
@@ -180,7 +183,7 @@ export class ClusterVersion {
     );
   }
 
-  /** Reports a changed version to `onVersion`, and resolves the callers of {@link known}. */
+  /** If the cluster version has changed, calls `onVersion` and resolves the promises returned by {@link known}. */
   private announce(): void {
     const version = this.options.replica.state.clusterVersion();
     if (version === undefined || version === this.announced) return;
@@ -203,7 +206,10 @@ export class VersionRefused extends Error {
   }
 }
 
-/** Returns an error if this member must not run in a cluster of this version, otherwise undefined. Uses etcd's text where possible. */
+/**
+ * Returns an error if this member's version (`ours`) is incompatible with the cluster version, otherwise undefined. Uses etcd's error text
+ * where possible.
+ */
 export function versionRefusal(ours: string, clusterVersion: string | undefined): VersionRefused | undefined {
   const versions = `the cluster's member version is ${clusterVersion}, but this litecd has ${ours}`;
   switch (versionCompatibility(ours, clusterVersion ?? ours)) {
@@ -212,7 +218,7 @@ export function versionRefusal(ours: string, clusterVersion: string | undefined)
     case "tooOld": {
       const what = "invalid downgrade; server version is lower than determined cluster version";
       return new VersionRefused(
-        `${what}: ${versions}; start the newer litecd and run 'litectl downgrade enable' first`,
+        `${what}: ${versions}; to downgrade, start the newer litecd again and run 'litectl downgrade enable'`,
         true,
       );
     }
@@ -222,11 +228,11 @@ export function versionRefusal(ours: string, clusterVersion: string | undefined)
 }
 
 /**
- * Returns the next cluster version as x.y.0, or undefined if it does not change. `versions` holds each member's x.y.z, or undefined if
- * unknown.
+ * Returns the next cluster version as x.y.0, or undefined if the version does not change. `versions` holds each member's x.y.z, or
+ * undefined if unknown.
  *
- * A new cluster takes the lowest member version. An unknown version is assumed to be one minor version below the newest. After that, the
- * cluster version only increases, and only when all members' versions are known.
+ * A new cluster takes the lowest member version. A member whose version is unknown counts as one minor version below the newest member.
+ * Once set, the cluster version can only increase, and only when all members' versions are known.
  */
 export function nextVersion(
   current: string | undefined,

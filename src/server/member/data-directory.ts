@@ -1,6 +1,6 @@
 /**
- * Opens the Raft log and the state database in a member's data directory. A server runs them on worker threads. Tests that run from source
- * open them inline, on the main thread.
+ * Opens the Raft log and the state database in a member's data directory. A server runs both on worker threads. Tests that run the
+ * TypeScript sources directly open both on the main thread ("inline").
  */
 import { openLogStore } from "../raft-log/log-store.js";
 import type { Bootstrap, InitialState, LogStore } from "../raft-log/types.js";
@@ -26,9 +26,12 @@ export interface DurableOptions {
 
 /** Opens a data directory. Each opener can be used only once. */
 export interface DurableOpener {
-  /** The caller must close the result with {@link closeDurable}. Rejects with StorageRefused or StorageFailure, leaving nothing open. */
+  /**
+   * Opens the Raft log and the state database. The caller must close the result with {@link closeDurable}. On failure, leaves nothing open
+   * and rejects with StorageRefused or StorageFailure.
+   */
   open(options: DurableOptions): Promise<Durable>;
-  /** Releases the resources prepared for {@link open}, if it will not be called. */
+  /** Releases the opener's worker threads. Call this if {@link open} will not be called. */
   abandon(): Promise<void>;
 }
 

@@ -60,7 +60,7 @@ function assertWritable(dir: string): void {
   accessSync(nearest, W_OK | X_OK);
   for (const name of names) {
     const file = join(path, name);
-    // Skip a dangling symlink. It means that the Raft log's disk is missing, which a later check reports with its own error.
+    // Skip a dangling symlink. Such a link means that the Raft log's disk is missing, and a later check reports that with a specific error.
     if (memberFiles.test(name) && existsSync(file)) accessSync(file, R_OK | W_OK);
   }
 }

@@ -1,7 +1,7 @@
 /**
  * Monitors the space quota and the free disk space. Exceeding the quota raises the cluster-wide NOSPACE alarm, regardless of which member
- * received the writes. A nearly full disk affects only this member, and is reported to its replica. Also maintains the ballast, a
- * placeholder file that is deleted to free space when the disk is full.
+ * received the writes. A nearly full disk affects only this member, so the monitor only notifies the local replica. This file also
+ * maintains the ballast, a placeholder file that is deleted to free space when the disk is full.
  */
 import { WireError } from "../../../proto/status.js";
 import type { DiskShortage } from "../../base/disk-shortage.js";
@@ -29,7 +29,7 @@ export interface SpaceMonitorOptions {
   readonly logger: Logger;
   /** A negative value disables the quota. */
   readonly quotaBytes: number;
-  /** Directories that the member writes to. Empty if the data is disposable (development and tests); then only the quota is checked. */
+  /** Directories that the member writes to. The list is empty with `--unsafe-no-fsync`, and then only the quota is checked. */
   readonly dirs: readonly string[];
   /** Defragment after startup if the state file has at least this many free bytes; 0 disables it. */
   readonly defragBytesMin: number;
@@ -42,11 +42,11 @@ export interface SpaceMonitorOptions {
 
 const intervalMs = 500;
 /**
- * The allowance is the number of bytes that the member may write until the next disk measurement. A small allowance would limit write
- * throughput, so the disks are then measured more often.
+ * Each disk measurement gives the member an allowance: the number of bytes that it may write before the next measurement. If the allowance
+ * is below `bytes`, the disks are measured every `intervalMs`, so that the allowance does not limit write throughput.
  */
 const smallAllowance = { bytes: 128 * 1024 * 1024, intervalMs: 50 } as const;
-/** Minimum size limit for the state database's SQLite WAL. A smaller WAL is not worth truncating. */
+/** Lowest value for the size limit of the state database's SQLite WAL. A smaller WAL is not worth truncating. */
 const walBytesMin = 1024 * 1024;
 /** Delay before the ballast file is written, so that writing it does not slow down startup. Short-lived members need no ballast. */
 const ballastAfterMs = 10_000;
@@ -54,7 +54,9 @@ const ballastAfterMs = 10_000;
 type WatchedReplica = Pick<Replica, "status" | "state" | "propose" | "maintenance">;
 type DiskListener = Pick<LocalReplica, "diskMeasured" | "limitStateWal">;
 type MeasuredDisk = DiskSpace & DiskShortage;
-/** The two checks run independently: raising an alarm can take seconds, during which a disk can fill up. */
+/**
+ * The quota check and the disk check run independently. Raising the NOSPACE alarm can take seconds, and a disk could fill up in that time.
+ */
 type CheckName = "quota" | "disks";
 
 export class SpaceMonitor {
@@ -93,7 +95,7 @@ export class SpaceMonitor {
     this.repeat("disks", () => this.checkDisks(replica));
   }
 
-  /** Defragments if the threshold is reached, and checks the quota periodically until {@link stop}. */
+  /** Defragments the state file if it has at least `defragBytesMin` free bytes. Also checks the quota periodically until {@link stop}. */
   start(replica: WatchedReplica): void {
     this.defragmenting = this.defragment(replica);
     this.repeat("quota", () => this.checkQuota(replica));
@@ -130,14 +132,17 @@ export class SpaceMonitor {
     }
   }
 
-  /** Logs a rejected request (no quorum, no space for a copy) or a failed system call. Any other error is fatal. */
+  /**
+   * Logs a warning for a failed system call or a rejected request (for example, no quorum, or no space to defragment). Any other error is
+   * fatal.
+   */
   private report(error: unknown, message: string): void {
     if (this.ended.signal.aborted) return;
     if (error instanceof WireError || isSystemError(error)) this.options.logger.warn(message, { error });
     else this.options.onFatal(error);
   }
 
-  /** Never rejects: a failure is retried at the next check. */
+  /** Raises the NOSPACE alarm if the database has reached the quota. Never rejects. A failure is retried at the next check. */
   private async checkQuota(replica: WatchedReplica): Promise<void> {
     const { quotaBytes, logger } = this.options;
     if (quotaBytes < 0 || !this.grown) return;
@@ -155,7 +160,10 @@ export class SpaceMonitor {
     }
   }
 
-  /** Never rejects: if a disk cannot be measured, the previous measurement stays in effect. */
+  /**
+   * Measures the disks and reports the result to the replica. Never rejects. If a disk cannot be measured, an earlier shortage stays in
+   * effect.
+   */
   private async checkDisks(replica: DiskListener): Promise<void> {
     try {
       const disks = await Promise.all(this.options.dirs.map((dir) => this.measure(dir)));
@@ -165,15 +173,15 @@ export class SpaceMonitor {
       const allowanceBytes = lowest === undefined ? Math.min(...disks.map(reserveBytes)) : Number.POSITIVE_INFINITY;
       replica.diskMeasured(lowest && { shortage: lowest, reserveBytes: reserveBytes(lowest) }, allowanceBytes);
       this.intervalsMs.disks = allowanceBytes < smallAllowance.bytes ? smallAllowance.intervalMs : intervalMs;
-      // Limit the size of the SQLite WAL. On a small disk, the WAL alone could cause a shortage, and it would never shrink while writes are
-      // rejected.
+      // Limit the size of the SQLite WAL. On a small disk, the WAL alone could use up the free space. Writes would then be rejected, and
+      // without writes the WAL would never shrink.
       const spareBytes = Math.min(...disks.map(({ freeBytes, neededBytes }) => freeBytes - neededBytes));
       replica.limitStateWal(Math.max(spareBytes / 4, walBytesMin));
       if (lowest === undefined) for (const disk of disks) await this.ensureBallast(disk);
     } catch (error) {
       this.report(error, "failed to check the free disk space");
       this.intervalsMs.disks = intervalMs;
-      // Remove the write allowance. Without new measurements, the allowance would run out and block all writes.
+      // Lift the limit on writes (the allowance). Without new measurements, the allowance would run out and block all writes.
       if (this.lowDirs.size === 0) replica.diskMeasured(undefined);
     }
   }
@@ -184,13 +192,14 @@ export class SpaceMonitor {
     const wasLow = this.lowDirs.has(dir);
     const isLow = space.freeBytes < (wasLow ? resumeBytes(space) : freeBytesMin(space));
     if (needsBallastSpace(space) && dropBallast(dir)) {
-      logger.warn("the disk is almost full: deleted the ballast file to keep working", { dir });
-      // Keep the free space below the threshold for resuming. The next check decides whether the shortage is over.
+      logger.warn("the disk is nearly full: deleted the ballast (a placeholder file) to free space", { dir });
+      // Deleting the ballast must not end the shortage by itself, so report less free space than is needed to resume. The next check
+      // decides whether the shortage is over.
       space = { ...space, freeBytes: Math.min((await measure(dir)).freeBytes, resumeBytes(space) - 1) };
     }
     const neededBytes = isLow ? resumeBytes(space) : Math.ceil(freeBytesMin(space));
     const fields = { dir, "free-bytes": space.freeBytes, "needed-bytes": neededBytes };
-    if (isLow && !wasLow) logger.warn("the disk is nearly full: free some space or enlarge it", fields);
+    if (isLow && !wasLow) logger.warn("the disk is nearly full: free some space or enlarge the disk", fields);
     if (wasLow && !isLow) logger.info("the disk has enough space again", fields);
     if (isLow) this.lowDirs.add(dir);
     else this.lowDirs.delete(dir);
@@ -203,6 +212,8 @@ export class SpaceMonitor {
     const { clock, logger } = this.options;
     if (clock.monotonicMs() - this.startedMs < ballastAfterMs || !lacksBallast(disk.dir, disk)) return;
     await writeBallast(disk.dir, disk, this.ended.signal);
-    logger.info("wrote the ballast file, which is deleted when the disk is full", { dir: disk.dir });
+    logger.info("created the ballast, a placeholder file that is deleted to free space if the disk fills up", {
+      dir: disk.dir,
+    });
   }
 }

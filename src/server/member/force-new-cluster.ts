@@ -1,6 +1,6 @@
 /**
- * `--force-new-cluster` and its safety checks: the flag takes effect once, and never while the other members have a quorum. The log itself
- * is rewritten in state/rewrite-log.ts.
+ * Implements `--force-new-cluster` and its safety checks. The flag is ignored if the previous start also used it, and is refused while the
+ * other members have a quorum. The Raft log is rewritten in state/rewrite-log.ts.
  */
 import type { ClusterViewAnswer, Question } from "../../../proto/gen/internal/peer.js";
 import { otherPeerUrls } from "../config/bootstrap-checks.js";
@@ -20,18 +20,16 @@ import type { Durable } from "../workers/threaded-runners.js";
 import { type BootstrapOptions, orUndefined } from "./bootstrap.js";
 import { type DurableOptions, openStores } from "./data-directory.js";
 
-/**
- * Timeout of a request to another member. If lost members do not respond at all, each round of requests delays the recovery by this long.
- */
+/** Timeout for a request to another member. If a lost member never responds, each round of requests delays the recovery by this long. */
 const requestTimeoutMs = 2000;
 
-/** The other members still have a quorum. Nothing was changed. */
+/** Thrown when `--force-new-cluster` is refused because the other members still have a quorum. Nothing was changed. */
 export class ForceRefused extends Error {
   override readonly name = "ForceRefused";
   readonly reason = "forceRefused";
   /**
-   * The systemd unit does not restart litecd after this exit code. A restart loop would force a new cluster as soon as the quorum was
-   * briefly lost.
+   * The systemd unit does not restart litecd after this exit code. If litecd kept restarting with the flag, it would force a new cluster as
+   * soon as the other members briefly lost their quorum.
    */
   readonly exitCode = 2;
 }
@@ -43,8 +41,8 @@ export class ForceRefused extends Error {
 export async function forceOnce(options: BootstrapOptions, durable: DurableOptions): Promise<void> {
   const { logger, config } = options;
   if (readOriginRecord(durable.dir).forceFlagUsed === true) {
-    logger.warn("ignoring --force-new-cluster because the previous start already had it", {
-      hint: "remove the flag from the settings; to force a new cluster again, start once without it first",
+    logger.warn("ignoring --force-new-cluster because the flag was also set on the previous start", {
+      hint: "remove --force-new-cluster from the configuration; to force a new cluster again, restart without the flag and then with it",
     });
     return;
   }
@@ -54,17 +52,21 @@ export async function forceOnce(options: BootstrapOptions, durable: DurableOptio
     const known = [...state.reader.members(), ...peerAddressesIn(entries)];
     await assertNoQuorum(options, identity, [...peerUrlsExcept(identity, known), ...otherPeerUrls(config)]);
     const forgotten = forceNewCluster(log, state.reader);
-    // The origin identifies the history of the data, and peers with a different origin are rejected. Write the new origin after the log. If
-    // a crash left a new origin with the old log, this member would be locked out of its cluster.
+    // The origin is an ID for the data's history, and peers reject a member whose origin differs from theirs. Write the new origin only
+    // after rewriting the log. Otherwise a crash could leave the new origin with the old log, which would lock this member out of its
+    // cluster.
     writeOriginRecord(durable.dir, { origin: forcedOrigin(systemRandom.below(2 ** 32)), forceFlagUsed: true });
-    logger.warn("forced a new cluster with this member as its only member", { "forgotten-members": forgotten });
+    logger.warn("forced a new cluster that contains only this member", { "forgotten-members": forgotten });
   } finally {
     state.close();
     log.close();
   }
 }
 
-/** Records whether this start has the flag, and returns the current record. The caller must hold the directory's lock. */
+/**
+ * Records in origin.json whether this start uses `--force-new-cluster`, and returns the updated record. The caller must hold the
+ * directory's lock.
+ */
 export function recordForceFlag(dir: string, isSet: boolean): OriginRecord {
   const stored = readOriginRecord(dir);
   if ((stored.forceFlagUsed === true) === isSet) return stored;
@@ -78,7 +80,7 @@ type Views = ReadonlyMap<string, ClusterViewAnswer>;
 
 async function assertNoQuorum(options: BootstrapOptions, identity: Identity, urls: readonly string[]): Promise<void> {
   const first = await fetchViews(options, identity, urls);
-  // Members may have been added or changed their URLs while this member was down.
+  // Also query any new peer URLs in the responses. Members may have been added, or may have changed their URLs, while this member was down.
   const listed = [...first.values()].flatMap(({ members }) => peerUrlsExcept(identity, members));
   const unqueried = listed.filter((url) => !urls.includes(url));
   const views: Views = new Map([...first, ...(await fetchViews(options, identity, unqueried))]);
@@ -90,20 +92,23 @@ async function assertNoQuorum(options: BootstrapOptions, identity: Identity, url
     if (running.length < majority(voters.length)) continue;
     const names = running.map(({ id, name, peerUrls }) => `${name || id.toString(16)} (${peerUrls.join(",")})`);
     throw new ForceRefused(
-      `refusing --force-new-cluster: the cluster still has a quorum without this member, and its writes would be lost. ` +
-        `Running: ${names.join(", ")}. Remove the flag, or stop those members first if their data is to be discarded`,
+      `refusing --force-new-cluster: the other members still have a quorum, and their writes would be lost. ` +
+        `Running: ${names.join(", ")}. Remove the flag, or stop those members first if you want to discard their data`,
     );
   }
   if (views.size === 0) return;
   options.logger.warn(
-    "--force-new-cluster is removing members that are still running; writes that only they have will be lost",
+    "--force-new-cluster is removing members that are still running; writes that this member has not received will be lost",
     {
       "peer-urls": [...views.keys()],
     },
   );
 }
 
-/** Queries the URLs. Skips those that do not respond, as expected of lost members, and those that belong to another cluster. */
+/**
+ * Asks each peer URL for its view of the cluster. Skips URLs that belong to another cluster. Also skips URLs that do not respond, which is
+ * normal for lost members.
+ */
 async function fetchViews(options: BootstrapOptions, { clusterId }: Identity, urls: readonly string[]): Promise<Views> {
   const { requestPeer, logger, signal } = options;
   const request: Question = { kind: { $case: "clusterView", value: {} } };
@@ -113,7 +118,7 @@ async function fetchViews(options: BootstrapOptions, { clusterId }: Identity, ur
       const { kind } = await requestPeer(url, request, { timeoutMs: requestTimeoutMs });
       if (kind?.$case === "clusterView" && kind.value.clusterId === clusterId) views.set(url, kind.value);
     } catch (error) {
-      logger.info("a former member did not respond", { "peer-url": url, error });
+      logger.info("a member of the old cluster did not respond", { "peer-url": url, error });
     }
   });
   await orUndefined(Promise.all(queries), signal);
@@ -129,12 +134,12 @@ function peerUrlsExcept(
 }
 
 /**
- * Returns the options that block peers from before a `--force-new-cluster`. Call this before the Raft core takes ownership of the log's
- * entries.
+ * Returns the peer options that reject members of the old cluster after `--force-new-cluster`. Call this before the Raft core takes
+ * ownership of the log's entries.
  *
- * The forced member's log has diverged from the logs of its former peers, but counts as committed. Any Raft message between them could
- * violate an invariant on either side. The former peers are therefore blocked from startup, even before their removal has been applied.
- * They do not get the grace period of a normal removal.
+ * After a new cluster is forced, this member's log differs from the logs of the old members, yet all of its entries count as committed. Any
+ * Raft message to or from an old member could violate an invariant on either side. The old members are therefore rejected as soon as this
+ * member starts, even before their removal has been applied. They do not get the grace period of a normal removal.
  */
 export function peerAdmission(
   { initial, state }: Durable,
@@ -143,8 +148,8 @@ export function peerAdmission(
   return {
     origin,
     forgotten: new Set(forciblyRemovedMembers(initial.entries)),
-    // The old cluster may have added members that this member never saw. While this member is the only voter, it takes part in every
-    // membership change. An id that is missing from its state must therefore belong to the old cluster.
+    // The old cluster may have added members that this member never saw. While this member is the only voter, no member can join the new
+    // cluster without its vote. An id that is missing from its member list must therefore belong to the old cluster.
     isNonMember: (id) => {
       if (!isForcedOrigin(origin)) return false;
       const members = state.reader.members();

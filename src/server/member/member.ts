@@ -1,6 +1,6 @@
 /**
- * A member without its client ports: the data directory, peer connections, Raft core, replica and watch hub. They are opened in that order
- * and closed in reverse.
+ * Opens everything in a member except its client ports: the data directory, peer connections, Raft core, replica and watch hub. These parts
+ * are opened in that order and closed in reverse.
  */
 import { join } from "node:path";
 import { memberVersion } from "../../base/versions.js";
@@ -116,8 +116,8 @@ export async function openMember(given: MemberOptions): Promise<Member> {
 }
 
 /**
- * Warns if this member has applied its own removal. The member still starts, and stops once a peer confirms the removal. If no other member
- * has applied the removal yet, the others may need this member's vote to elect a leader.
+ * Warns if this member has applied its own removal. The member still starts, because the other members may not have applied the removal yet
+ * and may need its vote to elect a leader. The member stops once a peer confirms the removal.
  */
 function warnIfRemoved({ logger }: MemberOptions, { initial, state }: Durable): void {
   const { memberId } = initial.identity;
@@ -128,8 +128,8 @@ function warnIfRemoved({ logger }: MemberOptions, { initial, state }: Durable): 
 }
 
 /**
- * Throws if this member's version is incompatible with the cluster version. The only member of a cluster may start with any newer version,
- * since it has no peers. An older version must never start, since it may not be able to read the log.
+ * Throws if this member's version is incompatible with the cluster version. In a single-member cluster, any newer version may start, since
+ * there are no peers. An older version must never start, since it may not be able to read the log.
  */
 function assertVersion({ state: { reader } }: Durable): void {
   const refusal = versionRefusal(memberVersion, reader.clusterVersion());
@@ -137,7 +137,7 @@ function assertVersion({ state: { reader } }: Durable): void {
 }
 
 /**
- * Updates origin.json for this start, and returns the member's origin. The origin identifies the history that the member's data belongs to
+ * Updates origin.json for this start, and returns the member's origin. The origin is an ID for the history of the member's data
  * (raft-log/origin.ts).
  */
 function updateOrigin({ config }: MemberOptions, { dir, durable, joinedOrigin }: Opened): string | undefined {
@@ -165,7 +165,9 @@ export function storageDirectories(config: Pick<ServerConfig, "dataDir" | "walDi
   return [memberDirectory(config), ...(config.walDir === undefined ? [] : [config.walDir])];
 }
 
-const ballastFreed = "the disk is full: deleted the ballast file; delete keys and compact, or enlarge the disk";
+const ballastFreed =
+  "the disk is full: deleted the ballast (a placeholder file) to free space; " +
+  "to recover, delete keys and compact, or enlarge the disk";
 
 /** Deletes the ballast file, which reserves emergency space, on each disk. Returns false if there was no ballast file. */
 function freeBallast({ config, logger }: MemberOptions): boolean {
@@ -196,7 +198,7 @@ interface Opened {
   readonly durable: Durable;
   /** The result of {@link memberDirectory}. */
   readonly dir: string;
-  /** The peers that a joining member connects to until it has the membership. */
+  /** The peers that a joining member connects to until it has received the member list. */
   readonly firstPeers: readonly FirstPeer[];
   /** The origin of the cluster, if the member joined it during this start. */
   readonly joinedOrigin?: string | undefined;
@@ -224,7 +226,7 @@ async function openDirectory(options: MemberOptions): Promise<Opened> {
 async function reopen(options: MemberOptions, opener: DurableOpener, dir: string): Promise<Opened> {
   if (options.config.forceNewCluster) await forceOnce(bootstrapOptions(options), durableOptions(options, dir));
   const durable = await opener.open(durableOptions(options, dir));
-  // A member that joined but stopped before it received the membership must request it again.
+  // A member that joined but stopped before it received the member list must request the list again.
   const knowsMembers = durable.state.reader.members().length > 0;
   const { memberId } = durable.initial.identity;
   return { durable, dir, firstPeers: knowsMembers ? [] : await findFirstPeers(bootstrapOptions(options), memberId) };
@@ -253,7 +255,7 @@ function durableOptions(
 
 const mebibyte = 1024 * 1024;
 
-/** A peer frame must be able to hold the largest request, plus overhead. */
+/** Lower bound for the size limit of a peer frame. The limit is raised if the largest request plus overhead would not fit. */
 const frameBytesMin = 64 * mebibyte;
 const frameOverheadBytes = mebibyte;
 
@@ -326,15 +328,15 @@ function assemble(options: MemberOptions, opened: Opened, peers: PeerNetwork): M
       await assembled.close();
       await peers.close();
       await Promise.all([files.settled(), revisionHistory.settled()]);
-      // Leave the files in a format that every version allowed in the cluster can open.
+      // Downgrade the file format if needed, so that the oldest litecd version allowed in this cluster can open the files.
       if (clusterVersion !== undefined) downgradeMemberFiles(clusterVersion, opened.dir);
     },
   };
 }
 
 /**
- * Heartbeat intervals that a member keeps running after a leadership transfer. During this time, peers may still forward proposals to the
- * member. The member sends those proposals back, so that the peers can resend them to the new leader.
+ * Number of heartbeat intervals that a stopping member keeps running after it has transferred leadership. During this time, peers may still
+ * forward proposals to the member. The member sends those proposals back, so that the peers can resend them to the new leader.
  */
 const graceHeartbeats = 2;
 

@@ -59,7 +59,10 @@ export function countApplied(metrics: Metrics, batch: readonly Applied[]): void 
   }
 }
 
-/** Counts calls that this member served. Puts and deletes are counted where they are applied. */
+/**
+ * Returns a function that counts the calls that this member serves. Puts, deletes, lease grants and lease revocations are counted by
+ * `countApplied` instead.
+ */
 export function countCalls(metrics: Metrics): (call: CountedCall) => void {
   return (call) => {
     switch (call) {
@@ -123,8 +126,8 @@ export function readMetricsFrom(metrics: Metrics, member: Member, config: Server
     metrics.serverFeatureEnabled.labels({ name, stage }).set(toGaugeValue(enabled));
   }
   metrics.beforeScrape(() => {
-    // During a shortage, report the space that is actually needed. A snapshot that does not fit on the disk needs more than the usual
-    // threshold.
+    // While the disk is low on space, report the space that is actually needed. This can exceed the usual threshold, for example when a
+    // snapshot does not fit on the disk.
     const { diskShortage: short } = replica.status();
     if (short !== undefined) metrics.diskNeededBytes.labels({ dir: short.dir }).set(short.neededBytes);
   });
@@ -134,8 +137,8 @@ export function readMetricsFrom(metrics: Metrics, member: Member, config: Server
 }
 
 /**
- * Returns a function that sets the gauge of each current label set to 1, and the gauges of earlier label sets to 0. Old series are kept
- * because a series that disappears does not show up as a change.
+ * Returns a function that refreshes a gauge family. Each series listed by `present` is set to 1. A series that is no longer listed is set
+ * to 0 rather than removed, so that queries can detect the change.
  */
 function presenceGauges<Name extends string>(
   family: Family<Name, Gauge>,
@@ -173,7 +176,10 @@ const countOfAllKeys = RangeRequest.fromPartial({ key: fromZeroByte, rangeEnd: f
  */
 export class KeyCount {
   private readonly state: Pick<StateReader, "range">;
-  /** The count includes all changes up to `revision`, even those that are passed to {@link applied} later. */
+  /**
+   * The key count, and the revision at which the keys were counted. {@link applied} skips changes up to that revision, because `count`
+   * already includes them.
+   */
   private known: { count: number; readonly revision: number } | undefined;
 
   constructor(state: Pick<StateReader, "range">) {

@@ -1,4 +1,4 @@
-/** Loads and validates the TLS files before anything else is opened, so that a bad file fails the start early. */
+/** Loads and validates the TLS files before anything else is opened, so that startup fails early if a file is invalid. */
 import { join } from "node:path";
 import { withoutZone } from "../../base/ipv6-zones.js";
 import type { ServerConfig } from "../config/config.js";
@@ -32,7 +32,7 @@ export async function openClientTls(config: ServerConfig, logger: Logger): Promi
   return (await openTls(clientTls, tlsOptionsFor(config, { side: "client", hosts, logger }))).admission;
 }
 
-/** A member without its own certificate can still connect to peers that use TLS. */
+/** Loads the peer TLS settings. A member without its own certificate can still connect to peers that use TLS. */
 async function openPeerTls(config: ServerConfig, logger: Logger): Promise<Security["peers"]> {
   const { peerTls, listenPeerUrls, initialAdvertisePeerUrls } = config;
   const { identity, callerIdentity, trustedCaFile, crlFile } = peerTls;
@@ -46,7 +46,7 @@ interface SideOptions extends Omit<OpenTlsOptions, "directory"> {
   readonly side: string;
 }
 
-/** Self-signed certificates are stored at the same path as in etcd. */
+/** Returns the options for `openTls`. Self-signed certificates are stored under `fixtures` in the data directory, as in etcd. */
 function tlsOptionsFor({ dataDir }: ServerConfig, { side, hosts, logger }: SideOptions): OpenTlsOptions {
   return { directory: join(dataDir, "fixtures", side), hosts, logger };
 }

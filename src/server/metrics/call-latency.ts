@@ -97,7 +97,7 @@ function methodName(handler: string): string {
   return handler === "hashKv" ? "HashKV" : capitalize(handler.replace(/Encoded$/, ""));
 }
 
-/** Returns the success and failure histograms for a method. Only methods that use the Raft log or the store have them. */
+/** Returns the success and failure histograms for a method. Only KV, Lease, Auth and Alarm methods have histograms. */
 function getHistograms({ serverRequestDurationSeconds }: Metrics, path: string): readonly (Histogram | undefined)[] {
   const [, service, type = ""] = /\/etcdserverpb\.(KV|Lease|Auth|Maintenance)\/(.*)$/.exec(path) ?? [];
   if (service === undefined || (service === "Maintenance" && type !== "Alarm")) return [];
@@ -137,7 +137,10 @@ interface CallStats {
   readonly content: string;
 }
 
-/** The stats logged for calls other than basic KV calls. As in etcd, such calls are not described, because they may contain secrets. */
+/**
+ * Placeholder stats for all calls except Range, Put, DeleteRange and Txn. As in etcd, their content is not logged, because it may contain
+ * secrets.
+ */
 const undescribed: CallStats = { requests: -1, requestBytes: -1, responses: -1, responseBytes: -1, content: "" };
 
 function collectStats({ path, request, response }: SlowCall): CallStats {
@@ -171,7 +174,10 @@ interface Measured<Req, Res> {
   readonly sizes: Pick<CallStats, "requestBytes" | "responseBytes">;
 }
 
-/** Computes request and response sizes. Large responses arrive encoded, so only small ones are encoded a second time. */
+/**
+ * Computes the encoded sizes of a request and its response. Large responses are already encoded, so only small responses have to be encoded
+ * here just to measure them.
+ */
 function measure<Req, Res>(
   [requests, responses]: readonly [rpc.MessageFns<Req>, rpc.MessageFns<Res>],
   request: unknown,

@@ -49,7 +49,10 @@ interface HistogramOptions<Name extends string> {
   readonly help: string;
 }
 
-/** One entry per metric, keyed by etcd's name without `etcd_`. etcd's unusual types, such as gauges named `_total`, are preserved. */
+/**
+ * One entry per metric. Each key is the metric name in camelCase, usually without the prefix. Metrics have the same type as in etcd, even
+ * where the type is unusual (some `_total` metrics are gauges).
+ */
 const definitions = {
   serverHasLeader: gauge("etcd_server_has_leader", "Whether this member has a leader (1) or not (0)."),
   serverIsLeader: gauge("etcd_server_is_leader", "Whether this member is the leader (1) or not (0)."),
@@ -66,11 +69,11 @@ const definitions = {
   serverProposalsPending: gauge("etcd_server_proposals_pending", "Current number of proposals awaiting a result."),
   serverProposalsFailed: counter(
     "etcd_server_proposals_failed_total",
-    "Total number of proposals that failed without a result.",
+    "Total number of proposals that failed before they returned a result.",
   ),
   serverSlowApply: counter(
     "etcd_server_slow_apply_total",
-    "Total number of applies and reads that took longer than --warning-apply-duration.",
+    "Total number of applied requests and reads that took longer than --warning-apply-duration.",
   ),
   serverSlowReadIndexes: counter(
     "etcd_server_slow_read_indexes_total",
@@ -82,7 +85,7 @@ const definitions = {
   ),
   serverHeartbeatSendFailures: counter(
     "etcd_server_heartbeat_send_failures_total",
-    "Total number of heartbeats that this member sent late as leader, for example because of a slow disk.",
+    "Total number of heartbeats that this member sent late while it was the leader, for example because of a slow disk.",
   ),
   serverHealthSuccess: counter("etcd_server_health_success", "Total number of successful /health checks."),
   serverHealthFailures: counter("etcd_server_health_failures", "Total number of failed /health checks."),
@@ -111,7 +114,7 @@ const definitions = {
   clusterVersion: gauges(
     "etcd_cluster_version",
     ["cluster_version"],
-    "1 for the current cluster version, which is given in the label.",
+    "1 if the cluster_version label is the current cluster version, otherwise 0.",
   ),
   serverApplyDurationSeconds: histograms("etcd_server_apply_duration_seconds", {
     labels: ["version", "op", "success"],
@@ -174,7 +177,7 @@ const definitions = {
   diskWalWriteDurationSeconds: histogram(
     "etcd_disk_wal_write_duration_seconds",
     milliseconds1To8192,
-    "Latency of writing a batch of Raft log entries. Includes the sync, so it equals the fsync latency.",
+    "Latency of writing a batch of Raft log entries, including fsync. Equal to etcd_disk_wal_fsync_duration_seconds.",
   ),
   diskWalWriteBytes: gauge("etcd_disk_wal_write_bytes_total", "Total bytes of Raft log entries written."),
   diskBackendCommitDurationSeconds: histogram(
@@ -200,7 +203,7 @@ const definitions = {
   ),
   excessConnections: counter(
     "litecd_excess_connections_total",
-    "Total number of connections refused, or served only briefly over HTTP/1, because of the file descriptor limit.",
+    "Total number of connections that were refused or limited to a short HTTP/1 session because file descriptors were low.",
   ),
   diskFreeBytes: gauges(
     "litecd_disk_free_bytes",
@@ -210,7 +213,7 @@ const definitions = {
   diskNeededBytes: gauges(
     "litecd_disk_needed_bytes",
     ["dir"],
-    "Low-disk-space threshold for each of the member's directories, in bytes.",
+    "Free space required for each of the member's directories, in bytes. Below this value, the disk counts as nearly full.",
   ),
   diskPaused: gauge(
     "litecd_disk_paused",
@@ -218,17 +221,20 @@ const definitions = {
   ),
   diskWritesRefused: gauge(
     "litecd_disk_writes_refused",
-    "Whether this member, as leader, is rejecting writes because no quorum has enough disk space (1) or not (0).",
+    "Whether this leader is rejecting writes because too few members have free disk space to form a quorum (1) or not (0).",
   ),
   raftTerm: gauge("litecd_raft_term", "Current Raft term. Increases with every election."),
   stateWalSizeBytes: gauge(
     "litecd_state_wal_size_in_bytes",
     "Size of the state database's SQLite WAL, in bytes. Grows while a long read blocks checkpoints.",
   ),
-  scrubbedBytes: counter("litecd_scrub_bytes_total", "Total bytes read by the scrubber to check for corruption."),
+  scrubbedBytes: counter(
+    "litecd_scrub_bytes_total",
+    "Total bytes read by the scrubber, the background check for data corruption.",
+  ),
   scrubsFinished: counter(
     "litecd_scrub_completed_total",
-    "Total number of complete scrubber passes over the stored data.",
+    "Total number of completed background checks of the stored data for corruption.",
   ),
   mvccDbOpenReadTransactions: gauge(
     "etcd_mvcc_db_open_read_transactions",
@@ -282,7 +288,7 @@ const definitions = {
   debuggingMvccDbCompactionPauseDurationMs: histogram(
     "etcd_debugging_mvcc_db_compaction_pause_duration_milliseconds",
     exponentialBounds(1, 2, 13),
-    "Duration of one compaction step, which blocks applies, in milliseconds.",
+    "Duration of one compaction step, in milliseconds. No entries are applied during a step.",
   ),
   debuggingMvccDbCompactionLast: gauge(
     "etcd_debugging_mvcc_db_compaction_last",
@@ -368,7 +374,7 @@ export interface Metric {
   readonly name: string;
   readonly type: "counter" | "gauge" | "histogram";
   readonly help: string;
-  /** Label names, for the reference page. */
+  /** Label names. Used to generate the metrics reference in the docs. */
   readonly labels?: readonly string[];
   readonly instrument: Collectable;
 }

@@ -130,7 +130,7 @@ export function describeTxn({ compare, success, failure }: TxnRequest): string {
 }
 
 function describeCompare({ target, key, rangeEnd, targetUnion }: Compare): string {
-  // A compare on the value contains user data, so log only its size.
+  // The value in a txn compare is user data, so log only its size.
   const value = targetUnion?.$case === "value" ? `value_size:${targetUnion.value.length} ` : "";
   return `compare:<target:${enumName(Compare_CompareTarget, target)} ${describeKeys({ key, rangeEnd })}${value}>`;
 }
@@ -188,7 +188,7 @@ function trimmed(value: number): string {
   return String(Number(value.toFixed(6)));
 }
 
-/** Capitalizes a name, which turns litecd's method names into Go's exported names. */
+/** Capitalizes a name. This converts litecd's method names to etcd's, for example `leaseGrant` to `LeaseGrant`. */
 export function capitalize(name: string): string {
   return `${name.charAt(0).toUpperCase()}${name.slice(1)}`;
 }

@@ -1,6 +1,6 @@
 /**
- * Counters, gauges and histograms stored as plain numbers, which take a few nanoseconds to update. The metrics library is not loaded until
- * the first scrape.
+ * Counters, gauges and histograms. They are stored as plain numbers, so an update takes only a few nanoseconds. The Prometheus client
+ * library is not loaded until the first scrape.
  */
 
 /** One line of scrape output. `suffix` is appended to the metric name: `_bucket`, `_sum`, `_count` or empty. */
@@ -78,7 +78,10 @@ export class Histogram implements Collectable {
   }
 }
 
-/** Formats a bucket bound like Go, with an exponent from one million up. Queries select buckets by this exact text. */
+/**
+ * Formats a bucket bound as Go does: values of one million or more use exponent notation. The text must match etcd's, because queries
+ * select buckets by the exact `le` label.
+ */
 function boundText(bound = Infinity): string {
   if (bound === Infinity) return "+Inf";
   return bound < 1e6 ? String(bound) : bound.toExponential().replace(/\+(\d)$/, "+0$1");

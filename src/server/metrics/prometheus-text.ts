@@ -31,7 +31,7 @@ function adapt(metric: Metric, samples: ReturnType<Metric["instrument"]["samples
 function startProcessRegistry(): Registry {
   const register = new Registry();
   collectDefaultMetrics({ register });
-  // Remove the library's older variants of nodejs_active_resources.
+  // Remove the library's redundant metrics. `nodejs_active_resources` reports the same information.
   for (const kind of ["handles", "requests"]) {
     register.removeSingleMetric(`nodejs_active_${kind}`);
     register.removeSingleMetric(`nodejs_active_${kind}_total`);

@@ -118,7 +118,7 @@ function logSlowRequest(
   logger.warn("apply request took too long", { took, "expected-duration": durationText(slowApplyMs), ...work });
 }
 
-/** etcd's names for operations, where they differ from litecd's capitalized name. */
+/** etcd's names for operations. An operation that is not listed here uses litecd's name, capitalized. */
 const operationNames: ReadonlyMap<string, string> = new Map([
   ["compact", "Compaction"],
   ["memberPublish", "ClusterMemberAttrSet"],
