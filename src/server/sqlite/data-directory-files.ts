@@ -28,11 +28,11 @@ const stateFileOrCompanion = /^state-\d+\.db(-wal|-shm|-journal)?$/;
 /** File name of the first state file of a member. */
 export const firstStateFile = "state-1.db";
 
-/** Asserts that the next state file has a higher number than the current one. A lower number would undo a more recent switch of files. */
+/** Asserts that `next` has a higher number than the current state file. Switching to a lower number would bring back an outdated file. */
 export function assertStateFileFollows(next: string, stateFile: string): void {
   invariant(
     stateFileNumber(next) > stateFileNumber(stateFile),
-    "the new state file is not newer than the current one",
+    "the new state file must have a higher number than the current state file",
     {
       next,
       stateFile,
@@ -47,7 +47,7 @@ export function nextStateFile(stateFile: string): string {
 
 function stateFileNumber(stateFile: string): number {
   const number = stateFilePattern.exec(stateFile)?.[1];
-  invariant(number !== undefined, "a state file has an unexpected name", { stateFile });
+  invariant(number !== undefined, "a state file must be named state-<number>.db", { stateFile });
   return Number(number);
 }
 
@@ -73,8 +73,8 @@ export function isLink(path: string): boolean {
 /**
  * Creates a private directory for a temporary copy of a database. The caller must delete the directory.
  *
- * Ctrl-C during synchronous work skips the caller's cleanup. This function therefore also deletes the directories that exited processes of
- * the same user left behind.
+ * Ctrl-C during synchronous work skips the caller's cleanup and leaves the directory behind. This function therefore also deletes leftover
+ * directories that belong to this user and whose process has exited.
  */
 export function createScratchDirectory(): string {
   const parent = tmpdir();
@@ -163,7 +163,7 @@ function formatMode(mode: number): string {
 }
 
 /**
- * Creates an empty file with mode 0600 unless the file exists. SQLite gives its companion files the same mode. An existing file is not
+ * Creates an empty file with mode 0600 unless the file exists. SQLite gives the -wal and -shm files the same mode. An existing file is not
  * opened, because closing the descriptor would drop all of this process's locks on the file.
  */
 export function createFile(path: string): void {
@@ -199,7 +199,10 @@ export function removeDatabase(path: string): void {
   for (const companion of ["", "-wal", "-shm", "-journal"]) rmSync(path + companion, { force: true });
 }
 
-/** Deletes all state files other than `stateFile`. They are leftovers of an unfinished defrag, restore or snapshot install. */
+/**
+ * Deletes all state files except `stateFile`, and returns the deleted names. An unfinished defrag, restore or snapshot install can leave
+ * such files behind.
+ */
 export function removeStrayStateFiles(dir: string, stateFile: string): readonly string[] {
   const current = new Set([stateFile, `${stateFile}-wal`, `${stateFile}-shm`, `${stateFile}-journal`]);
   const strays = readdirSync(dir).filter((name) => stateFileOrCompanion.test(name) && !current.has(name));

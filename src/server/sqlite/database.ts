@@ -40,16 +40,16 @@ export interface DatabaseOptions {
   readonly busyTimeoutMs: number;
   /** Whether this connection will be the last to close. SQLite runs a checkpoint when the last connection closes. */
   readonly closesLast?: boolean;
-  /** A writer creates this schema in a new file and migrates an older file to it. */
+  /** The file's schema. A read-write connection creates this schema in a new file, or migrates an older file to this schema. */
   readonly schema: Schema;
   /**
-   * How a read-only connection handles a file with an older schema. Defaults to `refused`. Use `read` only for tables that are the same in
-   * all schema versions.
+   * How a read-only connection handles a file with an older schema. Defaults to `refused`. Pass `read` only if the connection reads just
+   * those tables that are the same in all schema versions.
    */
   readonly older?: "refused" | "read";
   /**
-   * Called with every {@link StorageFailure} before it is thrown. Without this callback, only the client would see a failed read, and a
-   * client cannot act on the failure.
+   * Called with every {@link StorageFailure} before it is thrown. This lets the member react to a failed read, which would otherwise be
+   * reported only to the client.
    */
   readonly onFailure?: ((failure: StorageFailure) => void) | undefined;
 }
@@ -162,7 +162,7 @@ export class Database {
   }
 
   releaseSnapshot(): void {
-    // An I/O error may already have ended the transaction. Committing again would hide that error behind a second error.
+    // An I/O error may already have ended the transaction. COMMIT would then fail and hide the original error.
     if (this.#connection.open && this.#connection.inTransaction) this.read(() => this.#commit.run());
   }
 
@@ -196,8 +196,8 @@ export class Database {
   }
 
   /**
-   * Makes all earlier commits durable. This is faster than `writeDurably`, because SQLite's own sync also flushes the file's modification
-   * time. On ext4, that flush must first write out data that was appended to other files.
+   * Makes all earlier commits durable by syncing the WAL's data. This is faster than `writeDurably`, where SQLite also syncs the file's
+   * modification time. On ext4, syncing the modification time has to wait for data that was appended to other files.
    */
   syncWal(): void {
     this.#assertUsable();
@@ -233,14 +233,17 @@ export class Database {
   }
 
   /**
-   * Writes a copy without free pages to an empty file. Must be called outside any transaction. Errors are handled as in
-   * {@link Database.writeCopy}.
+   * Writes a copy of the database, without free pages, to the empty file at `path`. Must be called outside any transaction. Errors are
+   * handled as in {@link Database.writeCopy}.
    */
   vacuumInto(path: string): void {
     this.writeCopy(() => this.#connection.prepare("VACUUM INTO ?").run(path));
   }
 
-  /** Like {@link Database.read}, for work that writes only to a copy. A disk-full error is thrown, but is not reported to `onFailure`. */
+  /**
+   * Like {@link Database.read}, for work that writes to a copy of the database. A disk-full error is thrown, but is not reported to
+   * `onFailure`.
+   */
   writeCopy(work: () => void): void {
     this.#assertUsable();
     try {
@@ -251,7 +254,7 @@ export class Database {
     }
   }
 
-  /** Downgrades the schema to the one that minor version `release` (x.y) reads. Afterwards the database can only be closed. */
+  /** Downgrades the schema so that litecd version `release` (x.y) can read the file. Afterwards the database can only be closed. */
   downgradeTo(release: string): void {
     this.read(() => migrateDown(this.#connection, this.#schema, release));
   }
@@ -281,7 +284,7 @@ export class Database {
 
   /**
    * Returns the number of frames in the WAL (`all`) and the number that are already checkpointed (`moved`). The call is cheap, because it
-   * copies nothing.
+   * runs a no-op checkpoint.
    */
   walFrames(): { readonly all: number; readonly moved: number } {
     const [, all, moved] = this.read(() => this.#runCheckpoint("NOOP"));
@@ -344,7 +347,7 @@ export class Database {
       checkpointed: number;
     }[];
     const row = rows[0];
-    invariant(row !== undefined, "a checkpoint returned no result", { path: this.path });
+    invariant(row !== undefined, "PRAGMA wal_checkpoint must return a row", { path: this.path });
     return [row.busy, row.log, row.checkpointed];
   }
 
@@ -353,8 +356,8 @@ export class Database {
     if (this.#failed || !this.#connection.open) return;
     if (this.#walDescriptor !== undefined && this.#walSyncs === 0) closeSync(this.#walDescriptor);
     try {
-      // SQLite runs a checkpoint on close, and this cannot be disabled. If that checkpoint will run out of space, reserve the free space
-      // while closing, so that the space is still available at the next start.
+      // SQLite always runs a checkpoint on close. If the disk is too full for that checkpoint, it would use up the remaining space and then
+      // fail. Reserve that space while closing, so that it is still free at the next start.
       using _ = this.#closesLast && !this.#hasSpaceToGrow() ? reserveFreeSpace(this.path) : undefined;
       this.#connection.close();
     } catch (error) {
@@ -416,7 +419,9 @@ function setPragmas(connection: BetterSqlite3.Database, options: DatabaseOptions
   set("foreign_keys", "OFF", 0);
   set("temp_store", "MEMORY", 2);
   set("trusted_schema", "OFF", 0);
-  invariant(connection.pragma("page_size", { simple: true }) === 4096, "page_size is not 4096", { path: options.path });
+  invariant(connection.pragma("page_size", { simple: true }) === 4096, "page_size must be 4096", {
+    path: options.path,
+  });
 }
 
 function setReaderPragmas(connection: BetterSqlite3.Database, options: DatabaseOptions): void {
@@ -439,7 +444,11 @@ function assertPragma(
   const actual: unknown = connection.pragma(name, { simple: true });
   // SQLite built without mmap support returns nothing for mmap_size.
   const unmapped = name === "mmap_size" && actual === undefined;
-  invariant(actual === expected || unmapped, "a pragma did not take effect", { name, expected, actual });
+  invariant(actual === expected || unmapped, "a pragma must have the value that was just set", {
+    name,
+    expected,
+    actual,
+  });
 }
 
 function assertSqliteVersion(connection: BetterSqlite3.Database): void {

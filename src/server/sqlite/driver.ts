@@ -27,7 +27,7 @@ const buildAdvice =
 
 const notBuilt = "Could not locate the bindings";
 
-/** The code of the error that the standalone binary throws if it cannot load the driver. The error's message already includes advice. */
+/** The error code that the standalone binary uses when it cannot load the driver. That error's message already includes advice. */
 const embeddedFailure = "ERR_EMBEDDED_SQLITE";
 
 /** Minimum Node-API version for better-sqlite3 13. With an older Node-API, loading the driver crashes the process with SIGSEGV. */
@@ -40,7 +40,7 @@ let driver: Driver | undefined;
 /** Whether a connection may write. `readOnly` requires the file to exist. */
 export type Access = "readWrite" | "readOnly";
 
-/** Opens a database file. Throws {@link StorageRefused} `missingDriverError` if the driver cannot be loaded. */
+/** Opens a database file. Throws {@link StorageRefused} with reason "missingDriver" if the driver cannot be loaded. */
 export function openSqlite(path: string, access: Access = "readWrite"): BetterSqlite3.Database {
   driver ??= loadDriver();
   try {
@@ -61,13 +61,13 @@ export function lockShared(path: string): (() => void) | undefined {
   try {
     connection = openSqlite(path, "readOnly");
     connection.pragma("busy_timeout = 0");
-    // In EXCLUSIVE mode, SQLite keeps its shared lock after the read. Skip this mode on Windows, where SQLite would take the exclusive
-    // lock. There, the open WAL keeps the shared lock held instead.
+    // With `locking_mode = EXCLUSIVE`, SQLite keeps its shared lock after the read below. On Windows this mode would take the exclusive
+    // lock, so it is not set. The shared lock stays held there anyway, because the WAL is open.
     if (process.platform !== "win32") connection.pragma("locking_mode = EXCLUSIVE");
     connection.pragma("user_version");
   } catch (error) {
-    // SQLITE_IOERR_LOCK is expected for a file in WAL mode, and leaves the shared lock held. Before opening the WAL, SQLite tries to
-    // upgrade the shared lock, which fails on a read-only descriptor.
+    // SQLITE_IOERR_LOCK is expected for a file in WAL mode. Before opening the WAL, SQLite tries to upgrade its shared lock, which fails on
+    // a read-only descriptor. The shared lock stays held, so this error counts as success.
     if (errorCode(error) !== "SQLITE_IOERR_LOCK") {
       connection?.close();
       if (String(errorCode(error)).startsWith("SQLITE_BUSY")) return undefined;

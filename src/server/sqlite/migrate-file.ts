@@ -7,7 +7,7 @@ export function upgradeFile(path: string, schema: Schema): void {
   open(path, schema).close();
 }
 
-/** Downgrades a file to the schema that minor version `release` (x.y) reads. Durable on return. */
+/** Downgrades a file so that litecd version `release` (x.y) can read it. The change is durable on return. */
 export function downgradeFile(release: string, path: string, schema: Schema): void {
   if (schemaVersionFor(schema, release) === latestSchemaVersion(schema)) return;
   const database = open(path, schema);

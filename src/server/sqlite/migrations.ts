@@ -4,20 +4,18 @@ import { compareVersions } from "../../base/versions.js";
 import type { Access } from "./driver.js";
 import { StorageRefused } from "./storage-errors.js";
 
-/** The connection, inside a migration's transaction. */
+/** The SQLite connection that a migration step receives. A transaction is already open. */
 export type MigrationConnection = Pick<BetterSqlite3.Database, "exec" | "prepare">;
 
 /** Migrates a file from one version to the next. The first entry of {@link Schema.steps} produces version 2, and so on. */
 export interface SchemaStep {
   readonly forward: (database: MigrationConnection) => void;
-  /**
-   * Reverts this step. Undefined if no release uses the previous schema version, because then no file has to be downgraded to that version.
-   */
+  /** Reverts this step. Undefined if no litecd release uses the previous schema version, since no downgrade can then need that version. */
   readonly downMigration?: DownMigration | undefined;
 }
 
 export interface DownMigration {
-  /** The latest `memberVersion` (x.y) that predates this step, and therefore cannot read the resulting schema. */
+  /** The latest `memberVersion` (x.y) that lacks this step. That version cannot read the schema that the step produces. */
   readonly lastWithout: string;
   readonly back: (database: MigrationConnection) => void;
 }
@@ -78,7 +76,7 @@ export function migrateUp(connection: BetterSqlite3.Database, { path, schema, ac
 }
 
 /**
- * Returns the schema version that minor version `release` (x.y) reads. If down migrations cannot go back that far, returns the oldest
+ * Returns the schema version that litecd `release` (x.y) uses. If the down migrations cannot go back that far, returns the oldest schema
  * version that they can reach.
  */
 export function schemaVersionFor(schema: Schema, release: string): number {
@@ -89,8 +87,8 @@ export function schemaVersionFor(schema: Schema, release: string): number {
 }
 
 /**
- * Downgrades an up-to-date file to the schema that minor version `release` reads, in one transaction. A running member supports only the
- * latest schema, so files are downgraded at shutdown, and copies are downgraded when they are exported.
+ * Downgrades an up-to-date file, in one transaction, so that litecd `release` (x.y) can read it. A running member supports only the latest
+ * schema. Its own files are therefore downgraded at shutdown, and copies are downgraded when they are exported.
  */
 export function migrateDown(connection: BetterSqlite3.Database, schema: Schema, release: string): void {
   const version = schemaVersionFor(schema, release);
@@ -117,8 +115,8 @@ function isEmpty(connection: BetterSqlite3.Database): boolean {
 }
 
 /**
- * Changes the tables and the version in one transaction. There is no explicit rollback, because the connection's owner closes the
- * connection after a failure.
+ * Runs `work` and sets the schema version in one transaction. There is no explicit rollback, because the caller closes the connection after
+ * a failure.
  */
 function migrate(connection: BetterSqlite3.Database, version: number, work: () => void): void {
   connection.exec("BEGIN IMMEDIATE");

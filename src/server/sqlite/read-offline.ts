@@ -30,9 +30,11 @@ export interface OfflineFile {
 }
 
 /**
- * Calls `read` with the file's path, or with the path of a temporary copy if SQLite cannot read the original. A copy is needed if the file
- * has an older schema. A copy is also needed if the file is in WAL mode and its -wal and -shm files cannot be created. If the file is in a
- * data directory, the caller must hold that directory's lock.
+ * Calls `read` with the file's path, or with the path of a temporary copy. If the file is in a data directory, the caller must hold that
+ * directory's lock. A copy is used in two cases:
+ *
+ * - The file has an older schema and must be upgraded first.
+ * - The file is in WAL mode, and its -wal and -shm files cannot be created.
  */
 export function readOffline<T>(file: OfflineFile, read: (path: string) => T): T {
   const { path, descriptor } = file;
@@ -71,7 +73,8 @@ export function withCompanionCleanup<T>(path: string, read: () => T): T {
   try {
     return read();
   } finally {
-    // A reader never writes to the WAL, so if the WAL has content, both files belong to another process.
+    // A reader never writes to the WAL. If the new WAL has content, another process is using the -wal and -shm files, so leave them in
+    // place.
     const isForeign = created.includes(wal) && hasWal(path);
     if (!isForeign) for (const companion of created) rmSync(companion, { force: true });
   }

@@ -47,7 +47,7 @@ export class StorageRefused extends Error {
   }
 }
 
-/** A copy could not be written because of a problem with the destination. The state itself is unaffected. */
+/** A copy of the state could not be written because of a problem with the destination. The state itself is unaffected. */
 export class ExportFailed extends Error {
   override readonly name = "ExportFailed";
 }

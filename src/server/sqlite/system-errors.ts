@@ -37,7 +37,7 @@ function describeCause(code: string, path: string): string {
 
 function ownerProblem(path: string): string {
   const user = process.getuid?.();
-  // Access is blocked by the permissions of the deepest path that this process can stat.
+  // Find the deepest path that this process can stat. That path's permissions are what blocks access.
   const [nearest, { uid, mode }] = nearestAccessible(path);
   if (user !== undefined && uid !== user)
     return `${nearest} is owned by user ${uid}, but this process runs as user ${user}`;

@@ -21,7 +21,7 @@ export class Alarms {
     this.#store = store;
   }
 
-  /** Reads the alarms of the store's current file. */
+  /** Loads the alarms from the current state file. */
   load(): void {
     this.#active = this.#store.tables.alarms.all();
   }

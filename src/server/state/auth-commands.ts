@@ -30,9 +30,9 @@ export interface AuthContext {
   readonly auth: Auth;
 }
 
-/** Applies an auth command and returns its effect, or undefined for a no-op. If a WireError is thrown, nothing has changed. */
+/** Applies an auth command and returns its effect, or undefined for a no-op. A command that throws WireError changes nothing. */
 export function applyAuth(context: AuthContext, { op }: AuthCommand): AuthChange | undefined {
-  // Skipping a command from a newer version would make the members diverge.
+  // Halt on a command from a newer litecd, because skipping the command would make the members diverge.
   invariant(op !== undefined, "a log entry contains an auth command that this version does not support");
   switch (op.$case) {
     case "enable":
@@ -103,7 +103,7 @@ function userChangePassword(context: AuthContext, { name, passwordHash }: UserCh
   return { kind: "userTokensVoid", user: name };
 }
 
-/** The root role can be granted even if it was never added. */
+/** Grants a role to a user. The root role can be granted even if it was never created with RoleAdd. */
 function userGrantRole(context: AuthContext, { user: name, role }: AuthUserGrantRoleRequest): AuthChange | undefined {
   const user = required(context.auth.user(name), status.UserNotFound);
   if (role !== rootName) required(context.auth.role(role), status.RoleNotFound);
@@ -140,7 +140,9 @@ function roleDelete(context: AuthContext, name: string): AuthChange {
   return { kind: "changed" };
 }
 
-/** Granting the same key and range end again replaces the permission type. */
+/**
+ * Grants a permission to a role. If the role already has a permission for the same range, the new permission type replaces the old type.
+ */
 function roleGrantPermission(context: AuthContext, { name, perm }: AuthRoleGrantPermissionRequest): AuthChange {
   if (perm === undefined) throw new WireError(status.PermissionNotGiven);
   ensure(isGrantable(perm) && permissionTypes[perm.permType] !== undefined, status.InvalidAuthMgmt);
@@ -169,7 +171,7 @@ function roleRevokePermission(
 
 /**
  * Issues a token. The user's password was verified at `authRevision`. The command fails if the auth store has changed since then, because
- * the password may be invalid by now.
+ * the password may have changed too.
  */
 function tokenAssign({ auth }: AuthContext, { user, secretDigest, authRevision }: TokenAssign): AuthChange {
   ensure(auth.enabled, status.AuthNotEnabled);
@@ -195,7 +197,10 @@ function reload(store: StateStore, auth: Auth): void {
   auth.load();
 }
 
-/** Whether the range is a single key, an open-ended range, or a non-empty interval. An empty key would match nothing. */
+/**
+ * Whether a permission can be granted on the range. The key must not be empty. The range must be a single key, be open-ended, or have start
+ * < end.
+ */
 function isGrantable({ key, rangeEnd }: KeyRange): boolean {
   if (key.length === 0) return false;
   const openEnd = rangeEnd.length === 1 && rangeEnd[0] === 0;

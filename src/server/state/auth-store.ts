@@ -7,7 +7,9 @@ import { type KeyRange, KeySet } from "./permissions.js";
 import type { AuthSource } from "./reader.js";
 import type { StateSource } from "./state-file-connection.js";
 
-/** Name of the user that must exist to enable authentication, and of the role that grants all permissions. */
+/**
+ * The name of both the root user and the root role. The user must exist before authentication is enabled. The role grants all permissions.
+ */
 export const rootName = "root";
 
 /** Auth revision before the first change. */
@@ -40,12 +42,12 @@ export class Auth implements AuthView {
     return this.#revision;
   }
 
-  /** A counter that every change to the auth tables increments. Unlike `revision`, it also counts enabling authentication. */
+  /** A counter that is incremented on every change to the auth tables. Unlike `revision`, it is also incremented by AuthEnable. */
   get version(): number {
     return this.#version;
   }
 
-  /** Reads the tables of the source's current file. */
+  /** Loads the auth tables from the current state file. */
   load(): void {
     const { meta, users, roles, permissions } = this.#source.tables;
     this.#enabled = meta.number("auth_enabled") === 1;
@@ -235,8 +237,8 @@ export class RoleTable {
 }
 
 /**
- * `type` is the protobuf enum value. `rangeEnd` is stored as it was granted: empty for one key, a single 0 byte for an open-ended range, or
- * else an exclusive end.
+ * A permission as stored. `type` is the protobuf enum value. `rangeEnd` is empty for one key, a single 0 byte for an open-ended range, and
+ * otherwise an exclusive end.
  */
 export interface StoredPermission {
   readonly role: string;
@@ -304,11 +306,11 @@ export const authSql = {
   removeRolePermissions: "DELETE FROM auth_permission WHERE role = ?",
 } as const;
 
-/** The auth store for a thread that only reads. The cached copy is reloaded lazily, and only if the auth tables have changed. */
+/** The auth store for a read-only thread. The cached copy is reloaded lazily, and only if the auth tables have changed. */
 export class CachedAuth implements AuthSource {
   readonly #source: StateSource;
   readonly #auth: Auth;
-  /** Whether the cached copy was compared with `auth_version` in the latest SQLite commit that this thread has seen. */
+  /** Whether `auth_version` has been checked since this thread last saw a new SQLite commit. */
   #versionChecked = false;
   /** Whether this thread was notified of an auth change and has not checked `auth_version` since. */
   #changeNotified = true;

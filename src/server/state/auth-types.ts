@@ -43,7 +43,9 @@ export type AuthChange =
   | { readonly kind: "userTokensVoid"; readonly user: string }
   /** The auth store changed, and all tokens are invalid. */
   | { readonly kind: "allTokensVoid" }
-  /** A token was issued. `secretDigest` is the SHA-256 of the token's secret. The token ends with the index of this log entry. */
+  /**
+   * A token was issued. `secretDigest` is the SHA-256 of the token's secret. The last part of the token string is this log entry's index.
+   */
   | { readonly kind: "tokenAssigned"; readonly user: string; readonly secretDigest: Uint8Array };
 
 /** Read-only view of the auth store. */

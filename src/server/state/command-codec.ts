@@ -14,7 +14,7 @@ export interface DecodedCommand {
   readonly request: RequestId;
   readonly caller: Caller;
   readonly body: CommandBody;
-  /** Set only for a time mark (a command that records the leader's clock). Holds the mark's time in ms as a packed `TimeSpan`. */
+  /** Set only for a time mark, which is a command that records the leader's clock. The value is the time in ms, as a packed `TimeSpan`. */
   readonly span?: number;
 }
 
@@ -25,8 +25,9 @@ export function encodeCommand(request: RequestId, body: CommandBody, caller: Cal
 }
 
 /**
- * Encodes a time mark, which records the leader's clock in the log. The time in ms (`span`) is stored in the caller's `authRevision`, which
- * older releases ignore in a time mark. A new protobuf field would halt those releases.
+ * Encodes a time mark, which records the leader's clock in the log. The time in ms (`span`) is stored in the `caller.authRevision` field,
+ * because older releases ignore that field in a time mark. A new protobuf field cannot be used, since older releases halt on unknown
+ * fields.
  */
 export function encodeTimeMark(
   request: RequestId,
@@ -83,6 +84,6 @@ export function decodeCommand(data: Uint8Array): DecodedCommand {
 /** Converts a protobuf integer to a `number`. No member writes values above 2^53. */
 function toSafeInteger(value: bigint): number {
   const number = Number(value);
-  invariant(Number.isSafeInteger(number), "a log entry contains an out-of-range number", { value });
+  invariant(Number.isSafeInteger(number), "a number in a log entry must be a safe integer", { value });
   return number;
 }

@@ -34,8 +34,9 @@ export interface CompactedStep {
 const nothingLeft: CompactedStep = { deleted: 0, more: false };
 
 /**
- * Examines the next `rowsMax` changes up to the compact revision, and deletes the changes that compaction has made obsolete. Steps are not
- * replicated, so members may be at different steps. No valid read can observe the difference.
+ * Runs one step of physical compaction. The step examines the next `rowsMax` changes up to the compact revision, and deletes the changes
+ * that are obsolete. Steps are not replicated, so members progress independently. Clients cannot observe this, because compacted revisions
+ * are already unreadable.
  */
 export function compactStep(store: StateStore, compactRevision: number, rowsMax: number): CompactedStep {
   const { compactCursor, revisions, timestamps, spans } = store.tables;
@@ -59,7 +60,10 @@ export function compactStep(store: StateStore, compactRevision: number, rowsMax:
       });
 }
 
-/** Deletes the tombstones before `end`. Tombstones at the compact revision are retained for watchers that start there. */
+/**
+ * Deletes the tombstones in [first, end). The caller excludes the compact revision, because a watcher that starts there needs its
+ * tombstones.
+ */
 function dropTombstones({ tables: { revisions, keys } }: StateStore, first: bigint, end: bigint): number {
   for (const { id, kv } of revisions.tombstones(first, end)) keys.removeDeleted(decodePair(kv).key, id);
   return revisions.dropTombstones(first, end);

@@ -1,10 +1,10 @@
 /**
- * Checks that a state file holds one consistent state. A torn snapshot mixes pages of different SQLite commits. In such a file, every page
- * and every row checksum can be valid while the tables contradict each other.
+ * Checks that a state file holds one consistent state. The check detects torn snapshots, which mix pages from different SQLite commits. In
+ * a torn snapshot, every page and every row checksum can be valid while the tables contradict each other.
  *
  * The check reads the history table (`rev`) and the key tables once each, in their stored order, and keeps no rows in memory. Every stored
- * change must be referenced exactly once: by the next change of the same key, or by the key's row. The check does not follow each
- * reference. It computes one order-independent hash of all changes and another of all references, and compares the two.
+ * change must be referenced exactly once: by the next change of the same key, or by the key's row. Instead of following each reference, the
+ * check computes two order-independent hashes and compares them. One hash covers all changes, and the other covers all references.
  */
 import { crc32, type KeyRow } from "../sqlite/checksum.js";
 import type { Database } from "../sqlite/database.js";
@@ -14,7 +14,9 @@ import { type RevisionRow, revisionColumns, revisionId, revisionOf, type StoredR
 import { openTables, type StateTables } from "./state-file-connection.js";
 import { contiguousHistoryStart, follows } from "./watch-history.js";
 
-/** The tables of a state file contradict each other. The message says how, and contains no keys or values. */
+/**
+ * Thrown when the tables of a state file contradict each other. The message describes the contradiction without including keys or values.
+ */
 export class Inconsistent extends Error {
   override readonly name = "Inconsistent";
 }
@@ -48,11 +50,11 @@ export interface HistoryBounds {
   readonly compactRevision: number;
   /** Revisions up to this one were converted from etcd; 0 if there are none. */
   readonly convertedRevision: number;
-  /** Id of the change from which the history must have no gaps. */
+  /** The history must have no gaps from this change id on. */
   readonly contiguousFrom: bigint;
   /** Id of the first change after the compact revision. */
   readonly uncompactedFrom: bigint;
-  /** Progress of physical compaction. For every change before this id, the previous change of the same key has been deleted. */
+  /** Progress of physical compaction. Changes before this id have been processed: the older versions that they replaced are deleted. */
   readonly sweptUntil: bigint;
 }
 
@@ -79,30 +81,33 @@ export function checkCounters({ meta, marks, timestamps, revisions }: StateTable
   assertConsistent(compactRevision <= revision, () =>
     beyondRevisionMessage("the compact revision is", compactRevision, revision),
   );
-  assertConsistent(sweptUntil <= uncompactedFrom, () => "compaction has gone past the compact revision");
+  assertConsistent(sweptUntil <= uncompactedFrom, () => "physical compaction has gone past the compact revision");
   const last = revisions.lastId() ?? 0n;
   assertConsistent(revisionOf(last) <= revision, () =>
-    beyondRevisionMessage("it has a change of", revisionOf(last), revision),
+    beyondRevisionMessage("it contains a change at", revisionOf(last), revision),
   );
   const newest = revisionId(revision, 0);
-  assertConsistent(newest < contiguousFrom || last >= newest, () => `its newest revision ${revision} has no change`);
+  assertConsistent(
+    newest < contiguousFrom || last >= newest,
+    () => `its history has no change at the current revision ${revision}`,
+  );
   const timestampRevision = timestamps.newest()?.first ?? 0;
   assertConsistent(timestampRevision <= revision, () =>
-    beyondRevisionMessage("it has a timestamp of", timestampRevision, revision),
+    beyondRevisionMessage("it contains a timestamp for", timestampRevision, revision),
   );
   const applied = meta.number("applied_index") ?? 0;
   const hashedIndex = marks.all().at(-1)?.index ?? 0;
   assertConsistent(
     hashedIndex <= applied,
-    () => `it has the hash of entry ${hashedIndex}, but its applied index is ${applied}`,
+    () => `it contains a state hash for log entry ${hashedIndex}, but its applied index is only ${applied}`,
   );
 }
 
 function beyondRevisionMessage(what: string, found: number, revision: number): string {
-  return `${what} revision ${found}, but its stored revision is ${revision}`;
+  return `${what} revision ${found}, but its current revision is only ${revision}`;
 }
 
-/** Checks the small tables. Some tables are only read here, because reading a row verifies its checksum. */
+/** Checks the small tables. Some results are discarded, because reading the rows is enough to verify their checksums. */
 function checkSmallTables(tables: StateTables, { convertedRevision }: HistoryBounds): void {
   const { meta, leases, members, removed, alarms, timestamps, spans, users, roles, permissions } = tables;
   leases.all();
@@ -110,15 +115,18 @@ function checkSmallTables(tables: StateTables, { convertedRevision }: HistoryBou
   for (let after: number | undefined = 0; after !== undefined; ) after = timestamps.after(after, 1000).at(-1)?.first;
   for (let after: number | undefined = 0; after !== undefined; ) after = spans.after(after, 1000).at(-1)?.first;
   const removedIds = new Set(removed.all());
-  assertConsistent(!members.all().some(({ id }) => removedIds.has(id)), () => "a member is also listed as removed");
+  assertConsistent(
+    !members.all().some(({ id }) => removedIds.has(id)),
+    () => "a current member is also listed as removed",
+  );
   const roleNames = new Set(roles.all());
   assertConsistent(
     permissions.all().every(({ role }) => roleNames.has(role)),
-    () => "a permission belongs to a missing role",
+    () => "a permission belongs to a role that does not exist",
   );
-  // The root role can be granted even if it was never added. Users that were converted from etcd are exempt from this check.
+  // The root role can be granted without being created. Skip this check for a state that was converted from etcd.
   const granted = users.all().every((user) => user.roles.every((role) => role === "root" || roleNames.has(role)));
-  assertConsistent(granted || convertedRevision > 0, () => "a user has a missing role");
+  assertConsistent(granted || convertedRevision > 0, () => "a user has a role that does not exist");
   const canLogIn = meta.number("auth_enabled") !== 1 || users.all().some(({ name }) => name === "root");
   assertConsistent(canLogIn || convertedRevision > 0, () => "authentication is enabled, but the user root is missing");
 }
@@ -144,7 +152,9 @@ function checkChanges(database: Database, tables: StateTables, bounds: HistoryBo
   }
 }
 
-/** A change, the previous change of its key, and the key's version after the change (0 for a tombstone). */
+/**
+ * The link from a change (`id`) to the previous change of the same key. `version` is the key's version after `id`, or 0 for a tombstone.
+ */
 interface ChangeLink {
   readonly id: bigint;
   readonly previous: bigint;
@@ -169,8 +179,8 @@ function checkKeys(database: Database, tables: StateTables, bounds: HistoryBound
     preceding = row.key;
     balance.add(crc32(row.key), row.id, -1);
     checkLease(tables, bounds, row);
-    // A row's checksum ties the row's other columns to the change id. Rows from schema versions 1 and 2 have no checksum, so compare those
-    // rows with their change.
+    // A valid checksum shows that the row's columns belong to its change id. Rows from schema versions 1 and 2 have no checksum, so compare
+    // each of those rows with the change that it points to.
     if (stored.at(-1) === null) checkNewestChange(tables, row);
   }
 }
@@ -193,12 +203,15 @@ export function checkNewestChange({ revisions }: StateTables, row: KeyRow & KeyR
     pair.createRevision === row.createRevision &&
     pair.version === row.version &&
     pair.lease === row.lease;
-  assertConsistent(same, () => `a key does not match its newest change, of revision ${revisionOf(row.id)}`);
+  assertConsistent(
+    same,
+    () => `a key's index entry does not match the key's latest change (revision ${revisionOf(row.id)})`,
+  );
   return change;
 }
 
 function danglingKeyMessage(id: bigint): string {
-  return `a key points to a missing change of revision ${revisionOf(id)}`;
+  return `a key points to a change at revision ${revisionOf(id)} that is missing from the history`;
 }
 
 /**

@@ -22,7 +22,10 @@ export class Counters implements CounterValues {
   appliedIndex = 0;
   appliedTerm = 0;
 
-  /** Loads the counters from the store's current file. If the file has been replaced, the new file must not hold an older state. */
+  /**
+   * Loads the counters from the current state file. After a switch to a new file, asserts that the revision and applied index did not
+   * decrease.
+   */
   load({ tables: { meta } }: StateSource): void {
     const before = { revision: this.revision, appliedIndex: this.appliedIndex };
     this.revision = meta.number("revision") ?? firstRevision;
@@ -31,13 +34,13 @@ export class Counters implements CounterValues {
     this.appliedTerm = meta.number("applied_term") ?? 0;
     // The revision is stored explicitly. It cannot be derived from the history, because compaction may delete the latest change.
     const { revision, compactRevision, appliedIndex } = this;
-    invariant(revision >= compactRevision, "the revision is older than the compact revision", {
+    invariant(revision >= compactRevision, "the revision must not be lower than the compact revision", {
       revision,
       compactRevision,
     });
     invariant(
       appliedIndex >= before.appliedIndex && revision >= before.revision,
-      "a state file is older than the state that it replaces",
+      "a state file must not be older than the state that it replaces",
       {
         appliedIndex: before.appliedIndex,
         newAppliedIndex: appliedIndex,

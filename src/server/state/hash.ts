@@ -31,9 +31,8 @@ export function hashKv(
   const uncompacted = revisionId(compactRevision + 1, 0);
   const end = revisionId(hashRevision + 1, 0);
   let hash = crc32c(Buffer.from("key"));
-  // The changes up to the compact revision are hashed first. Normally, such a change is included only if it is still its key's current
-  // value at `hashRevision`. etcd makes an exception if no key exists at `hashRevision`: it then includes every key's value at the compact
-  // revision.
+  // Hash the changes up to the compact revision first. Normally, these changes count only if they are still current at `hashRevision`. etcd
+  // has one exception: if the store has no keys at `hashRevision`, it hashes the value that each key had at the compact revision.
   const bound = hasNoKeysBefore(store, end) ? uncompacted : end;
   for (const row of scanner.pastChanges(bound, uncompacted)) hash = hashChange(revisions.checked(row), hash);
   for (const change of revisions.between(uncompacted, end)) hash = hashChange(change, hash);
@@ -44,9 +43,9 @@ export function hashKv(
  * Computes the HashKV at a compaction's revision, as if that compaction had not happened yet. Returns undefined if some of the required
  * changes have already been deleted. This can happen after a restart, or in a state that was received from another member.
  *
- * The result differs from etcd in one case. If no key exists at the compaction's revision, etcd's hash changes with the compaction, but
- * this function's result does not. The difference must stay: members that run earlier litecd releases compare this hash with their own, and
- * raise a CORRUPT alarm on a mismatch.
+ * The result differs from etcd's in one case: when the store has no keys at the compaction's revision. The compaction then changes etcd's
+ * hash, but not this function's result. Do not fix this difference. Members that run earlier litecd releases compare this hash with their
+ * own, and raise a CORRUPT alarm on a mismatch.
  */
 export function hashCompaction(
   store: StateSource,
@@ -161,11 +160,11 @@ const indexBytes = Buffer.alloc(8);
 const markIntervalEntries = 1024;
 
 /**
- * A rolling hash of every change that applying entries has made. Members that applied the same log must have the same hash, so a mismatch
+ * A rolling hash of all state changes made by applied log entries. Members that applied the same log must have the same hash, so a mismatch
  * proves that the members have diverged.
  *
  * Only data that is identical on all members may be hashed. The progress of physical compaction differs between members, so it is not
- * hashed. Neither is the `prev` column, which links a change to the previous change of its key, because its value depends on that progress.
+ * hashed. The `prev` column (the link to a key's previous change) depends on that progress, so it is not hashed either.
  */
 export class StateHash {
   readonly #interval: number;
@@ -184,7 +183,7 @@ export class StateHash {
     return this.#value;
   }
 
-  /** Loads the rolling hash from the store's current file. */
+  /** Loads the rolling hash from the current state file. */
   load({ tables: { meta } }: StateStore): void {
     this.#value = meta.number("state_hash") ?? 0;
   }

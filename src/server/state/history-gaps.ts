@@ -20,7 +20,7 @@ export function historyGaps(meta: MetaTable): readonly HistoryGap[] {
   return JSON.parse(meta.text("history_gaps") ?? "[]") as HistoryGap[];
 }
 
-/** Starts a gap at the latest timestamp of a state that is being restored. */
+/** Starts a gap during a restore. The gap begins at the latest timestamp in the backup. */
 export function openGap(meta: MetaTable): void {
   const seconds = meta.number("time_sure") ?? 0;
   if (seconds === 0 || hasOpenGap(meta)) return;

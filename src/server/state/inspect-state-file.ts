@@ -58,7 +58,10 @@ export function inspectStateFile(path: string): StateFileSummary | undefined {
   return checked.kind === "intact" ? checked.facts : undefined;
 }
 
-/** Checks a received state file. If an older litecd wrote the file, it is first upgraded in place, so this process must own the file. */
+/**
+ * Checks a state file that was received as a snapshot. A file from an older litecd is first upgraded in place, so no other process may use
+ * the file.
+ */
 export function receiveStateFile(path: string): StateFileCheck {
   try {
     return checkStateFile(path);
@@ -117,7 +120,10 @@ function openFile(path: string, older: "refused" | "read"): Database {
   });
 }
 
-/** Reads only the `meta` and `member` tables. Both are the same in every schema version that a file can be downgraded to. */
+/**
+ * Reads the summary from the `meta` and `member` tables only. This also works on a downgraded file, because downgrades do not alter those
+ * tables.
+ */
 function readSummary(database: Database): StateFileSummary | undefined {
   const [meta, members] = [new MetaTable(database), new MemberTable(database)];
   return database.read(() => {
@@ -135,8 +141,8 @@ function readSummary(database: Database): StateFileSummary | undefined {
 }
 
 /**
- * Whether the error means that the file is damaged or belongs to another application. An InvariantError counts too, because such a file can
- * have an unexpected page size or ID length.
+ * Whether the error means that the file is damaged or belongs to another application. This includes InvariantError, which is thrown when
+ * such a file has an unexpected page size or ID length.
  */
 function isUnusable(error: unknown): boolean {
   if (error instanceof StorageFailure) return error.reason === "corrupt";

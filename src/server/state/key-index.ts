@@ -2,9 +2,9 @@
  * The key index, which maps each key to its latest change and holds no values. It consists of two tables, and each key is in only one of
  * them. `cur` is the main table, and `young` is a staging table for recently created keys.
  *
- * New keys are rarely adjacent, so in a large table each insert dirties a different page. That page write costs more than the rest of the
- * put. New keys therefore go to the small staging table first. They are later moved to the main table in key order, so that several keys
- * share a page write. Small stores do not use the staging table.
+ * New keys are rarely adjacent, so in a large table each insert dirties a different page. Writing that page costs more than all the other
+ * work of the put. New keys therefore go to the small staging table first. They are later moved to the main table in key order, so that
+ * several keys share a page write. Small stores do not use the staging table.
  */
 import { keyText } from "../../base/keys.js";
 import { type KeyRow, keyChecksum, RowCheck } from "../sqlite/checksum.js";
@@ -41,8 +41,8 @@ const zeroFields = { createRevision: 0n, version: 0n, lease: 0n };
 const gapsMax = 10_000;
 
 /**
- * A cache of gaps. A gap is the empty key range between two adjacent rows whose checksums were verified. Consecutive new keys are often
- * similar and fall in the same gap, so they need no lookup.
+ * Caches gaps, which are key ranges known to contain no keys. Each gap lies between two adjacent rows whose checksums were verified.
+ * Consecutive new keys often fall in the same gap, so the cache saves the lookup that checks whether they exist.
  */
 class GapCache {
   /** Exclusive bounds of the gaps, sorted. */
@@ -93,15 +93,15 @@ const beyondAllKeys = "\u0100";
 export interface StagingLimits {
   /** File size, in pages, at which new keys start going to the staging table. */
   readonly fromPages: number;
-  /** Maximum number of staged keys at the end of a transaction. */
+  /** Maximum number of keys that may remain in the staging table when a transaction commits. */
   readonly keysMax: number;
   /** Number of keys moved to the main table per batch. */
   readonly movedKeys: number;
 }
 
 /**
- * Staging starts at a file size of 64 MiB, because most pages of a smaller file are cached. `keysMax` is chosen so that the staged keys fit
- * in the cache together with their destination pages. Moving one batch takes about a millisecond.
+ * Staging starts at a file size of 64 MiB, because most pages of a smaller file are cached. `keysMax` is chosen so that the page cache
+ * holds both the staged keys and the main-table pages that they will move to. Moving one batch takes about a millisecond.
  */
 const stagingLimits: StagingLimits = { fromPages: 16_384, keysMax: 30_000, movedKeys: 256 };
 
@@ -118,8 +118,8 @@ export class KeyTable {
   /** Only the writing connection uses this cache. The cache cannot become stale, because no other connection writes. */
   readonly #gaps = new GapCache();
   /**
-   * Result of the last lookup, valid until the next change. It saves a lookup when a transaction compares a key and then writes the same
-   * key.
+   * Result of the last lookup, valid until the next change. Caching the result saves a lookup when a Txn compares a key and then writes
+   * that key.
    */
   #last: { readonly text: string; readonly row: KeyRow | undefined } | undefined;
   /** Whether the file is large enough for new keys to be staged. */
@@ -183,8 +183,9 @@ export class KeyTable {
   }
 
   /**
-   * Verifies that a key that was not found is really absent. If corruption had altered the key's bytes, the search would have ended next to
-   * the altered row. This method therefore verifies the checksums of the neighbouring rows in both tables. Throws StorageFailure `corrupt`.
+   * Verifies that a key is really absent after a lookup did not find it. Corruption could have altered the key's bytes, and the damaged row
+   * would then be next to the key's position. This method therefore verifies the checksums of the neighbouring rows in both tables. Throws
+   * StorageFailure `corrupt`.
    */
   assertAbsent(key: Uint8Array): void {
     const neighbours = this.#neighbours.all(key, key, key, key).map((row) => keyText(this.checked(row).key));
@@ -217,7 +218,7 @@ export class KeyTable {
   checkedState(key: Uint8Array, [id, createRevision, version, lease, dead, crc]: StoredKeyState): KeyRow {
     const row = { id, createRevision, version, lease, dead: dead !== 0n };
     const readable = [id, createRevision, version, lease, dead].every((value) => typeof value === "bigint");
-    // Rows written by an older litecd have no checksum until they next change.
+    // A row written by an older litecd has no checksum until the row is next updated.
     const isIntact = readable && (crc === null || Number(crc) === keyChecksum(key, row));
     if (!isIntact) this.#check.fail("has a wrong checksum");
     return row;
@@ -282,14 +283,14 @@ export class KeyTable {
 
   /** Returns the keys that are attached to a lease, in byte order. */
   ofLease(lease: bigint): readonly KeyRef[] {
-    // Verify the index rows on both sides of this lease's rows, where a row with a damaged lease ID would be. See `assertAbsent`.
+    // A row whose lease ID is damaged would be just before or after this lease's rows, so verify those neighbours. See `assertAbsent`.
     for (const row of this.#leaseNeighbours.all(lease, lease, lease, lease)) this.#attached(row);
     return this.#ofLease.all(lease, lease).map((row) => this.#attached(row));
   }
 
   /**
-   * Returns the first key of a lease at or after `from`. The index rows on both sides of the seek position are verified, because a damaged
-   * row that misleads the seek would be there. Throws StorageFailure `corrupt`.
+   * Returns the first key of a lease at or after `from`. A damaged index row could make the seek stop at the wrong position, so the rows on
+   * both sides of that position are verified. Throws StorageFailure `corrupt`.
    */
   firstOfLease(lease: bigint, from: Uint8Array): Uint8Array | undefined {
     let first: Uint8Array | undefined;
@@ -341,7 +342,7 @@ class KeyRows {
 
 const columns = "key, id, crt, ver, lease, dead, crc";
 
-/** Tests check the query plans of these statements. */
+/** The key index's SQL statements, exported so that tests can check their query plans. */
 export const keySql = {
   get: unionOfKeyTables((table) => `SELECT ${keyStateColumns} FROM ${table} c WHERE c.key = ?`),
   neighbours: unionOfKeyTables(

@@ -104,13 +104,13 @@ function toInt64(bytes: Uint8Array, start: number, value: number): bigint {
   return BigInt.asIntN(64, exact);
 }
 
-/** Length of the key field at the start of an encoded pair: tag, length and key. */
+/** Returns the size of the key field at the start of an encoded pair, including the field's tag and length prefix. */
 export function keyFieldBytes(kv: Uint8Array): number {
   const length = readVarint(kv, 1);
   return varintEnd + length;
 }
 
-/** Returns the key of an encoded pair as a view of its bytes. */
+/** Returns the key of an encoded pair. The result is a view of `kv`. */
 export function decodeKey(kv: Uint8Array): Uint8Array {
   const length = readVarint(kv, 1);
   return kv.subarray(varintEnd, varintEnd + length);

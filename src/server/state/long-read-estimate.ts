@@ -1,4 +1,7 @@
-/** Estimates whether a read would block the event loop for too long. The estimate itself visits only a bounded number of rows. */
+/**
+ * Estimates whether a read is "long", meaning that it would block the event loop for too long. Any other read is "short". The estimate
+ * itself visits only a bounded number of rows.
+ */
 import {
   type Compare,
   Compare_CompareTarget,
@@ -17,16 +20,16 @@ const scannedKeysMax = 10_000;
 /** Number and total size of the key-value pairs that can be decoded and re-encoded in about 10 ms. */
 const pairsMax = 1000;
 const bytesMax = 4 * 2 ** 20;
-/** The size of a result with at most this many key-value pairs is not measured, because the request size limit bounds each pair. */
+/** A result with at most this many key-value pairs is assumed to be small, because each pair is bounded by the request size limit. */
 const unmeasuredPairsMax = 4;
 /** Maximum number of leases in a short read. Checking the caller's permissions can take several index seeks per lease. */
 const leasesMax = 200;
 /**
- * Maximum number of changes that a short historical read may skip. Such a read follows each key's changes backwards, which takes a few
- * microseconds per change.
+ * Maximum number of newer changes that a short historical read may step over. A historical read walks back from each key's latest change,
+ * which takes a few microseconds per change.
  */
 export const changesBackMax = 5000;
-/** A chunk that is read at most this many revisions back is always short, because a key changes at most once per revision. */
+/** Reading a chunk at most this many revisions in the past is always short, because a key changes at most once per revision. */
 const uncountedRevisionsMax = 2;
 
 /** One range or compare of a request. */
@@ -36,7 +39,7 @@ interface Lookup {
   readonly loadsMax: number;
   /** For a historical read, the id of the first change after the requested revision. */
   readonly bound: bigint | undefined;
-  /** Number of revisions after the requested revision, which bounds the changes to skip per key. */
+  /** Number of revisions after the requested revision. This is the maximum number of newer changes to step over for each key. */
   readonly revisionsBack: number;
 }
 
@@ -97,10 +100,10 @@ function isLong(
 
 function rangeLookup(request: RangeRequest, readable: ReadableRevisions): Lookup {
   const { countOnly, limit, revision, sortTarget } = request;
-  // Compute no change id for a future revision, because the id may not fit in 64 bits. The read itself rejects such a revision.
+  // A future revision does not count as past, because its change id might overflow 64 bits. The read itself rejects a future revision.
   const isPast = revision > 0n && revision < BigInt(readable.revision);
-  // The limit does not reduce the work if the read sorts by value, or sorts or filters at a past revision. Such reads load all key-value
-  // pairs first.
+  // Some reads load all key-value pairs before applying the limit: any read that sorts by value, and a historical read that sorts or
+  // filters. Ignore the limit for sorts by value and for all historical reads.
   const isLimited = limit > 0n && !isPast && sortTarget !== RangeRequest_SortTarget.VALUE;
   const loadsMax = isLimited ? Number(limit) : Number.POSITIVE_INFINITY;
   const bound = isPast ? revisionId(Number(revision) + 1, 0) : undefined;

@@ -29,13 +29,13 @@ export function changeMembers(parts: ClusterParts, change: MembershipChange, bod
   const { member: id } = change;
   const existing = find(parts, id);
   const details = { op: change.op, command: body.$case, id };
-  invariant(matchesCommand(change, body), "a membership change does not match its command", details);
+  invariant(matchesCommand(change, body), "a Raft configuration change must match its membership command", details);
   invariant(
     (existing === undefined) === (body.$case === "memberAdd"),
-    "a membership change adds an existing member or refers to an unknown one",
+    "a membership change must add a new member or refer to an existing member",
     details,
   );
-  invariant(!parts.store.tables.removed.has(id), "a membership change refers to a removed member", details);
+  invariant(!parts.store.tables.removed.has(id), "a membership change must not refer to a removed member", details);
   if (body.$case === "memberAdd") {
     const { peerUrls, learner } = body.value;
     put(parts, { id, name: "", peerUrls, clientUrls: [], learner });
@@ -44,7 +44,7 @@ export function changeMembers(parts: ClusterParts, change: MembershipChange, bod
   if (body.$case === "memberUpdate") put(parts, { ...existing, peerUrls: body.value.peerUrls });
   if (body.$case === "memberRemove") remove(parts, id);
   if (body.$case === "memberPromote") {
-    invariant(existing.learner, "a promoted member is already a voter", details);
+    invariant(existing.learner, "the member to promote must be a learner", details);
     put(parts, { ...existing, learner: false });
   }
 }

@@ -34,13 +34,11 @@ export interface StateOptions {
   readonly file: string;
   readonly clusterId: bigint;
   /**
-   * The initial state, which is used if the file is missing or empty. Set it only while the log still starts at its first entry, because
-   * the rest of the state must be rebuilt from the log. See {@link stateBootstrapFromLog}.
+   * The initial state, used if the file is missing or empty. The rest of the state is then rebuilt by replaying the log, so set this option
+   * only if the log has never been compacted. See {@link stateBootstrapFromLog}.
    */
   readonly bootstrap?: StateBootstrap | undefined;
-  /**
-   * Number of applied entries between two stored values of the rolling state hash. Defaults to 1024, and must be the same on all members.
-   */
+  /** The rolling state hash is stored once per this many applied entries. Defaults to 1024, and must be the same on all members. */
   readonly markIntervalEntries?: number | undefined;
   /** Limits of the staging table for new keys. Only tests set this, since the default is tuned to the cache sizes. */
   readonly stagingLimits?: StagingLimits | undefined;
@@ -93,7 +91,7 @@ export type CopyOptions = Pick<
   "dir" | "file" | "markIntervalEntries" | "stagingLimits" | "unsafeNoFsync"
 >;
 
-/** Opens a copy that {@link State.exportTo} wrote. Failures of the copy are thrown, but are not reported to `onFailure`. */
+/** Opens a copy that {@link State.exportTo} wrote. Storage failures in the copy are thrown, but are not reported to `onFailure`. */
 export function openCopy({ markIntervalEntries, ...options }: CopyOptions): StateCopy {
   const store = new StateStore({ ...options, mode: "existing" });
   return new FollowingCopy(store, new SqliteState(store, markIntervalEntries));
@@ -164,8 +162,8 @@ class SqliteState implements State {
 
   makeDurable(): number {
     const { appliedIndex } = this.#counters;
-    // Write `durable_index` to force a sync, because SQLite syncs only a commit that changes something. The sync covers all earlier commits
-    // too.
+    // SQLite syncs a commit only if it changes something, so write `durable_index` to force a sync. The sync also covers all earlier
+    // commits.
     this.#store.writeDurably(() => this.#store.tables.meta.putNumber("durable_index", appliedIndex));
     return appliedIndex;
   }
@@ -220,9 +218,10 @@ class SqliteState implements State {
 }
 
 /**
- * Copies the state to a new file without free pages, and switches to that file. No entries may be applied during the call. The state's
- * reader stays valid. The Raft log stores the name of the current state file, so after a crash the log determines which file is used. If
- * there is no space for the copy, throws ExportFailed and changes nothing.
+ * Defragments the state: copies it to a new file without free pages, and switches to that file. No entries may be applied during the call.
+ * The state's reader stays valid. If there is no space for the copy, throws ExportFailed and changes nothing.
+ *
+ * The switch is crash-safe, because a restart uses whichever file name is recorded in the Raft log's database.
  */
 export function defragState(state: State, log: LogStore, dir: string): void {
   const next = nextStateFile(state.file);

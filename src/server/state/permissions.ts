@@ -52,7 +52,8 @@ export function authorize({ store, auth }: AuthorizeParts, caller: Caller, body:
     case "clusterVersionSet":
     case "timeMark":
     case "leaseCheckpoint":
-    // A membership change takes effect before it is applied, so the member that received the request has already authorized it.
+    // A membership change takes effect in Raft before it is applied, so it is too late to reject it here. The member that received the
+    // request checked the permission instead.
     case "memberAdd":
     case "memberRemove":
     case "memberUpdate":
@@ -89,8 +90,8 @@ export function authorizeLeases(
 }
 
 /**
- * Throws WireError unless the caller has permission for every key of a lease. The search skips the caller's permitted ranges. It needs at
- * most one index seek per gap between those ranges, regardless of the number of keys.
+ * Throws WireError unless the caller has permission for every key of a lease. Looks for a lease key in the gaps between the caller's
+ * permitted ranges. This takes at most one index seek per gap, however many keys the lease has.
  */
 function assertLeaseKeys(store: StateSource, access: Access, accessType: AccessType, id: bigint): void {
   for (let from = access.firstDenied(accessType, noBytes); from !== undefined; ) {
@@ -154,10 +155,11 @@ export interface KeyRange {
 }
 
 /**
- * Returns the range for which a read or watch needs permission. As in etcd, an empty range requires permission for its start key.
+ * Returns the range for which a read or watch needs permission. As in etcd, a range with start >= end requires permission for its start
+ * key.
  *
- * Deletes and transactions do not use this rule, and are denied on an empty range. That behaviour cannot change, because all litecd
- * versions must apply a log entry with the same result.
+ * Deletes and transactions do not use this rule: they are denied if start >= end. That behaviour must not change, because all litecd
+ * versions must get the same result from a log entry.
  */
 export function rangeToAuthorize(range: KeyRange): KeyRange {
   return isEmpty(toSpan(range)) ? { key: range.key, rangeEnd: noBytes } : range;
@@ -173,12 +175,12 @@ interface Span {
 export class KeySet {
   readonly #spans: readonly Span[];
 
-  /** Builds the union of the ranges, ignoring empty ones. */
+  /** Builds the union of the ranges. Ranges with start >= end are ignored. */
   constructor(ranges: readonly KeyRange[]) {
     this.#spans = mergeSpans(ranges.map(toSpan).filter((span) => !isEmpty(span)));
   }
 
-  /** Whether every key of the range is in the set. False for an empty range. */
+  /** Whether every key of the range is in the set. False for a range with start >= end. */
   covers(range: KeyRange): boolean {
     const span = toSpan(range);
     if (isEmpty(span)) return false;

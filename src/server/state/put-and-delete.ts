@@ -31,8 +31,8 @@ export interface NewValue {
 }
 
 /**
- * Writes the changes of one command, inside the SQLite transaction that applies a batch of entries. The first change creates revision `base
- * + 1`. A command without changes creates no revision.
+ * Writes the changes of one command, inside the SQLite transaction that applies a batch of entries. All of the changes belong to the
+ * revision after `base`. A command without changes creates no revision.
  */
 export class RevisionWriter {
   readonly #store: StateStore;
@@ -58,7 +58,7 @@ export class RevisionWriter {
     return { revision: this.#base + 1, counts: countChanges(this.#changes), changes: this.#changes };
   }
 
-  /** `current` is the key's stored row, read in this transaction. */
+  /** Writes a new value for a key. `current` is the key's row in the key index, and must have been read in this SQLite transaction. */
   put({ key, value, lease }: NewValue, current: KeyRow | undefined): void {
     const modRevision = this.#base + 1;
     const exists = current !== undefined && !current.dead;
@@ -79,9 +79,15 @@ export class RevisionWriter {
 
   #insert(pair: Pair, previous: bigint | undefined, kind: Change["kind"]): bigint {
     const position = this.#changes.length;
-    invariant(position < revisionChangesMax, "a revision has too many changes", { revision: pair.modRevision });
+    invariant(position < revisionChangesMax, "a revision must not exceed the maximum number of changes", {
+      revision: pair.modRevision,
+    });
     const id = revisionId(pair.modRevision, position);
-    invariant(previous === undefined || previous < id, "a change is not newer than its predecessor", { id });
+    invariant(
+      previous === undefined || previous < id,
+      "a change must be newer than the previous change of the same key",
+      { id },
+    );
     const deleted = kind === "delete";
     const checksum = this.#store.tables.revisions.insert({ id, previous, deleted, kv: encodePair(pair) });
     this.#hash.change(id, deleted, checksum);
@@ -190,13 +196,16 @@ export function deleteRange(
   return { deleted: found.length, previous: [] };
 }
 
-/** Returns an upper bound on the number of changes that a deletion would make to the current state. */
+/** Returns an upper bound on the number of keys that the request would delete. */
 export function deletionsMax({ tables: { scanner } }: StateSource, request: DeleteRangeRequest): number {
   const interval = toKeyInterval(request);
   return interval.kind === "one" ? 1 : scanner.countLatest(interval);
 }
 
-/** Throws WireError RequestTooLarge if the changes do not fit in one revision. The result is the same on every member. */
+/**
+ * Throws WireError RequestTooLarge if the changes do not fit in one revision. The limit is a constant, so all members reject the same
+ * commands.
+ */
 export function assertChangesFit(changesMax: number): void {
   if (changesMax > revisionChangesMax) throw new WireError(status.RequestTooLarge);
 }

@@ -15,7 +15,7 @@ const chunkKeysMax = 2048;
 export interface RangeProgress {
   /** The revision at which all chunks are read. */
   readonly revision: number;
-  /** The encoded chunks after the first. */
+  /** The encoded key-value pairs of every chunk except the first. */
   readonly rest: Uint8Array[];
   chunk: RangeChunk;
   /** The key limit of the latest chunk. */
@@ -118,8 +118,8 @@ export function lastKeyInChunk({ pairs }: RangeChunk): Uint8Array | undefined {
 const kvsTag = 0x12;
 
 /**
- * Encodes key-value pairs as the `kvs` field of a response. The result starts with `before`, which holds other fields that are already
- * encoded.
+ * Encodes key-value pairs as the `kvs` field of a response. `before` holds other fields that are already encoded, and is prepended to the
+ * result.
  */
 export function encodePairs(pairs: readonly Uint8Array[], before: Uint8Array = noBytes): Uint8Array {
   let size = before.length;
@@ -138,7 +138,7 @@ export function encodePairs(pairs: readonly Uint8Array[], before: Uint8Array = n
   return bytes;
 }
 
-/** Yields the encoded pairs of an encoded `kvs` field. */
+/** Splits an encoded `kvs` field, and yields each key-value pair without decoding it. */
 export function* splitPairs(field: Uint8Array): Generator<Uint8Array> {
   for (let start = 0; start < field.length; ) {
     // An element of `kvs` has the same layout as the key field of a KeyValue (tag, length, bytes), so the key decoder can split the

@@ -27,7 +27,7 @@ import {
   unpackChanges,
 } from "./revision-table.js";
 
-/** A set of keys: exactly one, from <= key < to, or from <= key. */
+/** A set of keys: a single key, the range [from, to), or all keys starting at `from`. */
 export type Interval =
   | { readonly kind: "one"; readonly key: Uint8Array }
   | { readonly kind: "between"; readonly from: Uint8Array; readonly to: Uint8Array }
@@ -126,7 +126,9 @@ export class Scanner {
     return this.#count(scanSql.countLatest(interval), twice(intervalParameters(interval)));
   }
 
-  /** Counts the keys of an interval, including deleted ones. The count is exact below `keysMax` and stops soon after reaching it. */
+  /**
+   * Counts the keys of an interval, including deleted keys. The count is exact if it is below `keysMax`. Otherwise counting stops early.
+   */
   countUpTo(interval: Interval, keysMax: number): number {
     const parameters = twice<Uint8Array | number>([...intervalParameters(interval), keysMax]);
     return this.#count(scanSql.countUpTo(interval), parameters);
@@ -152,8 +154,8 @@ export class Scanner {
   }
 
   /**
-   * Returns the latest change before `bound` of each key that existed at that point, ordered by change id. Changes at or after `olderThan`
-   * are omitted.
+   * Returns the change that was current for each live key just before the change `bound`. The result is ordered by change id, and omits
+   * changes with id >= `olderThan`.
    */
   pastChanges(bound: bigint, olderThan: bigint): IterableIterator<RevisionRow> {
     return this.#database.rawStatement<Parameters, RevisionRow>(scanSql.pastChanges).iterate({ bound, olderThan });
@@ -206,13 +208,14 @@ const pairBytesSql = "coalesce(sum(octet_length(r.kv)), 0)";
 const changeColumns = "id, prev, del, crc, kv";
 
 /**
- * Tests check the query plans of these statements.
+ * The scan statements, exported so that tests can check their query plans.
  *
  * A key counts as deleted only if `dead` is exactly 1. If corruption has changed that column to any other value, the row is returned and
  * then fails its checksum.
  *
  * SQLite's planner looks at parameter values. If a parameter follows LIMIT, or follows `=` in a join, each new value makes SQLite prepare
- * the statement again. That takes longer than a get, so these parameters are written as `+?`, which hides the value from the planner.
+ * the statement again. Preparing takes longer than reading one key. These parameters are therefore written as `+?`, which hides the value
+ * from the planner.
  */
 export const scanSql = {
   latestOne: unionOfKeyTables(
@@ -267,7 +270,9 @@ function liveCondition({ interval, filter }: Pick<Scan, "interval" | "filter">):
   return `${intervalSql(interval)} AND c.dead IS NOT 1${filter === undefined ? "" : filterSql}`;
 }
 
-/** Returns an SQL fragment that joins each key that existed before `@bound` with the key's latest change at that point. */
+/**
+ * Returns an SQL fragment that joins each key with its latest change before `@bound`. Keys that did not exist at that point are omitted.
+ */
 function pastKeysSql(table: string): string {
   return `${table} c CROSS JOIN rev r ON r.id = ${idBeforeSql} WHERE r.del IS NOT 1`;
 }

@@ -16,7 +16,7 @@ export interface ReadableRevisions {
   readonly compactRevision: number;
 }
 
-/** A limit of this size or more is treated as no limit, so that `limit + 1` is always an exact number. */
+/** Any request limit at or above this value means "no limit". This keeps `limit + 1` a safe integer. */
 const limitMax = 2 ** 31;
 const int64Max = 2n ** 63n - 1n;
 
@@ -44,8 +44,8 @@ export function rangeChunk(store: StateSource, readable: ReadableRevisions, requ
 }
 
 /**
- * Maximum bytes per chunk. The key limit is not enough, because it is derived from the previous chunk and the next values may be much
- * larger.
+ * Maximum bytes per chunk. Limiting the number of keys is not enough: that number is based on the previous chunk, and the next values may
+ * be much larger.
  */
 const chunkBytesMax = 4 * 2 ** 20;
 
@@ -106,8 +106,8 @@ function getOne(store: StateSource, { revision }: ReadableRevisions, { key }: Ra
 }
 
 /**
- * Verifies that the key-value pairs are sorted and inside the interval. Checksums cannot detect a key that points to an intact change of
- * another key, but this check can. Throws StorageFailure `corrupt`.
+ * Verifies that the key-value pairs are sorted and inside the interval. This detects an index entry that points to another key's change,
+ * which checksums would miss because that change is intact. Throws StorageFailure `corrupt`.
  */
 function assertInOrder(pairs: readonly StoredRevision[], interval: Interval): void {
   let previousKey: Uint8Array | undefined;
@@ -120,7 +120,10 @@ function assertInOrder(pairs: readonly StoredRevision[], interval: Interval): vo
 }
 
 function throwOutOfOrder(): never {
-  throw new StorageFailure("corrupt", "a key in the state file points to a change of another key; replace this member");
+  throw new StorageFailure(
+    "corrupt",
+    "the state file is corrupt: a key points to another key's data; replace this member",
+  );
 }
 
 /** The key-value pairs of one interval at one revision. */
@@ -231,8 +234,8 @@ function planQuery(request: RangeRequest, source: PairSource, limit: number): Pl
 }
 
 /**
- * Returns the column of the key index to sort by. Returns undefined for the key, which is the default order, and for the value, which the
- * index does not hold.
+ * Returns the column of the key index to sort by. Returns undefined for KEY, because rows are already in key order. Also returns undefined
+ * for VALUE, because the index holds no values.
  */
 function sortColumn(target: RangeRequest_SortTarget): "create" | "mod" | "version" | undefined {
   switch (target) {
@@ -310,7 +313,10 @@ function fromKeyOnly({ key, createRevision, modRevision, version, lease }: KeyOn
   return { key, createRevision, modRevision, version, value: noBytes, lease };
 }
 
-/** An empty `rangeEnd` selects one key, a single 0 byte selects all keys from `key` on, and anything else is an exclusive end. */
+/**
+ * Converts a request's `key` and `rangeEnd` to an interval. An empty `rangeEnd` selects one key, and a single 0 byte selects all keys
+ * starting at `key`. Any other `rangeEnd` is an exclusive end.
+ */
 export function toKeyInterval({ key, rangeEnd }: KeyRange): Interval {
   if (rangeEnd.length === 0) return { kind: "one", key };
   if (rangeEnd.length === 1 && rangeEnd[0] === 0) return { kind: "from", from: key };

@@ -57,7 +57,7 @@ export interface ReaderParts {
 
 /** Provides the auth store to the reader. */
 export interface AuthSource {
-  /** Returns the auth store as of the last change that this thread was notified of, or later. */
+  /** Returns the cached auth store. It includes at least every change that this thread has been notified of. */
   known(): AuthView;
   /** Returns the auth store as of the SQLite commit that is being read. Call only inside a read transaction. */
   current(): AuthView;
@@ -264,15 +264,15 @@ export interface StateReaderOptions {
 /** A reader that owns a separate connection. Each call sees the state as of one SQLite commit. */
 export interface StateReaderHandle {
   /**
-   * The reader's counters (`revision`, `appliedIndex` and so on) come from the latest commit that any call has seen. They are never older
-   * than the rows returned by an earlier call, and never decrease.
+   * The reader's counters (`revision`, `appliedIndex` and so on) come from the latest SQLite commit that any call has seen. The counters
+   * never decrease, and are at least as recent as any rows already returned.
    */
   readonly reader: StateReader;
   /** Reads the key-value pair that a change replaced, even if another thread applied the change. */
   readonly previous: PreviousReader;
   /**
-   * Signals that there may be a new SQLite commit. The next read or counter access sees that commit. If the argument is "auth", the next
-   * access to the auth store sees the commit too.
+   * Signals that there may be a new SQLite commit. The next read or counter access sees that commit. Pass "auth" to refresh the cached auth
+   * store too.
    */
   invalidate(auth: "auth" | "no auth"): void;
   /** Switches to another file in the directory. The new file must not hold an older state. */
@@ -325,7 +325,10 @@ export function openStateReader({
   return { reader, previous, invalidate, switchFile, close: () => store.close() };
 }
 
-/** Reloads the counters only when they are read. Entries are applied far more often than that, and each reload takes file locks. */
+/**
+ * Reloads the counters on access rather than after every SQLite commit. Commits are far more frequent than accesses, and each reload takes
+ * file locks.
+ */
 class LazyCounters implements CounterValues {
   readonly #counters: CounterValues;
   readonly #reload: () => void;
@@ -379,14 +382,14 @@ export interface ReadStoreOptions {
 }
 
 /**
- * The file is memory-mapped after this many read transactions without a write. Mapping halves the time of a range read, because the values
- * of adjacent keys are stored on distant pages. The OS reclaims the mapped memory when necessary.
+ * The file is memory-mapped after this many read transactions without a write. Mapping halves the time of a range read. Such a read touches
+ * many pages, because the values of adjacent keys are stored far apart. The OS reclaims the mapped memory when necessary.
  */
 const quietReadsMin = 200;
 const mappedBytesMax = 2 ** 30;
 
 /**
- * A read-only connection to a state file that another connection is writing, possibly on another thread. Each read sees one SQLite commit.
+ * A read-only connection to a state file. Another connection writes the file, possibly on another thread. Each read sees one SQLite commit.
  * A read transaction lasts at most until the end of the event-loop iteration, because an open read transaction prevents the WAL from being
  * reset.
  */
@@ -397,7 +400,7 @@ export class ReadStore implements StateSource {
   #version: number | undefined;
   #reading = false;
   #holds = false;
-  /** Read transactions since the last change. */
+  /** Number of read transactions since this connection last saw a new SQLite commit. */
   #quietReads = 0;
   #isMapped = false;
 
@@ -479,7 +482,8 @@ export class ReadStore implements StateSource {
 
 /**
  * The page cache is small, because SQLite empties it page by page after every commit by another connection. A large cache would make each
- * write more expensive and would rarely fill up. A get takes only 3 us longer if just the interior B-tree pages are cached.
+ * write more expensive and would rarely fill up. With only the interior B-tree pages cached, reading a key takes just 3 microseconds
+ * longer.
  */
 const cacheSizeKib = 8 * 1024;
 

@@ -10,10 +10,10 @@ import type { StoredLease } from "./small-tables.js";
 import { StateStore } from "./state-file-connection.js";
 import type { Member } from "./types.js";
 
-/** Revisions have 43 bits, because a change's revision and position must fit in the 63 bits of a row id. */
+/** The maximum revision. A row id has 63 bits, and 20 of them hold a change's position within its revision, which leaves 43 bits. */
 export const revisionMax = 2 ** 43 - 1;
 
-/** The requested revision bump exceeds the maximum revision. */
+/** Thrown if a revision bump would exceed the maximum revision. */
 export class RevisionLimit extends Error {
   override readonly name = "RevisionLimit";
 }
@@ -25,13 +25,15 @@ export interface RestoreStateOptions {
   readonly clusterId: bigint;
   readonly members: readonly Member[];
   /**
-   * Amount to add to the revision. All history up to the new revision is then marked as compacted. A watcher that has seen revisions newer
-   * than the snapshot therefore gets an error instead of silently resuming. With 0, the revision is unchanged and nothing is compacted.
+   * Amount to add to the revision. All history up to the new revision is then marked as compacted. As a result, a watcher that is ahead of
+   * the snapshot gets a compaction error instead of silently resuming. With 0, the revision is unchanged and nothing is compacted.
    */
   readonly bumpRevision: bigint;
 }
 
-/** Identifies the content of a restored state, independently of the file's layout and the progress of physical compaction. */
+/**
+ * Identifies the content of a restored state. The digest does not depend on the file's layout or on the progress of physical compaction.
+ */
 export interface RestoredDigest {
   readonly revision: number;
   readonly hash: number;
@@ -168,20 +170,24 @@ export class StateLoader {
   #insert({ kind, position, pair }: LoadedChange): void {
     const { keys, revisions } = this.#store.tables;
     const { key, modRevision, createRevision, version, lease } = pair;
-    invariant(fitsInRowId(modRevision, position), "an imported change has an out-of-range revision or position", {
-      modRevision,
-      position,
-    });
+    invariant(
+      fitsInRowId(modRevision, position),
+      "the revision and position of an imported change must fit in a row id",
+      {
+        modRevision,
+        position,
+      },
+    );
     const id = revisionId(modRevision, position);
     const current = keys.get(key);
-    invariant(current === undefined || current.id < id, "imported changes are out of order", { id });
+    invariant(current === undefined || current.id < id, "changes must be imported oldest first", { id });
     const deleted = kind === "delete";
     const stored = deleted ? tombstonePair(key, modRevision) : pair;
     revisions.insert({ id, previous: current?.id, deleted, kv: encodePair(stored) });
     const row = { id, createRevision: BigInt(createRevision), version: BigInt(version), lease };
     if (current === undefined) keys.insert(key, row);
     else if (!deleted) keys.update(key, row);
-    // After compaction, a tombstone may be the only remaining change of its key.
+    // The key's row may have been inserted just above, because a tombstone can be a key's only change after compaction.
     if (deleted) keys.markDeleted(key, id);
   }
 }

@@ -90,7 +90,7 @@ export class RevisionTable {
     this.#last = database.rawStatement("SELECT max(id) FROM rev");
   }
 
-  /** Inserts a change. Returns the checksum of the pair, which excludes the other columns. */
+  /** Inserts a change. Returns the checksum of the pair alone, not the checksum of the whole row. */
   insert({ id, previous, deleted, kv }: NewRevision): number {
     const pair = pairChecksum(kv);
     const crc = revisionChecksum(id, previous ?? 0n, deleted, pair);
@@ -132,8 +132,8 @@ export class RevisionTable {
    * Follows a key's history back from change `id`, and returns the key's latest change before `bound`. Returns undefined if there is no
    * such change or it was compacted.
    *
-   * `contiguousFrom` returns the id from which the history has no gaps. If `id` is in that part of the history, the change that directly precedes it
-   * must exist. Throws StorageFailure `corrupt` if that change is missing.
+   * `contiguousFrom` returns the id from which the history has no gaps. If `id` is in that part of the history, compaction cannot have
+   * deleted the key's previous change. Throws StorageFailure `corrupt` if that change is missing.
    */
   before(id: bigint, bound: bigint, contiguousFrom: () => bigint): StoredRevision | undefined {
     const direct = this.#previousId(id);
@@ -173,7 +173,10 @@ export class RevisionTable {
     return unpackChanges(this, this.#packed.get(from, to, rowsMax));
   }
 
-  /** Returns the id at which a compaction step ends: the last of the first `rowsMax` ids in [from, to). Undefined if the range is empty. */
+  /**
+   * Returns the id at which a compaction step ends. The step covers up to `rowsMax` changes in [from, to). Returns undefined if there are
+   * no such changes.
+   */
   stepEnd(from: bigint, to: bigint, rowsMax: number): bigint | undefined {
     return this.#stepEnd.get(from, to, rowsMax)?.[0] ?? undefined;
   }
@@ -213,7 +216,7 @@ export class RevisionTable {
   }
 }
 
-/** Tests check the query plans of these statements. */
+/** The SQL statements for `rev`, exported so that tests can check their query plans. */
 export const revisionSql = {
   get: `SELECT ${revisionColumns} FROM rev r WHERE r.id = ?`,
   since: `SELECT ${revisionColumns} FROM rev r WHERE r.id >= ? AND r.id < ? ORDER BY r.id`,
@@ -224,13 +227,14 @@ export const revisionSql = {
 } as const;
 
 /**
- * Maximum size of a pair that {@link packed} includes. A larger pair is read separately, since allocating its own Buffer is cheap relative
- * to its size.
+ * Maximum size of a pair that {@link packed} includes in its row. A larger pair is read separately, because the cost of an extra Buffer
+ * allocation is negligible at that size.
  */
 const packedBytesMax = 16 * 1024;
 /**
- * The equivalent of {@link revisionColumns} for a SELECT that is passed to {@link packed}. SQLite loads every column of a subquery that has
- * a LIMIT. To avoid loading a large pair, it is replaced by a zeroblob of the same length, which takes no memory.
+ * Use these columns instead of {@link revisionColumns} in a SELECT that is passed to {@link packed}. SQLite loads every column of a
+ * subquery that has a LIMIT. To avoid loading large pairs, this SQL replaces each with a zeroblob of the same length, which takes no
+ * memory.
  */
 export const packedColumns: string = `r.id, r.prev, r.del, r.crc,
   CASE WHEN octet_length(r.kv) > ${packedBytesMax} THEN zeroblob(octet_length(r.kv)) ELSE r.kv END AS kv`;

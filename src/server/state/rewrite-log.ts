@@ -9,8 +9,8 @@ import type { CommandBody, Member, StateReader } from "./types.js";
 
 /**
  * Makes this member the only member of its cluster, after the other members have been permanently lost. The necessary membership changes
- * would normally need a quorum, so they are written directly to the log. Existing entries are retained even after the known commit index,
- * because any of those entries may have been acknowledged to a client.
+ * would normally need a quorum, so they are written directly to the log. Entries beyond this member's commit index are kept, because the
+ * old leader may have committed them and responded to clients.
  *
  * The changes are appended durably, and the whole log is marked as committed. `log` and `state` must be freshly opened and unused. Reopen
  * the log afterwards, because `log.initial` is then stale. The function is idempotent. Returns the IDs of the removed members. Throws
@@ -70,10 +70,10 @@ export function membershipAfter(before: Membership, { kind, data }: Entry): Memb
   }
 }
 
-/** No member proposes with this request ID, so it identifies the entries written by {@link forceNewCluster}. */
+/** The request ID that identifies the entries written by {@link forceNewCluster}. Normal proposals never use this ID. */
 const forcedRequest = { origin: 0n, boot: 0, sequence: 0 } as const;
 
-/** Returns the members that {@link forceNewCluster} removed in these entries. */
+/** Returns the IDs of the members that these entries remove by force (see {@link forceNewCluster}). */
 export function forciblyRemovedMembers(entries: readonly Entry[]): readonly MemberId[] {
   return changeCommands(entries).flatMap(({ request, body }) => {
     return request.origin === forcedRequest.origin && body.$case === "memberRemove" ? [body.value.id] : [];
@@ -92,8 +92,8 @@ function changeCommands(entries: readonly Entry[]): readonly ReturnType<typeof d
 }
 
 /**
- * Builds the log batch with the forced membership changes. The other members may have used the same term and indexes for different entries.
- * Raft could not distinguish the two logs, so this member must never again exchange messages with those members (see
+ * Builds the log batch with the forced membership changes. The removed members may have different entries with the same term and index, and
+ * Raft cannot detect such a conflict. This member must therefore never exchange messages with the removed members again (see
  * member/force-new-cluster.ts).
  */
 function forcedBatch(
@@ -119,7 +119,11 @@ function forcedBatch(
 }
 
 function toCommand({ op, member: id }: MembershipChange): CommandBody {
-  invariant(op === "remove" || op === "promote", "forcing a new cluster only removes or promotes members", { op });
+  invariant(
+    op === "remove" || op === "promote",
+    "unexpected membership change: --force-new-cluster can only remove or promote members",
+    { op },
+  );
   return op === "remove" ? { $case: "memberRemove", value: { id } } : { $case: "memberPromote", value: { id } };
 }
 

@@ -1,6 +1,6 @@
 /**
- * Incremental self-check of a state file. Normal reads verify only the rows that they return and the neighbouring rows. Only this check
- * covers the rows that a count or a filter skips. It verifies that:
+ * Incremental self-check of a state file. Normal reads verify only the rows that they return and the neighbouring rows. They do not verify
+ * rows that are only counted or are filtered out. The self-check covers all rows, and verifies that:
  *
  * - every row matches its checksum;
  * - every key matches its latest change;
@@ -52,12 +52,12 @@ export function checkSmallState(store: StateStore): void {
   });
 }
 
-/** Approximate size of a row without a key-value pair, used to pace the check. */
+/** Approximate size of a row that holds no key-value pair. The size is used to throttle the check. */
 const keyRowBytes = 64;
 
 type Phase = "tables" | "timestamps" | "spans" | "keys" | "changes";
 
-/** Checks the store's current file in repeated passes, one step at a time. The file may be written between steps. */
+/** Checks the current state file in repeated passes, one step at a time. The file may be modified between steps. */
 export class SelfCheck {
   readonly #source: StateStore;
   #phase: Phase = "tables";
@@ -100,8 +100,8 @@ export class SelfCheck {
   /** Checks the small tables. Reading a table verifies the checksums of its rows. */
   #tables(bounds: HistoryBounds): Omit<CheckStep, "done"> {
     const { meta, leases, members, removed, marks, alarms, users, roles, permissions } = this.#source.tables;
-    // Only a page check can detect rows that a damaged page has lost.
-    assertIntact(this.#source.quickCheckSmallTables(), "the pages of a small table are inconsistent");
+    // A damaged page can hide rows, and row checksums cannot detect a missing row. Check the pages too.
+    assertIntact(this.#source.quickCheckSmallTables(), "the pages of a metadata table are inconsistent");
     meta.verify();
     checkCounters(this.#source.tables, bounds);
     const tables = [leases, members, removed, marks, alarms, users, roles, permissions];
@@ -113,7 +113,7 @@ export class SelfCheck {
     const table = this.#source.tables[name];
     const rows = table.after(this.#timestampCursor, rowsMax);
     for (const { first } of rows)
-      assertIntact(table.of(first)?.first === first, "a lookup misses an existing revision timestamp");
+      assertIntact(table.of(first)?.first === first, "a revision timestamp exists, but a lookup cannot find it");
     const isDone = rows.length < rowsMax;
     this.#timestampCursor = isDone ? 0 : (rows.at(-1)?.first ?? 0);
     if (isDone) this.#phase = name === "timestamps" ? "spans" : "keys";
@@ -137,7 +137,7 @@ export class SelfCheck {
   /** Verifies that a key points to its own latest change. Returns the size of that change in bytes. */
   #checkLatestChange(row: KeyRow & KeyRef): number {
     const { keys } = this.#source.tables;
-    assertIntact(keys.get(row.key)?.id === row.id, "a lookup misses an existing key");
+    assertIntact(keys.get(row.key)?.id === row.id, "a key exists, but a lookup cannot find it");
     const isIndexed = row.lease === 0n || keys.isAttached(row.key, row.lease);
     assertConsistent(isIndexed, () => "a key is missing from the lease index");
     return checkNewestChange(this.#source.tables, row).kv.length;
@@ -165,29 +165,32 @@ export class SelfCheck {
   ): number {
     const { keys, revisions } = this.#source.tables;
     const { key, version } = decodePair(kv);
-    const change = (): string => `a change of revision ${revisionOf(id)}`;
-    assertConsistent((keys.get(key)?.id ?? 0n) >= id, () => `${change()} is newer than its key's row`);
+    const change = (): string => `a change at revision ${revisionOf(id)}`;
+    assertConsistent(
+      (keys.get(key)?.id ?? 0n) >= id,
+      () => `${change()} is newer than the latest change that the key index records for that key`,
+    );
     if (previous === null) return 0;
     const preceding = revisions.find(previous);
     const isLinked =
       preceding === undefined
         ? !mustKeepPrevious(bounds, { id, previous, version })
         : Buffer.compare(decodeKey(preceding.kv), key) === 0;
-    assertConsistent(isLinked, () => `${change()} links to a missing earlier change of its key`);
+    assertConsistent(isLinked, () => `${change()} refers to an earlier version of its key that is missing`);
     return preceding?.kv.length ?? 0;
   }
 }
 
 /**
- * Runs `check`, and converts an `Inconsistent` error to a StorageFailure. Rows that have valid checksums but contradict each other do not
- * indicate a disk fault, so the message gives different advice than for a wrong checksum.
+ * Runs `check`, and converts an `Inconsistent` error to a StorageFailure. If rows contradict each other despite valid checksums, the likely
+ * cause is a torn snapshot rather than a disk fault. The message therefore gives advice for that case.
  */
 function reportInconsistency<T>(store: StateStore, check: () => T): T {
   try {
     return check();
   } catch (error) {
     if (!(error instanceof Inconsistent)) throw error;
-    const cause = "This member may have been restored from, or have received, a torn snapshot";
+    const cause = "This member may have restored or received a torn snapshot";
     const advice =
       "If another member is healthy, replace this member; otherwise restore a backup that passes `litectl snapshot verify`";
     const message = `${store.file} is inconsistent: ${error.message}. ${cause}. ${advice}`;

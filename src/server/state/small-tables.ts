@@ -13,7 +13,7 @@ export type MetaNumber =
   | "applied_term"
   | "revision"
   | "compact_revision"
-  /** Up to this revision the history was imported from another store, so some revisions may have no changes. */
+  /** The last revision that was imported from another store. Imported revisions may have no changes. */
   | "gaps_until"
   | "durable_index"
   | "state_hash"
@@ -22,11 +22,11 @@ export type MetaNumber =
   | "auth_version"
   /** The timestamp for new revisions, in Unix seconds; 0 if unknown. */
   | "time"
-  /** The latest reliable timestamp. */
+  /** The latest timestamp that came from a reliable clock, in Unix seconds. */
   | "time_sure"
   /**
-   * The first revision that is waiting for a timestamp. It gets one when the leader next records its clock in the log. 0 if no revision is
-   * waiting.
+   * The first revision that has no timestamp yet, or 0 if there is none. The timestamp is assigned when the leader next records its clock
+   * in the log.
    */
   | "time_waiting"
   /** The millisecond timestamp for new revisions, as a packed `TimeSpan`; 0 if there is none. */
@@ -57,7 +57,7 @@ export class MetaTable {
     this.#remove = database.statement("DELETE FROM meta WHERE k = ?");
   }
 
-  /** Verifies all rows. A lookup cannot do this, because it never finds a row whose key is damaged. Throws StorageFailure `corrupt`. */
+  /** Verifies the checksums of all rows. Lookups alone would miss a row whose key is damaged. Throws StorageFailure `corrupt`. */
   verify(): void {
     this.#check.assertPages();
     for (const { k, v, crc } of this.#all.all()) this.#check.assert(crc, [k, v]);
@@ -198,7 +198,7 @@ export class MarkTable {
 export interface StoredLease {
   readonly id: bigint;
   readonly ttlSeconds: number;
-  /** Remaining TTL at the last checkpoint; 0 if there was none. */
+  /** Remaining TTL at the last lease checkpoint, or 0 if the lease has no checkpoint. */
   readonly remainingSeconds: number;
 }
 
@@ -228,7 +228,8 @@ export class LeaseTable {
   get(id: bigint): StoredLease | undefined {
     const row = this.#get.get(id);
     if (row !== undefined) return this.#checked(row);
-    // If corruption had altered the lease's ID, the search would have ended next to the altered row. Verify both neighbouring rows.
+    // The lease may seem absent only because corruption altered its ID. The damaged row would be next to this position, so verify both
+    // neighbours.
     for (const neighbour of this.#beside.all(id, id)) this.#checked(neighbour);
     return undefined;
   }

@@ -49,7 +49,7 @@ export interface StateStoreOptions {
 
 /** Minimum number of pending WAL frames for a checkpoint to be worthwhile. A checkpoint takes about 6 ms per thousand frames. */
 const checkpointFramesMin = 1000;
-/** Number of frames at which the WAL is long enough to be reset soon. */
+/** A `rest` checkpoint runs only once the WAL has this many frames. That checkpoint allows SQLite to reset the WAL. */
 const longWalFrames = 20_000;
 /** A commit checkpoints automatically once the WAL has this many pages, so that the WAL cannot grow without bound. */
 const autoCheckpointPages = 32_000;
@@ -57,12 +57,15 @@ const autoCheckpointPages = 32_000;
 /** Maximum time that a WAL truncation waits for readers. No entries are applied during the wait. */
 const truncateWaitMs = 50;
 
-/** Page cache of the writing connection. It is sized for the pages that are written repeatedly, and the OS caches the rest of the file. */
+/**
+ * Page cache size of the writing connection. The cache only needs to hold the frequently written pages, because the OS caches the rest of
+ * the file.
+ */
 const writerCacheKib = 32 * 1024;
 /** Page cache of a secondary connection. It is small, because checkpoints, copies and hashes visit each page only once. */
 const secondaryCacheKib = 8 * 1024;
 
-/** The tables of the currently open file. They become invalid when the store switches to another file. */
+/** The tables of the currently open file. These objects become invalid when the store switches to another file. */
 export interface StateTables {
   readonly revisions: RevisionTable;
   readonly keys: KeyTable;
@@ -132,7 +135,7 @@ export class StateStore implements StateSource {
    * use until `commit` returns, and is deleted only afterwards.
    */
   switchTo(file: string, commit: () => void): void {
-    // Unlike the constructor, do not checkpoint the new file's WAL. No entries are applied during the switch, so it must be quick.
+    // Skip the checkpoint that the constructor runs. The switch must be quick, because no entries are applied until it ends.
     const database = openDatabase(join(this.dir, file), this.#options);
     const tables = openTables(database, this.#options.stagingLimits);
     commit();
@@ -180,8 +183,13 @@ export class StateStore implements StateSource {
   }
 
   /**
-   * Checkpoints the WAL if enough frames have accumulated. `most` runs while another connection is writing, so it leaves some frames behind
-   * and the WAL keeps growing. The WAL is reset only after the writing connection has checkpointed those frames with `rest` or `truncate`.
+   * Checkpoints the WAL. `part` selects the kind of checkpoint:
+   *
+   * - `most` runs if enough frames are pending. Another connection keeps writing meanwhile, so some frames remain and the WAL is not reset.
+   * - `rest` runs on the writing connection if the WAL is long. It checkpoints the remaining frames, so that SQLite can reset the WAL.
+   * - `truncate` also runs on the writing connection, and empties the WAL.
+   *
+   * `rest` and `truncate` do nothing while a read point is held.
    */
   checkpoint(part: CheckpointPart): void {
     const database = this.#database;
@@ -212,13 +220,13 @@ export class StateStore implements StateSource {
     const reader = new Database({ path: database.path, ...readOnlyOptions, ...limits, schema: stateSchema });
     reader.holdSnapshot();
     readPoints.add(reader);
-    // Disable automatic checkpoints. The read point blocks them, but each commit would still sort the whole WAL to prepare one.
+    // Disable automatic checkpoints. They cannot progress past the read point, but each attempt would still sort the whole WAL.
     database.setAutocheckpoint(0);
     const { all, moved } = database.walFrames();
     const [index = 0, term = 0] = this.read(() => [meta.number("applied_index"), meta.number("applied_term")]);
     return {
-      // Report 0 frames if all frames are checkpointed. The read transaction may then be ignoring the WAL, so the next commit may overwrite
-      // the WAL.
+      // If all frames are checkpointed, report an empty WAL. In that case the read transaction may not pin the WAL, so the next commit
+      // could overwrite the frames.
       facts: { index, term, pageCount: reader.pragma("page_count"), walFrames: moved === all ? 0 : all },
       release: () => {
         readPoints.delete(reader);
@@ -228,8 +236,8 @@ export class StateStore implements StateSource {
   }
 
   /**
-   * Writes a copy without free pages to a path that must not exist. The copy is durable on return. Its schema is readable by every member
-   * that the cluster version allows.
+   * Writes a copy of the state, without free pages, to `path`, which must not exist. The copy is durable on return. Its schema is
+   * downgraded to match the cluster version, so that every member can read the copy.
    *
    * If the destination causes a failure, throws {@link ExportFailed} and leaves nothing behind. Throws StorageFailure if the state cannot
    * be read.

@@ -128,8 +128,11 @@ export class CommandMachine implements Machine {
     const { index, term } = entry;
     const { counters } = this.#parts;
     const { appliedIndex, appliedTerm } = counters;
-    invariant(index === appliedIndex + 1, "an entry is applied out of order", { index, appliedIndex });
-    invariant(term >= appliedTerm, "an applied entry has a lower term than the previous one", {
+    invariant(index === appliedIndex + 1, "entries must be applied in log order, without gaps", {
+      index,
+      appliedIndex,
+    });
+    invariant(term >= appliedTerm, "an applied entry must not have a lower term than the previous entry", {
       index,
       term,
       appliedTerm,
@@ -198,7 +201,7 @@ export class CommandMachine implements Machine {
       return { result: { kind: "ok", revision: writer.revision, response }, ...effects };
     } catch (error) {
       if (!(error instanceof WireError)) throw error;
-      invariant(hash.value === hashBefore, "a failed command modified the state", { failure: error.message });
+      invariant(hash.value === hashBefore, "a failed command must not modify the state", { failure: error.message });
       return failedResult(counters.revision, error);
     }
   }
@@ -243,7 +246,7 @@ export class CommandMachine implements Machine {
       case "memberRemove":
       case "memberUpdate":
       case "memberPromote":
-        invariant(false, "a membership change was proposed as a normal command", { command: body.$case });
+        invariant(false, "a membership change must not be proposed as a normal command", { command: body.$case });
     }
   }
 
@@ -306,8 +309,8 @@ export function grantLease({ store, hash }: Operations, { id, ttlSeconds }: Leas
 /**
  * Deletes a lease and its keys. The keys are deleted in byte order and in one revision. Throws WireError LeaseNotFound.
  *
- * An expiry takes effect only in the term in which it was proposed. In any other term, this function does nothing and returns false. This
- * rule keeps a deposed leader from revoking a lease that the new leader has renewed.
+ * When a lease expires, the leader proposes the revoke with `onlyInTerm` set to its term. If the entry has a different term, this function
+ * does nothing and returns false. This keeps a deposed leader from revoking a lease that the new leader has renewed.
  */
 export function revokeLease(operations: Operations, { id, onlyInTerm }: LeaseRevoke, term: number): boolean {
   const { store, writer, hash } = operations;
@@ -322,8 +325,8 @@ export function revokeLease(operations: Operations, { id, onlyInTerm }: LeaseRev
 }
 
 /**
- * Stores the remaining TTLs of leases, so that the next leader does not reset the leases to their full TTLs. Like an expiry, a checkpoint
- * takes effect only in the term in which it was proposed. Leases that do not exist are skipped. Returns the changes that were made.
+ * Stores the remaining TTLs of leases, so that the next leader does not reset the leases to their full TTLs. The command is ignored if
+ * `onlyInTerm` is set and differs from the entry's term. Leases that do not exist are skipped. Returns the changes that were made.
  */
 export function checkpointLeases(
   { store, hash }: Operations,

@@ -1,4 +1,4 @@
-/** Looks up the revision at a time, and the timestamp and author of a revision. */
+/** Time queries: finds the revision that was current at a given time, and the timestamp and author of a given revision. */
 import { RangeRequest } from "../../../proto/gen/etcd/rpc.js";
 import { type HistoryGap, historyGaps } from "./history-gaps.js";
 import { decodeKey } from "./key-value-codec.js";
@@ -21,16 +21,16 @@ export interface RevisionAtTime {
   /** 0 if the revision is unknown or compacted. */
   readonly revision: number;
   /**
-   * The latest revision that was certainly written before the queried time. The revisions after it, up to `revision`, may have been written
-   * after the queried time.
+   * The latest revision that was certainly written before the queried time. Timestamps have limited precision, so later revisions up to
+   * `revision` may have been written just after that time.
    */
   readonly orderedRevision: number;
-  /** Whether the true result may be later than `revision`, because the next revisions have no reliable timestamp. */
+  /** Whether the correct revision may be higher than `revision`. This happens if the following revisions have no reliable timestamp. */
   readonly isDoubtful: boolean;
-  /** The earliest time that has a readable revision; 0 if there is none. */
+  /** The earliest time that can be queried, in Unix seconds, or 0 if no time can be queried. */
   readonly earliestSeconds: number;
   readonly earliestMilliseconds: number;
-  /** Set if the time lies in a period whose history is missing because the cluster was restored from a backup. */
+  /** Set if the queried time falls in a history gap, which is a period that was lost when the cluster was restored from a backup. */
   readonly gap: HistoryGap | undefined;
 }
 
@@ -40,7 +40,7 @@ export function revisionAt(
   time: QueryTime,
 ): RevisionAtTime {
   const { timestamps, meta } = store.tables;
-  // The oldest readable state is the one at the compact revision, so that revision's timestamp is the earliest time.
+  // The compact revision is the oldest readable revision, so its timestamp is the earliest time that can be queried.
   const oldest = timestamps.of(compactRevision);
   const first = oldest === undefined || oldest.isDoubtful ? timestamps.firstReliableFrom(compactRevision) : oldest;
   const earliestSeconds = first?.seconds ?? 0;
@@ -81,8 +81,8 @@ function search(
 }
 
 /**
- * Returns the first and last millisecond, within the given second, at which revisions with this span may have been written. Returns the
- * whole second if the span is undefined or starts in another second.
+ * Returns the earliest and latest possible write time for `span`, as millisecond offsets from the start of the given second. Returns 0 to
+ * 999 if the span is undefined or starts in another second.
  */
 function withinSecond(seconds: number, span: TimeSpan | undefined): { readonly fromMs: number; readonly toMs: number } {
   if (span === undefined || Math.floor(span.startMs / 1000) !== seconds) return { fromMs: 0, toMs: 999 };
@@ -118,7 +118,7 @@ export function lookUpTimestamp(
   if (!isChanged)
     return rows.length < changesMax ? { kind: "none" } : { kind: "more", position: position + changesMax };
   const { seconds, isDoubtful, user, lease } = timestamps.of(revision) ?? unknownTimestamp;
-  // Ignore the milliseconds of a compacted revision, because members delete those rows at different times.
+  // Ignore the milliseconds of a compacted revision. Members delete those rows at different times, so their responses would differ.
   const span = revision < readable.compactRevision ? undefined : revisionSpan(store, revision);
   // If the leader did not trust its clock, `seconds` is 0 and only the span holds the clock reading.
   const reportedSeconds = seconds === 0 && span !== undefined ? Math.floor(span.startMs / 1000) : seconds;
@@ -128,7 +128,7 @@ export function lookUpTimestamp(
 
 const unknownTimestamp: RevisionTimestamp = { seconds: 0, isDoubtful: true, user: "", lease: 0n };
 
-/** Whether a compacted change was still the key's current version at the compact revision. */
+/** Whether the value that `key` got at the compacted `revision` was still current at the compact revision. */
 function survivedCompaction(
   store: StateSource,
   readable: ReadableRevisions,
