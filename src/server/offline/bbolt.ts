@@ -7,7 +7,9 @@
  */
 import { fstatSync, readSync } from "node:fs";
 
-/** Size of a bucket's root page number and sequence. An inline bucket's page follows them. */
+/**
+ * Size of a bucket's header, which holds the root page number and the sequence number. In an inline bucket, the page follows the header.
+ */
 const bucketHeaderBytes = 16;
 /** Size of the header that precedes the elements of every page. */
 const pageHeaderBytes = 16;
@@ -52,7 +54,7 @@ export class BboltDatabase {
     const { pages, pageBytes } = this.#meta;
     const where = `page ${number}`;
     if (number < 2 || number >= pages)
-      throw new BboltDamaged(`${where} is referenced but out of range (the file has ${pages} pages)`);
+      throw new BboltDamaged(`${where} is referenced but is not a data page (the file has ${pages} pages)`);
     const first = this.#source.read(number * pageBytes, pageBytes);
     const { id, overflow } = parsePageHeader(first, where);
     if (id !== number) throw new BboltDamaged(`${where} has the wrong page ID ${id} in its header`);
@@ -101,7 +103,7 @@ export class Bucket {
     }
   }
 
-  /** Yields the leaves in key order. Uses an explicit stack because the untrusted file determines the depth. */
+  /** Yields the leaves in key order. Avoids recursion, because a malicious file could make the tree very deep. */
   *#leaves(): Generator<Page> {
     const root = this.#root.kind === "inline" ? this.#root.page : this.#pages.read(this.#root.number);
     const path = [{ page: root, next: 0 }];
@@ -140,7 +142,7 @@ export interface ByteSource {
   read(at: number, length: number): Buffer;
 }
 
-/** Wraps an open file, fixing its length at the time of the call. Throws system errors. */
+/** Returns a ByteSource for an open file. The file's length is measured only once, during this call. Throws system errors. */
 export function fileByteSource(descriptor: number): ByteSource {
   const { size } = fstatSync(descriptor);
   const read = (at: number, length: number): Buffer => {
@@ -161,7 +163,7 @@ function assertWithin(size: number, at: number, length: number): void {
   throw new BboltDamaged(`cannot read ${length} bytes at offset ${at}: the file has ${size} bytes`);
 }
 
-/** Reads a uint64. The result is inexact above 2^53. The loss is harmless, because callers only compare the result with smaller bounds. */
+/** Reads a uint64. Values above 2^53 lose precision. That is harmless, because such values fail the callers' range checks anyway. */
 function readUint64(bytes: Buffer, at: number): number {
   return bytes.readUInt32LE(at) + bytes.readUInt32LE(at + 4) * 2 ** 32;
 }
@@ -171,8 +173,8 @@ const formatVersion = 2;
 const metaBytes = 64;
 const checksumAt = 56;
 /**
- * Supported page sizes. The second meta page starts at an offset of one page, and the page size is stored in the first meta page. If the
- * first meta page is corrupt, every power of two in this range is tried.
+ * Range of supported page sizes. The page size is needed to find the second meta page, and is normally read from the first. If the first
+ * meta page is corrupt, every power of two in this range is tried.
  */
 const pageBytesMin = 512;
 const pageBytesMax = 64 * 1024;

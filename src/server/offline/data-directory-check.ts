@@ -26,7 +26,7 @@ export function assertDataLocationUsable(config: DataLocation): void {
   }
 }
 
-/** A path that does not exist is accepted if a directory can be created there. */
+/** Throws unless `path` is a directory, or does not exist but could be created as a directory. */
 function assertDirectory(flag: string, path: string, config: DataLocation): void {
   const [nearest, found] = nearestExisting(resolve(path));
   if (found.isDirectory()) return;
@@ -60,7 +60,7 @@ function assertNoForeignData(config: DataLocation): void {
   const database = ["member/snap/db", "snap/db", "db"].map((path) => join(dataDir, path)).find(isEtcdDatabase);
   if (database !== undefined) {
     const problem = `${dataDir} is an etcd data directory, which litecd cannot use directly`;
-    const stopAdvice = "First stop etcd with SIGTERM: if it is killed, its database lacks the latest writes";
+    const stopAdvice = "First stop etcd with SIGTERM, because SIGKILL can leave the latest writes out of its database";
     throw locationError(`${problem}. ${stopAdvice}. ${migrationAdvice(database, `${dataDir}.litecd`, config)}`);
   }
   if (!["member/wal", "wal"].some((path) => containsEtcdWal(join(dataDir, path)))) return;

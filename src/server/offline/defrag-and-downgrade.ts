@@ -25,8 +25,8 @@ import { readState } from "./snapshot-status.js";
  * Downgrades the files in a member directory to the format that `release` (x.y or x.y.z) reads. Does nothing if `release` is the current
  * version or later. If the downgrade is interrupted, the current version can still open the files. Throws StorageRefused or StorageFailure.
  *
- * A member calls this function on every clean shutdown. If the member was killed instead, the operator must start and stop it again, or run
- * `litectl utl migrate`.
+ * A member calls this function on every clean shutdown. A member that was killed has skipped the downgrade. The operator must then start
+ * and stop that member again, or run `litectl utl migrate`.
  */
 export function downgradeMemberFiles(release: string, dir: string): void {
   if (compareVersions(release, memberVersion) >= 0) return;
@@ -59,8 +59,8 @@ const firstRelease = "3.7.0";
  * Downgrades a data directory for `litectl utl migrate`, and returns the resulting storage version as x.y.z. `release` is the target
  * version in the x.y form that clients see.
  *
- * Throws OfflineRefused if the directory has no litecd data or no such litecd version exists. Also throws if the cluster version is newer
- * than `release`, because a member of that release could not join the cluster.
+ * Throws OfflineRefused if the directory has no litecd data or if `release` is not a litecd version. Also throws if the cluster version is
+ * newer than `release`, because a member of that release could not join the cluster.
  */
 export function migrateDirectory(dataDir: string, release: string): string {
   const dir = memberDirectory(dataDir);
@@ -79,7 +79,7 @@ export function migrateDirectory(dataDir: string, release: string): string {
 function assertClusterNotNewer(stateFile: string, target: string, release: string): void {
   const clusterVersion = readState(stateFile, (reader) => reader.clusterVersion());
   if (clusterVersion === undefined || compareVersions(clusterVersion, target) <= 0) return;
-  const problem = `the cluster version is ${versionForClients(clusterVersion)}, so a ${release} member cannot join`;
+  const problem = `the cluster version is ${versionForClients(clusterVersion)}, so a member running ${release} cannot join`;
   throw new OfflineRefused("unsupported", `${problem}: enable a downgrade first (litectl downgrade enable)`);
 }
 
@@ -87,10 +87,10 @@ const retryMs = 100;
 
 /**
  * Defragments a stopped member's state in the same way as a running member does. The state is copied to a new file without free pages, and
- * the Raft log is pointed at that file. Waits up to `waitMs` if a member has the directory open.
+ * raft.db then records the new file as the current state file. If another process has locked the directory, waits up to `waitMs`.
  *
  * Rejects with OfflineRefused, StorageRefused (`inUse`), StorageFailure or ExportFailed. After a rejection, either nothing has changed or
- * the message says how to repair the directory.
+ * the error message says how to repair the directory.
  */
 export async function defragDirectory(dataDir: string, { waitMs }: { readonly waitMs: number }): Promise<void> {
   const dir = memberDirectory(dataDir);

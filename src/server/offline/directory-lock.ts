@@ -75,10 +75,12 @@ export function lockContainingDirectory(file: string): ReadLock | undefined {
   return stateFilePattern.test(basename(path)) && containsMember(dir) ? new ReadLock(dir) : undefined;
 }
 
-/** Path of the state file that the log in `dir` points to. Throws StorageRefused (`notInitialized`) and StorageFailure. */
+/**
+ * Returns the path of the current state file, whose name is stored in `log`. Throws StorageRefused (`notInitialized`) and StorageFailure.
+ */
 export function currentStateFile(log: Database, dir: string): string {
   const sql = "SELECT first_index, prev_term, members, state_file, crc FROM base";
   const row = log.read(() => log.statement<[], BaseRow>(sql).get());
-  if (row === undefined) throw new StorageRefused("notInitialized", `data directory ${dir} contains no member`);
+  if (row === undefined) throw new StorageRefused("notInitialized", `data directory ${dir} contains no member data`);
   return join(dir, parseBaseRow(row).stateFile);
 }

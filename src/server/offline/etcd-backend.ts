@@ -49,8 +49,8 @@ function toRefusal(error: unknown, path: string): unknown {
 }
 
 /**
- * Converts the etcd database to a temporary state file, and runs `work` with a reader of that file. The conversion builds the key index on
- * disk, because the keys may not fit in memory.
+ * Converts the etcd database to a temporary state file, and runs `work` with a reader of that file. A file is used because an index of all
+ * keys may not fit in memory.
  */
 export async function withBackendReader<T>(backend: EtcdBackend, work: (reader: StateReader) => T): Promise<T> {
   const dir = createScratchDirectory();
@@ -68,8 +68,8 @@ export async function withBackendReader<T>(backend: EtcdBackend, work: (reader: 
 }
 
 /**
- * Throws if a running etcd holds its lock on the database. Only Linux can list locks. On other systems, the page checks in bbolt.ts are the
- * only protection.
+ * Throws if a running etcd has locked the database. The check works only on Linux. On other systems, only the page checks in bbolt.ts can
+ * detect that the file is changing.
  */
 function assertNotInUse(descriptor: number, path: string): void {
   const { ino } = fstatSync(descriptor);
@@ -165,7 +165,7 @@ function parseMeta(pairs: Iterable<{ readonly key: Buffer; readonly value: Buffe
 
 /**
  * Computes the snapshot status as etcdutl does, in one pass that checksums all buckets. `keys` is undefined if a compaction is unfinished,
- * because counting the keys would then need an index of all keys. Throws BboltDamaged.
+ * because an exact count would then require an index. Throws BboltDamaged.
  */
 export function backendStatus(
   backend: EtcdBackend,
@@ -187,8 +187,8 @@ export function backendStatus(
 }
 
 /**
- * Counts live keys in constant memory. Up to the compact revision, every remaining put counts as one key. After the compact revision, a put
- * with version 1 adds a key and a tombstone removes a key.
+ * Counts live keys in constant memory. Compaction leaves one put per live key, so each put up to the compact revision counts as one key.
+ * After the compact revision, a put with version 1 adds a key and a tombstone removes a key.
  */
 class LiveKeyCounter {
   readonly #compactRevision: number;
@@ -256,8 +256,11 @@ export async function convertBackend(backend: EtcdBackend, options: ConvertOptio
 
 function toLoadedChange({ revision, position, deleted, kv }: EtcdChange): LoadedChange {
   if (!fitsInRowId(revision, position)) {
-    const limits = "revisions must be below 2^43 and have fewer than 2^20 changes each";
-    throw new OfflineRefused("unsupported", `change ${revision}_${position} cannot be stored in litecd: ${limits}`);
+    const limits = "revisions must be below 2^43, and each revision must have fewer than 2^20 changes";
+    throw new OfflineRefused(
+      "unsupported",
+      `the change at revision ${revision}, sub-revision ${position} cannot be stored in litecd: ${limits}`,
+    );
   }
   const pair = {
     key: kv.key,
@@ -325,13 +328,16 @@ export function parseRevisionKey(name: Buffer): RevisionKey {
 }
 
 /**
- * Parses an entry of the `key` bucket. Returns undefined for the entry with an empty value that etcdutl's `--bump-revision` writes to raise
+ * Parses an entry of the `key` bucket. Returns undefined if the value is empty. etcdutl's `--bump-revision` writes such an entry to raise
  * the revision. Throws BboltDamaged.
  */
 export function parseChange({ key, value }: { readonly key: Buffer; readonly value: Buffer }): EtcdChange | undefined {
   const name = parseRevisionKey(key);
   if (value.length === 0) return undefined;
-  const kv = decodeOrThrow(() => KeyValue.decode(value), `change ${name.revision}_${name.position}`);
+  const kv = decodeOrThrow(
+    () => KeyValue.decode(value),
+    `the change at revision ${name.revision}, sub-revision ${name.position}`,
+  );
   const isValid =
     kv.key.length > 0 &&
     (name.deleted ||
@@ -342,7 +348,7 @@ export function parseChange({ key, value }: { readonly key: Buffer; readonly val
         kv.version <= kv.modRevision));
   if (!isValid)
     throw new BboltDamaged(
-      `change ${name.revision}_${name.position} has a key-value pair that is invalid for its revision`,
+      `the change at revision ${name.revision}, sub-revision ${name.position} has an invalid key-value pair`,
     );
   return { ...name, kv };
 }
@@ -414,7 +420,7 @@ function toUser({ name, password, roles, options }: User): LoadedAuth["users"][n
   };
 }
 
-/** Names are sent as protobuf strings, so they must be valid UTF-8. */
+/** Decodes a name or password hash. Throws BboltDamaged for invalid UTF-8, because names are sent to clients as protobuf strings. */
 function decodeUtf8(bytes: Uint8Array): string {
   const text = Buffer.from(bytes).toString("utf8");
   if (!Buffer.from(text).equals(bytes)) throw new BboltDamaged("a name or a password hash is not valid UTF-8");

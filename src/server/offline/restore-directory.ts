@@ -13,7 +13,7 @@ import { isSystemError } from "../sqlite/system-errors.js";
 import { OfflineRefused } from "./snapshot-files.js";
 
 export interface NewDirectoryPaths {
-  /** Created if it is missing; must be empty. */
+  /** The data directory. If it exists, it must be empty. */
   readonly dataDir: string;
   /** Directory for the Raft log, if separate from the data directory. Must not exist. */
   readonly walDir: string | undefined;
@@ -55,7 +55,7 @@ export class NewDirectory {
     this.#log = log;
   }
 
-  /** Writes the member's identity and releases the lock. A directory without an identity is never treated as a member. */
+  /** Writes the member's identity to the Raft log and releases the lock. Until then, no member can start from the directory. */
   finish(bootstrap: Bootstrap): void {
     openLogStore({ dir: this.dir, bootstrap }, this.#log).close();
   }
@@ -75,7 +75,9 @@ export class NewDirectory {
   }
 }
 
-/** Deletes the Raft log. Its SQLite WAL is deleted first, because a member may recreate both files as soon as raft.db is gone. */
+/**
+ * Deletes the Raft log. raft.db-wal is deleted first: as soon as raft.db is gone, a starting member may create new files with both names.
+ */
 function removeLog(dir: string): void {
   for (const name of [`${logFile}-wal`, logFile]) rmSync(join(dir, name), { force: true });
 }

@@ -19,7 +19,7 @@ export type OfflineReason =
   | "path"
   /** Not a litecd state file, or a corrupt one. */
   | "damaged"
-  /** The request does not apply to litecd, such as etcd WAL files or other storage versions. */
+  /** The request involves something that litecd does not support, such as etcd WAL files or another storage version. */
   | "unsupported";
 
 /** An offline command rejected its input. The message uses etcd's wording where etcd has an equivalent error. */
@@ -34,7 +34,7 @@ export class OfflineRefused extends Error {
 }
 
 const digestBytes = 32;
-/** The smallest page size. A database's size is always a multiple of it, so any remaining bytes must be the snapshot's digest. */
+/** The smallest page size. A database's size is always a multiple of this value, so a remainder indicates a snapshot's trailing digest. */
 const pageBytesMin = 512;
 const chunkBytes = 1024 * 1024;
 
@@ -124,8 +124,8 @@ const headerBytes = 100;
 
 /** Throws OfflineRefused unless the file is a litecd database, or a system error if it cannot be opened. */
 export function assertLitecdFile(path: string): void {
-  // Accept any file that has a WAL, because until the first checkpoint the application ID is stored only in the WAL. Opening the database
-  // checks the ID later.
+  // Also accept any file that has a SQLite WAL. Until the first checkpoint, the application ID that marks a litecd file is stored only in
+  // the WAL. The ID is checked later, when the database is opened.
   const isLitecdDatabase = !statSync(path).isDirectory() && (isLitecdFile(path) || hasWal(path));
   if (!isLitecdDatabase || isRaftLog(path)) throw new OfflineRefused("damaged", "invalid database");
 }
@@ -169,9 +169,9 @@ export function memberDirectory(dataDir: string): string {
   if (containsMember(dir)) return dir;
   const bbolt = etcdDatabasePath(dataDir);
   if (existsSync(bbolt)) {
-    throw new OfflineRefused("bbolt", `${bbolt} is an etcd bbolt database; use etcd's own etcdutl for it`);
+    throw new OfflineRefused("bbolt", `${bbolt} is an etcd bbolt database; run this command with etcd's own etcdutl`);
   }
-  // litecd's file has a different name, but scripts match on etcd's message and path, so report those.
+  // Report etcd's message and database path, although litecd never uses that path, because scripts match on this text.
   throw new OfflineRefused("path", `stat ${bbolt}: no such file or directory`);
 }
 

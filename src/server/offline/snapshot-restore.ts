@@ -21,7 +21,7 @@ import { damagedError } from "./snapshot-status.js";
 export interface RestoreOptions {
   /** Path of a litecd or etcd snapshot. If the hash check is skipped, it may also be a copy of a state file or etcd database. */
   readonly snapshot: string;
-  /** Created if it is missing; must be empty. */
+  /** The data directory. If it exists, it must be empty. */
   readonly dataDir: string;
   /** Directory for the Raft log, if separate from the data directory. Must not exist. */
   readonly walDir: string | undefined;
@@ -47,7 +47,7 @@ export interface Restored {
 
 /**
  * Creates the data directory, and leaves nothing behind on failure. Every member of the new cluster must be restored from the same snapshot
- * with the same flags. Rejects with OfflineRefused, StorageRefused, StorageFailure or a system error.
+ * with the same cluster flags. Rejects with OfflineRefused, StorageRefused, StorageFailure or a system error.
  */
 export async function restoreSnapshot(options: RestoreOptions): Promise<Restored> {
   const target = new NewDirectory(options);
@@ -80,14 +80,15 @@ async function copyState(target: NewDirectory, options: RestoreOptions): Promise
       convert(backend, { dir: target.dir, file: firstStateFile, onProgress }),
     );
   }
-  // A file without a digest may be the state file of a killed member, whose newest commits are still in the WAL.
+  // A file without a digest may be the state file of a killed member. Its newest commits are then still in the SQLite WAL, so copy the WAL
+  // too.
   if (!hasDigest(statSync(snapshot).size)) copyWal(snapshot, path);
   assertLitecdFile(path);
 }
 
 /**
- * Rewrites the copied state for a member of the new cluster. The member's identity is written last, so that an interrupted restore is never
- * mistaken for a member.
+ * Rewrites the copied state for a member of the new cluster. The member's identity is written last, so that no member can start from a
+ * partially restored directory.
  */
 async function restoreInto(target: NewDirectory, options: RestoreOptions): Promise<Restored> {
   const { snapshot, bumpRevision, signal } = options;
@@ -150,8 +151,8 @@ function newCluster({ initialCluster, name, clusterToken }: RestoreOptions): { i
 }
 
 /**
- * Returns the settings that bootstrap the Raft log. They are those of an initial member, except that the list of initial members is empty.
- * With that list, a lost state file would be recreated from the log, and would lack the snapshot's keys.
+ * Returns the settings that bootstrap the Raft log. They are the same as for a new cluster, except that `initialMembers` is empty. If the
+ * list were filled in, the member would rebuild a lost state file from the log alone, without the snapshot's keys.
  */
 function restoredBootstrap(identity: Restored, members: readonly Member[]): Bootstrap {
   const membership = { voters: members.map(({ id }) => id), learners: [] };

@@ -19,7 +19,7 @@ import { helloHeaders } from "./handshake.js";
 
 export const methods = methodsOf(PeerDefinition);
 
-/** HTTP/2 flow control window. It allows 40 MB/s on a link with 100 ms of latency, where the default of 64 KiB would allow 640 KB/s. */
+/** HTTP/2 flow control window. With 100 ms of latency, this window allows 40 MB/s. The default of 64 KiB would allow only 640 KB/s. */
 export const flowControlWindowBytes = 4 * 1024 * 1024;
 /** Maximum total size of a call's headers. The longest header is the list of peer URLs. */
 export const headerListBytesMax = 64 * 1024;
@@ -90,7 +90,7 @@ export interface PeerEndpoint {
   readonly secure: boolean;
   /** The address in the form that node:net expects. An IPv6 address has no brackets. */
   readonly address: { readonly host: string; readonly port: number } | { readonly path: string };
-  /** The host from the URL, or the path of a Unix socket. For a host, the peer's certificate must match this name. */
+  /** The host from the URL, or the path of a Unix socket. With TLS over TCP, the peer's certificate must match this name. */
   readonly name: string;
 }
 
@@ -131,7 +131,7 @@ export interface PeerRequestOptions {
   readonly timeoutMs: number;
 }
 
-/** Maximum size of a unary response. The largest real response, the member list, is far smaller. */
+/** Maximum size of a unary response. The largest response in practice is the member list, which is far smaller. */
 const responseBytesMax = 4 * 1024 * 1024;
 
 /** Sends a unary RPC to a peer, without retries. Rejects with WireError Unavailable. */
@@ -163,7 +163,7 @@ export async function sendPeerRequest(
 }
 
 /**
- * Sends a unary RPC to a peer URL without identifying as a member, as a server does when it joins a cluster. A non-member may request only
+ * Sends a unary RPC to a peer URL without a member id. A server uses this function when it joins a cluster. A non-member may request only
  * the cluster view (the cluster id, members and versions). Rejects with WireError Unavailable or PeerUrlError.
  */
 export async function requestAsNonMember(
@@ -188,7 +188,7 @@ export class PeerIsEtcd extends Error {
   }
 }
 
-/** Binds {@link requestAsNonMember} to a dialer. The returned function rejects with {@link PeerIsEtcd} if the server is an etcd. */
+/** Binds {@link requestAsNonMember} to a dialer. The returned function rejects with {@link PeerIsEtcd} if the server runs etcd. */
 export function createPeerUrlRequester(dialer: TlsDialer) {
   return async (url: string, request: Question, { timeoutMs }: { readonly timeoutMs: number }): Promise<Answer> => {
     const endpoint = parsePeerUrl(url);

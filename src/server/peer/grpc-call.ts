@@ -8,8 +8,8 @@ import type { Connection } from "./client-connection.js";
 import { type CallEnd, parseCallEnd, type Refusal, refusalFields } from "./handshake.js";
 
 /**
- * Maximum number of chunks that are buffered for a slow reader before the stream is paused. Buffering is preferred because a paused stream
- * copies its data. Each buffered chunk can keep a 64 KiB network buffer in memory.
+ * Maximum number of chunks that are buffered for a slow reader before the stream is paused. Pausing is delayed because a paused stream has
+ * to copy its data. The limit is needed because each buffered chunk can keep a 64 KiB network buffer in memory.
  */
 const bufferedChunksMax = 256;
 
@@ -151,7 +151,7 @@ export class OutgoingCall {
   private readonly stream: Stream | undefined;
   private readonly reader: MessageReader;
   private readonly onMessage: (bytes: Uint8Array) => void;
-  /** Set if this side ended the call; holds the reason. */
+  /** The reason for the failure, if this side ended the call. */
   private failure: CallEnd | undefined;
   /** The status that the peer sent. */
   private status: CallEnd | undefined;
@@ -175,8 +175,8 @@ export class OutgoingCall {
   }
 
   /**
-   * Sends a message that already has its gRPC frame header. Calls `written` once the OS has accepted the bytes. That takes longer if the
-   * peer reads slowly.
+   * Sends a message that already has its gRPC frame header. Calls `written` once the OS has accepted the bytes, so a slow peer delays the
+   * callback.
    */
   write(frame: Uint8Array, written: () => void): void {
     this.stream?.write(frame, (outcome) => {
@@ -234,7 +234,10 @@ export class OutgoingCall {
 
 const noMessages: readonly Uint8Array[] = [];
 
-/** Returns the messages that `chunk` completes, as views into the received data. Throws WireError for invalid framing. */
+/**
+ * Adds `chunk` to the reader and returns the messages that are now complete, as views into the received data. Throws WireError for invalid
+ * framing.
+ */
 function readMessages(reader: MessageReader, chunk: Buffer): readonly Uint8Array[] {
   reader.push(chunk);
   let messages: Uint8Array[] | undefined;

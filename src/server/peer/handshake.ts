@@ -13,8 +13,8 @@ import type { MemberId } from "../raft/types.js";
 import { isForcedOrigin } from "../raft-log/origin.js";
 
 /**
- * Version of the peer protocol. Increment the version in the first release that sends something that an older release cannot understand.
- * The new release must keep speaking the previous protocol until the cluster version shows that all members support the new protocol.
+ * Version of the peer protocol. Increment it whenever a release sends something that older releases cannot understand. That release must
+ * keep using the previous protocol until the cluster version shows that all members support the new protocol.
  */
 export const protocolVersion = 1;
 
@@ -104,7 +104,7 @@ export function readHello(headers: FieldMap): Hello {
 
 /**
  * Checks a caller that claims to be a member. Returns the reason for refusing the caller, or undefined to accept it. An unknown caller with
- * the right cluster id is accepted, because this member may not have applied the membership change that added the caller yet.
+ * the right cluster id is accepted, because the caller may be a new member whose addition this member has not applied yet.
  */
 export function checkHello(hello: Hello, gate: HandshakePolicy): Refusal | undefined {
   const { clusterId, from, to, protocol } = hello;
@@ -124,7 +124,7 @@ export function checkHello(hello: Hello, gate: HandshakePolicy): Refusal | undef
     };
   }
   if (from === undefined || to === undefined)
-    return { kind: "target", reason: "the sender or recipient id is missing" };
+    return { kind: "target", reason: "the caller did not send its own member id or the receiver's member id" };
   if (gate.isRemoved(from)) return { kind: "removed", reason: "the caller was removed from the cluster" };
   if (to !== gate.memberId) {
     return {
@@ -136,8 +136,8 @@ export function checkHello(hello: Hello, gate: HandshakePolicy): Refusal | undef
 }
 
 /**
- * Returns a refusal if the two members have different origins. Both members log the refusal. A missing origin is accepted, because older
- * versions neither send nor store one, unless the caller is known not to be a member.
+ * Returns a refusal if the two members have different origins. Both members log the refusal. Older versions neither send nor store an
+ * origin. A caller without an origin is therefore refused only if it is known not to be a member.
  */
 function checkOrigin(from: MemberId, theirs: string | undefined, gate: HandshakePolicy): Refusal | undefined {
   const { origin: ours, memberId, isNonMember } = gate;
@@ -148,8 +148,8 @@ function checkOrigin(from: MemberId, theirs: string | undefined, gate: Handshake
     isForcedOrigin(ours) || isForcedOrigin(theirs)
       ? "--force-new-cluster has split the cluster into two groups; stop the members of one group, " +
         "then add them to the other group with empty data directories"
-      : "restore every member from the same snapshot with the same --bump-revision, " +
-        "or remove the member that has the wrong data from the cluster and add it again with an empty data directory";
+      : "restore every member from the same snapshot with the same --bump-revision; " +
+        "alternatively, remove the member that has the wrong data, then add it again with an empty data directory";
   return { kind: "origin", reason: `the members started from different data (${origins}): ${remedy}` };
 }
 

@@ -2,8 +2,8 @@
  * A lane: a gRPC stream, on its own connection, that sends Raft messages to one peer. Each peer has two lanes (see link.ts).
  *
  * A lane dials until its stream is open, feeds the stream from a bounded queue, and redials when the stream breaks. While there is no
- * stream, messages are dropped: Raft recovers from the loss, and stale messages are useless. The lane also sends pings, and the peer
- * replies to each ping with a receipt.
+ * stream, messages are dropped: Raft recovers from the loss, and stale messages are useless. The lane also sends pings. The peer's reply to
+ * a ping is called a receipt.
  */
 import { connect } from "node:net";
 import { Receipt } from "../../../proto/gen/internal/raft.js";
@@ -19,7 +19,7 @@ import { dataBytes, encodeFrameChunks } from "./raft-message-codec.js";
 
 export interface LaneOptions {
   readonly to: MemberId;
-  /** Returns the peer's endpoints. Called before each connection attempt, which tries the endpoints in order. */
+  /** Returns the peer's endpoints. Called before each connection attempt. The endpoints are tried in order. */
   readonly endpoints: () => readonly PeerEndpoint[];
   readonly headers: () => Readonly<Record<string, string>>;
   readonly dialer: TlsDialer;
@@ -47,11 +47,14 @@ export interface LaneEvents {
 
 const backoffMs = { first: 50, max: 1_000 };
 /**
- * The connect timeout is multiplied by a factor that grows with each failure, up to this maximum. On a busy machine, a handshake might
- * never finish within a short timeout.
+ * Maximum multiplier for the connect timeout. The timeout grows with each failure, because on a busy machine a handshake might never finish
+ * within a short timeout.
  */
 const timeoutFactorMax = 3;
-/** A stream that breaks within this time counts as a failed attempt. Otherwise two members could redial in a tight loop. */
+/**
+ * A stream that breaks within this time after opening counts as a failed attempt and causes a backoff. Otherwise two members could redial
+ * in a tight loop.
+ */
 const stableMs = 100;
 /** Maximum size of a frame that batches several messages. */
 const frameBytesMax = 512 * 1024;
@@ -61,7 +64,7 @@ const frameBytesMax = 512 * 1024;
  */
 const inflightBytesMax = 1024 * 1024;
 /**
- * While fewer bytes than this are queued, the lane waits until the previous frame has been sent. The next frame can then batch more
+ * If fewer bytes than this are queued, the lane waits until the previous frame has been sent, so that the next frame can batch more
  * messages.
  */
 const batchBytesMin = 64 * 1024;
@@ -119,9 +122,7 @@ export class Lane {
     if (this.inflightBytes === 0) this.write(this.stream, this.queue.take(frameBytesMax));
   }
 
-  /**
-   * Restarts the ping timeout. Called after this process was suspended, because a missing receipt then does not mean that the peer is down.
-   */
+  /** Restarts the ping timeout. Called after this process was suspended, because a healthy peer's receipt may still be unread. */
   restartPingTimer(nowMs: number): void {
     if (this.unackedSinceMs !== undefined) this.unackedSinceMs = nowMs;
   }
@@ -169,7 +170,8 @@ export class Lane {
       const upSinceMs = this.options.clock.monotonicMs();
       if (stream !== undefined) await this.serve(stream);
       const upMs = this.options.clock.monotonicMs() - upSinceMs;
-      // Redial immediately after a stable stream breaks, to detect a dead process within milliseconds.
+      // When a stable stream breaks, redial without a backoff. If the peer's process has died, the refused connection reveals that within
+      // milliseconds.
       failures = stream !== undefined && upMs >= stableMs ? 0 : failures + 1;
       if (failures > 0) await this.backOff(failures);
     }
@@ -290,8 +292,8 @@ export class RaftStream {
   }
 
   /**
-   * Sends a frame, including its gRPC header, or a part of a frame. Calls `written` once the OS has accepted the bytes. That takes longer
-   * if the peer reads slowly.
+   * Sends a frame, including its gRPC header, or a part of a frame. Calls `written` once the OS has accepted the bytes, so a slow peer
+   * delays the callback.
    */
   write(frame: Uint8Array, written: () => void): void {
     this.call.write(frame, written);

@@ -1,6 +1,6 @@
 /**
  * The outgoing link to one peer. The link carries Raft messages, unary RPCs and one snapshot at a time. Raft messages travel in two lanes.
- * Each lane is a gRPC stream on its own connection (see lane.ts). Both lanes send pings, and the peer replies to each ping with a receipt.
+ * Each lane is a gRPC stream on its own connection (see lane.ts). Both lanes send pings. The peer's reply to a ping is called a receipt.
  */
 import type { Answer, Question } from "../../../proto/gen/internal/peer.js";
 import { Code } from "../../../proto/status.js";
@@ -45,16 +45,21 @@ export interface LinkContext {
  */
 type LaneName = "urgent" | "bulk";
 
-/** Heartbeats, votes, reads and replies are small, so this queue only fills up if the peer has stopped reading. */
+/**
+ * Queue limits of the urgent lane. Its messages (heartbeats, votes, reads and replies) are small, so the queue fills up only if the peer
+ * has stopped reading.
+ */
 const urgentLimits = { messagesMax: 4_096, bytesMax: 1024 * 1024 };
 /** Queue limits of the bulk lane. The message limit is high because thousands of small proposals can be forwarded at once. */
 const bulkLimits = { messagesMax: 65_536, bytesMax: 16 * 1024 * 1024 };
-/** Ping timeout of the bulk lane. A ping can be stuck behind a full 16 MiB queue, which drains within this time even at 1 MiB/s. */
+/**
+ * Ping timeout of the bulk lane. A ping can wait behind a full 16 MiB queue. This timeout is long enough to drain that queue at 1 MiB/s.
+ */
 const bulkPingTimeoutMs = 20_000;
 const connectTimeoutMs = 1_000;
 /** A peer that is silent for up to this long still counts as active. The value matches the 5 s timeout of etcd's peer connections. */
 const activeWindowMs = 5_000;
-/** Maximum number of times per election timeout that dropped messages are reported to the listener. That is about once per heartbeat. */
+/** Limits how often dropped messages are reported to the listener: 10 times per election timeout, or about once per heartbeat. */
 const reportsPerElection = 10;
 
 export class Link {
@@ -66,11 +71,11 @@ export class Link {
   private readonly bulk: Lane;
   /** The time at which each connected lane came up. */
   private readonly upSinceMs = new Map<LaneName, number>();
-  /** Liveness in each direction: receipts for this member's pings, and frames sent by the peer. */
+  /** Tracks liveness in each direction. `receipts` tracks replies to this member's pings, and `frames` tracks messages sent by the peer. */
   private readonly liveness: Readonly<Record<"receipts" | "frames", LivenessTracker>>;
   /**
-   * Tracks whether the peer is active, based only on ping receipts and with a longer window than `liveness`. It is not reset when this
-   * member closes a lane after a ping timeout.
+   * Tracks whether the peer is active. Unlike `liveness`, this tracker counts only ping receipts and uses `activeWindowMs`. It is not reset
+   * when this member closes a lane after a ping timeout.
    */
   private readonly active = new LivenessTracker(activeWindowMs);
   private readonly end = new AbortController();
@@ -121,10 +126,7 @@ export class Link {
     this.bulk.ping(nowMs);
   }
 
-  /**
-   * Restarts the ping timeouts. Called after this process was suspended, because a missing receipt then does not mean that the peer is
-   * down.
-   */
+  /** Restarts the ping timeouts. Called after this process was suspended, because a healthy peer's receipts may still be unread. */
   restartPingTimers(nowMs: number): void {
     this.urgent.restartPingTimer(nowMs);
     this.bulk.restartPingTimer(nowMs);
@@ -199,7 +201,7 @@ export class Link {
   }
 
   /**
-   * Parses one peer URL. An invalid URL is logged and yields an empty list, because a mistake in a peer's URLs must not stop this member.
+   * Parses one peer URL. If the URL is invalid, logs the error and returns an empty list, so that a peer's bad URL cannot stop this member.
    */
   private parseEndpoint(url: string): readonly PeerEndpoint[] {
     try {
@@ -290,7 +292,10 @@ export class Link {
     this.context.logger.warn("failed to connect to peer", { member: this.id, urls: this.peerUrls, reason });
   }
 
-  /** Reports dropped messages. The listener is notified in a microtask, because the listener itself may be sending right now. */
+  /**
+   * Reports dropped messages. The listener is notified in a microtask to avoid reentrancy, because the listener may be in the middle of
+   * sending.
+   */
   private reportDrop(): void {
     const { clock, electionMs, listener, observer } = this.context;
     observer?.sendFailed(this.id);
@@ -303,13 +308,13 @@ export class Link {
   }
 }
 
-/** Tracks how long a periodic signal has been arriving without interruption. */
+/** Tracks how long a periodic event, such as a ping receipt, has been recurring without interruption. */
 export class LivenessTracker {
   private readonly windowMs: number;
   private firstMs = 0;
   private lastMs: number | undefined;
 
-  /** `beat` records each arrival of the signal. A gap of more than `windowMs` between two beats is an interruption. */
+  /** `beat` records each occurrence of the event. A gap of more than `windowMs` between two beats is an interruption. */
   constructor(windowMs: number) {
     this.windowMs = windowMs;
   }

@@ -1,6 +1,6 @@
 /**
- * The peer server. It accepts incoming calls from other members, checks each caller (see handshake.ts), and passes Raft messages, snapshots
- * and unary RPCs to the `PeerListener`, which is the replica.
+ * The peer server. It accepts incoming calls from other members and checks each caller (see handshake.ts). Raft messages, snapshots and
+ * unary RPCs are passed to the `PeerListener`, which the replica implements.
  */
 import type { Socket } from "node:net";
 import { Answer, Question } from "../../../proto/gen/internal/peer.js";
@@ -40,8 +40,8 @@ export interface PeerServerOptions {
 /** Maximum concurrent HTTP/2 streams on one connection. A peer needs only one Raft stream and an occasional unary RPC. */
 const streamsPerConnectionMax = 256;
 /**
- * Maximum size of a unary request. The limit is low because non-members can send unary requests too. The largest valid request describes
- * one member with its URLs.
+ * Maximum size of a unary request. The limit is low because non-members can send unary requests too. The largest valid request contains
+ * only one member and its URLs.
  */
 const requestBytesMax = 256 * 1024;
 
@@ -121,7 +121,7 @@ export class PeerServer {
     const { clock, gate, listener, observer, onFrame } = this.options;
     observer?.received(from, bytes.length);
     const { to, messages, pingMs } = decodeFrame(bytes, from);
-    if (to !== gate.memberId) throw new FrameError(`the frame is addressed to member ${to.toString(16)}`);
+    if (to !== gate.memberId) throw new FrameError(`the frame is addressed to another member (${to.toString(16)})`);
     onFrame(from, clock.monotonicMs());
     if (pingMs !== 0 && !call.hasBackpressure) call.write(Receipt, { pingMs });
     if (messages.length > 0) listener()?.messages(messages);
@@ -179,12 +179,17 @@ export class PeerServer {
     }
     const from = this.identifyMember(readHello(call.headers));
     if (from === undefined && request.kind?.$case !== "clusterView") {
-      return call.finish({ code: Code.PERMISSION_DENIED, message: "a non-member may only request the cluster view" });
+      return call.finish({
+        code: Code.PERMISSION_DENIED,
+        message: "the caller is not a cluster member, so it may only request the cluster id, member list and versions",
+      });
     }
     call.finishWith(Answer, this.withOrigin(await listener.handleRequest(from, request)));
   }
 
-  /** Adds this member's origin (see raft-log/origin.ts) to a cluster view response. A joining member adopts that origin as its own. */
+  /**
+   * Adds this member's data origin (see raft-log/origin.ts) to a `clusterView` response. A joining member adopts that origin as its own.
+   */
   private withOrigin(response: Answer): Answer {
     if (response.kind?.$case !== "clusterView") return response;
     return { kind: { $case: "clusterView", value: { ...response.kind.value, origin: this.options.gate.origin } } };
@@ -264,12 +269,13 @@ async function* countMessageBytes(call: IncomingCall, count: (bytes: number) => 
 }
 
 /**
- * Interval between keepalive pings, in ms. An ack can be queued behind a lot of data, so a connection gets several intervals to respond.
+ * Interval between keepalive pings, in ms. A connection gets several intervals to respond, because an ack can be queued behind a lot of
+ * data.
  */
 const pingMs = 5_000;
 /**
- * Number of unacknowledged pings after which a connection is closed. Counting pings instead of elapsed time keeps connections open when
- * this process, not the peer, was suspended.
+ * Number of unacknowledged pings after which a connection is closed. With a time limit instead of a count, a suspension of this process
+ * would close healthy connections.
  */
 const unackedPingsMax = 3;
 

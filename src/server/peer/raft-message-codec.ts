@@ -1,10 +1,10 @@
 /**
  * Encodes and decodes Raft messages for the network. A frame is one protobuf message that carries a batch of Raft messages to one peer.
- * Decoding validates all input, so that a peer cannot pass the Raft core an integer above 2^53, an unknown message or entry kind, or
- * entries with gaps or decreasing terms.
+ * Decoding protects the Raft core from invalid input. It rejects integers above 2^53, unknown kinds of message or entry, and entries whose
+ * terms decrease.
  *
- * The payloads of entries and proposals make up most of the traffic. They are stored in the last field of a frame. That field is written
- * and read without the protobuf library, so that a payload is copied at most once when encoding and once when decoding.
+ * Most of the traffic consists of the payloads of entries and proposals. The payloads are stored in the last field of a frame. That field
+ * is written and read without the protobuf library, so that each side copies a payload at most once.
  */
 import {
   type AppendRequest as AppendWire,
@@ -28,7 +28,9 @@ export interface FrameContent {
 
 /** Protobuf field number of `Frame.data`. */
 const dataField = 4;
-/** From this size on, a payload is not copied: the sender writes it separately, and the receiver may use a view of the network buffer. */
+/**
+ * Payloads of this size or larger are not copied. The sender writes them separately, and the receiver may use a view of the network buffer.
+ */
 const largeBytes = 128 * 1024;
 
 type AppendMessage = Extract<Message, { kind: "append" }>;
@@ -86,8 +88,8 @@ export function dataBytes(message: Message): number {
 }
 
 /**
- * Encodes a frame for one peer, leaving `headroomBytes` free at the start. If the last payload is large, it is not copied into the frame
- * but returned as a second chunk.
+ * Encodes a frame for one peer, leaving `headroomBytes` free at the start. A large last payload is returned as a second chunk, to avoid
+ * copying it into the frame.
  */
 export function encodeFrameChunks(
   { to, messages, pingMs }: FrameContent,
@@ -103,8 +105,8 @@ export function encodeFrameChunks(
 }
 
 /**
- * Decodes a frame sent by member `from`. Payloads are copied, unless they are large and fill most of the buffer behind `bytes`. Throws
- * {@link FrameError}.
+ * Decodes a frame sent by member `from`. Payloads are copied, unless they are large and fill most of the underlying buffer of `bytes`.
+ * Throws {@link FrameError}.
  */
 export function decodeFrame(bytes: Uint8Array, from: MemberId): FrameContent {
   const { to, messages, pingMs, data } = parse(bytes);
@@ -202,7 +204,7 @@ function appendToWire(message: AppendMessage): AppendWire {
   let run: EntryRun | undefined;
   let runTerm = -1;
   for (const [offset, { index, term, kind }] of entries.entries()) {
-    invariant(index === previousIndex + 1 + offset, "entries to send are not contiguous", {
+    invariant(index === previousIndex + 1 + offset, "entries in an append must have consecutive indexes", {
       previousIndex,
       index,
       offset,
@@ -330,14 +332,14 @@ function appendFromWire(append: AppendWire, messageTerm: number, reader: Payload
     const term = toSafeInteger(run.term);
     const kind = kindFromWire.get(run.kind);
     if (kind === undefined || run.count === 0) throw new FrameError("unknown entry kind");
-    if (term < lastTerm) throw new FrameError("entry terms decrease");
+    if (term < lastTerm) throw new FrameError("an entry has a lower term than the entry before it");
     const end = entries.length + run.count;
     while (entries.length < end) {
       entries.push({ index: previousIndex + 1 + entries.length, term, kind, data: data[entries.length] ?? emptyBytes });
     }
     lastTerm = term;
   }
-  if (lastTerm > messageTerm) throw new FrameError("an entry has a later term than its message");
+  if (lastTerm > messageTerm) throw new FrameError("an entry has a higher term than the message that carries it");
   const decoded = {
     kind: "append",
     previousIndex,
@@ -371,8 +373,8 @@ export interface BytesField {
 }
 
 /**
- * Appends a repeated `bytes` field to an encoded protobuf message that lacks the field. Protobuf allows fields to be appended this way.
- * Leaves `headroomBytes` free at the start of the result.
+ * Appends a repeated `bytes` field to an encoded protobuf message. Protobuf allows this, because fields may appear in any order. The
+ * message must not contain the field yet. Leaves `headroomBytes` free at the start of the result.
  */
 export function appendBytesField(
   head: Uint8Array,
@@ -418,12 +420,12 @@ export class PayloadReader {
    * payloads that fill most of the network buffer are returned as views instead.
    */
   take(count: number): readonly Uint8Array[] {
-    if (count > this.remainingCount) throw new FrameError("payloads are missing");
+    if (count > this.remainingCount) throw new FrameError("the frame has fewer payloads than its messages require");
     const parts = this.data.slice(this.position, this.position + count);
     this.position += count;
     const bytes = parts.reduce((sum, part) => sum + part.length, 0);
     if (bytes >= largeBytes && bytes >= 0.875 * (parts[0]?.buffer.byteLength ?? 0)) {
-      // Return plain Uint8Array views, because `slice` copies a Uint8Array but does not copy a Buffer.
+      // Return plain Uint8Array views, so that a later `slice` makes a copy. On a Buffer, `slice` would return another view.
       return parts.map((part) => new Uint8Array(part.buffer, part.byteOffset, part.length));
     }
     const buffer = new Uint8Array(bytes);

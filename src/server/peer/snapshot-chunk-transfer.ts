@@ -35,25 +35,25 @@ export interface SnapshotRoute {
 const partHeadBytes = frameHeaderBytes + 3;
 /**
  * Size of one data message, including its prefix. The message fills exactly one HTTP/2 frame, so the receiver does not have to reassemble
- * it. Reassembly would be the receiver's largest cost.
+ * it. Reassembly would otherwise dominate the receiver's CPU time.
  */
 const partBytes = framePayloadBytes;
 const partDataBytes = partBytes - partHeadBytes;
 /** Number of messages in a chunk (512 KiB in total). A chunk is read and written as a whole, because each I/O call wakes another thread. */
 const chunkParts = 32;
 /**
- * Number of chunk buffers. One buffer is filled while the others are being sent. The buffers are reused, because a gigabyte of short-lived
- * buffers causes seconds of garbage collection on the thread that serves clients.
+ * Number of chunk buffers. One buffer is filled while the others are being sent. The buffers are reused, because allocating a gigabyte of
+ * short-lived buffers would cause seconds of garbage collection on the thread that serves clients.
  */
 const chunkCount = 4;
 /** Protobuf tag of `SnapshotPart.data`: field 2, length-delimited. */
 const dataTag = (2 << 3) | 2;
 /**
- * Rate limit for a transfer. On a machine with few CPUs, an unthrottled transfer doubles the latency of the leader's clients. The limit
- * favors those clients over the lagging member.
+ * Rate limit for a transfer. On a machine with few CPUs, an unthrottled transfer doubles request latency on the leader. The limit keeps
+ * that latency low, at the cost of a slower catch-up for the lagging member.
  */
 const bytesPerSecondMax = 160 * 1024 * 1024;
-/** After a delay, the rate limiter allows a burst that makes up for at most this many ms of lost time. */
+/** Maximum burst after the transfer has stalled, expressed as ms of sending at the rate limit. */
 const burstMs = 10;
 const replyBytesMax = 1024;
 
@@ -94,7 +94,7 @@ async function sendData(call: SnapshotCall, chunks: FileChunks): Promise<void> {
   const slots = Array.from({ length: chunkCount }, () => ({ chunk: new Chunk(), taken: Promise.resolve() }));
   for (let number = 0; ; number += 1) {
     const slot = slots[number % chunkCount];
-    invariant(slot !== undefined, "a chunk has no buffer", { number });
+    invariant(slot !== undefined, "every snapshot chunk must have a buffer", { number });
     await slot.taken;
     call.check();
     const messages = await chunks.next(slot.chunk);
@@ -160,7 +160,7 @@ function encode(kind: NonNullable<SnapshotPart["kind"]>): Uint8Array {
   return encodeFrame(SnapshotPart, { kind });
 }
 
-/** The gRPC call that carries a snapshot. If the call fails, all pending waits end. */
+/** The gRPC call that carries a snapshot. If the call fails, all pending writes resolve, so that the sender does not hang. */
 class SnapshotCall {
   readonly opened: Promise<void>;
   private readonly call: OutgoingCall;
@@ -190,7 +190,7 @@ class SnapshotCall {
   }
 
   /**
-   * Resolves once the OS has accepted the message, so that its buffer can be reused. That takes longer if the peer reads slowly. Also
+   * Resolves once the OS has accepted the message, so that its buffer can be reused. A slow peer delays the promise. The promise also
    * resolves if the call ends; use {@link check} to detect a failure.
    */
   write(message: Uint8Array): Promise<void> {
@@ -306,7 +306,7 @@ async function copy(iterator: AsyncIterator<Uint8Array>, head: SnapshotHead, sin
 function verify(end: SnapshotEnd, received: { head: SnapshotHead; sizeBytes: number; sha256: Buffer }): void {
   const { head, sizeBytes, sha256 } = received;
   if (sizeBytes !== head.sizeBytes || end.sizeBytes !== BigInt(sizeBytes)) {
-    throw new SnapshotBroken(`received ${sizeBytes} of ${head.sizeBytes} bytes`);
+    throw new SnapshotBroken(`the snapshot has the wrong size: received ${sizeBytes} of ${head.sizeBytes} bytes`);
   }
   if (!sha256.equals(end.sha256)) throw new SnapshotBroken("SHA-256 mismatch: the snapshot was corrupted in transit");
 }

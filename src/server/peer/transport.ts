@@ -1,26 +1,27 @@
 /**
- * The peer transport. A member listens for its peers and maintains an outgoing link to each peer. All incoming traffic goes to one
- * listener, which is the replica.
+ * The peer transport. A member accepts connections from its peers and maintains an outgoing link to each peer. All incoming traffic is
+ * passed to the `PeerListener`, which the replica implements.
  *
- * A link has two lanes. Each lane is a gRPC stream on its own connection. A lane carries messages in one direction, from the member that
- * opened it. Only receipts, which are the replies to pings, flow back. Appends and forwarded proposals, which can be large, use the bulk
- * lane. Heartbeats, votes, reads and all replies use the urgent lane, so that they never queue behind data. This matters because a
- * heartbeat that is late by an election timeout causes an election. Unary RPCs share the urgent lane's connection. Snapshots are
- * rate-limited and use a dedicated connection, one at a time per peer.
+ * A link has two lanes. Each lane is a gRPC stream on its own connection. A lane carries messages only from the member that opened it. The
+ * peer sends back nothing but replies to pings, which are called receipts. The bulk lane carries appends and forwarded proposals, which can
+ * be large. The urgent lane carries heartbeats, votes, reads and all replies, so that they never queue behind large messages. Otherwise a
+ * delayed heartbeat could cause an election. Unary RPCs share the urgent lane's connection. Snapshots are rate-limited and use a dedicated
+ * connection, one at a time per peer.
  *
  * The transport never retransmits. A lane drops messages while it has no stream or its queue is full, and messages in flight are lost when
  * a stream breaks. Raft recovers from the loss, and stale messages are useless. The listener gets three notifications:
  * - `unreachable`: messages to the peer were dropped. This is reported at most about once per heartbeat.
- * - `unsent`: these forwarded proposals were definitely not sent, so they cannot have been appended. Proposals that were in flight are not
- *   included, because their outcome is unknown.
- * - `refused`: the peer's host is up but its process is not, so there is no need to wait for an election timeout.
+ * - `unsent`: lists forwarded proposals that were definitely not sent, and so cannot have been appended. Proposals that were in flight are
+ *   not included, because their outcome is unknown.
+ * - `refused`: the peer's host is up but its process is not. If that peer is the leader, an election can start without waiting for a
+ *   timeout.
  *
  * A broken lane redials immediately, then with exponential backoff. An incoming call from the peer ends the backoff early. A link counts as
  * connected while both lanes have a stream and traffic arrives in both directions.
  *
- * A caller must have the same cluster id and the same data origin (see raft-log/origin.ts), and must not have been removed. The caller does
- * not have to be a known member, because this member may not have applied the change that added the caller yet. For the same reason, each
- * caller sends its own peer URLs.
+ * A caller must have the same cluster id and the same data origin (see raft-log/origin.ts), and must not have been removed. An unknown
+ * caller is accepted, because it may be a new member whose addition this member has not applied yet. Each caller sends its own peer URLs,
+ * so that this member can connect back to an unknown caller.
  */
 import { createServer, type Server, type Socket } from "node:net";
 import type { Answer, Question } from "../../../proto/gen/internal/peer.js";
@@ -115,7 +116,7 @@ class PeerTransport implements PeerNetwork {
     const unsent: Message[] = [];
     for (const message of messages) {
       const { memberId } = this.options;
-      invariant(message.from === memberId, "attempted to send a message on behalf of another member", {
+      invariant(message.from === memberId, "an outgoing Raft message must have this member as its sender", {
         from: message.from,
         memberId,
       });
@@ -136,7 +137,7 @@ class PeerTransport implements PeerNetwork {
 
   async sendSnapshot(to: MemberId, snapshot: OutgoingSnapshot): Promise<void> {
     const link = this.links.get(to);
-    if (link === undefined) throw new SnapshotSendError("no link to this peer");
+    if (link === undefined) throw new SnapshotSendError("not connected to this peer");
     await link.sendSnapshot(snapshot);
   }
 
@@ -198,7 +199,7 @@ class PeerTransport implements PeerNetwork {
 
   /**
    * Reports unsent proposals to the listener. Other messages are not reported, because Raft recovers from their loss. The listener is
-   * called in a microtask, because the listener itself may be sending right now.
+   * called in a microtask to avoid reentrancy, because the listener may be in the middle of sending.
    */
   private reportUnsent(messages: readonly Message[]): void {
     const proposals = messages.filter((message) => message.kind === "proposeForward");
@@ -256,7 +257,10 @@ export class AddressBook {
     return true;
   }
 
-  /** Forgets a caller's advertised URLs after its last stream has ended. Returns true if that leaves the caller without an address. */
+  /**
+   * Forgets a caller's advertised URLs after its last stream has ended. Returns true if the caller is thereby removed from the address
+   * book.
+   */
   removeCaller(id: MemberId): boolean {
     return this.callers.delete(id) && !this.isMember(id);
   }
@@ -275,7 +279,8 @@ export class AddressBook {
 }
 
 /**
- * Maximum connections per peer port. That is enough for the lanes and snapshots of any cluster, and leaves file descriptors for clients.
+ * Maximum connections per peer port. The limit is enough for any cluster, and keeps peers from using up the file descriptors that clients
+ * need.
  */
 const connectionsMax = 256;
 
@@ -361,7 +366,7 @@ class Port {
   }
 }
 
-/** Returns the handler for new connections. On a TLS URL, it passes on only the connections that `admission` accepts. */
+/** Returns the handler for new connections. For a TLS URL, the handler calls `onConnection` only if `admission` accepts the connection. */
 function createConnectionHandler(
   url: string,
   { admission, complaints, onConnection }: PortOptions,

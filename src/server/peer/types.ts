@@ -1,4 +1,4 @@
-/** Options and interfaces of the peer transport. The part of the interface that the replica uses is `Peers` in replica/types.ts. */
+/** Options and interfaces of the peer transport. The replica uses the transport through the `Peers` interface in replica/types.ts. */
 
 import type { Admit } from "../listen/multiplexed-port.js";
 import type { MemberId } from "../raft/types.js";
@@ -51,7 +51,7 @@ export interface PeerOptions {
   readonly isNonMember?: (id: MemberId) => boolean;
   /** Receives incoming peer traffic. It can also be set later with `PeerNetwork.attach`. */
   readonly listener?: PeerListener;
-  /** If undefined, no TLS URL is served, and peer certificates are verified against Node's built-in root CAs. */
+  /** If undefined, this member cannot listen on TLS URLs, and it verifies peer certificates against Node's built-in root CAs. */
   readonly tls?: PeerTls;
   /** Enforces the connection limit. By default, all connections are accepted. */
   readonly admit?: Admit;

@@ -1,9 +1,9 @@
 /**
- * The Raft log store, raft.db. It holds the log entries, the hard state, and the state file pointer, which is the name of the current state
- * file. raft.db is the source of truth. It is separate from the state file so that SQLite checkpoints of a large state do not block writes
- * to the log.
+ * The Raft log store, raft.db. It holds the log entries, the hard state, and the name of the current state file. raft.db is the source of
+ * truth. It is separate from the state file so that SQLite checkpoints of a large state do not block writes to the log.
  *
- * A small extra file, the sentinel, records how far the log is durable, so that a lost log tail can be detected (see sentinel.ts).
+ * The sentinel is a small extra file that records the last durable log position. It reveals whether entries were lost from the end of the
+ * log (see sentinel.ts).
  */
 import { join } from "node:path";
 import { invariant } from "../../base/invariant.js";
@@ -71,8 +71,8 @@ export function openLogStore(
 }
 
 /**
- * Opens raft.db and thereby locks the directory. Use this function for work that must precede {@link openLogStore}, then pass the database
- * to `openLogStore`, which takes ownership of it.
+ * Opens raft.db and thereby locks the directory. Use this function to work on the database before calling {@link openLogStore}. Then pass
+ * the database to `openLogStore`, which takes ownership of it.
  */
 export function openLogDatabase({ dir, defersSync, unsafeNoFsync }: LogStoreOptions): Database {
   createDirectory(dir);
@@ -95,7 +95,7 @@ export function openLogDatabase({ dir, defersSync, unsafeNoFsync }: LogStoreOpti
 }
 
 export function directoryInUse(dir: string, cause?: unknown): StorageRefused {
-  const holder = "a member, or an offline command such as litectl utl; stop it or wait until it has finished";
+  const holder = "stop the running member, or wait for the offline command (such as litectl utl) to finish";
   return new StorageRefused("inUse", `data directory ${dir} is in use by another litecd process: ${holder}`, { cause });
 }
 
@@ -115,10 +115,7 @@ class SqliteLogStore implements PipelinedLogStore {
   #ballot: Ballot;
   /** The durable values of `#last` and `#ballot`, as recorded in the sentinel. */
   #durable: DurablePoint;
-  /**
-   * The point that will be durable once the fsync in flight completes. Undefined if no fsync is in flight, or if a later point is already
-   * durable.
-   */
+  /** The values that `#durable` will have once the running fsync completes. Undefined if a synchronous fsync has made them obsolete. */
   #syncing: DurablePoint | undefined;
   /** The last index that {@link check} has verified. */
   #checkedTo = 0;
@@ -127,7 +124,7 @@ class SqliteLogStore implements PipelinedLogStore {
     this.#database = database;
     this.#statements = prepare(database);
     this.#bootstrap(options);
-    // Checkpoint the WAL left by the previous run before trusting any of its contents.
+    // Checkpoint the SQLite WAL left by the previous run, so that everything loaded below is durable.
     database.checkpoint("TRUNCATE");
     this.#initial = this.#load();
     const { firstIndex, previousTerm, membership, stateFile } = this.#initial;
@@ -232,16 +229,16 @@ class SqliteLogStore implements PipelinedLogStore {
   }
 
   /**
-   * Installs a snapshot: atomically clears the log, restarts the log after the snapshot and switches the state file pointer. The sentinel
-   * is first moved back to the entry just before the start of the old log. That position is valid for the old log and, because the snapshot
-   * covers it, for the new log too.
+   * Installs a snapshot. One transaction clears the log, sets the first index to follow the snapshot, and switches to the snapshot's state
+   * file. Before that, the sentinel is moved back to the entry just before the start of the old log. That position is valid for both the
+   * old and the new log, so a crash in between is safe.
    */
   #install({ hardState: hard, ...others }: LogBatch, { index, term, membership, file }: SnapshotMeta): void {
     const { firstIndex, previousTerm } = this.#base;
     const isOnlyChange =
       others.entries.length === 0 && others.truncateFrom === undefined && others.compact === undefined;
-    invariant(isOnlyChange, "a snapshot install was batched with other log changes", { index });
-    invariant(index >= firstIndex, "a snapshot is older than the start of the log", { index, firstIndex });
+    invariant(isOnlyChange, "a snapshot install must not be batched with other log changes", { index });
+    invariant(index >= firstIndex, "a snapshot must not be older than the start of the log", { index, firstIndex });
     assertStateFileFollows(file, this.#base.stateFile);
     const base: LogBase = { firstIndex: index + 1, previousTerm: term, membership, stateFile: file };
     this.#sentinel.lower({ index: firstIndex - 1, term: previousTerm }, this.#durable.ballot);
@@ -257,7 +254,9 @@ class SqliteLogStore implements PipelinedLogStore {
   /** Returns the position of the last entry that remains after the log is truncated at `truncateFrom`. */
   #appendPoint({ truncateFrom }: LogBatch): LogPosition {
     if (truncateFrom === undefined) return this.#last;
-    invariant(truncateFrom >= this.#base.firstIndex, "truncation reaches into the compacted log", { truncateFrom });
+    invariant(truncateFrom >= this.#base.firstIndex, "log truncation must not start at a compacted index", {
+      truncateFrom,
+    });
     return truncateFrom > this.#last.index ? this.#last : this.#position(truncateFrom - 1);
   }
 
@@ -279,7 +278,10 @@ class SqliteLogStore implements PipelinedLogStore {
 
   #compact({ to, membership }: LogCompaction): void {
     if (to < this.#base.firstIndex) return;
-    invariant(to <= this.#last.index, "compaction index is beyond the last log index", { to, last: this.#last });
+    invariant(to <= this.#last.index, "the compaction index must not exceed the last log index", {
+      to,
+      last: this.#last,
+    });
     const { index, term } = this.#position(to);
     this.#base = { ...this.#base, firstIndex: index + 1, previousTerm: term, membership };
     this.#statements.dropUpTo.run(to);
@@ -290,7 +292,7 @@ class SqliteLogStore implements PipelinedLogStore {
   #position(index: number): LogPosition {
     if (index === this.#base.firstIndex - 1) return { index, term: this.#base.previousTerm };
     const row = this.#database.read(() => this.#statements.entry.get(index));
-    invariant(row !== undefined, "the log has no entry at this index", { index, last: this.#last });
+    invariant(row !== undefined, "the log must have an entry at the requested index", { index, last: this.#last });
     this.#assertSound(row);
     return { index, term: row.term };
   }
@@ -302,8 +304,8 @@ class SqliteLogStore implements PipelinedLogStore {
       throw new StorageRefused("notInitialized", `data directory ${dir} contains no member data`);
     const { kind, identity, membership, initialMembers = [], createdSeconds = 0 } = bootstrap;
     const { clusterId, memberId } = identity;
-    // The log of an initial member starts after entry 1 of term 1, which represents the bootstrap. The log of a joining member starts after
-    // index 0.
+    // For an initial member, index 1 (term 1) represents the bootstrap, so the log starts at index 2. The log of a joining member starts at
+    // index 1.
     const bootstrapIndex = kind === "initial" ? 1 : 0;
     const base: LogBase = {
       firstIndex: bootstrapIndex + 1,
@@ -350,7 +352,7 @@ class SqliteLogStore implements PipelinedLogStore {
 
   #countBoot(): void {
     const identity = this.#statements.identity.get();
-    invariant(identity !== undefined, "the member's identity is missing at startup");
+    invariant(identity !== undefined, "raft.db must contain the member's identity at startup");
     const boot = identity.boot + 1;
     this.#statements.countBoot.run(boot, identityChecksum({ ...identity, boot }));
   }
@@ -378,7 +380,7 @@ class SqliteLogStore implements PipelinedLogStore {
     const path = this.#database.path;
     if (index !== last.index + 1 || term < last.term) {
       const numbers = `entry ${index} of term ${term} follows entry ${last.index} of term ${last.term}`;
-      throw new StorageFailure("corrupt", `${path}: ${numbers}; replace this member`);
+      throw new StorageFailure("corrupt", `${path}: the log is out of sequence (${numbers}); replace this member`);
     }
     const kind = kinds[kindCode];
     if (kind === undefined) {
@@ -389,8 +391,8 @@ class SqliteLogStore implements PipelinedLogStore {
   }
 
   /**
-   * Throws StorageFailure `lostTail` if raft.db lacks acknowledged entries or a vote. That happens if the file is corrupt or was replaced
-   * by an older copy. `sentinelRecord` is the record read from the sentinel.
+   * Throws StorageFailure `lostTail` if raft.db has lost acknowledged entries or a vote. That happens if the file is corrupt or was
+   * replaced by an older copy.
    */
   #assertComplete(sentinelRecord: SentinelRecord | undefined): void {
     const { commit, term, vote } = this.#initial.hardState;
@@ -408,7 +410,7 @@ class SqliteLogStore implements PipelinedLogStore {
     if (sentinelRecord === undefined || sentinelRecord.index < this.#base.firstIndex - 1) return;
     if (sentinelRecord.index <= this.#last.index && this.#position(sentinelRecord.index).term === sentinelRecord.term)
       return;
-    const written = `entry ${sentinelRecord.index} of term ${sentinelRecord.term} was written`;
+    const written = `entry ${sentinelRecord.index} of term ${sentinelRecord.term} was written earlier and has been lost`;
     throw new StorageFailure("lostTail", `${end}, but ${written}; replace this member`);
   }
 }

@@ -1,11 +1,11 @@
 /**
  * The origin of a member's data, stored in origin.json. An origin is a string that identifies how the cluster's data began: empty, from a
  * particular snapshot, or with `--force-new-cluster`. Cluster and member ids depend only on the peer URLs and the cluster token. Members
- * with matching ids can therefore have started from different data, which Raft cannot detect. To detect it, members compare origins when
+ * with matching ids may therefore have started from different data. Raft cannot detect such a mismatch, so members compare origins when
  * they connect.
  *
- * The origin is stored in a separate file so that older versions of litecd can run on the same directory. It is not stored in the state
- * file, because a restore by an older version would carry the old origin over to the new cluster.
+ * The origin has its own file so that older versions of litecd can run on the same directory. If the origin were in the state file,
+ * snapshots would contain it. A restore by an older version would then give the new cluster the old cluster's origin.
  */
 import { existsSync, readFileSync, renameSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
@@ -19,7 +19,9 @@ const originPattern = /^[\w.-]{1,128}$/;
 const forcedPrefix = "forced-";
 
 export interface OriginRecord {
-  /** Undefined for an initial member of a cluster that started empty, and for data written by a version that had no origin.json. */
+  /**
+   * Undefined for an initial member of a cluster that started empty. Also undefined if the data was written by an older version of litecd.
+   */
   readonly origin?: string | undefined;
   /** Whether the last start used `--force-new-cluster`. */
   readonly forceFlagUsed?: boolean | undefined;

@@ -1,7 +1,7 @@
 /**
  * The sentinel: a small file that records the last durable log position and this member's latest vote. SQLite treats a corrupt WAL as a
- * torn write and silently drops the end of the WAL. The sentinel makes that loss detectable: it is written after each append and is never
- * ahead of the log, so a log that ends before the sentinel's position has lost entries.
+ * torn write and silently drops the end of the WAL. The sentinel makes that loss detectable. It is written after each append and is never
+ * ahead of the log. If the log ends before the sentinel's position, entries have been lost.
  */
 import { closeSync, constants, fstatSync, openSync, readSync, writeSync } from "node:fs";
 import { syncDescriptor } from "../../base/disk-sync.js";
@@ -66,9 +66,9 @@ export class Sentinel {
     return { index, term, ballot: hasBallot ? this.#readBallot() : undefined };
   }
 
-  /** Records the log position and the ballot. Does not fsync, because finding an older record after a power failure is harmless. */
+  /** Records the log position and the ballot. Does not fsync: a power failure may leave an older record, which is harmless. */
   write({ index, term }: LogPosition, ballot: Ballot): void {
-    invariant(index < positionMax && term < positionMax, "the log index or term is too large for the sentinel file", {
+    invariant(index < positionMax && term < positionMax, "the log index and term must fit in the sentinel file", {
       index,
       term,
     });

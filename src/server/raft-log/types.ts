@@ -26,9 +26,9 @@ export interface InitialState {
 }
 
 /**
- * The first data that a new member writes. The log of an initial member starts after entry 1 of term 1, which represents the bootstrap.
- * `membership` and the members in the state file act as the snapshot at index 1. A joining member starts with no entries and no membership,
- * so the leader has to send it a snapshot first.
+ * The first data that a new member writes. For an initial member, index 1 (term 1) represents the bootstrap, so the log starts at index 2.
+ * The bootstrap acts as a snapshot that contains only the initial members. A joining member starts with no entries and no membership, so
+ * the leader has to send it a snapshot first.
  */
 export interface Bootstrap {
   readonly kind: "initial" | "join";
@@ -36,8 +36,8 @@ export interface Bootstrap {
   /** The initial members. Empty for a joining member. */
   readonly membership: Membership;
   /**
-   * The initial members with their URLs. If the state file is lost soon after bootstrap, this list allows rebuilding it even if the flags
-   * have changed.
+   * The initial members with their URLs. If the state file is lost soon after bootstrap, it is rebuilt from this list, because the
+   * command-line flags may have changed.
    */
   readonly initialMembers?: readonly StoredMember[];
   /** Creation time in Unix seconds, for information only. Default: 0. */
@@ -51,7 +51,8 @@ export interface LogBatch {
   readonly entries: readonly Entry[];
   readonly compact: LogCompaction | undefined;
   /**
-   * A snapshot to install. Installing clears the log, restarts the log after the snapshot, and makes `install.file` the current state file.
+   * A snapshot to install. Installing clears the log, sets the first index to follow the snapshot, and makes `install.file` the current
+   * state file.
    */
   readonly install: SnapshotMeta | undefined;
 }
@@ -87,7 +88,7 @@ export interface PipelinedLogStore extends LogStore {
   syncAsync(done: (failure?: unknown) => void): void;
 }
 
-/** A cluster member as stored in the log and the state. */
+/** A cluster member as stored in raft.db and in the state file. */
 export interface StoredMember {
   readonly id: bigint;
   readonly name: string;

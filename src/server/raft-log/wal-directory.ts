@@ -1,6 +1,6 @@
 /**
- * Support for `--wal-dir`, which stores the Raft log outside the data directory, possibly on its own disk. The default path of the log
- * becomes a symlink. Offline commands, and later starts without the flag, find the log through that symlink.
+ * Support for `--wal-dir`, which stores the Raft log outside the data directory, possibly on its own disk. A symlink to the log is created
+ * at the log's default path. Offline commands follow that symlink, and so does a member that is later started without the flag.
  */
 import { existsSync, readlinkSync, symlinkSync, unlinkSync } from "node:fs";
 import { dirname, join, resolve } from "node:path";
@@ -18,8 +18,8 @@ export interface LogLocation {
 }
 
 /**
- * Creates the symlink, or verifies that the existing symlink points to the log. Throws StorageRefused (`misplacedLog`), with instructions
- * for the operator, if the log would have to be moved or belongs to another member.
+ * Creates the symlink, or verifies that the existing symlink points to the log. Throws StorageRefused (`misplacedLog`) if the log is
+ * missing, is in another directory, or belongs to another member. The error includes instructions for the operator.
  */
 export function prepareWalDirectory({ dir, walDir, hasData }: LogLocation): void {
   const defaultPath = join(dir, logFile);
@@ -31,7 +31,7 @@ export function prepareWalDirectory({ dir, walDir, hasData }: LogLocation): void
   if (linked !== undefined && linked !== wanted && existsSync(linked))
     throw misplaced(dirname(linked), dirname(wanted));
   if (hasData && !existsSync(wanted)) {
-    throw refused(`this member's log was not found at ${wanted}; is its disk mounted?`);
+    throw refused(`this member's Raft log was not found at ${wanted}; check that its disk is mounted`);
   }
   if (!hasData && linked !== wanted && existsSync(wanted)) {
     throw refused(
@@ -45,8 +45,8 @@ export function prepareWalDirectory({ dir, walDir, hasData }: LogLocation): void
 }
 
 /**
- * Removes the dangling symlink or empty log at the default path. An empty log may be the lock file of a restore that has just started. The
- * log is therefore opened first, which throws `inUse` if another process holds the lock.
+ * Removes the dangling symlink or empty log at the default path. An empty log may belong to a restore that has just started and uses the
+ * log as its lock. To detect that case, the log is opened first, which throws `inUse` if the log is locked.
  */
 function removeUnusedLog(dir: string, linked: string | undefined): void {
   if (linked === undefined) openLogDatabase({ dir }).close();
@@ -67,8 +67,8 @@ function readLinkTarget(defaultPath: string): string | undefined {
 }
 
 function misplaced(actualDir: string, wanted: string): StorageRefused {
-  const advice = `to move it, move ${logFile} and ${logFile}-wal there while the member is stopped`;
-  return refused(`this member's log is in ${actualDir}, not in --wal-dir ${wanted}: ${advice}`);
+  const advice = `stop the member, then move ${logFile} and ${logFile}-wal to the --wal-dir directory`;
+  return refused(`this member's Raft log is in ${actualDir}, not in --wal-dir ${wanted}: ${advice}`);
 }
 
 function refused(message: string): StorageRefused {

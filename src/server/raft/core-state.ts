@@ -23,7 +23,10 @@ interface Transfer {
   due: boolean;
 }
 
-/** The removal of a member that is committed, but whose commit a majority of the remaining voters has not persisted yet. */
+/**
+ * A committed removal of a member. The removal is pending until a majority of the remaining voters has persisted a commit index that covers
+ * it.
+ */
 export interface PendingRemoval {
   /** Index of the latest removal. */
   readonly index: number;
@@ -63,7 +66,7 @@ export class RaftState {
   readonly peers = new Map<MemberId, Progress>();
   /** Leader only: removed peers, which are notified once a majority has persisted their removal. */
   readonly removedPeers = new Map<MemberId, Progress>();
-  /** Leader only: the latest forwarded proposal of each member, for deduplication. */
+  /** Leader only: the latest proposal that each member has forwarded, used for deduplication. */
   readonly forwarded = new Map<MemberId, { readonly boot: number; readonly sequence: number }>();
   /** Leader only: index of the no-op entry of the current term. */
   noopIndex = 0;
@@ -82,12 +85,13 @@ export class RaftState {
   /** Follower only: number of proposals forwarded since startup. */
   forwardCount = 0;
 
-  /** Bytes of entries that may still be written while the disk is low on space. Undefined if the disk has enough space. */
+  /** While the disk is low on space: the number of bytes that may still be written to the log. Undefined if the disk has enough space. */
   reserveBytes: number | undefined;
-  /** While the disk has enough space: the bytes of entries that may still be written until the free space is measured again. */
+  /** While the disk has enough space: the number of bytes that may be written to the log before the free space is measured again. */
   allowanceBytes = Number.POSITIVE_INFINITY;
   /**
-   * Whether the quorum needs this member to keep replicating even if its disk is low on space. Undefined until a leader has reported it.
+   * Whether the quorum needs this member to keep replicating even if its disk is low on space. Undefined until a leader's heartbeat
+   * provides the value.
    */
   needed: boolean | undefined;
   /** The tick count at this member's last local proposal. */
@@ -111,7 +115,7 @@ export class RaftState {
     this.electionTimeout = this.randomElectionTimeout();
   }
 
-  /** The committed configuration. Both elections and commits use only this configuration. */
+  /** The committed configuration. Quorums for elections and for commits are computed from this configuration only. */
   get membership(): Membership {
     return this.#membership;
   }
@@ -143,7 +147,7 @@ export class RaftState {
     return this.transfer !== undefined || (this.role === "leader" && !this.#isVoter);
   }
 
-  /** Whether a membership change has taken effect but its commit is not durable yet. */
+  /** Whether a membership change has taken effect, but the commit index that covers the change is not durable yet. */
   get changeUnsaved(): boolean {
     return this.changeIndex > this.durableCommit;
   }
@@ -184,8 +188,8 @@ export class RaftState {
 }
 
 /**
- * Buffers the core's output during one iteration of the Raft driver's loop: messages, promises, confirmed reads and rejections. A promise
- * is a message that may be sent only after a disk write; it is not a JavaScript Promise.
+ * Buffers the core's output during one iteration of the Raft driver's loop: messages, confirmed reads and rejections. In this class, a
+ * "promise" is a message that may be sent only after a disk write, not a JavaScript Promise.
  */
 class Outbox {
   #send: Message[] = [];
@@ -224,7 +228,7 @@ class Outbox {
     this.#needSnapshot.push(peer);
   }
 
-  /** Ties the promises queued so far to the snapshot install. Later promises wait for a later write. */
+  /** Marks all promises queued so far as waiting for the snapshot install. Promises queued afterwards wait for a later write. */
   closeInstall(): void {
     this.#installPromiseCount = this.#promises.length;
   }

@@ -16,16 +16,16 @@
  * Differences from the Raft paper, the Raft thesis (Ongaro, 2014) and etcd:
  * - Vote requests, like votes, are sent only after the hard state and log are durable. Otherwise a candidate could crash, campaign again in
  *   the same term with a shorter log, and win with delayed votes.
- * - A membership change takes effect when it is committed, not when it is appended (thesis) or applied (etcd). Nothing therefore has to be
- *   rolled back when an entry is overwritten. This is safe because entries are always persisted together with the current commit index. A
- *   leader appends change k+1 only after change k is committed. A member whose log contains change k+1 therefore counts votes with
+ * - A membership change takes effect when it is committed, not when it is appended (thesis) or applied (etcd). Overwriting an entry
+ *   therefore never requires a rollback. Safety rests on two rules: a leader appends change k+1 only after change k is committed, and
+ *   entries are always persisted together with the current commit index. A member whose log contains change k+1 therefore uses
  *   configuration k or later, even after a crash. Consecutive configurations differ by at most one voter, so their majorities overlap. A
- *   member that is further behind has a log that is too old to win an election.
+ *   member with an older configuration cannot win an election, because its log is too old.
  * - A removed member may stop only once a majority of the remaining voters has persisted a commit index that covers the removal. Until
  *   then, the removed member's vote may be needed.
  * - A rejected proposal was definitely not appended, so the driver may retry it.
  * - If the driver reports that the leader's process is down, a follower does not wait for its election timeout.
- * - A member whose disk is nearly full accepts no entries while the other members form a quorum without it (raft/disk-space.ts).
+ * - A member whose disk is nearly full stops accepting entries if the other members can form a quorum without it (raft/disk-space.ts).
  */
 import { InvariantError } from "../../base/invariant.js";
 import { RaftState } from "./core-state.js";
@@ -88,7 +88,7 @@ export class RaftCore {
   #savedTerm: number;
   #savedVote: MemberId | undefined;
   #savedCommit: number;
-  /** The commit index that each in-flight write persists, oldest first. */
+  /** For each write in flight, oldest first: the commit index that the write persists. */
   readonly #commitsInflight: number[] = [];
   /**
    * Messages that this member sends to itself (its own vote). They are keyed by the id of the append that must be durable before delivery.
@@ -172,9 +172,7 @@ export class RaftCore {
   termAt(index: number): number | undefined {
     return this.#state.log.term(index);
   }
-  /**
-   * Returns the entries in `range` that fit in `bytesMax`, and always at least one entry. Requires firstIndex <= from and to <= lastIndex.
-   */
+  /** Returns as many entries of `range` as fit in `bytesMax`, but at least one. The range must lie between `firstIndex` and `lastIndex`. */
   entries(range: IndexRange, bytesMax = Number.POSITIVE_INFINITY): readonly Entry[] {
     return this.#state.log.slice(range, bytesMax);
   }
@@ -191,8 +189,8 @@ export class RaftCore {
     return isChangePending(this.#state);
   }
   /**
-   * Whether this member was removed and may stop, because the other members no longer need it. Having applied the removal is not
-   * sufficient: a removed leader must first make sure that the remaining voters have persisted the commit of the removal.
+   * Whether this member was removed and may stop, because the other members no longer need it. Applying the removal is not enough. A
+   * removed leader must first make sure that a majority of the remaining voters has persisted a commit index that covers the removal.
    */
   get removed(): boolean {
     return this.#state.removed;
@@ -205,7 +203,10 @@ export class RaftCore {
   get transferTarget(): MemberId | undefined {
     return this.#state.transfer?.to;
   }
-  /** Leader only: the best transfer target, which is the active voter with the longest log. Prefers voters with disk space. */
+  /**
+   * Leader only: the best target for a leadership transfer, which is the active voter with the longest log. Voters with enough disk space
+   * are preferred.
+   */
   get transferCandidate(): MemberId | undefined {
     const state = this.#state;
     if (state.role !== "leader") return undefined;
@@ -219,7 +220,7 @@ export class RaftCore {
     if (state.reserveBytes === undefined || this.quorumSpace !== "enough") return undefined;
     return mostCaughtUp(state, votersWithSpace(state));
   }
-  /** Whether a quorum has disk space. Always "unknown" on a member that is not the leader. */
+  /** Whether a majority of the voters has enough disk space. Always "unknown" on a member that is not the leader. */
   get quorumSpace(): QuorumSpace {
     return this.role === "leader" ? quorumSpace(this.#state) : "unknown";
   }
@@ -310,8 +311,7 @@ export class RaftCore {
 
   /**
    * For a cluster with a single voter: returns the entries after `index` that will be committed as soon as the writes in flight are
-   * durable. The driver can apply these entries right after the writes, so that the results are ready when the core emits the `apply`
-   * effect.
+   * durable. The driver can apply these entries right after those writes, without waiting for the core's `apply` effect.
    */
   committedOnceDurable(index: number): readonly Entry[] {
     const { role, isAlone, log, config } = this.#state;
@@ -322,13 +322,13 @@ export class RaftCore {
   #takeAppend(): Append | undefined {
     const { log, outbox } = this.#state;
     const voteChanged = this.#savedTerm !== this.term || this.#savedVote !== this.#state.vote;
-    // A new commit index alone needs no write, because the stored commit index is only a lower bound. The exception is a commit index that
-    // activated a new configuration, because that configuration must survive a restart.
+    // A new commit index alone needs no write, because the stored commit index is only a lower bound. However, if a membership change was
+    // committed, the commit index is written so that the new configuration survives a restart.
     const hardStateChanged = voteChanged || this.#state.changeIndex > this.#savedCommit;
     const dirty = hardStateChanged || log.dirty;
     if (!dirty && !outbox.hasPromises) return undefined;
     if (!dirty && log.writesInflight === 0) {
-      // The queued messages were waiting for the disk, but everything that they depend on is already durable.
+      // Everything that the queued messages depend on is already durable, so send them without a write.
       for (const message of outbox.takePromises()) outbox.send(message);
       return undefined;
     }
@@ -379,7 +379,9 @@ export class RaftCore {
     return this.#reported;
   }
 
-  /** Adds the event trace to the details of an InvariantError. The message stays short, because it is the last line that is logged. */
+  /**
+   * Adds the event trace to the details of an InvariantError. The trace is kept out of the message, so that the final log line stays short.
+   */
   #withTrace(error: unknown): unknown {
     if (error instanceof InvariantError) {
       Object.assign(error.details, { events: this.#trace.lines(), prng: this.#state.prng.state });

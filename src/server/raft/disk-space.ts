@@ -3,8 +3,8 @@
  * a lossy link, and a rejected proposal was never appended.
  *
  * Followers report low disk space in their heartbeat replies. The leader's heartbeats report whether a quorum has enough space. If a quorum
- * has space, members that are low on space pause replication. Otherwise those members keep writing into their reserve, which is the little
- * space that they have left, and the leader rejects commands that grow the state.
+ * has space, members that are low on space pause replication. Otherwise those members keep writing into their remaining space, called the
+ * reserve. The leader then rejects commands that would grow the state.
  *
  * A burst of writes can fill a small disk between two measurements of the free space. Each measurement therefore sets an allowance: the
  * number of bytes that may be written until the next measurement.
@@ -17,8 +17,8 @@ import type { Entry, MemberId, QuorumSpace, RaftEvent, RejectReason } from "./ty
 
 export function onDiskSpace(state: RaftState, event: Extract<RaftEvent, { kind: "diskSpace" }>): void {
   const { log } = state;
-  // Subtract the entries that still have to be written or applied, because the measurement does not include them. Entries that are durable
-  // but uncommitted are not subtracted, because committing them may require appending further entries.
+  // Subtract the entries that still have to be written or applied, because the measurement does not include them. Do not subtract durable
+  // but uncommitted entries. Committing them may require further appends, which an exhausted allowance would block.
   const pendingBytes = log.bytesBetween(log.applied, log.commit) + log.bytesBetween(log.stable, log.lastIndex);
   state.reserveBytes = event.reserveBytes;
   state.allowanceBytes = (event.allowanceBytes ?? Number.POSITIVE_INFINITY) - pendingBytes;
@@ -32,7 +32,7 @@ export function quorumSpace(state: RaftState): QuorumSpace {
   const { enough, unknown, low, snapshot } = counts;
   if (enough >= needed) return "enough";
   if (enough + unknown >= needed || low === 0) return "unknown";
-  // If no quorum responds at all, the leader is about to step down, and disk space is not the cause.
+  // Report "short" only if a majority responds. Otherwise the leader is about to step down, and disk space is not the cause.
   return enough + unknown + low + snapshot >= needed ? "short" : "unknown";
 }
 
@@ -58,8 +58,8 @@ export function votersWithSpace(state: RaftState): readonly MemberId[] {
 }
 
 /**
- * Leader only: returns the reason to reject this command for lack of space, if any. If the leader is low on space but a quorum may have
- * enough, the leader is about to transfer leadership. The reason is then "transferring", which makes the command wait for the next leader.
+ * Leader only: returns the reason to reject this command for lack of space, if any. A leader that is low on space transfers leadership if a
+ * quorum has enough space. While that is possible, the reason is "transferring", which makes the command wait for the next leader.
  */
 export function spaceRefusal(state: RaftState, data: Uint8Array): RejectReason | undefined {
   const isShort = quorumSpace(state) === "short";
@@ -79,8 +79,8 @@ export function isPaused({ role, reserveBytes, needed }: RaftState): boolean {
 }
 
 /**
- * Follower only: whether to accept new entries. A member that the quorum does not need still accepts entries for one election timeout after
- * its last proposal, so that its clients get the results of their in-flight writes.
+ * Follower only: whether to accept new entries. A member that is low on space normally accepts entries only if the quorum needs it. It also
+ * accepts entries for one election timeout after its last proposal, so that its clients get the results of their in-flight writes.
  */
 export function acceptsEntries(state: RaftState): boolean {
   const { reserveBytes, needed, tickCount, proposedAtTick, config } = state;
@@ -96,8 +96,8 @@ export function spendSpace(state: RaftState, entries: readonly Entry[]): void {
 }
 
 /**
- * Follower only: records from a heartbeat whether the quorum needs this member. A leader that runs an older version omits `space`, and this
- * member then assumes that it is needed.
+ * Follower only: records whether the quorum needs this member, based on the `space` field of a heartbeat. A leader that runs an older
+ * version omits the field. This member then assumes that it is needed.
  */
 export function learnQuorumSpace(state: RaftState, space: QuorumSpace | undefined): void {
   if (space !== "unknown") state.needed = space !== "enough";

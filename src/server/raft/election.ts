@@ -36,8 +36,8 @@ export function canCampaign(state: RaftState): boolean {
 }
 
 /**
- * Forgets a leader whose process is down, so that this member grants pre-votes immediately. This is safe because PreVote still needs a
- * majority and reads do not rely on a leader lease.
+ * Forgets a leader whose process is down, so that this member grants pre-votes immediately. This is safe because a candidate still needs a
+ * majority of pre-votes, and because reads do not rely on a leader lease.
  */
 export function forgetLeader(state: RaftState): void {
   if (state.role === "follower" && state.leader !== undefined) becomeFollower(state, state.term, undefined);
@@ -96,9 +96,10 @@ function committed(state: RaftState): CommittedEntry {
 }
 
 /**
- * Advances the commit index to the committed entry named in a vote request or reply. This prevents a deadlock. The member with the longest
- * log may believe that it is not a voter. That member then never campaigns, and its longer log prevents the others from winning. With the
- * newer commit index, the remaining members learn that they do not need a removed member's vote, and a learner learns that it was promoted.
+ * Advances the commit index to the committed entry named in a vote request or reply. This prevents a deadlock in which the member with the
+ * longest log does not consider itself a voter. That member never campaigns, and it refuses to vote for shorter logs. The newer commit
+ * index activates the membership change that resolves the deadlock: either a learner becomes a voter, or a removed member's vote is no
+ * longer needed.
  */
 function learnCommit(state: RaftState, { committed: known }: VoteRequest | VoteReply): void {
   if (known === undefined || state.role === "leader" || state.log.term(known.index) !== known.term) return;
@@ -141,9 +142,9 @@ function requestPreVotes(state: RaftState): void {
 }
 
 /**
- * Becomes a candidate and requests votes. The requests, like our own vote, wait until the hard state and log are durable. Otherwise a
- * candidate could lose its term or its last entries in a crash and campaign again in the same term. A delayed vote for its earlier, longer
- * log could then elect it with the shorter log.
+ * Becomes a candidate and requests votes. The requests and this member's own vote are held back until the hard state and log are durable.
+ * Otherwise a candidate could lose its term or its last entries in a crash and campaign again in the same term. It could then win with
+ * delayed votes that were granted for its earlier, longer log.
  */
 function requestVotes(state: RaftState, { forced }: { readonly forced: boolean }): void {
   becomeCandidate(state);

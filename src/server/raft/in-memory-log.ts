@@ -2,8 +2,8 @@
  * The in-memory tail of the Raft log, with its stable (locally durable), commit and applied indexes. This class does no I/O: the Raft
  * driver writes the entries to disk and applies them.
  *
- * Invariants: firstIndex - 1 <= applied <= min(commit, stable), commit <= lastIndex, stable <= lastIndex. The exception is a snapshot
- * install, during which applied still refers to the old state and is below firstIndex - 1.
+ * Invariants: firstIndex - 1 <= applied <= min(commit, stable), commit <= lastIndex, stable <= lastIndex. During a snapshot install,
+ * `applied` still refers to the old state and is below firstIndex - 1.
  */
 import { InvariantError, invariant } from "../../base/invariant.js";
 import type { Apply, Entry, RaftLimits, RestoredState, SnapshotMeta } from "./types.js";
@@ -57,7 +57,7 @@ export class RaftLog {
   /** A snapshot not yet handed to the driver for writing. */
   #install: SnapshotMeta | undefined;
   #installsInflight = 0;
-  /** Whether the entries that are being applied go to a state that a snapshot has since replaced. */
+  /** Whether a snapshot replaced the state while entries were being applied. The result of that apply is then ignored. */
   #overtaken = false;
 
   constructor(restored: RestoredState) {
@@ -70,9 +70,17 @@ export class RaftLog {
     // The stored commit index is a lower bound: the state file may have applied later entries.
     this.#commit = Math.max(restored.hardState.commit, restored.applied, restored.firstIndex - 1);
     this.#applied = restored.applied;
-    this.#must(this.#applied >= this.#firstIndex - 1, "the log is compacted beyond the applied index", this.#applied);
-    this.#must(this.#applied <= this.lastIndex, "the applied index is beyond the last log index", this.#applied);
-    this.#must(this.#commit <= this.lastIndex, "the stored commit index is beyond the last log index", this.#commit);
+    this.#must(
+      this.#applied >= this.#firstIndex - 1,
+      "the log must not be compacted beyond the applied index",
+      this.#applied,
+    );
+    this.#must(this.#applied <= this.lastIndex, "the applied index must not exceed the last log index", this.#applied);
+    this.#must(
+      this.#commit <= this.lastIndex,
+      "the stored commit index must not exceed the last log index",
+      this.#commit,
+    );
   }
 
   get firstIndex(): number {
@@ -133,10 +141,10 @@ export class RaftLog {
     return this.#bytesAt(through) - this.#bytesAt(after);
   }
 
-  /** Returns the entries in `range` that fit in `bytesMax`, and always at least one entry. The range must be in the log. */
+  /** Returns as many entries of `range` as fit in `bytesMax`, but at least one. The range must be in the log. */
   slice(range: IndexRange, bytesMax: number): readonly Entry[] {
-    this.#must(range.from >= this.#firstIndex, "the requested entries are compacted", range.from);
-    this.#must(range.to <= this.lastIndex, "the requested entries are beyond the last log index", range.to);
+    this.#must(range.from >= this.#firstIndex, "the requested entries must not be compacted", range.from);
+    this.#must(range.to <= this.lastIndex, "the requested entries must not be beyond the last log index", range.to);
     const limit = this.#bytesAt(range.from - 1) + bytesMax;
     let to = range.to;
     if (this.#bytesAt(to) > limit) {
@@ -160,14 +168,14 @@ export class RaftLog {
   }
 
   append(entry: Entry): void {
-    this.#must(entry.index === this.lastIndex + 1, "the log has a gap", entry.index);
+    this.#must(entry.index === this.lastIndex + 1, "log indexes must be contiguous", entry.index);
     this.#must(entry.term >= this.lastTerm, "log terms must not decrease", entry.index);
     this.#bytesThrough.push(this.#bytesAt(this.lastIndex) + entry.data.length);
     this.#entries.push(entry);
     if (entry.kind === "change") this.#changes.push(entry.index);
   }
 
-  /** Returns the prefix of `entries` that this log already contains. Returns the same array if it contains all of them. */
+  /** Returns the prefix of `entries` that this log already contains. If the log contains all the entries, returns `entries` itself. */
   matchingPrefix(entries: readonly Entry[]): readonly Entry[] {
     const count = this.#heldCount(entries);
     return count === entries.length ? entries : entries.slice(0, count);
@@ -188,7 +196,7 @@ export class RaftLog {
   /** Raises the commit index. Returns true if it advanced. */
   commitTo(index: number): boolean {
     if (index <= this.#commit) return false;
-    this.#must(index <= this.lastIndex, "the commit index is beyond the last log index", index);
+    this.#must(index <= this.lastIndex, "the commit index must not exceed the last log index", index);
     this.#commit = index;
     return true;
   }
@@ -227,7 +235,7 @@ export class RaftLog {
   /** Marks write `id` as durable. Writes must complete in the order in which they began. */
   completeWrite(id: number): void {
     const write = this.#writes.shift();
-    invariant(write?.id === id, "a write became durable out of order", { id, expected: write?.id });
+    invariant(write?.id === id, "log writes must become durable in order", { id, expected: write?.id });
     if (write.upTo > this.#stable) this.#stable = write.upTo;
     if (write.install === undefined) return;
     this.#installsInflight -= 1;
@@ -246,7 +254,7 @@ export class RaftLog {
     return { first: from, last: this.#applying, entries };
   }
 
-  /** Returns the next entries after `index` whose write has begun, up to the limits for one apply. */
+  /** Returns the entries after `index` that have been handed to the driver for writing. Returns no more than fit in one apply batch. */
   beingWritten(index: number, limits: RaftLimits): readonly Entry[] {
     const to = Math.min(this.#unwritten - 1, index + limits.applyEntriesMax);
     return to <= index || this.installing ? noEntries : this.slice({ from: index + 1, to }, limits.applyBytesMax);
@@ -255,11 +263,11 @@ export class RaftLog {
   appliedTo(index: number): void {
     this.#must(
       index <= (this.#applying ?? this.#applied),
-      "applied an entry that was not handed to the state machine",
+      "an applied entry must have been handed to the state machine",
       index,
     );
     if (!this.#overtaken) {
-      this.#must(index >= this.#applied, "the applied index decreased", index);
+      this.#must(index >= this.#applied, "the applied index must not decrease", index);
       this.#applied = index;
     }
     if (index !== this.#applying) return;
@@ -291,9 +299,9 @@ export class RaftLog {
   /** Discards entries through `index` from memory. The next write discards them on disk. */
   compact(index: number): void {
     if (index < this.#firstIndex) return;
-    this.#must(index <= this.#applied, "the compaction index is beyond the applied index", index);
+    this.#must(index <= this.#applied, "the compaction index must not exceed the applied index", index);
     const previousTerm = this.term(index);
-    this.#must(previousTerm !== undefined, "the compacted entry has no term", index);
+    this.#must(previousTerm !== undefined, "the entry at the compaction index must be in the log", index);
     this.#bytesBefore = this.#bytesAt(index);
     const count = index - this.#firstIndex + 1;
     this.#entries.splice(0, count);
@@ -314,7 +322,7 @@ export class RaftLog {
   }
 
   #truncate(from: number): void {
-    this.#must(from > this.#commit, "a committed entry would be overwritten", from);
+    this.#must(from > this.#commit, "a committed entry must not be overwritten", from);
     this.#entries.length = from - this.#firstIndex;
     this.#bytesThrough.length = from - this.#firstIndex;
     while (this.lastChange >= from) this.#changes.pop();

@@ -1,6 +1,6 @@
 /**
- * Invariant checks that run after every event that the Raft core processes, and a trace of recent events for diagnosing a violation. The
- * checks are always enabled.
+ * Invariant checks for the Raft core. They run after every event and are always enabled. A trace of recent events helps to diagnose a
+ * violation.
  */
 import { InvariantError, invariant } from "../../base/invariant.js";
 import type { RaftState } from "./core-state.js";
@@ -20,8 +20,8 @@ export class StepCheck {
   }
 
   /**
-   * Checks that terms and indexes are in the right order, that at most one membership change is uncommitted, and that the role, the vote
-   * and the leader are consistent with each other.
+   * Checks that terms and indexes are in the right order and that at most one membership change is uncommitted. Also checks that the role,
+   * the vote and the leader are consistent.
    */
   check(state: RaftState): void {
     const { log, role, leader, id } = state;
@@ -49,7 +49,7 @@ export function checkPeers(state: RaftState): void {
   for (const [peer, { match, next, state: kind }] of state.peers) {
     invariant(
       match >= 0 && match < next && match <= state.log.lastIndex,
-      "a peer's match and next indexes are inconsistent",
+      "a peer's match index must be below its next index and within the leader's log",
       {
         peer,
         kind,
@@ -66,11 +66,11 @@ export function checkRestored(config: RaftConfig, restored: RestoredState): void
   const { hardState, entries, previousTerm, membership } = restored;
   const lastTerm = entries.at(-1)?.term ?? previousTerm;
   const { learners, voters } = membership;
-  invariant(hardState.term >= lastTerm, "the last log term is greater than the hard state's term", {
+  invariant(hardState.term >= lastTerm, "the last log term must not exceed the hard state's term", {
     ...hardState,
     lastTerm,
   });
-  invariant(!voters.some((id) => learners.includes(id)), "a member is both a voter and a learner", {
+  invariant(!voters.some((id) => learners.includes(id)), "a member must not be both a voter and a learner", {
     voters,
     learners,
   });
@@ -137,7 +137,7 @@ interface TraceSlot {
   term: number;
   /** The index, id or round that the event refers to. */
   index: number;
-  /** The number of entries in an append, the size of a proposal in bytes, or the `reserveBytes` of a disk measurement (-1 if undefined). */
+  /** For an append, the number of entries. For a proposal, its size in bytes. For a `diskSpace` event, `reserveBytes` (-1 if undefined). */
   size: number;
 }
 

@@ -1,6 +1,6 @@
 /**
- * Leadership transfer, on request or after the leader is removed, and the release of removed members. A removed member that has been
- * released may stop.
+ * Leadership transfer, on request or after the leader is removed. This file also releases removed members, which means allowing them to
+ * stop.
  *
  * A removed member is released only once a majority of the remaining voters has persisted a commit index that covers the removal. Before
  * that point, a crash could make every member forget that the removal was committed. The old configuration might then need the removed
@@ -16,8 +16,8 @@ import { becomeFollower } from "./roles.js";
 import type { MemberId, Message } from "./types.js";
 
 /**
- * Releases removed members once a majority has persisted the commit of the removal. Runs on the leader at the end of each iteration of the
- * Raft driver's loop. If no peer responds, CheckQuorum ends the wait by making the leader step down.
+ * Releases removed members once a majority has persisted a commit index that covers the removal. Runs on the leader at the end of each
+ * iteration of the Raft driver's loop. If no peer responds, CheckQuorum ends the wait by making the leader step down.
  */
 export function flushRemoval(state: RaftState): void {
   const { removal, membership } = state;
@@ -41,8 +41,8 @@ function hasPeerToNotify({ peers }: RaftState, removal: PendingRemoval): boolean
 }
 
 /**
- * Whether the voter has persisted a commit index that covers the removal. A peer replies to a heartbeat with such a commit index only after
- * persisting that index, so the reply is the proof.
+ * Whether the voter has persisted a commit index that covers the removal. When a heartbeat carries such a commit index, a peer persists the
+ * index before it replies. A reply to that heartbeat therefore proves that the index is durable.
  */
 function hasPersistedRemoval(state: RaftState, removal: PendingRemoval, voter: MemberId): boolean {
   if (voter === state.id) return state.durableCommit >= removal.index;
@@ -62,8 +62,8 @@ function notifyRemovedPeers(state: RaftState): void {
 }
 
 /**
- * Makes a removed leader transfer leadership to the most up-to-date voter in `informed`. The leader waits up to one election timeout for
- * that voter to have the whole log.
+ * Makes a removed leader transfer leadership to the most up-to-date voter in `informed` (the voters that have persisted the removal). The
+ * leader waits up to one election timeout for that voter to have the whole log.
  */
 function stepDown(state: RaftState, removal: PendingRemoval, informed: readonly MemberId[]): void {
   const target = mostCaughtUp(state, informed);

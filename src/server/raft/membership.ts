@@ -29,7 +29,7 @@ export function nextMembership(membership: Membership, { op, member }: Membershi
 export function membershipAfter(membership: Membership, entry: Entry): Membership {
   const { change } = decodeChange(entry.data);
   const next = nextMembership(membership, change);
-  invariant(next !== undefined, "a committed membership change is invalid for the current configuration", {
+  invariant(next !== undefined, "a committed membership change must be valid for the current configuration", {
     index: entry.index,
     ...change,
     voters: membership.voters,
@@ -69,9 +69,13 @@ export function encodeChange(change: MembershipChange, command: Uint8Array): Uin
 
 export function decodeChange(data: Uint8Array): DecodedChange {
   const op = ops[data[0] ?? ops.length];
-  invariant(op !== undefined && data.length >= headBytes, "failed to decode a membership change in the log", {
-    bytes: data.length,
-  });
+  invariant(
+    op !== undefined && data.length >= headBytes,
+    "a membership change in the log must have a known operation and a member id",
+    {
+      bytes: data.length,
+    },
+  );
   const member = new DataView(data.buffer, data.byteOffset).getBigUint64(1);
   return { change: { op, member }, command: data.subarray(headBytes) };
 }

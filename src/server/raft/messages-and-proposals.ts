@@ -40,15 +40,16 @@ function isReplyFromNonMember(state: RaftState, { kind, from }: Message): boolea
 }
 
 /**
- * Adopts the sender's higher term, and returns whether the message should be handled. The term of a pre-vote, or of a granted pre-vote
- * reply, is not adopted, because that term has not started yet.
+ * Adopts the sender's higher term, and returns whether the message should be handled. Pre-vote requests and granted pre-vote replies do not
+ * change the term, because they refer to a term that has not started yet.
  */
 function enterNewerTerm(state: RaftState, message: Message): boolean {
   switch (message.kind) {
     case "preVote":
       return !isSticky(state);
     case "vote":
-      // A forced vote is part of a leadership transfer, which the leader itself requested.
+      // A member with a live leader ignores vote requests. A forced request is the exception, because the leader itself asked for the
+      // transfer.
       if (isSticky(state) && !message.forced) return false;
       break;
     case "preVoteReply":
@@ -117,7 +118,7 @@ type ProposeChange = Extract<RaftEvent, { kind: "proposeChange" }>;
 type ProposeRejected = Extract<Message, { kind: "proposeRejected" }>;
 
 /**
- * Handles a local proposal. A proposal that is not rejected may still fail to commit. The proposer knows that it committed only when the
+ * Handles a local proposal. Even a proposal that is not rejected may fail to commit. The proposer can be sure of the commit only when the
  * entry is applied.
  */
 export function onPropose(state: RaftState, requestId: number, data: Uint8Array): void {
@@ -136,7 +137,10 @@ export function onPropose(state: RaftState, requestId: number, data: Uint8Array)
   }
 }
 
-/** Handles a local membership change. The replica has already run all other checks on the change, in the same synchronous call. */
+/**
+ * Handles a locally proposed membership change. The replica has just run all other checks on the change, so their results are still
+ * current.
+ */
 export function onProposeChange(state: RaftState, { requestId, change, data }: ProposeChange): void {
   const reason = checkChangeAllowed(state, change) ?? checkBackpressure(state, data.length);
   if (reason === undefined) append(state, "change", encodeChange(change, data));
@@ -161,9 +165,9 @@ function checkChangeAllowed(state: RaftState, change: MembershipChange): RejectR
 }
 
 /**
- * Handles a proposal forwarded by a follower. Each member's sequence numbers increase, so a proposal that is not newer than the member's
- * previous proposal is a duplicate or was reordered. Such a proposal is dropped without a reply, so that a rejection always means "not
- * appended". A non-leader does not reply either, because it cannot know whether it appended the proposal before a restart.
+ * Handles a proposal forwarded by a follower. Each follower numbers its proposals in increasing order. A proposal whose number has not
+ * increased is a duplicate or was reordered. It is dropped instead of rejected, because a rejection must always mean "not appended". For
+ * the same reason, a non-leader drops all forwarded proposals: it may have appended them as leader before a restart.
  */
 function onProposeForward(state: RaftState, message: ProposeForward): void {
   if (state.role !== "leader" || !isNew(state, message)) return;

@@ -36,7 +36,10 @@ class InflightWindow {
 
   add(lastIndex: number, bytes: number): void {
     const newest = this.#lastIndexes[this.#slot(this.#count - 1)];
-    invariant(!this.full, "an append was sent while the in-flight window was full", { lastIndex, count: this.#count });
+    invariant(!this.full, "an append must not be sent while the in-flight window is full", {
+      lastIndex,
+      count: this.#count,
+    });
     invariant(this.#count === 0 || lastIndex > (newest ?? 0), "in-flight indexes must increase", { lastIndex, newest });
     const slot = this.#slot(this.#count);
     this.#lastIndexes[slot] = lastIndex;
@@ -88,9 +91,9 @@ export class Progress {
   readRound = 0;
   /** The leader's tick count at the peer's last response. */
   lastResponseTick = 0;
-  /** While the removal of a member is pending: the first heartbeat round that sent this peer a commit index covering the removal. */
+  /** While a member's removal is pending: the first heartbeat round in which this peer was sent a commit index that covers the removal. */
   removalSentRound: number | undefined;
-  /** Disk state from the peer's last heartbeat reply. A `paused` peer is sent only heartbeats. */
+  /** Disk state from the peer's last heartbeat reply. The leader sends only heartbeats to a `paused` peer. */
   disk: "unknown" | "enough" | "low" | "paused" = "unknown";
   /** Whether the peer needed a snapshot and has not returned to `replicate` since. */
   behindLog = false;
@@ -138,8 +141,8 @@ export class Progress {
   }
 
   /**
-   * Handles the result of a snapshot transfer. After a failure, probing resumes when the next heartbeat reply arrives. The probe starts at
-   * the leader's `firstIndex` or later.
+   * Handles the result of a snapshot transfer. After a failure, probing resumes when the next heartbeat reply arrives. `firstIndex` is the
+   * leader's first index, and the probe never starts before it.
    */
   snapshotSent(outcome: "delivered" | "failed", firstIndex: number): void {
     this.sending = false;
@@ -183,14 +186,15 @@ export class Progress {
     if (this.state === "probe" || (this.state === "snapshot" && this.match >= firstIndex - 1)) {
       this.#enter("replicate", this.match + 1);
     } else if (this.#delivered && hasAdvanced) {
-      // The peer has the snapshot, but the leader has compacted the entries after the snapshot in the meantime.
+      // The peer has installed the snapshot, but the leader has already compacted the entries that follow it. The probe leads to a new
+      // snapshot.
       this.probe(this.match + 1);
     }
   }
 
   /**
    * Handles the rejection of an append whose previous index was `index`. `retry` is the last index at which the two logs may match. If the
-   * entry after `retry` is before the leader's `firstIndex`, the peer needs a snapshot. Stale rejections are ignored.
+   * leader has compacted the entry after `retry`, the peer needs a snapshot. Stale rejections are ignored.
    */
   rejected(index: number, retry: number, firstIndex: number): void {
     if (this.state === "snapshot" || index <= this.match) return;
