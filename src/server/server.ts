@@ -45,7 +45,7 @@ export interface StartOptions {
 
 /** A running member. The caller must close it. */
 export interface RunningServer {
-  /** The client URLs that the server listens on, with port 0 replaced by the port that was bound. */
+  /** The client URLs that the server listens on. A configured port of 0 is replaced by the actual port. */
   readonly clientUrls: readonly string[];
   /** The additional URLs that serve metrics, from `listenMetricsUrls`. */
   readonly metricsUrls: readonly string[];
@@ -165,7 +165,7 @@ async function openPorts(options: PortsOptions, member: Member): Promise<ClientP
   return { ...ports, close: () => ports.close().finally(() => audit.flush()) };
 }
 
-/** Publishes the member to the cluster. Client connections are held until this has finished. */
+/** Publishes the member's name and client URLs to the cluster. Client connections wait until this has finished. */
 async function publishMember(
   { config, logger, signal }: StartOptions & { readonly signal: AbortSignal },
   { replica, removed, clock }: Member,
@@ -197,7 +197,10 @@ function createClusterVersion({ config, logger, onFatal }: StartOptions, member:
   });
 }
 
-/** With `--unsafe-no-fsync` the data may be lost anyway, so the monitor checks only the quota and writes no ballast file. */
+/**
+ * Creates the disk space monitor. With `--unsafe-no-fsync` the data may be lost anyway, so the monitor checks only the quota and reserves
+ * no disk space with a ballast file.
+ */
 function createSpaceMonitor({ config, logger, onFatal }: StartOptions, metrics: Metrics): SpaceMonitor {
   return new SpaceMonitor({
     clock: systemClock,

@@ -52,7 +52,10 @@ export function onRead(state: RaftState, requestId: number): void {
   }
 }
 
-/** Handles a read forwarded by a follower. A non-leader ignores the read, because the follower will learn about the new leader anyway. */
+/**
+ * Handles a read forwarded by a follower. A non-leader ignores the read. The follower retries it after a timeout, or rejects it when the
+ * leader changes.
+ */
 export function onReadForward(state: RaftState, message: Extract<Message, { kind: "readForward" }>): void {
   if (state.role !== "leader") return;
   state.reads.waiting.push({ requestId: message.requestId, from: message.from, boot: message.boot });
@@ -153,15 +156,16 @@ function completeRead(state: RaftState, read: PendingRead, index: number): void 
 /** Sends every peer a heartbeat with the latest round number. The commit index in each heartbeat is capped at that peer's match index. */
 export function sendHeartbeats(state: RaftState): void {
   const { id: from, term, log, removal, reads } = state;
-  // While a member's removal is pending, each broadcast gets a new round number. A reply then proves which commit index the peer received.
+  // While a member's removal is pending, each broadcast gets a new round number. The round number in a reply then shows which heartbeat,
+  // and so which commit index, the peer received.
   if (removal !== undefined) reads.roundCount += 1;
   const readRound = reads.roundCount;
   const spaceOfVoters = quorumSpace(state);
   for (const [to, peer] of state.peers) {
     const commit = Math.min(peer.match, log.commit);
     if (removal !== undefined && commit >= removal.index) peer.removalSentRound ??= readRound;
-    // A quorum never needs a learner, so a learner always gets "enough" and may pause when its disk is low. The leader has to make this
-    // decision, because a paused learner would not see its own promotion.
+    // A learner is never part of a quorum, so it may always pause when its disk is low. Sending "enough" allows that. The leader checks who
+    // is a learner, because a paused learner accepts no entries and would miss its own promotion.
     const space = state.membership.learners.includes(to) ? "enough" : spaceOfVoters;
     state.outbox.send({ kind: "heartbeat", from, to, term, commit, readRound, space });
   }

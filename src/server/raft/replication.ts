@@ -1,6 +1,6 @@
 /**
- * Log replication: sending and handling appends and heartbeats, advancing the commit index, and snapshots for peers that need compacted
- * entries. See the Raft thesis, sections 3.5 and 3.6.
+ * Log replication: sends and handles appends and heartbeats, advances the commit index, and requests snapshots for peers whose missing
+ * entries were compacted. See the Raft thesis, sections 3.5 and 3.6.
  */
 import { invariant } from "../../base/invariant.js";
 import type { RaftState } from "./core-state.js";
@@ -30,7 +30,7 @@ export function onAppendReply(state: RaftState, response: AppendReply): void {
     peer.rejected(response.index, retry, state.log.firstIndex);
     return;
   }
-  invariant(response.index <= state.log.lastIndex, "a peer acknowledged an index beyond the leader's log", {
+  invariant(response.index <= state.log.lastIndex, "a peer must not acknowledge an index beyond the leader's log", {
     peer: response.from,
     index: response.index,
     lastIndex: state.log.lastIndex,
@@ -86,8 +86,8 @@ export function sendAppends(state: RaftState): void {
 function sendTo(state: RaftState, id: MemberId, peer: Progress): void {
   const { log } = state;
   if (peer.state === "snapshot" || peer.disk === "paused") return;
-  // The peer's next entry is compacted here, but the peer may already have that entry. Probe from our first entry before falling back to a
-  // snapshot.
+  // The leader has compacted the entry at `peer.next`, but the peer may already have that entry. Probe from our first entry before falling
+  // back to a snapshot.
   if (peer.next < log.firstIndex) peer.probe(log.firstIndex);
   if (peer.state === "probe") {
     if (peer.open) sendAppend(state, id, peer);
@@ -111,19 +111,19 @@ function sendAppend(state: RaftState, to: MemberId, peer: Progress): void {
 }
 
 /**
- * Sends the commit index in an append that needs no ack, because the peer acknowledges the entries separately. Acks for commit updates
- * would make up half of all messages for a put.
+ * Sends the commit index in an empty append that the peer does not acknowledge. The peer acknowledges the entries separately, and
+ * acknowledging commit updates too would double the number of acks for a put.
  */
 function sendCommitUpdate(state: RaftState, to: MemberId, peer: Progress): void {
   state.outbox.send({ ...nextAppend(state, to, peer), quiet: true });
 }
 
-/** Builds an append that starts at `peer.next`. It is empty if there are no more entries or the window is full. */
+/** Builds an append that starts at `peer.next`. The append is empty if there are no more entries or the flow-control window is full. */
 export function nextAppend(state: RaftState, to: MemberId, peer: Progress): AppendRequest {
   const { id: from, term, log } = state;
   const previousIndex = peer.next - 1;
   const previousTerm = log.term(previousIndex);
-  invariant(previousTerm !== undefined, "the entry before an append is not in the log", { to, previousIndex });
+  invariant(previousTerm !== undefined, "the entry that precedes an append must be in the log", { to, previousIndex });
   const range = { from: peer.next, to: log.lastIndex };
   const entries =
     peer.open && range.from <= range.to ? log.slice(range, state.config.limits.messageBytesMax) : noEntries;
@@ -174,15 +174,15 @@ export function onHeartbeat(state: RaftState, heartbeat: Heartbeat): void {
   const baseReply: HeartbeatReply = { kind: "heartbeatReply", from: state.id, to, term: state.term, readRound };
   const disk = acceptsEntries(state) ? "low" : "paused";
   const heartbeatReply: HeartbeatReply = state.reserveBytes === undefined ? baseReply : { ...baseReply, disk };
-  // A removed leader stops once a majority has acknowledged the commit of its removal. So if a membership change was committed, reply only
-  // after the commit index is durable.
+  // A leader that was removed from the cluster stops once a majority has acknowledged the commit index of that removal. After any
+  // membership change commits, delay the reply until the commit index is durable.
   if (state.changeUnsaved) state.outbox.promise(heartbeatReply);
   else state.outbox.send(heartbeatReply);
 }
 
 /**
- * Replies to a leader from an older term, so that it learns the current term. The stale leader has no other way to learn the term, because
- * it and its followers ignore our vote requests.
+ * Sends the current term to a leader from an older term. The stale leader has no other way to learn the term, because it and its followers
+ * ignore our vote requests.
  */
 export function replyToStaleLeader(state: RaftState, to: MemberId): void {
   acceptThrough(state, to, 0);
@@ -195,7 +195,7 @@ function acceptThrough(state: RaftState, to: MemberId, index: number): void {
 
 /** Follows the sender of an append, heartbeat or snapshot in the current term, which must be that term's leader. */
 function follow(state: RaftState, leader: MemberId): void {
-  invariant(state.role !== "leader", "two leaders in one term", { term: state.term, leader });
+  invariant(state.role !== "leader", "there must not be two leaders in one term", { term: state.term, leader });
   if (state.role === "follower" && state.leader === leader) {
     state.electionElapsed = 0;
     return;
@@ -204,10 +204,12 @@ function follow(state: RaftState, leader: MemberId): void {
 }
 
 /**
- * Whether the state machine lags so far that unapplied entries, which cannot be compacted, are piling up. The follower then accepts no more
+ * Whether too many committed entries are waiting to be applied. They use memory and cannot be compacted. The follower then accepts no more
  * entries until it catches up, but still replies to heartbeats. To the leader this looks like a lossy link, so the leader sends one probe
- * per heartbeat. Uncommitted entries are not counted, because refusing them could block all commits. The leader has its own limit on
- * uncommitted entries.
+ * per heartbeat.
+ *
+ * Uncommitted entries are not counted: they may need a later entry to commit, so refusing that entry could block all commits. The leader
+ * has its own limit on uncommitted entries.
  */
 function lagsTooFar({ log, config: { limits } }: RaftState): boolean {
   const count = log.commit - Math.max(log.applied, log.firstIndex - 1);
@@ -245,7 +247,7 @@ function reply(
   });
 }
 
-/** Raises the commit index and immediately activates the membership changes that it covers. Returns true if it advanced. */
+/** Raises the commit index and immediately activates any newly committed membership changes. Returns true if the commit index advanced. */
 export function commitTo(state: RaftState, index: number): boolean {
   const { log } = state;
   const before = log.commit;
@@ -258,8 +260,8 @@ export function commitTo(state: RaftState, index: number): boolean {
 }
 
 /**
- * Discards the entries through `index`, which the state file already holds. Records the configuration as of `index`, so that it is
- * persisted with the compaction.
+ * Discards the entries through `index`, which are already applied to the state file. Records the configuration as of `index`, which is
+ * persisted together with the log compaction.
  */
 export function compact(state: RaftState, index: number): void {
   if (index < state.log.firstIndex) return;
@@ -295,8 +297,8 @@ function addPeers(state: RaftState): void {
 }
 
 /**
- * Stops replicating to removed peers and returns true if there were any. Their `forwarded` records remain, because a duplicate of a
- * forwarded proposal may still be in flight.
+ * Stops replicating to removed peers and returns true if there were any. Their records in `state.forwarded` remain, so that the leader can
+ * still detect a late duplicate of a forwarded proposal.
  */
 function removePeers(state: RaftState): boolean {
   let removed = false;
@@ -309,7 +311,10 @@ function removePeers(state: RaftState): boolean {
   return removed;
 }
 
-/** Broadcasts the commit of the removal at `index`, and starts tracking which voters have persisted that commit. */
+/**
+ * Sends heartbeats to announce that the member removal at `index` is committed. Starts tracking which voters have persisted that commit
+ * index.
+ */
 function announceRemoval(state: RaftState, index: number): void {
   state.removal = { index, elapsedTicks: 0 };
   for (const peer of state.peers.values()) peer.removalSentRound = undefined;

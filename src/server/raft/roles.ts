@@ -6,7 +6,7 @@ import type { MemberId, Role } from "./types.js";
 
 const noData = new Uint8Array(0);
 
-/** Becomes a follower of `leader`, which may be unknown. A higher term clears the vote. */
+/** Becomes a follower. `leader` is undefined if the leader is unknown. Entering a higher term clears this member's vote. */
 export function becomeFollower(state: RaftState, term: number, leader: MemberId | undefined): void {
   enterTerm(state, term);
   enterRole(state, "follower", leader);
@@ -29,7 +29,7 @@ export function becomeCandidate(state: RaftState): void {
  * leader can serve reads. See the Raft thesis, sections 3.6.2 and 6.4.
  */
 export function becomeLeader(state: RaftState): void {
-  invariant(state.role === "candidate", "only a candidate can become leader", { role: state.role });
+  invariant(state.role === "candidate", "a member must be a candidate to become the leader", { role: state.role });
   enterRole(state, "leader", state.id);
   state.resetPeers();
   state.needed = true;
@@ -39,7 +39,7 @@ export function becomeLeader(state: RaftState): void {
 
 function enterTerm(state: RaftState, term: number): void {
   if (term === state.term) return;
-  invariant(term > state.term, "the term decreased", { term, current: state.term });
+  invariant(term > state.term, "the Raft term must not decrease", { term, current: state.term });
   state.term = term;
   state.vote = undefined;
   state.outbox.dropPromises();

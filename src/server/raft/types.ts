@@ -33,7 +33,7 @@ export interface Membership {
 
 /**
  * A single-server membership change. Consecutive configurations differ by at most one voter, so their majorities overlap. The `update`
- * operation changes neither voters nor learners. It exists so that URL changes are ordered with all other membership changes.
+ * operation changes only a member's URLs. It is a membership change so that it is ordered with the other operations.
  */
 export interface MembershipChange {
   readonly op: "addVoter" | "addLearner" | "promote" | "remove" | "update";
@@ -59,11 +59,11 @@ export interface RaftConfig {
   readonly heartbeatTicks: number;
   readonly preVote: boolean;
   readonly limits: RaftLimits;
-  /** Returns whether a command grows the state. The function must be pure. It is called only while disk space is low. */
+  /** Returns whether a command makes the state file larger. The function must be pure. It is called only while disk space is low. */
   readonly grows?: (data: Uint8Array) => boolean;
 }
 
-/** Whether the responsive voters with disk space form a majority, in the leader's view. */
+/** The leader's view of whether a majority of the voters is responsive and has enough disk space. */
 export type QuorumSpace = "enough" | "short" | "unknown";
 
 export interface RaftLimits {
@@ -80,7 +80,8 @@ export interface RaftLimits {
    */
   readonly followerLagBytesMax?: number;
   /**
-   * Maximum number of `append` effects that are not durable yet. At the limit, new entries are batched into one later write. Default: 1.
+   * Maximum number of `append` effects that are not durable yet. At the limit, new entries wait and are then written as one batch. Default:
+   * 1.
    */
   readonly appendsInflightMax?: number;
   /** Maximum entries in one `apply` effect. */
@@ -91,7 +92,7 @@ export interface RaftLimits {
 /** The state that a new or restarted member starts from. */
 export interface RestoredState {
   readonly hardState: HardState;
-  /** Index of the first entry in `entries`, or the next index to be written when it is empty. */
+  /** Index of the first entry in `entries`. If `entries` is empty, this is the next index to be written. */
   readonly firstIndex: number;
   /** Term of the entry before `firstIndex`; 0 at the start of a log. */
   readonly previousTerm: number;
@@ -114,8 +115,10 @@ export type RaftEvent =
   /** The core takes ownership of `data` and retains it in the log, so `data` must not be a view into a larger buffer. */
   | { readonly kind: "propose"; readonly requestId: number; readonly data: Uint8Array }
   /**
-   * Proposes a membership change on the leader. It is rejected, and definitely not appended, if an earlier change is not applied yet
-   * (`changePending`), this member is not the leader (`noLeader`), or the change is invalid for the configuration (`changeInvalid`).
+   * Proposes a membership change on the leader. The change is rejected, and definitely not appended, in these cases:
+   * - `changePending`: an earlier change is not applied yet.
+   * - `noLeader`: this member is not the leader.
+   * - `changeInvalid`: the change is invalid for the current configuration.
    */
   | {
       readonly kind: "proposeChange";
@@ -140,11 +143,11 @@ export type RaftEvent =
   | { readonly kind: "durable"; readonly appendId: number }
   /** The state machine has applied everything up to this index. */
   | { readonly kind: "applied"; readonly index: number }
-  /** Allows the core to discard entries through `index`, because the state file holds them durably. */
+  /** Allows the core to discard entries through `index`, because they are durably applied to the state file. */
   | { readonly kind: "compact"; readonly index: number }
   /**
-   * A disk space measurement. It limits the bytes of entries that may be written until the next measurement.
-   * - If space is low, `reserveBytes` is the limit for a follower that the quorum needs.
+   * A disk space measurement. It limits how many bytes of entries may be written until the next measurement.
+   * - If space is low, `reserveBytes` is set. A follower may still write that many bytes when the quorum depends on it.
    * - Otherwise `reserveBytes` is undefined, and `allowanceBytes` is the limit for both followers and the leader. An undefined
    *   `allowanceBytes` means no limit.
    */
@@ -157,7 +160,7 @@ export type RaftEvent =
   | { readonly kind: "peerUnreachable"; readonly peer: MemberId }
   /**
    * The leader's host is up but its process is down. The core forgets the leader, so that this member grants pre-votes. The driver then
-   * sends a `campaign` event after a random delay of 0 to 50 ms, and repeats the event with jitter while no leader is known.
+   * sends a `campaign` event after a random delay of 0 to 50 ms, and repeats `campaign` with jitter while no leader is known.
    */
   | { readonly kind: "leaderUnreachable" };
 
@@ -190,12 +193,12 @@ export interface Append {
   /** Drop entries up to and including `to`. `membership` is the configuration as of entry `to`, and must be stored in the same write. */
   readonly compact: LogCompaction | undefined;
   /**
-   * Replaces the log and the state with this snapshot, in one transaction that makes the snapshot file the current state file. The snapshot
-   * file is already complete and durable. The write contains nothing else except `hardState` and `sendAfter`. No `apply` effect is emitted
-   * until the write is durable.
+   * Replaces the log and the state with this snapshot. One transaction makes the snapshot file, which is already complete and durable, the
+   * current state file. The write contains nothing else except `hardState` and `sendAfter`. No `apply` effect is emitted until the write is
+   * durable.
    *
-   * The `durable` event for this write also means that the new state is open, so the next `apply` starts after the snapshot. An `apply`
-   * that is in flight on the old state may be reported before or after that event.
+   * The `durable` event for this write also means that the new state is open, so the next `apply` starts after the snapshot. If an `apply`
+   * is still running on the old state, its `applied` event may arrive before or after the `durable` event.
    */
   readonly install: SnapshotMeta | undefined;
   /** Messages that may be sent only after the write is durable. */
@@ -207,7 +210,7 @@ export interface LogCompaction {
   readonly membership: Membership;
 }
 
-/** Committed and locally durable entries to hand to the state machine, in order. */
+/** Entries to apply to the state machine, in order. They are committed and locally durable. */
 export interface Apply {
   readonly first: number;
   readonly last: number;
@@ -229,7 +232,7 @@ export type RejectReason =
   | "leaderChanged"
   | "tooManyUncommitted"
   | "tooManyUnapplied"
-  /** No quorum has disk space, and the command would grow the state. */
+  /** Too few voters have disk space to form a quorum, and the command would make the state file larger. */
   | "noSpace"
   /** A leadership transfer is in progress. */
   | "transferring"
@@ -246,7 +249,7 @@ export interface RoleChange {
 
 /**
  * The last entry that the sender knows to be committed. A receiver that has the same entry commits it too, which activates any membership
- * changes that the receiver missed. Without those changes, the receiver might request votes from the wrong members forever, or never
+ * changes that the receiver missed. With an outdated membership, the receiver might request votes from the wrong members forever, or never
  * campaign.
  */
 export interface CommittedEntry {

@@ -35,7 +35,10 @@ export interface AutoCompactorOptions {
   readonly proposeAsLeader: (body: CommandBody) => Promise<unknown>;
 }
 
-/** Revision samples are persisted only if the retention period is at least this long. A shorter period can start over after a restart. */
+/**
+ * Revision samples are persisted only if the retention period is at least this long. With a shorter period, losing the samples in a restart
+ * delays compaction only briefly.
+ */
 const persistedRetentionMsMin = 10 * 60_000;
 
 /** Proposes automatic compactions while this member is the leader. */
@@ -93,7 +96,7 @@ export interface RevisionSample {
 /** A compaction schedule. `due` returns the revision to compact to, if any. */
 export interface AutoCompaction {
   due(nowMs: number, revision: number): number | undefined;
-  /** Records a successful compaction. Until this is called, `due` keeps returning a target. */
+  /** Records a successful compaction. If this is not called, `due` returns a target again at its next check. */
   compacted(revision: number, nowMs: number): void;
   /** The samples to persist across restarts, oldest first. */
   readonly samples: readonly RevisionSample[];
@@ -119,8 +122,9 @@ export function createAutoCompaction(
 }
 
 /**
- * Periodic mode. Compacts once per retention period, or once per hour if the period is longer. Samples the revision ten times per interval,
- * and compacts to the newest sample that is at least as old as the retention period. A failed compaction is retried at the next sample.
+ * Periodic mode. The compaction interval is the retention period or one hour, whichever is shorter. Samples the revision ten times per
+ * interval, and compacts to the newest sample that is at least as old as the retention period. A failed compaction is retried at the next
+ * sample.
  */
 class PeriodicCompaction implements AutoCompaction {
   samples: readonly RevisionSample[];
@@ -233,9 +237,12 @@ export class RevisionHistoryFile implements RevisionHistory {
       return Array.isArray(found) ? found.filter(isSample) : [];
     } catch (error) {
       if ((error as NodeJS.ErrnoException).code !== "ENOENT") {
-        this.logger.warn("failed to read the revision history for auto-compaction; the retention period starts over", {
-          error,
-        });
+        this.logger.warn(
+          "failed to read the revision history for auto-compaction; the next compaction waits a full retention period",
+          {
+            error,
+          },
+        );
       }
       return [];
     }
@@ -260,7 +267,8 @@ interface LogCompactorOptions {
   readonly state: Pick<StateRunner, "makeDurable">;
   readonly limits: Pick<ReplicaLimits, "catchUpEntries" | "logSlackEntries" | "logBytesMax">;
   /**
-   * Returns the index after which entries must be retained for a snapshot transfer or a defragmentation, or undefined if neither needs any.
+   * Returns the index after which a snapshot transfer or a defragmentation still needs the log entries. Returns undefined if no entries are
+   * needed.
    */
   readonly pinned: () => number | undefined;
   readonly step: (event: RaftEvent) => void;
@@ -275,8 +283,10 @@ interface LogCompactorOptions {
 const pinnedBytesFactor = 4;
 
 /**
- * Compacts the Raft log. Three kinds of entries are retained: the most recent entries, for lagging members; entries that are not yet
- * durable in the state file; and entries that a member will need after the snapshot that it is receiving.
+ * Compacts the Raft log. These entries are retained:
+ * - the most recent entries, for lagging members;
+ * - entries that are not yet durably applied to the state file;
+ * - entries that follow a snapshot being sent, which the receiving member needs next.
  */
 export class LogCompactor {
   private readonly options: LogCompactorOptions;

@@ -6,8 +6,8 @@ import type { Caller } from "../state/auth-types.js";
 import type { ProposeOptions, WaitOptions } from "./types.js";
 
 /**
- * Returns the error for an aborted call. That is the abort reason if the reason is a WireError, and otherwise a new WireError with the
- * status `fallbackStatus`.
+ * Returns the error for an aborted call. If the abort reason is a WireError, returns the reason. Otherwise returns a new WireError with
+ * `fallbackStatus`.
  */
 export function abortErrorOr(signal: AbortSignal, fallbackStatus: WireStatus): WireError {
   return signal.reason instanceof WireError ? signal.reason : new WireError(fallbackStatus, { cause: signal.reason });
@@ -24,7 +24,7 @@ export function errorIfAborted(options: Partial<WaitOptions>): WireError | undef
   return isAborted === true && options.signal !== undefined ? abortError(options.signal) : undefined;
 }
 
-/** Settles like `work`, unless the signal aborts first. In that case it rejects immediately and ignores the outcome of `work`. */
+/** Resolves or rejects with the outcome of `work`. If the signal aborts first, rejects immediately and ignores `work`. */
 export function orAborted<T>(work: Promise<T>, signal: AbortSignal | undefined): Promise<T> {
   if (signal === undefined) return work;
   return new Promise((resolve, reject) => {
@@ -48,7 +48,7 @@ export function deadline(
   return { signal: controller.signal, cancel };
 }
 
-/** Proposal options for an API call: the caller, and a signal that is created lazily. */
+/** Proposal options for an API call. The abort signal is created lazily, so it is read from the call's context only when needed. */
 export class CallOptions implements ProposeOptions {
   readonly caller: Caller;
   private readonly context: WaitOptions;

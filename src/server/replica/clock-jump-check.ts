@@ -1,9 +1,9 @@
 /**
  * Decides whether the leader may use its wall clock for revision timestamps after the clock has jumped backwards.
  *
- * A backward jump has two possible causes: the clock is wrong now, or it was ahead before and has been corrected. Accepting a wrong time is
- * costly, because the state machine may then mark correct timestamps as unreliable, which cannot be undone. The clock is therefore
- * "suspect" after a backward jump, and the leader records no time while it is.
+ * A backward jump has two possible causes: the clock is wrong now, or it was ahead before and has been corrected. Recording a wrong time
+ * can make the state machine permanently mark correct timestamps as unreliable. To avoid that, the clock is "suspect" after a backward
+ * jump. The leader records no timestamps while the clock is suspect.
  *
  * The clock is trusted again in three cases: it catches up with the latest trusted time, the jump only undoes an earlier forward jump, or
  * five minutes have passed.
@@ -37,8 +37,8 @@ export class ClockJumpCheck {
     const jumpMs = offsetMs - (this.offsetMs ?? offsetMs);
     if (this.suspectSinceMs === undefined) {
       if (jumpMs > jumpMsMin) this.offsetBeforeForwardJumpMs = this.offsetMs;
-      // After a backward jump, treat the time just before the jump as trusted. An idle cluster has no recent timestamp that would reveal
-      // the jump.
+      // After a backward jump, treat the time just before the jump as trusted. Comparing only with recorded timestamps could miss the jump,
+      // because an idle cluster has no recent timestamp.
       if (jumpMs < -jumpMsMin)
         this.latestTrustedSeconds = Math.max(this.latestTrustedSeconds, Math.floor((wallMs - jumpMs) / 1000));
     }

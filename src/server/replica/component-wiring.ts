@@ -19,13 +19,13 @@ import { SnapshotSender } from "./snapshot-send-scheduler.js";
 import { SnapshotSource } from "./snapshot-source.js";
 import { TimeMarks } from "./time-marks.js";
 
-/** The replica's operations that its components call. */
+/** Callbacks that the components use to call the replica. */
 interface ReplicaHooks {
   readonly step: (event: RaftEvent) => void;
   readonly linearizableRead: () => Promise<void>;
   /** Rejects with NotLeader if this member is not the leader. */
   readonly proposeAsLeader: (body: CommandBody) => Promise<unknown>;
-  /** Returns the request id. */
+  /** Proposes a membership change and returns its request id. */
   readonly proposeChange: (change: MembershipChange, body: CommandBody) => number;
   readonly pauseApplying: () => Promise<() => void>;
 }
@@ -33,8 +33,8 @@ interface ReplicaHooks {
 /** Maximum total size of the commands that are buffered while there is no leader or the flow control window is full. */
 const heldBytesMax = 128 * 1024 * 1024;
 /**
- * The flow control window: maximum bytes of large commands that are proposed but not yet applied. It is half the size of the bulk send
- * queue in peer/link.ts. It is also small enough that the windows of several members together stay within the leader's limits.
+ * The flow control window: maximum bytes of large commands that are proposed but not yet applied. The window is half the size of the bulk
+ * send queue in peer/link.ts. It is also small enough that several members can fill their windows without exceeding the leader's limits.
  */
 const windowBytes = 8 * 1024 * 1024;
 
@@ -46,8 +46,8 @@ export function createComponents(options: ReplicaOptions, hooks: ReplicaHooks) {
   const { limits, identity } = options;
   const lowDisk = new LowDisk({ ...options, ...hooks, ...requestComponents });
   const files = createFileComponents(options, hooks, lowDisk);
-  // Members compare hashes of the stored data, not the hashes cached at compaction. Those cached hashes are lost on restart, and older
-  // versions have none.
+  // To compare members, always hash the stored data. The hashes cached at compaction are unsuitable: they are lost on restart, and older
+  // litecd versions have none.
   const hashKv = (revision: number) => files.maintenance.hashStored(revision);
   const shared = { ...options, ...hooks, ...requestComponents, state, memberId: identity.memberId, ...limits, hashKv };
   const leases = new ReplicaLeases({ ...shared, checkpoint: options.leaseCheckpoint });
@@ -82,7 +82,10 @@ export function createComponents(options: ReplicaOptions, hooks: ReplicaHooks) {
   };
 }
 
-/** Creates the components that hold waiting requests. A request can wait for a proposal, a read index, the leader or an applied index. */
+/**
+ * Creates the components that hold waiting requests. A request can wait for a proposal's result, a read index, the leader's response, or an
+ * entry to be applied.
+ */
 function createRequestComponents(options: ReplicaOptions, { step }: ReplicaHooks) {
   const { core, peers, clock, identity, limits } = options;
   const proposals = new Proposals({

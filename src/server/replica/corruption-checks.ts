@@ -58,7 +58,9 @@ export class DivergenceChecker {
     return this.hashes.checkInitially();
   }
 
-  /** Makes the checker ignore responses that are still in flight, because the state can no longer be read. */
+  /**
+   * Makes the checker ignore responses that are still in flight. Handling them would read the state, which is unavailable after shutdown.
+   */
   close(): void {
     this.closed = true;
   }
@@ -125,7 +127,7 @@ interface MemberMarks {
   readonly marks: readonly StateMark[];
 }
 
-/** As in etcd, an alarm is raised for member 0 if the corrupted member cannot be identified. */
+/** As in etcd, the alarm is raised with member ID 0 if the corrupted member cannot be identified. */
 const unknownMember = 0n;
 
 interface Difference {
@@ -135,8 +137,8 @@ interface Difference {
 }
 
 /**
- * Returns the members whose hash differs from the majority's hash at some index. If hashes differ but no majority exists at any of the
- * differing indexes, returns member 0 (unknown).
+ * Returns the members whose hash differs from the majority's hash at some index. If hashes differ but no hash has a majority at any of
+ * those indexes, returns member ID 0, which means "unknown".
  */
 export function findDivergent(members: readonly MemberMarks[]): readonly Difference[] {
   const divergent = new Map<MemberId, Difference>();
@@ -185,7 +187,7 @@ interface HashCheckOptions {
   readonly hashKv: (revision: number) => Promise<HashResult>;
 }
 
-/** The members' hashes at some indexes or revisions. `problem` is logged if they differ. */
+/** The members' hashes at some indexes or revisions. `problem` is the message to log if the hashes differ. */
 interface Comparison {
   readonly members: readonly MemberMarks[];
   readonly problem: string;
@@ -197,7 +199,7 @@ type PeerHash =
   | { readonly id: MemberId; readonly failure: string };
 
 /**
- * Thrown if this member's data differs from its peers' data, so that it must not serve clients. The process exits with code 1, as etcd
+ * Thrown if this member's data differs from its peers' data. The member must not serve clients, so the process exits with code 1, as etcd
  * does.
  */
 class DataInconsistent extends Error {
@@ -362,8 +364,8 @@ type HashCallback = (hash: HashResult | undefined) => void;
 
 /**
  * Serves HashKV at compaction revisions. As in etcd, the hash is computed before the compaction deletes anything, and is cached until the
- * member stops. After a restart, or for a large state, no hash is cached, and HashKV hashes the remaining data instead. Members therefore
- * do not use the cached hashes to compare their states.
+ * member stops. After a restart, or for a large state, no hash is cached, and HashKV hashes the remaining data instead. The two methods can
+ * give different hashes, so the corruption checks never use the cached hashes.
  */
 export class CompactionHashes {
   private readonly state: Pick<StateRunner, "hashCompaction" | "reader">;
@@ -397,7 +399,10 @@ export class CompactionHashes {
     else this.state.hashCompaction(next, onHashed);
   }
 
-  /** Calls back with the hash for the compaction at `revision` once it is computed, or with undefined if there is none. */
+  /**
+   * Calls `reply` with the hash for the compaction at `revision`, waiting for the hash if it is still being computed. Passes undefined if
+   * no hash is cached.
+   */
   get(revision: number, reply: HashCallback): void {
     if (this.due.some((compaction) => compaction.revision === revision)) this.waiting.push({ revision, reply });
     else reply(this.cached.get(revision));

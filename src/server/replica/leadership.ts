@@ -26,8 +26,8 @@ export interface LeadershipTransferOptions {
 }
 
 /**
- * Maximum wait for a transfer, in election timeouts. The Raft core aborts a transfer after one election timeout, and this member needs
- * extra time to learn who the new leader is.
+ * Maximum wait for a transfer, as a multiple of the election timeout. The Raft core aborts a transfer after one election timeout, and this
+ * member needs extra time to learn who the new leader is.
  */
 const waitElections = 2;
 /** Poll interval for detecting that the transfer target has exited, as happens when a whole cluster is stopped at once. */
@@ -90,7 +90,7 @@ export class LeadershipTransfer {
     for (const wake of waiting) wake();
   }
 
-  /** Returns the longest-connected voter among those that have (nearly) the whole log. */
+  /** Returns the best transfer target: the longest-connected voter that has all or nearly all of the log and enough disk space. */
   private bestTarget(): MemberId | undefined {
     const { core, memberId, peers } = this.options;
     const candidates = core.membership.voters
@@ -101,8 +101,8 @@ export class LeadershipTransfer {
   }
 
   /**
-   * Whether the voter is low on disk space while a quorum has enough. If such a voter became the leader, it would immediately transfer
-   * leadership again.
+   * Whether the voter is low on disk space while a quorum has enough. As the leader, that voter would immediately transfer leadership
+   * again.
    */
   private lacksDiskSpace(id: MemberId): boolean {
     const { core } = this.options;
@@ -141,7 +141,7 @@ const intervalsMax = 2;
 /** Logs etcd's warning when the leader sends heartbeats late, which can cause an election. */
 export class HeartbeatMonitor {
   private readonly options: HeartbeatMonitorOptions;
-  /** The time of the last heartbeats. Undefined unless this member is a leader with peers. */
+  /** The time at which heartbeats were last sent. Undefined unless this member is a leader with peers. */
   private sentMs: number | undefined;
 
   constructor(options: HeartbeatMonitorOptions) {
@@ -223,7 +223,7 @@ export class PeerDown {
     const { core, clock, random, step } = this.options;
     this.cancel = undefined;
     if (core.leader !== undefined || clock.monotonicMs() >= this.untilMs) return;
-    // A new term means that an election is in progress, either our own or one in which we voted. Skip this attempt. Campaigning now would
+    // A new term means that an election is in progress, started by this member or another. Skip this attempt. Campaigning now would
     // invalidate the votes already cast, or depose a new leader whose first message has not arrived yet.
     const electionInProgress = core.term !== this.lastTerm;
     this.lastTerm = core.term;
@@ -244,16 +244,19 @@ export interface SlowLeaderOptions {
 const stalledElections = 2;
 
 /**
- * Transfers leadership when the leader's disk or state machine stalls. Such a leader still sends heartbeats, so no follower would campaign,
- * but requests would time out and leases would expire. Time is counted in ticks, so that a suspended process is not mistaken for a slow
- * disk.
+ * Transfers leadership when the leader's disk or state machine stalls. A stalled leader still sends heartbeats, so no follower starts an
+ * election. Without a transfer, requests would time out and leases would expire. Time is counted in ticks, so that a suspended process is
+ * not mistaken for a slow disk.
  */
 export class SlowLeader {
   private readonly options: SlowLeaderOptions;
   private appliedIndex = 0;
-  /** Number of ticks in which committed entries were waiting but none was applied. */
+  /** Number of consecutive ticks in which committed entries were waiting but none was applied. */
   private applyTicks = 0;
-  /** Ticks until the next transfer attempt. An attempt blocks writes, so the pause lets writes proceed if no follower can take over. */
+  /**
+   * Ticks until the next transfer attempt. Each attempt blocks writes. If no follower can take over, writes can still proceed between
+   * attempts.
+   */
   private cooldownTicks = 0;
 
   constructor(options: SlowLeaderOptions) {

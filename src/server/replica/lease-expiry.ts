@@ -31,11 +31,11 @@ interface Waiter {
 interface TrackedLease {
   readonly ttlSeconds: number;
   deadlineMs: number;
-  /** The time of this lease's heap entry. Never later than `deadlineMs`. */
+  /** The time at which the heap schedules this lease's next expiry check. Never later than `deadlineMs`. */
   queuedMs: number;
   /**
-   * `checkpoints` counts the checkpoints proposed for this lease, plus one if the state already had a checkpoint when this member became
-   * the leader. `clearedCheckpoints` counts how many of those checkpoints a renewal has cleared.
+   * `checkpoints` counts the checkpoints proposed for this lease. A checkpoint inherited from an earlier leader counts as one.
+   * `clearedCheckpoints` counts how many of those checkpoints were cleared by renewals.
    */
   checkpoints: number;
   clearedCheckpoints: number;
@@ -96,7 +96,7 @@ export class LeaseExpiry {
     this.heap = new TinyQueue<Deadline>([], (a, b) => a.atMs - b.atMs);
   }
 
-  /** Updates the deadlines from applied lease changes. */
+  /** Starts tracking granted leases and stops tracking revoked leases, once those changes are applied. */
   follow(changes: readonly LeaseChange[]): void {
     if (!this.leading) return;
     for (const change of changes) {
@@ -141,7 +141,8 @@ export class LeaseExpiry {
     const lease = this.running.get(id);
     if (lease === undefined || this.isExpired(lease)) return undefined;
     lease.deadlineMs = this.options.nowMs() + lease.ttlSeconds * 1000;
-    // A renewal can move the deadline earlier, because a new leader extends all deadlines. The lease then needs an earlier heap entry.
+    // A renewal can move the deadline earlier, because it drops the extra time that a new leader adds to every lease. The lease then needs
+    // an earlier heap entry.
     if (lease.deadlineMs < lease.queuedMs) this.queue(id, lease, lease.deadlineMs);
     return lease.ttlSeconds;
   }
@@ -153,8 +154,8 @@ export class LeaseExpiry {
   }
 
   ordered(): readonly bigint[] {
-    // Sort array positions by deadlines stored in a typed array. That is several times faster than sorting the leases themselves, which
-    // matters because this call blocks the event loop.
+    // Sort array indexes instead of the leases, and read the deadlines from a typed array. This is several times faster, which matters
+    // because the sort blocks the event loop.
     const ids = [...this.running.keys()];
     const deadlines = new Float64Array([...this.running.values()].map(({ deadlineMs }) => deadlineMs));
     const positions = ids.map((_, at) => at).toSorted((a, b) => (deadlines[a] ?? 0) - (deadlines[b] ?? 0));

@@ -1,6 +1,6 @@
 /**
- * Lease renewal, remaining TTLs and lease id generation. The leader confirms its leadership and then serves these requests from the expiry
- * heap, which holds the lease deadlines (see lease-expiry.ts). Other members forward the requests to the leader.
+ * Handles lease renewal and time-to-live requests, and generates lease ids. The leader confirms its leadership and then serves the requests
+ * from the expiry heap, which holds the lease deadlines (see lease-expiry.ts). Other members forward the requests to the leader.
  */
 import { status, WireError } from "../../../proto/status.js";
 import type { RaftCore } from "../raft/core.js";
@@ -35,11 +35,11 @@ const idCounterBits = 8n;
 const idTimeBits = 40n;
 const idMemberShift = idCounterBits + idTimeBits;
 /**
- * A gap of more than this many heartbeat intervals between ticks is a stall. After a stall, the leader confirms its leadership before it
- * revokes any lease.
+ * If more than this many heartbeat intervals pass between two ticks, the process has stalled. After a stall, the leader confirms its
+ * leadership before it revokes any lease.
  */
 const stallHeartbeats = 3;
-/** As in etcd: every 5 minutes, checkpoint the leases with more than 5 minutes left, at most 1000 per entry. */
+/** As in etcd, leases with more than 5 minutes left are checkpointed every 5 minutes, with at most 1000 leases per log entry. */
 const checkpointIntervalMs = 5 * 60_000;
 const checkpointAboveSeconds = 300;
 const checkpointLeasesMax = 1000;
@@ -202,9 +202,9 @@ export class ReplicaLeases implements LeaseClock {
   }
 
   /**
-   * Whether the expiry heap reflects every change that a client can have seen. This requires a single-member cluster, because any other
-   * member, even a learner, can apply a change first. The state must also not be ahead of the Raft core, because reads see a SQLite commit
-   * before its result reaches the heap.
+   * Whether the expiry heap reflects every change that a client may have seen. There are two conditions:
+   * - The cluster has a single member. Any other member, even a learner, could apply a change before the leader does.
+   * - The state's applied index is not ahead of the Raft core's. Reads can see a SQLite commit before the heap is updated.
    */
   private get isHeapCurrent(): boolean {
     const { core, state, memberId } = this.options;
@@ -214,8 +214,9 @@ export class ReplicaLeases implements LeaseClock {
   }
 
   /**
-   * Resolves when a quorum has confirmed this member's leadership and the expiry heap reflects every change that a client can have seen.
-   * ReadIndex alone is not enough, because the only voter of a cluster applies entries before the Raft core marks them as committed.
+   * Resolves when a quorum has confirmed this member's leadership and the expiry heap reflects every change that a client may have seen.
+   * Waits for the state's applied index as well as the read index. The read index can be lower, because a sole voter applies entries before
+   * the Raft core marks them as committed.
    */
   private async confirmPrimary(): Promise<void> {
     const { core, state, appliedWait } = this.options;
@@ -288,7 +289,7 @@ export class ActiveClock {
     this.lastTickMs = this.clock.monotonicMs();
   }
 
-  /** Active milliseconds since construction. */
+  /** Returns the milliseconds since construction, excluding time for which the process was suspended. */
   nowMs(): number {
     return this.activeMs + Math.min(this.clock.monotonicMs() - this.lastTickMs, this.stepMsMax);
   }

@@ -1,9 +1,10 @@
 /**
- * Batches linearizable reads. The reads that arrived before a ReadIndex request was sent form a round and share its result.
+ * Batches linearizable reads. A "round" is a batch of reads that share one ReadIndex request. The request is sent after all of the round's
+ * reads have arrived.
  *
- * An unconfirmed round is retried with a new request id, because the Raft core requires one for every attempt. A response to any attempt
- * confirms the round, since all attempts were sent after the round's reads arrived. Ids are never reused, so a late response cannot confirm
- * a later round.
+ * An unconfirmed round is retried with a new request id, because the Raft core requires a new id for every attempt. A response to any
+ * attempt confirms the round, since all attempts were sent after the round's reads arrived. Ids are never reused, so a late response cannot
+ * confirm a later round.
  */
 import { status, WireError, type WireStatus } from "../../../proto/status.js";
 import { errorIfAborted } from "./cancellation.js";
@@ -78,7 +79,7 @@ export class LinearizableReads {
   }
 
   /**
-   * Fails the round whose request was interrupted by a leader change. This is not called for a request that found no leader; that round is
+   * Fails the round whose request was interrupted by a leader change. If a request was rejected because there was no leader, its round is
    * retried instead.
    */
   leaderChanged(requestId: number): void {
@@ -125,7 +126,7 @@ export class LinearizableReads {
   }
 }
 
-/** Rejects the reader and returns true if it was cancelled. */
+/** If the read was cancelled, rejects it and returns true. */
 function isAborted({ options, reject }: PendingRead): boolean {
   const abortFailure = errorIfAborted(options);
   if (abortFailure !== undefined) reject(abortFailure);

@@ -1,6 +1,6 @@
 /**
  * Low disk space handling outside the Raft core (see also raft/disk-space.ts). A leader that is low on space transfers leadership. A member
- * that has paused replication fails the requests that it cannot complete. Each change is logged with its effect on clients.
+ * that has paused replication fails the requests that it cannot complete. Pausing, resuming and refusing writes are logged.
  */
 import { status } from "../../../proto/status.js";
 import type { DiskShortage } from "../../base/disk-shortage.js";
@@ -15,11 +15,14 @@ export interface LowDiskOptions extends Pick<ReplicaOptions, "core" | "logger" |
   readonly step: (event: RaftEvent) => void;
 }
 
-/** Interval between transfer attempts, in election timeouts. Each attempt blocks writes for at most one election timeout. */
+/**
+ * Interval between leadership transfer attempts, as a multiple of the election timeout. Each attempt blocks writes for at most one election
+ * timeout.
+ */
 const attemptElections = 2;
 
 export class LowDisk {
-  /** The result of the last measurement. Undefined if every disk has enough space. */
+  /** The shortage that the last disk space measurement found. Undefined if every disk has enough space. */
   measured: DiskShortage | undefined;
   /**
    * Set if the last incoming snapshot did not fit on the disk. The Raft core does not pause in this case, so the leader sends another
@@ -92,12 +95,12 @@ export class LowDisk {
     this.isRefusingWrites = isRefusingWrites;
     if (isRefusingWrites) {
       const peers = core.membership.voters.filter((id) => core.peer(id)?.diskLow === true);
-      logger.warn("no quorum has disk space: refusing writes that add data", {
+      logger.warn("too few members have disk space to form a quorum; refusing writes that add data", {
         "local-disk-low": this.shortage !== undefined,
         "peers-with-low-disk": peers.map((id) => id.toString(16)),
       });
     } else if (core.quorumSpace === "enough") {
-      logger.info("a quorum has disk space again: accepting all writes");
+      logger.info("enough members have disk space again; accepting all writes");
     }
   }
 }

@@ -1,9 +1,10 @@
 /**
- * Membership changes, updating the peer links after a change, and the shutdown of a removed member.
+ * Handles membership changes, updates the peer links after a change, and shuts down a removed member.
  *
- * The leader validates and proposes one change at a time. It does both in one synchronous step, and only while no earlier change is
- * pending. The Raft core and the state machine therefore agree that the change is valid. Other members forward the request to the leader,
- * and respond once they have applied the change themselves. A request that may have reached the leader is never retried.
+ * The leader validates and proposes a change in one synchronous step, and only while no earlier change is pending. The membership cannot
+ * change between validation and proposal, so the Raft core and the state machine agree that the change is valid. Other members forward the
+ * request to the leader, and respond once they have applied the change themselves. A request that may have reached the leader is never
+ * retried.
  */
 import type { Answer, Question } from "../../../proto/gen/internal/peer.js";
 import { status, WireError } from "../../../proto/status.js";
@@ -169,8 +170,8 @@ export class MembershipChanges implements MembershipControl {
   }
 
   /**
-   * Called while there is no leader. Throws if the change should fail instead of waiting. As in etcd, a promotion waits up to the request
-   * timeout, and other changes wait until the caller cancels.
+   * Called while there is no leader. Throws if the change should fail instead of waiting for a leader. As in etcd, a promotion waits up to
+   * the request timeout, and other changes wait until the caller cancels.
    */
   private waitOrRefuse(request: ChangeRequest, startedMs: number): void {
     const { clock, requestTimeoutMs } = this.options;
@@ -208,8 +209,8 @@ export class MembershipChanges implements MembershipControl {
   }
 
   /**
-   * Sends the request to the leader. A leader that is being removed may close the link before its response arrives. If this member has
-   * applied the removal by then, the result is "applied".
+   * Sends the request to the leader. A leader that is being removed may close the link before its response arrives. Returns "applied" if
+   * the call fails but this member has applied the requested removal in the meantime.
    */
   private async callLeader(leader: bigint, request: ChangeRequest, signal: AbortSignal): Promise<Answer | "applied"> {
     const { peers, state, requestTimeoutMs } = this.options;
@@ -226,9 +227,9 @@ export class MembershipChanges implements MembershipControl {
   }
 
   /**
-   * Waits until a majority of the remaining voters has persisted this leader's removal, because the client may destroy this machine as soon
-   * as it gets the response. Also returns if this member loses its quorum or the request timeout passes. The change stays applied in any
-   * case.
+   * Waits until a majority of the remaining voters has persisted this leader's removal. The wait is needed because the client may destroy
+   * this machine as soon as it gets the response. Stops waiting if this member loses its quorum or the request timeout passes. The removal
+   * stays applied either way.
    */
   private async waitForRemovalPersisted(signal: AbortSignal): Promise<void> {
     const { core, clock, requestTimeoutMs } = this.options;
@@ -366,9 +367,9 @@ interface RemovedPeer extends PeerAddress {
 }
 
 /**
- * Configures which peers the transport connects to. Links to a removed member stay open for a while, so that the member learns of its
- * removal and a removed leader receives the acks that it waits for. The links close early if the removed member is disconnected and another
- * member has taken its address.
+ * Configures which peers the transport connects to. Links to a removed member stay open for a grace period, so that the member learns of
+ * its removal. A removed leader also needs the links to receive acknowledgements of its removal. The links close early if the removed
+ * member is disconnected and another member has taken its address.
  */
 export class PeerLinks {
   private readonly options: PeerLinksOptions;
@@ -384,7 +385,8 @@ export class PeerLinks {
     const { memberId, state, firstPeers, clock } = this.options;
     const members = state.members();
     const before = this.others;
-    // A joining member has no member list until its first snapshot, but has to reply to the leader that sends the snapshot.
+    // A joining member has no member list until its first snapshot. It uses `firstPeers` until then, so that it can reply to the leader
+    // that sends the snapshot.
     this.others = members.length === 0 ? firstPeers : members.filter(({ id }) => id !== memberId);
     const untilMs = clock.monotonicMs() + removedLinksMs;
     const newlyRemoved = before.filter(({ id }) => state.isRemoved(id)).map((address) => ({ ...address, untilMs }));
@@ -416,7 +418,7 @@ export class PeerLinks {
   }
 }
 
-/** Delay between a confirmed removal and the shutdown. It lets in-flight requests finish and the last messages be sent. */
+/** Delay between a confirmed removal and the shutdown. The delay allows time to finish in-flight requests and send the last messages. */
 const graceMs = 1000;
 /**
  * Delay before the shutdown if only a peer has reported the removal. It gives the Raft core time to confirm that a majority has persisted
@@ -433,8 +435,8 @@ interface RemovalNoticeOptions {
 }
 
 /**
- * Detects that this member was removed from the cluster and calls `onRemoved` once. Having applied the removal is not sufficient: until the
- * other members have persisted the removal, they may need this member's vote and entries.
+ * Detects that this member was removed from the cluster and calls `onRemoved` once. The member must keep running after it applies its own
+ * removal. Until the other members have persisted the removal, they may need this member's vote and entries.
  */
 export class RemovalNotice {
   private readonly options: RemovalNoticeOptions;

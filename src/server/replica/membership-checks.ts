@@ -27,7 +27,7 @@ export interface ClusterStatus {
   readonly isRemoved: (id: bigint) => boolean;
   readonly self: bigint;
   readonly rules: ReconfigurationRules;
-  /** Returns how long a member has been active, in ms, or undefined if it is inactive. */
+  /** Returns how long a member has been active (connected and responding), in ms, or undefined if it is inactive. */
   readonly activeForMs: (id: bigint) => number | undefined;
   /** The leader's last index and each member's progress. Undefined if this member is not the leader. */
   readonly progress: LeaderProgress | undefined;
@@ -52,8 +52,8 @@ const healthyMs = 5000;
 /** The fraction of the log that a learner must have before it can be promoted, as in etcd. */
 const promotionMatch = 0.9;
 /**
- * Two more limits for promoting a learner, which etcd does not have. A new voter that is far behind or unresponsive could delay the next
- * commit.
+ * Limits on the lag and the unresponsiveness of a learner that is being promoted. etcd does not have these limits. A new voter that is far
+ * behind or unresponsive could delay the next commit.
  */
 const promotionLagEntriesMax = 1000;
 const promotionSilentMsMax = 5000;
@@ -121,7 +121,7 @@ function promote(id: bigint, cluster: ClusterStatus): PreparedChange {
   if (progress.lastIndex - match > promotionLagEntriesMax) fail(status.LearnerNotReady);
   if (silentMs > promotionSilentMsMax) fail(status.LearnerNotReady);
   const voters = getVoters(cluster);
-  // The learner counts as started, since it has caught up.
+  // Add 1 for the learner. It has caught up, so it must have started.
   if (cluster.rules.strict && startedCount(voters) + 1 < majority(voters.length + 1))
     fail(status.MemberNotEnoughStarted);
   return { change: { op: "promote", member: id }, body: { $case: "memberPromote", value: { id } } };

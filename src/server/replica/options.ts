@@ -1,4 +1,7 @@
-/** Options and metrics observer of a replica. All I/O is injected, so that production and the simulator run the same code. */
+/**
+ * Options for a replica, and the observer interface for its metrics. All I/O is injected, so that production and the simulator run the same
+ * code.
+ */
 import type { RaftCore } from "../raft/core.js";
 import type { Identity } from "../raft-log/types.js";
 import type { Clock, Random } from "../runtime/clock.js";
@@ -45,7 +48,8 @@ export interface ReplicaOptions {
   readonly schedule: (work: () => void) => void;
   readonly peers: Peers;
   /**
-   * The initial peers of a joining member. Such a member has no member list yet, but has to reply to the leader that sends it a snapshot.
+   * The initial peers of a joining member. A joining member has no member list yet, but has to reply to the leader that sends it a
+   * snapshot.
    */
   readonly firstPeers: readonly PeerAddress[];
   readonly logger: Logger;
@@ -73,7 +77,7 @@ export interface ReplicaOptions {
   readonly onPaused?: (paused: boolean) => void;
   /** Called at most once, when this member has been removed from the cluster and has to stop. */
   readonly onRemoved: () => void;
-  /** Called when memory and disk may have diverged or an invariant is violated. The process must exit. */
+  /** Called when the in-memory state may differ from the state on disk, or when an invariant is violated. The process must exit. */
   readonly onFatal: (error: unknown) => void;
   readonly observer: ReplicaObserver | undefined;
 }
@@ -84,7 +88,7 @@ export interface ReplicaObserver extends WorkObserver {
   defragmented(durationMs: number): void;
   /** A snapshot is ready to be streamed. */
   exported(durationMs: number): void;
-  /** The state file was synced, so that the log up to its applied index can be compacted. */
+  /** The state file was fsynced, which allows compacting the Raft log up to the file's applied index. */
   madeDurable(durationMs: number): void;
   /** A physical compaction finished. */
   compacted(durationMs: number): void;

@@ -44,7 +44,10 @@ export class PeerRequestHandler {
     try {
       if (request === undefined) throw new WireError(status.UnknownMethod);
       if (from === undefined && request.$case !== "clusterView") {
-        throw new WireError({ code: Code.PERMISSION_DENIED, message: "only members may send this request" });
+        throw new WireError({
+          code: Code.PERMISSION_DENIED,
+          message: "only cluster members may send this peer request",
+        });
       }
       return { kind: await this.dispatch(request) };
     } catch (error) {
@@ -141,8 +144,8 @@ interface LeaderCall<T> {
 }
 
 /**
- * Runs idempotent calls that only the leader can serve. The leader runs them locally, and other members forward them. While there is no
- * leader or the leader is unreachable, a call is retried until the request timeout.
+ * Runs idempotent calls that only the leader can serve. The leader runs a call locally, and any other member forwards it to the leader.
+ * While there is no leader or the leader is unreachable, the call is retried until the request timeout.
  */
 export class LeaderCalls {
   private readonly options: LeaderCallsOptions;

@@ -1,7 +1,9 @@
 /**
  * Maintenance of the state file: physical compaction (deleting compacted rows in paced batches), defragmentation, hashes and backup
- * snapshots. This file only schedules the work. The state runner and the log runner perform it, so nothing here blocks the event loop, and
- * copying the state does not block applying entries.
+ * snapshots.
+ *
+ * This file only schedules the work, so nothing here blocks the event loop. The work runs in `StateRunner` and `LogRunner`, which manage
+ * the state file and the Raft log. Entries can still be applied while the state is being copied.
  */
 import { join } from "node:path";
 import { Code, status, WireError } from "../../../proto/status.js";
@@ -37,8 +39,8 @@ export interface MaintenanceOptions {
 const catchUpBeforeSnapshotMs = 2000;
 
 /**
- * Target duration of one compaction step, in ms. A step blocks puts. The number of rows per step adapts to this target, because rows are
- * more scattered, and so slower to delete, in a large store.
+ * Target duration of one compaction step, in ms. Puts are blocked during a step. The number of rows per step is adjusted to meet this
+ * target. A fixed number would take longer in a large store, where the rows are more scattered.
  */
 const stepMs = 5;
 const stepRowsMin = 20;
@@ -49,7 +51,7 @@ export class Maintenance implements ReplicaMaintenance {
   private compacting = false;
   /** The time at which the current compaction first found rows to delete. */
   private compactingSinceMs: number | undefined;
-  /** Number of hashes in flight. Each holds a read transaction open. */
+  /** Number of hash computations in progress. Each computation holds a read transaction open. */
   longReads = 0;
   /** Whether another step is needed because a compaction was applied after the last step began. */
   private needsAnotherStep = false;
@@ -103,7 +105,10 @@ export class Maintenance implements ReplicaMaintenance {
     if (!(await this.catchUp())) {
       // Continue anyway. A backup must work without a quorum, because it is the first step of a recovery.
       const revision = state.reader.revision();
-      logger.warn("taking a snapshot without confirmation by a quorum; it may lack the latest writes", { revision });
+      logger.warn(
+        "taking a snapshot although no quorum confirmed that this member is up to date; the latest writes may be missing",
+        { revision },
+      );
     }
     return source.open(options);
   }
@@ -228,30 +233,34 @@ export interface DefragmentationOptions {
 }
 
 /**
- * The copy first catches up while the member keeps applying entries. That phase ends when at most this many entries are missing from the
- * copy, or when the gap stops shrinking.
+ * Catch-up has two phases. In the first phase, the member keeps applying new entries. That phase ends when at most this many entries are
+ * missing from the copy, or when the gap stops shrinking.
  */
 const missingEntriesMax = 50;
 /**
- * Maximum time for which applying is paused so that the copy can catch up, in ms. If the copy is still behind, applying resumes and the
- * catch-up is repeated.
+ * Time limit for the second catch-up phase, in which the member pauses applying new entries, in ms. If the copy is still behind after this
+ * time, the member resumes and the first phase starts again.
  */
 const catchUpMsMax = 40;
 
 const mebibyte = 1024 * 1024;
 
-/** Limits for one transaction on the copy. They are smaller while applies are paused, so that the deadline is checked more often. */
+/**
+ * Limits for one transaction on the copy. The limits are smaller while applying is paused, so that `catchUpMsMax` is checked more often.
+ */
 const steps = {
   running: { entriesMax: 1000, bytesMax: 4 * mebibyte },
   paused: { entriesMax: 100, bytesMax: mebibyte },
 } as const;
 
 /**
- * Online defragmentation: rewrites the state file without its free pages. The member writes a copy of the state, applies to the copy the
- * log entries that were applied in the meantime, and switches to the copy during a short pause. Applying is deterministic, so the new file
- * has the same contents as the old file.
+ * Online defragmentation: rewrites the state file without its free pages. It has three steps:
+ * 1. Copy the state to a new file.
+ * 2. Catch up the copy by replaying the log entries that the member applied in the meantime.
+ * 3. Switch to the copy during a short pause.
  *
- * A pointer in raft.db names the state file that is valid after a crash. The defragmentation has no effect until that pointer is switched.
+ * Applying is deterministic, so the new file has the same contents as the old file. A pointer in raft.db names the state file that is valid
+ * after a crash. The defragmentation has no effect until that pointer is switched.
  */
 export class Defragmentation {
   private readonly options: DefragmentationOptions;
@@ -261,7 +270,7 @@ export class Defragmentation {
     this.options = options;
   }
 
-  /** Returns the index after which the log must be retained for the copy, or undefined if there is no copy. */
+  /** Returns the index after which log entries must be retained for the catch-up, or undefined if no defragmentation is running. */
   pinned(): number | undefined {
     return this.neededAfter;
   }
@@ -290,17 +299,14 @@ export class Defragmentation {
     }
   }
 
-  /**
-   * Throws unless the disk has space for the copy. A copy that filled the disk would stop the member, because the member could not write
-   * its log.
-   */
+  /** Throws unless the disk has space for the copy. If the copy filled the disk, the member could not write its log and would stop. */
   private async assertSpace(): Promise<void> {
     const { state, diskSpace } = this.options;
     const space = await diskSpace?.();
     if (space === undefined) return;
     const { inUseBytes } = state.reader.size();
-    // The margin is for writes during the copy. A small store gets a smaller margin, so that it can still be defragmented on a disk that
-    // its old file has nearly filled.
+    // Add a margin for writes that arrive during the copy. A small store gets a smaller margin, so that it can still be defragmented when
+    // its bloated file has nearly filled the disk.
     const neededBytes = inUseBytes + Math.min(workBytes(space), inUseBytes + workBytes(space) / 8);
     if (space.freeBytes >= neededBytes) return;
     const sizes = `the new file needs ${Math.ceil(neededBytes / mebibyte)} MiB in addition to the old file, but only ${Math.floor(space.freeBytes / mebibyte)} MiB are free`;
@@ -356,7 +362,8 @@ export class Defragmentation {
         while (last < core.appliedIndex && clock.monotonicMs() - pausedMs < catchUpMsMax) {
           last = await this.step(file, last, "paused");
         }
-        // The copy must be durable before the switch, because the log may have discarded entries that are durable only in the old file.
+        // Sync the copy before the switch. The log may already have discarded some of the copy's entries, so they could not be replayed
+        // after a crash.
         if (last === core.appliedIndex) await this.sync();
         if (reports.closed) throw new WireError(status.Stopped);
       } catch (error) {
@@ -408,8 +415,8 @@ export class Defragmentation {
   }
 
   /**
-   * Deletes the copy after a failure. If the member is stopping, the copy is left behind; the next start deletes every state file that the
-   * pointer in raft.db does not refer to.
+   * Deletes the copy after a failure. If the member is stopping, the copy is left behind. The next start deletes every state file except
+   * the current one, which raft.db names.
    */
   private async discard(file: string): Promise<void> {
     const { state, files, reports } = this.options;

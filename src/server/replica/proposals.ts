@@ -5,12 +5,13 @@
  * A command that was definitely not appended is buffered and proposed again once a leader is known. (etcd returns "raft proposal dropped"
  * instead.) A command that may have been appended is never retried.
  *
- * After a leader fails, the outcome of a command is known as soon as the first entry of a later term is applied. Only the leader of the
- * term in which the command was proposed can have appended the command, because leaders of other terms drop it. If the command was not
- * applied before that first entry, it can never commit, so it is proposed again.
+ * After a leader fails, the outcome of a command is known as soon as the first entry of a later term is applied. A leader drops commands
+ * that were proposed in another term, so no later leader can append the command. If the command has not been applied by then, it can never
+ * commit, and it is safe to propose it again.
  *
- * Large commands are flow-controlled. A window limits the bytes that are proposed but not yet applied, and further large commands wait in a
- * queue. Otherwise a burst would overflow the link to the leader, exceed the leader's own limits, and cause log writes that take seconds.
+ * Large commands are flow-controlled. A window limits the bytes that are proposed but not yet applied. When the window is full, further
+ * large commands wait in a queue. Without the window, a burst would overflow the link to the leader, exceed the leader's own limits, and
+ * cause log writes that take seconds.
  */
 import { status, WireError, type WireStatus } from "../../../proto/status.js";
 import type { Applied } from "../state/types.js";
@@ -33,7 +34,10 @@ export interface Submission {
   readonly data: Uint8Array;
   readonly startedMs: number;
   readonly options: Partial<WaitOptions>;
-  /** With `here`, only this member may append the command, and only in its current term as the leader. Such a call is never retried. */
+  /**
+   * `here` marks a leader-only command. Only this member may append it, and only in its current term as the leader. A leader-only command
+   * is never retried.
+   */
   readonly where: "anywhere" | "here";
 }
 
@@ -44,7 +48,8 @@ export interface TimeoutContext {
   /** The time at which this member learned of the latest leader. Undefined if there has been none. */
   readonly leaderElectedMs: number | undefined;
   /**
-   * Whether the connection to the leader was down at any time since `startedMs`. On the leader, this refers to its connections to a quorum.
+   * Returns whether the connection to the leader was down at any time since `startedMs`. On the leader, checks the connections to a quorum
+   * instead.
    */
   readonly connectionLost: (startedMs: number) => boolean;
 }
@@ -66,7 +71,7 @@ const largeBytes = 4 * 1024;
 /** The window is emptied after this many election timeouts without progress. */
 const stalledElections = 2;
 
-/** Whether a command is subject to flow control. A leader-only command never is, because leadership could change while it is queued. */
+/** Whether a command is subject to flow control. Leader-only commands are exempt, because leadership could change while they are queued. */
 function usesWindow({ data, where }: Submission): boolean {
   return data.byteLength >= largeBytes && where === "anywhere";
 }
@@ -82,10 +87,10 @@ export class Proposals {
   private readonly queued = new Set<WaitingCall>();
   /** Total size of the held and queued commands. */
   private heldBytes = 0;
-  /** Calls in the window. */
+  /** Proposed calls that count toward the flow control window. */
   private readonly inflight = new Set<WaitingCall>();
   private inflightBytes = 0;
-  /** The time of the first tick after a call last left the window. Used to detect that the window has stalled. */
+  /** The time since which no call has left the window, measured at a tick. Used to detect that the window has stalled. */
   private stalledSinceMs: number | undefined;
   private lastTickMs = -Infinity;
   private sequence = 0;
@@ -111,7 +116,7 @@ export class Proposals {
       const { data, startedMs, options, where } = submission;
       const deadlineMs = startedMs + this.options.timeoutMs;
       const term = this.options.term();
-      // Copy field by field, because an object spread would cost as much as everything else that a put does here.
+      // Copy field by field, because an object spread would double the time that a put spends here.
       const call = { data, startedMs, options, where, sequence, deadlineMs, attempt: sequence, term, resolve, reject };
       this.waiting.set(sequence, call);
       if (leaderKnown) this.proposeOrQueue(call);
@@ -132,7 +137,7 @@ export class Proposals {
   notAppended(requestId: number): boolean {
     const call = this.findCall(requestId);
     if (call === undefined) return false;
-    // This attempt is stale: a later one is in flight.
+    // Ignore the rejection of an old attempt, because a later attempt is in flight.
     if (call.attempt !== requestId) return true;
     if (call.where === "here") this.fail(call.sequence, status.RaftProposalDropped);
     else this.hold(call);
@@ -183,7 +188,8 @@ export class Proposals {
 
   /**
    * Proposes queued calls in order until the window is full. A call's timeout restarts when it leaves the queue, but its total wait is at
-   * most twice the timeout. Without the restart, a call that left the queue just before its deadline would time out and then be applied.
+   * most twice the timeout. Without the restart, a call that left the queue just before its deadline would report a timeout even though its
+   * command succeeds.
    */
   proposeQueued(): void {
     const { timeoutMs } = this.options;
@@ -212,8 +218,8 @@ export class Proposals {
       if (abortFailure !== undefined) this.failWith(call.sequence, abortFailure);
       else if (call.deadlineMs <= context.nowMs) this.fail(call.sequence, this.timeoutStatus(call, context));
     }
-    // Empty the window if it has stalled. A command that was lost in transit or is included in a snapshot is never applied here, and must
-    // not block the queue.
+    // Empty the window if it has stalled. This member never applies a command that was lost in transit or arrived inside a snapshot. That
+    // command would otherwise stay in the window and block the queue.
     this.stalledSinceMs ??= context.nowMs;
     const isStalled = context.nowMs - this.stalledSinceMs >= stalledElections * context.electionTimeoutMs;
     if (isStalled) for (const call of this.inflight) this.leaveWindow(call);

@@ -1,7 +1,7 @@
 /**
- * The Raft driver, which performs all I/O for the Raft core, like the Ready loop in etcd. At most once per event-loop iteration, the driver
- * runs one iteration of its own loop: it takes the core's effects and performs them in the required order (see raft/core.ts). Incoming work
- * only passes events to the core and calls {@link RaftDriver.schedule}.
+ * The Raft driver, which performs all I/O for the Raft core, like the Ready loop in etcd. Each iteration of the driver's loop takes the
+ * core's effects and performs them in the required order (see raft/core.ts). The loop runs at most once per event-loop iteration. Handlers
+ * of requests and messages only pass events to the core and call {@link RaftDriver.schedule}.
  */
 import type { RaftCore } from "../raft/core.js";
 import type {
@@ -34,7 +34,7 @@ export interface RaftDriverOptions {
   readonly onNeedSnapshot: (peers: readonly MemberId[]) => void;
   /** Called when a snapshot has replaced the state. */
   readonly onInstalled: (snapshot: SnapshotMeta) => void;
-  /** Called when memory and disk may have diverged. The process must exit. */
+  /** Called when the in-memory state may differ from the state on disk. The process must exit. */
   readonly onFatal: (error: unknown) => void;
 }
 
@@ -56,7 +56,7 @@ export class RaftDriver {
   /** Results of entries that were applied before the core emitted them in an `apply` effect. */
   private readonly early: Applied[] = [];
   private onEarlyResults: (() => void) | undefined;
-  /** Applies that are deferred while applying is paused. Undefined if it is not paused. */
+  /** `apply` effects that are deferred while applying is paused. Undefined if applying is not paused. */
   private deferredApplies: Apply[] | undefined;
   private whenIdle: (() => void)[] = [];
   private scheduled = false;
@@ -120,7 +120,7 @@ export class RaftDriver {
 
   private perform(effects: Effects): void {
     if (effects.role !== undefined) this.options.onRole(effects.role);
-    // Apply before sending: clients wait for the apply, not for the messages that announce a commit.
+    // Apply first, because clients are waiting for the results. The messages that announce the commit are less urgent.
     if (effects.apply !== undefined) this.apply(effects.apply);
     if (effects.send.length > 0) this.options.send(effects.send);
     if (effects.append !== undefined) this.append(effects.append);
@@ -142,8 +142,9 @@ export class RaftDriver {
   }
 
   /**
-   * Submits entries to the state machine early if they will be committed as soon as they are durable. This is safe because the state runner
-   * starts work only after all earlier log writes have finished. The results are then ready when the core emits the `apply` effect.
+   * Submits entries to the state machine before they are committed, if they are certain to commit once they are locally durable. This is
+   * safe because the state runner starts work only after all earlier log writes have finished. The results are then ready when the core
+   * emits the `apply` effect.
    */
   private applyEarly(): void {
     const { core } = this.options;
@@ -219,8 +220,7 @@ export class RaftDriver {
   private applied(entries: readonly Entry[], batch: readonly Applied[]): void {
     this.step({ kind: "applied", index: entries.at(-1)?.index ?? 0 });
     if (!this.stopped) this.guard(() => this.options.onApplied(batch, entries.some(isChange)));
-    // Wake the callers of `pauseApplying` even if the member is stopping, because they hold the lock on the next state file while they
-    // wait.
+    // Wake the callers of `pauseApplying` even if the member is stopping. Otherwise they would never release the `FileLock` that they hold.
     this.applying -= entries.length;
     if (this.applying > 0) return;
     const waiting = this.whenIdle;

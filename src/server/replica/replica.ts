@@ -73,14 +73,14 @@ export class LocalReplica implements Replica {
   }
 
   /**
-   * Starts an election if no leader is known. Call this when a quorum is reachable but has no leader, as after startup. Skipping the
-   * election timeout is safe because PreVote runs first.
+   * Starts an election if no leader is known. Call this when a quorum is reachable but has no leader, for example after startup. Skipping
+   * the election timeout is safe because PreVote runs first.
    */
   campaign(): void {
     if (!this.closed && this.options.core.leader === undefined) this.driver.step({ kind: "campaign" });
   }
 
-  /** If this member is the leader, transfers leadership to another voter, if any exists. Used during graceful shutdown. */
+  /** If this member is the leader and there is another voter, transfers leadership. Used during graceful shutdown. */
   async handOver(): Promise<void> {
     if (!this.closed) await this.components.transfer.transferToBestVoter();
   }
@@ -121,7 +121,7 @@ export class LocalReplica implements Replica {
     this.driver.step({ kind: "diskSpace", reserveBytes: low?.reserveBytes, allowanceBytes });
   }
 
-  /** Whether this member is the leader and rejects writes because no quorum has disk space. */
+  /** Whether this member is the leader and rejects writes because too few voters have disk space to form a quorum. */
   lacksSpaceQuorum(): boolean {
     return this.options.core.quorumSpace === "short";
   }
@@ -150,8 +150,8 @@ export class LocalReplica implements Replica {
   }
 
   /**
-   * Compares the local data with the other members' before this member serves clients. Rejects with DataInconsistent, or with a WireError
-   * if the member stops.
+   * Runs the initial corruption check, which compares this member's data with its peers' data before it serves clients. Rejects with
+   * DataInconsistent if the data differs, or with a WireError if the member stops.
    */
   checkInitially(): Promise<void> {
     return this.components.divergence.checkInitially();
@@ -309,8 +309,8 @@ export class LocalReplica implements Replica {
   }
 
   /**
-   * Called after a snapshot install. A snapshot contains no command results, so a call whose entry is in the snapshot waits until its
-   * deadline.
+   * Called after a snapshot install. A snapshot contains no command results, so a pending call whose entry is in the snapshot will time
+   * out.
    */
   private installed(snapshot: SnapshotMeta): void {
     const { receiver, links, appliedWait, reads, proposals } = this.components;
@@ -367,8 +367,8 @@ export class LocalReplica implements Replica {
     const { clock, limits, schedule } = this.options;
     this.cancelTick = clock.after(limits.heartbeatMs, () => {
       this.scheduleTick();
-      // Defer the tick, so that heartbeats that have already arrived are handled first. After a stall, the tick could otherwise trigger an
-      // election.
+      // Defer the tick, so that heartbeats that have already arrived are handled first. Otherwise a tick that follows a stall could start
+      // an unnecessary election.
       schedule(() => this.tick());
     });
   }

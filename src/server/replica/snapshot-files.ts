@@ -9,8 +9,8 @@ import { removeDatabase } from "../sqlite/data-directory-files.js";
 import type { FileReader, FileWriter, SnapshotFiles } from "./types.js";
 
 /**
- * A mutex for writing the next state file, which will replace the current one. Incoming snapshots and defragmentation use the same name for
- * that file, and both end by making it the current state file.
+ * A mutex for writing the next state file, which will replace the current state file. Receiving a snapshot and defragmenting both write a
+ * next state file under the same name, so they must not run at the same time.
  */
 export class FileLock {
   private taken = false;
@@ -39,8 +39,8 @@ export class FileLock {
 
 const fileMode = 0o600;
 /**
- * Bytes per write and fsync. If a gigabyte were synced only at the end, the OS could hold all of it in memory. That one fsync would also
- * block every other fsync on the machine for about 200 ms.
+ * Bytes to write between fsyncs. With a single fsync at the end, the OS could buffer a whole gigabyte in memory. Flushing that much would
+ * also block every other fsync on the machine for about 200 ms.
  */
 const writeBytes = 4 * 1024 * 1024;
 const removedName = /^removed-\d+\.tmp$/;
@@ -191,7 +191,7 @@ class LocalFileWriter implements FileWriter {
     [this.filling, this.spare] = [this.spare, this.filling];
     this.filledBytes = 0;
     this.written = this.store(bytes);
-    // The next `flush` or `finish` reports the failure.
+    // Prevent an unhandled rejection. The next `flush` or `finish` reports the failure.
     this.written.catch(() => undefined);
   }
 

@@ -31,7 +31,7 @@ interface SnapshotReceiverOptions {
   readonly files: SnapshotFiles;
   readonly dataDir: string;
   readonly diskSpace?: ReplicaOptions["diskSpace"];
-  /** Called for each snapshot, with the shortage if it does not fit on the disk. */
+  /** Called after the disk space check for each snapshot. `shortage` is undefined if the snapshot fits on the disk. */
   readonly onSpaceChecked: (shortage: DiskShortage | undefined) => void;
   readonly lock: FileLock;
   readonly step: (event: RaftEvent) => void;
@@ -42,7 +42,7 @@ interface SnapshotReceiverOptions {
 export class SnapshotReceiver {
   private readonly options: SnapshotReceiverOptions;
   private incoming: IncomingSnapshot | undefined;
-  /** Resolves when the file of the last snapshot is closed or deleted. */
+  /** Resolves when the most recent snapshot's file is closed or deleted. */
   private settled: Promise<void> = Promise.resolve();
   private readonly installing = new Map<string, () => void>();
   private stop: () => void = () => undefined;
@@ -89,8 +89,8 @@ export class SnapshotReceiver {
   }
 
   /**
-   * Stops receiving, and resolves when no file is being written. A snapshot that is waiting for the state runner is refused, because the
-   * runner may never respond.
+   * Stops receiving, and resolves when no file is being written. A snapshot that the state runner is still verifying is refused, because a
+   * stopping runner may never respond.
    */
   async close(): Promise<void> {
     this.stop();
@@ -108,7 +108,7 @@ export class SnapshotReceiver {
       incoming.abort(new SnapshotRefused("superseded by a newer snapshot"));
       if (incoming.aborted) return lock.take();
     }
-    throw new SnapshotRefused("another state file is being written, for a snapshot or a defragmentation");
+    throw new SnapshotRefused("this member is busy receiving another snapshot or defragmenting");
   }
 
   /** Resolves to true once the snapshot is installed, or to false if the core does not need it. */
@@ -157,7 +157,7 @@ class IncomingSnapshot implements SnapshotSink {
       this.resolveEnded = resolve;
     });
     this.opened = options.fileLock.then(() => this.open());
-    // The next `write` or `finish` reports the failure.
+    // Prevent an unhandled rejection. The next `write` or `finish` reports the failure.
     this.opened.catch(() => undefined);
   }
 
@@ -170,7 +170,8 @@ class IncomingSnapshot implements SnapshotSink {
     this.assertWriting();
     this.writtenBytes += chunk.byteLength;
     try {
-      if (this.writtenBytes > this.head.sizeBytes) throw new SnapshotRefused("the snapshot is longer than announced");
+      if (this.writtenBytes > this.head.sizeBytes)
+        throw new SnapshotRefused("the snapshot is larger than the size in its header");
       const { writer } = await this.opened;
       this.assertWriting();
       await writer.write(chunk);
@@ -211,8 +212,7 @@ class IncomingSnapshot implements SnapshotSink {
   }
 
   /**
-   * Throws unless the disk has space for the snapshot. A snapshot that filled the disk would stop the member, because the member could not
-   * write its log.
+   * Throws unless the disk has space for the snapshot. If the snapshot filled the disk, the member could not write its log and would stop.
    */
   private async assertSpace(): Promise<void> {
     const { diskSpace, dataDir, head, onSpaceChecked } = this.options;
@@ -283,7 +283,7 @@ class IncomingSnapshot implements SnapshotSink {
 
   private assertWriting(): void {
     if (this.stage === "writing") return;
-    if (this.failure === undefined) throw new SnapshotRefused("the transfer has already ended");
+    if (this.failure === undefined) throw new SnapshotRefused("the snapshot transfer has already ended");
     throw this.failure;
   }
 }

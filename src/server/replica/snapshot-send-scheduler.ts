@@ -1,5 +1,5 @@
 /**
- * Schedules and retries snapshot transfers to peers that need compacted entries. Also pins the Raft log, which means preventing compaction
+ * Schedules and retries snapshot transfers to peers whose missing entries were compacted. Also "pins" the Raft log: it prevents compaction
  * of the entries that those peers need after the snapshot. The snapshot data itself is chunked and sent by peer/snapshot-chunk-transfer.ts.
  */
 import type { RaftCore } from "../raft/core.js";
@@ -10,7 +10,7 @@ import { pause } from "./cancellation.js";
 import { SnapshotCancelled, type SnapshotSource } from "./snapshot-source.js";
 import type { Peers } from "./types.js";
 
-/** After a transfer, the entries that follow the snapshot are retained until the receiver has caught up, but at most for this long. */
+/** Maximum time for which the log stays pinned after a transfer, in ms. The pin is released earlier if the receiver catches up. */
 const pinnedAfterMs = 30_000;
 /** The backoff doubles with each consecutive failure, up to this multiple of `retryMs`. */
 const backoffFactorMax = 8;

@@ -1,10 +1,10 @@
 /**
- * Opens the snapshots that are streamed to clients and peers. A snapshot is read from the live state file at a read point, which is an open
- * SQLite read transaction. The snapshot therefore needs no disk space of its own. However, the WAL cannot be reset until the read point is
- * released. To limit the WAL's growth, a transfer is cancelled if it stalls or if the WAL would fill the disk.
+ * Opens the snapshots that are streamed to clients and peers. A snapshot is read from the live state file inside an open SQLite read
+ * transaction, called a "read point". No copy is made, so the snapshot needs no disk space of its own. However, the WAL cannot be reset
+ * until the read point is released. To limit the WAL's growth, a transfer is cancelled if it stalls or if the WAL would fill the disk.
  *
- * While members of an older version need an older schema, the snapshot is instead a copy that is converted to that schema. An "image" is
- * the data of one snapshot, whether it comes from a read point or from a converted copy.
+ * The exception is a cluster whose older members need an older schema. The snapshot is then read from a copy that is converted to that
+ * schema. An "image" is the data of one snapshot, whether it comes from a read point or from a converted copy.
  */
 import { join } from "node:path";
 import { Code, status, WireError } from "../../../proto/status.js";
@@ -35,8 +35,8 @@ const mebibyte = 1024 * 1024;
 /** Poll interval for detecting stalled transfers, checking the disk space, and starting a queued transfer. */
 const checkMs = 50;
 /**
- * Maximum time for which a transfer may go without a read. The time is counted in polls, so that a pause of this process does not count as
- * a stalled reader.
+ * A transfer is cancelled if its receiver reads nothing for this long, in ms. The time is measured by counting polls, so that a pause of
+ * this process is not mistaken for a stalled receiver.
  */
 export const stallMs = 60_000;
 const queuedMsMax = 5 * 60_000;
@@ -79,7 +79,7 @@ export class SnapshotSource {
     for (const name of options.files.names()) if (copyName.test(name)) options.files.remove(name);
   }
 
-  /** Read transactions that are open for snapshots. */
+  /** Number of read transactions that are open for snapshots. */
   get openCount(): number {
     return [...this.images].filter(({ isLive }) => isLive).length + Number(this.isOpening);
   }
@@ -100,8 +100,8 @@ export class SnapshotSource {
   }
 
   /**
-   * Cancels all transfers and waits until the converted copies are closed. It does not wait for read points, because they are released when
-   * the state closes, even after a failure.
+   * Cancels all transfers and waits until the converted copies are closed. Does not wait for read points, because closing the state
+   * releases them, even after a failure.
    */
   async close(): Promise<void> {
     this.options.reports.close();
@@ -160,8 +160,8 @@ export class SnapshotSource {
     const neededBytes = state.reader.size().inUseBytes + freeBytesMin(space);
     if (space.freeBytes >= neededBytes) return;
     throw new SnapshotCancelled(
-      "not enough disk space for a snapshot: while the cluster runs at an older version, a snapshot needs a converted copy and " +
-        `${Math.ceil(neededBytes / mebibyte)} MiB free in ${dataDir}, which has ${Math.floor(space.freeBytes / mebibyte)} MiB; ` +
+      "not enough disk space for a snapshot: the state must be copied and converted to the older cluster version, " +
+        `which needs ${Math.ceil(neededBytes / mebibyte)} MiB free in ${dataDir}, but only ${Math.floor(space.freeBytes / mebibyte)} MiB are free; ` +
         "free some space or finish the upgrade",
     );
   }
@@ -205,7 +205,7 @@ export class SnapshotSource {
     if (this.liveImages().length === 0) return;
     diskSpace?.().then(
       (space) => this.checkSpace(space),
-      // Cancel the transfers, because nothing limits the growth of the WAL if the free space is unknown.
+      // Cancel the transfers, because the WAL could fill the disk unnoticed while the free space is unknown.
       (error: unknown) => this.cancelLive(`cannot measure the free disk space (${String(error)})`),
     );
   }
@@ -226,15 +226,15 @@ export class SnapshotSource {
 
   /** Cancels all transfers from the live file, because a single read point is enough to keep the WAL growing. */
   private cancelLive(reason: string): void {
-    this.options.logger.warn("cancelled the snapshots in progress to protect the disk", { reason });
+    this.options.logger.warn("cancelled all snapshot transfers to keep the disk from filling up", { reason });
     for (const shared of this.liveImages()) cancel(shared, new SnapshotCancelled(`snapshot cancelled: ${reason}`));
   }
 }
 
 /**
  * Returns how much disk space writes may use during transfers. `space` is the space that would be free without those writes. The result is
- * three quarters of the free space above `freeBytesMin`. Near or below that threshold a small amount is still allowed, because an operator
- * then needs a snapshot to move the data elsewhere.
+ * three quarters of the free space above `freeBytesMin`. A small amount is allowed even near or below `freeBytesMin`, so that an operator
+ * can take a snapshot to move the data off a full disk.
  */
 function growthBytesMax(space: DiskSpace): number {
   const reserveBytes = freeBytesMin(space);

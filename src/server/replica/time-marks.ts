@@ -3,8 +3,8 @@
  * precedes the first command of each millisecond. Under sustained load one mark covers 20 ms, so marks add almost no cost per write. An
  * idle cluster writes no marks.
  *
- * An older litecd stops at an entry that it does not recognize. Marks are therefore written only once the cluster version shows that all
- * members support them. They are also suspended while a change of the cluster version is proposed but not yet applied.
+ * An older litecd exits if it has to apply an entry that it does not recognize. Marks are therefore written only once the cluster version
+ * shows that all members support them. Marks are also suspended while a change of the cluster version is proposed but not yet applied.
  */
 import type { RaftEvent } from "../raft/types.js";
 import { encodeTimeMark } from "../state/command-codec.js";
@@ -27,7 +27,7 @@ export class TimeMarks {
   private term: number | undefined;
   /** The time span that the latest mark covers. */
   private span: TimeSpan | undefined;
-  /** The monotonic time at which the bucket is full again. */
+  /** The monotonic time at which the token bucket will be full again. */
   private fullAtMs = 0;
   private readonly clockCheck = new ClockJumpCheck();
   private latestMarkRequestId: number | undefined;
@@ -51,12 +51,15 @@ export class TimeMarks {
     this.term = core.role === "leader" && supportsTimeMarks(state.reader.clusterVersion()) ? core.term : undefined;
     this.span = undefined;
     this.clockCheck.startFrom(state.reader.reliableSeconds());
-    // Write a mark now instead of waiting for a command, because revisions written since the last mark get their timestamp from the next
+    // Write a mark now instead of waiting for a command. Any revisions written while marks were suspended get their timestamp from this
     // mark.
     this.beforeCommand();
   }
 
-  /** Must be called before a command is proposed. Writes no mark for a command that will be rejected for lack of disk space. */
+  /**
+   * Writes a mark if the latest mark does not cover the current time. Must be called before a command is proposed. Writes no mark if the
+   * command will be rejected for lack of disk space.
+   */
   beforeCommand(data?: Uint8Array): void {
     const { core, clock } = this.options;
     if (core.role !== "leader" || this.term !== core.term) return;

@@ -8,8 +8,8 @@ import type { Applied, CommandBody, CommandResponse, HashResult, Member, StateRe
 export interface WaitOptions {
   readonly signal: AbortSignal;
   /**
-   * Whether `signal` is aborted. Reading this field avoids creating the signal, which most calls never need. If the field is absent, check
-   * the signal.
+   * Whether `signal` is aborted. The signal is created lazily, and most calls never need it, so prefer this field. If the field is absent,
+   * check the signal.
    */
   readonly isAborted?: boolean;
 }
@@ -62,8 +62,8 @@ export interface Replica {
 }
 
 /**
- * Membership changes and leadership transfer. Any member accepts a change, forwards it to the leader, and resolves once it has applied the
- * change locally. Rejects with the same errors as etcd.
+ * Membership changes and leadership transfer. Any member accepts a change and forwards it to the leader. The call resolves once this member
+ * has applied the change, or rejects with the same errors as etcd.
  */
 export interface MembershipControl {
   /** Resolves to the new member, including its generated id. */
@@ -97,15 +97,15 @@ export interface FileReader {
 /** The bytes of a snapshot, in order. */
 export interface SnapshotContent {
   /**
-   * Fills `buffer`, or as much of it as the rest of the snapshot allows. Resolves to the number of bytes read, which is 0 at the end. Calls
-   * must not overlap.
+   * Fills `buffer` with the next bytes of the snapshot. Resolves to the number of bytes read, which is less than the buffer's size for the
+   * last chunk and 0 after that. Calls must not overlap.
    */
   read(buffer: Uint8Array): Promise<number>;
   /** Aborts with a WireError when the member cancels the transfer. `read` then rejects with the same error. */
   readonly signal: AbortSignal;
 }
 
-/** A consistent state file as of the entry with this index and term. */
+/** A snapshot that is open for reading: a consistent state file as of the log entry at `index` and `term`. */
 export interface SnapshotStream extends SnapshotContent {
   readonly index: number;
   readonly term: number;
@@ -146,7 +146,7 @@ export interface LeaseClock {
 }
 
 export interface LeaseTime {
-  /** Whole seconds, truncated. */
+  /** The remaining time, rounded down to whole seconds. */
   readonly remainingSeconds: number;
   readonly grantedSeconds: number;
 }
@@ -177,7 +177,10 @@ export interface Peers {
    * `PeerListener.unreachable` and `unsent`.
    */
   send(messages: readonly Message[]): void;
-  /** Maintains links to exactly these members. Called with all peers whenever the membership or a URL changes. */
+  /**
+   * Opens and closes links so that only the peers in `others` are connected. Called with all peers whenever the membership or a URL
+   * changes.
+   */
   setMembers(others: readonly PeerAddress[]): void;
   /** Resolves when the peer has received and verified the whole file. Rejects if the transfer fails or the peer refuses it. */
   sendSnapshot(to: MemberId, snapshot: OutgoingSnapshot): Promise<void>;

@@ -1,6 +1,6 @@
 /**
  * Reserves file descriptors for the member's own use: its log and state, threads, certificates, snapshots and peer connections. Without the
- * reserve, too many clients could use up the descriptors that the next write needs.
+ * reserve, client connections could use up all descriptors, and the next disk write could fail.
  */
 import type { Socket } from "node:net";
 import { openFilesMax } from "./os-integration.js";
@@ -22,11 +22,14 @@ export interface FileReserveOptions {
 const reservedMax = 150;
 const reservedShare = 1 / 3;
 /**
- * Share of the reserve that short-lived connections may use. These connections are counted separately, because the number of descriptors
- * that the member itself uses varies.
+ * Fraction of the reserve that short-lived connections may use. They are counted directly, because the member's own descriptor use varies
+ * and would distort a limit based on descriptor numbers.
  */
 const shortLivedShare = 1 / 5;
-/** Shares of the reserve that must remain free after accepting a short-lived connection and a peer connection, respectively. */
+/**
+ * Fractions of the reserve that must remain free after a connection is accepted. The first is for short-lived connections, and the second
+ * for peer connections.
+ */
 const afterShortLivedShare = 1 / 2;
 const afterPeersShare = 1 / 3;
 
@@ -85,9 +88,11 @@ export function fileReserve(options: Omit<FileReserveOptions, "openFilesMax">): 
 }
 
 /**
- * Returns a socket's file descriptor. The OS assigns the lowest free descriptor, so its number shows how many descriptors are in use
- * without counting them. Returns 0 if Node does not expose the descriptor. Node exposes it on every system that has file descriptors, and
- * the connection limit tests fail if that changes.
+ * Returns a socket's file descriptor. The OS assigns the lowest free descriptor, so the number shows roughly how many descriptors are in
+ * use.
+ *
+ * Returns 0 if Node does not expose the descriptor. Node exposes it through the internal `_handle.fd` on every system that has file
+ * descriptors. The connection limit tests fail if that changes.
  */
 function fileDescriptor(socket: Socket): number {
   const handle: unknown = Reflect.get(socket, "_handle");

@@ -68,7 +68,7 @@ function consoleLine(head: { level: string; ts: string; caller: string; msg: str
 /** Characters that JSON leaves unescaped, but that break a line or control a terminal. */
 const unsafeCharacters = /[\p{Cc}\p{Zl}\p{Zp}\p{Bidi_Control}]/gu;
 
-/** Serializes to JSON. Bigints are ids and are written in hex; errors are written as their message. */
+/** Serializes to JSON. A bigint is assumed to be an id and is written in hex. An error is written as its message. */
 function toJson(value: unknown): string {
   const json = JSON.stringify(value, (_key, part: unknown) => {
     if (typeof part === "bigint") return part.toString(16);

@@ -10,9 +10,10 @@ const notifyArguments = {
 } as const;
 
 /**
- * Notifies systemd that the member is ready or stopping, if the unit has `Type=notify`. Node cannot write to Unix datagram sockets, so this
- * function runs `systemd-notify`. That requires `NotifyAccess=all` in the unit. The log message mentions the setting, because systemd
- * silently ignores the notification without it. Never rejects; failures are logged.
+ * Notifies systemd that the member is ready or stopping, if the unit has `Type=notify`. Never rejects; failures are logged.
+ *
+ * Node cannot write to Unix datagram sockets, so this function runs `systemd-notify`. systemd silently ignores that program's notification
+ * unless the unit has `NotifyAccess=all`, so the log message mentions the setting.
  */
 export function notifySystemd(
   news: keyof typeof notifyArguments,
@@ -23,7 +24,7 @@ export function notifySystemd(
     const program = spawn("systemd-notify", notifyArguments[news], { env, stdio: "ignore" });
     const settle = (problem?: string): void => {
       if (problem !== undefined) logger.warn("failed to notify systemd", { news, problem });
-      else logger.info("notified systemd; the unit must have NotifyAccess=all", { news });
+      else logger.info("notified systemd; the notification is ignored unless the unit has NotifyAccess=all", { news });
       resolve();
     };
     program.once("error", (error) => settle(error.message));
@@ -33,7 +34,7 @@ export function notifySystemd(
   });
 }
 
-/** Returns the process's open file limit: Infinity if unlimited, or undefined without Linux's /proc. */
+/** Returns the process's open file limit, or Infinity if there is no limit. Returns undefined if Linux's /proc is not available. */
 export function openFilesMax(): number | undefined {
   if (!existsSync("/proc/self/limits")) return undefined;
   const limit = /^Max open files\s+(\d+)/m.exec(readFileSync("/proc/self/limits", "utf8"))?.[1];
@@ -82,8 +83,9 @@ export interface StandardOutput {
 
 /**
  * Returns an AbortSignal that aborts on a broken pipe (`litecd 2>&1 | head`). Other programs are killed by SIGPIPE in that case, but Node
- * ignores SIGPIPE. Any other write error, such as a full disk with `2>log`, is ignored and only loses the output. Without the listener
- * added here, such an error would crash the process.
+ * ignores SIGPIPE.
+ *
+ * Also suppresses all other write errors, such as a full disk with `2>log`. The output is then lost, but the process does not crash.
  */
 export function brokenPipeSignal(outputs: readonly StandardOutput[]): AbortSignal {
   const controller = new AbortController();

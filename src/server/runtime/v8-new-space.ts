@@ -1,6 +1,6 @@
 /**
- * Limits the size of V8's young generation (new space). Node 24 lets new space grow to 128 MB, which does not fit in a CPU cache. A loaded
- * server then runs slower and retains the memory. This file applies the limit that Node 20 uses.
+ * Limits the size of V8's young generation (new space). Node 24 lets new space grow to 128 MB, which does not fit in a CPU cache. A busy
+ * server then runs slower and does not release the memory. This file applies the limit that Node 20 uses.
  */
 import { PerformanceObserver } from "node:perf_hooks";
 import { getHeapSpaceStatistics, setFlagsFromString } from "node:v8";
@@ -8,12 +8,13 @@ import { getHeapSpaceStatistics, setFlagsFromString } from "node:v8";
 const newSpaceBytesMax = 32 * 1024 * 1024;
 
 /**
- * Stops the growth of new space once this thread reaches the limit. Does nothing on Bun. Call only from a program's entry point, since the
- * V8 flag affects the whole process.
+ * Stops the growth of new space once this thread's new space reaches `newSpaceBytesMax`. Does nothing on Bun. Call only from a program's
+ * entry point, since the V8 flag affects the whole process.
  */
 export function boundNewSpace(): void {
   if (process.versions["bun"] !== undefined) return;
-  // The maximum size can be set only at process start. Set the growth factor to 1 instead, which V8 reads each time it grows the space.
+  // V8 reads the maximum size only at process start, but reads the growth factor each time it grows new space. Setting that factor to 1
+  // stops the growth.
   const observer = new PerformanceObserver(() => {
     if (newSpaceBytes() < newSpaceBytesMax) return;
     setFlagsFromString("--semi-space-growth-factor=1");

@@ -8,7 +8,10 @@ import { getHeapStatistics, setFlagsFromString } from "node:v8";
 
 /** With less buffer memory than this, V8's default threshold applies. */
 const bufferBytesMin = 24 * 1024 * 1024;
-/** The heap growth to allow. V8 always collects after this many bytes of new buffers, regardless of the threshold. */
+/**
+ * The heap growth to allow between full collections. A higher value would not help, because V8 always collects after this many bytes of new
+ * buffers.
+ */
 const growthBytes = 64 * 1024 * 1024;
 
 /**

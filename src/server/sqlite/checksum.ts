@@ -16,8 +16,8 @@ export const { crc32 } = zlib;
 /** Exclusive upper bound of Raft indexes and terms. */
 export const positionMax = 2 ** 48;
 
-// Scratch buffers for the fixed-size fields of a row. These fields are checksummed last, because zlib discards the running checksum when it
-// is given an empty buffer.
+// Scratch buffers for the fixed-size fields of a row. These fields are checksummed after the variable-length data, which may be empty. zlib
+// discards the running checksum when it is given an empty buffer, so that data must come first.
 const entryFields = Buffer.alloc(13);
 const revisionFields = new Uint8Array(17);
 const revisionFieldsView = new DataView(revisionFields.buffer);
@@ -61,7 +61,7 @@ export function pairChecksum(kv: Uint8Array): number {
 
 /**
  * Checksum of a row of `rev`, the MVCC history table. It covers the change's id, the id of the key's previous change (0 if none), the
- * tombstone flag and the checksum of the encoded KeyValue.
+ * tombstone flag, and `pair`. `pair` is the checksum of the encoded KeyValue.
  */
 export function revisionChecksum(id: bigint, previous: bigint, deleted: boolean, pair: number): number {
   revisionFieldsView.setBigInt64(0, id, true);
@@ -79,7 +79,7 @@ export interface KeyRow {
   readonly dead: boolean;
 }
 
-/** Checksum of a row of the key index, which consists of the tables `cur` and `young`. */
+/** Checksum of a row of the key index. The index consists of the main table `cur` and the staging table `young`. */
 export function keyChecksum(key: Uint8Array, row: KeyRow): number {
   keyFieldsView.setBigInt64(0, row.id, true);
   keyFieldsView.setBigInt64(8, row.createRevision, true);
@@ -118,8 +118,8 @@ export class RowCheck {
   }
 
   /**
-   * Call before reading the whole table: a damaged page can hide or duplicate a row without invalidating any row checksum. Throws
-   * StorageFailure `corrupt`.
+   * Checks the table's pages, and throws StorageFailure `corrupt` if they are inconsistent. Call this before reading the whole table,
+   * because a damaged page can hide or duplicate a row without invalidating any row checksum.
    */
   assertPages(): void {
     if (!this.#database.quickCheckTable(this.#table)) this.#fail(`the pages of table ${this.#table} are inconsistent`);
@@ -153,6 +153,6 @@ export function encodeId(id: bigint): Buffer {
 }
 
 export function decodeId(bytes: Uint8Array): bigint {
-  invariant(bytes.length === idBytes, "a stored ID is not 8 bytes long", { length: bytes.length });
+  invariant(bytes.length === idBytes, "a stored ID must be 8 bytes long", { length: bytes.length });
   return Buffer.from(bytes.buffer, bytes.byteOffset, bytes.length).readBigUInt64BE();
 }
