@@ -21,7 +21,7 @@
 #listen-client-http-urls: ""  # URLs to listen on for HTTP clients. If set, --listen-client-urls serve only gRPC.
 #quota-backend-bytes: 0  # Maximum database size in bytes; 0 means 2 GiB, negative means no limit.
 #max-txn-ops: 128  # Maximum number of operations in a transaction.
-#max-request-bytes: 1572864  # Maximum request size in bytes. A value above 63 MiB must be the same on all members.
+#max-request-bytes: 1572864  # Maximum request size in bytes. If set above 63 MiB, it must be the same on all members.
 #max-concurrent-streams: 4294967295  # Maximum number of concurrent streams per client connection.
 #grpc-keepalive-min-time: 5000000000  # Minimum interval allowed between a client's pings.
 #grpc-keepalive-interval: 7200000000000  # Idle time after which the server pings a client; 0 disables pings.
@@ -41,7 +41,7 @@
 #discovery-srv-name: ""  # Suffix of the SRV service names used by --discovery-srv.
 #strict-reconfig-check: true  # Reject membership changes that would cause quorum loss.
 #pre-vote: true  # Run a Raft pre-vote, so that a rejoining member does not disrupt the cluster.
-#auto-compaction-retention: "0"  # History to retain: a duration or a number of hours in periodic mode, a count in revision mode; 0 disables compaction.
+#auto-compaction-retention: "0"  # History to retain: a duration or a number of hours (periodic mode), or a number of revisions (revision mode). 0 disables auto-compaction.
 #auto-compaction-mode: "periodic"  # Retain history by age ("periodic") or by count ("revision").
 #discovery-config:
 #  token: ""  # Token that identifies the cluster in the discovery service.
@@ -76,7 +76,7 @@
 #  client-cert-auth: false  # Require client certificates, and use their common name (CN) as the user name.
 #  allowed-cn: []  # Common names allowed in client certificates (litecd extension).
 #  allowed-hostname: []  # Host names allowed in client certificates.
-#  trusted-ca-file: ""  # CA file used to verify client certificates. If set, clients must present one.
+#  trusted-ca-file: ""  # CA file used to verify client certificates. If set, clients must present a certificate.
 #  auto-tls: false  # Generate a self-signed certificate for the client URLs.
 #peer-transport-security:
 #  cert-file: ""  # TLS certificate file for peer connections.
@@ -84,7 +84,7 @@
 #  client-cert-auth: false  # Require client certificates from peers.
 #  client-cert-file: ""  # Client certificate file for outgoing peer connections, instead of --peer-cert-file.
 #  client-key-file: ""  # Private key file for --peer-client-cert-file.
-#  trusted-ca-file: ""  # CA file used to verify peer certificates. If set, peers must present one.
+#  trusted-ca-file: ""  # CA file used to verify peer certificates. If set, peers must present a certificate.
 #  auto-tls: false  # Generate a self-signed certificate for peer connections.
 #  allowed-cn: []  # Common names allowed in peer certificates.
 #  allowed-hostname: []  # Host names allowed in peer certificates.
@@ -105,7 +105,7 @@
 #distributed-tracing-address: "localhost:4317"  # Address of the trace collector, as host:port. Uses OTLP over plaintext gRPC.
 #distributed-tracing-service-name: "etcd"  # Service name in traces.
 #distributed-tracing-instance-id: ""  # Instance id of this member in traces.
-#distributed-tracing-sampling-rate: 0  # Traces sampled per million calls. A call in a client's trace follows the client's sampling decision.
+#distributed-tracing-sampling-rate: 0  # Number of calls to trace per million. If a call is part of a client's trace, the client decides instead.
 
 # ---- Logging ----
 #logger: "zap"  # Log implementation. Only "zap" is accepted.
@@ -113,7 +113,7 @@
 #log-level: "info"  # Minimum log level: debug, info, warn, error, panic or fatal.
 #log-format: "json"  # Log format: "json" or "console". Defaults to "console" on a terminal.
 #enable-log-rotation: false  # Rotate the log file. Requires exactly one file in --log-outputs.
-#log-rotation-config-json: "{\"maxsize\": 100, \"maxage\": 0, \"maxbackups\": 0, \"localtime\": false, \"compress\": false}"  # Log rotation settings: maxsize in MiB, maxage in days (0 means no limit), maxbackups in files (0 means no limit), localtime to use local time in file names, and compress to use gzip.
+#log-rotation-config-json: "{\"maxsize\": 100, \"maxage\": 0, \"maxbackups\": 0, \"localtime\": false, \"compress\": false}"  # Log rotation settings: "maxsize" (MiB per file), "maxage" (days to keep files), "maxbackups" (files to keep), "localtime" (local time in file names) and "compress" (gzip). For "maxage" and "maxbackups", 0 means no limit.
 
 # ---- Maintenance ----
 #corrupt-check-time: 0  # Interval between corruption checks that compare the members' data; 0 disables them.
@@ -122,10 +122,10 @@
 #compaction-batch-limit: 1000  # Maximum number of revisions processed in one compaction batch.
 #compaction-sleep-interval: 10000000  # Pause between compaction batches.
 #watch-progress-notify-interval: 600000000000  # Interval between progress notifications to idle watchers.
-#bootstrap-defrag-threshold-megabytes: 0  # Defragment after startup if it would free at least this many MiB; 0 disables it.
+#bootstrap-defrag-threshold-megabytes: 0  # Defragment after startup if that would free at least this many MiB; 0 means never.
 #max-learners: 1  # Maximum number of learners in the cluster.
 #downgrade-check-time: 5000000000  # Interval between checks of a downgrade's progress; 0 disables them.
 
 # ---- Unsafe, for recovery and experiments ----
-#force-new-cluster: false  # Keep the data and remove all other members. Applies once, and is refused while the other members have a quorum.
+#force-new-cluster: false  # Remove all other members from the cluster and keep the data. Ignored if also set at the previous start. Refused while the other members have a quorum.
 #unsafe-no-fsync: false  # Disable fsync. A power failure can then lose acknowledged writes.

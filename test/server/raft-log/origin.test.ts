@@ -23,6 +23,6 @@ it.each(["", "null", '{"origin":5}', '{"origin":"a\\nb"}', '{"forceFlagUsed":"ye
   "refuses %j as damaged",
   (text) => {
     writeFileSync(join(dir, "origin.json"), text);
-    expect(() => readOriginRecord(dir)).toThrow(/origin\.json is damaged: copy it/);
+    expect(() => readOriginRecord(dir)).toThrow(/origin\.json is damaged: copy this file/);
   },
 );
