@@ -53,7 +53,7 @@ export class FrameReader {
       this.parts.push(chunk);
       return;
     }
-    // Concatenate only the bytes that complete the frame, so that most of a long message is never copied.
+    // Copy only the frame that spans chunks. Later frames in this chunk are parsed in place.
     const isFirst = this.parts.length === 0;
     this.bytes = isFirst ? chunk : Buffer.concat([...this.parts, chunk.subarray(0, missingBytes)]);
     this.unparsedBytes = isFirst ? emptyBuffer : chunk.subarray(missingBytes);
@@ -142,12 +142,13 @@ const slabBytes = 64 * 1024;
 let slab = Buffer.allocUnsafeSlow(slabBytes);
 let slabAt = 0;
 
-/** Writes frames to a socket, batching all frames written in the same event-loop iteration. */
+/** Writes frames to a socket, batching the frames that are written before the next `process.nextTick` callback. */
 export class FrameWriter {
   private readonly socket: Duplex;
   private readonly onFlushed: () => void;
-  /** The finished chunks of the current batch. `chunk` is the last chunk, which may still grow. */
+  /** The finished chunks of the current batch. */
   private chunks: Buffer[] = [];
+  /** The chunk that is being filled. */
   private chunk = { slab, from: 0, to: 0 };
   private batchBytes = 0;
   private batchCallbacks: SentCallback[] = [];
@@ -214,7 +215,7 @@ export class FrameWriter {
     }
   }
 
-  /** Calls `sent` when everything written so far has been flushed to the OS. */
+  /** Calls `sent` when the frame that was just written has been flushed to the OS. Must directly follow a write. */
   whenSent(sent: SentCallback): void {
     if (this.isClosed) sent("dropped");
     else this.batchCallbacks.push(sent);
@@ -291,7 +292,7 @@ function notifyAll(listeners: readonly SentCallback[], outcome: "sent" | "droppe
 
 const idMask = 0x7fffffff;
 
-/** Validates a PRIORITY frame, and returns an error code if the frame is invalid. The priority itself is ignored. */
+/** Validates a PRIORITY frame, and returns an error code if the frame is invalid for its stream. The priority itself is ignored. */
 export function validatePriority({ streamId, payload }: Frame): number | undefined {
   if (streamId === 0) throw protocolError("PRIORITY with stream id 0");
   if (payload.length !== 5) return errorCode.frameSizeError;

@@ -33,7 +33,7 @@ export const grpcProxyFlags = {
   "auto-tls": boolean("serve TLS with a generated certificate"),
   cacert: text("CA bundle for verifying members"),
   cert: text("client certificate for connecting to members; must not have a common name"),
-  "cert-file": text("server certificate for client connections"),
+  "cert-file": text("certificate that the proxy presents to clients"),
   "client-crl-file": text("certificate revocation list for client certificates"),
   "data-dir": text("directory for the --auto-tls certificate", { initial: "default.proxy" }),
   debug: boolean("enable debug logging"),

@@ -31,7 +31,7 @@ export function protectedClustersFile(): string {
   return privateFilePath("config", "protected-clusters.json") ?? "";
 }
 
-/** Whether the file that lists the clusters of protected contexts exists. Every command calls this, so it must be cheap. */
+/** Whether the protected-clusters file exists. Every command calls this, so it must be cheap. */
 export function areAnyProtected(): boolean {
   return existsSync(protectedClustersFile());
 }

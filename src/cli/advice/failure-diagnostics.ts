@@ -118,7 +118,7 @@ const anyKey = Uint8Array.of(0);
 /** Returns the oldest revision that compaction has left readable, or undefined if the lookup fails. */
 export function oldestRevision(line: FailedLine): Promise<bigint | undefined> {
   return tryQuery(line, async (raw) => {
-    // The API reports the compact revision only when it cancels a watch on a compacted revision, so start a watch at revision 1.
+    // A watch at revision 1 is a cheap way to get the compact revision: the server reports it when it cancels the watch.
     const limit = { signal: AbortSignal.timeout(timeoutMs) };
     for await (const { compactRevision } of raw.watch({ key: anyKey, startRevision: 1n }, limit)) {
       if (compactRevision !== 0n) return compactRevision;
@@ -138,8 +138,9 @@ export function currentRevision(line: FailedLine): Promise<bigint | undefined> {
 export interface FullDisks {
   /** A sentence for each member whose disk is nearly full. */
   readonly lines: readonly string[];
-  /** True if any member is paused for lack of disk space. The next field, `hasAlarm`, is true if any member reports the NOSPACE alarm. */
+  /** True if any member is paused for lack of disk space.  */
   readonly isAnyPaused: boolean;
+  /** True if any member reports the NOSPACE alarm. */
   readonly hasAlarm: boolean;
 }
 

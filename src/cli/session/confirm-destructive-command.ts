@@ -181,5 +181,5 @@ function describeDeletion([key = "", end]: readonly string[], given: CommandInvo
   if (key === "" && (given.get("prefix") === true || given.get("from-key") === true)) return "Delete all keys";
   if (given.get("prefix") === true) return `Delete every key that starts with ${key}`;
   if (given.get("from-key") === true) return `Delete every key from ${key} onward`;
-  return end === undefined ? `Delete ${key}` : `Delete every key from ${key} up to ${end}`;
+  return end === undefined ? `Delete ${key}` : `Delete every key from ${key} up to, but not including, ${end}`;
 }

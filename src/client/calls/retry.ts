@@ -1,6 +1,6 @@
 /**
- * Pure functions that classify a failed attempt and decide whether to retry. A write is retried only if it provably was not applied. If the
- * error's message and code do not prove that, the outcome of the write is "unknown".
+ * Classifies a failed attempt and decides whether to retry. A write is retried only if it is idempotent or provably was not applied. If the
+ * error's message and code prove nothing, the outcome of the write is "unknown".
  */
 import { Code, type StatusName } from "../../../proto/status.js";
 import { type EtcdErrorCode, type Outcome, statusName } from "../errors.js";
@@ -13,7 +13,7 @@ import type { MethodFacts, TransportError } from "../transport/transport.js";
  * - "again": retry after a backoff.
  * - "elsewhere": retry, preferably on another member.
  * - "refresh": retry with a new token.
- * - "no-leader": retry on another member, for as long as an election may take.
+ * - "no-leader": keep retrying on other members until an election has had time to finish.
  */
 type Remedy = "stop" | "again" | "elsewhere" | "refresh" | "no-leader";
 
@@ -159,7 +159,7 @@ function remedyIfRetrySafe(remedy: Remedy, { kind, mode }: RetryContext): Remedy
 
 /**
  * Whether the failure may be temporary. CANCELLED and DEADLINE_EXCEEDED count as temporary, because the caller's own abort and deadline are
- * handled earlier. Here they mean that a server or a proxy abandoned the call.
+ * handled earlier. At this point, those two codes mean that a server or a proxy abandoned the call.
  */
 function isTransient(grpcStatus: number): boolean {
   switch (grpcStatus) {

@@ -26,7 +26,7 @@ const probeMs = 1_000;
 
 /** Sets up the sockets for one address of an endpoint. The same object can be reused for retries. */
 interface Attempt {
-  /** Called before each socket is created. Rejects if the connection cannot succeed. */
+  /** Called before each socket is created. Rejects if the TLS certificates or key cannot be loaded. */
   begin(): Promise<void>;
   /** Sets up the connected socket. Rejects with the error to report to the caller. */
   open(socket: Socket): Promise<Socket>;
@@ -221,7 +221,7 @@ function looksLikeAlert(socket: Socket): boolean {
   return socket.bytesRead === 7;
 }
 
-/** Whether the server uses TLS. A TLS alert that rejects this client also counts. Sends no application data. */
+/** Whether the server uses TLS. Also true if the server rejects this client with a TLS alert. Sends no application data. */
 function acceptsTls(address: Address): Promise<boolean> {
   return new Promise((resolve) => {
     const socket = connectTls({ ...address, ALPNProtocols: ["h2"], rejectUnauthorized: false });

@@ -34,7 +34,7 @@ export class OfflineRefused extends Error {
 }
 
 const digestBytes = 32;
-/** The smallest page size. A database's size is always a multiple of this value, so a remainder indicates a snapshot's trailing digest. */
+/** The smallest page size. Database sizes are multiples of it, so 32 extra bytes mean that the file ends in a digest. */
 const pageBytesMin = 512;
 const chunkBytes = 1024 * 1024;
 
@@ -44,7 +44,7 @@ export interface CopyOptions {
   readonly onProgress: ((doneBytes: number, totalBytes: number) => void) | undefined;
   /**
    * Called after the source has been opened and its size checked. Returns the destination path, which must not exist yet. The copy is
-   * created with mode 0600. If `prepare` returns undefined, no copy is written, but the digest is still verified.
+   * created with mode 0600. If `prepare` returns undefined, the file is only read and checked.
    */
   readonly prepare: () => string | undefined;
 }
@@ -171,7 +171,7 @@ export function memberDirectory(dataDir: string): string {
   if (existsSync(bbolt)) {
     throw new OfflineRefused("bbolt", `${bbolt} is an etcd bbolt database; run this command with etcd's own etcdutl`);
   }
-  // Report etcd's message and database path, although litecd never uses that path, because scripts match on this text.
+  // Scripts match etcd's text, so report etcd's database path. litecd itself never uses that path.
   throw new OfflineRefused("path", `stat ${bbolt}: no such file or directory`);
 }
 

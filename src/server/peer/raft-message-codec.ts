@@ -331,7 +331,8 @@ function appendFromWire(append: AppendWire, messageTerm: number, reader: Payload
   for (const run of append.runs) {
     const term = toSafeInteger(run.term);
     const kind = kindFromWire.get(run.kind);
-    if (kind === undefined || run.count === 0) throw new FrameError("unknown entry kind");
+    if (kind === undefined) throw new FrameError("unknown entry kind");
+    if (run.count === 0) throw new FrameError("a run of entries is empty");
     if (term < lastTerm) throw new FrameError("an entry has a lower term than the entry before it");
     const end = entries.length + run.count;
     while (entries.length < end) {

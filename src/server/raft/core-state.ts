@@ -24,8 +24,8 @@ interface Transfer {
 }
 
 /**
- * A committed removal of a member. The removal is pending until a majority of the remaining voters has persisted a commit index that covers
- * it.
+ * A committed removal of a member. The removal is pending until a majority of the remaining voters have recorded on disk that it is
+ * committed.
  */
 export interface PendingRemoval {
   /** Index of the latest removal. */
@@ -41,7 +41,7 @@ export class RaftState {
   readonly log: RaftLog;
   readonly outbox = new Outbox();
   readonly reads = new ReadQueue();
-  /** The configuration as of the entry before the first log index. Persisted with each compaction. */
+  /** The membership just before the first entry in the log. Persisted with each compaction. */
   base: Membership;
   #membership: Membership;
   #isVoter = false;
@@ -64,7 +64,7 @@ export class RaftState {
   readonly votes = new Map<MemberId, boolean>();
   /** Leader only: the progress of every other voter and learner. */
   readonly peers = new Map<MemberId, Progress>();
-  /** Leader only: removed peers, which are notified once a majority has persisted their removal. */
+  /** Leader only: removed peers. The leader lets each one stop once a majority has persisted its removal. */
   readonly removedPeers = new Map<MemberId, Progress>();
   /** Leader only: the latest proposal that each member has forwarded, used for deduplication. */
   readonly forwarded = new Map<MemberId, { readonly boot: number; readonly sequence: number }>();
@@ -79,7 +79,7 @@ export class RaftState {
   durableCommit: number;
   /** Index of the change that removed this member. */
   ownRemovalIndex: number | undefined;
-  /** Whether this member was removed and the other members have persisted the removal, so that they no longer need this member's vote. */
+  /** True once the other members have persisted this member's removal. They then no longer need its vote. */
   removed = false;
 
   /** Follower only: number of proposals forwarded since startup. */
@@ -195,7 +195,7 @@ class Outbox {
   #send: Message[] = [];
   #promises: Message[] = [];
   /**
-   * Number of promises at the front of the queue that wait for the pending snapshot install. The other promises wait for entries appended
+   * This many queued messages, counted from the front, wait for the pending snapshot install. The other messages wait for entries appended
    * after the snapshot.
    */
   #installPromiseCount = 0;
@@ -210,7 +210,8 @@ class Outbox {
 
   /**
    * Queues a message that may be sent only once all earlier changes are durable, like etcd's msgsAfterAppend. Used for append replies, vote
-   * requests, and vote and pre-vote replies, including rejections. A candidate's own vote is a promise addressed to itself.
+   * requests, and vote and pre-vote replies, including rejections. A candidate also queues its vote for itself here, so that the vote
+   * counts only once it is durable.
    */
   promise(message: Message): void {
     this.#promises.push(message);

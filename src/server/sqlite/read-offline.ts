@@ -1,4 +1,7 @@
-/** Reads a database that no process is writing. Neither the database nor its directory is modified, so both may be read-only. */
+/**
+ * Reads a database that no process is writing. The database is not modified, and no file is left behind. The database and its directory may
+ * be read-only.
+ */
 import {
   accessSync,
   chmodSync,

@@ -9,7 +9,7 @@ import { unpackSpan } from "./timestamp-milliseconds.js";
 /** A gap, in Unix ms. Both ends are exclusive. */
 export interface HistoryGap {
   readonly fromMs: number;
-  /** Undefined until the leader of the restored cluster has recorded its clock in the log. */
+  /** Undefined until the leader of the restored cluster has written its first timestamp to the log. */
   readonly untilMs?: number;
 }
 

@@ -25,11 +25,14 @@ const unmeasuredPairsMax = 4;
 /** Maximum number of leases in a short read. Checking the caller's permissions can take several index seeks per lease. */
 const leasesMax = 200;
 /**
- * Maximum number of newer changes that a short historical read may step over. A historical read walks back from each key's latest change,
- * which takes a few microseconds per change.
+ * A historical read walks back from each key's latest change, which takes a few microseconds per change. The read is long if it walks back
+ * through more changes than this.
  */
 export const changesBackMax = 5000;
-/** Reading a chunk at most this many revisions in the past is always short, because a key changes at most once per revision. */
+/**
+ * A chunk is one page of a large range. A chunk at most this many revisions old is always short to read, because each key has at most that
+ * many later changes.
+ */
 const uncountedRevisionsMax = 2;
 
 /** One range or compare of a request. */
@@ -100,10 +103,10 @@ function isLong(
 
 function rangeLookup(request: RangeRequest, readable: ReadableRevisions): Lookup {
   const { countOnly, limit, revision, sortTarget } = request;
-  // A future revision does not count as past, because its change id might overflow 64 bits. The read itself rejects a future revision.
+  // Do not compute a change id for a future revision: the id could overflow 64 bits. The read itself rejects a future revision.
   const isPast = revision > 0n && revision < BigInt(readable.revision);
   // Some reads load all key-value pairs before applying the limit: any read that sorts by value, and a historical read that sorts or
-  // filters. Ignore the limit for sorts by value and for all historical reads.
+  // filters. To keep this simple, ignore the limit for every historical read, and for sorts by value.
   const isLimited = limit > 0n && !isPast && sortTarget !== RangeRequest_SortTarget.VALUE;
   const loadsMax = isLimited ? Number(limit) : Number.POSITIVE_INFINITY;
   const bound = isPast ? revisionId(Number(revision) + 1, 0) : undefined;

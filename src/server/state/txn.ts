@@ -151,7 +151,7 @@ function perform(operations: Operations, { request }: RequestOp): ResponseOp {
     }
     case "requestTxn":
     case undefined:
-      throw new Error("a transaction path contains a nested transaction or an empty operation");
+      throw new Error("a transaction step must be a range, a put or a delete");
   }
 }
 

@@ -10,7 +10,7 @@ const slotBytes = 8;
  */
 const sharedBytesMax = 64 * 1024;
 
-/** A length or a position in the buffer, with one value for each of the buffer's two parts. */
+/** A size or an offset, given as a number of slots and a number of bytes. */
 export interface SlotSize {
   readonly slots: number;
   readonly bytes: number;

@@ -18,7 +18,7 @@ import { gapText } from "./tree.js";
 /** Maximum number of selected rows. To act on more keys, the user can use the menu of the whole prefix. */
 const selectedMax = 1_000;
 
-/** The selected keys and prefixes of one level, by name. */
+/** The selected direct children of one prefix, keyed by name. */
 export type Selection = ReadonlyMap<string, KeyPart>;
 
 interface ListingProps {
@@ -64,7 +64,7 @@ function useCursor(entries: readonly Entry[], { selection, onSelect }: ListingPr
     [entries, cursor],
   );
   const step = (at: number): void => setCursor(entries[at]);
-  /** Toggles a row. With Shift, toggles all rows from the cursor to that row. */
+  /** Toggles a row. With Shift, gives the same state to all rows from the cursor to that row. */
   const toggle = (at: number, { shiftKey }: MouseEvent | KeyboardEvent): void => {
     const from = shiftKey && chosen !== -1 ? chosen : at;
     const span = entries.slice(Math.min(from, at), Math.max(from, at) + 1);
