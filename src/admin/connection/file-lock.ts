@@ -52,7 +52,10 @@ export async function withFileLock<T>(
     }
     await delay(retryMs);
   }
-  const unregister = onFatalSignal(() => rmSync(lock, { force: true }));
+  const release = (): void => {
+    if (readHolder(lock) === holderId) rmSync(lock, { force: true });
+  };
+  const unregister = onFatalSignal(release);
   try {
     return await work(() => {
       if (readHolder(lock) === holderId) return;
@@ -63,7 +66,7 @@ export async function withFileLock<T>(
     });
   } finally {
     unregister();
-    if (readHolder(lock) === holderId) rmSync(lock, { force: true });
+    release();
   }
 }
 

@@ -2,8 +2,11 @@
 import { existsSync, mkdtempSync, readdirSync, readFileSync, rmSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
-import { afterAll, beforeAll, beforeEach, expect, it } from "vitest";
+import { afterAll, beforeAll, beforeEach, expect, it, vi } from "vitest";
 import { withFileLock } from "../../../src/admin/connection/file-lock.js";
+import { onFatalSignal } from "../../../src/base/signals.js";
+
+vi.mock("../../../src/base/signals.js", { spy: true });
 
 let folder: string;
 let file: string;
@@ -21,6 +24,19 @@ async function count(): Promise<void> {
   await Promise.resolve();
   writeFileSync(file, String(before + 1));
 }
+
+it.each([
+  ["removes its own lock", undefined],
+  ["leaves a lock that another process has taken over", "another holder"],
+])("on a fatal signal, %s", async (_, holder) => {
+  const lock = `${file}.lock`;
+  await withFileLock(file, async () => {
+    if (holder !== undefined) writeFileSync(lock, holder);
+    vi.mocked(onFatalSignal).mock.lastCall?.[0]();
+    expect(existsSync(lock)).toBe(holder !== undefined);
+  });
+  rmSync(lock, { force: true });
+});
 
 it("serializes writers, also after stale locks of dead processes", async () => {
   writeFileSync(`${file}.lock`, "killed at its work");
