@@ -167,7 +167,7 @@ function toPermissionKind(type: Permission_Type): Permission["kind"] {
 const strictDecoder = new TextDecoder("utf-8", { fatal: true, ignoreBOM: true });
 
 /**
- * Converts a permission's wire range back to the form in which it was granted. This is the inverse of `wireRange`. Keys are returned as
+ * Converts a permission's wire range to an equivalent `KeyRange`, preferring a key or a prefix. Keys are returned as
  * strings if they are valid UTF-8, and as bytes otherwise.
  */
 export function toKeyRange({ key, rangeEnd }: WireRange): KeyRange {

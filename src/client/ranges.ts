@@ -50,7 +50,7 @@ export function wireRange(range: KeyRange): WireRange {
 /**
  * Returns a wire range that matches no keys, for bounds with start >= end. Sending the original bounds is unsafe, because etcd gives a
  * special meaning to an empty end (single key) and to "\0" (no upper bound). The result lies inside `prefix`, or just after `start` if
- * there is no prefix. A user who may access the requested keys therefore passes etcd's permission check.
+ * there is no prefix. etcd checks permissions even for an empty range, and the caller is likely to have access there.
  */
 function emptyRange(prefix: Bytes, start: KeyText): WireRange {
   const point = keyAfter(prefix.length > 0 ? prefix : keyTextToBytes(start));

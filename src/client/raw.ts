@@ -95,7 +95,7 @@ function rejectIgnoredFields(
   // Requests are often built by spreading a KeyValue that was read earlier, so allow its revision fields.
   const { modRevision: _mod, createRevision: _create, ...own } = request as Record<string, unknown>;
   const fields: Record<string, unknown> = { ...options, ...own };
-  // Allow `revision: 0n`. An application may pass a RangeRequest to `deleteRange`, and 0n is the default value of that field.
+  // Allow `revision: 0n`. An application may reuse a RangeRequest, whose `revision` defaults to 0n, for `deleteRange`.
   if (fields["revision"] === 0n) delete fields["revision"];
   const given = { options: fields, known: new Set("lease" in Object(request) ? ["lease"] : []) };
   for (const name of Object.keys(fields)) {

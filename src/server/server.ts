@@ -37,7 +37,10 @@ export interface StartOptions {
   readonly config: ServerConfig;
   /** Receives the server's log. Use `silentLogger` to discard it. */
   readonly logger: Logger;
-  /** Called once if in-memory and on-disk state may have diverged. The process must then exit immediately (litecd uses exit code 70). */
+  /**
+   * Called once if the member must stop, for example because its in-memory and on-disk state may have diverged. The process must then exit
+   * immediately (litecd uses exit code 70).
+   */
   readonly onFatal: (error: unknown) => void;
   /** Aborts a start that is still waiting, for example for a quorum. `startServer` then cleans up and rejects with the signal's reason. */
   readonly signal?: AbortSignal | undefined;

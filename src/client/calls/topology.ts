@@ -15,8 +15,8 @@ import { maintenanceMethods } from "./rpc-table.js";
 /** Timeout of a Status request. Connecting to the endpoint has a separate timeout of the same length. */
 const statusTimeoutMs = 1_000;
 /**
- * Maximum wait for the remaining endpoints after the first Status response. After this time, the client chooses its cluster from the
- * responses that have arrived.
+ * Maximum wait for the remaining endpoints after the first Status response. After this time, the client adopts the cluster that most
+ * responses report. Misconfigured endpoints can belong to different clusters.
  */
 const slowEndpointWaitMs = 500;
 /** Weight of the latest sample in the moving average of the round-trip time. */
@@ -75,7 +75,7 @@ export class StatusProbe {
     return this.settling;
   }
 
-  /** Makes the choice of the client's cluster final. Called after a call has received a response. */
+  /** Makes the choice of the client's cluster final. Runs once an application request has received a response. */
   settle(): void {
     this.isSettled = true;
     this.learnLeader();
@@ -149,7 +149,7 @@ export class StatusProbe {
   }
 
   /**
-   * Whether the leader named in the response with the highest term has itself responded, so that writes can be sent to it. Also true if no
+   * Whether the leader has responded. The response with the highest term determines who the leader is. Also true if no
    * leader is reported.
    */
   private hasLeaderResponded(): boolean {

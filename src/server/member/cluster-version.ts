@@ -165,7 +165,7 @@ export class ClusterVersion {
     const from = replica.state.clusterVersion() ?? "";
     const body = { $case: "clusterVersionSet", value: { version } } as const;
     await replica.proposeAsLeader(body, { signal: this.ended.signal });
-    logger.info("set the cluster's member version", { from, to: version });
+    logger.info("updated the cluster version", { from, to: version });
   }
 
   /** Returns each member's version, or undefined for a member that does not respond. */

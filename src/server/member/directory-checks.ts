@@ -44,7 +44,7 @@ function checkDirectory(target: FlagDirectory, check: () => void): void {
   }
 }
 
-/** Matches the files that a member writes. Other files in the directory are not checked. */
+/** Matches the files that a member modifies in place. Other files in the directory are not checked. */
 const memberFiles = /^(?:raft\.|state-\d+\.db)/;
 
 const { R_OK, W_OK, X_OK } = constants;
@@ -60,7 +60,7 @@ function assertWritable(dir: string): void {
   accessSync(nearest, W_OK | X_OK);
   for (const name of names) {
     const file = join(path, name);
-    // Skip a dangling symlink. Such a link means that the Raft log's disk is missing, and a later check reports that with a specific error.
+    // Skip a dangling symlink. With `--wal-dir`, `raft.db` is a symbolic link. If its disk is not mounted, a later check reports that.
     if (memberFiles.test(name) && existsSync(file)) accessSync(file, R_OK | W_OK);
   }
 }

@@ -1,6 +1,7 @@
 /**
- * Schedules and retries snapshot transfers to peers whose missing entries were compacted. Also "pins" the Raft log: it prevents compaction
- * of the entries that those peers need after the snapshot. The snapshot data itself is chunked and sent by peer/snapshot-chunk-transfer.ts.
+ * Schedules and retries snapshot transfers to peers that need entries that the leader has already compacted. Also "pins" the Raft log: it
+ * prevents compaction of the entries that those peers need after the snapshot. The snapshot data itself is chunked and sent by
+ * peer/snapshot-chunk-transfer.ts.
  */
 import type { RaftCore } from "../raft/core.js";
 import type { MemberId, RaftEvent } from "../raft/types.js";

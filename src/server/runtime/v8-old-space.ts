@@ -9,14 +9,13 @@ import { getHeapStatistics, setFlagsFromString } from "node:v8";
 /** With less buffer memory than this, V8's default threshold applies. */
 const bufferBytesMin = 24 * 1024 * 1024;
 /**
- * The heap growth to allow between full collections. A higher value would not help, because V8 always collects after this many bytes of new
- * buffers.
+ * The heap growth to allow between full collections. V8 always collects after 64 MiB of new buffers, so a higher value would not help.
  */
 const growthBytes = 64 * 1024 * 1024;
 
 /**
- * Raises the GC threshold while buffers are larger than the heap. Does nothing on Bun. Call only from a program's entry point, since the V8
- * flag affects the whole process.
+ * Raises the GC threshold while buffers are larger than a small heap. Does nothing on Bun. Call only from a program's entry point, since
+ * the V8 flag affects the whole process.
  */
 export function growOldSpaceWithBuffers(): void {
   if (process.versions["bun"] !== undefined) return;
@@ -29,7 +28,10 @@ export function growOldSpaceWithBuffers(): void {
   }).observe({ entryTypes: ["gc"] });
 }
 
-/** Returns the heap growth allowed before the next full collection, in percent, as a multiple of 100. 0 means V8's default. */
+/**
+ * Returns the heap growth allowed before the next full collection, as a percentage that is rounded down to a multiple of 100. 0 means V8's
+ * default.
+ */
 export function growthPercent(heapBytes: number, bufferBytes: number): number {
   return bufferBytes < Math.max(bufferBytesMin, heapBytes) ? 0 : 100 * Math.floor(growthBytes / heapBytes);
 }

@@ -52,7 +52,7 @@ export interface SharedStreamState {
   startedRevision(): number;
   /** Highest revision that the hub has received. */
   appliedRevision(): number;
-  /** Streams whose progress request must wait until a pending revision has been delivered. */
+  /** Streams with a progress request that waits for `deliveredRevision` to catch up. */
   readonly awaitingProgress: Set<WatchStream>;
   closed(stream: WatchStream): void;
 }
@@ -204,8 +204,8 @@ export class WatchStream implements EventSink {
 
   /**
    * Runs one bounded catch-up step. The step reads one block of changes, and serves the watchers that are furthest behind until the queue
-   * is full. Call this method whenever the queue is empty and {@link behind} is true. A long step continues after the call returns; see
-   * {@link catchingUp}.
+   * is full. Call this method whenever the queue is empty and {@link behind} is true. The step runs on the work queue and may finish after
+   * this method returns; see {@link catchingUp}.
    */
   catchUp(onError: (error: unknown) => void): void {
     if (this.catchUpJob !== undefined) return;
@@ -273,7 +273,7 @@ export class WatchStream implements EventSink {
     return watchId === allWatchersId || (watchId !== 0n && this.isIdInUse(watchId)) ? "duplicateId" : undefined;
   }
 
-  /** Returns the next watch ID, skipping IDs chosen by clients. Freed IDs are never reused. */
+  /** Returns the next watch ID, skipping IDs chosen by clients. An ID that was allocated automatically is never reused. */
   private allocateId(): bigint {
     while (this.isIdInUse(this.nextId)) this.nextId += 1n;
     this.nextId += 1n;
@@ -338,7 +338,7 @@ export class WatchStream implements EventSink {
   }
 }
 
-/** Whether a synced watcher is up to date with `revision`. False if the watcher's start revision is after `revision`. */
+/** Whether a progress message for `revision` may be sent to this synced watcher. A watcher that starts later must not get one. */
 function isUpToDate(watcher: Watcher, revision: number): boolean {
   return watcher.options.startRevision <= revision && watcher.next <= revision + 1;
 }

@@ -2,8 +2,8 @@
  * The store thread owns a member's files. It writes and syncs the Raft log, and applies committed entries to the state. The main thread
  * therefore never waits for an fsync or a checkpoint, which keeps heartbeats on time.
  *
- * The log and the state share one thread, because waking a second thread would take as long as a small put. As a result, applying an entry
- * may have to wait for the local log's fsync. This is acceptable, because etcd also waits for that fsync.
+ * The log and the state share one thread, because handing work to a second thread would double the time of a small put. As a result,
+ * applying an entry may have to wait for the local log's fsync. This is acceptable, because etcd also waits for that fsync.
  */
 import type { HardState, LogCompaction, SnapshotMeta } from "../raft/types.js";
 import { type LogStoreOptions, openLogStore } from "../raft-log/log-store.js";
@@ -64,7 +64,7 @@ export interface StoreWork {
   };
   readonly makeDurable: { readonly request: undefined; readonly response: number };
   readonly checkpoint: { readonly request: CheckpointPart; readonly response: undefined };
-  /** The request is a number that identifies the read point. */
+  /** The request is the ID of a read point, an open read transaction that holds one view of the state. */
   readonly holdReadPoint: { readonly request: number; readonly response: ReadPointInfo | undefined };
   readonly releaseReadPoint: { readonly request: number; readonly response: undefined };
   readonly compactStep: {
