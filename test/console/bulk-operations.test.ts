@@ -64,10 +64,10 @@ describe.skipIf(!hasBrowser).each(servers)("the console of $name", (program) => 
     await fixture.choose("More", "Rename …");
     await page.getByLabel("New prefix").fill("old/below");
     await fixture.button("Rename").click();
-    await page.getByText("The new prefix is inside the old one").waitFor();
+    await page.getByText("The destination prefix must not be inside the source prefix").waitFor();
     await page.getByLabel("New prefix").fill("new");
     await fixture.button("Rename").click();
-    await page.getByText("new/2 already exists and differs. Nothing was written.").waitFor();
+    await page.getByText("new/2 already exists and differs from the source. Nothing was written.").waitFor();
     expect(await fixture.keys()).toEqual(["new/2", "old/1", "old/2"]);
     await fixture.audit();
     await page.getByLabel("Overwrite existing keys").check();
@@ -99,7 +99,7 @@ describe.skipIf(!hasBrowser).each(servers)("the console of $name", (program) => 
       .toEqual([
         "1 new",
         "1 unchanged",
-        '1 existing with a different value or lease, such as key "a/3"',
+        '1 already in the store with a different value or lease, such as key "a/3"',
         "1 skipped, because the key is outside this prefix or its lease has expired",
       ]);
     await fixture.audit();

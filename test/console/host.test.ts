@@ -436,8 +436,11 @@ it("reports a port that is in use, and suggests --port", async () => {
 
 it.each([
   [["--url", "tools.example.com"], "--url must be a URL such as"],
-  [["--url", "https://tools.example.com/etcd/"], "--url requires --port, the port that the proxy forwards to"],
-  [["app/name"], "console takes only a link to a key as its argument"],
+  [
+    ["--url", "https://tools.example.com/etcd/"],
+    "--url requires --port: set it to the port that the proxy forwards to",
+  ],
+  [["app/name"], "'console' takes at most one argument: a shared link to a key"],
 ])("rejects %j and explains the correct usage", async (flags, text) => {
   await expect(startConsole(member.endpoint, flags)).rejects.toThrow(text);
 });

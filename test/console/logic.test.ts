@@ -124,7 +124,7 @@ describe("alerts", () => {
     [[{}, silent, silent], ["m2 and m3 are unreachable from the console, but the cluster is available"]],
     [
       [stuck, { ...stuck, isLearner: true }, silent],
-      ["1 of 2 members is reachable, a quorum needs 2: writes are unavailable"],
+      ["Only 1 of 2 members is reachable, but a quorum needs 2: writes are unavailable"],
     ],
     [[stuck, stuck, stuck], ["The cluster has no leader: writes are unavailable"]],
     [[{}, { sizeBytes: 90n }], ["m2 uses 90 % of its quota: writes fail at 100 %"]],

@@ -104,7 +104,7 @@ describe.skipIf(!hasBrowser).each(servers)("the page of $name", (program) => {
     await page.route("**/news", async (route) => {
       await route.fulfill({ json: { ...(await (await route.fetch()).json()), isWhole: false } });
     });
-    await page.getByText("Changes may be missing here").waitFor();
+    await page.getByText("Some changes may be missing here").waitFor();
     await page.unrouteAll({ behavior: "ignoreErrors" });
   });
 

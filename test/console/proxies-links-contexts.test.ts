@@ -56,7 +56,7 @@ describe.skipIf(!hasBrowser)("the console", () => {
     {
       using proxy = await proxyTo(Number(new URL(fixture.running.origin).port), proxyOptions);
       const page = await fixture.open("", { address: `${proxy.url}#${fixture.running.secret}` });
-      await page.getByText(/Behind a proxy[^]*start litectl console with --url/).waitFor();
+      await page.getByText(/If you use a proxy[^]*start litectl console with --url/).waitFor();
     }
     const [port = 0] = await freePorts(1);
     using proxy = await proxyTo(port, proxyOptions);
@@ -99,7 +99,7 @@ describe.skipIf(!hasBrowser)("the console", () => {
     await tab.goto(link);
     await tab.getByRole("textbox", { name: "Value" }).getByText("the value").waitFor();
     const pageWithoutSecret = await fixture.open("", { address: link });
-    await pageWithoutSecret.getByText("open the URL that litectl console printed").waitFor();
+    await pageWithoutSecret.getByText("open the full URL that 'litectl console' printed").waitFor();
   });
 
   it("switches to the cluster of another context, and does not write to a protected one", async () => {
@@ -131,7 +131,7 @@ describe.skipIf(!hasBrowser)("the console", () => {
       }
       await fixture.button("prod: switch cluster").click();
       await page.getByRole("menuitemradio", { name: "locked" }).click();
-      await page.getByText("context locked needs the password of ada").waitFor();
+      await page.getByText("context locked needs the password of user ada").waitFor();
       await page.getByRole("link", { name: "Open this page in the cluster" }).click();
       await fixture.textbox("Value", "trial").waitFor();
       await using alone = await startConsole("", ["--context=dev", "--no-contexts"], home);

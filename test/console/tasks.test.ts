@@ -63,7 +63,7 @@ describe.skipIf(!hasBrowser).each(variants)("on $program.name with $hand.name, a
     expect(await fixture.stored("shop/database")).toBe('{"host":"db1","port":5432}');
     await visit("Changes");
     await page.getByRole("row", { name: `changed shop/database ${header.revision + 1n}` }).waitFor();
-    expect(await page.getByText("The time shown is when the console observed the change").count()).toBe(
+    expect(await page.getByText("Approximate time: no reliable server timestamp").count()).toBe(
       program === residentLitecd ? 0 : 1,
     );
     await fixture.audit();
@@ -174,7 +174,7 @@ describe.skipIf(!hasBrowser).each(variants)("on $program.name with $hand.name, a
     await banner.getByText("m3 is unreachable: if one more member fails, writes become unavailable").waitFor();
     await fixture.audit();
     await second?.stop();
-    await banner.getByText("1 of 3 members is reachable, a quorum needs 2: writes are unavailable").waitFor();
+    await banner.getByText("Only 1 of 3 members is reachable, but a quorum needs 2: writes are unavailable").waitFor();
     await banner.getByText("Restart m2 and m3.").waitFor();
     expect(await page.getByRole("alert").count()).toBe(1);
     await fixture.audit();
@@ -183,7 +183,7 @@ describe.skipIf(!hasBrowser).each(variants)("on $program.name with $hand.name, a
     await page.getByRole("listitem", { name: "m3" }).getByText(`http://${third?.endpoint}`, { exact: true }).waitFor();
     await fixture.go("/keys/a");
     await fixture.textbox("Value", "1").waitFor();
-    const mark = page.getByText("Possibly stale");
+    const mark = page.getByText("This value may be stale");
     await mark.waitFor();
     await banner.getByText("Keys and values may be stale").waitFor();
     await second?.start();

@@ -74,6 +74,6 @@ console.log(`${members.length === 1 ? "One member is" : `${members.length} membe
 ${memberLines.join("\n")}
 export ETCDCTL_ENDPOINTS=${members.map(({ client }) => client).join(",")}
 The data is in ${directory} and is deleted on exit. Stop with Ctrl-C.
-With that variable set, run 'litectl console' to view the cluster in a browser.`);
+After exporting ETCDCTL_ENDPOINTS, run 'litectl console' to view the cluster in a browser.`);
 await exited;
 rmSync(directory, { recursive: true });

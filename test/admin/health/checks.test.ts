@@ -329,8 +329,8 @@ describe("an unreachable member", () => {
   it("may be unreachable only from this machine", () => {
     const { findings } = diagnose(cluster([member(1), silent(2), silent(3)]));
     expect(findings.map(({ level, meaning }) => [level, meaning])).toEqual([
-      ["warning", "The cluster has a quorum, so the other members can still reach this member."],
-      ["warning", "The cluster has a quorum, so the other members can still reach this member."],
+      ["warning", "The cluster still has a quorum, which shows that the other members can reach this member."],
+      ["warning", "The cluster still has a quorum, which shows that the other members can reach this member."],
     ]);
   });
 });
@@ -366,7 +366,7 @@ describe("the report", () => {
     expect(advised).toContain("--force-new-cluster");
     expect(advised).not.toMatch(/member remove|compaction|disarm/);
     expect(findings.find(({ name }) => name === "alarm")?.meaning).toContain(
-      "is used by jobs/ (about 24 MB) and 'my app/' (about 1.0 kB); see 'litectl tree --sort history'.",
+      "including their history, are jobs/ (about 24 MB) and 'my app/' (about 1.0 kB); see 'litectl tree --sort history'.",
     );
   });
 

@@ -102,7 +102,7 @@ describe("a line", () => {
   it.each([
     ["nonsense", "is not valid JSON"],
     ["[]", "is not a JSON object"],
-    ['{"value":"x"}', "is not an export record: it has none of the fields key, lease_id, role, user, format and end"],
+    ['{"value":"x"}', 'is not an export record: expected a "key", "lease_id", "role", "user", "format" or "end" field'],
     ['{"key":"","value":"x"}', "has an empty key"],
     ['{"key":"a"}', "has a key but no value"],
     ['{"key":1,"value":"x"}', "has a key that is not a string"],
@@ -121,7 +121,10 @@ describe("a line", () => {
       '{"format":"\\u001b[2J","format_version":1}',
       String.raw`declares the unsupported format "\x1b[2J 1": this litectl reads`,
     ],
-    ['{"role":"r","permissions":[{"permission":"all"}]}', "has a permission that is not read, write or readwrite"],
+    [
+      '{"role":"r","permissions":[{"permission":"all"}]}',
+      'has a permission type other than "read", "write" or "readwrite"',
+    ],
     [
       '{"format":"litectl-export","format_version":3}',
       'declares the unsupported format "litectl-export 3": this litectl reads',

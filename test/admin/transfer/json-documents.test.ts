@@ -101,7 +101,7 @@ it.each([
   [
     "has a line that may be Consul's",
     '{"key":"f","value":"true","flags":0}',
-    /could be text or a consul kv export entry/,
+    /could be plain text or a base64 entry from 'consul kv export'/,
   ],
   ["has a line with non-zero flags", '{"key":"f","value":"a b","flags":1}', /the field "flags"/],
   ["is from --count-only", JSON.stringify({ ...response, kvs: undefined }), /--count-only/],
@@ -110,7 +110,7 @@ it.each([
   ["is followed by an error message", `${JSON.stringify(response)}\nError: timeout`, /line 2 has text after the JSON/],
   ["is followed by a line", `${JSON.stringify(response)}\n{"key":"a","value":"b"}`, /line 2 has the field "key"/],
   ["has a string in its list", '[{"key":"a","value":"b"},"c"]', /not an object/],
-  ["has text in kvs", '{"kvs":[{"key":"a/b","value":"c","mod_revision":2}]}', /has no base64 key/],
+  ["has text in kvs", '{"kvs":[{"key":"a/b","value":"c","mod_revision":2}]}', /has no base64 "key" field/],
   ["mixes base64 and text", JSON.stringify([...kvs, { key: "a/b", value: "c", mod_revision: 2 }]), /mixes base64 keys/],
   ["was split into lines", JSON.stringify(kvs[0]), /could be plain text or etcd's base64 format/],
   ["has Consul flags", '[{"key":"a","flags":42,"value":""}]', /Consul flags/],

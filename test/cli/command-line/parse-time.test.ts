@@ -78,8 +78,8 @@ it.each([
 });
 
 it.each([
-  ["25 October 02:30", "occurred twice; add +0200 for the first or +0100 for the second"],
-  ["2026-03-29T02:30", "a clock change skipped that local time"],
+  ["25 October 02:30", "occurred twice because of a clock change; add +0200 for the first or +0100 for the second"],
+  ["2026-03-29T02:30", "that local time does not exist because of a clock change"],
   ["21 December 14:00 IST", "IST is not the local time zone"],
   ["21 December 14:00 +2500", "is not the local time zone"],
   ["18:00", "in the future; for the day before, use 'yesterday 18:00'"],

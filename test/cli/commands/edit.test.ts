@@ -74,7 +74,7 @@ onServers((server) => {
     const { exitCode, stdout, stderr } = await editing;
     expect([exitCode, stdout, await pairs()]).toEqual([1, "", ["k=theirs"]]);
     expect(stderr).toMatch(
-      /^Theirs, at revision \d+:\n@@.*\n(-old\n)?\+theirs\nYours:\n@@.*\n(-old\n)?\+mine\nError: "k" /,
+      /^Another client's change, at revision \d+:\n@@.*\n(-old\n)?\+theirs\nYours:\n@@.*\n(-old\n)?\+mine\nError: "k" /,
     );
     const [, path = ""] = /Your text is saved in (\S+)\. /.exec(stderr) ?? [];
     expect([dirname(dirname(path)), readFileSync(path, "utf8")]).toEqual([folder, "mine"]);
@@ -88,7 +88,7 @@ onServers((server) => {
     await server.client.put("etc/j", value);
     const { exitCode, stderr } = await edit(`sed -i '${change}'`, "etc/j");
     expect([exitCode, await pairs()]).toEqual([3, [`etc/j=${value}`]]);
-    expect(stderr).toContain(`The value was ${syntax}, but the edited text is not valid ${syntax}: `);
+    expect(stderr).toContain(`The original value was ${syntax}, but the edited text is not valid ${syntax}: `);
     const [, path = ""] = /Your text is saved in (\S+)\. /.exec(stderr) ?? [];
     expect(path.endsWith(`/${file}`) && existsSync(path)).toBe(true);
     await expect(edit(`sed -i '${change}'`, "etc/j", "--skip-syntax-check")).resolves.toMatchObject({ exitCode: 0 });

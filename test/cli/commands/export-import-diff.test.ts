@@ -153,7 +153,7 @@ describe.each(directions)("$name", ({ endpoints }) => {
       stdout: '{"written":1,"unchanged":0,"replaced":1,"kept":0,"expired":0,"auth":0,"leases":0}\n',
     });
     await expect(imported("--existing=skip")).resolves.toMatchObject({
-      stdout: "Imported 1 key (skipped because they differ: 1)\n",
+      stdout: "Imported 1 key (skipped because they already exist and differ: 1)\n",
     });
     await expect(destination.get("b")).resolves.toMatchObject({ value: "old" });
     await expect(compared()).resolves.toEqual({
@@ -322,9 +322,9 @@ describe("a failed diff", () => {
 
 describe("invalid arguments", () => {
   it.each([
-    [["export", "a", "b"], 128, "export takes at most one file name"],
+    [["export", "a", "b"], 128, "'export' takes at most one file name"],
     [["export", "--rev=-1"], 128, "--rev must not be negative"],
-    [["import", "a", "b"], 128, "import takes at most one file name"],
+    [["import", "a", "b"], 128, "'import' takes at most one file name"],
     [["import", "a", "--existing=ask"], 4, "unknown --existing policy ask"],
     [["import", "a", "--max-txn-ops=0"], 128, "--max-txn-ops must be at least 1"],
     [
@@ -335,11 +335,15 @@ describe("invalid arguments", () => {
     [
       ["import", "a", "--auth", "--dest-prefix=x"],
       128,
-      "--auth cannot move permissions to another prefix: import keys and users separately",
+      "--auth cannot be used with a different destination prefix: import keys and users separately",
     ],
     [["import", "/nowhere"], 1, "open /nowhere: no such file or directory"],
     [["import", "/"], 1, "open /: is a directory"],
-    [["diff"], 128, "diff takes one destination argument, or --at or --rev to compare with an earlier revision"],
+    [
+      ["diff"],
+      128,
+      "'diff' needs either one destination argument, or --at or --rev to compare with an earlier revision",
+    ],
     [
       ["diff", "a", "--dest-prefix=x", "--no-dest-prefix"],
       128,

@@ -33,11 +33,16 @@ onServers((server) => {
     const time = hasTimestamps ? (expect.stringMatching(/^\d{4}-\d\d-\d\dT\d\d:\d\d:\d\dZ$/) as string) : undefined;
     expect((changes as { time?: string }[]).map((change) => change.time)).toEqual([undefined, time, time]);
     await server.client.raw.kv.compact({ revision: second + 1n });
-    expect(await output("history", "story")).toBe(`compacted at revision ${second + 1n}: earlier changes are gone\n`);
+    expect(await output("history", "story")).toBe(
+      `compacted at revision ${second + 1n}: earlier changes are not available\n`,
+    );
   });
 
   it("requires one key, and accepts --diff and --decode only with the simple format", async () => {
-    expect(await run("history")).toMatchObject({ exitCode: 128, stderr: "Error: history takes one key\n" });
+    expect(await run("history")).toMatchObject({
+      exitCode: 128,
+      stderr: "Error: 'history' takes one argument: the key\n",
+    });
     for (const flag of ["--diff", "--decode=json"]) {
       const [name] = flag.split("=");
       const stderr = `Error: ${name} is only for \`--write-out=simple\`\n`;

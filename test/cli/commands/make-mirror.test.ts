@@ -30,7 +30,7 @@ describe("invalid arguments", () => {
     ],
     [
       ["make-mirror", "a", "--prefix=p/", "--until=end"],
-      "the key of --until must start with --prefix, because the mirror watches no other keys",
+      "the --until key must start with --prefix, because the mirror watches only that prefix",
     ],
     [["make-mirror", "a", "--dest-key=/nowhere"], "KeyFile and CertFile must both be present[key: /nowhere, cert: ]"],
     [["make-mirror", "a", "--dest-cacert=/nowhere"], "open /nowhere: no such file or directory"],

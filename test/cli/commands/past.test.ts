@@ -50,7 +50,7 @@ onServers((server) => {
 
   it("revert --prefix supports --dry-run, restores the keys, and deletes newer keys only with --delete-new", async () => {
     expect(await output("revert", "--prefix", "app/", "--to", then, "--dry-run")).toBe(
-      "app/image\n+a:1\napp/new: kept, because it was created later (--delete-new deletes it)\n" +
+      "app/image\n+a:1\napp/new: kept, because it was created after the target revision (use --delete-new to delete it)\n" +
         `app/replicas\n-99\n+7\nDry run: 2 keys restored to revision ${then}, and 0 keys deleted\n`,
     );
     expect(await pairs()).toEqual(["app/new=y", "app/replicas=99", "other=x"]);
@@ -93,7 +93,7 @@ onServers((server) => {
         /^Error: no revision found for 1 January 2020 00:00:00: the earliest available time is /,
       );
     } else {
-      const why = "this server does not record revision timestamps (litecd does): give a revision with --rev";
+      const why = "this server does not record revision timestamps (only litecd does): use --rev instead of --at";
       expect(get).toEqual({ exitCode: 1, stdout: "", stderr: `Error: ${why}\n` });
     }
   });
@@ -147,7 +147,7 @@ onServers((server) => {
     expect((await run("get", "k", "--at", "")).stderr).toBe("Warning: --at is empty and is ignored\n");
     expect(await run("revert", "k")).toMatchObject({
       exitCode: 128,
-      stderr: expect.stringMatching(/revert needs a revision of 1 or more in --to, or a time in --at/) as string,
+      stderr: expect.stringMatching(/'revert' needs --to with a revision of 1 or more, or --at with a time/) as string,
     });
     expect(await run("revert", "k", "--to", "2", "--delete-new")).toMatchObject({ exitCode: 128 });
   });

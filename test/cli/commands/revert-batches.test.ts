@@ -59,7 +59,7 @@ describe.each(serverTargets)("with $name", ({ program }) => {
     const { exitCode, stderr } = await ctl("revert", "--prefix", "k/", "--to", `${revision}`, "--user", "ada:a");
     expect(exitCode).toBe(1);
     expect(stderr).toContain(
-      `64 keys had been reverted when it failed. To finish it, repeat the command with --to ${revision}.`,
+      `64 keys had been reverted when it failed. To finish the revert, repeat the command with --to ${revision}.`,
     );
   });
 });

@@ -43,7 +43,7 @@ onServers((server) => {
     const { then, alive } = await leasedKeys();
     const dryRun = await server.output("revert", "--prefix", "app/", "--to", then, "--dry-run");
     expect(dryRun).toContain("app/ended: skipped, because its lease has ended\n");
-    expect(dryRun).toMatch(/; skipped 3 keys with a lease \(--no-leases .*\n$/);
+    expect(dryRun).toMatch(/; skipped 3 keys with a lease \(use --no-leases .*\n$/);
     expect(await server.jsonLines("revert", "--prefix", "app/", "--to", then)).toMatchObject([
       { key: "app/ended", outcome: "expired" },
       { key: "app/leader", outcome: "taken" },
@@ -98,7 +98,7 @@ onServers((server) => {
     ]);
     expect(await run("revert", held.key, "--to", then, ...more)).toMatchObject({
       exitCode: 1,
-      stderr: expect.stringMatching(/is using it: use del to delete it anyway/) as string,
+      stderr: expect.stringMatching(/is using it: use 'del' to delete it anyway/) as string,
     });
     expect(await client.get(held.key)).toBeDefined();
   });

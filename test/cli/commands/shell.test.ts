@@ -43,7 +43,7 @@ describe("a line", () => {
     'get "a',
     "get a\\",
   ])("%j is rejected as unsupported or incomplete shell syntax", (line) =>
-    expect(() => splitShellWords(line)).toThrow(/shell syntax . is not supported|unclosed quote|backslash/),
+    expect(() => splitShellWords(line)).toThrow(/the shell character "." is not supported|unclosed quote|backslash/),
   );
 
   it("exposes its last word for completion, and completed words are quoted correctly", () => {

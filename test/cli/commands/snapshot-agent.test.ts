@@ -99,13 +99,13 @@ describe("snapshot agent --once", () => {
       5,
       [
         { msg: "snapshot saved" },
-        { level: "warn", msg: "after-save failed", error: "the command failed with exit code 7" },
+        { level: "warn", msg: "after-save failed", error: "the after-save command failed with exit code 7" },
       ],
     ]);
     const hung = await after("sleep 60 & wait", "--after-save-timeout=200ms");
     expect([hung.exitCode, eventsIn(hung.stdout)[1]]).toMatchObject([
       5,
-      { msg: "after-save failed", error: "the command timed out after 0.2 s" },
+      { msg: "after-save failed", error: "the after-save command timed out after 0.2 s" },
     ]);
     expect(await readdir(directory)).not.toHaveLength(0);
   });
@@ -140,7 +140,7 @@ describe("snapshot agent --once", () => {
     const cases = [
       [[], "snapshot agent expects one argument <directory>"],
       [["d", "--interval=0s"], "--interval must be longer than 0s"],
-      [["d", "--user=ann"], "snapshot agent does not prompt for a password"],
+      [["d", "--user=ann"], "'snapshot agent' cannot prompt for a password"],
     ] as const;
     for (const [argv, message] of cases) {
       const { exitCode, stderr } = await litectl(["snapshot", "agent", ...argv]);

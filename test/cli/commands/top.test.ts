@@ -74,9 +74,9 @@ describe("on a terminal", () => {
 
 describe("without a server", () => {
   it.each([
-    [["top", "now"], "top takes no arguments"],
+    [["top", "now"], "'top' takes no arguments"],
     [["top", "--interval", "10ms"], "--interval must be at least 100ms"],
-    [["doctor", "now"], "doctor takes no arguments"],
+    [["doctor", "now"], "'doctor' takes no arguments"],
   ])("%j is rejected", async (line, message) => {
     const { exitCode, stderr } = await litectl(line);
     expect([exitCode, stderr]).toEqual([128, expect.stringContaining(`Error: ${message}`)]);

@@ -45,7 +45,7 @@ onServers((server) => {
     [["--depth", "0"], 128, "Error: --depth must be at least 1"],
     [["--separator", ""], 128, "Error: --separator must not be empty: use a separator such as / or ."],
     [["--sort", "age"], 4, 'Error: unknown --sort "age": expected name, count, size or history'],
-    [["a", "b"], 128, "Error: tree takes at most one prefix"],
+    [["a", "b"], 128, "Error: 'tree' takes at most one prefix"],
   ])("rejects %j", async (args, exitCode, error) => {
     expect(await run("tree", ...args)).toEqual({ exitCode, stdout: "", stderr: `${error}\n` });
   });

@@ -97,7 +97,7 @@ describe("a context", () => {
     [["new", "--endpoints", "a:1", "--password-command", "pass"], /needs --user/],
     [
       ["new", "--endpoints", "a:1", "--user", "ada", "--password-command", "pass | head"],
-      /shell syntax \| is not supported/,
+      /the shell character "\|" is not supported/,
     ],
     [["new", "--endpoints", "a:1", "--hex"], /cannot store --hex/],
     [["new", "--endpoints", "http://a:port"], /--endpoints http:\/\/a:port: /],
@@ -227,7 +227,10 @@ describe("a protected context", () => {
 
   it("can be changed by a script only with --confirm-context and its name", async () => {
     const { exitCode, stderr } = await litectl(put);
-    expect([exitCode, stderr]).toEqual([1, expect.stringContaining("pass --confirm-context there to change it")]);
+    expect([exitCode, stderr]).toEqual([
+      1,
+      expect.stringContaining("pass --confirm-context there to allow the change"),
+    ]);
     expect(await litectl([...put, "--confirm-context", "here"])).toMatchObject({ exitCode: 1 });
     expect((await litectl(["get", "new", "--context", "there"])).stdout).toBe("");
     expect(await litectl([...put, "--confirm-context", "there"])).toMatchObject({ exitCode: 0, stdout: "OK\n" });

@@ -390,7 +390,7 @@ describe("a rejected server certificate is reported with the reason and a hint",
       "issued for another name",
       () => trustedCa.issue({ names: ["DNS:db.example"] }),
       /is not valid for 127\.0\.0\.1, only for DNS:db\.example \[/,
-      /one of those names in --endpoints/,
+      /In --endpoints, use a name that the certificate is valid for/,
     ],
     [
       "issued for a client",

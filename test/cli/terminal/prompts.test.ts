@@ -36,7 +36,7 @@ const litectl = (args: readonly string[], typings: readonly Typing[] = [], env: 
 };
 
 function undoHint(prefix: string, revision: number): string {
-  return `To restore the keys before the next compaction (except locks and keys whose lease has ended), run: litectl revert --prefix ${prefix} --to ${revision}\n`;
+  return `Until the next compaction, you can restore the keys, except for locks and keys whose lease has ended. To do so, run: litectl revert --prefix ${prefix} --to ${revision}\n`;
 }
 
 describe("del", () => {
@@ -117,7 +117,7 @@ describe("edit", () => {
       EDITOR: editor,
     });
     expect(exitCode).toBe(0);
-    expect(output).toContain("The value was JSON, but the edited text is not valid JSON: ");
+    expect(output).toContain("The original value was JSON, but the edited text is not valid JSON: ");
     expect(output).toMatch(/\n \[\n- {2}1\n\+ {2}2\n \]\nOK\n$/);
     expect((await client.get("list"))?.value).toBe("[2]");
     expect(readdirSync(folder).filter((name) => name.startsWith("litectl-edit-"))).toEqual([]);
@@ -132,7 +132,7 @@ describe("edit", () => {
     ] as const) {
       await client.put("app", stored);
       const env = { EDITOR: racingEditor(theirs) };
-      const result = await litectl(["edit", "app"], [["Write this?", typed]], env);
+      const result = await litectl(["edit", "app"], [["Write the merged value?", typed]], env);
       expect([result.exitCode, (await client.get("app"))?.value]).toEqual([exitCode, value]);
       expect(result.output).toContain('-  "log": "info",\n+  "log": "debug",');
       rmSync(`${env.EDITOR}.done`);

@@ -135,12 +135,11 @@ describe.each(serverTargets)("a mirror to $name with low limits", ({ program }) 
     const [short, other] = [await source.leases.grant(3), await source.leases.grant(600)];
     await leases.grant([short.id]);
     await destination.leases.revoke(short.id);
-    await vi.waitFor(
-      () => expect(leases.sync()).rejects.toThrow("has expired or was revoked at the destination"),
-      waitMs,
-    );
+    await vi.waitFor(() => expect(leases.sync()).rejects.toThrow("expired or was revoked at the destination"), waitMs);
     await destination.leases.grant(500, { id: other.id });
-    await expect(leases.grant([other.id])).rejects.toThrow("has a TTL of 600s at the source, but exists with 500s");
+    await expect(leases.grant([other.id])).rejects.toThrow(
+      "has a TTL of 600s at the source, but 500s at the destination",
+    );
   });
 });
 

@@ -186,7 +186,7 @@ describe("a backup of etcd", () => {
       expect(await run("utl", "hashkv", restored)).toBe(hash);
       expect(await litectl(["utl", "defrag", "--data-dir", etcd.dataDir])).toMatchObject({
         exitCode: 4,
-        stderr: expect.stringContaining("is an etcd bbolt database; use etcd's own etcdutl for it"),
+        stderr: expect.stringContaining("is an etcd bbolt database; run this command with etcd's own etcdutl"),
       });
     } finally {
       await etcd.restart();

@@ -265,7 +265,7 @@ describe("a data directory", () => {
     expect(await defrag(dataDir)).toEqual(
       refusal(
         1,
-        `Failed to defragment etcd data[${dataDir}] (data directory ${dataDir}/member is in use by another litecd process: a member, or an offline command such as litectl utl; stop it or wait until it has finished)`,
+        `Failed to defragment etcd data[${dataDir}] (data directory ${dataDir}/member is in use by another litecd process: stop the running member, or wait for the offline command (such as litectl utl) to finish)`,
       ),
     );
     const { exitCode, stderr } = await litectl(["utl", "hashkv", dataDir]);
@@ -296,7 +296,7 @@ describe("a data directory", () => {
       expect(await migrate(member.dataDir, "3.6")).toEqual(
         refusal(
           4,
-          "the cluster version is 3.7.0, so a 3.6 member cannot join: enable a downgrade first (litectl downgrade enable)",
+          "the cluster version is 3.7.0, so a member running 3.6 cannot join: enable a downgrade first (litectl downgrade enable)",
         ),
       );
       await member.start();

@@ -22,7 +22,7 @@ beforeAll(async () => {
 });
 afterAll(() => member.dispose());
 
-const inUse = "is in use by another litecd process: a member, or an offline command";
+const inUse = "is in use by another litecd process: stop the running member, or wait for the offline command";
 const mayMount = spawnSync("unshare", ["-rm", "true"]).status === 0;
 const contents = () =>
   readdirSync(dir)
@@ -127,7 +127,7 @@ describe("a restore", () => {
     const database = new BetterSqlite3(snapshot);
     database.exec("UPDATE meta SET v = 6, crc = NULL WHERE k = 'revision'");
     database.close();
-    await expect(restore("torn", { snapshot, bumpRevision: 100n })).rejects.toThrow("its stored revision is 6");
+    await expect(restore("torn", { snapshot, bumpRevision: 100n })).rejects.toThrow("its current revision is only 6");
     expect(existsSync(join(member.dataDir, "torn"))).toBe(false);
   });
 });
