@@ -59,8 +59,8 @@ describe("a range with several fields", () => {
   });
 
   it("is rejected if a field is unknown or has no valid value", () => {
-    expect(() => wireRange(untyped({ prefix: "a", end: "ab" }))).toThrow('a range has no field "end"');
-    expect(() => wireRange(untyped({ from: "a", limit: 1 }))).toThrow('a range has no field "limit"');
+    expect(() => wireRange(untyped({ prefix: "a", end: "ab" }))).toThrow('unknown range field "end"');
+    expect(() => wireRange(untyped({ from: "a", limit: 1 }))).toThrow('unknown range field "limit"');
     expect(() => wireRange(untyped({ prefix: undefined, from: "a" }))).toThrow(TypeError);
     expect(() => wireRange(untyped({ prefix: "a", to: null }))).toThrow(TypeError);
   });
@@ -131,7 +131,7 @@ onTargets("a prefix with bounds", (target) => {
       expect(await client.delete(range)).toMatchObject({ deleted: 0 });
       await client.txn({ then: [op.delete(range), op.put("log/2026", "again")] });
       await expect(client.watch(range).started).rejects.toThrow(/range is empty/);
-      await expect(createCache(client, range)).rejects.toThrow(/cache range is empty/);
+      await expect(createCache(client, range)).rejects.toThrow(/cache range cannot contain any key/);
     }
     await client.namespace("log/").delete({ prefix: "", to: "\0" });
     expect(await stored()).toEqual(keys);

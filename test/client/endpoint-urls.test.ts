@@ -67,8 +67,8 @@ describe("invalid endpoints fail immediately with a specific error", () => {
     ["http://", "missing host"],
     ["::1:2379", "put an IPv6 address in brackets"],
     ["http://127.0.0 .1:2379", "the host contains a space"],
-    [`http://root:${secret}/a@127.0.0.1:2379`, "encode them as %2F, %3F and %23"],
-    [`http://root:${secret}#a@127.0.0.1:2379`, "encode them as %2F, %3F and %23"],
+    [`http://root:${secret}/a@127.0.0.1:2379`, "encode these characters as %2F, %3F and %23"],
+    [`http://root:${secret}#a@127.0.0.1:2379`, "encode these characters as %2F, %3F and %23"],
     [`ftp://root:${secret}@127.0.0.1:2379`, 'unknown scheme "ftp"'],
   ])("%s", async (endpoint, expected) => {
     await using client = createClient({ endpoints: endpoint });

@@ -85,7 +85,9 @@ describe("sync", () => {
     await expect.poll(() => entries.length).toBeGreaterThan(0);
     expect(entries[0]).toMatchObject({
       level: "warn",
-      message: expect.stringContaining("sync: no member advertises a client URL"),
+      message: expect.stringContaining(
+        "failed to sync the endpoints with the member list: no member advertises a client URL",
+      ),
     });
     cluster.memberList = [entry("m1", "a"), entry("m2", "b")];
     await expect.poll(() => client.endpoints).toEqual(["a", "b"]);

@@ -65,6 +65,8 @@ onTargets("recipes in a namespace", (fixture) => {
   });
 
   it("reject an object that is not a client", async () => {
-    await expect(recipes.session({} as never)).rejects.toThrow("must be a client from createClient(), or a namespace");
+    await expect(recipes.session({} as never)).rejects.toThrow(
+      "must be a client from createClient(), or the result of client.namespace()",
+    );
   });
 });

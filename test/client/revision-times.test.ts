@@ -101,7 +101,9 @@ onTargets("revision timestamps", (target) => {
   it("must be valid dates, and cannot be combined with a revision or used in a transaction", async () => {
     await using own = createClient({ endpoints: endpoint });
     await expect(own.get("k", { at: new Date("never") })).rejects.toThrow("time must be a valid Date");
-    await expect(own.get("k", { at: between, revision: 3n })).rejects.toThrow("at and revision are mutually exclusive");
+    await expect(own.get("k", { at: between, revision: 3n })).rejects.toThrow(
+      'the "at" and "revision" options cannot be used together',
+    );
     expect(() => op.get("k", { at: between } as object)).toThrow("pass revision: await client.revisionAt(time)");
   });
 });

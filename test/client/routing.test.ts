@@ -271,7 +271,7 @@ describe("a target", () => {
     await expect(client.get("k", { target: { memberId: 0xabcn } })).rejects.toMatchObject({
       code: "UnknownMember",
       outcome: "not-applied",
-      message: "no endpoint belongs to member abc",
+      message: "none of the client's endpoints belongs to member abc",
     });
   });
 

@@ -22,7 +22,7 @@ onTargets("a ttl", (target) => {
   it("reports the full timeout if the put times out", async () => {
     let nowMs = 0;
     await using own = createClient({ endpoints: [...client.endpoints], clock: { now: () => (nowMs += hourMs) } });
-    await expect(own.put("late", "1", { ttl: 60, timeoutMs: 60_000 })).rejects.toThrow("within 60000 ms");
+    await expect(own.put("late", "1", { ttl: 60, timeoutMs: 60_000 })).rejects.toThrow("timed out after 60000 ms");
   });
 
   it("gives the key its own lease, including for a conditional put in a namespace", async () => {

@@ -182,7 +182,7 @@ async function expectRejected(call: Write, cases: readonly unknown[][]): Promise
   for (const rest of cases) {
     const error = await (async () => call(...(rest as never[])))().catch((reason: unknown) => reason);
     expect(error, inspect(rest)).toBeInstanceOf(TypeError);
-    expect(String(error)).toMatch(/has no option|takes (?:its )?options/);
+    expect(String(error)).toMatch(/has no option|takes (?:all )?options/);
   }
   expect(transport.requests).toEqual([]);
 }

@@ -83,7 +83,7 @@ describe.skipIf(noSmallDisk !== undefined)("a store larger than the free space (
     const parts = reader.maintenance.snapshot()[Symbol.asyncIterator]();
     await parts.next();
     await whileWriting(client, async () => {
-      await expect.poll(() => member.log, { timeout: 60_000 }).toContain("cancelled the snapshots in progress");
+      await expect.poll(() => member.log, { timeout: 60_000 }).toContain("cancelled all snapshot transfers");
     });
     const rest = async () => {
       while ((await parts.next()).done !== true);

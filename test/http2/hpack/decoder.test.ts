@@ -40,7 +40,7 @@ describe("a header block", () => {
     expectRejected("be");
     const decoder = newDecoder();
     decoded(decoder, added("a", "1"));
-    expect(() => decoded(decoder, indexed(63))).toThrow("invalid table index 63");
+    expect(() => decoded(decoder, indexed(63))).toThrow("invalid HPACK table index 63");
     expect(() => decoded(newDecoder(), indexed(2 ** 27))).toThrow(CompressionError);
   });
 
@@ -97,7 +97,7 @@ describe("the dynamic table", () => {
 
   it("4.2: cannot be resized after a field", () => {
     expect(() => decoded(newDecoder(), hex("82"), tableSize(0))).toThrow(
-      "dynamic table size update after a header field",
+      "a dynamic table size update must come before all header fields",
     );
     expect(() => decoded(newDecoder(), tableSize(0), hex("82"), tableSize(0))).toThrow(CompressionError);
   });

@@ -160,8 +160,8 @@ describe("unusually large values", () => {
   it("cause a warning above the recommended maximum, but not at the maximum", () => {
     const line = "--quota-backend-bytes=8589934593 --max-request-bytes=10485761";
     expect(warningsOf(line)).toEqual([
-      "this flag is above the recommended maximum: --quota-backend-bytes 8589934593 8589934592",
-      "this flag is above the recommended maximum: --max-request-bytes 10485761 10485760",
+      "the value of this flag is above the recommended maximum: --quota-backend-bytes 8589934593 8589934592",
+      "the value of this flag is above the recommended maximum: --max-request-bytes 10485761 10485760",
     ]);
     expect(warningsOf("--quota-backend-bytes=8589934592 --max-request-bytes=10485760")).toEqual([]);
   });

@@ -44,12 +44,18 @@ describe("--dev", () => {
       "--dev --initial-cluster a=http://h:1",
       "1 --initial-cluster cannot be used with --dev, which chooses names and addresses itself",
     ],
-    ["--dev --auto-tls", "1 --auto-tls cannot be used with --dev, which uses plaintext on loopback only"],
+    [
+      "--dev --auto-tls",
+      "1 --auto-tls cannot be used with --dev: a development cluster does not use TLS, and listens only on loopback",
+    ],
     [
       "--dev --cert-file c --key-file k",
-      "1 --cert-file cannot be used with --dev, which uses plaintext on loopback only",
+      "1 --cert-file cannot be used with --dev: a development cluster does not use TLS, and listens only on loopback",
     ],
-    ["--dev --peer-auto-tls", "1 --peer-auto-tls cannot be used with --dev, which uses plaintext on loopback only"],
+    [
+      "--dev --peer-auto-tls",
+      "1 --peer-auto-tls cannot be used with --dev: a development cluster does not use TLS, and listens only on loopback",
+    ],
     ["--dev-port 4000", "1 --dev-port requires --dev"],
     ["--dev --election-timeout 100", /at least 5 times/],
   ])("%s is rejected", (line, message) => {

@@ -106,8 +106,8 @@ describe("TLS", () => {
     ],
     [
       `${files} ${https} --client-crl-file crl`,
-      "allowed certificate names or a revocation list are set, but client certificates are not required: " +
-        "every connection is accepted: client",
+      "every connection is accepted: allowed certificate names and revocation lists have no effect " +
+        "unless client certificates are required: client",
     ],
     [
       `${peerFiles} ${peerHttps} --peer-client-cert-auth`,
@@ -119,8 +119,8 @@ describe("TLS", () => {
     ],
     [
       `${files} ${https} ${peerFiles} ${peerHttps} --trusted-ca-file ca --peer-trusted-ca-file ca`,
-      "client certificates are also valid as peer certificates: " +
-        "both use the same CA, and --peer-cert-allowed-cn is not set: peer",
+      "clients can authenticate as peers: " +
+        "client and peer certificates use the same CA, and --peer-cert-allowed-cn is not set: peer",
     ],
   ])("warns about %s", (line, warning) => {
     expect(warningsOf(line)).toEqual([warning]);

@@ -55,7 +55,7 @@ it("rejects ports that are in use, suggests the right flag, and leaves no files"
   const { port } = other.address() as AddressInfo;
   try {
     await expect(createLayout(config({ memberCount: 1, portBase: port }))).rejects.toThrow(
-      `port ${port} is in use, possibly by this same cluster: stop that program, or choose other ports with --dev-port`,
+      `port ${port} is in use (this cluster may already be running): stop the program that uses the port, or choose other ports with --dev-port`,
     );
     expect(readdirSync(join(directory, "kept"))).toEqual([]);
     await createLayout(config({ memberCount: 1, portBase: port }), free);
@@ -82,7 +82,7 @@ it("rejects a file, and rejects a single member's data directory without changin
   }
   mkdirSync(join(directory, "one", "member"), { recursive: true });
   await expect(createLayout(config({ dataDir: join(directory, "one") }))).rejects.toThrow(
-    /the data directory of a single member/,
+    /the data directory of a regular member/,
   );
   expect(readdirSync(join(directory, "one"))).toEqual(["member"]);
 });

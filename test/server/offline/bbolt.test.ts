@@ -102,12 +102,12 @@ describe("a maliciously crafted bbolt file", () => {
     [
       "a reference to a missing page",
       (file: Buffer) => file.writeUInt32LE(9, 1024 + 24),
-      "page 9 is referenced but out of range",
+      "page 9 is referenced but is not a data page",
     ],
     [
       "a reference to a meta page",
       (file: Buffer) => file.writeUInt32LE(1, 1024 + 24),
-      "page 1 is referenced but out of range",
+      "page 1 is referenced but is not a data page",
     ],
     [
       "a page with the wrong ID",

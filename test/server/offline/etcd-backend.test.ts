@@ -109,7 +109,7 @@ describe("an etcd database", () => {
     const last = 2 ** 20 - 2;
     await restore(await database({ key: [put("a", 2, 1, last)], meta: [{ key: "storageVersion", value: "3.7.1" }] }));
     expect(await refusal(restore(await database({ key: [put("a", 2, 1, last + 1)], meta: [] })))).toContain(
-      `change 2_${last + 1} cannot be stored in litecd`,
+      `the change at revision 2, sub-revision ${last + 1} cannot be stored in litecd`,
     );
   });
 
@@ -125,12 +125,12 @@ describe("an etcd database", () => {
     [
       "a change that is not a key-value pair",
       [{ key: revision(2), value: "\xff\xff" }],
-      "change 2_0 cannot be decoded",
+      "the change at revision 2, sub-revision 0 cannot be decoded",
     ],
     [
       "a change stored under the wrong revision",
       [{ ...put("a", 3), key: revision(2) }],
-      "has a key-value pair that is invalid for its revision",
+      "has an invalid key-value pair",
     ],
   ])("with %s is reported as damaged", async (_name, key, message) => {
     const path = await database({ key, meta: [] });

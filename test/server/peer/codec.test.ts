@@ -212,7 +212,7 @@ describe("a frame", () => {
     const entries = [1, 3].map((index) => ({ index, term: 1, kind: "noop" as const, data: new Uint8Array() }));
     const head = { from: 1n, to: 2n, term: 1, previousIndex: 0, previousTerm: 0, commit: 0 };
     const frame = { to: 2n, messages: [{ kind: "append" as const, ...head, entries }], pingMs: 0 };
-    expect(() => encodeFrame(frame)).toThrow("entries to send are not contiguous");
+    expect(() => encodeFrame(frame)).toThrow("entries in an append must have consecutive indexes");
   });
 });
 

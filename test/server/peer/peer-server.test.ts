@@ -70,7 +70,7 @@ describe("a caller", () => {
     ["sends an invalid cluster id", "cluster id mismatch: the caller has none", helloWith("litecd-cluster", "xyz")],
     [
       "sends an invalid member id",
-      "the sender or recipient id is missing",
+      "the caller did not send its own member id or the receiver's member id",
       helloWith("litecd-from", "12345678123456781"),
     ],
   ])("that %s is rejected", async (_what, reason, metadata) => {

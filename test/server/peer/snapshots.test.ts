@@ -278,7 +278,7 @@ describe("a snapshot transfer fails if", () => {
 
   it("there is no link", async () => {
     await using pair = await startPair();
-    await expect(pair.a.transport.sendSnapshot(9n, createSnapshot(1n))).rejects.toThrow("no link to this peer");
+    await expect(pair.a.transport.sendSnapshot(9n, createSnapshot(1n))).rejects.toThrow("not connected to this peer");
   });
 
   it("the sender cancels it while the receiver is not reading, and the next transfer succeeds", async () => {

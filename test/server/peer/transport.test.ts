@@ -141,7 +141,7 @@ describe("messages", () => {
   it("cannot be sent on behalf of another member", async () => {
     await using a = await startTestPeer(1n);
     expect(() => a.transport.send([heartbeat(5n, 2n, 1)])).toThrow(
-      "attempted to send a message on behalf of another member",
+      "an outgoing Raft message must have this member as its sender",
     );
   });
 

@@ -81,7 +81,9 @@ describe("a unary peer RPC", () => {
     b.listener.reply = () => Promise.resolve(viewResponse);
     await expect.poll(() => outcome(view), polling).toEqual(viewResponse);
     expect(await outcome(renew)).toMatchObject({
-      cause: { message: "a non-member may only request the cluster view" },
+      cause: {
+        message: "the caller is not a cluster member, so it may only request the cluster id, member list and versions",
+      },
     });
     expect(b.listener.requests.at(-1)).toEqual({ from: undefined, request: view });
   });

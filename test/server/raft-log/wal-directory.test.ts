@@ -60,13 +60,15 @@ describe("--wal-dir", () => {
     await run(undefined, { write: ["a"] });
     await expect(run("wal")).rejects.toMatchObject({
       reason: "misplacedLog",
-      message: expect.stringMatching(/data\/member, not in --wal-dir .*\/wal: to move it, move raft.db/) as string,
+      message: expect.stringMatching(
+        /data\/member, not in --wal-dir .*\/wal: stop the member, then move raft.db/,
+      ) as string,
     });
     expect(existsSync(at("wal"))).toBe(false);
     mkdirSync(at("wal"));
     renameSync(at("data/member/raft.db"), at("wal/raft.db"));
     expect(await run("wal", { write: ["b"] })).toEqual(["a", "b"]);
-    await expect(run("other")).rejects.toThrow(/this member's log is in .*\/wal, not in --wal-dir .*\/other/);
+    await expect(run("other")).rejects.toThrow(/this member's Raft log is in .*\/wal, not in --wal-dir .*\/other/);
     renameSync(at("wal"), at("other"));
     expect(await run("other")).toEqual(["a", "b"]);
   });
@@ -75,7 +77,9 @@ describe("--wal-dir", () => {
     await run("wal", { write: ["a"] });
     renameSync(at("wal"), at("unmounted"));
     for (const walDir of ["wal", undefined]) {
-      await expect(run(walDir)).rejects.toThrow(/log was not found at .*\/wal\/raft.db; is its disk mounted\?/);
+      await expect(run(walDir)).rejects.toThrow(
+        /log was not found at .*\/wal\/raft.db; check that its disk is mounted/,
+      );
     }
     expect(existsSync(at("wal"))).toBe(false);
     renameSync(at("unmounted"), at("wal"));

@@ -44,7 +44,7 @@ describe("writes in flight", () => {
     const log = openLog();
     log.merge(terms(1));
     log.beginWrite(1);
-    expect(() => log.completeWrite(2)).toThrow("a write became durable out of order");
+    expect(() => log.completeWrite(2)).toThrow("log writes must become durable in order");
   });
 
   it("a truncation of entries that were never written does not reach the disk", () => {
@@ -79,32 +79,36 @@ const installed = { index: 2, term: 2, membership: { voters: [1n], learners: [] 
 
 describe("invariant violations", () => {
   it.each<[string, (log: RaftLog) => unknown, string]>([
-    ["a gap", (log) => log.append(entry(9, 2)), "gap"],
+    ["a gap", (log) => log.append(entry(9, 2)), "log indexes must be contiguous"],
     ["a decreasing term", (log) => log.append(entry(5, 1)), "log terms must not decrease"],
-    ["a commit beyond the log", (log) => log.commitTo(5), "the commit index is beyond the last log index"],
+    ["a commit beyond the log", (log) => log.commitTo(5), "the commit index must not exceed the last log index"],
     ["overwriting a committed entry", (log) => log.merge([entry(2, 2)]), "committed entry"],
     [
       "reading entries beyond the log",
       (log) => log.slice({ from: 4, to: 5 }, 1),
-      "the requested entries are beyond the last log index",
+      "the requested entries must not be beyond the last log index",
     ],
-    ["reading compacted entries", (log) => log.slice({ from: 0, to: 1 }, 1), "the requested entries are compacted"],
+    [
+      "reading compacted entries",
+      (log) => log.slice({ from: 0, to: 1 }, 1),
+      "the requested entries must not be compacted",
+    ],
     [
       "a compaction beyond the applied index",
       (log) => log.compact(2),
-      "the compaction index is beyond the applied index",
+      "the compaction index must not exceed the applied index",
     ],
     [
       "applying entries that were not handed to the state machine",
       (log) => log.appliedTo(2),
-      "not handed to the state machine",
+      "must have been handed to the state machine",
     ],
     [
       "a snapshot that is not ahead of the commit index",
       (log) => log.install(installed),
       "must be ahead of the commit index",
     ],
-    ["a decreasing applied index", (log) => log.appliedTo(0), "the applied index decreased"],
+    ["a decreasing applied index", (log) => log.appliedTo(0), "the applied index must not decrease"],
   ])("%s stops the member", (_name, work, message) => {
     const hardState = { term: 2, vote: undefined, commit: 2 };
     const log = openLog({ hardState, entries: terms(1, 1, 2, 2), applied: 1 });
@@ -115,7 +119,7 @@ describe("invariant violations", () => {
     [
       "an applied index beyond the log",
       { entries: terms(1), applied: 2 },
-      "the applied index is beyond the last log index",
+      "the applied index must not exceed the last log index",
     ],
     [
       "a log that starts beyond the applied index",
@@ -125,9 +129,9 @@ describe("invariant violations", () => {
     [
       "a lost log tail",
       { hardState: { term: 1, vote: 1n, commit: 3 }, entries: terms(1) },
-      "the stored commit index is beyond the last log index",
+      "the stored commit index must not exceed the last log index",
     ],
-    ["a gap in the log", { entries: [entry(1, 1), entry(3, 1)] }, "gap"],
+    ["a gap in the log", { entries: [entry(1, 1), entry(3, 1)] }, "log indexes must be contiguous"],
   ])("at boot, %s stops the member", (_name, changes, message) => {
     expect(() => openLog(changes)).toThrow(message);
   });

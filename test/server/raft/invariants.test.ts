@@ -24,7 +24,7 @@ describe("the event dump", () => {
     const error = caught(() =>
       core.step(from(2n, "append", { term: 1, previousIndex: 0, previousTerm: 0, entries: [], commit: 0 })),
     );
-    expect(error.message).toBe('two leaders in one term {"term":1,"leader":"2"}');
+    expect(error.message).toBe('there must not be two leaders in one term {"term":1,"leader":"2"}');
     const events = error.details["events"] as readonly string[];
     expect(events.slice(-2)).toEqual([
       expect.stringMatching(/^\d+ propose index=3 size=6$/),
@@ -112,25 +112,29 @@ describe("after every step", () => {
     checkPeers(state);
     const peer = state.peers.get(2n);
     if (peer !== undefined) peer.match = 5;
-    expect(() => checkPeers(state)).toThrow("a peer's match and next indexes are inconsistent");
+    expect(() => checkPeers(state)).toThrow(
+      "a peer's match index must be below its next index and within the leader's log",
+    );
   });
 
   it("an acknowledgement of an index that was never sent stops the leader", () => {
     const core = leading(threeMembers());
     const reply = { term: 1, rejected: false, index: 9, hintIndex: 0, hintTerm: 0 };
-    expect(() => core.step(from(2n, "appendReply", reply))).toThrow("acknowledged an index beyond the leader's log");
+    expect(() => core.step(from(2n, "appendReply", reply))).toThrow(
+      "must not acknowledge an index beyond the leader's log",
+    );
   });
 });
 
 describe("at boot", () => {
   it.each<[string, Partial<RestoredState>, string]>([
-    ["a log with a later term than the hard state", { entries: terms(1) }, "the last log term is greater"],
+    ["a log with a later term than the hard state", { entries: terms(1) }, "the last log term must not exceed"],
     [
       "a member that is both a voter and a learner",
       { membership: { voters: [1n], learners: [1n] } },
       "both a voter and a learner",
     ],
-    ["an applied index beyond the log", { applied: 1 }, "the applied index is beyond the last log index"],
+    ["an applied index beyond the log", { applied: 1 }, "the applied index must not exceed the last log index"],
   ])("%s stops the member", (_name, changes, message) => {
     expect(() => new RaftCore(config(1n), restored([1n], changes))).toThrow(message);
   });

@@ -459,6 +459,6 @@ describe("invariant violations", () => {
   it("an invalid committed change stops the member", () => {
     const hardState = { term: 1, vote: undefined, commit: 1 };
     const entries = [changeEntry(1, 1, "addVoter", 2n)];
-    expect(() => threeMembers({ hardState, entries })).toThrow("invalid for the current configuration");
+    expect(() => threeMembers({ hardState, entries })).toThrow("must be valid for the current configuration");
   });
 });

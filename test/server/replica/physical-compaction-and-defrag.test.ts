@@ -192,7 +192,7 @@ describe.each(modes)("maintenance of a state %s", (mode) => {
     const linearizableRead = vi.fn<() => Promise<void>>().mockRejectedValue(new WireError(status.Timeout));
     const maintenance = createMaintenance(durable, { linearizableRead, logger: { ...silentLogger, warn } });
     (await maintenance.openSnapshot(neverAborted)).close();
-    expect(warn).toHaveBeenCalledWith(expect.stringContaining("may lack the latest writes"), { revision: 1 });
+    expect(warn).toHaveBeenCalledWith(expect.stringContaining("the latest writes may be missing"), { revision: 1 });
     maintenance.close();
   });
 

@@ -144,7 +144,7 @@ describe("the snapshot receiver", () => {
     const { listener } = member;
     const first = listener.receiveSnapshot(head);
     await first.write(new Uint8Array(5));
-    expect(() => listener.receiveSnapshot(head)).toThrow("another state file is being written");
+    expect(() => listener.receiveSnapshot(head)).toThrow("busy receiving another snapshot or defragmenting");
     const second = listener.receiveSnapshot({ ...head, index: 1001 });
     await expect(first.write(new Uint8Array(5))).rejects.toThrow("superseded by a newer snapshot");
     await second.write(new Uint8Array(10));
@@ -173,7 +173,7 @@ describe("the snapshot receiver", () => {
   it("refuses more bytes than were announced", async () => {
     const { listener } = await oneFollower();
     const sink = listener.receiveSnapshot(head);
-    await expect(sink.write(new Uint8Array(11))).rejects.toThrow("longer than announced");
+    await expect(sink.write(new Uint8Array(11))).rejects.toThrow("larger than the size in its header");
   });
 
   it("does not run concurrently with a defragmentation", async () => {

@@ -76,20 +76,25 @@ function grantSeveral(): void {
 
 describe("a torn file", () => {
   it.each([
-    ["a stale revision counter", overwrite, ["meta"], "it has a change of revision 10, but its stored revision is 9"],
-    ["a stale history", overwrite, ["rev"], "its newest revision 10 has no change"],
+    [
+      "a stale revision counter",
+      overwrite,
+      ["meta"],
+      "it contains a change at revision 10, but its current revision is only 9",
+    ],
+    ["a stale history", overwrite, ["rev"], "its history has no change at the current revision 10"],
     [
       "keys newer than its history and revision",
       overwrite,
       ["rev", "meta"],
-      "a key points to a missing change of revision 10",
+      "a key points to a change at revision 10 that is missing from the history",
     ],
     ["stale keys", overwrite, keyTables, "its keys do not match its history"],
     ["stale leases", leaseNewKey, ["lease"], "a key is attached to the missing lease 6"],
     ["a stale lease index", leaseNewKey, ["cur_lease", "young_lease"], "its pages or indexes are corrupt"],
     ["a stale compact revision", compactAll, ["meta"], "its history has a gap"],
-    ["keys from before a compaction", compactAll, keyTables, "a key points to a missing change"],
-    ["a stale applied index", grantSeveral, ["meta"], "but its applied index is 10"],
+    ["keys from before a compaction", compactAll, keyTables, "that is missing from the history"],
+    ["a stale applied index", grantSeveral, ["meta"], "but its applied index is only 10"],
   ])("with %s is refused, and detected by the scrubber", (_, write, stale, problem) => {
     tear(write, stale);
     expect(checkStateFile(at("torn.db"))).toEqual({ kind: "refused", why: expect.stringContaining(problem) });

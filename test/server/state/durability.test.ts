@@ -83,7 +83,7 @@ describe("a crash", () => {
     fixture.put("a", "1");
     const again = fixture.entry({ $case: "put", value: put("a", "2") }, 0);
     const state = open(crashed());
-    expect(() => state.apply([again])).toThrow("out of order");
+    expect(() => state.apply([again])).toThrow("must be applied in log order");
   });
 });
 

@@ -125,7 +125,7 @@ describe("conditions that the leader has already validated", () => {
   it("stop the member if a removed member is added again", () => {
     add(2n);
     remove(2n);
-    expect(() => add(2n)).toThrow("refers to a removed member");
+    expect(() => add(2n)).toThrow("must not refer to a removed member");
   });
 
   it.each<[MembershipChange["op"], bigint, CommandBody]>([
@@ -137,19 +137,21 @@ describe("conditions that the leader has already validated", () => {
     ["update", 2n, { $case: "clusterVersionSet", value: { version: "1" } }],
   ])("stop the member if the change for the Raft core does not match its command: %s of %s", (operation, id, body) => {
     add(2n, true);
-    expect(() => fixture.change(operation, id, body)).toThrow("a membership change does not match its command");
+    expect(() => fixture.change(operation, id, body)).toThrow(
+      "a Raft configuration change must match its membership command",
+    );
   });
 
   it("stop the member if a membership change arrives as a normal command", () => {
     expect(() => fixture.apply({ $case: "memberRemove", value: { id: memberId } })).toThrow(
-      "was proposed as a normal command",
+      "must not be proposed as a normal command",
     );
   });
 
   it("stop the member if a membership change cannot be decoded", () => {
     const good = encodeChange({ op: "remove", member: memberId }, new Uint8Array(0));
     const entry = { index: 2, term: 1, kind: "change" as const, data: good.subarray(0, 5) };
-    expect(() => fixture.state.apply([entry])).toThrow("failed to decode a membership change");
+    expect(() => fixture.state.apply([entry])).toThrow("must have a known operation and a member id");
   });
 });
 

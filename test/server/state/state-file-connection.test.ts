@@ -225,7 +225,7 @@ describe("switching to another file", () => {
 describe("state files", () => {
   it("are numbered consecutively", () => {
     expect([nextStateFile("state-1.db"), nextStateFile("state-9.db")]).toEqual(["state-2.db", "state-10.db"]);
-    expect(() => nextStateFile("other.db")).toThrow("unexpected name");
+    expect(() => nextStateFile("other.db")).toThrow("must be named state-<number>.db");
   });
 
   it("other than the current one are removed, and unrelated files are left alone", () => {

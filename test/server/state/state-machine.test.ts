@@ -42,7 +42,7 @@ describe("applying", () => {
 
   it("refuses an entry that does not follow the last one", () => {
     const entry = fixture.entry({ $case: "put", value: put("a", "1") }, 2);
-    expect(() => fixture.state.apply([entry])).toThrow("out of order");
+    expect(() => fixture.state.apply([entry])).toThrow("must be applied in log order");
   });
 
   it("gives all changes of a transaction one revision", () => {
