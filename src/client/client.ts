@@ -70,6 +70,8 @@ function validateOptions(options: ClientOptions | undefined): ClientOptions {
   const { tls, auth, retry, keepAlive, log = silent } = options;
   knownClientOptions.client.check(options, { [logCallback]: log });
   knownClientOptions.tls.check(tls, { [logCallback]: log });
+  if (typeof retry === "number")
+    log({ level: "warn", message: "retry must be an object such as { maxAttempts: 3 }: ignoring it" });
   knownClientOptions.retry.check(retry, { [logCallback]: log });
   if (keepAlive !== false) knownClientOptions.keepAlive.check(keepAlive, { [logCallback]: log });
   if (auth === undefined) return options;
