@@ -91,17 +91,19 @@ const timeoutCode = "ETIMEDOUT";
 const tlsRequiredMessage =
   "the server does not accept plaintext; if it uses TLS, prefix the endpoint with https:// (see also --cacert)";
 
+const noHttpMessage =
+  "the server does not accept plaintext HTTP; if it uses TLS, prefix the endpoint with https:// (see also --cacert), " +
+  "and check that this is its client port, not its peer port";
+
 /** Diagnoses an address that accepts connections by requesting `/version`. etcd and litecd serve HTTP on their gRPC port. */
 async function diagnoseProtocol(where: RequestOptions): Promise<string | undefined> {
   let body: string;
   try {
     body = await fetchBody({ ...where, path: "/version", timeout: timeoutMs, agent: false });
   } catch (error) {
-    // Any error other than a timeout suggests TLS: a TLS server treats the request as a bad handshake, and closes the connection or sends
+    // Any error other than a timeout suggests TLS or a peer port. A TLS server treats the request as a bad handshake, and closes the connection or sends
     // an alert. Go's TLS server instead sends a plaintext HTTP error, which is matched below.
-    return errorCode(error) === timeoutCode
-      ? "the server accepts connections but does not respond"
-      : tlsRequiredMessage;
+    return errorCode(error) === timeoutCode ? "the server accepts connections but does not respond" : noHttpMessage;
   }
   if (/https server|use https/i.test(body)) return tlsRequiredMessage;
   return body.includes('"etcdserver"') ? undefined : "the server is not an etcd server";

@@ -10,6 +10,8 @@ export interface FailedCommand {
   readonly args: readonly string[];
   /** Long names of all flags that the command accepts. */
   readonly flags: readonly string[];
+  /** The flag that turns the key argument into a range, if one was given. */
+  readonly rangeFlag?: "--prefix" | "--from-key" | undefined;
   /** Values of `--write-out` and `--user`. */
   readonly format: string;
   readonly user: string;
@@ -204,7 +206,8 @@ const cluster: readonly Remedy[] = [
   [/Received HTTP status code (\d+)/i, "The endpoint is not an etcd server. Check --endpoints (or ETCDCTL_ENDPOINTS)."],
   [
     /unknown (?:method|service)/i,
-    "The server is too old for this command, or is not etcd. To see its version, run: litectl endpoint status",
+    "The endpoint is a peer port (usually 2380), or the server is too old for this command or is not etcd.\n" +
+      "To see the version of a server, run: litectl endpoint status",
   ],
 ];
 
@@ -214,7 +217,15 @@ const files: readonly Remedy[] = [
     ([, file = ""]) => `${file} does not exist (the working directory is ${process.cwd()}).`,
   ],
   [/^invalid database$/, "The file is not a litecd snapshot. To create one, run: litectl snapshot save FILE"],
-  [/^snapshot missing hash but /, "A file copied from a data directory has no hash. Add --skip-hash-check."],
+  [
+    /^snapshot missing hash but /,
+    (_, { flags }) =>
+      "The file is truncated, or is not a snapshot." +
+      (flags.includes("skip-hash-check")
+        ? "\nA file copied from a data directory has no hash. Add --skip-hash-check to restore it."
+        : ""),
+  ],
+  [/^--mark-compacted required if /, "Use --bump-revision and --mark-compacted together."],
   [
     /^(?:expected sha256|seek .*: invalid argument|read .*: unexpected EOF)/,
     "The file is corrupt or truncated. Save the snapshot again.",
@@ -257,20 +268,51 @@ const readWriteCommands: readonly string[] = ["copy", "edit", "move", "revert", 
  * Returns the hint for "permission denied". The hint names the user only if `--user` is set, because litectl does not know which user a
  * certificate or token belongs to.
  */
-function permissionHint({ path, args, user }: FailedCommand): string {
+function permissionHint({ path, args, user, rangeFlag }: FailedCommand): string {
   const name = user === "" ? undefined : userName(user);
   const who = name === undefined ? "The user identified by the certificate or token" : `User ${quoted(name)}`;
   const command = path.join(" ");
   const permission = permissionByCommand.get(command);
-  const [key = ""] = args;
-  const inspectHint = `To see the user's permissions, run: litectl user get ${name ?? "NAME"} --detail`;
+  const inspectHint = `To see the user's permissions, run: litectl user get ${shellWord(name ?? "NAME")} --detail`;
   if (permission !== undefined) {
-    const grant = `litectl role grant-permission ROLE ${permission} ${key === "" ? '"" --prefix' : key}`;
-    return `${who} has no ${permission} permission on ${key === "" ? "the whole keyspace" : key}. As root, run: ${grant}\n${inspectHint}`;
+    // The second argument of `put` is the value, not a range end.
+    const { text, words } = describeRange(command === "put" ? args.slice(0, 1) : args, rangeFlag);
+    const grant = `litectl role grant-permission ROLE ${permission} ${words}`;
+    return `${who} has no ${permission} permission on ${text}. As root, run: ${grant}\n${inspectHint}`;
   }
   if (readWriteCommands.includes(command))
     return `${who} lacks read or write permission on one of the keys.\n${inspectHint}`;
   return `${who} has no permission for this command. Cluster-wide operations require the root role.\n${inspectHint}`;
+}
+
+/** Returns a command's key range as prose, and as the arguments of `role grant-permission`. */
+function describeRange(
+  [key = "", end]: readonly string[],
+  flag: FailedCommand["rangeFlag"],
+): { text: string; words: string } {
+  if (key === "") return { text: "the whole keyspace", words: '"" --prefix' };
+  const first = shellWord(key);
+  const dashes = key.startsWith("-") || end?.startsWith("-") === true ? "-- " : "";
+  if (flag !== undefined) {
+    return {
+      text: flag === "--prefix" ? `the prefix ${first}` : `the keys from ${first} onward`,
+      words: `${flag} ${dashes}${first}`,
+    };
+  }
+  if (end === undefined) return { text: first, words: dashes + first };
+  return { text: `the keys from ${first} to ${shellWord(end)}`, words: `${dashes}${first} ${shellWord(end)}` };
+}
+
+/** Quotes an argument so that it stays on one line and can be pasted into a shell. */
+function shellWord(text: string): string {
+  if (/^[\w@%+=:,./-]+$/.test(text)) return text;
+  const control = /[^ -~\x80-\uffff]/;
+  if (!control.test(text)) return `'${text.replaceAll("'", String.raw`'\''`)}'`;
+  const escape = (character: string): string =>
+    control.test(character) || "'\\".includes(character)
+      ? `\\x${character.charCodeAt(0).toString(16).padStart(2, "0")}`
+      : character;
+  return `$'${Array.from(text, escape).join("")}'`;
 }
 
 function userName(user: string): string {

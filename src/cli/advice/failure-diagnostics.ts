@@ -44,8 +44,18 @@ export async function parseFailedLine(tree: Root, argv: readonly string[]): Prom
   }));
   const values = flagValues(globalFlags, given);
   const { user, "write-out": format } = values;
+  const rangeFlag = (["--prefix", "--from-key"] as const).find((flag) => onLine.get(flag.slice(2)) === true);
+  // The arguments of `watch` after `--` are a command to run.
+  const commandWords = path[0] === "watch" && words.includes("--") ? words.length - words.indexOf("--") - 1 : 0;
   return {
-    circumstances: { path, args, flags: flagNames(table), user, format },
+    circumstances: {
+      path,
+      args: args.slice(0, args.length - commandWords),
+      rangeFlag,
+      flags: flagNames(table),
+      user,
+      format,
+    },
     values,
     given,
     hasTarget: conflicts.length === 0,

@@ -135,7 +135,8 @@ function rootMapping(document: Document.Parsed): Mapping {
 }
 
 function firstLine(text: string): string {
-  return text.split("\n")[0] ?? "";
+  // The YAML parser ends its first line with a colon, before an excerpt of the file.
+  return (text.split("\n")[0] ?? "").replace(/:$/, "");
 }
 
 function mapping(value: unknown, what: string): Mapping {

@@ -1,4 +1,5 @@
 /** Tests the hints that litectl prints on a terminal for each kind of error, and that errors leave stdout empty. */
+import { execFileSync } from "node:child_process";
 import { mkdtemp, rm, writeFile } from "node:fs/promises";
 import { createServer as webServer } from "node:http";
 import { type AddressInfo, createServer, type Server } from "node:net";
@@ -168,6 +169,9 @@ const authErrors: readonly (readonly [user: string, ...Row])[] = [
     status.PermissionDenied.message,
     "As root, run: litectl role grant-permission ROLE read other\n",
   ],
+  ["bob:pw", "get --prefix web/", status.PermissionDenied.message, "grant-permission ROLE read --prefix web/\n"],
+  ["bob:pw", "del --from-key x", status.PermissionDenied.message, "grant-permission ROLE write --from-key x\n"],
+  ["bob:pw", "get a z", status.PermissionDenied.message, "grant-permission ROLE read a z\n"],
   ["bob:pw", "user list", status.PermissionDenied.message, "Cluster-wide operations require the root role"],
 ];
 
@@ -276,10 +280,27 @@ describe("hints for errors that need a failing cluster", () => {
     ['key "k" already exists at the destination and differs', "--existing overwrite"],
     ["rpc error: code = Unimplemented desc = Received HTTP status code 404", "not an etcd server"],
     ["no leader endpoint given at [a b]", "Include the leader in --endpoints"],
-    ["snapshot missing hash but --skip-hash-check=false", "Add --skip-hash-check"],
+    ["--mark-compacted required if --revision-bump > 0", "Use --bump-revision and --mark-compacted together"],
+    ["rpc error: code = Unimplemented desc = unknown method /etcdserverpb.KV/Range", "is a peer port"],
   ])("%s", (text, hint) => {
     expect(findHint(text, circumstances)).toContain(hint);
   });
+
+  it("suggests --skip-hash-check only to a command that has the flag", () => {
+    const error = "snapshot missing hash but --skip-hash-check=false";
+    expect(findHint(error, circumstances)).toBe("The file is truncated, or is not a snapshot.");
+    expect(findHint(error, { ...circumstances, flags: ["skip-hash-check"] })).toContain("Add --skip-hash-check");
+  });
+
+  it.each(["my key", "$(id)", "it's", "a\n'b\\", "-x"])(
+    "suggests a grant that a shell reads back as the key %j",
+    (key) => {
+      const hint = findHint(status.PermissionDenied.message, { ...circumstances, args: [key, "v"] }) ?? "";
+      const [, words] = /grant-permission ROLE write (.*)/.exec(hint) ?? [];
+      const read = execFileSync("bash", ["-c", `printf '%s\\0' ${words}`], { encoding: "utf8" });
+      expect(read).toBe(key.startsWith("-") ? `--\0${key}\0` : `${key}\0`);
+    },
+  );
 
   it("suggests removing the unstarted member if 'member add' is rejected", () => {
     const hint = findHint(status.MemberNotEnoughStarted.message, { ...circumstances, path: ["member", "add"] });

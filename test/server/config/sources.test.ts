@@ -182,7 +182,7 @@ discovery-config:
     const content = "name: a\nnonsense: 1\nname: b\npeer-transport-security: {nothing: 1}";
     expect(configOf("--config-file c.yaml", file(content)).name).toBe("b");
     expect(warningsOf("--config-file c.yaml", file(content))).toEqual([
-      "duplicate key in the config file: Map keys must be unique at line 3, column 1:",
+      "duplicate key in the config file: Map keys must be unique at line 3, column 1",
       "unrecognized key in the config file: nonsense",
       "unrecognized key in the config file: peer-transport-security.nothing",
     ]);
