@@ -1,8 +1,8 @@
 /** Implements `Kv`: reads and writes keys, converting values with a codec. */
 import type * as rpc from "../../proto/gen/etcd/rpc.js";
+import { type ViewInternals, viewInternals } from "../base/client-internals.js";
 import { refuseNarrowedDelete } from "../base/key-range.js";
 import { logCallback } from "../base/option-names.js";
-import { type ViewInternals, viewInternals } from "../base/view-internals.js";
 import type { Key } from "./bytes.js";
 import type { CallOptions } from "./calls/options.js";
 import { kvMethods, putAs, rangeAs } from "./calls/rpc-table.js";

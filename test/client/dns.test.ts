@@ -14,7 +14,7 @@ afterEach(() => void vi.restoreAllMocks());
 // Test files share the module cache. A module that is already loaded would not see the mock, and the next test file must not see it.
 vi.resetModules();
 const { createClient, discover } = await import("../../src/client/index.js");
-const { systemNameService } = await import("../../src/base/name-service.js");
+const { systemNameService } = await import("../../src/base/dns-lookup.js");
 afterAll(() => void vi.resetModules());
 
 it("reconnects to a member at a new address as soon as DNS returns that address", async () => {

@@ -243,7 +243,7 @@ export const mutations: readonly Mutation[] = [
     bug: "entries applied during defragmentation are lost, or the revision differs afterwards (etcd 14685)",
     patches: [
       {
-        file: "src/server/replica/physical-compaction-and-defrag.ts",
+        file: "src/server/replica/compaction-and-defrag-scheduler.ts",
         find: "const resume = await pauseApply();",
         replace: "const resume = () => undefined;",
       },
@@ -258,7 +258,7 @@ export const mutations: readonly Mutation[] = [
     only: ["defrag", "crash"],
     patches: [
       {
-        file: "src/server/replica/physical-compaction-and-defrag.ts",
+        file: "src/server/replica/compaction-and-defrag-scheduler.ts",
         find: "return copied.appliedIndex;",
         replace: "return this.options.core.appliedIndex;",
       },

@@ -7,7 +7,7 @@ import { BaseCommand, type Call, oclifFlags } from "../base-command.js";
 import { boolean, type FlagTable } from "../command-line/flags.js";
 import { type CommandLine, flagValues, parseCommandLine } from "../command-line/parse-flags.js";
 import { type CommandNode, resolveCommand } from "../command-line/resolve-command.js";
-import { splitWords } from "../command-line/split-txn-line.js";
+import { splitWords } from "../command-line/split-etcdctl-words.js";
 import { noDeadline } from "../session/each-endpoint.js";
 import { standardInput, writeError, writeOut } from "../terminal/streams.js";
 import { deleteFlags, parseDeletion, rangeDeleteDelayMs } from "./del.js";

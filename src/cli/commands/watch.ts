@@ -11,7 +11,7 @@ import { BaseCommand, type Call, oclifFlags } from "../base-command.js";
 import { keyRange } from "../command-line/argument-checks.js";
 import { atFlag, boolean, type FlagTable, type FlagValues, integer } from "../command-line/flags.js";
 import { flagValues, parseCommandLine } from "../command-line/parse-flags.js";
-import { splitWords } from "../command-line/split-txn-line.js";
+import { splitWords } from "../command-line/split-etcdctl-words.js";
 import { decodeFlags, decodeText, pairView, parseDecoding } from "../output/decode-flag.js";
 import { noDeadline } from "../session/each-endpoint.js";
 import type { Session } from "../session/session.js";

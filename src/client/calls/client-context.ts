@@ -14,7 +14,7 @@ import { type Endpoint, type Endpoints, type Preference, wrongCluster } from "..
 import { type MethodFacts, TransportError } from "../transport/transport.js";
 import type { CallOptions, Target } from "./options.js";
 import { authMethods, serializableRange } from "./rpc-table.js";
-import { StoreCheck } from "./store-check.js";
+import { StoreCheck } from "./separate-stores-check.js";
 import { type LeaderTracker, StatusProbe } from "./topology.js";
 
 /** Minimum interval between probes of all endpoints while the leader is unknown. */

@@ -220,7 +220,7 @@ export class Calls {
   }
 
   /**
-   * Holds back a read response while the client checks that its endpoints share one store (see `store-check.ts`). Throws an EtcdError if
+   * Holds back a read response while the client checks that its endpoints share one store (see `separate-stores-check.ts`). Throws an EtcdError if
    * the endpoints are separate stores.
    */
   private async confirmStore<Req, Res>({ facts, options }: Request<Req, Res>, sentAtMs: number): Promise<void> {

@@ -3,11 +3,11 @@
  * in-process mutex, which makes lock holders with the same lease run one at a time.
  */
 import { onAbort } from "../../base/abort.js";
+import { getViewInternals } from "../../base/client-internals.js";
 import { globalSingleton } from "../../base/global-singleton.js";
 import { logCallback, optionNames } from "../../base/option-names.js";
 import { throwIfAborted } from "../../base/stack-traces.js";
 import { conflictBackoffMs } from "../../base/timers.js";
-import { getViewInternals } from "../../base/view-internals.js";
 import { isEtcdError, type Key, type Kv, keyBytes, type Lease, type Leases, type LogEntry } from "../index.js";
 import type { LockOptions } from "./types.js";
 import { keyIdentity, type WaitScope } from "./wait-scope.js";

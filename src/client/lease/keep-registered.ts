@@ -4,8 +4,8 @@
  */
 import { Code } from "../../../proto/status.js";
 import { onAbort, sleep } from "../../base/abort.js";
+import { getViewInternals } from "../../base/client-internals.js";
 import { optionNames } from "../../base/option-names.js";
-import { getViewInternals } from "../../base/view-internals.js";
 import { type Bytes, type Key, keyBytes, valueBytes } from "../bytes.js";
 import type { CallOptions } from "../calls/options.js";
 import type { Kv } from "../client-types.js";

@@ -5,7 +5,7 @@
  * - Cached: the same request was already served at the current revision.
  * - Chunked: chunks are read inline (on the main thread) at one revision. The read yields to the event loop between time slices.
  * - Worker thread: if the request has no limit and reads the latest revision, an idle worker continues after the first chunk.
- * - Whole range: a count, sort or filter needs all keys at once (see whole-range.ts).
+ * - Whole range: a count, sort or filter needs all keys at once (see inline-or-worker-range.ts).
  */
 import type { KeyValue } from "../../../proto/gen/etcd/kv.js";
 import {
@@ -33,16 +33,16 @@ import {
 } from "../state/range-chunks.js";
 import type { RangeChunk, RangeResult, WorkerRangeRequest, WorkerRangeResult } from "../state/types.js";
 import { readFromCache } from "./dependencies.js";
-import { validateRange } from "./kv-validate.js";
-import { encodeRangeResponse, type RangeResponseCache } from "./range-cache.js";
-import { type CallContext, decoded, Encoded, headerAt } from "./types.js";
 import {
   type RangeCall as BaseRangeCall,
   readChunkOnWorkerIfLong,
   readFirstChunk,
   readWholeRange,
   type WholeRange,
-} from "./whole-range.js";
+} from "./inline-or-worker-range.js";
+import { validateRange } from "./kv-validate.js";
+import { encodeRangeResponse, type RangeResponseCache } from "./range-cache.js";
+import { type CallContext, decoded, Encoded, headerAt } from "./types.js";
 import type { LongReadDependencies, ReadQueue } from "./worker-reads.js";
 
 /** Number of keys in the first chunk of a Range. Most ranges fit into this chunk, and reading it is fast even if the values are large. */

@@ -2,7 +2,7 @@
  * Finds a cluster's initial members when the data directory is empty: from the flags, from DNS, or from a discovery service. Error messages
  * use the wording of etcd and of Go's resolver.
  */
-import { type HostPort, LookupFailed, type NameService, systemNameService } from "../../base/name-service.js";
+import { type HostPort, LookupFailed, type NameService, systemNameService } from "../../base/dns-lookup.js";
 import { computeMemberId } from "../config/bootstrap-checks.js";
 import { parseInitialCluster } from "../config/build-and-validate.js";
 import type { InitialMember, ServerConfig } from "../config/config.js";

@@ -5,7 +5,7 @@
 import { existsSync, readdirSync } from "node:fs";
 import type { Answer, Question } from "../../../proto/gen/internal/peer.js";
 import { onAbort } from "../../base/abort.js";
-import { type NameService } from "../../base/name-service.js";
+import { type NameService } from "../../base/dns-lookup.js";
 import { memberVersion } from "../../base/versions.js";
 import {
   bootstrapProblem,
@@ -24,7 +24,7 @@ import { isValidOrigin } from "../raft-log/origin.js";
 import type { Bootstrap } from "../raft-log/types.js";
 import type { Clock } from "../runtime/clock.js";
 import type { Logger } from "../runtime/logger.js";
-import { peerAddressesIn } from "../state/rewrite-log.js";
+import { peerAddressesIn } from "../state/offline-raft-log-rewrite.js";
 import type { Member } from "../state/types.js";
 import type { Durable } from "../workers/threaded-runners.js";
 

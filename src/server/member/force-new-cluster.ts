@@ -1,6 +1,6 @@
 /**
  * Implements `--force-new-cluster` and its safety checks. The flag is ignored if the previous start also used it, and is refused while the
- * other members have a quorum. The Raft log is rewritten in state/rewrite-log.ts.
+ * other members have a quorum. The Raft log is rewritten in state/offline-raft-log-rewrite.ts.
  */
 import type { ClusterViewAnswer, Question } from "../../../proto/gen/internal/peer.js";
 import { otherPeerUrls } from "../config/bootstrap-checks.js";
@@ -15,7 +15,7 @@ import {
 } from "../raft-log/origin.js";
 import type { Identity } from "../raft-log/types.js";
 import { systemRandom } from "../runtime/clock.js";
-import { forceNewCluster, forciblyRemovedMembers, peerAddressesIn } from "../state/rewrite-log.js";
+import { forceNewCluster, forciblyRemovedMembers, peerAddressesIn } from "../state/offline-raft-log-rewrite.js";
 import type { Durable } from "../workers/threaded-runners.js";
 import { type BootstrapOptions, orUndefined } from "./bootstrap.js";
 import { type DurableOptions, openStores } from "./data-directory.js";

@@ -4,7 +4,7 @@
  *   (revision mode). Periodic mode samples the current revision over time to find the revision to compact to.
  * - Compaction of the Raft log, which every member does for its own log.
  *
- * The compacted MVCC rows are deleted in batches by physical-compaction-and-defrag.ts.
+ * The compacted MVCC rows are deleted in batches by compaction-and-defrag-scheduler.ts.
  */
 import { readFileSync } from "node:fs";
 import { rename, writeFile } from "node:fs/promises";

@@ -9,6 +9,7 @@ import type { Effects, MembershipChange, RoleChange, SnapshotMeta } from "../raf
 import { type Caller, serverCaller } from "../state/auth-types.js";
 import { encodeCommand } from "../state/command-codec.js";
 import type { Applied, CommandBody, CommandResponse, StateReader } from "../state/types.js";
+import type { Maintenance } from "./compaction-and-defrag-scheduler.js";
 import {
   type Components,
   collectCounts,
@@ -20,7 +21,6 @@ import {
 import type { ReplicaLeases } from "./lease-renewal.js";
 import type { MembershipChanges } from "./membership-changes.js";
 import type { ReplicaOptions } from "./options.js";
-import type { Maintenance } from "./physical-compaction-and-defrag.js";
 import { RaftDriver } from "./raft-driver.js";
 import type { Outcome, PeerListener, ProposeOptions, Replica, ReplicaStatus, WaitOptions } from "./types.js";
 

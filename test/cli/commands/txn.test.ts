@@ -1,6 +1,6 @@
 /** Tests the parser of `txn` input lines. */
 import { describe, expect, it } from "vitest";
-import { splitWords } from "../../../src/cli/command-line/split-txn-line.js";
+import { splitWords } from "../../../src/cli/command-line/split-etcdctl-words.js";
 import { parseCompare, parseRequest } from "../../../src/cli/commands/txn.js";
 import { readable } from "../readable.js";
 

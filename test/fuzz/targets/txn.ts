@@ -4,7 +4,7 @@ import { Compare, RequestOp } from "../../../proto/gen/etcd/rpc.js";
 import { Failure } from "../../../src/admin/failure.js";
 import { byteText, byteTextToBytes, formatDuration, InputError, parseDuration } from "../../../src/base/go-formats.js";
 import { flagValues, parseCommandLine, parseRecord } from "../../../src/cli/command-line/parse-flags.js";
-import { splitWords } from "../../../src/cli/command-line/split-txn-line.js";
+import { splitWords } from "../../../src/cli/command-line/split-etcdctl-words.js";
 import { getFlags, getRequest } from "../../../src/cli/commands/get.js";
 import { parseCompare, parseRequest } from "../../../src/cli/commands/txn.js";
 import { parseWatchLine } from "../../../src/cli/commands/watch.js";

@@ -6,7 +6,7 @@ import type { Entry } from "../../../src/server/raft/types.js";
 import {
   Defragmentation,
   type DefragmentationOptions,
-} from "../../../src/server/replica/physical-compaction-and-defrag.js";
+} from "../../../src/server/replica/compaction-and-defrag-scheduler.js";
 import { FileLock, RunnerCallbacks, snapshotFilesIn } from "../../../src/server/replica/snapshot-files.js";
 import { systemClock } from "../../../src/server/runtime/clock.js";
 import { silentLogger } from "../../../src/server/runtime/logger.js";

@@ -10,9 +10,9 @@ import { copy, notify, notifyFailure } from "../controls/notices.js";
 import { number } from "../format.js";
 import { useAbout, usePast } from "../hooks.js";
 import { pageUrl, partRoute, routeHash } from "../route.js";
+import { RelocateDialog } from "./copy-and-move.js";
 import { DeleteDialog } from "./delete.js";
 import { ImportDialog } from "./import.js";
-import { RelocateDialog } from "./relocate.js";
 
 /** Copies the names to the clipboard, one per line. */
 export function copyNames(names: readonly string[]): void {

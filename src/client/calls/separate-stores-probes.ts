@@ -1,5 +1,5 @@
 /**
- * Sends the requests that store-check.ts uses to compare endpoints. Logs in when necessary, because a store rejects other stores' tokens.
+ * Sends the requests that separate-stores-check.ts uses to compare endpoints. Logs in when necessary, because a store rejects other stores' tokens.
  */
 import { setTimeout as sleep } from "node:timers/promises";
 import { Code } from "../../../proto/status.js";

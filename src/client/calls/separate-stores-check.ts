@@ -9,7 +9,7 @@ import { proveSeparate, separateStoresMessage } from "../../base/separate-stores
 import { EtcdError } from "../errors.js";
 import type { Endpoint, Endpoints } from "../transport/endpoint-balancer.js";
 import type { MethodFacts } from "../transport/transport.js";
-import { type SamplerParts, StoreSampler } from "./store-sampler.js";
+import { type SamplerParts, StoreSampler } from "./separate-stores-probes.js";
 
 /**
  * How long a proof that two endpoints are separate stores stays valid. The endpoints are then compared again, so that the client recovers

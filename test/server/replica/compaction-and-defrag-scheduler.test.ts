@@ -10,7 +10,7 @@ import {
   type DefragmentationOptions,
   Maintenance,
   type MaintenanceOptions,
-} from "../../../src/server/replica/physical-compaction-and-defrag.js";
+} from "../../../src/server/replica/compaction-and-defrag-scheduler.js";
 import { FileLock, RunnerCallbacks, snapshotFilesIn } from "../../../src/server/replica/snapshot-files.js";
 import { SnapshotSource, type SnapshotSourceOptions } from "../../../src/server/replica/snapshot-source.js";
 import { systemClock } from "../../../src/server/runtime/clock.js";

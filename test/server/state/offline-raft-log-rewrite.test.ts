@@ -8,7 +8,7 @@ import type { Entry, MemberId, MembershipChange } from "../../../src/server/raft
 import { openLogStore } from "../../../src/server/raft-log/log-store.js";
 import type { Bootstrap, LogBatch, LogStore } from "../../../src/server/raft-log/types.js";
 import { encodeCommand } from "../../../src/server/state/command-codec.js";
-import { forceNewCluster } from "../../../src/server/state/rewrite-log.js";
+import { forceNewCluster } from "../../../src/server/state/offline-raft-log-rewrite.js";
 import type { CommandBody, Member } from "../../../src/server/state/types.js";
 import { clusterId, memberId, put, StateFixture } from "./state-fixture.js";
 
