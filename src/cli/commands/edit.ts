@@ -203,8 +203,7 @@ async function mergeConcurrentChange(
     return (await confirm("Write the merged value?")) === true ? next : undefined;
   }
   await showBothChanges({ key, before, after }, theirs);
-  if (!(await confirmRetry("Your change conflicts with the other client's. Open both versions in the editor?")))
-    return undefined;
+  if (!(await confirmRetry("The changes conflict. Open both versions in the editor?"))) return undefined;
   await draft.write(merged.text);
   return { key, before: theirs, after: Buffer.from(form.stored(await editUntilValid(task, merged))) };
 }

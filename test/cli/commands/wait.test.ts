@@ -15,10 +15,11 @@ onServers((server) => {
     await expect(run("wait", "k", "--for", "exists")).resolves.toEqual(succeeded("k\nv\n"));
     await expect(run("wait", "k", "--for", "value=v")).resolves.toEqual(succeeded("k\nv\n"));
     await expect(run("wait", "nosuch", "--for", "deleted")).resolves.toEqual(succeeded(""));
-    await expect(run("wait", "k", "--for", "changed", "--timeout", "50ms")).resolves.toEqual({
+    // Long enough for the first read to finish on a busy machine. Otherwise the error is that no server responded.
+    await expect(run("wait", "k", "--for", "changed", "--timeout", "3s")).resolves.toEqual({
       exitCode: 124,
       stdout: "",
-      stderr: 'Error: "k" did not change within 50ms\n',
+      stderr: 'Error: "k" did not change within 3s\n',
     });
   });
 

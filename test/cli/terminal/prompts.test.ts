@@ -143,7 +143,7 @@ describe("edit", () => {
     await client.put("app", "level: info");
     const env = { EDITOR: racingEditor("level: warn") };
     const typings: Typing[] = [
-      ["Your change conflicts with the other client's. Open both versions in the", "\r"],
+      ["The changes conflict. Open both versions in the editor?", "\r"],
       ["Open the editor again?", "n\r"],
     ];
     const { exitCode, output } = await litectl(["edit", "app"], typings, env);
