@@ -98,7 +98,7 @@ export interface HeaderBlock {
 }
 
 /**
- * Maximum wire size of a header block. Each frame counts as an extra `frameCostBytes`, so a peer cannot send unlimited empty frames.
+ * Maximum wire size of a header block. Each frame adds `frameCostBytes` to the total, so empty frames also count toward the limit.
  * Legitimate blocks are at most a tenth of this limit.
  */
 const blockBytesMax = 256 * 1024;
@@ -161,8 +161,7 @@ function truncatedPriorityError({ flags, payload }: Frame): ConnectionError {
 }
 
 /**
- * Memory limit for the headers of one connection. Legitimate requests use only a tenth of this limit, even at the maximum number of
- * streams.
+ * Memory limit for the headers of one connection. Typical requests stay well below this limit, even at the maximum number of streams.
  */
 const headerMemoryBytesMax = 64 * 1024 * 1024;
 /**

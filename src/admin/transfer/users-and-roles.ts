@@ -12,7 +12,7 @@ import {
   type UserRecord,
 } from "./export-format.js";
 
-/** The root role has all permissions, and servers refuse to change its permissions. */
+/** The root role has all permissions implicitly. */
 const rootRole = "root";
 
 const passwordBytes = 32;
@@ -31,8 +31,8 @@ export async function* readAuth(cluster: ClusterCalls): AsyncGenerator<RoleRecor
 }
 
 /**
- * Keeps the destination's roles and users in sync with the source. Each run copies all roles and users. If an earlier run copied a role or
- * user that the source no longer has, it is deleted from the destination.
+ * Keeps the destination's roles and users in sync with the source. Each run copies all roles and users. Each run also deletes previously
+ * copied roles and users that are gone from the source.
  */
 export class AuthMirror {
   private readonly source: ClusterCalls;

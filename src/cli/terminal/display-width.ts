@@ -30,7 +30,7 @@ const wide: readonly (readonly [first: number, last: number])[] = [
   [0x20000, 0x3fffd],
 ];
 
-// oxlint-disable-next-line no-control-regex -- escape sequences begin with one
+// oxlint-disable-next-line no-control-regex -- escape sequences start with the control character ESC
 const escapeSequences = /\u001b\[[\d;:?]*[@-~]/g;
 
 /** Returns the width of one line in columns, ignoring colour escape sequences. */

@@ -4,7 +4,7 @@ import { BadValue, type Flag } from "./flag-types.js";
 
 export type FeatureGates = ReadonlyMap<string, boolean>;
 
-/** All gates, each with the equivalent etcd 3.5 flag, if any. */
+/** All gates, each with the equivalent flag of older etcd versions, if any. */
 const gates: ReadonlyMap<string, string | undefined> = new Map([
   ["CompactHashCheck", "experimental-compact-hash-check-enabled"],
   ["FastLeaseKeepAlive", undefined],
@@ -19,8 +19,8 @@ const gates: ReadonlyMap<string, string | undefined> = new Map([
 ]);
 
 /**
- * Gates that have an effect. LeaseCheckpointPersist is included because litecd always stores lease checkpoints on disk, which is what that
- * gate requests.
+ * Gates that have an effect. LeaseCheckpointPersist changes nothing, because litecd always persists checkpoints. It is listed so that it is
+ * not reported as ignored.
  */
 const effective: ReadonlySet<string> = new Set([
   "CompactHashCheck",
@@ -57,7 +57,7 @@ export function gatesWithoutEffect(given: FeatureGates): readonly string[] {
   return [...given.keys()].filter((gate) => !effective.has(gate));
 }
 
-/** Returns the gate that replaces an etcd 3.5 flag, if any. */
+/** Returns the gate that replaces a flag of older etcd versions, if any. */
 export function findGateByExperimentalFlag(name: string): string | undefined {
   return [...gates].find(([, oldName]) => oldName === name)?.[0];
 }

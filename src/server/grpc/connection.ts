@@ -146,8 +146,8 @@ export class Connection extends CallSource {
 
   private handleRequest(stream: Stream, head: ParsedHeaders): void {
     if (!this.load.busy) return this.events.onRequest(this, stream, head);
-    // Queue the call instead of failing it. The connection may be shared, and another caller may have caused the overload by cancelling
-    // thousands of calls.
+    // Queue the call instead of failing it. Several callers may share this connection, for example through a proxy. Another caller may have
+    // overloaded it by cancelling thousands of calls.
     const cancelWait = this.load.whenFree(() => {
       stream.resume();
       this.events.onRequest(this, stream, head);
@@ -219,7 +219,10 @@ export class Connection extends CallSource {
   }
 }
 
-/** A client connection to the JSON gateway, which does not use gRPC. Its calls share memory limits and a remote address. */
+/**
+ * Represents an HTTP client of the JSON gateway, so that its calls are tracked like gRPC calls. Its calls share memory limits and a remote
+ * address.
+ */
 export class VirtualConnection extends CallSource {
   private readonly inUse: Set<VirtualConnection>;
 

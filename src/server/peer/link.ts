@@ -101,7 +101,7 @@ export class Link {
   }
 
   /**
-   * Updates the peer's URLs. Open streams stay up until they break, because the handshake has verified that they reach the right member.
+   * Updates the peer's URLs. Streams to the old URLs are kept, because the handshake has already verified the member.
    */
   updateUrls(peerUrls: readonly string[]): void {
     this.urls = peerUrls;
@@ -126,7 +126,10 @@ export class Link {
     this.bulk.ping(nowMs);
   }
 
-  /** Restarts the ping timeouts. Called after this process was suspended, because a healthy peer's receipts may still be unread. */
+  /**
+   * Restarts the ping timeouts. Called after this process resumes from a pause. Receipts may be waiting unread, and must not count as
+   * timeouts.
+   */
   restartPingTimers(nowMs: number): void {
     this.urgent.restartPingTimer(nowMs);
     this.bulk.restartPingTimer(nowMs);

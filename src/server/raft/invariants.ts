@@ -1,5 +1,5 @@
 /**
- * Invariant checks for the Raft core. They run after every event and are always enabled. A trace of recent events helps to diagnose a
+ * Invariant checks for the Raft core. They are always enabled, and most run after every event. A trace of recent events helps to diagnose a
  * violation.
  */
 import { InvariantError, invariant } from "../../base/invariant.js";

@@ -17,7 +17,7 @@ export interface DiskSpace {
 
 const gibibyte = 1024 ** 3;
 const workBytesMax = 64 * 1024 ** 2;
-/** The fraction of a small disk that `freeBytesMin` and `workBytes` return. */
+/** Caps `freeBytesMin` and `workBytes` at this fraction of the disk. */
 const reservedShare = 0.05;
 
 export async function diskSpace(dir: string): Promise<DiskSpace> {
@@ -27,8 +27,8 @@ export async function diskSpace(dir: string): Promise<DiskSpace> {
 
 /**
  * Returns the free space below which a member accepts no more data: 1 GiB, or 5% of a disk smaller than 20 GiB. The remaining space is
- * needed for deletes, compaction and the WALs. The threshold is deliberately low, because etcd uses a disk until it is full, and operators
- * usually know when a disk is nearly full.
+ * needed for deletes, compaction and the WALs. The threshold is deliberately low, so that litecd rarely rejects writes on a disk where etcd
+ * would still work.
  */
 export function freeBytesMin({ totalBytes }: Pick<DiskSpace, "totalBytes">): number {
   return Math.min(gibibyte, totalBytes * reservedShare);
@@ -44,7 +44,7 @@ export function workBytes({ totalBytes }: Pick<DiskSpace, "totalBytes">): number
 
 /**
  * Returns the free space at which a member that was low on space resumes normal operation. The margin above `freeBytesMin` prevents
- * flapping. The margin is larger than the ballast, so removing the ballast alone does not end the low-space state.
+ * flapping. Removing the ballast alone never raises the free space this high.
  */
 export function resumeBytes(space: Pick<DiskSpace, "totalBytes">): number {
   return Math.ceil(freeBytesMin(space) * 1.25);

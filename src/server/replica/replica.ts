@@ -110,7 +110,7 @@ export class LocalReplica implements Replica {
   }
 
   /**
-   * Records a disk space measurement, which limits the bytes of entries that may be written until the next measurement. The limit is
+   * Records the free disk space, and sets how many bytes may be appended before the next measurement. The limit is
    * `reserveBytes` if a disk is low on space, and `allowanceBytes` otherwise.
    */
   diskMeasured(
@@ -121,7 +121,7 @@ export class LocalReplica implements Replica {
     this.driver.step({ kind: "diskSpace", reserveBytes: low?.reserveBytes, allowanceBytes });
   }
 
-  /** Whether this member is the leader and rejects writes because too few voters have disk space to form a quorum. */
+  /** Whether this member is the leader and rejects writes because fewer than a quorum of voters have free disk space. */
   lacksSpaceQuorum(): boolean {
     return this.options.core.quorumSpace === "short";
   }
@@ -298,7 +298,7 @@ export class LocalReplica implements Replica {
     if (core.leader !== undefined && !core.transferring) proposals.proposeHeld();
   }
 
-  /** Settles the call that is waiting for this entry, if this member has proposed the entry since it last started. */
+  /** Settles the call that waits for this entry. Ignores entries proposed by another member or before the last restart. */
   private settle(entry: Applied): void {
     const { identity, bootCount } = this.options;
     const { request } = entry;

@@ -23,8 +23,8 @@ export interface CheckpointOptions {
 }
 
 /**
- * A checkpoint is worthwhile once `entriesMin` entries or `bytesMin` bytes have been applied. Bytes alone would underestimate the WAL's
- * growth, because even a small put dirties several 4 KiB pages.
+ * A checkpoint is worthwhile once `entriesMin` entries or `bytesMin` bytes have been applied. Entries are counted too, because a put of a
+ * few bytes adds several 4 KiB pages to the WAL.
  */
 const entriesMin = 1000;
 const bytesMin = 4 * 1024 * 1024;
@@ -173,8 +173,8 @@ export class Checkpoints {
   }
 
   /**
-   * Releases the owner's reference to the descriptors. All of this process's SQLite connections to the files must be closed first, because
-   * closing a file drops all of the process's locks on that file.
+   * Releases the owner's reference to the descriptors. Close the SQLite connections first. Under POSIX, closing any descriptor of a file
+   * releases the process's locks on that file, including SQLite's.
    *
    * The descriptors are closed on Node's thread pool, because closing can be slow. The last close of a deleted file frees its disk space,
    * which takes a second per gigabyte.
