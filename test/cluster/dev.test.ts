@@ -97,7 +97,9 @@ onLitecdCluster("litecd --dev", ({ program }) => {
     expect(await dev("--dev", `--dev-port=${port}`).endpoints()).toEqual([`127.0.0.1:${port}`]);
     const late = dev("--dev", `--dev-port=${port}`);
     expect(await late.exited).toBe(1);
-    expect(late.err).toMatch(new RegExp(`^litecd: port ${port} is in use, .*: stop that program, or .*--dev-port`));
+    expect(late.err).toMatch(
+      new RegExp(`^litecd: port ${port} is in use .*: stop the program that uses the port, or .*--dev-port`),
+    );
   });
 
   it("survives the death of a member, prints how to restart it, and takes its members down when it is killed", async () => {

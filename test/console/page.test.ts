@@ -79,7 +79,7 @@ describe.skipIf(!hasBrowser).each(servers)("the page of $name", (program) => {
     const page = await fixture.open("/keys/a/x");
     const [inTree, inHistory] = [page.getByRole("treeitem", { name: /^y/ }), fixture.button(/created/).first()];
     await expectNoShift(inTree, () => fixture.put({ "a/b": "1" }), page.getByRole("treeitem", { name: /^b/ }));
-    await expectNoShift(inHistory, () => fixture.put({ "a/x": "2" }), page.getByText("1 newer"));
+    await expectNoShift(inHistory, () => fixture.put({ "a/x": "2" }), page.getByText("1 more will appear"));
     await fixture.go("/below/a/");
     await expectNoShift(
       page.getByRole("row", { name: "Select y" }),
@@ -90,7 +90,7 @@ describe.skipIf(!hasBrowser).each(servers)("the page of $name", (program) => {
     await expectNoShift(
       page.getByRole("row", { name: "a/c" }),
       () => fixture.put({ "a/d": "1" }),
-      page.getByText("1 newer"),
+      page.getByText("1 more will appear"),
     );
     await page.mouse.move(0, 0);
     await page.getByRole("row", { name: "created a/d" }).waitFor();
