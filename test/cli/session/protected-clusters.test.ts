@@ -39,7 +39,7 @@ describe.each(serverTargets)("the cluster of a protected context on $name", ({ p
     exitCode: 1,
     stdout: "",
     stderr: expect.stringContaining(
-      'this cluster belongs to the protected context "prod": pass --confirm-context prod to change it',
+      'this cluster belongs to the protected context "prod": pass --confirm-context prod to allow the change',
     ),
   };
 
