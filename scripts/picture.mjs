@@ -1,9 +1,9 @@
 #!/usr/bin/env node
 /**
  * `npm run picture`: takes the README's console screenshot, docs/console.png. Uses three members, sample keys for a small shop, and
- * chromium from the PATH.
+ * chromium and pngquant from the PATH.
  */
-import { execSync, spawn } from "node:child_process";
+import { execFileSync, execSync, spawn } from "node:child_process";
 import { once } from "node:events";
 import { mkdtemp, rm } from "node:fs/promises";
 import { tmpdir } from "node:os";
@@ -70,6 +70,8 @@ async function takeScreenshot(address) {
     await page.getByText("Healthy").waitFor();
     await page.mouse.move(0, 0);
     await page.screenshot({ path: picture, animations: "disabled" });
+    // A small palette makes the file a third of the size, and the npm package includes it.
+    execFileSync("pngquant", ["--force", "--strip", "--nofs", "--output", picture, "96", picture]);
   } finally {
     await browser.close();
   }
