@@ -146,6 +146,19 @@ describe("the tarball", () => {
     expect(links.filter(({ page, link }) => !existsSync(join(unpacked(), dirname(page), link)))).toEqual([]);
   });
 
+  it("contains every file that its type declarations import", async () => {
+    const declarations = (await readdir(unpacked(), { recursive: true })).filter((file) =>
+      /^dist\/.*\.d\.ts$/.test(file),
+    );
+    const imported = declarations.flatMap((file) =>
+      [...readFileSync(join(unpacked(), file), "utf8").matchAll(/(?:from |import\()"(\.[^"]+)\.js"/g)].map(([, path]) =>
+        join(dirname(file), `${path}.d.ts`),
+      ),
+    );
+    expect(imported.length).toBeGreaterThan(100);
+    expect(imported.filter((file) => !declarations.includes(file))).toEqual([]);
+  });
+
   it("is smaller than 2.7 MB", async () => {
     expect((await stat(project.tarball)).size).toBeLessThan(2_700_000);
   });
