@@ -132,7 +132,7 @@ describe("snapshots", () => {
 
   it("do not start a converted copy that would not fit", async () => {
     const { source, exportTo } = setUp(true);
-    await expect(source.open()).rejects.toMatchObject(refusal("120 MiB free in /data, which has 80 MiB"));
+    await expect(source.open()).rejects.toMatchObject(refusal("120 MiB free in /data, but only 80 MiB are free"));
     expect(exportTo).not.toHaveBeenCalled();
   });
 
