@@ -113,7 +113,7 @@
 #log-level: "info"  # Minimum log level: debug, info, warn, error, panic or fatal.
 #log-format: "json"  # Log format: "json" or "console". Defaults to "console" on a terminal.
 #enable-log-rotation: false  # Rotate the log file. Requires exactly one file in --log-outputs.
-#log-rotation-config-json: "{\"maxsize\": 100, \"maxage\": 0, \"maxbackups\": 0, \"localtime\": false, \"compress\": false}"  # Log rotation settings: "maxsize" (MiB per file), "maxage" (days to keep files), "maxbackups" (files to keep), "localtime" (local time in file names) and "compress" (gzip). For "maxage" and "maxbackups", 0 means no limit.
+#log-rotation-config-json: "{\"maxsize\": 100, \"maxage\": 0, \"maxbackups\": 0, \"localtime\": false, \"compress\": false}"  # Rotation settings: maxsize in MiB, maxage in days (0: unlimited), maxbackups (0: unlimited), localtime and compress.
 
 # ---- Maintenance ----
 #corrupt-check-time: 0  # Interval between corruption checks that compare the members' data; 0 disables them.

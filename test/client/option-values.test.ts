@@ -16,7 +16,12 @@ it("rejects an unknown sort target or order, and accepts other spellings of the 
 
 it("warns that a number is not a retry policy", async () => {
   const logged: LogEntry[] = [];
-  await createClient({ endpoints: "127.0.0.1:1", retry: 3 as never, log: (entry) => logged.push(entry) }).close();
+  const attempts = 3;
+  await createClient({
+    endpoints: "127.0.0.1:1",
+    retry: attempts as never,
+    log: (entry) => logged.push(entry),
+  }).close();
   expect(logged).toEqual([
     { level: "warn", message: "retry must be an object such as { maxAttempts: 3 }: ignoring it" },
   ]);

@@ -239,8 +239,7 @@ const logging = {
   "log-rotation-config-json": text(
     '{"maxsize": 100, "maxage": 0, "maxbackups": 0, "localtime": false, "compress": false}',
     "now",
-    'Log rotation settings: "maxsize" (MiB per file), "maxage" (days to keep files), "maxbackups" (files to keep), ' +
-      '"localtime" (local time in file names) and "compress" (gzip). For "maxage" and "maxbackups", 0 means no limit.',
+    "Rotation settings: maxsize in MiB, maxage in days (0: unlimited), maxbackups (0: unlimited), localtime and compress.",
   ),
 } as const;
 
