@@ -22,7 +22,8 @@ import { duplex, type Method, serverStream, unary } from "../server/grpc/types.j
 import { getCaller, toWireError } from "./caller-metadata.js";
 import { forwardedMetadata, isFromProxy } from "./grpc-proxy-loop-detection.js";
 import type { Renewals } from "./lease-renewals.js";
-import { callsMax, type Members } from "./member-selection.js";
+import { callsMax } from "./member-connections.js";
+import type { Members } from "./member-selection.js";
 import { type Cache, type EncodedResponse, writtenRanges } from "./range-cache.js";
 import type { Feeds } from "./watch-coalescing.js";
 import type { createWatch } from "./watch-service.js";

@@ -12,28 +12,16 @@ import {
 } from "../../proto/gen/etcd/rpc.js";
 import { Code, status, WireError } from "../../proto/status.js";
 import { linkSignals, onAbort, sleep } from "../base/abort.js";
-import { proveSeparate, type StoreCalls, separateStoresMessage } from "../base/separate-stores.js";
-import {
-  authMethods,
-  clusterMethods,
-  kvMethods,
-  maintenanceMethods,
-  streamMethods,
-} from "../client/calls/rpc-table.js";
+import { proveSeparate, separateStoresMessage } from "../base/separate-stores.js";
+import { authMethods, kvMethods, maintenanceMethods, streamMethods } from "../client/calls/rpc-table.js";
 import { withoutSecrets } from "../client/transport/endpoint-urls.js";
-import { connectGrpc } from "../client/transport/grpc.js";
-import {
-  type Connection,
-  type ConnectionSettings,
-  type Duplex,
-  type Method,
-  TransportError,
-} from "../client/transport/transport.js";
+import { type ConnectionSettings, type Duplex, type Method, TransportError } from "../client/transport/transport.js";
 import { CheckedProgress, statusMsMax } from "../client/watch/progress-verification.js";
 import { abortError } from "../server/replica/cancellation.js";
 import type { Logger } from "../server/runtime/logger.js";
 import { type Caller, isFromLearner, type Metadata, toWireError } from "./caller-metadata.js";
 import { isLoop, viaThisProxy } from "./grpc-proxy-loop-detection.js";
+import { Member, type PooledConnection, probe, type State, states } from "./member-connections.js";
 
 export interface MembersOptions {
   readonly endpoints: readonly string[];
@@ -46,20 +34,10 @@ export interface MembersOptions {
 export interface ForwardOptions {
   readonly metadata: Metadata;
   readonly signal: AbortSignal;
-  /** How many of a connection's {@link callsMax} slots the call occupies. Defaults to 1. */
+  /** How many of a connection's `callsMax` slots the call occupies. Defaults to 1. */
   readonly slots?: number;
 }
 
-/** Member states, in order of preference. */
-const states = ["healthy", "learner", "leaderless", "unreachable"] as const;
-type State = (typeof states)[number];
-
-/**
- * Maximum calls per connection to a member. A member limits the memory that each connection can use, so the proxy spreads its calls over
- * several connections.
- */
-export const callsMax = 1_000;
-const probe = { intervalMs: 1_000, unhealthyIntervalMs: 250, timeoutMs: 2_000 };
 /**
  * How long a member may be unhealthy before its calls are aborted. Calls are aborted only if another member is healthy. The value is longer
  * than a leader election takes.
@@ -73,78 +51,11 @@ const stall = { msMax: 5_000, pollMs: 250 };
 /** The error for a request that was never sent. etcd's Go client matches this exact text to decide that a write is safe to retry. */
 const noConnection = { code: Code.UNAVAILABLE, message: "there is no connection available" };
 
-interface PooledConnection {
-  readonly connection: Connection;
-  usedSlots: number;
-}
-
-class Member {
-  /** The member id. Updated by the probe whenever the member becomes healthy. */
-  id: bigint | undefined;
-  state: State = "unreachable";
-  /** Whether the endpoint leads back to this proxy. Such an endpoint counts as unreachable. */
-  isLooping = false;
-  /** The last time that the member was seen healthy. */
-  lastHealthyMs = performance.now();
-  readonly endpoint: string;
-  /** A separate connection for probes, so that a large response does not make the member appear dead. */
-  readonly probing: Connection;
-  readonly gone = new AbortController();
-  private readonly settings: ConnectionSettings;
-  private pool: PooledConnection[] = [];
-
-  constructor(endpoint: string, settings: ConnectionSettings) {
-    this.endpoint = endpoint;
-    this.settings = settings;
-    this.probing = connectGrpc(endpoint, settings);
-  }
-
-  acquire(slots: number): PooledConnection {
-    let pooled = this.pool.find(({ usedSlots }) => usedSlots + slots <= callsMax);
-    if (pooled === undefined)
-      this.pool.push((pooled = { connection: connectGrpc(this.endpoint, this.settings), usedSlots: 0 }));
-    pooled.usedSlots += slots;
-    return pooled;
-  }
-
-  closeConnections(isDue: (pooled: PooledConnection, at: number) => boolean): void {
-    const due = this.pool.filter(isDue);
-    this.pool = this.pool.filter((pooled) => !due.includes(pooled));
-    for (const { connection } of due) connection.close();
-  }
-
-  /** Reads the member list over the probe connection. Rejects with a TransportError. */
-  async list({ metadata, signal }: ForwardOptions): Promise<MemberListResponse> {
-    const { timeoutMs } = probe;
-    await this.probing.ready({ timeoutMs, signal });
-    const wire = { metadata, deadlineMs: timeoutMs, signal };
-    return this.probing.unary(clusterMethods.memberList, { linearizable: false }, wire);
-  }
-
-  /**
-   * Returns the calls used to check whether two endpoints are separate clusters. The calls resolve with undefined if the member is down or
-   * requires a token. Errors can be ignored here, because the probes report a member that is down.
-   */
-  storeCalls(): StoreCalls {
-    const wire = { metadata: {}, deadlineMs: probe.timeoutMs, signal: this.gone.signal };
-    const { probing } = this;
-    return {
-      status: () => probing.unary(maintenanceMethods.status, {}, wire).catch(() => undefined),
-      memberList: (linearizable) =>
-        probing.unary(clusterMethods.memberList, { linearizable }, wire).catch(() => undefined),
-    };
-  }
-
-  close(): void {
-    this.gone.abort();
-    this.probing.close();
-    this.closeConnections(() => true);
-  }
-}
-
 export class Members {
   /** Header of the latest probe response. */
   header: ResponseHeader | undefined;
+  /** Increases whenever a call waits because no member is reachable. */
+  outageWaitCount = 0;
   private readonly options: MembersOptions;
   private readonly closing = new AbortController();
   private readonly waiting = new Set<() => void>();
@@ -305,6 +216,7 @@ export class Members {
       if (member === undefined) {
         // Do not wait if the client requires a leader. Such a client can try another endpoint instead.
         if (metadata["hasleader"] === "true") break;
+        this.outageWaitCount += 1;
         await this.waitForChange(untilMs, signal);
         continue;
       }

@@ -49,6 +49,24 @@ onClusterTargets("outages behind the proxy", (target) => {
     await expect.poll(async () => (await cache.get("c/a"))?.value).toBe("v");
   });
 
+  it("are reported to a watch that was created with a start revision during the outage, since a restore may have happened", async () => {
+    await using fixture = await startProxyFixture(target);
+    const startRevision = await fixture.put("w/a");
+    const failedRead = (): Promise<void> =>
+      expect(fixture.client.range({ key: bytes("k") }, { metadata: { hasleader: "true" } })).rejects.toThrow();
+    fixture.link.admit("refuse");
+    fixture.link.cut();
+    await failedRead();
+    const fromRevision = create(fixture.client.watch(), "w/", { startRevision }).catch((error) => error.message);
+    const fromNow = create(fixture.client.watch(), "other/");
+    // The reads use the same connection as the watches, so the proxy has received both watches when the reads have failed.
+    await failedRead();
+    await failedRead();
+    fixture.link.admit("all");
+    expect(await fromRevision).toEqual(expect.stringContaining("may have been restored from a backup"));
+    expect(await fromNow).toMatchObject({ created: true, canceled: false });
+  });
+
   it("do not fail a watch whose member disconnects while the watch is being created", async () => {
     await using fixture = await startProxyFixture(target);
     await create(fixture.client.watch(), "first/");
