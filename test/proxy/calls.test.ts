@@ -202,6 +202,9 @@ onClusterTargets("calls through the proxy", (target) => {
     try {
       const stream = await watching(client, "k/");
       await expect.poll(() => proxy.log.match(/member is healthy/g)?.length).toBe(3);
+      // The proxy resumes a watch only if it has history to check for a restore. Its background read of the range may still be in flight.
+      await client.put({ key: bytes("k/0"), value: bytes("v") });
+      await stream.next();
       cluster.member(1).signal("SIGSTOP");
       const put = () =>
         client.put({ key: bytes("k/1"), value: bytes("v") }, { timeoutMs: 500 }).then(Boolean, () => false);
