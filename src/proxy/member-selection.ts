@@ -54,14 +54,14 @@ const noConnection = { code: Code.UNAVAILABLE, message: "there is no connection 
 export class Members {
   /** Header of the latest probe response. */
   header: ResponseHeader | undefined;
-  /** Increases whenever a call waits because no member is reachable. */
-  outageWaitCount = 0;
   private readonly options: MembersOptions;
   private readonly closing = new AbortController();
   private readonly waiting = new Set<() => void>();
   private readonly allUnreachableListeners = new Set<() => void>();
   /** When a member last responded to a probe, with or without a leader. */
   private reachedMs = performance.now();
+  /** When the last outage ended. An outage is a period in which no member is reachable. */
+  private outageEndedMs = 0;
   private all: Member[];
   private selected: Member | undefined;
   /** The last time that the selected member or its state changed. */
@@ -105,6 +105,11 @@ export class Members {
   mayHaveLeader(): boolean {
     const has = (wanted: State): boolean => this.all.some(({ state }) => state === wanted);
     return has("healthy") || has("learner") || !has("leaderless");
+  }
+
+  /** Whether all members were unreachable at any time from `sinceMs` until now. */
+  hadOutageSince(sinceMs: number): boolean {
+    return this.outageEndedMs > sinceMs || !this.isAnyReachable();
   }
 
   /**
@@ -216,7 +221,6 @@ export class Members {
       if (member === undefined) {
         // Do not wait if the client requires a leader. Such a client can try another endpoint instead.
         if (metadata["hasleader"] === "true") break;
-        this.outageWaitCount += 1;
         await this.waitForChange(untilMs, signal);
         continue;
       }
@@ -237,6 +241,10 @@ export class Members {
       }
     }
     throw new WireError(noConnection);
+  }
+
+  private isAnyReachable(): boolean {
+    return this.all.some(({ state }) => state !== "unreachable");
   }
 
   /** Selects a member in the best available state. Ties are broken randomly, to spread many proxies across the members. */
@@ -273,7 +281,7 @@ export class Members {
       await sleep(member.state === "healthy" ? probe.intervalMs : probe.unhealthyIntervalMs, signal);
       if (signal.aborted) return;
       await this.probe(member);
-      if (this.all.some(({ state }) => state !== "unreachable")) this.reachedMs = performance.now();
+      if (this.isAnyReachable()) this.reachedMs = performance.now();
       else if (performance.now() - this.reachedMs > unhealthyMsMax)
         for (const listener of this.allUnreachableListeners) listener();
       const shouldFailOver =
@@ -335,6 +343,7 @@ export class Members {
     if (state === "healthy") member.lastHealthyMs = performance.now();
     const isLooping = isLoop(error);
     if (member.state === state && occasion === undefined && (member.isLooping || !isLooping)) return;
+    if (state !== "unreachable" && !this.isAnyReachable()) this.outageEndedMs = performance.now();
     member.state = state;
     member.isLooping = isLooping;
     // Close the connections of a looping endpoint. Shared watches and lease renewals carry no loop-detection header, so in a loop they

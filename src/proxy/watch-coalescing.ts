@@ -82,10 +82,9 @@ export class Feeds implements FeedHost {
    * revision. Concurrent checks with the same token and shape share one request. If the shape has no live feed yet, the new watch becomes
    * the live feed.
    */
-  async check(shape: Shape, caller: Caller, start: bigint): Promise<WatchResponse> {
+  check(shape: Shape, caller: Caller, start: bigint): Promise<WatchResponse> {
     const startRevision = start < 0n ? -1n : 0n;
-    const { outageWaitCount } = this.members;
-    const created = await this.checks.run(`${caller.id} ${startRevision} ${shape.id}`, async () => {
+    return this.checks.run(`${caller.id} ${startRevision} ${shape.id}`, async () => {
       const open = (): Feed => new Feed(this, shape, { caller, start: startRevision });
       let feed = open();
       let response = await feed.created;
@@ -102,13 +101,6 @@ export class Feeds implements FeedHost {
       else this.discard(feed);
       return response;
     });
-    // The cluster may have been restored during the outage. Only the client knows the history before its start revision, so it must check.
-    if (start > 0n && this.members.outageWaitCount !== outageWaitCount) {
-      throw unavailable(
-        "the watch cannot start: the cluster was unreachable, and may have been restored from a backup",
-      );
-    }
-    return created;
   }
 
   /**

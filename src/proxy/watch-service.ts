@@ -29,6 +29,8 @@ export interface WatchOptions {
 
 const tooManyWatchesReason =
   "litecd grpc-proxy: this connection has too many watches; cancel some, or open another connection";
+const possibleRestoreMessage =
+  "the watch cannot start: the cluster was unreachable, and may have been restored from a backup";
 /** Maximum queued responses before the stream stops reading requests. */
 const queuedResponsesMax = 128;
 /** Maximum time to hold back events while a progress request waits for all of the stream's feeds to respond. */
@@ -70,6 +72,8 @@ class ClientStream {
   private isProgressDue = false;
   private failure: { readonly error: unknown } | undefined;
   private isOver = false;
+  /** Whether an outage delayed one of this stream's requests. Later requests may have been queued behind that request. */
+  private wasDelayedByOutage = false;
 
   constructor(shared: WatchOptions, context: CallContext) {
     this.shared = shared;
@@ -126,10 +130,17 @@ class ClientStream {
     for await (const { requestUnion: request } of requests) {
       if (request?.$case === "createRequest") await this.create(request.value);
       else if (request?.$case === "cancelRequest") this.cancel(request.value.watchId);
-      else if (request?.$case === "progressRequest") await this.requestProgress();
+      else if (request?.$case === "progressRequest") await this.trackOutage(() => this.requestProgress());
       while (!this.isOver && (this.queue.length >= queuedResponsesMax || this.isProgressDue)) await this.taken.wait();
       if (this.isOver) return;
     }
+  }
+
+  private async trackOutage<Result>(work: () => Promise<Result>): Promise<Result> {
+    const startedMs = performance.now();
+    const result = await work();
+    this.wasDelayedByOutage ||= this.shared.feeds.members.hadOutageSince(startedMs);
+    return result;
   }
 
   private async create(request: WatchCreateRequest): Promise<void> {
@@ -138,7 +149,9 @@ class ClientStream {
     const shape = toShape(enter(request));
     // Check the memory limit before `feeds.check`, which opens a feed. `rejectionReason` checks the limit again afterwards.
     if (!this.memory.fits(shape)) return this.refuse(tooManyWatchesReason);
-    const response = await feeds.check(shape, caller, request.startRevision);
+    const response = await this.trackOutage(() => feeds.check(shape, caller, request.startRevision));
+    // The cluster may have been restored during the outage. Only the client knows the history before its start revision, so it must check.
+    if (request.startRevision > 0n && this.wasDelayedByOutage) throw unavailable(possibleRestoreMessage);
     const { header } = response;
     this.header = header;
     if (response.canceled) return this.send(response);

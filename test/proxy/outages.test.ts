@@ -7,8 +7,9 @@ import { take } from "../client/watch-events.js";
 import { TestCa } from "../support/certificates.js";
 import { onClusterTargets } from "../support/cluster-targets.js";
 import { Member } from "../support/member.js";
-import { ProxyProcess } from "../support/proxy-process.js";
-import { bytes, create, startProxyFixture } from "./fixture.js";
+import { metricAt, ProxyProcess } from "../support/proxy-process.js";
+import type { WatchStream } from "../support/raw-client.js";
+import { bytes, create, startProxyFixture, watching } from "./fixture.js";
 
 onClusterTargets("outages behind the proxy", (target) => {
   it("do not hide a replaced history from a watch that saw no events, even if the revision has increased", async () => {
@@ -49,22 +50,54 @@ onClusterTargets("outages behind the proxy", (target) => {
     await expect.poll(async () => (await cache.get("c/a"))?.value).toBe("v");
   });
 
-  it("are reported to a watch that was created with a start revision during the outage, since a restore may have happened", async () => {
+  it("end the streams of watches that are created from a start revision during the outage, and no others", async () => {
     await using fixture = await startProxyFixture(target);
     const startRevision = await fixture.put("w/a");
+    const idle = await watching(fixture.client, "idle/");
+    // The proxy can resume a watch once it has seen a put in the range.
+    await fixture.put("idle/a");
+    await idle.next();
+    // A read uses the same connection as the watches. When it has failed, the proxy has received all earlier requests.
     const failedRead = (): Promise<void> =>
       expect(fixture.client.range({ key: bytes("k") }, { metadata: { hasleader: "true" } })).rejects.toThrow();
+    const outcome = async (stream: WatchStream, options = {}) =>
+      create(stream, "w/", options).then(({ created }) => (created ? "created" : "other"), String);
     fixture.link.admit("refuse");
     fixture.link.cut();
+    await expect.poll(() => fixture.proxy.log).toContain("unreachable");
+    const first = outcome(fixture.client.watch(), { startRevision });
     await failedRead();
-    const fromRevision = create(fixture.client.watch(), "w/", { startRevision }).catch((error) => error.message);
-    const fromNow = create(fixture.client.watch(), "other/");
-    // The reads use the same connection as the watches, so the proxy has received both watches when the reads have failed.
-    await failedRead();
+    const sharingTheCheck = outcome(fixture.client.watch(), { startRevision });
+    const fromNow = outcome(fixture.client.watch());
+    const queued = fixture.client.watch();
+    const beforeQueued = outcome(queued);
+    queued.send({ requestUnion: { $case: "createRequest", value: { key: bytes("k"), startRevision } } });
     await failedRead();
     fixture.link.admit("all");
-    expect(await fromRevision).toEqual(expect.stringContaining("may have been restored from a backup"));
-    expect(await fromNow).toMatchObject({ created: true, canceled: false });
+    const restoreError = expect.stringContaining("may have been restored from a backup");
+    expect(await Promise.all([first, sharingTheCheck])).toEqual([restoreError, restoreError]);
+    expect(await Promise.all([fromNow, beforeQueued])).toEqual(["created", "created"]);
+    expect(await queued.next().then(() => "created", String)).toEqual(restoreError);
+    expect(await outcome(idle, { startRevision })).toBe("created");
+    expect(await outcome(fixture.client.watch(), { startRevision })).toBe("created");
+  });
+
+  it("do not hide a restore from an SDK watch that is created during the outage", async () => {
+    await using fixture = await startProxyFixture(target);
+    await using client = createClient({ endpoints: fixture.proxy.endpoint, requireLeader: false });
+    const { header } = await client.put("w/a", "lost");
+    fixture.link.admit("refuse");
+    await fixture.member.stop();
+    await expect.poll(() => fixture.proxy.log).toContain("unreachable");
+    await using watch = client.watch({ prefix: "w/" }, { from: header.revision + 1n });
+    const firstEvent = take(watch, 1).catch((error) => error);
+    const metrics = `http://${fixture.proxy.endpoint}/proxy/metrics`;
+    await expect.poll(() => metricAt(metrics, "grpc_server_msg_received_total", '"Watch"')).toBeGreaterThan(0);
+    rmSync(fixture.member.dataDir, { recursive: true });
+    await fixture.member.start();
+    for (const key of ["other", "w/b"]) await fixture.put(key, "restored");
+    fixture.link.admit("all");
+    expect(await firstEvent).toMatchObject({ name: "HistoryReplacedError" });
   });
 
   it("do not fail a watch whose member disconnects while the watch is being created", async () => {
