@@ -10,11 +10,14 @@ import { StateStore } from "../../src/server/state/state-file-connection.js";
 import { Cluster } from "../support/cluster.js";
 import { litecd, type Member } from "../support/member.js";
 import { noSmallDisk, SmallDisk } from "../support/small-disk.js";
+import { hourMs } from "../support/timing.js";
 import { withClient } from "./member-requests.js";
 
 const mebibyte = 1024 * 1024;
 const storeMebibytes = 60;
 const large = "x".repeat(mebibyte);
+/** Catches only a hung snapshot transfer, like the test timeout. */
+const transferMsMax = 150_000;
 const cleanUps: (() => unknown)[] = [];
 
 afterEach(async () => {
@@ -34,7 +37,7 @@ async function startWithLowSpace(): Promise<{ cluster: Cluster; member: Member; 
   const member = cluster.member(1);
   const disk = smallDisk(member, 400);
   await member.start();
-  const client = createClient({ endpoints: member.endpoint });
+  const client = createClient({ endpoints: member.endpoint, timeoutMs: hourMs });
   cleanUps.push(() => client.close());
   for (let n = 0; n < storeMebibytes; n += 1) await client.put(`large/${n}`, large);
   // A restart empties the write-ahead logs.
@@ -69,7 +72,8 @@ describe.skipIf(noSmallDisk !== undefined)("a store larger than the free space (
     const learner = await addLearner(cluster);
     const revision = await whileWriting(client, async () => {
       await client.maintenance.snapshot().save(file);
-      await learner.start();
+      learner.launch();
+      await learner.ready(transferMsMax);
     });
     expect(statSync(file).size).toBeGreaterThan(storeMebibytes * mebibyte);
     expect((await verifySnapshot(file)).revision).toBeGreaterThan(storeMebibytes);
@@ -108,7 +112,7 @@ describe.skipIf(noSmallDisk !== undefined)("a store larger than the free space (
       .poll(() => member.log)
       .toMatch(/not enough disk space: the snapshot needs \d+ MiB in .*, which has \d+ MiB free/);
     disk.clear();
-    await learner.ready(60_000);
+    await learner.ready(transferMsMax);
     expect(await revisionAt(learner)).toBe(await revisionAt(member));
   });
 });

@@ -4,7 +4,7 @@ import { mkdtempSync, readFileSync, rmSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { decodeJwt, decodeProtectedHeader } from "jose";
-import { afterAll, describe, expect, it } from "vitest";
+import { afterAll, describe, expect, it, vi } from "vitest";
 import { status } from "../../../proto/status.js";
 import { JwtTokens, type JwtTokensOptions } from "../../../src/server/api/jwt-tokens.js";
 import { markedEncodings } from "../../support/text-encodings.js";
@@ -107,14 +107,24 @@ describe("a JWT", () => {
     expect(await (await open("RS256", rsa)).identify(token)).toBeUndefined();
   });
 
-  it("stays valid after eviction from the cache of the 1000 most recently used tokens", async () => {
+  it("is verified again only after eviction from the cache of the 1024 most recently used tokens", async () => {
     const tokens = await open("ES256", keyFiles("ES256"));
-    const all: string[] = [];
-    for (let revision = 1; revision <= 1100; revision += 1) {
-      all.push(await tokens.assign({ user: "alice", authRevision: revision }));
-      await tokens.identify(all.at(-1) ?? "");
-    }
-    expect(await tokens.identify(all[0] ?? "")).toEqual({ user: "alice", authRevision: 1 });
+    const issue = async (authRevision: number) => {
+      const token = await tokens.assign({ user: "alice", authRevision });
+      await tokens.identify(token);
+      return token;
+    };
+    const [reused, oldest] = [await issue(1), await issue(2)];
+    for (let revision = 3; revision <= 1024; revision += 1) await issue(revision);
+    using verify = vi.spyOn(crypto.subtle, "verify");
+    await tokens.identify(reused);
+    expect(verify).toHaveBeenCalledTimes(0);
+    await issue(1025);
+    verify.mockClear();
+    expect(await tokens.identify(reused)).toEqual({ user: "alice", authRevision: 1 });
+    expect(verify).toHaveBeenCalledTimes(0);
+    expect(await tokens.identify(oldest)).toEqual({ user: "alice", authRevision: 2 });
+    expect(verify).toHaveBeenCalledTimes(1);
   });
 
   it("is rejected if malformed, whatever its length", async () => {
