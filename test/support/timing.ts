@@ -10,11 +10,24 @@ export const hourMs = 3_600_000;
  */
 export function useStallFreeClock(): Disposable {
   vi.useFakeTimers({
-    toFake: ["setTimeout", "clearTimeout", "setInterval", "clearInterval", "performance"],
+    toFake: ["setTimeout", "clearTimeout", "setInterval", "clearInterval", "performance", "Date"],
     shouldAdvanceTime: true,
     advanceTimeDelta: 10,
   });
-  return { [Symbol.dispose]: () => void vi.useRealTimers() };
+  const signalTimeout = vi.spyOn(AbortSignal, "timeout").mockImplementation((ms) => {
+    const controller = new AbortController();
+    setTimeout(
+      () => controller.abort(new DOMException("The operation was aborted due to timeout", "TimeoutError")),
+      ms,
+    );
+    return controller.signal;
+  });
+  return {
+    [Symbol.dispose]: () => {
+      signalTimeout.mockRestore();
+      vi.useRealTimers();
+    },
+  };
 }
 
 /** A timeout that a test lets expire. It is long enough for earlier events, such as a refused connection, on a busy machine. */

@@ -1,10 +1,12 @@
 /** Diagnoses an unresponsive endpoint with a connection attempt and a plain HTTP request. */
 import { get as httpGet, type RequestOptions } from "node:http";
 import { connect, type Socket } from "node:net";
+import { after } from "../../base/timers.js";
 import { EndpointError, type EndpointUrl, parseEndpoint } from "../../client/transport/endpoint-urls.js";
 
 /** Timeout of each probe. Short, because a user is waiting for the result. */
 const timeoutMs = 1_000;
+const bodyBytesMax = 4_096;
 
 /**
  * Returns the problem with an endpoint URL, or undefined if none is found. For a TLS endpoint, only the connection is probed, since the
@@ -59,8 +61,8 @@ function tryParseEndpoint(url: string): EndpointUrl | string {
 
 function connected(socket: Socket): Promise<void> {
   return new Promise((resolve, reject) => {
-    socket.setTimeout(timeoutMs, () => socket.destroy(new Error("timeout")));
-    socket.once("error", reject);
+    const timer = after(timeoutMs, () => socket.destroy(new Error("timeout")));
+    socket.once("error", reject).once("close", timer.cancel);
     socket.once("connect", () => {
       socket.destroy();
       resolve();
@@ -99,25 +101,34 @@ const noHttpMessage =
 async function diagnoseProtocol(where: RequestOptions): Promise<string | undefined> {
   let body: string;
   try {
-    body = await fetchBody({ ...where, path: "/version", timeout: timeoutMs, agent: false });
+    body = await fetchBody({ ...where, path: "/version", agent: false });
   } catch (error) {
-    // Any error other than a timeout suggests TLS or a peer port. A TLS server treats the request as a bad handshake, and closes the connection or sends
-    // an alert. Go's TLS server instead sends a plaintext HTTP error, which is matched below.
+    // Any error other than a timeout suggests TLS or a peer port. A TLS server treats the request as a bad handshake, and closes the
+    // connection or sends an alert. Go's TLS server instead sends a plaintext HTTP error, which is matched below.
     return errorCode(error) === timeoutCode ? "the server accepts connections but does not respond" : noHttpMessage;
   }
   if (/https server|use https/i.test(body)) return tlsRequiredMessage;
   return body.includes('"etcdserver"') ? undefined : "the server is not an etcd server";
 }
 
+/** Resolves to the start of the response body. The body is cut short after `bodyBytesMax` bytes or `timeoutMs`, since it may be endless. */
 function fetchBody(options: RequestOptions): Promise<string> {
   return new Promise((resolve, reject) => {
+    let body: string | undefined;
+    const finish = (): void => {
+      if (body === undefined) reject(Object.assign(new Error("timeout"), { code: timeoutCode }));
+      else resolve(body);
+      request.destroy();
+    };
+    const timer = after(timeoutMs, finish);
     const request = httpGet(options, (response) => {
-      const parts: Buffer[] = [];
-      response.on("data", (part: Buffer) => parts.push(part));
-      response.once("error", reject);
-      response.once("end", () => resolve(Buffer.concat(parts).toString()));
+      body = "";
+      response.setEncoding("latin1").on("data", (part: string) => {
+        body = `${body}${part}`;
+        if (body.length >= bodyBytesMax) finish();
+      });
+      response.once("error", reject).once("end", finish);
     });
-    request.once("timeout", () => request.destroy(Object.assign(new Error("timeout"), { code: timeoutCode })));
-    request.once("error", reject);
+    request.on("error", reject).once("close", timer.cancel);
   });
 }

@@ -11,24 +11,31 @@ import { type FailedCommand, findHint } from "../../../src/cli/advice/error-hint
 import type { Group, Root } from "../../../src/cli/command-line/command-nodes.js";
 import { commandTree } from "../../../src/cli/command-tree.js";
 import { startTestServer, type TestServer } from "../../../src/server/testing/index.js";
-import { waitedOutMs } from "../../support/timing.js";
+import { useStallFreeClock, waitedOutMs } from "../../support/timing.js";
 import { type Captured, litectl } from "../captured.js";
 
 let server: TestServer;
 let secure: TestServer;
+let clock: Disposable;
 let foreignServers: readonly Server[];
 /** Values for the `{name}` placeholders in the command lines and expected output below. */
 const placeholders = new Map<string, string>([["refused", "127.0.0.1:1"]]);
 
 beforeAll(async () => {
+  // The diagnostics give a server one second to respond.
+  clock = useStallFreeClock();
   const directory = await mkdtemp(join(tmpdir(), "litectl-explain-"));
   [server, secure] = await Promise.all([startTestServer({ auth: true }), startTestServer({ tls: true })]);
   foreignServers = [
     webServer((_, response) => response.writeHead(404).end("not here")),
     createServer((socket) => socket.on("error", () => {})),
+    webServer((_, response) => {
+      const timer = setInterval(() => response.write("event\n"), 50);
+      response.once("close", () => clearInterval(timer));
+    }),
   ];
-  const [web, silent] = await Promise.all(foreignServers.map(listen));
-  for (const [name, value] of Object.entries({ web, silent, directory, tls: secure.endpoint })) {
+  const [web, silent, endless] = await Promise.all(foreignServers.map(listen));
+  for (const [name, value] of Object.entries({ web, silent, endless, directory, tls: secure.endpoint })) {
     placeholders.set(name, value ?? "");
   }
   await writeFile(join(directory, "text"), "no snapshot");
@@ -49,6 +56,7 @@ afterAll(async () => {
   for (const foreignServer of foreignServers) foreignServer.close();
   await Promise.all([server.close(), secure.close()]);
   await rm(placeholders.get("directory") ?? "", { recursive: true, force: true });
+  clock[Symbol.dispose]();
 });
 
 function listen(foreignServer: Server): Promise<string> {
@@ -181,6 +189,7 @@ const unresponsive: readonly (readonly [endpoint: string, added: string])[] = [
   ["nosuch.invalid:2379", "nosuch.invalid:2379: "],
   ["unix:///nowhere/socket", "unix:///nowhere/socket: no such socket\n"],
   ["{web}", "{web}: the server is not an etcd server\n"],
+  ["{endless}", "{endless}: the server is not an etcd server\n"],
   ["{silent}", "{silent}: the server accepts connections but does not respond\n"],
   ["{tls}", "uses TLS"],
 ];
