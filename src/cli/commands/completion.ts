@@ -9,9 +9,9 @@ export default class Completion extends BaseCommand<typeof flags> {
   static override summary = "Generate completion script";
   static override description =
     "Prints a script that completes commands, flags, flag values, keys (up to the next slash), members, leases, users and\n" +
-    "roles. Cluster lookups use the connection flags on the line being typed. Completion reports a timeout after 900 ms,\n" +
-    "or later if needed to give the lookup 500 ms. To change the limit, set LITECTL_COMPLETION_TIMEOUT, for example to\n" +
-    "3s; 0 disables lookups.";
+    "roles. Cluster lookups use the connection flags on the line being typed. Completion times out after 900 ms, including\n" +
+    "startup time. If startup is slow, the lookup still gets 500 ms. To change the limit, set LITECTL_COMPLETION_TIMEOUT,\n" +
+    "for example to 3s; 0 disables lookups.";
   static override usage = "completion <shell>";
   static override examples = [
     "source <(litectl completion bash)",

@@ -19,8 +19,8 @@
  * - A membership change takes effect when it is committed, not when it is appended (thesis) or applied (etcd). Overwriting an entry
  *   therefore never requires a rollback. Safety rests on two rules: a leader appends change k+1 only after change k is committed, and
  *   entries are always persisted together with the current commit index. A member whose log contains change k+1 therefore uses
- *   configuration k or later, even after a crash. Consecutive configurations differ by at most one voter, so their majorities overlap. A
- *   member with an older configuration cannot win an election, because its log is too old.
+ *   configuration k or later, even after a crash. Consecutive configurations differ by at most one voter, so their majorities overlap. Once
+ *   change k+1 is committed, a member with a configuration older than k cannot win an election, because its log lacks change k+1.
  * - A removed member may stop only once a majority of the remaining voters has persisted a commit index that covers the removal. Until
  *   then, the removed member's vote may be needed.
  * - A rejected proposal was definitely not appended, so the driver may retry it.

@@ -41,8 +41,8 @@ const sliceBytes = 4 * 1024 * 1024;
 let handle: StateReaderHandle | undefined;
 
 /**
- * Reads a range from the latest SQLite commit for one time slice. The result includes every commit that the main thread had seen when it
- * sent the request.
+ * Reads as much of a range as fits in one time slice, as of the latest SQLite commit. The result includes every commit that the main thread
+ * had seen when it sent the request.
  */
 function read(state: StateReaderHandle, { request, continuation }: RangeWork["read"]["request"]): WorkerRangeResult {
   const endMs = performance.now() + sliceMs;

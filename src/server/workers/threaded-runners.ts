@@ -163,7 +163,7 @@ interface ThreadedStateOptions {
   /** The options with which the state was opened. */
   readonly opened: StateThreadOptions;
   readonly observer: WorkObserver | undefined;
-  /** Called with failures on this thread. The process must then exit. */
+  /** Called when an operation on the main thread fails. The process must then exit. */
   readonly onFailure: (failure: unknown) => void;
 }
 
@@ -184,8 +184,8 @@ class ThreadedState implements StateRunner {
   private switching = false;
   private readonly postponed: (() => void)[] = [];
   /**
-   * The background syncs of the copies that the helper thread is writing. When a copy is written, it is tracked in `reports` until its
-   * result has been reported.
+   * The background syncs of the copies that the helper thread is writing. Once a copy is complete, `reports` tracks it until its result
+   * has been reported.
    */
   private readonly writeBacks = new Set<WriteBack>();
   private readonly reports = new Set<Promise<void>>();
