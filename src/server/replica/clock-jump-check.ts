@@ -15,8 +15,8 @@ const suspectMsMax = 5 * 60_000;
 const jumpMsMin = driftSecondsMax * 1000;
 
 export class ClockJumpCheck {
-  /** The latest trusted time, in Unix seconds. */
-  private latestTrustedSeconds = 0;
+  /** The latest trusted time, in Unix ms. */
+  private latestTrustedMs = 0;
   /** Wall clock minus monotonic clock at the last check. This difference changes only when the wall clock is set. */
   private offsetMs: number | undefined;
   private offsetBeforeForwardJumpMs: number | undefined;
@@ -27,30 +27,29 @@ export class ClockJumpCheck {
    * the state.
    */
   startFrom(seconds: number): void {
-    this.latestTrustedSeconds =
-      this.suspectSinceMs === undefined ? seconds : Math.max(seconds, this.latestTrustedSeconds);
+    this.latestTrustedMs = Math.max(seconds * 1000, this.suspectSinceMs === undefined ? 0 : this.latestTrustedMs);
   }
 
   isSuspect({ wallMs, monotonicMs }: { readonly wallMs: number; readonly monotonicMs: number }): boolean {
-    const seconds = Math.floor(wallMs / 1000);
     const offsetMs = wallMs - monotonicMs;
     const jumpMs = offsetMs - (this.offsetMs ?? offsetMs);
     if (this.suspectSinceMs === undefined) {
       if (jumpMs > jumpMsMin) this.offsetBeforeForwardJumpMs = this.offsetMs;
       // After a backward jump, treat the time just before the jump as trusted. Comparing only with recorded timestamps could miss the jump,
       // because an idle cluster has no recent timestamp.
-      if (jumpMs < -jumpMsMin)
-        this.latestTrustedSeconds = Math.max(this.latestTrustedSeconds, Math.floor((wallMs - jumpMs) / 1000));
+      if (jumpMs < -jumpMsMin) this.latestTrustedMs = Math.max(this.latestTrustedMs, wallMs - jumpMs);
     }
     this.offsetMs = offsetMs;
-    if (seconds < this.latestTrustedSeconds - driftSecondsMax) {
+    // A small lag does not make the clock suspect, but a suspect clock must catch up completely.
+    const toleranceMs = this.suspectSinceMs === undefined ? jumpMsMin : 0;
+    if (wallMs < this.latestTrustedMs - toleranceMs) {
       this.suspectSinceMs ??= monotonicMs;
       const undoesJump = Math.abs(offsetMs - (this.offsetBeforeForwardJumpMs ?? Infinity)) <= jumpMsMin;
       if (!undoesJump && monotonicMs - this.suspectSinceMs < suspectMsMax) return true;
-      this.latestTrustedSeconds = seconds;
+      this.latestTrustedMs = wallMs;
       this.offsetBeforeForwardJumpMs = undefined;
     }
-    this.latestTrustedSeconds = Math.max(this.latestTrustedSeconds, seconds);
+    this.latestTrustedMs = Math.max(this.latestTrustedMs, wallMs);
     this.suspectSinceMs = undefined;
     return false;
   }

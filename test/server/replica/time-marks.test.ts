@@ -124,6 +124,11 @@ describe("a wall clock that jumps backward", () => {
     expect(trusted([24 * hourMs, -hourMs], [1000, 0])).toEqual([false, true]);
   });
 
+  it.each([2100, 3000])("by %i ms is not trusted until it has caught up completely", (jumpMs) => {
+    const steps = [900, 1000, jumpMs - 1001, 1].map((passedMs) => [passedMs, -jumpMs] as const);
+    expect(trusted(...steps)).toEqual([false, false, false, true]);
+  });
+
   it("is trusted after five minutes", () => {
     expect(trusted([1, -hourMs], [299_000, -hourMs], [1000, -hourMs], [1, -hourMs])).toEqual([
       false,
