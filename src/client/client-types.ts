@@ -131,7 +131,8 @@ export interface Kv<V = string> {
    * key does not exist) and returns the new value. If another client writes the key between the read and the write, `change` runs again.
    *
    * An update is never applied twice: if a response is lost, the call rejects with the outcome "unknown". A client runs its updates of the
-   * same key one at a time, in call order.
+   * same key one at a time, in call order. To prevent deadlocks, updates that are called while a slow `change` is running wait for it for at
+   * most 250 ms, and earlier calls for at most 2 s.
    */
   update(key: Key, change: (old: V | undefined) => V | Promise<V>, options?: UpdateOptions): Promise<KeyValue<V>>;
   /**

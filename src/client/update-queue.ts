@@ -13,14 +13,14 @@ import { EtcdError, type EtcdErrorFacts } from "./errors.js";
 /** Maximum number of queued updates per key. */
 const waitersMaxDefault = 10_000;
 /**
- * Maximum time that an update keeps the slot while its callback runs. The limit prevents a deadlock when the callback awaits another update
- * that is queued behind it.
+ * Time limits for a running callback, which prevent a deadlock when the callback awaits an update that is queued behind it. After `nested`,
+ * the updates that arrived since the callback started skip the queue. After `release`, the callback loses its slot.
  */
-const callbackMsMax = 250;
+const callbackMsMax = { nested: 250, release: 2_000 };
 
 /** An update's slot in its key's queue. */
 export interface UpdateSlot {
-  /** Runs the update's callback. If the callback takes longer than `callbackMsMax`, the slot is released. */
+  /** Runs the update's callback. If the callback takes longer than `callbackMsMax.release`, the slot is released. */
   run<T>(callback: () => T | Promise<T>): Promise<T>;
   /** Lets the next update start. Idempotent. */
   release(): void;
@@ -96,12 +96,14 @@ export class UpdateQueues {
     };
     const run = async <T>(callback: () => T | Promise<T>): Promise<T> => {
       const arrivedBefore = this.arrivals;
-      const timer = after(callbackMsMax, () => {
-        // The callback may be waiting for a nested update of this key, started directly or through another key's update. To avoid a
-        // deadlock, updates that arrived after the callback started skip the queue.
+      const startedMs = performance.now();
+      const onSlowCallback = (): void => {
+        // The callback may be waiting for a nested update of this key, started directly or through another key's update.
         for (const waiter of queue) if (waiter.number > arrivedBefore) start(queue, waiter, noSlot);
-        release();
-      });
+        if (performance.now() - startedMs >= callbackMsMax.release) release();
+        else timer = after(callbackMsMax.nested, onSlowCallback);
+      };
+      let timer = after(callbackMsMax.nested, onSlowCallback);
       try {
         return await callback();
       } finally {

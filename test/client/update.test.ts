@@ -4,7 +4,7 @@ import { ConflictError, createClient, type EtcdClient, json, observe } from "../
 import { UpdateQueues } from "../../src/client/update-queue.js";
 import type { TcpProxy } from "../../src/server/testing/proxy.js";
 import type { RealEtcd } from "../support/real-etcd.js";
-import { hourMs } from "../support/timing.js";
+import { hourMs, useStallFreeClock } from "../support/timing.js";
 import { afterResponse } from "./after-response.js";
 import { onTargets, withProxy, withServer } from "./on-targets.js";
 
@@ -79,6 +79,29 @@ onTargets("update", (target) => {
     await Promise.all([nested("self", "self"), nested("x", "y"), nested("y", "x")]);
     const values = await Promise.all(["self", "x", "y"].map(async (key) => (await client.get(`update/${key}`))?.value));
     expect(values).toEqual(["2", "2", "2"]);
+  });
+
+  it("does not deadlock when a callback awaits an update that was queued before the callback started", async () => {
+    const first = client.update("update/awaited", (count) => second.then(() => plusOne(count)), { timeoutMs: hourMs });
+    const second = client.update("update/awaited", plusOne, { timeoutMs: hourMs });
+    expect((await first).value).toBe("2");
+  });
+
+  it("keeps queued updates waiting while a callback takes a second", async () => {
+    using _ = useStallFreeClock();
+    const started: string[] = [];
+    const append =
+      (letter: string, ms: number) =>
+      async (value = "") => {
+        started.push(letter);
+        await new Promise((resolve) => setTimeout(resolve, ms));
+        return value + letter;
+      };
+    const changes = [append("a", 1000), append("b", 0)];
+    const results = await Promise.all(
+      changes.map((change) => client.update("update/slow", change, { timeoutMs: hourMs })),
+    );
+    expect([results.at(-1)?.value, started]).toEqual(["ab", ["a", "b"]]);
   });
 
   it("fails a queued update on its own timeout or signal", async () => {
