@@ -17,9 +17,9 @@ type Options = Readonly<Record<string, unknown>>;
 // Option names are lowercased and stripped of separators before matching. The patterns are anchored at the start, so that an unrelated
 // setting such as `cacheTtl` does not match.
 const expiryName =
-  /^(?:ttl|expir|timetolive|lifetime|lifespan|maxage|keepttl|ephemeral$|seconds$|valid(?:for|until)$|delete(?:after|at)|[ep]x(?:at)?$|(?:with)?lease(?:id|ttl.*)?$)/;
+  /^(?:ttl|expir|timetolive|lifetime|lifespan|maxage|keepttl|ephemeral$|seconds$|duration$|until$|valid(?:for|until)$|delete(?:after|at)|[ep]x(?:at)?$|(?:with)?lease(?:id|ttl.*)?$)/;
 const conditionName =
-  /^(?:[nx]x|setnx|cas|if(?:eq|ne|absent|(?:not)?exists?)?|when|unless|onlyif.*|guards?|compares?|(?:pre)?conditions?|conditionexpression|createonly|exclusive|must(?:not)?exist|(?:fail|error)if.*|nooverwrite|etag|versionstamp|(?:expect(?:ed)?|prev(?:ious)?|old)(?:value|version|index|rev|(?:mod)?revision))$/;
+  /^(?:[nx]x|setnx|cas|if(?:eq|ne|absent|(?:not)?exists?)?|when|unless|onlyif.*|guards?|compares?|(?:pre)?conditions?|conditionexpression|createonly|exclusive|must(?:not)?exist|(?:fail|error)if.*|nooverwrite|etag|expect(?:ed)?|versionstamp|(?:expect(?:ed)?|prev(?:ious)?|old)(?:value|version|index|rev|(?:mod)?revision))$/;
 /** Matches `ifVersion`, `IfNoneMatch` and `if_match`, but not `iface`. */
 const ifPrefix = /^(?:[iI]f|[uU]nless)[A-Z_-]/;
 /** Options that make a write conditional when they are false, as in `{ overwrite: false }`. */

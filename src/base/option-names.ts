@@ -28,6 +28,7 @@ const foreignNames: Readonly<Record<string, readonly string[]>> = {
   ttl: ["ttlSeconds", "leaseTtl", "expire", "expires", "expiresIn", "expiry", "EX", "ex", "maxAge"],
   lease: ["leaseId"],
   previous: ["prevKv"],
+  from: ["at"],
   maxAttempts: ["maxRetries", "retries"],
   if: ["compare"],
   then: ["success"],

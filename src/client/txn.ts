@@ -157,6 +157,7 @@ function valueComparison(range: KeyRange): Comparison<Key> {
 
 /** Converts a transaction to a TxnRequest. `leaseFor` returns the lease for each `ttl` in the transaction. */
 export function txnRequest(spec: TxnSpec<readonly Op[], readonly Op[]>, leaseFor: LeaseFor): rpc.TxnRequest {
+  if (!Array.isArray(spec.then)) throw new TypeError("txn() needs `then`, an array of operations, which may be empty");
   const toRequestOp = (operation: Op): rpc.RequestOp => requestOp(operation, leaseFor);
   return {
     compare: wireCompares(spec.if ?? []),

@@ -227,6 +227,14 @@ describe("a write", () => {
     expect(await failing).toMatchObject({ code: "NoLeader", outcome: "not-applied" });
   });
 
+  it("names the missing leader if the read before an update times out", async () => {
+    vi.useFakeTimers();
+    const { client } = scripted(Array.from({ length: 200 }, () => serverError("NoLeader")));
+    const failing = catchError(client.update("k", () => "v", { timeoutMs: 1000 }));
+    await vi.advanceTimersByTimeAsync(1001);
+    expect((await failing).message).toMatch(/^update: timed out after 1000 ms \(\S+ reported no leader\)$/);
+  });
+
   it("requires a leader, as does a linearizable read", async () => {
     const { transport, client } = scripted([]);
     await client.put("k", "v");

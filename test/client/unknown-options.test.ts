@@ -168,14 +168,16 @@ const expiries: readonly unknown[][] = [
   [60],
   ["EX", 60],
   [new Date()],
-  ...["expireIn", "PX", "EXAT", "ttlMs", "expirationTtl", "time_to_live", "seconds"].map((name) => [{ [name]: 60 }]),
+  ...["expireIn", "PX", "EXAT", "ttlMs", "expirationTtl", "time_to_live", "seconds", "duration", "until"].map(
+    (name) => [{ [name]: 60 }],
+  ),
 ];
 const conditions: readonly unknown[][] = [
   ["NX"],
   [7n],
   ...["NX", "XX", "ifNotExists", "onlyIfNew", "if_match", "exclusive"].map((name) => [{ [name]: true }]),
   ...["overwrite", "prevExist"].map((name) => [{ [name]: false }]),
-  ...["ifVersion", "expectedRevision", "modRevision", "cas"].map((name) => [{ [name]: 0 }]),
+  ...["ifVersion", "expectedRevision", "modRevision", "cas", "expected"].map((name) => [{ [name]: 0 }]),
 ];
 
 async function expectRejected(call: Write, cases: readonly unknown[][]): Promise<void> {
@@ -252,6 +254,19 @@ describe("an expiry or condition in the style of another client library", () => 
     await client.put("a", "2", untyped(await client.get("a")));
     await client.txn({ then: ["a", "b"].map<Op>(untyped(op.delete)) }, untyped({ ttl: 60 }));
     expect(await client.count(all)).toBe(0);
+  });
+});
+
+describe("a mistaken argument", () => {
+  it.each<[string, () => unknown]>([
+    ['watch() has no option "at": did you mean from?', () => client.watch("a", untyped({ at: new Date() }))],
+    ["txn() needs `then`", () => client.txn(untyped({ if: [] }))],
+    ["txn() needs `then`", () => client.txn({ then: [op.txn(untyped({ else: [] }))] })],
+    ["the TTL as its first argument", () => client.leases.grant(untyped({ ttl: 5 }))],
+    ["the TTL as its first argument", () => client.leases.grant(1.5)],
+  ])("is reported as: %s", async (message, call) => {
+    await expect(async () => call()).rejects.toThrow(message);
+    expect(transport.requests).toEqual([]);
   });
 });
 

@@ -74,6 +74,8 @@ interface TimeoutCauses {
   readonly eligibleEndpoints: readonly Endpoint[];
   /** The DNS error, if the endpoint lookup failed. */
   readonly lookupFailure: Error | undefined;
+  /** The last endpoint that reported during this call that it has no leader. */
+  readonly leaderless: Endpoint | undefined;
   readonly cause: unknown;
 }
 
@@ -88,13 +90,14 @@ export function timedOut(
   { called }: RequestDescription,
   { timeoutMs, totalMs = timeoutMs, everSent }: TimeLimit,
   details: CallFacts,
-  { eligibleEndpoints, lookupFailure, cause }: TimeoutCauses,
+  { eligibleEndpoints, lookupFailure, leaderless, cause }: TimeoutCauses,
 ): EtcdError {
   const failed = eligibleEndpoints.flatMap(({ name, failure }) =>
     failure === undefined ? [] : [{ name, ...failure }],
   );
   const texts = failed.map((failure) => `${failure.name}: ${failure.cause.message}`);
   if (lookupFailure !== undefined) texts.push(lookupFailure.message);
+  if (leaderless !== undefined) texts.unshift(`${leaderless.name} reported no leader`);
   const why = texts.length === 0 ? "" : ` (${texts.join("; ")})`;
   const text = `${called}: timed out after ${totalMs} ms${why}`;
   const causes = failed.map((failure) => failure.cause);

@@ -105,6 +105,7 @@ export class Attempts {
   /** The highest revision that the client had seen before the attempt. */
   private revisionBefore = 0n;
   private backoffCount = 0;
+  private leaderless: Endpoint | undefined;
   /** When a member first reported that there is no leader. */
   private leaderlessSinceMs: number | undefined;
 
@@ -306,6 +307,7 @@ export class Attempts {
         this.dropToken();
         return true;
       case "no-leader":
+        this.leaderless = endpoint;
         this.#context.publishUnhealthy(endpoint, error, this.count);
         if (this.method.kind !== "read" && this.isLeaderlessTooLong()) return false;
         await this.failOver(endpoint, this.leaderlessMsLeft());
@@ -450,6 +452,7 @@ export class Attempts {
     const causes = {
       eligibleEndpoints: this.eligibleEndpoints(),
       lookupFailure: context.endpoints.lookupFailure,
+      leaderless: this.leaderless,
       cause: error,
     };
     throw timedOut(request, bounds, this.callDetails(endpoint), causes);

@@ -83,6 +83,8 @@ export class ClientLeases implements Leases {
     ttlSeconds: number,
     options: CallOptions & { readonly id?: bigint | undefined },
   ): Promise<Granted> {
+    if (!Number.isInteger(Number(ttlSeconds)))
+      throw new TypeError("grant() takes the TTL as its first argument, in whole seconds");
     const isRandomId = options.id === undefined;
     const id = options.id ?? randomLeaseId();
     const retry = options.retry ?? (isRandomId ? "idempotent" : "safe");
