@@ -93,6 +93,9 @@ const timeoutCode = "ETIMEDOUT";
 const tlsRequiredMessage =
   "the server does not accept plaintext; if it uses TLS, prefix the endpoint with https:// (see also --cacert)";
 
+const silentMessage =
+  "the server accepts connections but does not respond; it may be overloaded, or waiting for a quorum after a restart";
+
 const noHttpMessage =
   "the server does not accept plaintext HTTP; if it uses TLS, prefix the endpoint with https:// (see also --cacert), " +
   "and check that this is its client port, not its peer port";
@@ -105,7 +108,7 @@ async function diagnoseProtocol(where: RequestOptions): Promise<string | undefin
   } catch (error) {
     // Any error other than a timeout suggests TLS or a peer port. A TLS server treats the request as a bad handshake, and closes the
     // connection or sends an alert. Go's TLS server instead sends a plaintext HTTP error, which is matched below.
-    return errorCode(error) === timeoutCode ? "the server accepts connections but does not respond" : noHttpMessage;
+    return errorCode(error) === timeoutCode ? silentMessage : noHttpMessage;
   }
   if (/https server|use https/i.test(body)) return tlsRequiredMessage;
   return body.includes('"etcdserver"') ? undefined : "the server is not an etcd server";

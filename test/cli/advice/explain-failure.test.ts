@@ -190,7 +190,10 @@ const unresponsive: readonly (readonly [endpoint: string, added: string])[] = [
   ["unix:///nowhere/socket", "unix:///nowhere/socket: no such socket\n"],
   ["{web}", "{web}: the server is not an etcd server\n"],
   ["{endless}", "{endless}: the server is not an etcd server\n"],
-  ["{silent}", "{silent}: the server accepts connections but does not respond\n"],
+  [
+    "{silent}",
+    "{silent}: the server accepts connections but does not respond; it may be overloaded, or waiting for a quorum",
+  ],
   ["{tls}", "uses TLS"],
 ];
 

@@ -31,7 +31,8 @@ export function unreachableAlert(target: ClusterTarget): Alert {
   return {
     level: "critical",
     what: "No member is reachable: reads and writes are unavailable",
-    remedy: "Start the members or check the network. Showing the last known state; reconnecting automatically.",
+    remedy:
+      "Start a majority of the members, or check the network. Showing the last known state; reconnecting automatically.",
     commands: commandsFor(target, "endpoint health"),
   };
 }
