@@ -53,7 +53,7 @@ import type { Op, TxnResult, TxnSpec } from "./txn-types.js";
 import type { UpdateQueues } from "./update-queue.js";
 import { startFollow } from "./watch/follow.js";
 import { startHistory } from "./watch/key-history.js";
-import { rememberCount, rememberKeys, rememberPut, rememberTxn } from "./watch/restore-detection.js";
+import { rememberCount, rememberGet, rememberKeys, rememberPut, rememberTxn } from "./watch/restore-detection.js";
 import { startWatch } from "./watch/typed-watch.js";
 import type {
   Change,
@@ -281,7 +281,9 @@ export class KvView<V> implements Kv<V> {
     called: "get" | "first" | "last",
   ): Promise<KeyValue<V> | undefined> {
     const { kvs } = await this.range(range, options, called);
-    return kvs[0] === undefined ? undefined : toKeyValue(kvs[0], this.codec);
+    if (kvs[0] === undefined) return undefined;
+    rememberGet(this.calls, kvs[0]);
+    return toKeyValue(kvs[0], this.codec);
   }
 
   private range(range: KeyRange, options: ListOptions, called: keyof typeof rangeAs): Promise<rpc.RangeResponse> {

@@ -45,6 +45,8 @@ export interface ForwardOptions {
 const unhealthyMsMax = 3_000;
 /** Maximum wait for a usable member. */
 const waitMs = 5_000;
+/** Maximum wait of a login that requires a leader. Without a wait, etcd's Go client would retry 40 times a second. */
+const loginWaitMs = 1_000;
 /** A request with an auth token counts as stalled if a healthy member has not responded within `msMax`. */
 const stall = { msMax: 5_000, pollMs: 250 };
 
@@ -145,9 +147,10 @@ export class Members {
     // If the client requires a leader and no member is reachable, fail with "no leader". Every client treats that error as proof that a
     // write was not applied. Authenticate is an exception. etcd's Go client logs in before it reopens a stream, and a "no leader" error at
     // that point would end the stream permanently.
-    const failsAsLeaderless =
-      callOptions.metadata["hasleader"] === "true" && method.path !== authMethods.authenticate.path;
-    if (failsAsLeaderless && this.select() === undefined) throw new WireError(status.NoLeader);
+    if (callOptions.metadata["hasleader"] === "true" && this.select() === undefined) {
+      if (method.path !== authMethods.authenticate.path) throw new WireError(status.NoLeader);
+      await this.waitForChange(performance.now() + loginWaitMs, callOptions.signal);
+    }
     return this.attempt(callOptions, async ({ connection }, release) => {
       try {
         return await connection.unary(method, request, { ...callOptions, deadlineMs: undefined });

@@ -150,8 +150,9 @@ class ClientStream {
     // Check the memory limit before `feeds.check`, which opens a feed. `rejectionReason` checks the limit again afterwards.
     if (!this.memory.fits(shape)) return this.refuse(tooManyWatchesReason);
     const response = await this.trackOutage(() => feeds.check(shape, caller, request.startRevision));
-    // The cluster may have been restored during the outage. Only the client knows the history before its start revision, so it must check.
-    if (request.startRevision > 0n && this.wasDelayedByOutage) throw unavailable(possibleRestoreMessage);
+    // The cluster may have been restored during the outage, so the client must check its history and may need a new token. Confirm no
+    // watch first: etcd's Go client would resume it at the revision of the confirmation, and so repeat that revision's events.
+    if (this.wasDelayedByOutage) throw unavailable(possibleRestoreMessage);
     const { header } = response;
     this.header = header;
     if (response.canceled) return this.send(response);

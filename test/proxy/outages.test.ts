@@ -3,6 +3,7 @@ import { copyFileSync, rmSync } from "node:fs";
 import { expect, it, onTestFinished } from "vitest";
 import { createCache } from "../../src/client/cache/index.js";
 import { createClient } from "../../src/client/index.js";
+import { startTcpProxy } from "../../src/server/testing/proxy.js";
 import { take } from "../client/watch-events.js";
 import { TestCa } from "../support/certificates.js";
 import { onClusterTargets } from "../support/cluster-targets.js";
@@ -50,7 +51,7 @@ onClusterTargets("outages behind the proxy", (target) => {
     await expect.poll(async () => (await cache.get("c/a"))?.value).toBe("v");
   });
 
-  it("end the streams of watches that are created from a start revision during the outage, and no others", async () => {
+  it("end the streams on which a watch is created during the outage, without confirming it, and no other stream", async () => {
     await using fixture = await startProxyFixture(target);
     const startRevision = await fixture.put("w/a");
     const idle = await watching(fixture.client, "idle/");
@@ -69,42 +70,51 @@ onClusterTargets("outages behind the proxy", (target) => {
     await failedRead();
     const sharingTheCheck = outcome(fixture.client.watch(), { startRevision });
     const fromNow = outcome(fixture.client.watch());
-    const queued = fixture.client.watch();
-    const beforeQueued = outcome(queued);
-    queued.send({ requestUnion: { $case: "createRequest", value: { key: bytes("k"), startRevision } } });
     await failedRead();
     fixture.link.admit("all");
     const restoreError = expect.stringContaining("may have been restored from a backup");
-    expect(await Promise.all([first, sharingTheCheck])).toEqual([restoreError, restoreError]);
-    expect(await Promise.all([fromNow, beforeQueued])).toEqual(["created", "created"]);
-    expect(await queued.next().then(() => "created", String)).toEqual(restoreError);
+    expect(await Promise.all([first, sharingTheCheck, fromNow])).toEqual([restoreError, restoreError, restoreError]);
     expect(await outcome(idle, { startRevision })).toBe("created");
     expect(await outcome(fixture.client.watch(), { startRevision })).toBe("created");
   });
 
-  it("do not hide a restore from an SDK watch that is created during the outage", async () => {
-    await using fixture = await startProxyFixture(target);
-    await using client = createClient({ endpoints: fixture.proxy.endpoint, requireLeader: false });
-    const { header } = await client.put("w/a", "lost");
-    fixture.link.admit("refuse");
-    await fixture.member.stop();
-    await expect.poll(() => fixture.proxy.log).toContain("unreachable");
-    await using watch = client.watch({ prefix: "w/" }, { from: header.revision + 1n });
-    const firstEvent = take(watch, 1).catch((error) => error);
-    const metrics = `http://${fixture.proxy.endpoint}/proxy/metrics`;
-    await expect.poll(() => metricAt(metrics, "grpc_server_msg_received_total", '"Watch"')).toBeGreaterThan(0);
-    rmSync(fixture.member.dataDir, { recursive: true });
-    await fixture.member.start();
-    for (const key of ["other", "w/b"]) await fixture.put(key, "restored");
-    fixture.link.admit("all");
-    expect(await firstEvent).toMatchObject({ name: "HistoryReplacedError" });
-  });
+  it.each(["put", "get"])(
+    "do not hide a restore from an SDK watch that follows a %s and is created during the outage",
+    async (call) => {
+      await using fixture = await startProxyFixture(target);
+      await using client = createClient({ endpoints: fixture.proxy.endpoint, requireLeader: false });
+      const revision =
+        call === "put" ? (await client.put("w/a", "lost")).header.revision : await fixture.put("w/a", "lost");
+      if (call === "get") await client.get("w/a");
+      fixture.link.admit("refuse");
+      await fixture.member.stop();
+      await expect.poll(() => fixture.proxy.log).toContain("unreachable");
+      await using watch = client.watch({ prefix: "w/" }, { from: revision + 1n });
+      const firstEvent = take(watch, 1).catch((error) => error);
+      const metrics = `http://${fixture.proxy.endpoint}/proxy/metrics`;
+      await expect.poll(() => metricAt(metrics, "grpc_server_msg_received_total", '"Watch"')).toBeGreaterThan(0);
+      rmSync(fixture.member.dataDir, { recursive: true });
+      await fixture.member.start();
+      for (const key of ["other", "w/b"]) await fixture.put(key, "restored");
+      fixture.link.admit("all");
+      expect(await firstEvent).toMatchObject({ name: "HistoryReplacedError" });
+    },
+  );
 
-  it("do not fail a watch whose member disconnects while the watch is being created", async () => {
+  it("do not fail a watch whose member disconnects while the watch is being created, if another is reachable", async () => {
     await using fixture = await startProxyFixture(target);
-    await create(fixture.client.watch(), "first/");
+    const spare = await startTcpProxy(`http://${fixture.member.endpoint}`);
+    onTestFinished(() => spare.stop());
+    spare.admit("refuse");
+    await using proxy = await ProxyProcess.start("grpc-proxy", [
+      `--endpoints=${fixture.link.endpoint},${spare.endpoint}`,
+    ]);
+    const client = fixture.connect(proxy.endpoint);
+    await create(client.watch(), "first/");
+    spare.admit("all");
+    await expect.poll(() => proxy.log.match(/member is healthy/g)?.length).toBeGreaterThan(1);
     fixture.link.flow({ replies: "hold" });
-    const stream = fixture.client.watch();
+    const stream = client.watch();
     const created = create(stream, "w/");
     await expect.poll(() => fixture.memberMetric("etcd_debugging_mvcc_watcher_total")).toBe(2);
     fixture.link.cut();
@@ -128,8 +138,11 @@ onClusterTargets("outages behind the proxy", (target) => {
     await expect.poll(() => fixture.proxy.log).toContain("unreachable");
     const options = { metadata: { hasleader: "true" } };
     await expect(fixture.client.put({ key: bytes("k") }, options)).rejects.toThrow("no leader");
+    const startedMs = performance.now();
     const login = fixture.client.authenticate({ name: "root", password: "secret" }, options);
     await expect(login).rejects.toThrow("there is no connection available");
+    // The delay limits the rate at which clients retry.
+    expect(performance.now() - startedMs).toBeGreaterThan(900);
   });
 
   it("do not make the proxy reload a client certificate that has a common name", async () => {

@@ -199,16 +199,22 @@ export function historyBefore({ context }: Calls, start: bigint): ObservedHistor
   const observed = new ObservedHistory();
   const result = historiesByClient.get(context)?.get(start - 1n);
   if (result !== undefined) observed.join(result);
-  const put = lastPuts.get(context);
-  if (put?.modRevision === start - 1n) observed.add(toPutMark(put.calls, put));
+  for (const seen of [lastPuts.get(context), lastGets.get(context)])
+    if (seen?.modRevision === start - 1n) observed.add(toPutMark(seen.calls, seen));
   return observed;
 }
 
 /**
- * Each client's last put. Most puts are not followed by a watch, so the put is converted to a mark only when a watch starts at the next
- * revision.
+ * Each client's last put and last get. Most are not followed by a watch, so they are converted to a mark only when a watch starts at the
+ * next revision.
  */
 const lastPuts = new WeakMap<ClientContext, SeenKeyValue & { readonly calls: Calls }>();
+const lastGets: typeof lastPuts = new WeakMap();
+
+/** Remembers the result of a single-key read. */
+export function rememberGet(calls: Calls, { key, value, modRevision }: KeyValue): void {
+  lastGets.set(calls.context, { calls, key, value, modRevision });
+}
 
 /** Remembers a put that was applied at `revision`. */
 export function rememberPut(calls: Calls, { key, value, ignoreValue }: PutRequest, revision: bigint): void {
