@@ -4,6 +4,7 @@
  */
 import { closeSync, existsSync, fstatSync, mkdirSync, openSync, readFileSync, type Stats, statSync } from "node:fs";
 import { dirname, isAbsolute, join } from "node:path";
+import { shellQuote } from "../../base/shell-quote.js";
 import { isSystemError, systemErrorMessage } from "../../base/system-errors.js";
 import { ExitCode, Failure } from "../failure.js";
 
@@ -100,7 +101,10 @@ function assertPrivate(path: string, { uid, mode }: Stats, what: "file" | "folde
   if (process.getuid === undefined) return; // on Windows, user directories are already private
   if (uid !== process.getuid()) throw fileFailure(path, `the ${what} is owned by another user (uid ${uid})`);
   if ((mode & writableByOthers) === 0) return;
-  throw fileFailure(path, `the ${what} is writable by other users; check its contents, then run 'chmod go-w ${path}'`);
+  throw fileFailure(
+    path,
+    `the ${what} is writable by other users; check its contents, then run 'chmod go-w ${shellQuote(path)}'`,
+  );
 }
 
 function fileFailure(path: string, why: string): Failure {

@@ -2,6 +2,7 @@
 
 import type { StatusResponse } from "../../../proto/gen/etcd/rpc.js";
 import { humanSize } from "../../base/format-numbers.js";
+import { shellQuote } from "../../base/shell-quote.js";
 import { memberName } from "../members/member-name.js";
 import {
   type Facts,
@@ -123,11 +124,6 @@ export function describeLargestPrefixes({ largest }: Facts): string {
   if (largest?.kind !== "known" || largest.value.length === 0) return "";
   const parts = largest.value.map(({ prefix, bytes }) => `${shellQuote(prefix)} (about ${humanSize(BigInt(bytes))})`);
   return ` The largest prefixes, including their history, are ${listed(parts)}; see 'litectl tree --sort history'.`;
-}
-
-/** Quotes text for a shell. Names and URLs come from the member list and are untrusted. */
-export function shellQuote(text: string): string {
-  return /^[\w@%+=:,./[\]-]+$/.test(text) ? text : `'${text.replaceAll("'", String.raw`'\''`)}'`;
 }
 
 /** Joins names into a list: "m1", "m1 and m2", "m1, m2 and m3". */

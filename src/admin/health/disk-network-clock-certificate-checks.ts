@@ -5,6 +5,7 @@
 
 import { describeShortage } from "../../base/disk-shortage.js";
 import { humanSize } from "../../base/format-numbers.js";
+import { shellQuote } from "../../base/shell-quote.js";
 import type { Certificate } from "../members/certificates.js";
 import { getDiskShortage, isPaused } from "../members/disk-shortage.js";
 import { memberName } from "../members/member-name.js";
@@ -24,7 +25,6 @@ import {
   noFindings,
   percent,
   restoreQuorumAdvice,
-  shellQuote,
   statuses,
   withStatus,
 } from "./check-support.js";

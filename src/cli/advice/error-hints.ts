@@ -1,6 +1,7 @@
 /** Hints for known errors, looked up by error message. Hints that need to query the servers are in `explain-failure.ts`. */
 import { status } from "../../../proto/status.js";
 import { closestMatch } from "../../base/did-you-mean.js";
+import { shellQuote } from "../../base/shell-quote.js";
 import { formats } from "../output/formats.js";
 
 /** Details of the failed command line that hints can use. */
@@ -273,7 +274,9 @@ function permissionHint({ path, args, user, rangeFlag }: FailedCommand): string 
   const who = name === undefined ? "The user identified by the certificate or token" : `User ${quoted(name)}`;
   const command = path.join(" ");
   const permission = permissionByCommand.get(command);
-  const inspectHint = `To see the user's permissions, run: litectl user get ${shellWord(name ?? "NAME")} --detail`;
+  const word = shellQuote(name ?? "NAME");
+  const inspect = name?.startsWith("-") === true ? `--detail -- ${word}` : `${word} --detail`;
+  const inspectHint = `To see the user's permissions, run: litectl user get ${inspect}`;
   if (permission !== undefined) {
     // The second argument of `put` is the value, not a range end.
     const { text, words } = describeRange(command === "put" ? args.slice(0, 1) : args, rangeFlag);
@@ -291,7 +294,7 @@ function describeRange(
   flag: FailedCommand["rangeFlag"],
 ): { text: string; words: string } {
   if (key === "") return { text: "the whole keyspace", words: '"" --prefix' };
-  const first = shellWord(key);
+  const first = shellQuote(key);
   const dashes = key.startsWith("-") || end?.startsWith("-") === true ? "-- " : "";
   if (flag !== undefined) {
     return {
@@ -300,19 +303,7 @@ function describeRange(
     };
   }
   if (end === undefined) return { text: first, words: dashes + first };
-  return { text: `the keys from ${first} to ${shellWord(end)}`, words: `${dashes}${first} ${shellWord(end)}` };
-}
-
-/** Quotes an argument so that it stays on one line and can be pasted into a shell. */
-function shellWord(text: string): string {
-  if (/^[\w@%+=:,./-]+$/.test(text)) return text;
-  const control = /[^ -~\x80-\uffff]/;
-  if (!control.test(text)) return `'${text.replaceAll("'", String.raw`'\''`)}'`;
-  const escape = (character: string): string =>
-    control.test(character) || "'\\".includes(character)
-      ? `\\x${character.charCodeAt(0).toString(16).padStart(2, "0")}`
-      : character;
-  return `$'${Array.from(text, escape).join("")}'`;
+  return { text: `the keys from ${first} to ${shellQuote(end)}`, words: `${dashes}${first} ${shellQuote(end)}` };
 }
 
 function userName(user: string): string {

@@ -4,6 +4,7 @@ import type { DeleteRangeRequest } from "../../../proto/gen/etcd/rpc.js";
 import { badArguments } from "../../admin/failure.js";
 import { formatCount } from "../../base/format-numbers.js";
 import { goQuote } from "../../base/go-formats.js";
+import { shellQuote } from "../../base/shell-quote.js";
 import { BaseCommand, type Call, oclifFlags } from "../base-command.js";
 import { keyRange } from "../command-line/argument-checks.js";
 import { boolean, type FlagTable, type FlagValues } from "../command-line/flags.js";
@@ -69,12 +70,14 @@ function restoreHint({ context, endpoints, given }: Session, prefix: string, rev
   const hasEndpointsFlag = given.has("endpoints") && process.env["ETCDCTL_ENDPOINTS"] === undefined;
   const endpointFlags = hasEndpointsFlag ? ["--endpoints", endpoints.join(",")] : [];
   const targetFlags = context === undefined ? endpointFlags : ["--context", context.name];
-  const words = ["litectl", "revert", "--prefix", prefix, "--to", String(revision), ...targetFlags];
-  return `Until the next compaction, you can restore the keys, except for locks and keys whose lease has ended. To do so, run: ${words.map(shellWord).join(" ")}`;
-}
-
-function shellWord(word: string): string {
-  return /^[\w@%+=:,./-]+$/.test(word) ? word : `'${word.replaceAll("'", "'\\''")}'`;
+  const flags = ["--to", String(revision), ...targetFlags];
+  const words = [
+    "litectl",
+    "revert",
+    "--prefix",
+    ...(prefix.startsWith("-") ? [...flags, "--", prefix] : [prefix, ...flags]),
+  ];
+  return `Until the next compaction, you can restore the keys, except for locks and keys whose lease has ended. To do so, run: ${words.map(shellQuote).join(" ")}`;
 }
 
 /** Delay before a range deletion without `--range`, so that the user can interrupt it. */

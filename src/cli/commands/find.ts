@@ -3,6 +3,7 @@
 import { badArguments, ExitCode, quietFailure } from "../../admin/failure.js";
 import type { FindPlan, Found, Search } from "../../admin/keys/search.js";
 import { byteTextToBytes, InputError } from "../../base/go-formats.js";
+import { shellQuote } from "../../base/shell-quote.js";
 import { BaseCommand, type Call, oclifFlags, toErrorExitCode } from "../base-command.js";
 import { atFlag, type FlagValues, integer, text } from "../command-line/flags.js";
 import { printNote, type ReportItem } from "../output/report.js";
@@ -81,7 +82,7 @@ function noMatchHint(pattern: string, { value }: FindPlan): string {
   if (value !== undefined) return "no value matches (--value is case-sensitive)";
   if (pattern.includes("**")) return "no key matches";
   if (/[*?[]/.test(pattern)) return "no key matches: * matches within one level; use ** to match across levels";
-  return `no key matches: the pattern must match the whole key; try '**${pattern}*', or --value to search values`;
+  return `no key matches: the pattern must match the whole key; try ${shellQuote(`**${pattern}*`)}, or --value to search values`;
 }
 
 /** Prints the matches and returns how many were printed. */

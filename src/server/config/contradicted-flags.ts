@@ -3,6 +3,8 @@
  * warning, an operator who changes them later would not notice that the change is ignored. There is no warning for a flag that is merely
  * outdated after a membership change.
  */
+
+import { shellQuote } from "../../base/shell-quote.js";
 import { computeClusterId, computeMemberId } from "./bootstrap-checks.js";
 import type { ConfigWarning, InitialMember, ServerConfig } from "./config.js";
 import { flags } from "./flags.js";
@@ -70,7 +72,7 @@ function peerUrls(config: ServerConfig, { memberId, members, logged }: StoredClu
     fields: {
       "peer-urls-in-flag": given,
       "peer-urls-in-data": formatUrls(own.peerUrls),
-      hint: `to change this member's peer URLs, run 'litectl member update ${memberId.toString(16)} --peer-urls ${given}'`,
+      hint: `to change this member's peer URLs, run 'litectl member update ${memberId.toString(16)} --peer-urls ${shellQuote(given)}'`,
     },
   };
 }

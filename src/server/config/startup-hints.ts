@@ -1,5 +1,6 @@
 /** Hints printed at startup: commands to try next, and how to fix a failed start. */
 import { join, resolve } from "node:path";
+import { shellQuote } from "../../base/shell-quote.js";
 import type { ServerConfig } from "./config.js";
 
 /** Matches litectl's default endpoint. */
@@ -8,7 +9,7 @@ const defaultEndpoint = /^http:\/\/(?:127\.0\.0\.1|localhost|0\.0\.0\.0):2379$/;
 export function readyText(config: ServerConfig): string {
   const { listenClientUrls, advertiseClientUrls } = config;
   const isDefault = listenClientUrls.some((url) => defaultEndpoint.test(url));
-  const endpoints = isDefault ? [] : [`  export ETCDCTL_ENDPOINTS=${advertiseClientUrls.join(",")}`];
+  const endpoints = isDefault ? [] : [`  export ETCDCTL_ENDPOINTS=${shellQuote(advertiseClientUrls.join(","))}`];
   return [
     `litecd is serving clients at ${listenClientUrls.join(", ")}. Stop it with Ctrl-C. In another terminal:`,
     ...endpoints,
@@ -25,7 +26,7 @@ function tlsLines({ advertiseClientUrls, clientTls, dataDir }: ServerConfig): re
   if (identity === undefined || !advertiseClientUrls.some((url) => url.startsWith("https:"))) return [];
   const caFile = identity.kind === "selfSigned" ? join(dataDir, generatedCertificate) : trustedCaFile;
   return [
-    ...(caFile === undefined ? [] : [`  export ETCDCTL_CACERT=${resolve(caFile)}`]),
+    ...(caFile === undefined ? [] : [`  export ETCDCTL_CACERT=${shellQuote(resolve(caFile))}`]),
     ...(requireCertificate ? ["  export ETCDCTL_CERT=YOUR-CERTIFICATE ETCDCTL_KEY=YOUR-KEY"] : []),
   ];
 }

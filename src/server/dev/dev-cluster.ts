@@ -4,6 +4,7 @@
  */
 import { type ChildProcess, spawn } from "node:child_process";
 import { rmSync } from "node:fs";
+import { shellQuote } from "../../base/shell-quote.js";
 import type { DevConfig } from "../config/dev.js";
 import { createLayout, type DevLayout, type DevMember, DevRefused } from "./directories-and-ports.js";
 
@@ -125,14 +126,10 @@ async function watch(children: readonly DevChild[], { shutdown, report }: DevOpt
   await Promise.all(
     children.map(async ({ name, flags, exited }) => {
       const exitReason = await exited;
-      if (!ending) report(`${name} exited (${exitReason}). To restart it:\n  litecd ${flags.map(quoted).join(" ")}`);
+      if (!ending)
+        report(`${name} exited (${exitReason}). To restart it:\n  litecd ${flags.map(shellQuote).join(" ")}`);
     }),
   );
-}
-
-/** Quotes an argument for the shell, if necessary. */
-function quoted(word: string): string {
-  return /^[\w\-./:=,@%+]+$/.test(word) ? word : `'${word.replaceAll("'", "'\\''")}'`;
 }
 
 async function waitForExit(children: readonly DevChild[]): Promise<void> {

@@ -314,6 +314,11 @@ describe("hints for errors that need a failing cluster", () => {
     },
   );
 
+  it("puts -- before a user name that starts with a dash", () => {
+    const hint = findHint(status.PermissionDenied.message, { ...circumstances, user: "-a b:pw" });
+    expect(hint).toContain("litectl user get --detail -- '-a b'");
+  });
+
   it("suggests removing the unstarted member if 'member add' is rejected", () => {
     const hint = findHint(status.MemberNotEnoughStarted.message, { ...circumstances, path: ["member", "add"] });
     expect(hint).toContain("'litectl member remove ID'");

@@ -57,6 +57,21 @@ describe("del", () => {
     expect(await litectl(["revert", "", "--prefix", "--to", "8"])).toMatchObject({ exitCode: 0 });
     expect((await client.get("k"))?.value).toBe("v");
   });
+
+  it.each([String.raw`$'nl/a\nb'`, String.raw`$'bin/\xff'`, String.raw`$'c1/\xc2\x9b'`, "-d/", `"it's"`])(
+    "prints an undo command that restores the prefix %s when bash runs it",
+    async (word) => {
+      const env = {
+        ETCDCTL_ENDPOINTS: server.endpoint,
+        NO_COLOR: "1",
+        PATH: `${bundled.directory}:${process.env["PATH"]}`,
+      };
+      const bash = (line: string) => onTerminal(["bash", "-c", line], { env });
+      const { output } = await bash(`litectl put -- ${word} v && litectl del --prefix -- ${word}`);
+      const [, undo = ""] = /run: (.*)/.exec(output) ?? [];
+      expect((await bash(undo)).output).toContain("OK, 1 key restored");
+    },
+  );
 });
 
 describe("copy", () => {

@@ -3,10 +3,11 @@
  */
 
 import type { ConnectedCluster } from "../../../admin/connected-cluster.js";
-import { listed, shellQuote } from "../../../admin/health/check-support.js";
+import { listed } from "../../../admin/health/check-support.js";
 import type { Measurement, MemberLoad } from "../../../admin/members/load-sampler.js";
 import { memberName } from "../../../admin/members/member-name.js";
 import { hexId } from "../../../base/format-numbers.js";
+import { shellQuote } from "../../../base/shell-quote.js";
 import type { Alert } from "../../messages.js";
 
 /** The active alarms, or the error message if they could not be listed. */
