@@ -33,6 +33,8 @@ export interface RevertPlan {
   readonly isDryRun: boolean;
   /** Options for every request. */
   readonly options: CallOptions;
+  /** Called with the number of keys when a transaction commits, before any of those keys is yielded. */
+  readonly onCommit?: (keys: number) => void;
 }
 
 /**
@@ -145,6 +147,7 @@ class RevertWriter {
       const result = await this.attempt(changes);
       if (result === "too large") return changes;
       if (typeof result === "bigint") {
+        this.plan.onCommit?.(changes.length);
         for (const change of changes) yield { ...change, outcome: successOutcome(change), revision: result };
         break;
       }

@@ -24,7 +24,8 @@ export default class Revert extends BaseCommand<typeof flags> {
     "key (named after its lease). A key in use by a lock or election is never deleted. A key that now has a different lease\n" +
     "is skipped. Without --prefix, the exit code is 1 if the key is skipped.\n\n" +
     "With --prefix, deleted keys are restored, and newer keys are kept unless you pass --delete-new. The revert is atomic\n" +
-    "if it fits in one transaction (by default 128 keys and 1.5 MiB). A larger revert runs in batches. If keys change\n" +
+    "if the server accepts it as one transaction (by default 128 keys and 1.5 MiB), up to 16 MiB or the --max-request-bytes\n" +
+    "that you pass. A larger revert runs in batches, and its summary shows the number of transactions. If keys change\n" +
     "concurrently, it skips them and exits with code 1.\n\n" +
     '-w json prints {key, outcome, revision, dry_run}. "outcome" is written, deleted or unchanged. With --prefix it can also\n' +
     'be kept, conflict, expired, lock, held or taken. "revision" is the new revision (the key\'s mod revision in a dry run).';
@@ -52,7 +53,10 @@ export default class Revert extends BaseCommand<typeof flags> {
     const resolveRevision = await this.revisionResolver({ revision: to, at, flag: "--to" });
     if (at === "" && to <= 0n)
       throw badArguments("'revert' needs --to with a revision of 1 or more, or --at with a time");
-    await using session = await this.connect("report");
+    await using session = await this.connect("report", {
+      ...(await this.sessionConfig("report")),
+      sendsLargeRequests: true,
+    });
     const revision = await resolveRevision(session);
     if (!isPrefix) return await revertOne(session, { key: byteTextToBytes(name), revision, isDryRun, ignoresLeases });
     const plan = {

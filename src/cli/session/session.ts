@@ -33,6 +33,21 @@ export interface SessionConfig {
   /** The active context (a saved connection), if any. */
   readonly context?: NamedContext | undefined;
   readonly printer: ResultPrinter;
+  /** Whether to raise the default of `--max-request-bytes`, so that the server decides whether a transaction is too large. */
+  readonly sendsLargeRequests?: boolean;
+}
+
+/** The send limit with `sendsLargeRequests`. It exceeds the largest transaction that `revert` attempts. */
+const largeRequestBytesMax = 32 * 2 ** 20;
+/** Caches the results of `withLargeRequests`, because `litectl shell` keeps one client per connection object. */
+const largeRequestConnections = new WeakMap<Connection, Connection>();
+
+/** Returns a connection with the same login and a higher send limit. */
+function withLargeRequests(connection: Connection): Connection {
+  const options = { ...connection.options, requestBytesMax: largeRequestBytesMax };
+  const large = largeRequestConnections.get(connection) ?? { ...connection, options };
+  largeRequestConnections.set(connection, large);
+  return large;
 }
 
 /**
@@ -81,7 +96,9 @@ export class Session implements AsyncDisposable, ConnectedCluster {
     };
     const target = { ...config.values, member };
     try {
-      return new Session(config, await (currentShellState()?.connection(target, open) ?? open()), log);
+      const connection = await (currentShellState()?.connection(target, open) ?? open());
+      const isLarge = config.sendsLargeRequests === true && !config.given.has("max-request-bytes");
+      return new Session(config, isLarge ? withLargeRequests(connection) : connection, log);
     } catch (error) {
       log?.[Symbol.dispose]();
       throw error;

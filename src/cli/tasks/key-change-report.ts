@@ -83,14 +83,21 @@ export async function revertPrefix(
   { prefix, ...rest }: Omit<RevertPlan, "range"> & { readonly prefix: Uint8Array },
 ): Promise<void> {
   const { describePartialRevert, revertKeys } = await import("../../admin/keys/revert.js");
-  const plan = { ...rest, range: scanRange(prefix) };
+  const committed = { keys: 0, transactions: 0 };
+  const onCommit = (keys: number): void => {
+    committed.keys += keys;
+    committed.transactions++;
+  };
+  const plan = { ...rest, range: scanRange(prefix), onCommit };
+  // No transaction is in flight while a key is printed. At other times, one may commit after an interruption.
+  let isPrinting = false;
   const counts = { written: 0, deleted: 0, kept: 0, conflict: 0, expired: 0, lock: 0, held: 0, taken: 0 };
   const { isDryRun, revision: targetRevision } = plan;
   // Suggest `--to` with the revision, because a relative `--at` such as "10m" would select a different revision on the next attempt.
   const advice = `To finish the revert, repeat the command with --to ${targetRevision}.`;
   using _ = reportingInterruption(() => {
-    const done = formatCount(counts.written + counts.deleted, "key");
-    if (!isDryRun) void writeError(`The revert was interrupted after at least ${done}. ${advice}`);
+    const done = `${isPrinting ? "" : "at least "}${formatCount(committed.keys, "key")}`;
+    if (!isDryRun) void writeError(`The revert was interrupted after ${done}. ${advice}`);
   });
   try {
     for await (const { key, before, after, outcome, revision } of revertKeys(session.client, plan)) {
@@ -99,17 +106,21 @@ export async function revertPrefix(
       const lines = isDone ? changeLines(before?.value, after).filter((line) => !line.startsWith("@@")) : [];
       const shown = lines.map((line) => `${paintedLine(session, line)}\n`).join("");
       const text = (pen: TextFormatter): string => `${pen(key, "bold")}${outcomeNotes[outcome]}\n${shown}`;
+      isPrinting = true;
       await printReport(session, [{ text, data: { key, outcome, revision, ...(isDryRun ? { dry_run: true } : {}) } }]);
+      isPrinting = false;
     }
   } catch (error) {
-    const progress = isDryRun ? undefined : describePartialRevert(error, counts.written + counts.deleted);
+    const progress = isDryRun ? undefined : describePartialRevert(error, committed.keys);
     if (progress !== undefined) await writeError(`${progress} ${advice}`);
     throw error;
   }
   if (session.printer.format === "simple") {
     const keys = `${formatCount(counts.written, "key")} restored to revision ${targetRevision}, and ${formatCount(counts.deleted, "key")} deleted`;
     const isSame = counts.written + counts.deleted === 0;
-    const text = isSame ? "No change" : isDryRun ? `Dry run: ${keys}` : `OK, ${keys}`;
+    const verdict = isDryRun ? "Dry run: " : counts.conflict === 0 ? "OK, " : "";
+    const batches = committed.transactions > 1 ? `, in ${committed.transactions} transactions (not atomic)` : "";
+    const text = isSame ? "No change" : `${verdict}${keys}${batches}`;
     const skipped = counts.expired + counts.lock + counts.taken;
     const note =
       skipped === 0

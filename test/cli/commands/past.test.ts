@@ -74,7 +74,9 @@ onServers((server) => {
     const full = (await server.client.get("many/149"))?.modRevision ?? 0n;
     await server.client.delete({ prefix: "many/" });
     const result = await output("revert", "--prefix", "many/", "--to", `${full}`);
-    expect(result).toMatch(/\nOK, 150 keys restored to revision \d+, and 0 keys deleted\n$/);
+    expect(result).toMatch(
+      /\nOK, 150 keys restored to revision \d+, and 0 keys deleted, in 2 transactions \(not atomic\)\n$/,
+    );
     const { kvs } = await server.client.list({ prefix: "many/" });
     expect([kvs.length, new Set(kvs.map(({ modRevision }) => modRevision)).size]).toEqual([150, 2]);
   });

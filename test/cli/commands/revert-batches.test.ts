@@ -32,6 +32,35 @@ describe.each(serverTargets)("with $name", ({ program }) => {
     expect([await client.count({ prefix: "k/" }), await transactions(client)]).toEqual([300, 1]);
   });
 
+  it.each([
+    { serverBytes: 8_000_000, flags: [], count: 1 },
+    { serverBytes: 8_000_000, flags: ["--max-request-bytes=2000000"], count: 3 },
+    { serverBytes: 1_500_000, flags: [], count: 3 },
+  ])(
+    "reverts 3 MB in $count transactions with a server limit of $serverBytes and $flags",
+    async ({ serverBytes, flags, count }) => {
+      await using member = await Member.create(program);
+      await member.start([`--max-request-bytes=${serverBytes}`]);
+      await using client = createClient({ endpoints: member.endpoint });
+      const revision = await deletedKeys(client, 3, "x".repeat(1_000_000));
+      const { stdout } = await litectl([
+        "revert",
+        "--prefix",
+        "k/",
+        "--to",
+        `${revision}`,
+        "--endpoints",
+        member.endpoint,
+        ...flags,
+      ]);
+      expect(await transactions(client)).toBe(count);
+      const batches = count === 1 ? "" : ", in 3 transactions (not atomic)";
+      expect(stdout.split("\n").at(-2)).toBe(
+        `OK, 3 keys restored to revision ${revision}, and 0 keys deleted${batches}`,
+      );
+    },
+  );
+
   it("fits its batches to the server's limits, skips conflicts, and reports its progress on failure", async () => {
     await using member = await Member.create(program);
     await member.start(["--max-txn-ops=40"]);
@@ -85,7 +114,31 @@ it.each(["SIGINT", "a closed stdout"])("explains how to finish after %s", async 
   if (cause === "SIGINT") child.kill("SIGINT");
   else child.stdout.destroy();
   child.stdout.resume();
-  expect(await stderr).toMatch(
-    new RegExp(`^The revert was interrupted after at least \\d+ keys?\\. .* --to ${revision}\\.\\n$`),
-  );
+  const message = await stderr;
+  // A signal can arrive while a transaction is in flight, so the count is then a lower bound.
+  const done = cause === "SIGINT" ? "(?:at least )?\\d+" : await client.count({ prefix: "k/" });
+  expect(message).toMatch(new RegExp(`^The revert was interrupted after ${done} keys\\. .* --to ${revision}\\.\\n$`));
+});
+
+it("does not print OK if it skips a key that changed concurrently", async () => {
+  await using member = await Member.create(residentLitecd);
+  await member.start();
+  await using client = createClient({ endpoints: member.endpoint });
+  // The output of the first batch exceeds the pipe buffer, so the last batch is not sent until the test reads the output.
+  const revision = await deletedKeys(client, 300, "line\n".repeat(2000));
+  const child = spawn(built.command, [
+    ...built.args,
+    "revert",
+    "--prefix",
+    "k/",
+    "--to",
+    `${revision}`,
+    "--endpoints",
+    member.endpoint,
+  ]);
+  const closed = once(child, "close");
+  await once(child.stdout, "readable");
+  await client.put(keyName(299), "theirs");
+  expect((await text(child.stdout)).split("\n").at(-2)).toMatch(/^299 keys restored .*; skipped 1 key that changed/);
+  expect(await closed).toEqual([1, null]);
 });
