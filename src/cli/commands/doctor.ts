@@ -14,7 +14,7 @@ import type { Session, SessionConfig } from "../session/session.js";
 import { styled } from "../terminal/colours.js";
 import { escapeControls, escapeLineFeeds } from "../terminal/control-characters.js";
 import { ProgressLine } from "../terminal/progress-line.js";
-import { writeStyled } from "../terminal/streams.js";
+import { oneLineOnTerminal, writeStyled } from "../terminal/streams.js";
 
 const flags = {} as const;
 
@@ -102,7 +102,7 @@ export function toReport(diagnosis: Diagnosis): ResultOf<"report"> {
   const rows = findings.map(({ level, name, member = "", what }) => [level, name, member, what]);
   return {
     kind: "report",
-    text: formatDiagnosis(diagnosis, (_, text) => text),
+    text: formatDiagnosis(diagnosis, (_, text) => oneLineOnTerminal(text)),
     data,
     table: { columns: ["LEVEL", "NAME", "MEMBER", "FINDING"], rows },
   };

@@ -9,6 +9,7 @@ import { durationWithDays, text } from "../command-line/flags.js";
 import { hexBytes } from "../output/etcdctl-text.js";
 import type { Session } from "../session/session.js";
 import { humanSeconds, ProgressLine } from "../terminal/progress-line.js";
+import { keyOnTerminal } from "../terminal/streams.js";
 
 const flags = {
   for: text("exists, deleted, changed, or value=TEXT"),
@@ -159,7 +160,7 @@ async function show(
   const { revision, pair } = state;
   const shown = (part: Uint8Array): Uint8Array => (session.values.hex ? Buffer.from(hexBytes(part)) : part);
   const lineFeed = Buffer.from("\n");
-  const lines = pair === undefined ? [] : [shown(key), lineFeed, shown(pair.value), lineFeed];
+  const lines = pair === undefined ? [] : [keyOnTerminal(shown(key)), lineFeed, shown(pair.value), lineFeed];
   const valueFields = pair === undefined ? {} : { value: pair.value, lease: pair.lease };
   const data = { key, condition: wanted.kind, exists: pair !== undefined, revision, ...valueFields };
   await session.print({ kind: "report", text: Buffer.concat(lines), data });

@@ -176,17 +176,15 @@ export function fileHashRow({ hash, hashRevision, compactRevision }: FileHash): 
 const read = 0;
 const write = 1;
 
-/** Returns the output of `role get`. Keys are printed raw. */
-export function roleText(role: string, permissions: readonly Permission[]): string {
+/** Returns the lines of `role get`. Keys are printed raw. */
+export function roleLines(role: string, permissions: readonly Permission[]): readonly string[] {
   const readable = permissions.filter(({ permType }) => permType !== write);
   const writable = permissions.filter(({ permType }) => permType !== read);
-  return [`Role ${role}\nKV Read:\n`, ...permissionLines(readable), "KV Write:\n", ...permissionLines(writable)].join(
-    "",
-  );
+  return [`Role ${role}`, "KV Read:", ...permissionLines(readable), "KV Write:", ...permissionLines(writable)];
 }
 
 function permissionLines(permissions: readonly Permission[]): string[] {
-  return permissions.map((permission) => `\t${permissionText(permission)}\n`);
+  return permissions.map((permission) => `\t${permissionText(permission)}`);
 }
 
 function permissionText({ key, rangeEnd }: Permission): string {

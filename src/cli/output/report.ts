@@ -7,7 +7,7 @@ import type { ReportData } from "../../admin/values/report-json.js";
 import { byteText, byteTextToBytes } from "../../base/go-formats.js";
 import { styled } from "../terminal/colours.js";
 import { escapeControls, escapeLineFeeds } from "../terminal/control-characters.js";
-import { writeOut, writeStyled } from "../terminal/streams.js";
+import { oneLineOnTerminal, writeOut, writeStyled } from "../terminal/streams.js";
 import { hexBytes } from "./etcdctl-text.js";
 import type { ResultPrinter } from "./formats.js";
 
@@ -45,14 +45,15 @@ export function createFormatter({
   const withHex = (text: string | Uint8Array): string | Uint8Array => {
     return values.hex && typeof text !== "string" ? hexBytes(text) : text;
   };
+  const raw = (text: string | Uint8Array): string => (typeof text === "string" ? text : byteText(text));
   const line = (text: string | Uint8Array, paint?: Parameters<typeof styled>[0]): string => {
     const plain = withHex(text);
-    if (!isHumanReadable) return typeof plain === "string" ? plain : byteText(plain);
+    if (!isHumanReadable) return oneLineOnTerminal(raw(plain));
     const bytes = typeof plain === "string" ? byteTextToBytes(plain) : plain;
     return escapeLineFeeds(paint === undefined ? escapeControls(bytes) : styled(paint, bytes));
   };
   const block = (value: Uint8Array): string => {
-    if (!isHumanReadable) return `${line(value)}\n`;
+    if (!isHumanReadable) return `${raw(withHex(value))}\n`;
     return `  ${(values.hex ? line(value) : escapeControls(value)).replaceAll("\n", "\n  ")}\n`;
   };
   return Object.assign(line, { block });

@@ -1,8 +1,9 @@
-/** The `simple` output format: plain text for users and for shell `read` loops. Keys and values are printed as raw bytes. */
+/** The `simple` output format: plain text for users and for shell `read` loops. A pipe gets keys and values as raw bytes. */
 import type { KeyValue } from "../../../proto/gen/etcd/kv.js";
 import type * as rpc from "../../../proto/gen/etcd/rpc.js";
 import { leaseId } from "../../base/format-numbers.js";
 import { byteTextToBytes, formatDuration, goQuote } from "../../base/go-formats.js";
+import { keyOnTerminal, oneLineOnTerminal } from "../terminal/streams.js";
 import {
   alarmName,
   endpointHashRows,
@@ -11,7 +12,7 @@ import {
   hexBytes,
   memberLine,
   memberRows,
-  roleText,
+  roleLines,
   snapshotRow,
 } from "./etcdctl-text.js";
 import type { EndpointHealth, Printer, ResultOf, Style } from "./results.js";
@@ -32,26 +33,27 @@ export const simplePrinter: Printer = {
   alarm: ({ response }) => lines(response.alarms.map(alarmText)),
   memberList: ({ response }) => lines(memberRows(response.members).map((row) => row.join(", "))),
   memberAdd: (result) => memberAdd(result),
-  memberChange: ({ message }) => `${message}\n`,
+  memberChange: ({ message }) => lines([message]),
   endpointHealth: ({ endpoints }) => lines(endpoints.filter((one) => one.isHealthy).map(healthLine)),
   endpointStatus: ({ endpoints }) => lines(endpointStatusRows(endpoints).map((row) => row.join(", "))),
   endpointHash: ({ endpoints }) => lines(endpointHashRows(endpoints).map((row) => row.join(", "))),
   snapshotStatus: ({ status }) => lines([snapshotRow(status).join(", ")]),
   hashKv: ({ hash }) => lines([fileHashRow(hash).join(", ")]),
-  moveLeader: ({ message }) => `${message}\n`,
-  roleGet: ({ response, role }) => byteTextToBytes(roleText(role, response.perm)),
+  moveLeader: ({ message }) => lines([message]),
+  roleGet: ({ response, role }) => byteTextToBytes(lines(roleLines(role, response.perm))),
   roleList: ({ response }) => lines(response.roles),
-  userGet: ({ response, user }) => `User: ${user}\n${["Roles:", ...response.roles].join(" ")}\n`,
+  userGet: ({ response, user }) => lines([`User: ${user}`, ["Roles:", ...response.roles].join(" ")]),
   userList: ({ response }) => lines(response.users),
   authStatus: ({ response }) => {
     return `Authentication Status: ${response.enabled}\nAuthRevision: ${response.authRevision}\n`;
   },
   downgrade: ({ message, response }) => `${message}, cluster version ${response.version}\n`,
   summary: ({ message }) => `${message}\n`,
-  difference: ({ difference, key }, style) => joined([`${differenceMarks[difference]} `, shown(key, style), "\n"]),
+  difference: ({ difference, key }, style) =>
+    joined([`${differenceMarks[difference]} `, keyOnTerminal(shown(key, style)), "\n"]),
   event: (result) => eventLine(result),
   report: ({ text }) => text,
-  change: ({ message }) => `${message}\n`,
+  change: ({ message }) => lines([message]),
 };
 
 /** The markers of `diff -u`, plus a tilde for a key whose value differs. */
@@ -68,7 +70,7 @@ function eventLine({ level, message, time, facts }: ResultOf<"event">): string {
 const lineFeed = Uint8Array.of(0x0a);
 
 function lines(texts: readonly string[]): string {
-  return texts.map((text) => `${text}\n`).join("");
+  return texts.map((text) => `${oneLineOnTerminal(text)}\n`).join("");
 }
 
 function bytesLines(values: readonly Uint8Array[]): Uint8Array {
@@ -88,7 +90,7 @@ function shown(bytes: Uint8Array, style: Style): Uint8Array {
 }
 
 function pairs(kvs: readonly KeyValue[], style: Style): Uint8Array {
-  return bytesLines(kvs.flatMap((kv) => [shown(kv.key, style), shown(kv.value, style)]));
+  return bytesLines(kvs.flatMap((kv) => [keyOnTerminal(shown(kv.key, style)), shown(kv.value, style)]));
 }
 
 function txn(response: rpc.TxnResponse, style: Style): Uint8Array {
@@ -124,7 +126,7 @@ function leaseTimeToLive({ response, withKeys }: ResultOf<"leaseTimeToLive">): U
   if (grantedTTL === 0n && TTL === -1n) return joined([`lease ${leaseId(ID)} already expired\n`]);
   const start = `lease ${leaseId(ID)} granted with TTL(${grantedTTL}s), remaining(${TTL}s)`;
   if (!withKeys) return joined([start, "\n"]);
-  const spaced = keys.flatMap((key, index) => (index === 0 ? [key] : [" ", key]));
+  const spaced = keys.map(keyOnTerminal).flatMap((key, index) => (index === 0 ? [key] : [" ", key]));
   return joined([start, ", attached keys([", ...spaced, "])\n"]);
 }
 

@@ -7,6 +7,7 @@ import type { ReportData } from "../../admin/values/report-json.js";
 import { formatCount, humanSize } from "../../base/format-numbers.js";
 import { escapeToOneLine } from "../terminal/control-characters.js";
 import { cellWidth } from "../terminal/display-width.js";
+import { oneLineOnTerminal } from "../terminal/streams.js";
 import { type ResultOf } from "./results.js";
 
 const memberColumns = ["MEMBER", "ROLE", "CALLS/S", "READ", "FSYNC", "SIZE", "IN USE", "QUOTA"];
@@ -21,7 +22,7 @@ export function measurementLines(measurement: Measurement, prefixesMax: number):
     ...members.flatMap((member) => (member.problem === undefined ? [] : [`${memberName(member)}: ${member.problem}`])),
     "",
     ...prefixLines(measurement, prefixesMax),
-  ];
+  ].map(oneLineOnTerminal);
 }
 
 function prefixLines({ parts, partsProblem, seconds }: Measurement, prefixesMax: number): readonly string[] {

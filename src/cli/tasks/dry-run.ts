@@ -15,7 +15,7 @@ import { byteText } from "../../base/go-formats.js";
 import { contains, keyText, rangeToInterval } from "../../base/keys.js";
 import { noDeadline } from "../session/each-endpoint.js";
 import type { Session } from "../session/session.js";
-import { escapeLineFeeds } from "../terminal/control-characters.js";
+import { oneLineOnTerminal } from "../terminal/streams.js";
 
 /** A dry-run report, as text lines and as JSON. */
 interface DryRunReport {
@@ -27,7 +27,7 @@ interface DryRunReport {
 const listedKeysMax = 10;
 
 function print(session: Session, { lines, data }: DryRunReport): Promise<void> {
-  const text = lines.map((line) => `${session.isHumanReadable ? escapeLineFeeds(line) : line}\n`).join("");
+  const text = lines.map((line) => `${oneLineOnTerminal(line)}\n`).join("");
   return session.print({ kind: "report", text, data: { ...data, dry_run: true } });
 }
 

@@ -6,7 +6,7 @@
 import { type CommandInput, virtualProcess } from "../../base/command-process.js";
 import { byteText, byteTextToBytes, jsonObject, jsonString } from "../../base/go-formats.js";
 import { utf8Chunks } from "../../base/text-encoding.js";
-import { escapeControls } from "./control-characters.js";
+import { escapeControls, escapeLineFeeds } from "./control-characters.js";
 
 const [lineFeed, carriageReturn] = [0x0a, 0x0d];
 
@@ -19,6 +19,19 @@ export const beforeTerminalWrite = new Set<() => void>();
 /** Writes to stdout. On a terminal, control characters are printed as \xNN, because values may contain escape sequences. */
 export function writeOut(data: string | Uint8Array): Promise<void> {
   return write(process.stdout, data);
+}
+
+/**
+ * Prepares a key, a name or a line that contains one for `writeOut`. On a terminal, line feeds are printed as \x0a, so that the text cannot
+ * forge lines of output.
+ */
+export function oneLineOnTerminal(text: string): string {
+  return process.stdout.isTTY ? escapeLineFeeds(text) : text;
+}
+
+/** Like {@link oneLineOnTerminal}, for a key in bytes. */
+export function keyOnTerminal(key: Uint8Array): Uint8Array {
+  return process.stdout.isTTY ? byteTextToBytes(escapeLineFeeds(byteText(key))) : key;
 }
 
 /** Writes binary output to stdout. The bytes are never escaped, even on a terminal. */

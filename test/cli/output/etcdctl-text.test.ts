@@ -4,7 +4,7 @@ import { deadlineCause, errorText } from "../../../src/admin/error-text.js";
 import { hexId, humanSize, leaseId } from "../../../src/base/format-numbers.js";
 import { jsonBytes, jsonObject, jsonString } from "../../../src/base/go-formats.js";
 import { globalFlags } from "../../../src/cli/command-line/flags.js";
-import { hexBytes, memberLine, percentNotInUse, revokedText, roleText } from "../../../src/cli/output/etcdctl-text.js";
+import { hexBytes, memberLine, percentNotInUse, revokedText, roleLines } from "../../../src/cli/output/etcdctl-text.js";
 import { commandHelp, flagLines } from "../../../src/cli/output/help.js";
 import { EtcdError } from "../../../src/client/index.js";
 
@@ -77,11 +77,13 @@ function bytes(text: string): Uint8Array {
 
 describe("a permission", () => {
   it("shows a prefix range as a prefix, and an open range without a closing bracket", () => {
-    const text = roleText("r", [
+    const text = roleLines("r", [
       { permType: 0, key: bytes("a"), rangeEnd: bytes("b") },
       { permType: 2, key: bytes("c"), rangeEnd: bytes("k") },
       { permType: 1, key: Uint8Array.of(0), rangeEnd: Uint8Array.of(0) },
-    ]);
+    ])
+      .map((line) => `${line}\n`)
+      .join("");
     expect(text).toBe("Role r\nKV Read:\n\t[a, b) (prefix a)\n\t[c, k)\nKV Write:\n\t[c, k)\n\t[\0, <open ended>\n");
   });
 

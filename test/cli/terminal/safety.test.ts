@@ -82,6 +82,55 @@ describe("a value with terminal control sequences", () => {
   });
 });
 
+describe("a line feed in a key or name", () => {
+  const name = "a\nforged";
+  let own: TestServer;
+  let lease: string;
+
+  beforeAll(async () => {
+    own = await startTestServer();
+    await using client = createClient({ endpoints: own.endpoint });
+    const { ID } = await client.raw.lease.leaseGrant({ TTL: 3600n });
+    lease = ID.toString(16);
+    await client.raw.kv.put({ key: Buffer.from(name), value: Buffer.from("one\ntwo"), lease: ID });
+    await client.auth.users.add(name, { password: "p" });
+    await client.raw.auth.roleAdd({ name });
+    await client.raw.auth.roleGrantPermission({ name, perm: { key: Buffer.from(name) } });
+    await client.auth.users.grant(name, name);
+  });
+  afterAll(() => own.close());
+
+  it.each([
+    "user list",
+    "role list",
+    "user get NAME",
+    "user get NAME --detail",
+    "role get NAME",
+    "user grant-role NAME NAME",
+    "get NAME --keys-only",
+    "get NAME -w simple",
+    "lease timetolive LEASE --keys",
+    "wait NAME --for exists",
+    "find ** -w simple",
+    "del NAME --dry-run -w simple",
+  ])("is escaped by '%s' on a terminal, but not in a pipe", async (line) => {
+    const args = line.split(" ").map((word) => word.replace("NAME", name).replace("LEASE", lease));
+    const { output } = await litectl(args, [], own.endpoint);
+    expect(output).toContain("a\\x0aforged");
+    expect(output).not.toContain(name);
+    const { stdout } = await run(bundled.litectl, [...args, "--endpoints", own.endpoint]);
+    expect(stdout).toContain(name);
+    expect(stdout).not.toContain("\\x0a");
+  });
+
+  it("is escaped in watch events and deleted pairs, whose values keep their lines", async () => {
+    const pair = "a\\x0aforged\none\ntwo\n";
+    const watched = await litectl(["watch", name, "--rev=1", "-w", "simple"], [["two", "SIGINT"]], own.endpoint);
+    expect(watched.output).toContain(pair);
+    expect((await litectl(["del", name, "--prev-kv"], [], own.endpoint)).output).toBe(`1\n${pair}`);
+  });
+});
+
 describe("Ctrl-C", () => {
   it.each<[string, readonly string[], readonly Typing[], number]>([
     ["a watch", ["watch", "w", "--progress-notify", "--debug"], [["ETCDCTL_WRITE_OUT", "\u0003"]], 130],

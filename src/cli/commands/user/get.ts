@@ -3,7 +3,7 @@ import { badArguments } from "../../../admin/failure.js";
 import { BaseCommand, type Call, oclifFlags } from "../../base-command.js";
 import { boolean } from "../../command-line/flags.js";
 import { noDeadline } from "../../session/each-endpoint.js";
-import { writeOut } from "../../terminal/streams.js";
+import { oneLineOnTerminal, writeOut } from "../../terminal/streams.js";
 
 const flags = { detail: boolean("show the permissions of the roles granted to the user") } as const;
 
@@ -23,7 +23,7 @@ export default class UserGet extends BaseCommand<typeof flags> {
     const response = await auth.userGet({ name: user }, noDeadline);
     if (!detail) return await session.print({ kind: "userGet", response, user });
     // As in etcdctl, the user name and the blank lines are printed as plain text in every output format.
-    await writeOut(`User: ${user}\n`);
+    await writeOut(`User: ${oneLineOnTerminal(user)}\n`);
     for (const role of response.roles) {
       await writeOut("\n");
       await session.print({ kind: "roleGet", response: await auth.roleGet({ role }, noDeadline), role });
