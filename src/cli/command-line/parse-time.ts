@@ -8,6 +8,7 @@
 import { badArguments } from "../../admin/failure.js";
 import { goQuote } from "../../base/go-formats.js";
 import type { PastTime } from "../../base/revision-at.js";
+import { systemZoneAt } from "./system-time-zone.js";
 
 const examples =
   "use 14:00, '14:00 UTC', 'yesterday 14:00', '21 December 14:00', 2026-12-21T14:00:30.250Z or '10m ago'";
@@ -92,14 +93,11 @@ function calendarTime(fields: Fields, now: Date, invalid: (reason: string) => Er
   const offsetMs = zoneOffsetMs(zoneName);
   const wallMs = wallClockMs(fields, new Date(now.getTime() + (offsetMs ?? localOffsetMs(now.getTime()))));
   if (wallMs === undefined) return undefined;
-  const times = offsetMs === undefined ? localTimes(wallMs) : [new Date(wallMs - offsetMs)];
   const isNamed = offsetMs === undefined && zoneName !== "";
-  const [time, other] = isNamed ? times.filter((each) => localZoneNames(each).includes(zoneName)) : times;
-  if (time === undefined && isNamed) {
-    throw invalid(
-      `${zoneName.toUpperCase()} is not the local time zone at that time; use UTC or an offset such as +0200`,
-    );
-  }
+  const unnamedTimes = offsetMs === undefined ? localTimes(wallMs) : [new Date(wallMs - offsetMs)];
+  const [time, other] = isNamed ? namedLocalTimes(wallMs, zoneName) : unnamedTimes;
+  if (time === undefined && isNamed)
+    throw invalid(`${zoneProblem(wallMs, zoneName)}; use UTC or an offset such as +0200`);
   if (time === undefined)
     throw invalid("that local time does not exist because of a clock change; add UTC or an offset such as +0200");
   if (other !== undefined && other <= now) {
@@ -167,21 +165,38 @@ function localTimes(wallMs: number): readonly Date[] {
 }
 
 /**
- * Returns the abbreviations that `date` may print for the local time zone. The parser rejects abbreviations of other zones, because a name
- * such as CST or IST can mean several zones.
- *
- * Queries several English locales, because each locale has only the abbreviations of its own region. If no locale has one, uses the
- * initials of the zone's full name, as in JST for Japan Standard Time.
+ * Returns the instants that have this local wall-clock time while the local zone has the abbreviation `name`. Abbreviations of other zones
+ * yield none, because a name such as CST or IST can mean several zones.
  */
-function localZoneNames(time: Date): readonly string[] {
-  const nameIn = (locale: string, timeZoneName: "short" | "long"): string =>
-    new Intl.DateTimeFormat(locale, { timeZoneName }).formatToParts(time).find(({ type }) => type === "timeZoneName")
-      ?.value ?? "";
-  const short = ["US", "GB", "CA", "AU", "NZ", "IN", "IE", "ZA", "SG", "HK"].map((region) =>
-    nameIn(`en-${region}`, "short"),
+function namedLocalTimes(wallMs: number, name: string): readonly Date[] {
+  const offsets = new Set([-86_400_000, 86_400_000].flatMap((awayMs) => systemZoneAt(wallMs + awayMs)?.offsetMs ?? []));
+  const confirmed = [...offsets].filter((offsetMs) => {
+    const found = systemZoneAt(wallMs - offsetMs);
+    return found?.name === name && found.offsetMs === offsetMs;
+  });
+  if (confirmed.length > 0) return confirmed.map((offsetMs) => new Date(wallMs - offsetMs));
+  return localTimes(wallMs).filter((time) => intlZoneNames(time).includes(name));
+}
+
+/** Explains why an abbreviation was rejected. Calls it foreign only if the local zone is known to have another abbreviation. */
+function zoneProblem(wallMs: number, name: string): string {
+  const offsetMs = localOffsetMs(wallMs - localOffsetMs(wallMs));
+  const local = systemZoneAt(wallMs - offsetMs);
+  return local?.offsetMs === offsetMs && /^[a-z]+$/.test(local.name)
+    ? `${name.toUpperCase()} is not the local time zone at that time`
+    : `cannot verify that ${name.toUpperCase()} is the local time zone at that time`;
+}
+
+/**
+ * Returns the names that `Intl` has for the local time zone, which are available even without `date` or a time zone database. Queries
+ * several English locales, because each locale has only the abbreviations of its own region.
+ */
+function intlZoneNames(time: Date): readonly string[] {
+  return ["US", "GB", "CA", "AU", "NZ", "IN", "IE", "ZA", "SG", "HK"].flatMap((region) =>
+    new Intl.DateTimeFormat(`en-${region}`, { timeZoneName: "short" })
+      .formatToParts(time)
+      .flatMap(({ type, value }) => (type === "timeZoneName" ? [value.toLowerCase()] : [])),
   );
-  const known = short.filter((name) => /^[A-Z]+$/.test(name));
-  return (known.length > 0 ? known : [nameIn("en", "long").replace(/[^A-Z]/g, "")]).map((name) => name.toLowerCase());
 }
 
 function offsetText(time: Date): string {

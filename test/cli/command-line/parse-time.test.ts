@@ -1,5 +1,5 @@
 /** Tests the time formats that `--at` accepts and rejects. */
-import { afterAll, expect, it, vi } from "vitest";
+import { afterAll, expect, it, onTestFinished, vi } from "vitest";
 import { parseTime } from "../../../src/cli/command-line/parse-time.js";
 import { exactTimeText, shortTimeText, timeText } from "../../../src/cli/output/format-time.js";
 
@@ -86,4 +86,39 @@ it.each([
   ["2027-01-01T00:00", "it is in the future"],
 ])("explains why it rejects %s", (words, reason) => {
   expect(() => parseTime(words, now)).toThrow(reason);
+});
+
+function setForTest(variable: string, value: string): void {
+  const before = process.env[variable];
+  vi.stubEnv(variable, value);
+  onTestFinished(() => void vi.stubEnv(variable, before));
+}
+
+it.each([
+  ["Europe/Moscow", "MSK", "11:00"],
+  ["Asia/Jakarta", "WIB", "07:00"],
+  ["Asia/Karachi", "PKT", "09:00"],
+  ["Asia/Taipei", "CST", "06:00"],
+  ["Asia/Tokyo", "JST", "05:00"],
+  ["Pacific/Guam", "ChST", "04:00"],
+])("parses the output of date in %s", (zone, name, utc) => {
+  setForTest("TZ", zone);
+  expect(parseTime(`Mon Dec 21 14:00:00 ${name} 2026`, now).time).toEqual(new Date(`2026-12-21T${utc}Z`));
+});
+
+it.each([
+  ["Europe/Moscow", "MST", "MST is not the local time zone"],
+  ["Asia/Karachi", "PST", "PST is not the local time zone"],
+  ["Europe/Berlin", "CEST", "CEST is not the local time zone"],
+  ["Europe/Istanbul", "TRT", "cannot verify that TRT is the local time zone"],
+])("in %s, rejects %s", (zone, name, reason) => {
+  setForTest("TZ", zone);
+  expect(() => parseTime(`21 December 14:00 ${name}`, now)).toThrow(reason);
+});
+
+it("accepts only the abbreviations of Intl if date is missing", () => {
+  setForTest("PATH", "/nonexistent");
+  expect(parseTime("21 December 14:00 CET", now).time).toEqual(new Date("2026-12-21T13:00Z"));
+  setForTest("TZ", "Europe/Moscow");
+  expect(() => parseTime("21 December 14:00 MSK", now)).toThrow("cannot verify that MSK is the local time zone");
 });
