@@ -1,5 +1,6 @@
 /** Hints for known errors, looked up by error message. Hints that need to query the servers are in `explain-failure.ts`. */
 import { status } from "../../../proto/status.js";
+import { compileGlob } from "../../admin/keys/glob.js";
 import { closestMatch } from "../../base/did-you-mean.js";
 import { shellQuote } from "../../base/shell-quote.js";
 import { formats } from "../output/formats.js";
@@ -13,6 +14,8 @@ export interface FailedCommand {
   readonly flags: readonly string[];
   /** The flag that turns the key argument into a range, if one was given. */
   readonly rangeFlag?: "--prefix" | "--from-key" | undefined;
+  /** The flags on the command line, by long name. */
+  readonly given?: ReadonlyMap<string, unknown>;
   /** Values of `--write-out` and `--user`. */
   readonly format: string;
   readonly user: string;
@@ -206,7 +209,8 @@ const cluster: readonly Remedy[] = [
   ],
   [/Received HTTP status code (\d+)/i, "The endpoint is not an etcd server. Check --endpoints (or ETCDCTL_ENDPOINTS)."],
   [
-    /unknown (?:method|service)/i,
+    // A healthy etcd lacks litecd's own services. The commands that need them report that in their error.
+    /unknown (?:method|service)(?!.*litecdpb\.)/i,
     "The endpoint is a peer port (usually 2380), or the server is too old for this command or is not etcd.\n" +
       "To see the version of a server, run: litectl endpoint status",
   ],
@@ -255,36 +259,78 @@ function choiceHint(what: string, typed: string, known: readonly string[]): stri
   return `${suggestion}${what[0]?.toUpperCase()}${what.slice(1)} must be ${known.slice(0, -1).join(", ")} or ${known.at(-1)}.`;
 }
 
-const permissionByCommand: ReadonlyMap<string, string> = new Map([
-  ["get", "read"],
-  ["watch", "read"],
-  ["put", "write"],
-  ["del", "write"],
-  ["wait", "read"],
+/** A permission that a command needs, and its key range in the form of a command's arguments. */
+interface NeededPermission {
+  readonly permission: "read" | "write" | "readwrite";
+  readonly keys: readonly string[];
+  readonly rangeFlag?: FailedCommand["rangeFlag"];
+}
+
+/** Returns the permission that a command needs, or undefined if the command line does not determine a single key range. */
+function neededPermission({ path, args, rangeFlag, given }: FailedCommand): NeededPermission | undefined {
+  const [first = "", second = ""] = args;
+  const isSet = (flag: string): boolean => given?.get(flag) === true;
+  const write = isSet("dry-run") ? "read" : isSet("prev-kv") ? "readwrite" : "write";
+  const onPrefix = (permission: NeededPermission["permission"], prefix: unknown): NeededPermission => {
+    return { permission, keys: [typeof prefix === "string" ? prefix : ""], rangeFlag: "--prefix" };
+  };
+  switch (path.join(" ")) {
+    case "get":
+    case "history":
+    case "wait":
+    case "watch":
+      return { permission: "read", keys: args, rangeFlag };
+    case "put":
+      return { permission: write, keys: [first] };
+    case "del":
+      return { permission: write, keys: args, rangeFlag };
+    case "tree":
+      return onPrefix("read", first);
+    case "find":
+      return onPrefix("read", second + compileGlob(first, "/").start);
+    case "export":
+      return isSet("auth") ? undefined : onPrefix("read", given?.get("prefix"));
+    case "elect":
+    case "lock":
+      return onPrefix(isSet("listen") ? "read" : "readwrite", `${first}/`);
+    default:
+      return undefined;
+  }
+}
+
+const readOrWrite = "lacks read or write permission on one of the keys";
+/** What the user lacks, by command or group, if the command line does not determine a single key range. */
+const lackByCommand: ReadonlyMap<string, string> = new Map([
+  ...["copy", "edit", "import", "move", "revert", "txn"].map((command) => [command, readOrWrite] as const),
+  ["export", "lacks read permission on one of the keys"],
+  ["diff", "or the destination's user, if any, lacks read permission on the compared keys"],
+  ["make-mirror", "lacks read permission on the keys, or the destination's user lacks read or write permission"],
+  ["lease", "lacks permission on a key that is attached to a lease"],
 ]);
-/** Commands that need both read and write permission. */
-const readWriteCommands: readonly string[] = ["copy", "edit", "move", "revert", "txn"];
 
 /**
  * Returns the hint for "permission denied". The hint names the user only if `--user` is set, because litectl does not know which user a
  * certificate or token belongs to.
  */
-function permissionHint({ path, args, user, rangeFlag }: FailedCommand): string {
+function permissionHint(failed: FailedCommand): string {
+  const { path, user, given } = failed;
   const name = user === "" ? undefined : userName(user);
   const who = name === undefined ? "The user identified by the certificate or token" : `User ${quoted(name)}`;
-  const command = path.join(" ");
-  const permission = permissionByCommand.get(command);
   const word = shellQuote(name ?? "NAME");
   const inspect = name?.startsWith("-") === true ? `--detail -- ${word}` : `${word} --detail`;
   const inspectHint = `To see the user's permissions, run: litectl user get ${inspect}`;
-  if (permission !== undefined) {
-    // The second argument of `put` is the value, not a range end.
-    const { text, words } = describeRange(command === "put" ? args.slice(0, 1) : args, rangeFlag);
+  const needed = neededPermission(failed);
+  if (needed !== undefined) {
+    const { permission, keys, rangeFlag } = needed;
+    const { text, words } = describeRange(keys, rangeFlag);
+    const lack = permission === "readwrite" ? "lacks read or write permission" : `has no ${permission} permission`;
+    const onLease = given?.has("lease") === true ? ", or on another key of the lease" : "";
     const grant = `litectl role grant-permission ROLE ${permission} ${words}`;
-    return `${who} has no ${permission} permission on ${text}. As root, run: ${grant}\n${inspectHint}`;
+    return `${who} ${lack} on ${text}${onLease}. As root, run: ${grant}\n${inspectHint}`;
   }
-  if (readWriteCommands.includes(command))
-    return `${who} lacks read or write permission on one of the keys.\n${inspectHint}`;
+  const lack = lackByCommand.get(path[0] ?? "");
+  const forAuth = given?.get("auth") === true ? ", or the root role, which --auth requires" : "";
+  if (lack !== undefined) return `${who} ${lack}${forAuth}.\n${inspectHint}`;
   return `${who} has no permission for this command. Cluster-wide operations require the root role.\n${inspectHint}`;
 }
 

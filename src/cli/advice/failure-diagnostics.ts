@@ -52,6 +52,7 @@ export async function parseFailedLine(tree: Root, argv: readonly string[]): Prom
       path,
       args: args.slice(0, args.length - commandWords),
       rangeFlag,
+      given: onLine,
       flags: flagNames(table),
       user,
       format,

@@ -180,6 +180,18 @@ const authErrors: readonly (readonly [user: string, ...Row])[] = [
   ["bob:pw", "get --prefix web/", status.PermissionDenied.message, "grant-permission ROLE read --prefix web/\n"],
   ["bob:pw", "del --from-key x", status.PermissionDenied.message, "grant-permission ROLE write --from-key x\n"],
   ["bob:pw", "get a z", status.PermissionDenied.message, "grant-permission ROLE read a z\n"],
+  ...[
+    ["history other", "grant-permission ROLE read other\n"],
+    ["tree web/", "grant-permission ROLE read --prefix web/\n"],
+    ["find a*b web/", "grant-permission ROLE read --prefix web/a\n"],
+    ["export --prefix web/ {directory}/denied", "grant-permission ROLE read --prefix web/\n"],
+    ["export --auth --prefix mine {directory}/denied", "or the root role, which --auth requires"],
+    ["diff --rev 3 --prefix web/", "lacks read permission on the compared keys"],
+    ["lock job", "grant-permission ROLE readwrite --prefix job/\n"],
+    ["elect job me", "grant-permission ROLE readwrite --prefix job/\n"],
+    ["put other v --dry-run", "grant-permission ROLE read other\n"],
+    ["del other --prev-kv", "grant-permission ROLE readwrite other\n"],
+  ].map(([line = "", hint = ""]) => ["bob:pw", line, status.PermissionDenied.message, hint] as const),
   ["bob:pw", "user list", status.PermissionDenied.message, "Cluster-wide operations require the root role"],
 ];
 
@@ -313,6 +325,16 @@ describe("hints for errors that need a failing cluster", () => {
       expect(read).toBe(key.startsWith("-") ? `--\0${key}\0` : `${key}\0`);
     },
   );
+
+  it.each(["import", "make-mirror", "lease revoke"])("does not claim that %s requires the root role", (command) => {
+    const hint = findHint(status.PermissionDenied.message, { ...circumstances, path: command.split(" ") });
+    expect(hint).not.toContain("root role");
+  });
+
+  it("does not suspect a peer port if the server lacks only a litecd service", () => {
+    const error = "rpc error: code = Unimplemented desc = unknown service litecdpb.Times";
+    expect(findHint(error, circumstances)).toBeUndefined();
+  });
 
   it("puts -- before a user name that starts with a dash", () => {
     const hint = findHint(status.PermissionDenied.message, { ...circumstances, user: "-a b:pw" });
