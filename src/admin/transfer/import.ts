@@ -96,6 +96,8 @@ export class Import implements Disposable {
     expired: 0,
     auth: 0,
   };
+  /** `counts.auth`, by kind. */
+  readonly authCounts = { user: 0, role: 0 };
   /** The first key, role or user that exists at the destination and differs. */
   firstConflict = "";
   private readonly plan: ImportPlan;
@@ -138,10 +140,10 @@ export class Import implements Disposable {
           this.leases.add(record);
           break;
         case "role":
-          if (this.plan.withAuth) this.takeAuth(`role ${goQuote(record.name)}`, await this.auth.role(record));
+          if (this.plan.withAuth) this.takeAuth(record, await this.auth.role(record));
           break;
         case "user":
-          if (this.plan.withAuth) this.takeAuth(`user ${goQuote(record.name)}`, await this.auth.user(record));
+          if (this.plan.withAuth) this.takeAuth(record, await this.auth.user(record));
           break;
       }
     }
@@ -191,9 +193,12 @@ export class Import implements Disposable {
     this.batchBytes += sizeBytes;
   }
 
-  private takeAuth(what: string, outcome: WriteOutcome): void {
-    if (outcome === "conflict") this.conflict(what);
-    else if (outcome !== "kept") this.counts.auth++;
+  private takeAuth({ kind, name }: { kind: "user" | "role"; name: string }, outcome: WriteOutcome): void {
+    if (outcome === "conflict") this.conflict(`${kind} ${goQuote(name)}`);
+    else if (outcome !== "kept") {
+      this.counts.auth++;
+      this.authCounts[kind]++;
+    }
   }
 
   /** Sends the current batch, and waits if too many batches are in flight. */

@@ -12,7 +12,6 @@ import {
   checkRecords,
   conflictFailure,
   Import,
-  type ImportCounts,
   type ImportPlan,
   rejectConflictingDuplicates,
 } from "../../admin/transfer/import.js";
@@ -65,7 +64,7 @@ export async function importFrom(
   if (!isPrechecked) await review(plan, input);
   if (work.counts.conflict > 0) throw conflictFailure(work);
   const { conflict: _, ...counts } = { ...work.counts, leases: work.leaseCount };
-  const message = `${plan.mode === "write" ? "Imported" : "Would import"} ${formatCounts(counts)}`;
+  const message = `${plan.mode === "write" ? "Imported" : "Would import"} ${formatCounts(work)}`;
   await session.print({ kind: "summary", message, counts });
 }
 
@@ -192,12 +191,12 @@ async function run(
   );
 }
 
-function formatCounts(counts: Omit<ImportCounts, "conflict"> & { readonly leases: number }): string {
-  const { written, replaced, unchanged, kept, expired, auth, leases } = counts;
+function formatCounts({ counts, authCounts, leaseCount: leases }: Import): string {
+  const { written, replaced, unchanged, kept, expired, auth } = counts;
   const things = [
     formatCount(written + replaced + unchanged, "key"),
     ...(leases === 0 ? [] : [formatCount(leases, "lease")]),
-    ...(auth === 0 ? [] : [`${auth} users and roles`]),
+    ...(auth === 0 ? [] : [`${formatCount(authCounts.user, "user")} and ${formatCount(authCounts.role, "role")}`]),
   ];
   const remarks = [
     replaced === 0 ? "" : `replaced: ${replaced}`,

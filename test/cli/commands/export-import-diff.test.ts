@@ -106,7 +106,7 @@ describe.each(directions)("$name", ({ endpoints }) => {
     expect((await stat(file())).mode & 0o777).toBe(0o600);
     await expect(imported("--auth")).resolves.toEqual({
       exitCode: 0,
-      stdout: "Imported 153 keys, 2 leases, 2 users and roles\n",
+      stdout: "Imported 153 keys, 2 leases, 1 user and 1 role\n",
       stderr: "",
     });
     const same = { exitCode: 0, stdout: "153 keys compared, all identical\n", stderr: "" };
