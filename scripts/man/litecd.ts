@@ -37,7 +37,7 @@ export function litecdPage(): string {
   ].join("");
 }
 
-export const effectNotes = { now: "", later: " (no effect yet)", never: " (ignored)" } as const;
+export const effectNotes = { now: "", never: " (ignored)" } as const;
 
 function flagItem([name, flag]: readonly [string, Flag<unknown>]): string {
   const initial = flag.defaultText === "" ? "" : ` Default: ${flag.defaultText}`;

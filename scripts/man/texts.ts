@@ -9,8 +9,7 @@ export const litecdDescription = `
 litecd runs one member of a replicated key-value store with the etcd v3 API. It uses Raft for consensus and SQLite for storage. It
 accepts etcd's flags, and clients for etcd 3.5 and later work with it.
 
-A flag marked "no effect yet" is accepted but not implemented. A flag marked "ignored" configures a part of etcd that litecd does not
-have.`;
+A flag marked "ignored" configures a part of etcd that litecd does not have.`;
 
 export const litectlDescription = `
 litectl reads, writes and watches the keys of an etcd or litecd cluster, and administers the cluster. It has etcdctl's command lines,

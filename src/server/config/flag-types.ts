@@ -1,8 +1,8 @@
 /** Flag types, and their parsers for strings (command line and environment) and for config file values. */
 import { decodeUrlHost } from "../../base/ipv6-zones.js";
 
-/** Whether a flag has an effect: "now", "later" (in a future version), or "never" (litecd has no equivalent feature). */
-export type Effect = "now" | "later" | "never";
+/** Whether a flag has an effect: "now" or "never" (litecd has no equivalent feature). */
+export type Effect = "now" | "never";
 
 export interface Flag<Value> {
   /** The value's type as shown in the help; undefined for boolean flags, which take no argument. */
@@ -193,8 +193,12 @@ function commaSeparated<Value>(parse: (text: string) => Value): (value: unknown)
 /** Parses a duration in Go syntax to milliseconds. Throws {@link BadValue}. */
 export function parseDurationMs(given: string): number {
   const ms = durationMs(given);
-  if (ms === undefined) throw new BadValue('must be a duration such as "300ms" or "1h30m"');
-  return ms;
+  if (ms !== undefined) return ms;
+  const inHours = given.replace(/([\d.]+)([dw])/g, (_, count, unit) => `${Number(count) * (unit === "d" ? 24 : 168)}h`);
+  const meantMs = durationMs(inHours);
+  const meant = meantMs !== undefined && meantMs % 3_600_000 === 0 ? `${meantMs / 3_600_000}h` : inHours;
+  const advice = meantMs === undefined ? "" : `; the largest unit is h, so use ${meant}`;
+  throw new BadValue(`must be a duration such as "300ms" or "1h30m"${advice}`);
 }
 
 /** The unit of an integer flag. If a user writes `8GB` or `5m`, the error suggests the equivalent number in this unit. */

@@ -266,8 +266,6 @@ function flagsWithoutEffect(settings: Settings): readonly ConfigWarning[] {
     switch (flags[flag].effect) {
       case "now":
         return [];
-      case "later":
-        return [{ message: "this flag has no effect in this version", fields: { flag: `--${spelling}` } }];
       case "never":
         return [{ message: "this flag does not apply to litecd and is ignored", fields: { flag: `--${spelling}` } }];
     }

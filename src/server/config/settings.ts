@@ -46,7 +46,7 @@ export interface CommandArgument {
   readonly value: string;
 }
 
-const gateSwitch = toggle(false, "later", "");
+const gateSwitch = toggle(false, "now", "");
 
 /** The flags that were set. All other flags have their defaults. */
 export class Settings {

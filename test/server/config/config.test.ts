@@ -115,6 +115,14 @@ describe("the config", () => {
       '--auto-compaction-retention=abc: must be a duration such as "300ms" or "1h30m"',
     ],
     [
+      "--auto-compaction-retention=7d",
+      '--auto-compaction-retention=7d: must be a duration such as "300ms" or "1h30m"; the largest unit is h, so use 168h',
+    ],
+    [
+      "--auto-compaction-retention=1w1d12h",
+      '--auto-compaction-retention=1w1d12h: must be a duration such as "300ms" or "1h30m"; the largest unit is h, so use 204h',
+    ],
+    [
       "--auto-compaction-mode=revision --auto-compaction-retention=5m",
       "--auto-compaction-retention=5m: must be a number of revisions",
     ],
