@@ -303,7 +303,7 @@ const readOrWrite = "lacks read or write permission on one of the keys";
 const lackByCommand: ReadonlyMap<string, string> = new Map([
   ...["copy", "edit", "import", "move", "revert", "txn"].map((command) => [command, readOrWrite] as const),
   ["export", "lacks read permission on one of the keys"],
-  ["diff", "or the destination's user, if any, lacks read permission on the compared keys"],
+  ["diff", "lacks read permission on the compared keys, or the destination's user does"],
   ["make-mirror", "lacks read permission on the keys, or the destination's user lacks read or write permission"],
   ["lease", "lacks permission on a key that is attached to a lease"],
 ]);

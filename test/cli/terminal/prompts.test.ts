@@ -74,6 +74,12 @@ describe("del", () => {
   );
 });
 
+describe("find", () => {
+  it("quotes the pattern that it suggests", async () => {
+    expect((await litectl(["find", "it's"])).output).toContain(String.raw`try '**it'\''s*',`);
+  });
+});
+
 describe("copy", () => {
   it("reports its progress when it is interrupted", async () => {
     const names = Array.from({ length: 128 }, (_, at) => at); // one full batch
