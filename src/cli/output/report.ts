@@ -45,18 +45,21 @@ export function createFormatter({
   const withHex = (text: string | Uint8Array): string | Uint8Array => {
     return values.hex && typeof text !== "string" ? hexBytes(text) : text;
   };
-  const raw = (text: string | Uint8Array): string => (typeof text === "string" ? text : byteText(text));
   const line = (text: string | Uint8Array, paint?: Parameters<typeof styled>[0]): string => {
     const plain = withHex(text);
-    if (!isHumanReadable) return oneLineOnTerminal(raw(plain));
+    if (!isHumanReadable) return oneLineOnTerminal(toByteText(plain));
     const bytes = typeof plain === "string" ? byteTextToBytes(plain) : plain;
     return escapeLineFeeds(paint === undefined ? escapeControls(bytes) : styled(paint, bytes));
   };
   const block = (value: Uint8Array): string => {
-    if (!isHumanReadable) return `${raw(withHex(value))}\n`;
+    if (!isHumanReadable) return `${toByteText(withHex(value))}\n`;
     return `  ${(values.hex ? line(value) : escapeControls(value)).replaceAll("\n", "\n  ")}\n`;
   };
   return Object.assign(line, { block });
+}
+
+function toByteText(text: string | Uint8Array): string {
+  return typeof text === "string" ? text : byteText(text);
 }
 
 /** Prints a batch of results in a single write. */
@@ -65,7 +68,7 @@ export async function printReport(output: OutputSettings, items: readonly Report
   if (output.isHumanReadable) return writeStyled(items.map(({ text }) => text(formatter)).join(""));
   const texts = items.map(({ text, data }) => {
     const printed = output.printer.print({ kind: "report", text: text(formatter), data });
-    return typeof printed === "string" ? printed : byteText(printed);
+    return toByteText(printed);
   });
   return writeOut(texts.join(""));
 }
