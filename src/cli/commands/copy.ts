@@ -81,6 +81,8 @@ function checkNames(from: string, to: string, isPrefix: boolean): void {
     throw badArguments("the source prefix cannot be empty, because it would include the destination");
   if (isPrefix && to.startsWith(from)) {
     const problem = `the destination ${goQuote(to)} is inside the source prefix ${goQuote(from)}`;
-    throw badArguments(`${problem}: end both prefixes with a separator such as /`);
+    const isSibling = !from.endsWith("/") && to[from.length] !== "/";
+    const advice = isSibling ? "end both prefixes with a separator such as /" : "choose a destination outside of it";
+    throw badArguments(`${problem}: ${advice}`);
   }
 }

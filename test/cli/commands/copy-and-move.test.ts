@@ -79,11 +79,14 @@ onServers((server) => {
 
   it("rejects prefixes that overlap so that a key would be transferred twice", async () => {
     await server.client.put("a/a/a/1", "x");
-    for (const [from = "", to = ""] of [
-      ["a", "ab"],
-      ["", "b"],
+    for (const [from = "", to = "", advice = ""] of [
+      ["a", "ab", "end both prefixes with a separator"],
+      ["a/", "a/b", "choose a destination outside"],
+      ["a", "a/b", "choose a destination outside"],
+      ["", "b", "cannot be empty"],
     ]) {
-      expect(await run("copy", "--prefix", from, to)).toMatchObject({ exitCode: 128 });
+      const stderr = expect.stringContaining(advice);
+      expect(await run("copy", "--prefix", from, to)).toMatchObject({ exitCode: 128, stderr });
     }
     const { exitCode, stderr } = await run("move", "--prefix", "a/a/", "a/", "--overwrite");
     expect([exitCode, stderr]).toEqual([
