@@ -12,6 +12,16 @@ import { metricAt, ProxyProcess } from "../support/proxy-process.js";
 import type { WatchStream } from "../support/raw-client.js";
 import { bytes, create, startProxyFixture, watching } from "./fixture.js";
 
+/** Creates a watch, and resolves to "created" or to the stream's error. Skips progress notifications. */
+async function outcome(stream: WatchStream, options = {}): Promise<string> {
+  try {
+    for (let response = await create(stream, "w/", options); !response.created; ) response = await stream.next();
+    return "created";
+  } catch (error) {
+    return String(error);
+  }
+}
+
 onClusterTargets("outages behind the proxy", (target) => {
   it("do not hide a replaced history from a watch that saw no events, even if the revision has increased", async () => {
     await using fixture = await startProxyFixture(target);
@@ -54,15 +64,13 @@ onClusterTargets("outages behind the proxy", (target) => {
   it("end the streams on which a watch is created during the outage, without confirming it, and no other stream", async () => {
     await using fixture = await startProxyFixture(target);
     const startRevision = await fixture.put("w/a");
-    const idle = await watching(fixture.client, "idle/");
+    const [idle, probing] = [await watching(fixture.client, "idle/"), await watching(fixture.client, "idle/")];
     // The proxy can resume a watch once it has seen a put in the range.
     await fixture.put("idle/a");
-    await idle.next();
+    await Promise.all([idle.next(), probing.next()]);
     // A read uses the same connection as the watches. When it has failed, the proxy has received all earlier requests.
     const failedRead = (): Promise<void> =>
       expect(fixture.client.range({ key: bytes("k") }, { metadata: { hasleader: "true" } })).rejects.toThrow();
-    const outcome = async (stream: WatchStream, options = {}) =>
-      create(stream, "w/", options).then(({ created }) => (created ? "created" : "other"), String);
     fixture.link.admit("refuse");
     fixture.link.cut();
     await expect.poll(() => fixture.proxy.log).toContain("unreachable");
@@ -70,10 +78,12 @@ onClusterTargets("outages behind the proxy", (target) => {
     await failedRead();
     const sharingTheCheck = outcome(fixture.client.watch(), { startRevision });
     const fromNow = outcome(fixture.client.watch());
+    probing.send({ requestUnion: { $case: "progressRequest", value: {} } });
+    const queued = outcome(probing, { startRevision });
     await failedRead();
     fixture.link.admit("all");
     const restoreError = expect.stringContaining("may have been restored from a backup");
-    expect(await Promise.all([first, sharingTheCheck, fromNow])).toEqual([restoreError, restoreError, restoreError]);
+    expect(await Promise.all([first, sharingTheCheck, fromNow, queued])).toEqual(Array(4).fill(restoreError));
     expect(await outcome(idle, { startRevision })).toBe("created");
     expect(await outcome(fixture.client.watch(), { startRevision })).toBe("created");
   });
