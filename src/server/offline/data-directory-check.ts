@@ -2,8 +2,10 @@
  * Checks that `--data-dir` and `--wal-dir` are usable. If a directory contains etcd's data, or a flag points to a snapshot file, the error
  * explains how to migrate the keys.
  */
+
 import { existsSync, readdirSync, type Stats, statSync } from "node:fs";
 import { basename, dirname, join, resolve } from "node:path";
+import { shellQuote } from "../../base/shell-quote.js";
 import type { ServerConfig } from "../config/config.js";
 import { logFile } from "../raft-log/log-store.js";
 import { stateFilePattern } from "../sqlite/data-directory-files.js";
@@ -110,7 +112,7 @@ function identityFlags({ name, initialCluster, initialAdvertisePeerUrls, initial
 }
 
 function commandLine(words: readonly string[]): string {
-  return words.map((word) => (/^[\w@%+=:,./-]+$/.test(word) ? word : `'${word.replaceAll("'", "'\\''")}'`)).join(" ");
+  return words.map(shellQuote).join(" ");
 }
 
 function locationError(message: string): OfflineRefused {
