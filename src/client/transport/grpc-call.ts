@@ -48,8 +48,15 @@ abstract class Call<Res> implements StreamListener {
   }
 
   onResponse({ headers }: ParsedHeaders): void {
+    const status = parseStatus(headers);
+    const nonGrpc = nonGrpcStatus(headers);
+    if (nonGrpc !== undefined) {
+      // Do not read the body: it may be endless, and its first bytes would be parsed as the length of a message.
+      const { code, message } = status === undefined || status.code === Code.OK ? nonGrpc : status;
+      return this.abandon(code, message);
+    }
     const encoding = headers["grpc-encoding"];
-    this.status = parseStatus(headers) ?? nonGrpcStatus(headers) ?? encodingProblem(encoding);
+    this.status = status ?? encodingProblem(encoding);
     this.reader = new MessageReader({ encoding, bytesMax: this.settings.bytesMax });
   }
 
@@ -255,7 +262,7 @@ const codesByHttpStatus: Readonly<Record<string, Code>> = {
 };
 
 /** Returns the status for a non-gRPC response, or undefined if the response is gRPC. */
-function nonGrpcStatus(headers: FieldMap): WireStatus | undefined {
+export function nonGrpcStatus(headers: FieldMap): WireStatus | undefined {
   const { ":status": status = "", "content-type": type = "" } = headers;
   if (status === "200" && isGrpcContentType(type)) return undefined;
   const what = type === "" ? "" : ` and content type ${type}`;

@@ -1,12 +1,14 @@
 /**
- * Channel options and credentials for `@grpc/grpc-js`. They make grpc-js set up sockets and detect dead connections in the same way as the
- * built-in gRPC transport.
+ * Channel options and credentials for `@grpc/grpc-js`. They make grpc-js set up sockets, detect dead connections and reject non-gRPC
+ * responses in the same way as the built-in gRPC transport.
  */
 import type { Socket } from "node:net";
-import { CallCredentials, ChannelCredentials, type ChannelOptions } from "@grpc/grpc-js";
+import { CallCredentials, ChannelCredentials, type ChannelInterface, type ChannelOptions, status } from "@grpc/grpc-js";
 import { timerMsMax } from "../../base/timers.js";
+import { isGrpcContentType } from "../../grpc/frames.js";
 import { onSilence } from "./connection-pings.js";
 import type { EndpointUrl } from "./endpoint-urls.js";
+import { nonGrpcStatus } from "./grpc-call.js";
 import type { SocketConnector } from "./socket-connector.js";
 import type { ConnectionSettings } from "./transport.js";
 
@@ -37,6 +39,46 @@ export function channelOptions(settings: ConnectionSettings, url: EndpointUrl): 
         { "grpc.keepalive_time_ms": keepAlive.timeMs, "grpc.keepalive_timeout_ms": timerMsMax }),
     "grpc.default_authority": (url.secure ? tls?.serverName : undefined) ?? url.authority,
   };
+}
+
+/**
+ * Makes the channel's calls fail on the headers of a non-gRPC response. grpc-js ignores the content type, and would buffer an endless body
+ * as one message. The check runs below the interceptors, which may replace the headers.
+ */
+export function rejectNonGrpcResponses(channel: ChannelInterface): void {
+  const createCall = channel.createCall.bind(channel);
+  channel.createCall = (...args) => {
+    const call = createCall(...args);
+    const start = call.start.bind(call);
+    call.start = (metadata, listener) =>
+      start(metadata, {
+        ...listener,
+        onReceiveMetadata: (headers) => {
+          const type = String(headers.get("content-type")[0] ?? "");
+          if (isGrpcContentType(type)) return listener.onReceiveMetadata(headers);
+          const failure = nonGrpcStatus({ ":status": findHttpStatus(call as CallLayer), "content-type": type });
+          if (failure !== undefined) call.cancelWithStatus(toGrpcJsCode(failure.code), failure.message);
+        },
+      });
+    return call;
+  };
+}
+
+function toGrpcJsCode(code: number): status {
+  return status[status[code] as keyof typeof status];
+}
+
+/** The private fields that link the layers of a grpc-js call. */
+interface CallLayer {
+  readonly httpStatusCode?: number;
+  readonly child?: CallLayer | null;
+  readonly underlyingCalls?: readonly { readonly call: CallLayer }[];
+}
+
+/** Returns the HTTP status of a call's response, which decides whether the call is retried. grpc-js has no public API for this status. */
+function findHttpStatus({ httpStatusCode, child, underlyingCalls }: CallLayer): string {
+  const inner = child ?? underlyingCalls?.at(-1)?.call;
+  return inner === undefined ? String(httpStatusCode ?? "unknown") : findHttpStatus(inner);
 }
 
 type GrpcConnector = ReturnType<ChannelCredentials["_createSecureConnector"]>;

@@ -16,7 +16,7 @@ import { onAbort } from "../../base/abort.js";
 import { timerMsMax } from "../../base/timers.js";
 import { publishConnection } from "../diagnostics.js";
 import { type EndpointUrl, parseEndpoint } from "./endpoint-urls.js";
-import { channelOptions, SocketCredentials } from "./grpc-js-channel.js";
+import { channelOptions, rejectNonGrpcResponses, SocketCredentials } from "./grpc-js-channel.js";
 import { connectorFor, type SocketConnector } from "./socket-connector.js";
 import {
   type Connection,
@@ -188,10 +188,12 @@ class GrpcJsConnection implements Connection {
   private dial(): Client {
     // The cast is needed because the SDK's public interceptor type only approximates grpc-js's `Interceptor`.
     const interceptors = (this.settings.interceptors ?? []) as unknown as Interceptor[];
-    return new Client(this.url.target, new SocketCredentials(this.connector, this.settings.keepAlive), {
+    const client = new Client(this.url.target, new SocketCredentials(this.connector, this.settings.keepAlive), {
       ...channelOptions(this.settings, this.url),
       ...(this.intercepted ? { interceptors } : {}),
     });
+    rejectNonGrpcResponses(client.getChannel());
+    return client;
   }
 
   /** Tracks the channel's state until the channel is closed or replaced. */

@@ -204,8 +204,13 @@ export class OutgoingCall {
     return new Promise((resolve) => {
       stream.listen({
         onResponse: (head) => {
-          this.status = parseCallEnd(head.headers) ?? transportFailure(head);
+          const nonGrpc = transportFailure(head);
+          this.status = parseCallEnd(head.headers) ?? nonGrpc;
           if (this.status === undefined) opened();
+          if (nonGrpc === undefined) return;
+          // The body contains no messages, and may be endless.
+          stream.discardRest();
+          stream.reset(errorCode.cancel);
         },
         onData: (chunk) => this.receive(chunk),
         onEnd: (trailers) => {

@@ -5,6 +5,7 @@ import { createPeerUrlRequester } from "../../../src/server/peer/client-connecti
 import { silentLogger } from "../../../src/server/runtime/logger.js";
 import { startTcpProxy } from "../../../src/server/testing/proxy.js";
 import { defaultDialer } from "../../../src/server/tls/certificate-reload.js";
+import { createEndlessWebServer, listenDuringTest } from "../../support/foreign-servers.js";
 import { freePort } from "../../support/free-ports.js";
 import { hourMs } from "../../support/timing.js";
 import { linkAll, startTestPeer, type TestPeer } from "./harness.js";
@@ -54,6 +55,15 @@ describe("a unary peer RPC", () => {
     a.transport.setMembers([{ id: 2n, peerUrls: [`http://127.0.0.1:${await freePort()}`] }]);
     await expect(a.transport.ask(2n, renew, { timeoutMs: hourMs })).rejects.toMatchObject(unreachable);
     await expect(a.transport.ask(3n, renew, { timeoutMs: hourMs })).rejects.toMatchObject(unreachable);
+  });
+
+  it("fails on the headers of a non-gRPC response whose body never ends", async () => {
+    const { server } = createEndlessWebServer();
+    const url = `http://${await listenDuringTest(server)}`;
+    await expect(requestByUrl(url, view, { timeoutMs: hourMs })).rejects.toMatchObject({
+      ...unreachable,
+      cause: { message: "the peer sent a non-gRPC response with HTTP status 200" },
+    });
   });
 
   it("fails when its connection breaks, and is not retried", async () => {
