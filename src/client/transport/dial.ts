@@ -7,6 +7,7 @@ import { once } from "node:events";
 import { connect, isIP, type Socket } from "node:net";
 import { Code } from "../../../proto/status.js";
 import { linkSignals, onAbort, sleep } from "../../base/abort.js";
+import { tlsAlertRecordType } from "../../base/plaintext-probe.js";
 import { ClientConnection } from "../../http2/client.js";
 import type { EndpointUrl } from "./endpoint-urls.js";
 import type { SocketConnector } from "./socket-connector.js";
@@ -145,6 +146,11 @@ async function open(candidate: DialAddress, options: DialOptions, signal: AbortS
 
 function http2Handshake(socket: Socket, options: DialOptions): Promise<ClientConnection> {
   return new Promise((resolve, reject) => {
+    const fail = (why: string): void => reject(new Error(`the server does not speak HTTP/2: ${why}`));
+    socket.prependOnceListener("data", (bytes: Buffer) => {
+      const protocol = detectOtherProtocol(bytes);
+      if (protocol !== undefined) fail(`it responded with ${protocol}`);
+    });
     const http2 = new ClientConnection(socket, {
       streamWindowBytes,
       connectionWindowBytes,
@@ -152,9 +158,18 @@ function http2Handshake(socket: Socket, options: DialOptions): Promise<ClientCon
       onFirstSettings: () => resolve(http2),
       onGoAway: (reason) => options.onGoAway(http2, reason),
       onClose: (failure = "it closed the connection") => {
-        reject(new Error(`the server does not speak HTTP/2: ${failure}`));
+        fail(failure);
         options.onClose(http2);
       },
     });
   });
+}
+
+/**
+ * Names the protocol of a server's first bytes. Returns undefined for HTTP/2, where the length of a valid frame starts with a zero byte,
+ * and for a TLS alert, which the connector diagnoses when the socket closes.
+ */
+function detectOtherProtocol(bytes: Buffer): string | undefined {
+  if (bytes[0] === 0 || bytes[0] === tlsAlertRecordType) return undefined;
+  return bytes.toString("latin1", 0, 6) === "HTTP/1" ? "HTTP/1" : "another protocol";
 }

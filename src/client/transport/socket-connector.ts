@@ -3,10 +3,11 @@
  * the option to check. gRPC libraries report only a generic error in that case.
  */
 import type { X509Certificate } from "node:crypto";
-import { connect as connectTcp, type Socket } from "node:net";
+import type { Socket } from "node:net";
 import { connect as connectTls } from "node:tls";
 import { Code } from "../../../proto/status.js";
 import { withoutZone } from "../../base/ipv6-zones.js";
+import { probePlaintext } from "../../base/plaintext-probe.js";
 import { silent } from "../options.js";
 import type { EndpointUrl } from "./endpoint-urls.js";
 import {
@@ -147,7 +148,8 @@ class TlsConnector implements SocketConnector {
    */
   private async diagnosePlaintext(error: unknown, address: Address | undefined): Promise<TransportError | undefined> {
     const code = error instanceof HandshakeError && error.certificate === undefined ? errorCode(error.cause) : "";
-    if (code !== "ECONNRESET" || address === undefined || !(await acceptsPlaintext(address))) return undefined;
+    if (code !== "ECONNRESET" || address === undefined) return undefined;
+    if ((await probePlaintext(address, probeMs)) !== "http2") return undefined;
     const message = "TLS: the server does not use TLS: use http://";
     return connectError({ message, lasting: true }, error);
   }
@@ -231,24 +233,6 @@ function acceptsTls(address: Address): Promise<boolean> {
     };
     socket.once("secureConnect", () => settle(true));
     socket.once("error", (error) => settle("code" in error && /ALERT/.test(String(error.code))));
-    socket.setTimeout(probeMs, () => settle(false));
-  });
-}
-
-/** The HTTP/2 client preface, followed by an empty SETTINGS frame. */
-const preface = "PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n\0\0\0\x04\0\0\0\0\0";
-
-/** Whether the server responds to plaintext HTTP/2 with a SETTINGS frame (type 4). */
-function acceptsPlaintext(address: Address): Promise<boolean> {
-  return new Promise((resolve) => {
-    const socket = connectTcp(address, () => void socket.write(preface, "latin1"));
-    const settle = (result: boolean): void => {
-      resolve(result);
-      socket.destroy();
-    };
-    socket.once("data", (bytes) => settle(bytes[3] === 4));
-    socket.once("error", () => settle(false));
-    socket.once("close", () => settle(false));
     socket.setTimeout(probeMs, () => settle(false));
   });
 }

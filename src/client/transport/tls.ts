@@ -236,6 +236,8 @@ export function startTls(
     let certificate: DetailedPeerCertificate | undefined;
     const refused = (error: Error): void => reject(new HandshakeError(error, certificate));
     const secured = connect({ ...handshakeOptions(tls, material.context, host), socket }, () => {
+      // Bun runs this callback before the "secure" listener below.
+      certificate ??= secured.getPeerCertificate(true);
       const expected = { host: tls.serverName ?? host, ca: material.ca };
       const problem = tls.insecureSkipVerify === true ? undefined : verifyServer(secured, expected);
       if (problem !== undefined) return void secured.destroy(problem);
@@ -245,7 +247,7 @@ export function startTls(
     secured.on("error", refused);
     // Save the certificate here, because it is unavailable once the socket has failed.
     secured.prependOnceListener("secure", () => {
-      certificate = secured.getPeerCertificate(true);
+      certificate ??= secured.getPeerCertificate(true);
     });
   });
 }
@@ -317,7 +319,9 @@ export function explainHandshake(error: Error, handshake: Handshake): Explanatio
     const hint = `it may use plaintext (http://),${refused} or be shutting down`;
     return { message: `TLS: the server closed the connection during the handshake: ${hint} [${code}]`, lasting: false };
   }
-  return { message: `TLS: ${error.message}${code === "" ? "" : ` [${code}]`}`, lasting: false };
+  // OpenSSL's full message also contains a thread ID, a source location and a line break.
+  const reason = "reason" in error && typeof error.reason === "string" ? error.reason : error.message.trim();
+  return { message: `TLS: ${reason}${code === "" ? "" : ` [${code}]`}`, lasting: false };
 }
 
 /**
@@ -359,7 +363,7 @@ function explainServerCertificate(code: string, handshake: Handshake): string | 
 }
 
 function serverCertificate({ certificate }: Handshake): string {
-  return `the server's certificate ${describeCert(certificate)}`;
+  return `the server's certificate${describeCert(certificate)}`;
 }
 
 function trustStoreLabel(tls: TlsOptions): string {
@@ -396,6 +400,8 @@ function explainAlert(alert: string, { tls, host, clientCert: certificate }: Han
     case "PROTOCOL_VERSION":
     case "INSUFFICIENT_SECURITY":
       return "server and client have no TLS version or cipher in common";
+    case "NO_APPLICATION_PROTOCOL":
+      return "the server does not support HTTP/2, so this is not an etcd client port";
     case "UNRECOGNIZED_NAME":
       return `the server does not serve ${tls.serverName ?? host}: see tls.serverName`;
   }
@@ -425,9 +431,9 @@ function describeInvalidDates(leaf: DetailedPeerCertificate | undefined): string
   for (const { certificate, depth } of issuerChain(leaf)) {
     const inTime = Date.parse(certificate.valid_from) <= nowMs && nowMs <= Date.parse(certificate.valid_to);
     if (!inTime)
-      return `${depth === 0 ? "the server's certificate" : "its issuer's certificate"} ${describeCert(certificate)}`;
+      return `${depth === 0 ? "the server's certificate" : "its issuer's certificate"}${describeCert(certificate)}`;
   }
-  return `the server's certificate ${describeCert(leaf)}, or one of its issuers,`;
+  return `the server's certificate${describeCert(leaf)}, or one of its issuers,`;
 }
 
 function issuerChain(
@@ -443,11 +449,11 @@ function issuerChain(
   return chain;
 }
 
-/** Describes a certificate: `(CN=etcd, issued by CN=our CA, valid from … to …)`. */
+/** Returns a suffix such as ` (CN=etcd, issued by CN=our CA, valid from … to …)`, or "" if the runtime did not provide the certificate. */
 function describeCert(certificate: DetailedPeerCertificate | undefined): string {
-  if (certificate?.valid_to === undefined) return "(not presented)";
+  if (certificate?.valid_to === undefined) return "";
   const { subject, issuer, valid_from: from, valid_to: to } = certificate;
-  return `(${formatName(subject)}, issued by ${formatName(issuer)}, valid from ${from} to ${to})`;
+  return ` (${formatName(subject)}, issued by ${formatName(issuer)}, valid from ${from} to ${to})`;
 }
 
 function formatName(subject: DetailedPeerCertificate["subject"]): string {
