@@ -1,6 +1,7 @@
-/** Diagnoses an unresponsive endpoint with a connection attempt and a plain HTTP request. */
+/** Diagnoses an unresponsive endpoint with a connection attempt and plaintext HTTP requests. */
 import { get as httpGet, type RequestOptions } from "node:http";
-import { connect, type Socket } from "node:net";
+import { connect, type NetConnectOpts, type Socket } from "node:net";
+import { type PlaintextResponse, probePlaintext } from "../../base/plaintext-probe.js";
 import { after } from "../../base/timers.js";
 import { EndpointError, type EndpointUrl, parseEndpoint } from "../../client/transport/endpoint-urls.js";
 
@@ -23,12 +24,11 @@ export async function diagnoseEndpoint(url: string): Promise<string | undefined>
 export async function diagnoseConnection(url: string): Promise<string | undefined> {
   const address = toAddress(url);
   if (typeof address === "string") return address;
-  const { host, port, socketPath } = address;
   try {
-    await connected(socketPath === undefined ? connect({ host, port }) : connect({ path: socketPath }));
+    await connected(connect(toConnectOptions(address)));
     return undefined;
   } catch (error) {
-    return describeConnectError(error, socketPath ?? host);
+    return describeConnectError(error, address.socketPath ?? address.host);
   }
 }
 
@@ -37,6 +37,10 @@ interface SocketAddress {
   readonly port: number;
   /** Overrides host and port. */
   readonly socketPath?: string;
+}
+
+function toConnectOptions({ host, port, socketPath }: SocketAddress): NetConnectOpts {
+  return socketPath === undefined ? { host, port } : { path: socketPath };
 }
 
 /** Returns the endpoint's address, or an error message if the URL is invalid. */
@@ -96,22 +100,39 @@ const tlsRequiredMessage =
 const silentMessage =
   "the server accepts connections but does not respond; it may be overloaded, or waiting for a quorum after a restart";
 
-const noHttpMessage =
-  "the server does not accept plaintext HTTP; if it uses TLS, prefix the endpoint with https:// (see also --cacert), " +
-  "and check that this is its client port, not its peer port";
+/** The problem with a server that fails an HTTP/1 request, by its response to HTTP/2. */
+const noHttp1Messages: Readonly<Record<PlaintextResponse, string>> = {
+  http2:
+    "the server responds to HTTP/2 but not to HTTP/1; it may be a peer port (usually 2380), a web server, " +
+    "or a client port that serves only gRPC",
+  tls: tlsRequiredMessage,
+  other: "the server responds with a protocol other than HTTP, so this is not an etcd client port",
+  closed:
+    "the server closed the connection without a response; it may be a gateway or load balancer whose members are down, " +
+    "or it may use TLS (https://)",
+  timeout: silentMessage,
+};
 
 /** Diagnoses an address that accepts connections by requesting `/version`. etcd and litecd serve HTTP on their gRPC port. */
-async function diagnoseProtocol(where: RequestOptions): Promise<string | undefined> {
+async function diagnoseProtocol(address: SocketAddress): Promise<string | undefined> {
   let body: string;
   try {
-    body = await fetchBody({ ...where, path: "/version", agent: false });
+    body = await fetchBody({ ...address, path: "/version", agent: false });
   } catch (error) {
-    // Any error other than a timeout suggests TLS or a peer port. A TLS server treats the request as a bad handshake, and closes the
-    // connection or sends an alert. Go's TLS server instead sends a plaintext HTTP error, which is matched below.
-    return errorCode(error) === timeoutCode ? silentMessage : noHttpMessage;
+    if (errorCode(error) === timeoutCode) return silentMessage;
+    return noHttp1Messages[await probePlaintext(toConnectOptions(address), timeoutMs)];
   }
+  // Go's TLS server responds to a plaintext request with a plaintext HTTP error.
   if (/https server|use https/i.test(body)) return tlsRequiredMessage;
-  return body.includes('"etcdserver"') ? undefined : "the server is not an etcd server";
+  return body.includes('"etcdserver"') ? undefined : await diagnoseProxy(address);
+}
+
+/** Diagnoses an HTTP server that has no `/version`. The gRPC proxies of etcd and litecd are recognized by their own metrics. */
+async function diagnoseProxy(address: SocketAddress): Promise<string | undefined> {
+  const read = (path: string): Promise<string> => fetchBody({ ...address, path, agent: false }).catch(() => "");
+  if (!/^# HELP (?:etcd|litecd|grpc)_/m.test(await read("/proxy/metrics"))) return "the server is not an etcd server";
+  if ((await read("/health")).includes('"health":"true"')) return undefined;
+  return "the server is a gRPC proxy that fails its health check; its members may be down or have no quorum";
 }
 
 /** Resolves to the start of the response body. The body is cut short after `bodyBytesMax` bytes or `timeoutMs`, since it may be endless. */
