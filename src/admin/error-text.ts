@@ -31,9 +31,23 @@ export function deadlineCause(error: unknown): string | undefined {
   return withFlagNames(endpoint + (cause === "" ? error.message : cause));
 }
 
-/** The hint shown when no server responds before the deadline. */
-export const deadlineAdvice =
-  "Check the server addresses in --endpoints (or ETCDCTL_ENDPOINTS), or allow more time with --command-timeout.";
+const dialErrors = new WeakSet<Error>();
+
+/** Records that the failed call was limited by `--dial-timeout` instead of `--command-timeout`. Returns `error`. */
+export function markDialError(error: unknown): unknown {
+  if (error instanceof Error) dialErrors.add(error);
+  return error;
+}
+
+function isDialError(error: unknown): boolean {
+  return error instanceof Error && (dialErrors.has(error) || isDialError(error.cause));
+}
+
+/** Returns the hint for a call that got no response before its deadline. The hint names the flag that set the deadline. */
+export function deadlineAdvice(error: unknown): string {
+  const flag = isDialError(error) ? "--dial-timeout" : "--command-timeout";
+  return `Check the server addresses in --endpoints (or ETCDCTL_ENDPOINTS), or allow more time with ${flag}.`;
+}
 
 const codeNames: Readonly<Record<number, string>> = {
   [Code.OK]: "OK",

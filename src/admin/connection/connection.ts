@@ -4,7 +4,7 @@ import { configureTextEncoding } from "@bufbuild/protobuf/wire";
 import { byteText, byteTextToBytes, milliseconds } from "../../base/go-formats.js";
 import { tokenPasswords } from "../../base/token-passwords.js";
 import { type ClientOptions, createClient, type EtcdClient, isEtcdError } from "../../client/index.js";
-import { errorText } from "../error-text.js";
+import { errorText, markDialError } from "../error-text.js";
 import { ExitCode, Failure } from "../failure.js";
 import { checkCertificateFiles } from "./certificate-files.js";
 import { type ConnectionFlags, discoverEndpoints, namedEndpoints, usesTls, withScheme } from "./endpoints.js";
@@ -110,7 +110,7 @@ async function login(
       return (await client.raw.auth.authenticate({ name, password }, { timeoutMs })).token;
     } catch (error) {
       if (isEtcdError(error, "AuthNotEnabled")) return noToken;
-      throw error;
+      throw markDialError(error);
     }
   };
   let firstToken: string | undefined;

@@ -40,7 +40,7 @@ export async function tryFetch<T>(call: Promise<T>): Promise<Fetched<T>> {
 
 /** For a timeout, returns the underlying cause, such as a refused connection. Otherwise returns the error text. */
 function describeError(error: unknown): string {
-  const cause = deadlineCause(error)?.replace(/^\S+: (?=\S)/, "");
+  const cause = deadlineCause(error)?.replace(/^(?!TLS: )\S+: (?=\S)/, "");
   return cause ?? errorText(error);
 }
 
@@ -97,8 +97,10 @@ async function callEndpoint<T>(
   const result = await call;
   if (result !== undefined) return result;
   if (connectProblem !== undefined) return unknown(connectProblem);
-  if (errorText(failure) === deadlineText) return unknown((await reason) ?? describeError(failure));
-  return { ...unknown(describeError(failure)), isRefusal: true };
+  const why = describeError(failure);
+  if (errorText(failure) !== deadlineText) return { ...unknown(why), isRefusal: true };
+  // For a failed TLS handshake, the client's own error is the most precise.
+  return unknown(why.includes("TLS: ") ? why : ((await reason) ?? why));
 }
 
 /** The member list from one configured endpoint. */

@@ -44,7 +44,7 @@ async function timeoutLogFields(
   const cause = deadlineCause(failed);
   // `memberCause` fetches the members' metrics. Skip it if the connection failed, because that fetch would fail too.
   const member = isEtcdError(failed, "ConnectFailed") ? undefined : await memberCause(tree, argv);
-  return member ?? (cause === undefined ? undefined : { error: cause, hint: deadlineAdvice });
+  return member ?? (cause === undefined ? undefined : { error: cause, hint: deadlineAdvice(error) });
 }
 
 async function memberCause(tree: Root, argv: readonly string[]): Promise<Record<"error" | "hint", string> | undefined> {
@@ -78,6 +78,9 @@ async function hints(error: unknown, line: FailedLine): Promise<readonly string[
     if (member !== undefined) return [knownHint, ...member.lines, member.hint];
     return (await diskHints(text, knownHint, line)) ?? [knownHint, ...(await revisionHints(text, line))];
   }
+  // Commands that survey the members, such as `doctor`, report one error per line and endpoint.
+  const tlsHints = texts.flatMap((text) => text.split("\n")).flatMap((text) => tlsAdvice(text) ?? []);
+  if (tlsHints.length > 0) return [...new Set(tlsHints)];
   const isUsage =
     error instanceof Failure && error.exitCode === ExitCode.BadArguments && !error.message.startsWith("exit status");
   return isUsage ? [`For usage, run: litectl ${["help", ...line.circumstances.path].join(" ")}`] : [];
@@ -99,16 +102,16 @@ function isPerEndpointFailure(error: unknown, { circumstances: { path } }: Faile
 /** Explains a timeout by probing the endpoints. If the probes find nothing, uses the cause that the client recorded. */
 async function timeoutHints(error: unknown, line: FailedLine): Promise<readonly string[]> {
   const cause = deadlineCause(error instanceof Failure ? error.cause : error);
+  const advice = deadlineAdvice(error);
   // For a failed TLS handshake, the client's own error is the most precise.
-  if (cause?.includes("TLS: ")) return [cause, tlsAdvice(cause) ?? deadlineAdvice];
+  if (cause?.includes("TLS: ")) return [cause, tlsAdvice(cause) ?? advice];
   const { probeEndpoints } = await import("./failure-diagnostics.js");
   const memberCheck = pauseOrLostQuorum(line);
   const endpointProblems = await probeEndpoints(line);
   const member = await memberCheck;
   if (member !== undefined) return [...endpointProblems, ...member.lines, member.hint];
-  if (endpointProblems.length === 0 && cause === undefined)
-    return isPerEndpointFailure(error, line) ? [] : [deadlineAdvice];
-  return [...(endpointProblems.length > 0 ? endpointProblems : [cause ?? ""]), deadlineAdvice];
+  if (endpointProblems.length === 0 && cause === undefined) return isPerEndpointFailure(error, line) ? [] : [advice];
+  return [...(endpointProblems.length > 0 ? endpointProblems : [cause ?? ""]), advice];
 }
 
 /**

@@ -3,7 +3,7 @@
 import type { ConnectedCluster } from "../../admin/connected-cluster.js";
 import { type Connection, openConnection } from "../../admin/connection/connection.js";
 import type { NamedContext } from "../../admin/connection/contexts.js";
-import { deadlineText, errorText } from "../../admin/error-text.js";
+import { deadlineText, errorText, markDialError } from "../../admin/error-text.js";
 import { ExitCode, Failure } from "../../admin/failure.js";
 import type { HttpTarget } from "../../admin/members/http-pages.js";
 import { milliseconds } from "../../base/go-formats.js";
@@ -190,7 +190,7 @@ export class Session implements AsyncDisposable, ConnectedCluster {
       await this.raw.kv.range(request, { timeoutMs: milliseconds(this.values["dial-timeout"]) });
     } catch (error) {
       // An error response also proves that the server is reachable. The command's own requests will report missing permissions.
-      if (this.isDeadline(error)) throw error;
+      if (this.isDeadline(error)) throw markDialError(error);
     }
   }
 
