@@ -207,7 +207,10 @@ const cluster: readonly Remedy[] = [
     /^dns lookup errors: /,
     "--discovery-srv must be a domain with SRV records. To connect without DNS discovery, use --endpoints.",
   ],
-  [/Received HTTP status code (\d+)/i, "The endpoint is not an etcd server. Check --endpoints (or ETCDCTL_ENDPOINTS)."],
+  [
+    /Received HTTP status code \d+|received a non-gRPC response/i,
+    "The endpoint is not an etcd server. Check --endpoints (or ETCDCTL_ENDPOINTS).",
+  ],
   [
     // A healthy etcd lacks litecd's own services. The commands that need them report that in their error.
     /unknown (?:method|service)(?!.*litecdpb\.)/i,
@@ -386,6 +389,10 @@ const tlsRemedies: readonly (readonly [finding: RegExp, remedy: string])[] = [
   ],
   [/the server requires a client certificate|may require a client certificate/, clientCertificateHint],
   [/the client certificate /, clientCertificateHint],
+  [
+    /does not support HTTP\/2/,
+    "Check the port in --endpoints (or ETCDCTL_ENDPOINTS). A proxy in front of etcd must support HTTP/2.",
+  ],
   [/the server uses TLS/, `Add https:// to the endpoint. ${caHint}`],
   [
     /does not use TLS|it may use plaintext/,

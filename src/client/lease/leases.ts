@@ -83,8 +83,7 @@ export class ClientLeases implements Leases {
     ttlSeconds: number,
     options: CallOptions & { readonly id?: bigint | undefined },
   ): Promise<Granted> {
-    if (!Number.isInteger(Number(ttlSeconds)))
-      throw new TypeError("grant() takes the TTL as its first argument, in whole seconds");
+    checkGrantTtl(ttlSeconds);
     const isRandomId = options.id === undefined;
     const id = options.id ?? randomLeaseId();
     const retry = options.retry ?? (isRandomId ? "idempotent" : "safe");
@@ -293,4 +292,10 @@ class HeldLease implements Lease {
   private nowMs(): number {
     return this.parts.calls.context.settings.clock.now();
   }
+}
+
+/** Also accepts a bigint or a numeric string from callers without type checking. */
+function checkGrantTtl(seconds: unknown): void {
+  if (!Number.isInteger(Number(seconds)))
+    throw new TypeError("grant() takes the TTL as its first argument, in whole seconds");
 }

@@ -7,7 +7,7 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { afterAll, afterEach, beforeAll, beforeEach, describe, expect, it } from "vitest";
 import { status } from "../../../proto/status.js";
-import { type FailedCommand, findHint } from "../../../src/cli/advice/error-hints.js";
+import { type FailedCommand, findHint, tlsAdvice } from "../../../src/cli/advice/error-hints.js";
 import type { Group, Root } from "../../../src/cli/command-line/command-nodes.js";
 import { commandTree } from "../../../src/cli/command-tree.js";
 import { startTestServer, type TestServer } from "../../../src/server/testing/index.js";
@@ -303,6 +303,7 @@ describe("hints for errors that need a failing cluster", () => {
     [status.MemberNotEnoughStarted.message, "Start the stopped members"],
     ['key "k" already exists at the destination and differs', "--existing overwrite"],
     ["rpc error: code = Unimplemented desc = Received HTTP status code 404", "not an etcd server"],
+    ["rpc error: code = Unknown desc = received a non-gRPC response with HTTP status 200", "not an etcd server"],
     ["no leader endpoint given at [a b]", "Include the leader in --endpoints"],
     ["--mark-compacted required if --revision-bump > 0", "Use --bump-revision and --mark-compacted together"],
     ["rpc error: code = Unimplemented desc = unknown method /etcdserverpb.KV/Range", "is a peer port"],
@@ -344,6 +345,12 @@ describe("hints for errors that need a failing cluster", () => {
   it("suggests removing the unstarted member if 'member add' is rejected", () => {
     const hint = findHint(status.MemberNotEnoughStarted.message, { ...circumstances, path: ["member", "add"] });
     expect(hint).toContain("'litectl member remove ID'");
+  });
+
+  it("suggests another port for a TLS server without HTTP/2", () => {
+    expect(tlsAdvice("TLS: the server does not support HTTP/2, so this is not an etcd client port")).toContain(
+      "Check the port",
+    );
   });
 
   it("returns no hint for an unknown error", () => {
