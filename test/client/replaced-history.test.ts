@@ -135,6 +135,21 @@ onTargets("a replaced history", (target) => {
     await expect(take(watch, 1)).rejects.toMatchObject({ code: "HistoryReplaced", resumeRevision: next });
   });
 
+  it("is detected by a watch that is created while another one reconnects, if it follows a read of the old history", async () => {
+    const { header } = await direct.put("late/1", "old");
+    const from = header.revision + 1n;
+    await client.get("late/1");
+    const early = client.watch("late/1", { from });
+    await early.started;
+    await wipeAndRestart(server, proxy);
+    while ((await direct.put("late/1", "new")).header.revision < from);
+    proxy.flow({ requests: "hold" });
+    proxy.admit("all");
+    const late = client.watch("late/1", { from });
+    proxy.flow({ requests: "pass" });
+    for (const watch of [early, late]) await expect(take(watch, 1)).rejects.toMatchObject({ code: "HistoryReplaced" });
+  });
+
   it.each([1, 80])("is detected by a mirror that resumes from a checkpoint (%i changes)", async (count) => {
     await using other = await target.start();
     await using to = createClient({ endpoints: other.endpoint });

@@ -291,8 +291,12 @@ export class WatchStream {
       this.parts.contradicts(observed, signal),
     ]);
     if (!isReplaced && (header === undefined || header.revision >= observed.revision)) return;
+    // A watcher that joined during the reconnect may be based on the old or the new history, so check its own samples.
+    const joined = this.watchers.all().filter((watcher) => !resumingWatchers.includes(watcher));
+    const isOutdated = await Promise.all(joined.map((watcher) => this.parts.contradicts(watcher.observed, signal)));
     this.observed = new ObservedHistory();
-    for (const watcher of resumingWatchers) watcher.historyReplaced(header?.revision ?? 0n);
+    for (const watcher of [...resumingWatchers, ...joined.filter((_, at) => isOutdated[at])])
+      watcher.historyReplaced(header?.revision ?? 0n);
   }
 
   private handleResponse(response: WatchResponse): void {
