@@ -80,6 +80,11 @@ describe("a failed connection", () => {
   });
   afterAll(() => ca.remove());
 
+  it("does not blame the protocol if the server closes the connection without a response", async () => {
+    const closing = createHttp1Server().on("connection", (socket) => socket.destroy());
+    await expect(connect(await listenDuringTest(closing))).rejects.toThrow(/^the HTTP\/2 handshake failed: /);
+  });
+
   it("reports that the server responded with HTTP/1", async () => {
     const message = "the server does not speak HTTP/2: it responded with HTTP/1";
     await expect(connect(await listenDuringTest(createHttp1Server()))).rejects.toMatchObject({ message });

@@ -146,10 +146,9 @@ async function open(candidate: DialAddress, options: DialOptions, signal: AbortS
 
 function http2Handshake(socket: Socket, options: DialOptions): Promise<ClientConnection> {
   return new Promise((resolve, reject) => {
-    const fail = (why: string): void => reject(new Error(`the server does not speak HTTP/2: ${why}`));
     socket.prependOnceListener("data", (bytes: Buffer) => {
       const protocol = detectOtherProtocol(bytes);
-      if (protocol !== undefined) fail(`it responded with ${protocol}`);
+      if (protocol !== undefined) reject(new Error(`the server does not speak HTTP/2: it responded with ${protocol}`));
     });
     const http2 = new ClientConnection(socket, {
       streamWindowBytes,
@@ -157,8 +156,8 @@ function http2Handshake(socket: Socket, options: DialOptions): Promise<ClientCon
       headerListBytesMax,
       onFirstSettings: () => resolve(http2),
       onGoAway: (reason) => options.onGoAway(http2, reason),
-      onClose: (failure = "it closed the connection") => {
-        fail(failure);
+      onClose: (failure = "the server closed the connection") => {
+        reject(new Error(`the HTTP/2 handshake failed: ${failure}`));
         options.onClose(http2);
       },
     });
