@@ -87,12 +87,14 @@ export async function update<V>(
   checkKey(key, "update() takes a single key, not a range");
   const { settings, closing } = calls.context;
   const totalMs = given.timeoutMs ?? settings.timeoutMs;
-  const endMs = settings.clock.now() + totalMs;
+  const startedMs = settings.clock.now();
+  const endMs = startedMs + totalMs;
+  const whole = { ...given, timeoutMs: totalMs };
   const leftMs = (): number => Math.max(0, endMs - settings.clock.now());
   const bounds = (): AttemptOptions => ({ ...given, retry: "safe", totalMs, timeoutMs: leftMs() });
   const binding = lease === undefined ? {} : { lease };
   const held = leasesInPuts([{ options: binding }]);
-  const slot = await queues.enter(keyText(fullKey(calls, keyBytes(key))), { ...given, timeoutMs: totalMs });
+  const slot = await queues.enter(keyText(fullKey(calls, keyBytes(key))), whole);
   const stop = linkSignals(closing, given.signal);
   try {
     for (let attempts = 1; ; attempts++) {
@@ -100,7 +102,7 @@ export async function update<V>(
       // backoff.
       const [current] = (await readRange(calls, rangeRequest(key, {}), bounds(), "update")).kvs;
       const old = current === undefined ? undefined : toKeyValue(current, codec);
-      const next = await slot.run(() => change(old?.value));
+      const next = await slot.run(() => queues.awaitCallback(change(old?.value), whole, startedMs));
       if (next === undefined) return old;
       const keepLease = old === undefined ? {} : ({ lease: "keep" } as const);
       const put = putRequest(key, codec.encode(next), { ...keepLease, ...binding });

@@ -5,7 +5,7 @@
  */
 import { Code } from "../../proto/status.js";
 import { after } from "../base/timers.js";
-import { CallScope } from "./calls/call-deadline.js";
+import { CallScope, type CallTime } from "./calls/call-deadline.js";
 import type { ClientContext } from "./calls/client-context.js";
 import type { CallOptions } from "./calls/options.js";
 import { EtcdError, type EtcdErrorFacts } from "./errors.js";
@@ -25,6 +25,8 @@ export interface UpdateSlot {
   /** Lets the next update start. Idempotent. */
   release(): void;
 }
+
+type TimedOptions = CallOptions & { readonly timeoutMs: number };
 
 interface Waiter {
   /** Position in the order of arrival. */
@@ -53,7 +55,7 @@ export class UpdateQueues {
   }
 
   /** Waits for the key's slot, which the caller must release. Rejects with code "TimedOut", "Aborted", "ClientClosed" or "TooManyRequests". */
-  async enter(key: string, { signal, timeoutMs }: CallOptions & { readonly timeoutMs: number }): Promise<UpdateSlot> {
+  async enter(key: string, { signal, timeoutMs }: TimedOptions): Promise<UpdateSlot> {
     const queue = this.queues.get(key);
     if (queue === undefined) {
       const empty = new Set<Waiter>();
@@ -64,9 +66,7 @@ export class UpdateQueues {
       const details = { code: "TooManyRequests", grpcStatus: Code.RESOURCE_EXHAUSTED, retryable: true } as const;
       throw notStarted(`${this.waitersMax} updates of this key are already queued; start fewer at once`, details);
     }
-    const { closing, settings } = this.context;
-    const signals = signal === undefined ? { closing } : { closing, caller: signal };
-    const scope = new CallScope(settings.clock, { timeoutMs, endless: false }, signals);
+    const scope = this.scope(signal, { timeoutMs });
     let slot: UpdateSlot | undefined;
     let wake: (() => void) | undefined;
     const waiter: Waiter = {
@@ -82,7 +82,25 @@ export class UpdateQueues {
     queue.delete(waiter);
     // The slot may have been granted just as the deadline passed. Return the slot anyway, because otherwise it would never be released.
     if (slot !== undefined) return slot;
-    throw waitFailure(closing, { signal, timeoutMs });
+    throw waitFailure("for this client's earlier updates of the key", this.context.closing, { signal, timeoutMs });
+  }
+
+  /**
+   * Waits for the result of an update's callback. Rejects if the call is aborted or times out first. The callback then keeps running, but
+   * its result is discarded.
+   */
+  async awaitCallback<T>(result: T | Promise<T>, { signal, timeoutMs }: TimedOptions, startedMs: number): Promise<T> {
+    if (!(result instanceof Promise)) return result;
+    const scope = this.scope(signal, { timeoutMs, startedMs });
+    const done = await scope.within(result.then((value: T) => ({ value }))).finally(() => scope.dispose());
+    if (done === undefined) throw waitFailure("for the callback", this.context.closing, { signal, timeoutMs });
+    return done.value;
+  }
+
+  private scope(signal: AbortSignal | undefined, time: Omit<CallTime, "endless">): CallScope {
+    const { closing, settings } = this.context;
+    const signals = signal === undefined ? { closing } : { closing, caller: signal };
+    return new CallScope(settings.clock, { ...time, endless: false }, signals);
   }
 
   private slot(key: string, queue: Set<Waiter>): UpdateSlot {
@@ -119,9 +137,9 @@ function start(queue: Set<Waiter>, waiter: Waiter, slot: UpdateSlot): void {
   waiter.start(slot);
 }
 
-function waitFailure(closing: AbortSignal, { signal, timeoutMs }: CallOptions): EtcdError {
+function waitFailure(forWhat: string, closing: AbortSignal, { signal, timeoutMs }: CallOptions): EtcdError {
   if (closing.aborted) return notStarted("the client is closed", { code: "ClientClosed", grpcStatus: Code.CANCELLED });
-  const where = "while waiting for this client's earlier updates of the key";
+  const where = `while waiting ${forWhat}`;
   if (signal?.aborted === true) {
     const details = { code: "Aborted", grpcStatus: Code.CANCELLED, cause: signal.reason as unknown } as const;
     return notStarted(`aborted by the caller ${where}`, details);

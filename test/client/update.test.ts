@@ -123,6 +123,38 @@ onTargets("update", (target) => {
     expect([(await first).value, (await last).value]).toEqual(["1", "2"]);
   });
 
+  it("stops waiting for its callback on a timeout or an abort, and discards the result", async () => {
+    let nowMs = 0;
+    await using own = createClient({ endpoints: server.endpoint, clock: { now: () => nowMs } });
+    const stop = new AbortController();
+    const finishers: ((value: string) => void)[] = [];
+    const hanging = (interrupt: () => unknown) => () => {
+      interrupt();
+      return new Promise<string>((resolve) => finishers.push(resolve));
+    };
+    await expect(
+      own.update(
+        "update/hung",
+        hanging(() => (nowMs += hourMs)),
+        { timeoutMs: 60_000 },
+      ),
+    ).rejects.toMatchObject({
+      code: "TimedOut",
+      outcome: "not-applied",
+      message: "update: timed out after 60000 ms while waiting for the callback",
+    });
+    const options = { signal: stop.signal, timeoutMs: hourMs };
+    await expect(
+      own.update(
+        "update/hung",
+        hanging(() => setImmediate(() => stop.abort())),
+        options,
+      ),
+    ).rejects.toMatchObject({ code: "Aborted" });
+    for (const finish of finishers) finish("late");
+    expect(await own.update("update/hung", plusOne, { timeoutMs: hourMs })).toMatchObject({ value: "1", version: 1 });
+  });
+
   it("reports the full timeout if it expires between two calls", async () => {
     let nowMs = 0;
     const clock = { now: () => nowMs };
