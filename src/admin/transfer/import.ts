@@ -25,8 +25,6 @@ export interface ImportPlan {
 export interface ImportCounts extends Record<WriteOutcome, number> {
   /** Keys skipped because their leases had ended. */
   expired: number;
-  /** Number of users and roles that were written or were already up to date. */
-  auth: number;
 }
 
 /** Maximum batch size. It is 0.5 MiB below a server's default request size limit, as a safety margin. */
@@ -94,9 +92,8 @@ export class Import implements Disposable {
     kept: 0,
     conflict: 0,
     expired: 0,
-    auth: 0,
   };
-  /** `counts.auth`, by kind. */
+  /** The numbers of imported users and roles. */
   readonly authCounts = { user: 0, role: 0 };
   /** The first key, role or user that exists at the destination and differs. */
   firstConflict = "";
@@ -195,10 +192,7 @@ export class Import implements Disposable {
 
   private takeAuth({ kind, name }: { kind: "user" | "role"; name: string }, outcome: WriteOutcome): void {
     if (outcome === "conflict") this.conflict(`${kind} ${goQuote(name)}`);
-    else if (outcome !== "kept") {
-      this.counts.auth++;
-      this.authCounts[kind]++;
-    }
+    else if (outcome !== "kept") this.authCounts[kind]++;
   }
 
   /** Sends the current batch, and waits if too many batches are in flight. */

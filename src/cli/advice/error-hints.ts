@@ -302,7 +302,7 @@ function neededPermission({ path, args, rangeFlag, given }: FailedCommand): Need
 }
 
 const readOrWrite = "lacks read or write permission on one of the keys";
-/** What the user lacks, by command or group, if the command line does not determine a single key range. */
+/** Describes the missing permission for commands and groups whose command line does not determine a single key range. */
 const lackByCommand: ReadonlyMap<string, string> = new Map([
   ...["copy", "edit", "import", "move", "revert", "txn"].map((command) => [command, readOrWrite] as const),
   ["export", "lacks read permission on one of the keys"],

@@ -1,6 +1,9 @@
 /** Escapes control characters in untrusted text before it is written to a terminal. */
 import { utf8Characters } from "../../base/go-formats.js";
 
+/** Unicode's bidirectional embeddings, overrides and isolates, which can reorder the rest of a line. */
+const bidiControls = /[\u202a-\u202e\u2066-\u2069]/g;
+
 /** Escapes control characters as \xNN, except line feeds and tabs, so that the text cannot control a terminal. */
 export function escapeControls(bytes: Uint8Array): string {
   let text = "";
@@ -10,7 +13,7 @@ export function escapeControls(bytes: Uint8Array): string {
     const isLayout = code === 0x0a || code === 0x09;
     text += isPlain || isLayout ? String(character === code ? String.fromCharCode(code) : character) : hexEscape(code);
   }
-  return text;
+  return text.replace(bidiControls, (character) => Array.from(Buffer.from(character), hexEscape).join(""));
 }
 
 /** Like {@link escapeControls}, but also escapes line feeds and tabs. */

@@ -63,7 +63,11 @@ export async function importFrom(
   }
   if (!isPrechecked) await review(plan, input);
   if (work.counts.conflict > 0) throw conflictFailure(work);
-  const { conflict: _, ...counts } = { ...work.counts, leases: work.leaseCount };
+  const { conflict: _, ...counts } = {
+    ...work.counts,
+    auth: work.authCounts.user + work.authCounts.role,
+    leases: work.leaseCount,
+  };
   const message = `${plan.mode === "write" ? "Imported" : "Would import"} ${formatCounts(work)}`;
   await session.print({ kind: "summary", message, counts });
 }
@@ -192,11 +196,12 @@ async function run(
 }
 
 function formatCounts({ counts, authCounts, leaseCount: leases }: Import): string {
-  const { written, replaced, unchanged, kept, expired, auth } = counts;
+  const { written, replaced, unchanged, kept, expired } = counts;
+  const { user, role } = authCounts;
   const things = [
     formatCount(written + replaced + unchanged, "key"),
     ...(leases === 0 ? [] : [formatCount(leases, "lease")]),
-    ...(auth === 0 ? [] : [`${formatCount(authCounts.user, "user")} and ${formatCount(authCounts.role, "role")}`]),
+    ...(user + role === 0 ? [] : [`${formatCount(user, "user")} and ${formatCount(role, "role")}`]),
   ];
   const remarks = [
     replaced === 0 ? "" : `replaced: ${replaced}`,

@@ -93,22 +93,18 @@ describe.each(serverTargets)("with $name", ({ program }) => {
   });
 });
 
+/** Starts a revert of 300 keys. The output of its first batch exceeds the pipe buffer, so it cannot continue until the test reads it. */
+async function startBlockedRevert(client: EtcdClient, endpoint: string) {
+  const revision = await deletedKeys(client, 300, "line\n".repeat(2000));
+  const args = ["revert", "--prefix", "k/", "--to", `${revision}`, "--endpoints", endpoint];
+  return { child: spawn(built.command, [...built.args, ...args]), revision };
+}
+
 it.each(["SIGINT", "a closed stdout"])("explains how to finish after %s", async (cause) => {
   await using member = await Member.create(residentLitecd);
   await member.start();
   await using client = createClient({ endpoints: member.endpoint });
-  // The output exceeds the pipe buffer, so the command cannot finish until the test reads it.
-  const revision = await deletedKeys(client, 300, "line\n".repeat(2000));
-  const child = spawn(built.command, [
-    ...built.args,
-    "revert",
-    "--prefix",
-    "k/",
-    "--to",
-    `${revision}`,
-    "--endpoints",
-    member.endpoint,
-  ]);
+  const { child, revision } = await startBlockedRevert(client, member.endpoint);
   const stderr = text(child.stderr);
   await once(child.stdout, "readable");
   if (cause === "SIGINT") child.kill("SIGINT");
@@ -118,24 +114,16 @@ it.each(["SIGINT", "a closed stdout"])("explains how to finish after %s", async 
   // A signal can arrive while a transaction is in flight, so the count is then a lower bound.
   const done = cause === "SIGINT" ? "(?:at least )?\\d+" : await client.count({ prefix: "k/" });
   expect(message).toMatch(new RegExp(`^The revert was interrupted after ${done} keys\\. .* --to ${revision}\\.\\n$`));
+  const reported = Number(/(\d+) keys/.exec(message)?.[1]);
+  expect(reported).toBeGreaterThan(0);
+  expect(reported).toBeLessThanOrEqual(await client.count({ prefix: "k/" }));
 });
 
 it("does not print OK if it skips a key that changed concurrently", async () => {
   await using member = await Member.create(residentLitecd);
   await member.start();
   await using client = createClient({ endpoints: member.endpoint });
-  // The output of the first batch exceeds the pipe buffer, so the last batch is not sent until the test reads the output.
-  const revision = await deletedKeys(client, 300, "line\n".repeat(2000));
-  const child = spawn(built.command, [
-    ...built.args,
-    "revert",
-    "--prefix",
-    "k/",
-    "--to",
-    `${revision}`,
-    "--endpoints",
-    member.endpoint,
-  ]);
+  const { child } = await startBlockedRevert(client, member.endpoint);
   const closed = once(child, "close");
   await once(child.stdout, "readable");
   await client.put(keyName(299), "theirs");

@@ -82,6 +82,15 @@ describe("a value with terminal control sequences", () => {
   });
 });
 
+it("escapes a bidirectional override in a key, but not right-to-left text", async () => {
+  await using own = await startTestServer();
+  await using client = createClient({ endpoints: own.endpoint });
+  await client.put("a\u202eb\u2066\u05d0", "v");
+  // The terminal's output is read as Latin-1, so the Hebrew letter appears as its two UTF-8 bytes.
+  for (const args of [["tree"], ["get", "a", "--prefix", "--keys-only"]])
+    expect((await litectl(args, [], own.endpoint)).output).toContain("a\\xe2\\x80\\xaeb\\xe2\\x81\\xa6\xd7\x90");
+});
+
 describe("a line feed in a key or name", () => {
   const name = "a\nforged";
   let own: TestServer;
