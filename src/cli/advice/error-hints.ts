@@ -387,7 +387,11 @@ const tlsRemedies: readonly (readonly [finding: RegExp, remedy: string])[] = [
     /is not valid yet: check the clocks/,
     "Check the clocks of this machine and of the machine that issued the certificate.",
   ],
-  [/the server requires a client certificate|may require a client certificate/, clientCertificateHint],
+  [/the server requires a client certificate/, clientCertificateHint],
+  [
+    /may require a client certificate/,
+    `${clientCertificateHint}\nIf the endpoint is a peer port (usually 2380), use the client port instead.`,
+  ],
   [/the client certificate /, clientCertificateHint],
   [
     /does not support HTTP\/2/,

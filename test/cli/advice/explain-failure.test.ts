@@ -353,6 +353,11 @@ describe("hints for errors that need a failing cluster", () => {
     );
   });
 
+  it("also suggests the client port if the server did not say that it needs a certificate", () => {
+    expect(tlsAdvice("TLS: it may require a client certificate")).toMatch(/--cert.*\n.*peer port/);
+    expect(tlsAdvice("TLS: the server requires a client certificate")).not.toContain("peer port");
+  });
+
   it("returns no hint for an unknown error", () => {
     expect(findHint("anything else", circumstances)).toBeUndefined();
   });
