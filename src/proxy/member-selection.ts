@@ -12,12 +12,12 @@ import {
 } from "../../proto/gen/etcd/rpc.js";
 import { Code, status, WireError } from "../../proto/status.js";
 import { linkSignals, onAbort, sleep } from "../base/abort.js";
+import { abortError } from "../base/cancellation.js";
 import { proveSeparate, separateStoresMessage } from "../base/separate-stores.js";
 import { authMethods, kvMethods, maintenanceMethods, streamMethods } from "../client/calls/rpc-table.js";
 import { withoutSecrets } from "../client/transport/endpoint-urls.js";
 import { type ConnectionSettings, type Duplex, type Method, TransportError } from "../client/transport/transport.js";
 import { CheckedProgress, statusMsMax } from "../client/watch/progress-verification.js";
-import { abortError } from "../server/replica/cancellation.js";
 import type { Logger } from "../server/runtime/logger.js";
 import { type Caller, isFromLearner, type Metadata, toWireError } from "./caller-metadata.js";
 import { isLoop, viaThisProxy } from "./grpc-proxy-loop-detection.js";

@@ -28,6 +28,7 @@ const session = cli("terminal", "command-line", "output", "session");
 const modules: readonly Module[] = [
   { prefix: "proto/", mayImport: [] },
   { prefix: base, mayImport: [] },
+  { prefix: "src/base/cancellation.ts", mayImport: [base, "proto/status.ts"] },
   { prefix: "src/http2/", mayImport: [] },
   { prefix: "src/certificates/", mayImport: [] },
   // gRPC framing, shared by the client, the server and peer connections.
@@ -191,7 +192,7 @@ const modules: readonly Module[] = [
       ...["grpc/", "http/", "listen/", "metrics/", "tls/", "watch/", "config/parse.ts"].map(
         (part) => `src/server/${part}`,
       ),
-      ...["api/types", "member/tls-setup", "replica/cancellation"].map((file) => `src/server/${file}.ts`),
+      ...["api/types", "member/tls-setup"].map((file) => `src/server/${file}.ts`),
     ],
   },
   { prefix: "src/standalone/", mayImport: ["src/cli/main.ts", "src/server/main.ts"] },

@@ -14,10 +14,10 @@ import type {
   ResponseHeader,
 } from "../../../proto/gen/etcd/rpc.js";
 import { status, WireError } from "../../../proto/status.js";
-import { CallOptions } from "../replica/cancellation.js";
 import type { Replica } from "../replica/types.js";
 import { type AuthView, anonymousCaller, type Caller, type Permission, type Role } from "../state/auth-types.js";
 import { type AuthChange, describeAuthChange } from "./audit-log.js";
+import { CallOptions } from "./call-options.js";
 import type { GuardedDependencies } from "./dependencies.js";
 import { passwordBytesMax } from "./passwords.js";
 import type { Identity, TokenProvider } from "./tokens.js";

@@ -1,6 +1,7 @@
 /** The KV service. Each handler validates the request, reads the state (after ReadIndex) or proposes a write, and adds the header. */
 import * as rpc from "../../../proto/gen/etcd/rpc.js";
-import { CallOptions, yieldToEventLoop } from "../replica/cancellation.js";
+import { yieldToEventLoop } from "../../base/cancellation.js";
+import { CallOptions } from "./call-options.js";
 import { type GuardedDependencies, readTxnInline } from "./dependencies.js";
 import {
   isReadOnly,

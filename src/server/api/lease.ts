@@ -1,7 +1,7 @@
 /** The Lease service. Grants and revocations go through the Raft log. Renewals and TTL queries use the leader's lease timers. */
 import * as rpc from "../../../proto/gen/etcd/rpc.js";
-import { CallOptions } from "../replica/cancellation.js";
 import { orderLeases } from "../state/long-read-estimate.js";
+import { CallOptions } from "./call-options.js";
 import type { GuardedDependencies } from "./dependencies.js";
 import { leaseGrantCostBytes, type Quota } from "./quota.js";
 import {

@@ -15,9 +15,9 @@ import {
   type TxnResponse,
 } from "../../../proto/gen/etcd/rpc.js";
 import { Code, status, WireError } from "../../../proto/status.js";
+import { abortErrorOr } from "../../base/cancellation.js";
 import { invariant } from "../../base/invariant.js";
 import { prefixEnd, rangeToInterval } from "../../base/keys.js";
-import { abortErrorOr } from "../replica/cancellation.js";
 import type { GuardedDependencies } from "./dependencies.js";
 import type { CallContext, KvHandlers, LeaseHandlers, LockHandlers } from "./types.js";
 import { WatchFeed } from "./watch.js";

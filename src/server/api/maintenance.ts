@@ -7,6 +7,7 @@ import {
 import * as rpc from "../../../proto/gen/etcd/rpc.js";
 import { status, WireError } from "../../../proto/status.js";
 import { onAbort } from "../../base/abort.js";
+import { abortErrorOr } from "../../base/cancellation.js";
 import { formatShortage } from "../../base/disk-shortage.js";
 import { invariant } from "../../base/invariant.js";
 import {
@@ -19,9 +20,10 @@ import {
   versionForClients,
   versionFromClient,
 } from "../../base/versions.js";
-import { abortErrorOr, CallOptions, WakeUp } from "../replica/cancellation.js";
+import { WakeUp } from "../../base/wake-up.js";
 import type { SnapshotStream } from "../replica/types.js";
 import type { Alarm } from "../state/types.js";
+import { CallOptions } from "./call-options.js";
 import type { GuardedDependencies } from "./dependencies.js";
 import { quotaBytes } from "./quota.js";
 import { type CallContext, type HealthHandlers, headerAt, headerNow, type MaintenanceHandlers } from "./types.js";

@@ -6,7 +6,7 @@ import { createRequire } from "node:module";
 import { availableParallelism } from "node:os";
 import { Worker } from "node:worker_threads";
 import { Code, status, WireError, type WireStatus } from "../../../proto/status.js";
-import { abortErrorOr } from "../replica/cancellation.js";
+import { abortErrorOr } from "../../base/cancellation.js";
 import type { WaitOptions } from "../replica/types.js";
 import { ensureWorkingDirectory } from "../runtime/os-integration.js";
 

@@ -16,7 +16,7 @@ import {
   type RangeStreamResponse,
 } from "../../../proto/gen/etcd/rpc.js";
 import { status, WireError } from "../../../proto/status.js";
-import { abortErrorOr, yieldToEventLoop } from "../replica/cancellation.js";
+import { abortErrorOr, yieldToEventLoop } from "../../base/cancellation.js";
 import type { Replica } from "../replica/types.js";
 import { decodePair } from "../state/key-value-codec.js";
 import {

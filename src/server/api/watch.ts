@@ -12,8 +12,9 @@ import {
 } from "../../../proto/gen/etcd/rpc.js";
 import { Code, status, WireError, type WireStatus, watchCancelReason } from "../../../proto/status.js";
 import { onAbort } from "../../base/abort.js";
+import { abortErrorOr, yieldToEventLoop } from "../../base/cancellation.js";
 import { rangeToInterval } from "../../base/keys.js";
-import { abortErrorOr, WakeUp, yieldToEventLoop } from "../replica/cancellation.js";
+import { WakeUp } from "../../base/wake-up.js";
 import type { Replica } from "../replica/types.js";
 import type { Clock } from "../runtime/clock.js";
 import type { WatchHub } from "../watch/hub.js";

@@ -2,7 +2,7 @@
  * Runs long reads on the range worker thread, so that they do not block the event loop. Used for reads that cannot be split into chunks.
  */
 import { status, WireError } from "../../../proto/status.js";
-import { abortErrorOr } from "../replica/cancellation.js";
+import { abortErrorOr } from "../../base/cancellation.js";
 import type { Caller } from "../state/auth-types.js";
 import type { EncodedRead, ReadOutcome, WholeRead } from "../state/types.js";
 import type { GuardedDependencies } from "./dependencies.js";

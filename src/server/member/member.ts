@@ -3,6 +3,7 @@
  * are opened in that order and closed in reverse.
  */
 import { join } from "node:path";
+import { pause } from "../../base/cancellation.js";
 import { memberVersion } from "../../base/versions.js";
 import type { ServerConfig } from "../config/config.js";
 import type { Metrics } from "../metrics/definitions.js";
@@ -16,7 +17,6 @@ import type { Bootstrap } from "../raft-log/types.js";
 import { prepareWalDirectory } from "../raft-log/wal-directory.js";
 import { RevisionHistoryFile } from "../replica/auto-and-log-compaction.js";
 import { diskSpace, dropBallast } from "../replica/ballast.js";
-import { pause } from "../replica/cancellation.js";
 import type { ReplicaLimits } from "../replica/options.js";
 import type { LocalReplica } from "../replica/replica.js";
 import { snapshotFilesIn } from "../replica/snapshot-files.js";

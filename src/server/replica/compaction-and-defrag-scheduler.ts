@@ -7,6 +7,7 @@
  */
 import { join } from "node:path";
 import { Code, status, WireError } from "../../../proto/status.js";
+import { deadline, orAborted } from "../../base/cancellation.js";
 import type { RaftCore } from "../raft/core.js";
 import type { Clock } from "../runtime/clock.js";
 import type { Logger } from "../runtime/logger.js";
@@ -15,7 +16,6 @@ import { ExportFailed } from "../sqlite/storage-errors.js";
 import type { Compaction, HashResult } from "../state/types.js";
 import type { HashOutcome, LogRunner, StateRunner, StateSummary } from "../workers/runner-interfaces.js";
 import { workBytes } from "./ballast.js";
-import { deadline, orAborted } from "./cancellation.js";
 import { CompactionHashes } from "./corruption-checks.js";
 import type { ReplicaLimits, ReplicaObserver, ReplicaOptions } from "./options.js";
 import type { FileLock, RunnerCallbacks } from "./snapshot-files.js";

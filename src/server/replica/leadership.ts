@@ -5,12 +5,12 @@
  * - Fast failover when the leader's process is down.
  */
 import { status, WireError } from "../../../proto/status.js";
+import { orAborted } from "../../base/cancellation.js";
 import type { RaftCore } from "../raft/core.js";
 import type { MemberId, RaftEvent } from "../raft/types.js";
 import type { Clock, Random } from "../runtime/clock.js";
 import type { Logger } from "../runtime/logger.js";
 import type { StateReader } from "../state/types.js";
-import { orAborted } from "./cancellation.js";
 import type { ReplicaLimits, ReplicaObserver } from "./options.js";
 import type { Peers, WaitOptions } from "./types.js";
 

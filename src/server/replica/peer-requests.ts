@@ -1,13 +1,13 @@
 /** Unary peer RPCs: the handler for requests from peers, and the forwarding of requests to the leader. */
 import type { Answer, MemberRecord, Question } from "../../../proto/gen/internal/peer.js";
 import { Code, status, WireError } from "../../../proto/status.js";
+import { deadline, orAborted, pause } from "../../base/cancellation.js";
 import { memberVersion } from "../../base/versions.js";
 import type { RaftCore } from "../raft/core.js";
 import type { MemberId } from "../raft/types.js";
 import type { Clock } from "../runtime/clock.js";
 import type { Logger } from "../runtime/logger.js";
 import type { HashResult, Member, StateReader } from "../state/types.js";
-import { deadline, orAborted, pause } from "./cancellation.js";
 import type { ReplicaLeases } from "./lease-renewal.js";
 import type { MembershipChanges } from "./membership-changes.js";
 import type { ChangeRequest } from "./membership-checks.js";

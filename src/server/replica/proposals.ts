@@ -14,8 +14,8 @@
  * cause log writes that take seconds.
  */
 import { status, WireError, type WireStatus } from "../../../proto/status.js";
+import { errorIfAborted } from "../../base/cancellation.js";
 import type { Applied } from "../state/types.js";
-import { errorIfAborted } from "./cancellation.js";
 import type { Outcome, WaitOptions } from "./types.js";
 
 interface WaitingCall extends Submission {

@@ -3,11 +3,12 @@
  * prevents compaction of the entries that those peers need after the snapshot. The snapshot data itself is chunked and sent by
  * peer/snapshot-chunk-transfer.ts.
  */
+
+import { pause } from "../../base/cancellation.js";
 import type { RaftCore } from "../raft/core.js";
 import type { MemberId, RaftEvent } from "../raft/types.js";
 import type { Clock } from "../runtime/clock.js";
 import type { Logger } from "../runtime/logger.js";
-import { pause } from "./cancellation.js";
 import { SnapshotCancelled, type SnapshotSource } from "./snapshot-source.js";
 import type { Peers } from "./types.js";
 

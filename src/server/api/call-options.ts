@@ -1,0 +1,21 @@
+/** Proposal options for an API call. The abort signal is created lazily, so it is read from the call's context only when needed. */
+import type { ProposeOptions, WaitOptions } from "../replica/types.js";
+import type { Caller } from "../state/auth-types.js";
+
+export class CallOptions implements ProposeOptions {
+  readonly caller: Caller;
+  private readonly context: WaitOptions;
+
+  constructor(context: WaitOptions, caller: Caller) {
+    this.context = context;
+    this.caller = caller;
+  }
+
+  get signal(): AbortSignal {
+    return this.context.signal;
+  }
+
+  get isAborted(): boolean {
+    return this.context.isAborted ?? this.context.signal.aborted;
+  }
+}
