@@ -1,7 +1,7 @@
 /** Text that the man pages and the Markdown reference share, and that no `--help` prints. */
 
-import { ExitCode } from "../../src/admin/failure.js";
 import { environmentName } from "../../src/cli/command-line/flags.js";
+import { ExitCode } from "../../src/cli/failure.js";
 
 export type Term = readonly [name: string, meaning: string];
 

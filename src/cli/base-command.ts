@@ -5,7 +5,6 @@
 import type { Config, Interfaces } from "@oclif/core";
 import { Command } from "@oclif/core/command";
 import { areAnyProtected } from "../admin/connection/private-files.js";
-import { ExitCode, Failure, quietFailure } from "../admin/failure.js";
 import { virtualProcess } from "../base/command-process.js";
 import { formatDuration, InputError } from "../base/go-formats.js";
 import type { Program } from "./command-line/command-nodes.js";
@@ -19,6 +18,7 @@ import {
   globalFlags,
 } from "./command-line/flags.js";
 import { type CommandLine, flagValues, parseCommandLine } from "./command-line/parse-flags.js";
+import { asFailure, ExitCode, Failure, quietFailure } from "./failure.js";
 import { loadPrinter, parseFormat, ResultPrinter } from "./output/formats.js";
 import { commandHelp } from "./output/help.js";
 import type { ResultKind } from "./output/results.js";
@@ -219,8 +219,9 @@ function formatFlagValue(flag: Flag, value: FlagValue): string {
  * error.
  */
 export async function toErrorExitCode(error: unknown): Promise<unknown> {
-  if (error instanceof Failure) {
-    const { exitCode, message, cause, isReported } = error;
+  const failure = asFailure(error);
+  if (failure !== undefined) {
+    const { exitCode, message, cause, isReported } = failure;
     return exitCode === ExitCode.Error ? new Failure(ExitCode.BadConnection, message, { cause, isReported }) : error;
   }
   const { errorText } = await import("../admin/error-text.js");

@@ -1,7 +1,7 @@
 /** Entry point of `litectl`. */
 
-import { ExitCode } from "../admin/failure.js";
 import { systemErrorMessage } from "../base/system-errors.js";
+import { ExitCode } from "./failure.js";
 import { versionText } from "./version.js";
 
 exitOnWriteError();

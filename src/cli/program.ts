@@ -1,6 +1,5 @@
 /** Runs a command line: resolves the command, runs it, reports errors and returns the exit code. */
 import { Config } from "@oclif/core/config";
-import { ExitCode, Failure, quietFailure } from "../admin/failure.js";
 import { InputError } from "../base/go-formats.js";
 import { exactArguments } from "../base/raw-arguments.js";
 import {
@@ -15,6 +14,7 @@ import { globalFlags } from "./command-line/flags.js";
 import { parseCommandLine } from "./command-line/parse-flags.js";
 import { type Resolved, resolveCommand, UnknownCommand } from "./command-line/resolve-command.js";
 import { commandTree } from "./command-tree.js";
+import { asFailure, ExitCode, quietFailure } from "./failure.js";
 import { type HelpSection, helpSummary, listHelp } from "./output/help.js";
 import { isStderrInteractive, writeError, writeOut } from "./terminal/streams.js";
 
@@ -181,11 +181,12 @@ async function getSummary(node: Group | Leaf | HelpNode): Promise<string> {
 
 /** Prints the error as etcdctl does, followed by hints. Returns the exit code. */
 async function printFailure(error: unknown, argv: readonly string[]): Promise<number> {
-  const exitCode = error instanceof Failure ? error.exitCode : ExitCode.Error;
-  if (error instanceof Failure) {
-    if (!error.isReported) await writeError(`Error: ${error.message}`);
+  const failure = asFailure(error);
+  const exitCode = failure?.exitCode ?? ExitCode.Error;
+  if (failure !== undefined) {
+    if (!failure.isReported) await writeError(`Error: ${failure.message}`);
     // Computing hints imports the client, which is slow. Skip the hints unless stderr is a terminal or the failure has a cause.
-    if (error.cause === undefined && !isStderrInteractive()) return exitCode;
+    if (failure.cause === undefined && !isStderrInteractive()) return exitCode;
   } else {
     const { errorText } = await import("../admin/error-text.js");
     await writeError(`Error: ${errorText(error)}`);

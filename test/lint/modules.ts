@@ -13,8 +13,10 @@ const base = "src/base/";
 const runtime = "src/server/runtime/";
 const sdk = "src/client/index.ts";
 const admin = "src/admin/";
-/** The layers below litectl and the console. */
-const below = [base, sdk, admin, "proto/"];
+
+const failure = "src/cli/failure.ts";
+/** The layers below litectl's modules. */
+const below = [base, sdk, admin, "proto/", failure];
 const raftTypes = "src/server/raft/types.ts";
 const sqlite = "src/server/sqlite/";
 const metrics = ["src/server/metrics/definitions.ts", "src/server/metrics/instruments.ts"];
@@ -46,8 +48,8 @@ const modules: readonly Module[] = [
   // Logic shared by litectl and the console.
   { prefix: admin, mayImport: [base, sdk, "src/client/transport/endpoint-urls.ts", "proto/"] },
   // The modules of litectl, lowest layer first.
-  { prefix: "src/cli/terminal/", mayImport: [base, "src/admin/failure.ts"] },
-  { prefix: "src/cli/command-line/", mayImport: [base, "src/admin/failure.ts"] },
+  { prefix: "src/cli/terminal/", mayImport: [base, failure] },
+  { prefix: "src/cli/command-line/", mayImport: [base, failure] },
   { prefix: "src/cli/output/", mayImport: [...below, "src/cli/terminal/", "src/cli/command-line/flags.ts"] },
   { prefix: "src/cli/session/", mayImport: [...below, ...cli("terminal", "command-line", "output")] },
   // Tasks use the server only through its API for offline data files.
@@ -75,7 +77,7 @@ const modules: readonly Module[] = [
 
   // The page runs in a browser and shares only the message types with its host.
   { prefix: "src/console/messages.ts", mayImport: [base] },
-  { prefix: "src/console/host/", mayImport: [...below, "src/console/messages.ts"] },
+  { prefix: "src/console/host/", mayImport: [base, sdk, admin, "proto/", "src/console/messages.ts"] },
   {
     prefix: "src/console/page/",
     // The page edits and merges values with the same code as litectl.

@@ -6,27 +6,28 @@ import { readFileSync } from "node:fs";
 import { fileName } from "../../base/file-names.js";
 import { openFailure, systemErrorMessage } from "../../base/system-errors.js";
 import { decodeText } from "../../base/text-encoding.js";
-import { badArguments, ExitCode, Failure } from "../failure.js";
+import { OperationError } from "../operation-error.js";
 import type { ConnectionFlags } from "./endpoints.js";
 
 type FileFlags = Pick<ConnectionFlags, "cacert" | "cert" | "key">;
 
-/** The `cause` of a Failure about a certificate file. The message is the hint for the user, and says which file or flag is wrong. */
+/** The `cause` of an OperationError about a certificate file. The message is the hint for the user, and says which file or flag is wrong. */
 export class CertificateFileProblem extends Error {
   override readonly name = "CertificateFileProblem";
 }
 
 /**
- * Throws Failure (exit code 128) if a certificate or key file is invalid. The contents are discarded, because the client rereads the files
+ * Throws OperationError if a certificate or key file is invalid. The contents are discarded, because the client rereads the files
  * for every connection.
  */
 export function checkCertificateFiles(files: FileFlags, given: ReadonlyMap<string, unknown>): void {
   for (const name of ["cert", "key", "cacert"] as const) {
-    if (given.has(name) && files[name] === "") throw badArguments(`empty string is passed to --${name} option`);
+    if (given.has(name) && files[name] === "")
+      throw new OperationError("argument", `empty string is passed to --${name} option`);
   }
   const { cert, key, cacert } = files;
   if ((cert === "") !== (key === "")) {
-    throw badArguments(`KeyFile and CertFile must both be present[key: ${key}, cert: ${cert}]`);
+    throw new OperationError("argument", `KeyFile and CertFile must both be present[key: ${key}, cert: ${cert}]`);
   }
   if (cert !== "") {
     const [certText, keyText] = [read("cert", cert), read("key", key)];
@@ -151,6 +152,6 @@ function isCompleteSequence(der: Buffer): boolean {
   return size >= 1 && size <= 4 && der.length > 2 + size && der.length === 2 + size + der.readUIntBE(2, size);
 }
 
-function certificateFailure(text: string, hint: string): Failure {
-  return new Failure(ExitCode.BadArguments, text, { cause: new CertificateFileProblem(hint) });
+function certificateFailure(text: string, hint: string): OperationError {
+  return new OperationError("argument", text, { cause: new CertificateFileProblem(hint) });
 }

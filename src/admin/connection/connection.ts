@@ -5,7 +5,7 @@ import { byteText, byteTextToBytes, milliseconds } from "../../base/go-formats.j
 import { tokenPasswords } from "../../base/token-passwords.js";
 import { type ClientOptions, createClient, type EtcdClient, isEtcdError } from "../../client/index.js";
 import { errorText, markDialError } from "../error-text.js";
-import { ExitCode, Failure } from "../failure.js";
+import { OperationError } from "../operation-error.js";
 import { checkCertificateFiles } from "./certificate-files.js";
 import { type ConnectionFlags, discoverEndpoints, namedEndpoints, usesTls, withScheme } from "./endpoints.js";
 import { tlsOptions } from "./tls-options.js";
@@ -45,7 +45,7 @@ const nonInteractive: UserInteraction = {
 
 /**
  * Reads certificate files, runs DNS discovery and logs in, as the flags require. `given` contains the flags that were set explicitly, even
- * to an empty value. Throws Failure.
+ * to an empty value. Throws OperationError.
  */
 export async function openConnection(
   flags: ConnectionFlags,
@@ -91,7 +91,7 @@ function limit(bytes: bigint, bytesDefault: number): number {
 /** Placeholder token for a server that has authentication disabled. */
 const noToken = "";
 
-/** Returns the token of `--auth-jwt-token`, or logs in with name and password. Throws Failure (exit code 2) if the login fails. */
+/** Returns the token of `--auth-jwt-token`, or logs in with name and password. Throws OperationError if the login fails. */
 async function login(
   flags: ConnectionFlags,
   options: Pick<ClientOptions, "endpoints">,
@@ -117,7 +117,7 @@ async function login(
   try {
     firstToken = await authenticate();
   } catch (error) {
-    throw new Failure(ExitCode.BadConnection, errorText(error), { cause: error });
+    throw new OperationError("connection", errorText(error), { cause: error });
   }
   // The client calls `token` before its first request, and again if the token becomes invalid or authentication is enabled later.
   const token = async (): Promise<string> => {

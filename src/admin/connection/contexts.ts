@@ -2,7 +2,7 @@
  * Reads and updates the contexts file. A context is a named set of connection settings: endpoints, certificates and a user. The file never
  * contains a password.
  */
-import { ExitCode, Failure } from "../failure.js";
+import { OperationError } from "../operation-error.js";
 import { privateFilePath, readPrivateFile, updatePrivateFile } from "./private-files.js";
 
 /** The connection settings of one cluster. */
@@ -28,15 +28,15 @@ export interface Contexts {
   readonly contexts: Readonly<Record<string, Context>>;
 }
 
-/** Returns the path of the contexts file. Throws Failure (exit code 2) if there is no home directory. */
+/** Returns the path of the contexts file. Throws OperationError if there is no home directory. */
 export function contextsFile(): string {
   const path = privateFilePath("config", "contexts.json");
   if (path !== undefined) return path;
-  throw new Failure(ExitCode.BadConnection, "cannot locate the contexts file: set HOME or XDG_CONFIG_HOME");
+  throw new OperationError("connection", "cannot locate the contexts file: set HOME or XDG_CONFIG_HOME");
 }
 
 /**
- * Reads the contexts file. A missing file counts as empty. Throws Failure (exit code 2) if the file is invalid or writable by other users.
+ * Reads the contexts file. A missing file counts as empty. Throws OperationError if the file is invalid or writable by other users.
  */
 export function readContexts(): Contexts {
   const path = contextsFile();
@@ -57,7 +57,7 @@ function parseOrEmpty(text: string | undefined, path: string): Contexts {
   return text === undefined ? { contexts: {} } : parseContexts(text, path);
 }
 
-/** Returns the named context. If it does not exist, throws a Failure (exit code 2) that lists the existing contexts. */
+/** Returns the named context. If it does not exist, throws an OperationError that lists the existing contexts. */
 export function getContext(name: string, { contexts }: Contexts): Context {
   const found = Object.hasOwn(contexts, name) ? contexts[name] : undefined;
   if (found !== undefined) return found;
@@ -66,14 +66,14 @@ export function getContext(name: string, { contexts }: Contexts): Context {
     names.length === 0
       ? "no contexts are defined; see 'litectl help context add'"
       : `available contexts: ${names.join(", ")}`;
-  throw new Failure(ExitCode.BadConnection, `context ${JSON.stringify(name)} not found: ${known}`);
+  throw new OperationError("connection", `context ${JSON.stringify(name)} not found: ${known}`);
 }
 
 /**
- * Parses the contexts file. Throws Failure (exit code 2) if it is invalid. The message names the invalid field but never shows its value.
+ * Parses the contexts file. Throws OperationError if it is invalid. The message names the invalid field but never shows its value.
  */
 export function parseContexts(text: string, path: string): Contexts {
-  const invalidFile = (what: string): Failure => new Failure(ExitCode.BadConnection, `${path}: ${what}`);
+  const invalidFile = (what: string): OperationError => new OperationError("connection", `${path}: ${what}`);
   let parsed: unknown;
   try {
     parsed = JSON.parse(text);

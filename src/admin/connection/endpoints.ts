@@ -2,7 +2,7 @@
 
 import { LookupFailed, systemNameService } from "../../base/dns-lookup.js";
 import { EndpointError, parseEndpoint, splitEndpoints } from "../../client/transport/endpoint-urls.js";
-import { badArguments, ExitCode, Failure } from "../failure.js";
+import { OperationError } from "../operation-error.js";
 
 /**
  * Connection settings, named after etcdctl's flags and resolved from the command line, the environment or a context. An empty string means
@@ -36,16 +36,16 @@ export function endpointUrls(flags: ConnectionFlags): readonly { readonly endpoi
   return named.map((endpoint) => ({ endpoint, url: withScheme(endpoint, secure) }));
 }
 
-/** Throws Failure (exit code 128) for a malformed endpoint. */
+/** Throws OperationError for a malformed endpoint. */
 export function checkEndpoints(flags: ConnectionFlags): void {
   const addresses = endpointUrls(flags);
-  if (addresses.length === 0) throw badArguments("--endpoints must not be empty");
+  if (addresses.length === 0) throw new OperationError("argument", "--endpoints must not be empty");
   for (const { endpoint, url } of addresses) {
     try {
       parseEndpoint(url, false);
     } catch (error) {
       if (!(error instanceof EndpointError)) throw error;
-      throw badArguments(`--endpoints ${endpoint}: ${error.why}`);
+      throw new OperationError("argument", `--endpoints ${endpoint}: ${error.why}`);
     }
   }
 }
@@ -94,7 +94,7 @@ type DiscoveryFlags = Pick<ConnectionFlags, "discovery-srv" | "discovery-srv-nam
 /**
  * Returns the endpoints from the SRV records of `--discovery-srv`, or an empty list if that flag is not set. `_etcd-client-ssl` records
  * come before `_etcd-client` records, and each group is ordered by priority and weight. Calls `notify` for each insecure endpoint that is
- * ignored. Throws Failure if both lookups fail.
+ * ignored. Throws OperationError if both lookups fail.
  */
 export async function discoverEndpoints(
   flags: DiscoveryFlags,
@@ -108,7 +108,7 @@ export async function discoverEndpoints(
     lookUpSrv("http", `_etcd-client${suffix}._tcp.${domain}`),
   ]);
   if (secure.problem !== undefined && plain.problem !== undefined) {
-    throw new Failure(ExitCode.Error, `dns lookup errors: ${secure.problem} and ${plain.problem}`);
+    throw new OperationError("failed", `dns lookup errors: ${secure.problem} and ${plain.problem}`);
   }
   if (flags["insecure-discovery"]) return [...secure.urls, ...plain.urls];
   // Add the trailing dot of the DNS name, because etcdctl prints it.

@@ -6,7 +6,7 @@ import { readFileSync, rmSync, writeFileSync } from "node:fs";
 import { setTimeout as delay } from "node:timers/promises";
 import { onFatalSignal } from "../../base/signals.js";
 import { isSystemError } from "../../base/system-errors.js";
-import { ExitCode, Failure } from "../failure.js";
+import { OperationError } from "../operation-error.js";
 
 const retryMs = 20;
 
@@ -25,7 +25,7 @@ const defaultTimeouts: LockTimeouts = { staleMs: 5_000, totalMs: 15_000 };
  * Runs `work` while holding the lock. `work` should call `assertLockHeld` just before it applies its change. `assertLockHeld` throws if
  * another process considered the lock stale and removed it.
  *
- * Throws Failure (exit code 2) if waiting for the lock times out. System errors are propagated.
+ * Throws OperationError if waiting for the lock times out. System errors are propagated.
  */
 export async function withFileLock<T>(
   path: string,
@@ -45,8 +45,8 @@ export async function withFileLock<T>(
       continue;
     }
     if (nowMs - startedMs >= timeouts.totalMs) {
-      throw new Failure(
-        ExitCode.BadConnection,
+      throw new OperationError(
+        "connection",
         `${path}: timed out waiting for other processes to release the lock; try again`,
       );
     }
@@ -59,8 +59,8 @@ export async function withFileLock<T>(
   try {
     return await work(() => {
       if (readHolder(lock) === holderId) return;
-      throw new Failure(
-        ExitCode.BadConnection,
+      throw new OperationError(
+        "connection",
         `${path}: the update took too long and another process took the lock; try again`,
       );
     });

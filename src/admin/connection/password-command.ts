@@ -4,7 +4,7 @@ import { setTimeout as delay } from "node:timers/promises";
 import { byteText } from "../../base/go-formats.js";
 import { onFatalSignal } from "../../base/signals.js";
 import { systemErrorMessage } from "../../base/system-errors.js";
-import { ExitCode, Failure } from "../failure.js";
+import { OperationError } from "../operation-error.js";
 
 /** Timeout for the password command. It is long enough for the user to unlock a password manager. */
 const timeLimitMs = 60_000;
@@ -12,13 +12,13 @@ const timeLimitMs = 60_000;
 const sizeBytesMax = 4096;
 
 /**
- * Returns the first line of the command's output. The command may use the terminal and stderr. Throws Failure (exit code 2) if the command
+ * Returns the first line of the command's output. The command may use the terminal and stderr. Throws OperationError if the command
  * cannot be started, fails, prints nothing, or runs longer than `limitMs`.
  */
 export async function passwordFrom(command: readonly string[], limitMs = timeLimitMs): Promise<string> {
   const [program = "", ...args] = command;
-  const failed = (what: string): Failure => {
-    return new Failure(ExitCode.BadConnection, `the password command ${JSON.stringify(program)} ${what}`);
+  const failed = (what: string): OperationError => {
+    return new OperationError("connection", `the password command ${JSON.stringify(program)} ${what}`);
   };
   // Piped stdin is meant for litectl, so the command inherits stdin only if it is a terminal.
   const child = spawn(program, args, { stdio: [process.stdin.isTTY ? "inherit" : "ignore", "pipe", "inherit"] });
@@ -39,7 +39,7 @@ export async function passwordFrom(command: readonly string[], limitMs = timeLim
   }
 }
 
-function readOutput(child: ChildProcess, failed: (what: string) => Failure): Promise<Buffer> {
+function readOutput(child: ChildProcess, failed: (what: string) => OperationError): Promise<Buffer> {
   const parts: Buffer[] = [];
   let sizeBytes = 0;
   return new Promise((resolve, reject) => {

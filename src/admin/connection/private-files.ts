@@ -6,7 +6,7 @@ import { closeSync, existsSync, fstatSync, mkdirSync, openSync, readFileSync, ty
 import { dirname, isAbsolute, join } from "node:path";
 import { shellQuote } from "../../base/shell-quote.js";
 import { isSystemError, systemErrorMessage } from "../../base/system-errors.js";
-import { ExitCode, Failure } from "../failure.js";
+import { OperationError } from "../operation-error.js";
 
 type Environment = Readonly<Record<string, string | undefined>>;
 
@@ -37,7 +37,7 @@ export function areAnyProtected(): boolean {
   return existsSync(protectedClustersFile());
 }
 
-/** Returns the file's text, or undefined if it does not exist. Throws Failure (exit code 2) if another user could have written it. */
+/** Returns the file's text, or undefined if it does not exist. Throws OperationError if another user could have written it. */
 export function readPrivateFile(path: string): string | undefined {
   let file: number;
   try {
@@ -51,13 +51,13 @@ export function readPrivateFile(path: string): string | undefined {
     assertPrivate(dirname(path), statSync(dirname(path)), "folder");
     return readFileSync(file, "utf8");
   } catch (error) {
-    throw error instanceof Failure ? error : fileFailure(path, systemErrorMessage(error));
+    throw error instanceof OperationError ? error : fileFailure(path, systemErrorMessage(error));
   } finally {
     closeSync(file);
   }
 }
 
-/** Atomically replaces the file, creating its directory if needed. On error, leaves the file unchanged and throws Failure (exit code 2). */
+/** Atomically replaces the file, creating its directory if needed. On error, leaves the file unchanged and throws OperationError. */
 export function writePrivateFile(path: string, text: string): Promise<void> {
   return replace(path, async (write) => write(text));
 }
@@ -90,7 +90,7 @@ async function replace(path: string, work: (write: Write) => Promise<void>): Pro
       });
     });
   } catch (error) {
-    throw error instanceof Failure ? error : fileFailure(path, systemErrorMessage(error));
+    throw error instanceof OperationError ? error : fileFailure(path, systemErrorMessage(error));
   }
 }
 
@@ -107,6 +107,6 @@ function assertPrivate(path: string, { uid, mode }: Stats, what: "file" | "folde
   );
 }
 
-function fileFailure(path: string, why: string): Failure {
-  return new Failure(ExitCode.BadConnection, `${path}: ${why}`);
+function fileFailure(path: string, why: string): OperationError {
+  return new OperationError("connection", `${path}: ${why}`);
 }

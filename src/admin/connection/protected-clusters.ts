@@ -6,7 +6,7 @@
  */
 import { hexId } from "../../base/format-numbers.js";
 import type { CallOptions, EtcdClient } from "../../client/index.js";
-import { ExitCode, Failure } from "../failure.js";
+import { OperationError } from "../operation-error.js";
 import type { Context, Contexts } from "./contexts.js";
 import { areAnyProtected, protectedClustersFile, readPrivateFile, updatePrivateFile } from "./private-files.js";
 
@@ -26,7 +26,7 @@ interface ProtectedCluster extends Identity {
 
 type ProtectedClusters = Readonly<Record<string, ProtectedCluster>>;
 
-/** Parses the file. Throws Failure (exit code 2) if the file is invalid, because ignoring it would silently disable protection. */
+/** Parses the file. Throws OperationError if the file is invalid, because ignoring it would silently disable protection. */
 function parseClusters(text: string | undefined): ProtectedClusters {
   try {
     const { clusters = {} } = JSON.parse(text ?? "{}") as { clusters?: ProtectedClusters };
@@ -35,7 +35,7 @@ function parseClusters(text: string | undefined): ProtectedClusters {
     // Invalid JSON gets the same error as JSON of the wrong shape.
   }
   const hint = "delete it, then run 'litectl context set NAME --protected' for each protected context";
-  throw new Failure(ExitCode.BadConnection, `${protectedClustersFile()} is corrupt: ${hint}`);
+  throw new OperationError("connection", `${protectedClustersFile()} is corrupt: ${hint}`);
 }
 
 function isCluster({ endpoints, clientUrls = [] }: ProtectedCluster): boolean {
@@ -43,7 +43,7 @@ function isCluster({ endpoints, clientUrls = [] }: ProtectedCluster): boolean {
 }
 
 /**
- * Records the context's cluster if the context is protected, and removes the record otherwise. Throws Failure (exit code 2) if the file
+ * Records the context's cluster if the context is protected, and removes the record otherwise. Throws OperationError if the file
  * cannot be written.
  */
 export async function rememberCluster(

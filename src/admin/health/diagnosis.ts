@@ -24,7 +24,7 @@ export interface Diagnosis {
   readonly isOpen: boolean;
 }
 
-/** Gathers facts and runs all checks. Throws Failure if no endpoint returns the member list. */
+/** Gathers facts and runs all checks. Throws OperationError if no endpoint returns the member list. */
 export async function examine(cluster: ConnectedCluster): Promise<Diagnosis> {
   return diagnose(await gather(cluster));
 }

@@ -34,7 +34,7 @@ import { findSeparateStores } from "./separate-stores.js";
 /** Keys are counted only if there are at least this many leases. */
 const leaseCountThreshold = 1_000;
 
-/** Collects the facts. Each request is limited to `--command-timeout`. Throws Failure if no endpoint returns the member list. */
+/** Collects the facts. Each request is limited to `--command-timeout`. Throws OperationError if no endpoint returns the member list. */
 export async function gather(cluster: ConnectedCluster): Promise<Facts> {
   const probe = { cluster, timeoutMs: cluster.deadline().timeoutMs };
   const [survey, separateStores] = await Promise.all([

@@ -15,7 +15,7 @@ import {
   type Op,
   op,
 } from "../../client/index.js";
-import { ExitCode, Failure } from "../failure.js";
+import { OperationError } from "../operation-error.js";
 import { type KeyChange, leaseOption } from "./compare-and-swap.js";
 import { Comparison } from "./compare-keys.js";
 import { type Skipped, skipReasons } from "./revert-leases.js";
@@ -56,7 +56,7 @@ const atomicMax = { requestBytes: 16 * 2 ** 20, heldBytes: 256 * 2 ** 20 } as co
 const batchMax = { keys: 128, bytes: 2 ** 20 } as const;
 
 /**
- * Yields the outcome of each key. A written key is yielded after its transaction commits. Throws Failure (exit code 1) if the revert runs
+ * Yields the outcome of each key. A written key is yielded after its transaction commits. Throws OperationError if the revert runs
  * as a single transaction without `until` and a key was modified concurrently.
  */
 export async function* revertKeys(client: EtcdClient, plan: RevertPlan): AsyncGenerator<Reverted> {
@@ -206,11 +206,11 @@ function firstBatch(changes: readonly KeyChange[]): readonly KeyChange[] {
   });
 }
 
-function conflictFailure(conflicts: readonly KeyChange[]): Failure {
+function conflictFailure(conflicts: readonly KeyChange[]): OperationError {
   const names = conflicts.slice(0, 3).map(({ key }) => goQuote(key));
   const others = conflicts.length > names.length ? ` and ${conflicts.length - names.length} more` : "";
   const problem = `${names.join(", ")}${others} changed during the revert, so nothing was written: review the changes and retry`;
-  return new Failure(ExitCode.Error, problem);
+  return new OperationError("failed", problem);
 }
 
 /**

@@ -3,7 +3,7 @@ import { createContext, Script } from "node:vm";
 import { byteText, byteTextToBytes, goQuote } from "../../base/go-formats.js";
 import { drainPendingEvents } from "../../base/timers.js";
 import type { KeyRange, ReadOptions } from "../../client/index.js";
-import { ExitCode, Failure, quietFailure } from "../failure.js";
+import { OperationError } from "../operation-error.js";
 import type { Glob } from "./glob.js";
 import { borrowed, type KeyReader, scanRange } from "./ranges.js";
 
@@ -51,7 +51,7 @@ export class Search {
   }
 
   /**
-   * Yields the matches of each page, in key order. Propagates RPC errors. Rejects with Failure if matching a key times out or is
+   * Yields the matches of each page, in key order. Propagates RPC errors. Rejects with OperationError if matching a key times out or is
    * interrupted.
    */
   async *run(options: ReadOptions): AsyncGenerator<readonly Found[]> {
@@ -68,7 +68,7 @@ export class Search {
     }
   }
 
-  /** Returns the matches in a page. Rejects with Failure if matching a key times out or is interrupted. */
+  /** Returns the matches in a page. Rejects with OperationError if matching a key times out or is interrupted. */
   async matchPage(kvs: readonly Candidate[]): Promise<readonly Found[]> {
     const found: (Found | undefined)[] = [];
     const doneBefore = this.state.done;
@@ -91,7 +91,7 @@ export class Search {
       if (singleKeyOutcome === "too late") throw this.timeoutFailure(kvs[at] as Candidate);
       if (singleKeyOutcome === "interrupted") {
         await drainPendingEvents();
-        throw quietFailure(interruptedCode);
+        throw new OperationError("interrupted", "interrupted");
       }
     }
     return found.filter((one) => one !== undefined);
@@ -105,19 +105,16 @@ export class Search {
     return { key: Uint8Array.from(keyBytes), revision, match };
   }
 
-  private timeoutFailure({ keyBytes }: Candidate): Failure {
+  private timeoutFailure({ keyBytes }: Candidate): OperationError {
     const { value, matchMsMax } = this.plan;
     const expression = value === undefined ? "the pattern" : `--value ${goQuote(value.source)}`;
     const text = `matching ${expression} against key ${goQuote(keyBytes)} timed out after ${matchMsMax / 1_000}s`;
-    return new Failure(ExitCode.Error, `${text}: try a simpler expression`);
+    return new OperationError("failed", `${text}: try a simpler expression`);
   }
 }
 
 /** Maximum time that matching may block the event loop. While it is blocked, signal handlers and progress updates cannot run. */
 const timeSliceMs = 500;
-/** Exit code of a command that is interrupted inside `litectl shell`. A command run on its own is killed by the signal instead. */
-const interruptedCode = 130;
-
 const sandbox: { work?: () => void } = {};
 let script: Script | undefined;
 

@@ -2,10 +2,10 @@
 import { hexId } from "../../base/format-numbers.js";
 import { createClient } from "../../client/index.js";
 import type { Connection } from "../connection/connection.js";
-import { ExitCode, Failure } from "../failure.js";
+import { OperationError } from "../operation-error.js";
 
 /**
- * Returns a copy of `connection` that connects only to the given member. `member` is a name or a hex ID. Throws Failure (exit code 2) if
+ * Returns a copy of `connection` that connects only to the given member. `member` is a name or a hex ID. Throws OperationError if
  * there is no such member or it does not respond.
  */
 export async function connectionTo(member: string, connection: Connection, timeoutMs: number): Promise<Connection> {
@@ -20,7 +20,7 @@ export async function connectionTo(member: string, connection: Connection, timeo
       found === undefined
         ? `not found; the members are ${memberNames.join(", ")}`
         : "several members have this name; specify the ID";
-    throw new Failure(ExitCode.BadConnection, `member ${JSON.stringify(member)}: ${problem}`);
+    throw new OperationError("connection", `member ${JSON.stringify(member)}: ${problem}`);
   }
   // Try the configured endpoints too, since the advertised URLs may be unreachable from this machine.
   const candidates = [...new Set([...endpoints, ...found.clientURLs])];
@@ -34,6 +34,6 @@ export async function connectionTo(member: string, connection: Connection, timeo
     return { ...connection, endpoints: [await Promise.any(attempts)] };
   } catch (error) {
     const problem = `${member} is not responding at ${found.clientURLs.join(", ") || "any URL"}`;
-    throw new Failure(ExitCode.BadConnection, problem, { cause: error });
+    throw new OperationError("connection", problem, { cause: error });
   }
 }

@@ -81,7 +81,7 @@ export class LoadSampler {
     this.before = before;
   }
 
-  /** Takes the first sample. Throws Failure if no endpoint returns the member list. */
+  /** Takes the first sample. Throws OperationError if no endpoint returns the member list. */
   static async start(cluster: ConnectedCluster, counter: Counter): Promise<LoadSampler> {
     const probe = { cluster, timeoutMs: Math.min(responseTimeoutMs, cluster.deadline().timeoutMs) };
     return new LoadSampler(probe, counter, await takeSample(probe, counter));

@@ -8,8 +8,8 @@ import type { CallOptions } from "../../client/index.js";
 import { isEtcdError } from "../../client/index.js";
 import type { ConnectedCluster } from "../connected-cluster.js";
 import { deadlineCause, deadlineText, errorText } from "../error-text.js";
-import { ExitCode, Failure } from "../failure.js";
 import { type Fetched, known, unknown } from "../health/facts-and-findings.js";
+import { OperationError } from "../operation-error.js";
 import { diagnoseConnection, diagnoseEndpoint } from "./endpoint-probe.js";
 
 export interface SurveyedMember {
@@ -109,7 +109,7 @@ interface EndpointMemberList {
   readonly list: Fetched<MemberListResponse>;
 }
 
-/** Lists the members and fetches the status of each. Throws Failure (exit code 1) if no endpoint returns the member list. */
+/** Lists the members and fetches the status of each. Throws OperationError if no endpoint returns the member list. */
 export async function surveyMembers(probe: Probe): Promise<Survey> {
   const { client, endpoints } = probe.cluster;
   const lists = endpoints.map(async (endpoint): Promise<EndpointMemberList> => {
@@ -124,7 +124,7 @@ export async function surveyMembers(probe: Probe): Promise<Survey> {
   if (members.length > 0 && members.every(({ ID }) => ID === 0n)) {
     const help =
       "Set --endpoints to the address of a member, or start 'litecd grpc-proxy' with --advertise-client-url \"\".";
-    throw new Failure(ExitCode.Error, `${first} is a gRPC proxy and does not list the cluster's members\n${help}`);
+    throw new OperationError("failed", `${first} is a gRPC proxy and does not list the cluster's members\n${help}`);
   }
   const allLists = Promise.all(lists);
   const surveyed = await Promise.all(members.toSorted(byName).map((member) => surveyMember(probe, member, allLists)));
@@ -159,7 +159,7 @@ async function firstList(
     const reasons = (await Promise.all(lists)).map(({ endpoint, list }) => {
       return `${endpoint}: ${list.kind === "unknown" ? list.why : ""}`;
     });
-    throw new Failure(ExitCode.Error, `failed to get the member list from any endpoint\n${reasons.join("\n")}`);
+    throw new OperationError("failed", `failed to get the member list from any endpoint\n${reasons.join("\n")}`);
   }
 }
 

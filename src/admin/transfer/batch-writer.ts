@@ -3,8 +3,8 @@ import type { KeyValue } from "../../../proto/gen/etcd/kv.js";
 import * as rpc from "../../../proto/gen/etcd/rpc.js";
 import { goQuote } from "../../base/go-formats.js";
 import type { ClusterCalls } from "../connected-cluster.js";
-import { ExitCode, Failure } from "../failure.js";
 import { isRequestTooLarge } from "../keys/revert.js";
+import { OperationError } from "../operation-error.js";
 
 /** The desired state of a key at the destination. */
 export interface Entry {
@@ -90,8 +90,8 @@ export class BatchWriter {
       if (response.succeeded) return outcomes;
       seen = keysIn(response);
     }
-    throw new Failure(
-      ExitCode.Error,
+    throw new OperationError(
+      "failed",
       `another client keeps modifying keys in the batch that starts at ${goQuote(entries[0]?.key ?? "")}`,
     );
   }

@@ -4,9 +4,9 @@ import { formatCount } from "../../base/format-numbers.js";
 import { goQuote } from "../../base/go-formats.js";
 import { bytes, cmp, type KeyValue, op } from "../../client/index.js";
 import type { ClusterCalls } from "../connected-cluster.js";
-import { ExitCode, Failure } from "../failure.js";
 import { scanRange } from "../keys/ranges.js";
 import { isRequestTooLarge } from "../keys/revert.js";
+import { OperationError } from "../operation-error.js";
 import { BatchWriter, type Entry, splitIfTooLarge, type WriteOutcome, writeOutcome } from "./batch-writer.js";
 import { LeaseImporter } from "./import-leases.js";
 import { destinationKey, type PrefixMapping } from "./prefix-mapping.js";
@@ -167,8 +167,8 @@ export class RelocationRun implements Disposable {
         return { entry: source && toSourceEntry(this.plan, source, key), there: found[2 * at + 1] };
       });
     }
-    throw new Failure(
-      ExitCode.Error,
+    throw new OperationError(
+      "failed",
       `another client keeps modifying keys in the batch that starts at ${goQuote(entries[0]?.from ?? "")}`,
     );
   }
@@ -189,7 +189,7 @@ export class RelocationRun implements Disposable {
     );
     if (succeeded) return outcome;
     const problem = `${goQuote(from)} was modified during the move, so it was not deleted: ${goQuote(key)} has the value from before that change`;
-    throw new Failure(ExitCode.Error, problem);
+    throw new OperationError("failed", problem);
   }
 }
 
@@ -237,22 +237,23 @@ async function* pairs(cluster: ClusterCalls, { range, move }: Relocation): Async
   yield pair;
 }
 
-async function keyNotFoundFailure(cluster: ClusterCalls, key: Uint8Array): Promise<Failure> {
+async function keyNotFoundFailure(cluster: ClusterCalls, key: Uint8Array): Promise<OperationError> {
   const below = await cluster.client.count({ prefix: key }, cluster.deadline());
   const hint = below === 0 ? "" : `; use --prefix to select the ${formatCount(below, "key")} with this prefix`;
-  return new Failure(ExitCode.Error, `key ${goQuote(key)} not found${hint}`);
+  return new OperationError("failed", `key ${goQuote(key)} not found${hint}`);
 }
 
 /**
- * Returns the destination key. Throws Failure (exit code 1) if the destination key is empty. Within one cluster, also throws if the
+ * Returns the destination key. Throws OperationError if the destination key is empty. Within one cluster, also throws if the
  * destination key starts with the source prefix.
  */
 function checkedDestination({ range, move }: Relocation, key: Uint8Array, isCrossCluster: boolean): Uint8Array {
   const destKey = destinationKey(move, key) ?? key;
-  if (destKey.length === 0) throw new Failure(ExitCode.Error, `the destination key for ${goQuote(key)} would be empty`);
+  if (destKey.length === 0)
+    throw new OperationError("failed", `the destination key for ${goQuote(key)} would be empty`);
   if (!isCrossCluster && range === "prefix" && destinationKey(move, destKey) !== undefined) {
     const problem = `${goQuote(key)} would become ${goQuote(destKey)}, which also starts with the source prefix ${goQuote(move.prefix)}`;
-    throw new Failure(ExitCode.Error, problem);
+    throw new OperationError("failed", problem);
   }
   return destKey;
 }

@@ -3,8 +3,8 @@ import { createHash } from "node:crypto";
 import { formatUtc } from "../../base/format-numbers.js";
 import { isEtcdError, type KeyValue, type Moment } from "../../client/index.js";
 import type { ClusterCalls } from "../connected-cluster.js";
-import { ExitCode, Failure } from "../failure.js";
 import { borrowed, type KeyReader, scanRange } from "../keys/ranges.js";
+import { OperationError } from "../operation-error.js";
 import { type ExportRecord, formatRecord, type LeaseRecord } from "./export-format.js";
 import { readAuth } from "./users-and-roles.js";
 
@@ -97,7 +97,7 @@ export class Export {
   }
 
   /**
-   * Fetches the time and user of each key's last modification. Throws Failure (exit code 1) if the server does not support revision
+   * Fetches the time and user of each key's last modification. Throws OperationError if the server does not support revision
    * timestamps.
    */
   private async fetchTimestamps(kvs: readonly KeyValue<Uint8Array>[]): Promise<ReadonlyMap<bigint, Moment>> {
@@ -108,7 +108,7 @@ export class Export {
     const range = { from: first, to: Buffer.concat([last, Uint8Array.of(0)]) };
     return await client.moments(range, revisions, this.cluster.longDeadline()).catch((error: unknown) => {
       if (!isEtcdError(error, "Unsupported")) throw error;
-      throw new Failure(ExitCode.Error, error.message, { cause: error });
+      throw new OperationError("failed", error.message, { cause: error });
     });
   }
 

@@ -4,7 +4,7 @@ import { createHash } from "node:crypto";
 import { formatCount } from "../../base/format-numbers.js";
 import { InputError } from "../../base/go-formats.js";
 import { utf8Chunks } from "../../base/text-encoding.js";
-import { ExitCode, Failure } from "../failure.js";
+import { OperationError } from "../operation-error.js";
 import {
   type Container,
   etcdKey,
@@ -62,7 +62,7 @@ export interface Numbered<T> {
 
 /**
  * Yields the content records of the input. The input can be an export, hand-written JSON lines, or etcd's JSON output, in any common text
- * encoding. Throws Failure (exit code 3) if a line is invalid or the export is truncated.
+ * encoding. Throws OperationError if a line is invalid or the export is truncated.
  */
 export async function* readExport(
   chunks: AsyncIterable<Uint8Array>,
@@ -315,11 +315,11 @@ class ExportReader {
     }
   }
 
-  private lineError(problem: string): Failure {
+  private lineError(problem: string): OperationError {
     return invalidExport(`line ${this.line} ${problem}`);
   }
 }
 
-export function invalidExport(problem: string): Failure {
-  return new Failure(ExitCode.InvalidInput, `invalid export: ${problem}`);
+export function invalidExport(problem: string): OperationError {
+  return new OperationError("input", `invalid export: ${problem}`);
 }

@@ -2,7 +2,7 @@
 import { createHash } from "node:crypto";
 import { goQuote } from "../../base/go-formats.js";
 import type { ClusterCalls } from "../connected-cluster.js";
-import { ExitCode, Failure } from "../failure.js";
+import { OperationError } from "../operation-error.js";
 import { BatchWriter, type Entry, type Existing, type WriteOutcome } from "./batch-writer.js";
 import type { ContentRecord, KeyRecord } from "./export-format.js";
 import { LeaseImporter, type LeaseTime } from "./import-leases.js";
@@ -41,7 +41,7 @@ const unknownLease = "refers to a lease that no earlier line defines (use --no-l
 type Records = AsyncIterable<readonly Numbered<ContentRecord>[]>;
 
 /**
- * Validates all records without contacting the cluster, and returns the number of keys. Throws Failure for a record that `Import` would
+ * Validates all records without contacting the cluster, and returns the number of keys. Throws OperationError for a record that `Import` would
  * reject.
  */
 export async function checkRecords({ move, leaseTime }: ImportPlan, input: Records): Promise<number> {
@@ -61,7 +61,7 @@ export async function checkRecords({ move, leaseTime }: ImportPlan, input: Recor
 }
 
 /**
- * Throws Failure if a key appears with two different values. Keeps every key in memory. Input that is in strictly ascending key order does
+ * Throws OperationError if a key appears with two different values. Keeps every key in memory. Input that is in strictly ascending key order does
  * not need this check.
  */
 export async function rejectConflictingDuplicates({ move }: ImportPlan, input: Records, advice: string): Promise<void> {
@@ -233,11 +233,11 @@ export class Import implements Disposable {
 }
 
 /** Returns the error for a conflict under `--existing=refuse`. */
-export function conflictFailure({ firstConflict, counts }: Pick<Import, "firstConflict" | "counts">): Failure {
+export function conflictFailure({ firstConflict, counts }: Pick<Import, "firstConflict" | "counts">): OperationError {
   const others = counts.conflict > 1 ? `, as do ${counts.conflict - 1} more` : "";
-  return new Failure(ExitCode.Error, `${firstConflict} already exists at the destination and differs${others}`);
+  return new OperationError("failed", `${firstConflict} already exists at the destination and differs${others}`);
 }
 
-function lineError(line: number, problem: string): Failure {
+function lineError(line: number, problem: string): OperationError {
   return invalidExport(`line ${line} ${problem}`);
 }

@@ -3,7 +3,7 @@ import { isUtf8 } from "node:buffer";
 import { gunzipSync } from "node:zlib";
 import { humanSize } from "../../base/format-numbers.js";
 import { goQuote } from "../../base/go-formats.js";
-import { ExitCode, Failure } from "../failure.js";
+import { OperationError } from "../operation-error.js";
 import { kubernetesObject, objectData, parseProtobufFields } from "./kubernetes.js";
 import { indentedJson } from "./one-line-json.js";
 import { reportText } from "./report-json.js";
@@ -17,7 +17,7 @@ interface Pair {
 }
 
 /**
- * Decodes a value. If `isReadable` is true, also formats it for a terminal. Throws Failure (exit code 1) if the value cannot be
+ * Decodes a value. If `isReadable` is true, also formats it for a terminal. Throws OperationError if the value cannot be
  * decompressed.
  */
 export function shownValue(pair: Pair, decoding: Decoding | undefined, isReadable: boolean): Uint8Array {
@@ -91,6 +91,8 @@ function decompress({ key, value }: Pair): Uint8Array {
   } catch (error) {
     const isLarge = error instanceof RangeError;
     const reason = isLarge ? `the result exceeds ${humanSize(BigInt(decompressedBytesMax))}` : (error as Error).message;
-    throw new Failure(ExitCode.Error, `failed to decompress the value of ${goQuote(key)}: ${reason}`, { cause: error });
+    throw new OperationError("failed", `failed to decompress the value of ${goQuote(key)}: ${reason}`, {
+      cause: error,
+    });
   }
 }

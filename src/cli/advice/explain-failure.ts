@@ -2,12 +2,14 @@
  * Prints hints about a failure on stderr, after the etcdctl-compatible error message. On a terminal, hints are plain text. Otherwise, only
  * timeouts and "EOF" errors get a hint, formatted like etcdctl's log lines so that scripts ignore it.
  */
+
 import { status } from "../../../proto/status.js";
 import { CertificateFileProblem } from "../../admin/connection/certificate-files.js";
 import { deadlineAdvice, deadlineCause, deadlineText, errorText } from "../../admin/error-text.js";
-import { ExitCode, Failure } from "../../admin/failure.js";
+import { OperationError } from "../../admin/operation-error.js";
 import { isEtcdError } from "../../client/index.js";
 import type { Root } from "../command-line/command-nodes.js";
+import { asFailure, ExitCode } from "../failure.js";
 import { isStderrInteractive, writeError, writeLog } from "../terminal/streams.js";
 import { findHint, tlsAdvice } from "./error-hints.js";
 import type { FailedLine } from "./failure-diagnostics.js";
@@ -21,7 +23,7 @@ export async function explain(error: unknown, tree: Root, argv: readonly string[
   if (!isStderrInteractive()) {
     const logFields = await timeoutLogFields(error, tree, argv);
     if (logFields !== undefined) await writeLog("warn", "the request timed out", logFields);
-    const cause = error instanceof Failure && error.message === "EOF" ? errorMessages(error)[1] : undefined;
+    const cause = error instanceof OperationError && error.message === "EOF" ? errorMessages(error)[1] : undefined;
     if (cause !== undefined)
       await writeLog("warn", cause, {
         hint: "end the compares with a blank line, and the success requests with another",
@@ -39,7 +41,7 @@ async function timeoutLogFields(
   tree: Root,
   argv: readonly string[],
 ): Promise<Record<"error" | "hint", string> | undefined> {
-  const failed = error instanceof Failure ? error.cause : error;
+  const failed = error instanceof OperationError ? error.cause : error;
   if (errorText(failed) !== deadlineText) return undefined;
   const cause = deadlineCause(failed);
   // `memberCause` fetches the members' metrics. Skip it if the connection failed, because that fetch would fail too.
@@ -65,7 +67,7 @@ async function pauseOrLostQuorum(line: FailedLine): Promise<{ lines: readonly st
 }
 
 async function hints(error: unknown, line: FailedLine): Promise<readonly string[]> {
-  if (error instanceof Failure && error.cause instanceof CertificateFileProblem) return [error.cause.message];
+  if (error instanceof OperationError && error.cause instanceof CertificateFileProblem) return [error.cause.message];
   const texts = errorMessages(error);
   if (texts.some((text) => text.includes(deadlineText)) || isPerEndpointFailure(error, line)) {
     const reasons = await timeoutHints(error, line);
@@ -81,8 +83,7 @@ async function hints(error: unknown, line: FailedLine): Promise<readonly string[
   // Commands that survey the members, such as `doctor`, report one error per line and endpoint.
   const tlsHints = texts.flatMap((text) => text.split("\n")).flatMap((text) => tlsAdvice(text) ?? []);
   if (tlsHints.length > 0) return [...new Set(tlsHints)];
-  const isUsage =
-    error instanceof Failure && error.exitCode === ExitCode.BadArguments && !error.message.startsWith("exit status");
+  const isUsage = asFailure(error)?.exitCode === ExitCode.BadArguments && !errorText(error).startsWith("exit status");
   return isUsage ? [`For usage, run: litectl ${["help", ...line.circumstances.path].join(" ")}`] : [];
 }
 
@@ -95,13 +96,14 @@ function errorMessages(error: unknown): readonly string[] {
 
 /** Whether the failure comes from `endpoint` or `defrag`. These commands have already printed which endpoints failed, but not why. */
 function isPerEndpointFailure(error: unknown, { circumstances: { path } }: FailedLine): boolean {
+  const failure = asFailure(error);
   const isByEndpoint = path[0] === "endpoint" || path[0] === "defrag";
-  return isByEndpoint && error instanceof Failure && error.exitCode === ExitCode.Error && error.cause === undefined;
+  return isByEndpoint && failure?.exitCode === ExitCode.Error && failure.cause === undefined;
 }
 
 /** Explains a timeout by probing the endpoints. If the probes find nothing, uses the cause that the client recorded. */
 async function timeoutHints(error: unknown, line: FailedLine): Promise<readonly string[]> {
-  const cause = deadlineCause(error instanceof Failure ? error.cause : error);
+  const cause = deadlineCause(error instanceof OperationError ? error.cause : error);
   const advice = deadlineAdvice(error);
   // For a failed TLS handshake, the client's own error is the most precise.
   if (cause?.includes("TLS: ")) return [cause, tlsAdvice(cause) ?? advice];

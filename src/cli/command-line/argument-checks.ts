@@ -1,8 +1,8 @@
 /** Validation of arguments and flag values that several commands share: keys and ranges, IDs, peer URLs and versions. */
 
-import { badArguments, ExitCode, Failure } from "../../admin/failure.js";
 import { byteTextToBytes, goQuote, InputError, parseInteger } from "../../base/go-formats.js";
 import { prefixEnd } from "../../base/keys.js";
+import { badArguments, ExitCode, Failure } from "../failure.js";
 import { boolean, type FlagTable, type FlagValues } from "./flags.js";
 
 /** A key range as given on the command line. */

@@ -5,9 +5,9 @@
  * they cannot parse, such as the time zone in git's format.
  */
 
-import { badArguments } from "../../admin/failure.js";
 import { goQuote } from "../../base/go-formats.js";
 import type { PastTime } from "../../base/revision-at.js";
+import { badArguments } from "../failure.js";
 import { systemZoneAt } from "./system-time-zone.js";
 
 const examples =

@@ -1,7 +1,7 @@
 /** Splits an input line of `txn` or `watch -i` into words, with etcdctl's quoting rules instead of a shell's. No I/O. */
 
-import { ExitCode, Failure } from "../../admin/failure.js";
 import { unquote } from "../../base/go-formats.js";
+import { ExitCode, Failure } from "../failure.js";
 
 /** Matches a "…" literal, a '…' string, or anything up to the next whitespace. An unclosed quote character is dropped. */
 const wordPattern = /"(?:[^"\\]|\\.)*"|'[^']*'|[^'"\s]\S*/gsu;

@@ -1,9 +1,9 @@
 /** `compaction`: drops the history before a revision. */
 
-import { badArguments, ExitCode, Failure } from "../../admin/failure.js";
 import { InputError, parseInteger } from "../../base/go-formats.js";
 import { BaseCommand, type Call, oclifFlags } from "../base-command.js";
 import { boolean } from "../command-line/flags.js";
+import { badArguments, ExitCode, Failure } from "../failure.js";
 import { writeOut } from "../terminal/streams.js";
 
 const flags = { physical: boolean("wait until the old revisions are physically removed") } as const;

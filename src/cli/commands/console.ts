@@ -1,13 +1,13 @@
 /** `console`: serves the web console. etcdctl has no such command. */
 
 import type { NamedContext } from "../../admin/connection/contexts.js";
-import { badArguments, ExitCode, Failure } from "../../admin/failure.js";
 import { aborted, abortOnInterrupt } from "../../base/signals.js";
 import { isSystemError } from "../../base/system-errors.js";
 import type { Clusters, ClustersOptions } from "../../console/host/cluster-connections.js";
 import type { Console, ServeOptions } from "../../console/host/http-server.js";
 import { BaseCommand, type Call, oclifFlags } from "../base-command.js";
 import { boolean, type FlagValues, integer, text } from "../command-line/flags.js";
+import { badArguments, ExitCode, Failure } from "../failure.js";
 import { printNote } from "../output/report.js";
 import type { Session } from "../session/session.js";
 import { hasDisplay, openBrowser } from "../terminal/browser.js";

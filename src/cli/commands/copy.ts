@@ -1,10 +1,10 @@
 /** `copy`: copies a key or a prefix. `move` takes the same arguments. etcdctl has no such command. */
 
-import { badArguments } from "../../admin/failure.js";
 import type { Relocation } from "../../admin/transfer/copy-and-move.js";
 import { byteTextToBytes, goQuote } from "../../base/go-formats.js";
 import { BaseCommand, type Call, oclifFlags } from "../base-command.js";
 import { boolean, type FlagValues } from "../command-line/flags.js";
+import { badArguments } from "../failure.js";
 import { destContextFlag, endsInName, openDestination, openDestinationForWrite } from "../transfer/destination.js";
 
 export const relocationFlags = {

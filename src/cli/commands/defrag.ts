@@ -1,9 +1,9 @@
 /** `defrag`: releases the unused disk space in each member's database. */
 
-import { ExitCode, quietFailure } from "../../admin/failure.js";
 import { formatDuration } from "../../base/go-formats.js";
 import { BaseCommand, type Call, oclifFlags } from "../base-command.js";
 import { boolean } from "../command-line/flags.js";
+import { ExitCode, quietFailure } from "../failure.js";
 import { chosenEndpoints, elapsedNs } from "../session/each-endpoint.js";
 import type { Session } from "../session/session.js";
 import type { DefragProgress } from "../tasks/defrag-progress.js";

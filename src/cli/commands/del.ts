@@ -1,13 +1,13 @@
 /** `del`: removes a key or a range of keys. `txn` takes the same flags and arguments in its request lines. */
 import { setTimeout as sleep } from "node:timers/promises";
 import type { DeleteRangeRequest } from "../../../proto/gen/etcd/rpc.js";
-import { badArguments } from "../../admin/failure.js";
 import { formatCount } from "../../base/format-numbers.js";
 import { goQuote } from "../../base/go-formats.js";
 import { shellQuote } from "../../base/shell-quote.js";
 import { BaseCommand, type Call, oclifFlags } from "../base-command.js";
 import { keyRange } from "../command-line/argument-checks.js";
 import { boolean, type FlagTable, type FlagValues } from "../command-line/flags.js";
+import { badArguments } from "../failure.js";
 import type { Session } from "../session/session.js";
 import { writeError, writeOut } from "../terminal/streams.js";
 import { checkRangeFlags, checkSingleKey } from "./get.js";

@@ -1,10 +1,10 @@
 /** `diff`: compares the keys of two clusters, or of two revisions of one cluster. etcdctl has no such command. */
 
-import { badArguments, ExitCode, quietFailure } from "../../admin/failure.js";
 import type { Comparison, ComparisonState } from "../../admin/keys/compare-keys.js";
 import { formatCount } from "../../base/format-numbers.js";
 import { BaseCommand, type Call, oclifFlags, toErrorExitCode } from "../base-command.js";
 import { atFlag, boolean, integer, text } from "../command-line/flags.js";
+import { badArguments, ExitCode, quietFailure } from "../failure.js";
 import type { Session } from "../session/session.js";
 import { escapeToOneLine } from "../terminal/control-characters.js";
 import { ProgressLine, ProgressMeter } from "../terminal/progress-line.js";

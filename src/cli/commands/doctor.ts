@@ -1,6 +1,5 @@
 /** `doctor`: checks a cluster for common problems. */
 
-import { badArguments, quietFailure } from "../../admin/failure.js";
 import { listed } from "../../admin/health/check-support.js";
 import type { Diagnosis, Named } from "../../admin/health/diagnosis.js";
 import type { SkippedCheck } from "../../admin/health/facts-and-findings.js";
@@ -8,6 +7,7 @@ import type { ReportData } from "../../admin/values/report-json.js";
 import { formatCount } from "../../base/format-numbers.js";
 import { byteTextToBytes } from "../../base/go-formats.js";
 import { BaseCommand, type Call, oclifFlags, toErrorExitCode } from "../base-command.js";
+import { badArguments, quietFailure } from "../failure.js";
 import { maxLineWidth, wrapParagraphs } from "../output/help.js";
 import { type ResultOf } from "../output/results.js";
 import type { Session, SessionConfig } from "../session/session.js";

@@ -1,6 +1,5 @@
 /** `edit`: opens a value in the user's editor and writes it back. etcdctl has no such command. */
 
-import { badArguments, badFeature, ExitCode, Failure } from "../../admin/failure.js";
 import { apply, isSameValue, type KeyChange, type State } from "../../admin/keys/compare-and-swap.js";
 import type { Merged } from "../../admin/values/merge.js";
 import { type EditedForm, editedForm } from "../../admin/values/one-line-json.js";
@@ -10,6 +9,7 @@ import { byteText, byteTextToBytes, goQuote } from "../../base/go-formats.js";
 import type { ConflictError } from "../../client/index.js";
 import { BaseCommand, type Call, oclifFlags } from "../base-command.js";
 import { boolean } from "../command-line/flags.js";
+import { badArguments, badFeature, ExitCode, Failure } from "../failure.js";
 import type { Session } from "../session/session.js";
 import { changeLines, readKeyState, reportChange } from "../tasks/key-change-report.js";
 import { chosenEditor, Draft } from "../terminal/editor.js";

@@ -1,10 +1,10 @@
 /** `elect`: campaigns in an election and stays leader until interrupted, or observes the election. */
 
-import { badArguments, ExitCode, Failure } from "../../admin/failure.js";
 import { byteTextToBytes } from "../../base/go-formats.js";
 import { aborted, abortOnInterrupt } from "../../base/signals.js";
 import { BaseCommand, type Call, oclifFlags } from "../base-command.js";
 import { boolean } from "../command-line/flags.js";
+import { badArguments, ExitCode, Failure } from "../failure.js";
 import { noDeadline } from "../session/each-endpoint.js";
 import type { Session } from "../session/session.js";
 import { leaders, QueueEntry } from "../tasks/lock-queue.js";

@@ -1,12 +1,12 @@
 /** `export`: writes the keys at one revision as JSON Lines, for `import` into another cluster. etcdctl has no such command. */
 
-import { badArguments } from "../../admin/failure.js";
 import type { ExportState } from "../../admin/transfer/export.js";
 import { isStandardOutput } from "../../base/file-names.js";
 import { formatCount } from "../../base/format-numbers.js";
 import { byteTextToBytes } from "../../base/go-formats.js";
 import { BaseCommand, type Call, oclifFlags } from "../base-command.js";
 import { atFlag, boolean, type FlagValues, integer, text } from "../command-line/flags.js";
+import { badArguments } from "../failure.js";
 import type { Session } from "../session/session.js";
 import { ProgressLine, ProgressMeter } from "../terminal/progress-line.js";
 import { writeOut } from "../terminal/streams.js";

@@ -1,11 +1,11 @@
 /** `find`: searches keys by glob pattern and values by regular expression. etcdctl has no such command. */
 
-import { badArguments, ExitCode, quietFailure } from "../../admin/failure.js";
 import type { FindPlan, Found, Search } from "../../admin/keys/search.js";
 import { byteTextToBytes, InputError } from "../../base/go-formats.js";
 import { shellQuote } from "../../base/shell-quote.js";
 import { BaseCommand, type Call, oclifFlags, toErrorExitCode } from "../base-command.js";
 import { atFlag, type FlagValues, integer, text } from "../command-line/flags.js";
+import { badArguments, ExitCode, quietFailure } from "../failure.js";
 import { printNote, type ReportItem } from "../output/report.js";
 import type { Session } from "../session/session.js";
 import { ProgressLine, ProgressMeter } from "../terminal/progress-line.js";

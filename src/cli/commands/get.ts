@@ -1,10 +1,10 @@
 /** `get`: prints a key or a range of keys. A `get` line in the input of `txn` uses the same flags and arguments. */
 import type { RangeRequest } from "../../../proto/gen/etcd/rpc.js";
-import { badArguments, badFeature } from "../../admin/failure.js";
 import { goQuote } from "../../base/go-formats.js";
 import { BaseCommand, type Call, oclifFlags } from "../base-command.js";
 import { keyRange } from "../command-line/argument-checks.js";
 import { atFlag, boolean, type FlagTable, type FlagValues, integer, text } from "../command-line/flags.js";
+import { badArguments, badFeature } from "../failure.js";
 import { decodeFlags, decodeText, pairView, parseDecoding } from "../output/decode-flag.js";
 
 export const getFlags = {

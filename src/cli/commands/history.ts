@@ -1,9 +1,9 @@
 /** `history`: prints the revisions of a key that have not been compacted. etcdctl has no such command. */
 
-import { badArguments, badFeature } from "../../admin/failure.js";
 import { byteTextToBytes } from "../../base/go-formats.js";
 import { BaseCommand, type Call, oclifFlags } from "../base-command.js";
 import { boolean } from "../command-line/flags.js";
+import { badArguments, badFeature } from "../failure.js";
 import { decodeFlags, decodeText, pairView, parseDecoding } from "../output/decode-flag.js";
 
 const flags = {

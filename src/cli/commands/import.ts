@@ -1,8 +1,9 @@
 /** `import`: writes the keys of an `export` to a cluster. etcdctl has no such command. */
-import { badArguments, badFeature } from "../../admin/failure.js";
+
 import type { ImportPlan } from "../../admin/transfer/import.js";
 import { BaseCommand, type Call, oclifFlags } from "../base-command.js";
 import { boolean, type FlagValues, integer, text } from "../command-line/flags.js";
+import { badArguments, badFeature } from "../failure.js";
 import { moveFlags, parseKeyMove, warnOfUnevenPrefixes } from "../transfer/destination.js";
 
 const flags = {

@@ -1,11 +1,11 @@
 /** `lock`: holds a named lock until interrupted, or while a command runs. */
 import { status } from "../../../proto/status.js";
-import { badArguments, ExitCode, Failure } from "../../admin/failure.js";
 import { byteText } from "../../base/go-formats.js";
 import { exactEnvironment } from "../../base/raw-arguments.js";
 import { aborted, abortOnInterrupt, withSignalsIgnored } from "../../base/signals.js";
 import { BaseCommand, type Call, oclifFlags } from "../base-command.js";
 import { integer } from "../command-line/flags.js";
+import { badArguments, ExitCode, Failure } from "../failure.js";
 import { noDeadline } from "../session/each-endpoint.js";
 import type { Session } from "../session/session.js";
 import { QueueEntry, type QueuePosition } from "../tasks/lock-queue.js";

@@ -1,11 +1,11 @@
 /** `make-mirror`: copies keys to another cluster and follows their changes. */
 import { setTimeout as delay } from "node:timers/promises";
-import { badArguments } from "../../admin/failure.js";
 import { type PrefixMapping } from "../../admin/transfer/prefix-mapping.js";
 import { formatCount, humanSize } from "../../base/format-numbers.js";
 import { byteTextToBytes, goQuote } from "../../base/go-formats.js";
 import { BaseCommand, type Call, oclifFlags } from "../base-command.js";
 import { atFlag, boolean, type FlagValues, integer, text } from "../command-line/flags.js";
+import { badArguments } from "../failure.js";
 import type { Session } from "../session/session.js";
 import { humanSeconds, ProgressLine, showsProgress } from "../terminal/progress-line.js";
 import { isStderrInteractive, writeError, writeOut } from "../terminal/streams.js";

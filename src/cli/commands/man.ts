@@ -2,7 +2,6 @@
 import { mkdir, mkdtemp, readdir, readFile, rm, writeFile } from "node:fs/promises";
 import { tmpdir } from "node:os";
 import { extname, join } from "node:path";
-import { badArguments, ExitCode, Failure } from "../../admin/failure.js";
 import { utf8Path } from "../../base/file-names.js";
 import { packageFolder } from "../../base/package-folder.js";
 import { exactEnvironment } from "../../base/raw-arguments.js";
@@ -10,6 +9,7 @@ import { withSignalsIgnored } from "../../base/signals.js";
 import { openFailure } from "../../base/system-errors.js";
 import { BaseCommand, type Call, oclifFlags } from "../base-command.js";
 import { text } from "../command-line/flags.js";
+import { badArguments, ExitCode, Failure } from "../failure.js";
 import { runCommand } from "../terminal/run-command.js";
 import { writeOut } from "../terminal/streams.js";
 

@@ -1,9 +1,9 @@
 /** `move-leader`: transfers leadership to another member. */
 
-import { badArguments } from "../../admin/failure.js";
 import { hexId } from "../../base/format-numbers.js";
 import { BaseCommand, type Call, oclifFlags } from "../base-command.js";
 import { transfereeArgument } from "../command-line/argument-checks.js";
+import { badArguments } from "../failure.js";
 import { resolveMemberId } from "../session/member-argument.js";
 import type { Session } from "../session/session.js";
 

@@ -3,11 +3,11 @@
  * arguments.
  */
 import type { PutRequest } from "../../../proto/gen/etcd/rpc.js";
-import { badArguments } from "../../admin/failure.js";
 import { leaseId } from "../../base/format-numbers.js";
 import { byteTextToBytes, InputError, parseInteger } from "../../base/go-formats.js";
 import { BaseCommand, type Call, oclifFlags } from "../base-command.js";
 import { boolean, durationWithDays, type FlagTable, type FlagValues, text } from "../command-line/flags.js";
+import { badArguments } from "../failure.js";
 import type { Session } from "../session/session.js";
 import { standardInput, writeLog, writeOut } from "../terminal/streams.js";
 

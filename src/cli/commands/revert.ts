@@ -1,9 +1,9 @@
 /** `revert`: restores a key, or all keys with a prefix, to the values at an earlier revision. etcdctl has no such command. */
 
-import { badArguments, ExitCode, Failure } from "../../admin/failure.js";
 import { byteTextToBytes, goQuote } from "../../base/go-formats.js";
 import { BaseCommand, type Call, oclifFlags } from "../base-command.js";
 import { atFlag, boolean, integer } from "../command-line/flags.js";
+import { badArguments, ExitCode, Failure } from "../failure.js";
 import type { Session } from "../session/session.js";
 
 const flags = {

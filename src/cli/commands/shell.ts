@@ -1,6 +1,7 @@
 /** `shell`: an interactive shell that runs commands over one connection. etcdctl has no such command. */
-import { badArguments, quietFailure } from "../../admin/failure.js";
+
 import { BaseCommand, type Call, oclifFlags } from "../base-command.js";
+import { badArguments, quietFailure } from "../failure.js";
 
 const flags = {} as const;
 

@@ -1,12 +1,14 @@
 /** `top`: a live view of a cluster's activity. */
+
 import { setTimeout as delay } from "node:timers/promises";
-import { badArguments, Failure } from "../../admin/failure.js";
 import type { LoadSampler } from "../../admin/members/load-sampler.js";
+import { OperationError } from "../../admin/operation-error.js";
 import { formatDuration, milliseconds } from "../../base/go-formats.js";
 import { aborted } from "../../base/signals.js";
 import { timerMsMax } from "../../base/timers.js";
 import { BaseCommand, type Call, oclifFlags } from "../base-command.js";
 import { boolean, durationWithDays } from "../command-line/flags.js";
+import { badArguments } from "../failure.js";
 import type { Session } from "../session/session.js";
 
 const flags = {
@@ -84,13 +86,15 @@ async function runFullScreen(sampler: LoadSampler, intervalMs: number): Promise<
     // `delay` rejects only when the user quits.
     await delay(intervalMs, undefined, { signal: screen.quitSignal }).catch(() => undefined);
     if (screen.quitSignal.aborted) return;
-    const result = await Promise.race([sampler.measure().catch(asFailure), quit]);
+    const result = await Promise.race([sampler.measure().catch(expectedError), quit]);
     if (result === "interrupted") return;
-    screen.show((rows) => (result instanceof Failure ? result.message.split("\n") : measurementLines(result, rows)));
+    screen.show((rows) =>
+      result instanceof OperationError ? result.message.split("\n") : measurementLines(result, rows),
+    );
   }
 }
 
-function asFailure(error: unknown): Failure {
-  if (error instanceof Failure) return error;
+function expectedError(error: unknown): OperationError {
+  if (error instanceof OperationError) return error;
   throw error;
 }

@@ -1,6 +1,5 @@
 /** `tree`: shows the key hierarchy with key counts. etcdctl has no such command. */
 
-import { badArguments, badFeature } from "../../admin/failure.js";
 import { intervalToKeyRange, type KeyReader } from "../../admin/keys/ranges.js";
 import type { Branch, OmittedBranches, Order, Tree, TreePlan } from "../../admin/keys/tree.js";
 import { formatCount, humanSize } from "../../base/format-numbers.js";
@@ -8,6 +7,7 @@ import { byteTextToBytes } from "../../base/go-formats.js";
 import { type KeyText, keyBytes, keyText, prefixInterval } from "../../base/keys.js";
 import { BaseCommand, type Call, oclifFlags } from "../base-command.js";
 import { atFlag, boolean, type FlagValues, integer, text } from "../command-line/flags.js";
+import { badArguments, badFeature } from "../failure.js";
 import type { ReportItem, TextFormatter } from "../output/report.js";
 import type { Session } from "../session/session.js";
 import { ProgressLine, ProgressMeter } from "../terminal/progress-line.js";

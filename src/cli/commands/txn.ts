@@ -1,13 +1,13 @@
 /** `txn`: reads compares and requests from stdin, one per line, and sends them as one transaction. */
 import { setTimeout as sleep } from "node:timers/promises";
 import type { Compare, RequestOp } from "../../../proto/gen/etcd/rpc.js";
-import { badArguments, ExitCode, Failure } from "../../admin/failure.js";
 import { byteTextToBytes, goQuote, InputError, leadingLiteral, parseInteger } from "../../base/go-formats.js";
 import { BaseCommand, type Call, oclifFlags } from "../base-command.js";
 import { boolean, type FlagTable } from "../command-line/flags.js";
 import { type CommandLine, flagValues, parseCommandLine } from "../command-line/parse-flags.js";
 import { type CommandNode, resolveCommand } from "../command-line/resolve-command.js";
 import { splitWords } from "../command-line/split-etcdctl-words.js";
+import { badArguments, ExitCode, Failure } from "../failure.js";
 import { noDeadline } from "../session/each-endpoint.js";
 import { standardInput, writeError, writeOut } from "../terminal/streams.js";
 import { deleteFlags, parseDeletion, rangeDeleteDelayMs } from "./del.js";

@@ -1,11 +1,11 @@
 /** `wait`: blocks until a key exists, is deleted, changes or has a given value. etcdctl has no such command. */
 
-import { badArguments, ExitCode, Failure } from "../../admin/failure.js";
 import { byteTextToBytes, formatDuration, goQuote, milliseconds } from "../../base/go-formats.js";
 import { after, timerMsMax } from "../../base/timers.js";
 import type { Delta, KeyValue, Snapshot } from "../../client/index.js";
 import { BaseCommand, type Call, oclifFlags } from "../base-command.js";
 import { durationWithDays, text } from "../command-line/flags.js";
+import { badArguments, ExitCode, Failure } from "../failure.js";
 import { hexBytes } from "../output/etcdctl-text.js";
 import type { Session } from "../session/session.js";
 import { humanSeconds, ProgressLine } from "../terminal/progress-line.js";

@@ -2,7 +2,6 @@
 import type { KeyValue } from "../../../proto/gen/etcd/kv.js";
 import type { WatchCreateRequest, WatchResponse } from "../../../proto/gen/etcd/rpc.js";
 import { status } from "../../../proto/status.js";
-import { badArguments, ExitCode, Failure, quietFailure } from "../../admin/failure.js";
 import type { Decoding } from "../../admin/values/decode-for-display.js";
 import { byteText, goQuote, InputError } from "../../base/go-formats.js";
 import { exactEnvironment } from "../../base/raw-arguments.js";
@@ -12,6 +11,7 @@ import { keyRange } from "../command-line/argument-checks.js";
 import { atFlag, boolean, type FlagTable, type FlagValues, integer } from "../command-line/flags.js";
 import { flagValues, parseCommandLine } from "../command-line/parse-flags.js";
 import { splitWords } from "../command-line/split-etcdctl-words.js";
+import { badArguments, ExitCode, Failure, quietFailure } from "../failure.js";
 import { decodeFlags, decodeText, pairView, parseDecoding } from "../output/decode-flag.js";
 import { noDeadline } from "../session/each-endpoint.js";
 import type { Session } from "../session/session.js";

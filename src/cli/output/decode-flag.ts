@@ -1,7 +1,8 @@
 /** The `--decode` flag. By default, values are printed raw to a pipe, as in etcdctl, and formatted for reading on a terminal. */
-import { badFeature } from "../../admin/failure.js";
+
 import type { Decoding } from "../../admin/values/decode-for-display.js";
 import { type FlagTable, text } from "../command-line/flags.js";
+import { badFeature } from "../failure.js";
 import type { OutputSettings } from "./report.js";
 
 export const decodings: readonly Decoding[] = ["json", "k8s", "gzip", "none"];

@@ -1,5 +1,5 @@
 /** The output formats (etcdctl's five, plus `wide`) and their printers. */
-import { badFeature } from "../../admin/failure.js";
+import { badFeature } from "../failure.js";
 import type { Printer, Result, ResultKind, ResultOf, Style } from "./results.js";
 
 export const formats = ["simple", "fields", "json", "protobuf", "table", "wide"] as const;

@@ -1,5 +1,6 @@
 /** Help screens, generated from command metadata. Their text is not a stable interface for scripts. */
 import { formatDuration } from "../../base/go-formats.js";
+import { wrapLine } from "../../base/word-wrap.js";
 import type { Flag, FlagTable } from "../command-line/flags.js";
 
 /** The summary of `help`, the only command without a file of its own. */
@@ -53,20 +54,6 @@ export function wrapParagraphs(text: string, columns: number, hang = 0): string 
     lineBefore = line;
   }
   return joined.map((line) => wrapLine(line, columns, hang)).join("\n");
-}
-
-function wrapLine(line: string, columns: number, hang: number): string {
-  const lines: string[] = [];
-  let rest = line;
-  while (rest.length > columns) {
-    const margin = /^ */.exec(rest)?.[0].length ?? 0;
-    const space = rest.lastIndexOf(" ", columns);
-    const at = space > margin ? space : rest.indexOf(" ", columns);
-    if (at === -1) break;
-    lines.push(rest.slice(0, at));
-    rest = " ".repeat(hang) + rest.slice(at + 1);
-  }
-  return [...lines, rest].join("\n");
 }
 
 /** Commands or groups under one heading. */

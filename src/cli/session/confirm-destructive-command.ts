@@ -4,10 +4,10 @@
  * prompt of `del` in `litectl shell`.
  */
 import { setTimeout as delay } from "node:timers/promises";
-import { ExitCode, Failure, quietFailure } from "../../admin/failure.js";
 import { virtualProcess } from "../../base/command-process.js";
 import type { EtcdClient } from "../../client/index.js";
 import type { FlagValue } from "../command-line/flags.js";
+import { ExitCode, Failure, quietFailure } from "../failure.js";
 import { promptForLine, requireConfirmation } from "../terminal/prompts.js";
 import { isStderrInteractive, writeError } from "../terminal/streams.js";
 import type { Session, SessionConfig } from "./session.js";

@@ -1,5 +1,5 @@
 /** Support for commands that call each endpoint separately: endpoint selection, timing and deadlines. */
-import { badArguments, ExitCode } from "../../admin/failure.js";
+import { badArguments, ExitCode } from "../failure.js";
 import type { Session } from "./session.js";
 
 /**

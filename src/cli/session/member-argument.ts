@@ -1,5 +1,5 @@
 /** Resolves a command argument that identifies a member. The argument is a member ID, as in etcdctl, or a member name. */
-import { badArguments, Failure } from "../../admin/failure.js";
+import { badArguments, Failure } from "../failure.js";
 import type { Session } from "./session.js";
 
 /**

@@ -7,10 +7,10 @@
 import { existsSync } from "node:fs";
 import type { NamedContext } from "../../admin/connection/contexts.js";
 import { privateFilePath } from "../../admin/connection/private-files.js";
-import { ExitCode, Failure } from "../../admin/failure.js";
 import { exactEnvironment } from "../../base/raw-arguments.js";
 import { connectionFlags, environmentName, type FlagTable, type FlagValue } from "../command-line/flags.js";
 import { readEnvironment } from "../command-line/parse-flags.js";
+import { ExitCode, Failure } from "../failure.js";
 import { currentShellState } from "./shell-state.js";
 
 type Given = ReadonlyMap<string, FlagValue>;

@@ -1,8 +1,8 @@
 /** Resolves `--at`, the time-based alternative to `--rev`, to a revision. */
 
-import { badArguments, ExitCode, Failure } from "../../admin/failure.js";
 import { findRevision, type PastTime } from "../../base/revision-at.js";
 import { parseTime } from "../command-line/parse-time.js";
+import { badArguments, ExitCode, Failure } from "../failure.js";
 import { exactTimeText, timeText } from "../output/format-time.js";
 import { writeError } from "../terminal/streams.js";
 import type { Session } from "./session.js";

@@ -4,7 +4,6 @@ import type { ConnectedCluster } from "../../admin/connected-cluster.js";
 import { type Connection, openConnection } from "../../admin/connection/connection.js";
 import type { NamedContext } from "../../admin/connection/contexts.js";
 import { deadlineText, errorText, markDialError } from "../../admin/error-text.js";
-import { ExitCode, Failure } from "../../admin/failure.js";
 import type { HttpTarget } from "../../admin/members/http-pages.js";
 import { milliseconds } from "../../base/go-formats.js";
 import { loginForToken } from "../../base/token-passwords.js";
@@ -20,6 +19,7 @@ import {
 } from "../../client/index.js";
 import type { FlagTable, FlagValue, FlagValues, GlobalValues } from "../command-line/flags.js";
 import { flagValues } from "../command-line/parse-flags.js";
+import { asFailure, ExitCode, Failure } from "../failure.js";
 import type { ResultPrinter } from "../output/formats.js";
 import type { Result } from "../output/results.js";
 import { isAtTerminal, writeBytes, writeOut } from "../terminal/streams.js";
@@ -216,7 +216,7 @@ export class Session implements AsyncDisposable, ConnectedCluster {
 
   /** Wraps a call's error in a Failure with this exit code, optionally rewording the message. A Failure is returned unchanged. */
   failure(error: unknown, exitCode: number, formatMessage: (text: string) => string = String): Failure {
-    return error instanceof Failure ? error : new Failure(exitCode, formatMessage(errorText(error)), { cause: error });
+    return asFailure(error) ?? new Failure(exitCode, formatMessage(errorText(error)), { cause: error });
   }
 
   /** True if `error` is an etcd error with this code. */

@@ -1,9 +1,10 @@
 /**
  * The command history of `litectl shell`. Only the owner of the history file can read it. Lines that may contain a password are not saved.
  */
+
 import { appendFileSync, chmodSync } from "node:fs";
 import { privateFilePath, readPrivateFile, writePrivateFile } from "../../admin/connection/private-files.js";
-import { Failure } from "../../admin/failure.js";
+import { OperationError } from "../../admin/operation-error.js";
 import { systemErrorMessage } from "../../base/system-errors.js";
 import type { Root, TreeNode } from "../command-line/command-nodes.js";
 import { resolveCommand } from "../command-line/resolve-command.js";
@@ -37,7 +38,9 @@ export class History {
       chmodSync(path, 0o600);
       return new History(tree, path, lines.slice(-linesMax));
     } catch (error) {
-      await writeError(`History is disabled: ${error instanceof Failure ? error.message : systemErrorMessage(error)}`);
+      await writeError(
+        `History is disabled: ${error instanceof OperationError ? error.message : systemErrorMessage(error)}`,
+      );
       return new History(tree, undefined, []);
     }
   }

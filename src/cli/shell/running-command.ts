@@ -6,10 +6,10 @@ import { AsyncLocalStorage } from "node:async_hooks";
 import { EventEmitter } from "node:events";
 import { constants } from "node:os";
 import type { Connection } from "../../admin/connection/connection.js";
-import { quietFailure } from "../../admin/failure.js";
 import { type CommandProcess, setVirtualProcessLookup } from "../../base/command-process.js";
 import type { EtcdClient } from "../../client/index.js";
 import type { FlagValue, GlobalValues } from "../command-line/flags.js";
+import { quietFailure } from "../failure.js";
 import { type ShellState, setShellStateLookup } from "../session/shell-state.js";
 import type { InputReader } from "../terminal/streams.js";
 

@@ -1,6 +1,7 @@
 /** `litectl shell`: reads lines from a terminal or a pipe and runs them as commands in this process. */
+
 import { AsyncResource } from "node:async_hooks";
-import { badArguments, ExitCode, Failure } from "../../admin/failure.js";
+import { OperationError } from "../../admin/operation-error.js";
 import { virtualProcess } from "../../base/command-process.js";
 import { InputError } from "../../base/go-formats.js";
 import { exitWithSignal, terminationSignals } from "../../base/signals.js";
@@ -9,6 +10,7 @@ import { type FlagValue, globalFlags } from "../command-line/flags.js";
 import { flagValues } from "../command-line/parse-flags.js";
 import { escapeWord, splitLine, splitShellWords } from "../command-line/split-shell-line.js";
 import { complete } from "../completion/complete.js";
+import { badArguments, ExitCode } from "../failure.js";
 import { resolveSettings } from "../session/resolve-settings.js";
 import { InputReader, standardInput, writeError } from "../terminal/streams.js";
 import { LineEditor } from "./line-editor.js";
@@ -140,7 +142,7 @@ class Shell {
       const target = context?.name ?? flagValues(globalFlags, given).endpoints.join(",");
       return `${target}${context?.protected === true ? " (protected)" : ""}> `;
     } catch (error) {
-      if (!(error instanceof Failure)) throw error;
+      if (!(error instanceof OperationError)) throw error;
       return "?> "; // the settings are invalid; each command reports why
     }
   }

@@ -2,8 +2,9 @@
  * Flags and workloads of `check`. They are in a separate file so that `performance-check.ts`, which imports the client, is loaded only when
  * a check runs.
  */
-import { badFeature } from "../../admin/failure.js";
+
 import { boolean, type FlagValues, text } from "../command-line/flags.js";
+import { badFeature } from "../failure.js";
 
 /** Returns the flags of a check. `name` is part of the default key prefix. */
 export function checkFlags(name: "perf" | "datascale") {

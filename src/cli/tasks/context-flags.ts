@@ -4,10 +4,10 @@
  */
 import { resolve } from "node:path";
 import type { Context } from "../../admin/connection/contexts.js";
-import { badArguments } from "../../admin/failure.js";
 import { InputError } from "../../base/go-formats.js";
 import { boolean, type FlagValue, globalFlags, text } from "../command-line/flags.js";
 import { flagValues } from "../command-line/parse-flags.js";
+import { badArguments } from "../failure.js";
 
 export const contextOwnFlags = {
   "password-command": text("command that prints the password of --user"),

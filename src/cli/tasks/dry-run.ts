@@ -8,11 +8,11 @@ import type {
   TxnRequest,
 } from "../../../proto/gen/etcd/rpc.js";
 import { status } from "../../../proto/status.js";
-import { ExitCode, Failure } from "../../admin/failure.js";
 import type { ReportData } from "../../admin/values/report-json.js";
 import { formatCount, leaseId } from "../../base/format-numbers.js";
 import { byteText } from "../../base/go-formats.js";
 import { contains, keyText, rangeToInterval } from "../../base/keys.js";
+import { ExitCode, Failure } from "../failure.js";
 import { noDeadline } from "../session/each-endpoint.js";
 import type { Session } from "../session/session.js";
 import { oneLineOnTerminal } from "../terminal/streams.js";

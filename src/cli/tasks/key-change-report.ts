@@ -1,6 +1,5 @@
 /** Prints the diff and the outcome of a key change for `edit` and `revert`. Also implements `revert --prefix`. */
 
-import { ExitCode, quietFailure } from "../../admin/failure.js";
 import { isSameValue, type KeyChange, type State } from "../../admin/keys/compare-and-swap.js";
 import { scanRange } from "../../admin/keys/ranges.js";
 import type { RevertPlan } from "../../admin/keys/revert.js";
@@ -10,6 +9,7 @@ import { readableText } from "../../admin/values/report-json.js";
 import { formatCount } from "../../base/format-numbers.js";
 import { byteText, byteTextToBytes } from "../../base/go-formats.js";
 import { onFatalSignal } from "../../base/signals.js";
+import { ExitCode, quietFailure } from "../failure.js";
 import { printReport, type TextFormatter } from "../output/report.js";
 import type { Session } from "../session/session.js";
 import { styled } from "../terminal/colours.js";

@@ -1,7 +1,7 @@
 /** Loads the offline tools for data directories and snapshots, and converts their errors to CLI failures. */
 
-import { ExitCode, Failure } from "../../admin/failure.js";
 import { systemErrorMessage } from "../../base/system-errors.js";
+import { ExitCode, Failure } from "../failure.js";
 
 /** The module of offline tools. */
 export type OfflineTools = typeof import("../../server/offline/index.js");

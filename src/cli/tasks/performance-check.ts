@@ -3,11 +3,11 @@
  * needs to store a fixed number of keys. Both write under their own prefix and delete their keys afterwards.
  */
 import { randomBytes } from "node:crypto";
-import { ExitCode, Failure } from "../../admin/failure.js";
 import { readPage } from "../../admin/members/http-pages.js";
 import { byteTextToBytes, goQuote } from "../../base/go-formats.js";
 import { abortOnInterrupt, reraiseSignal } from "../../base/signals.js";
 import { keyRange } from "../command-line/argument-checks.js";
+import { ExitCode, Failure } from "../failure.js";
 import { noDeadline } from "../session/each-endpoint.js";
 import type { Session } from "../session/session.js";
 import { humanSeconds, ProgressLine } from "../terminal/progress-line.js";

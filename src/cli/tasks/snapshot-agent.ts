@@ -2,6 +2,7 @@
  * `snapshot agent`: takes snapshots on a schedule, retries while servers are unreachable, and removes old snapshots after a new one is
  * verified.
  */
+
 import { spawn } from "node:child_process";
 import { once } from "node:events";
 import { statfs } from "node:fs/promises";
@@ -10,12 +11,13 @@ import { setTimeout as delay } from "node:timers/promises";
 import type { StatusResponse } from "../../../proto/gen/etcd/rpc.js";
 import { lacksPassword } from "../../admin/connection/endpoints.js";
 import { deadlineCause, errorText } from "../../admin/error-text.js";
-import { badArguments, ExitCode, Failure, quietFailure } from "../../admin/failure.js";
+import { OperationError } from "../../admin/operation-error.js";
 import { humanSize } from "../../base/format-numbers.js";
 import { freeBytesIn } from "../../base/free-space.js";
 import { abortOnInterrupt, reraiseSignal } from "../../base/signals.js";
 import { isSystemError, systemErrorMessage } from "../../base/system-errors.js";
 import { after } from "../../base/timers.js";
+import { badArguments, ExitCode, Failure, quietFailure } from "../failure.js";
 import type { EventFields, SnapshotSummary } from "../output/results.js";
 import { Session, type SessionConfig } from "../session/session.js";
 import { writeOut } from "../terminal/streams.js";
@@ -203,7 +205,7 @@ async function sleepUntil(timeMs: number, signal: AbortSignal): Promise<boolean>
 
 /** Returns an error's message or, for a timeout, its underlying cause. */
 function failureReason(error: unknown): string {
-  const cause = error instanceof Failure ? error.cause : error;
+  const cause = error instanceof OperationError ? error.cause : error;
   return deadlineCause(cause) ?? errorText(error);
 }
 

@@ -3,10 +3,10 @@ import { existsSync } from "node:fs";
 import { mkdtemp, readFile, rm, writeFile } from "node:fs/promises";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
-import { ExitCode, Failure } from "../../admin/failure.js";
 import { exactEnvironment } from "../../base/raw-arguments.js";
 import { withSignalsIgnored } from "../../base/signals.js";
 import { openFailure } from "../../base/system-errors.js";
+import { ExitCode, Failure } from "../failure.js";
 import { runCommand } from "./run-command.js";
 
 /** Returns `VISUAL`, else `EDITOR`, or undefined if neither is set. The value may include flags. */

@@ -1,8 +1,8 @@
 /** Password input: from a terminal with echo disabled, or from a pipe. */
 
-import { badArguments, quietFailure } from "../../admin/failure.js";
 import { byteText } from "../../base/go-formats.js";
 import { signalSource, terminationSignals } from "../../base/signals.js";
+import { badArguments, quietFailure } from "../failure.js";
 import { throwIfCommandEnded } from "./prompts.js";
 import { standardInput, writeOut } from "./streams.js";
 

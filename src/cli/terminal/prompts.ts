@@ -1,8 +1,8 @@
 /** Interactive prompts for a line of text or a yes/no confirmation, mainly before irreversible actions. New kinds of prompt belong here. */
 
-import { ExitCode, Failure, quietFailure } from "../../admin/failure.js";
 import { virtualProcess } from "../../base/command-process.js";
 import { exitWithSignal, onFatalSignal } from "../../base/signals.js";
+import { ExitCode, Failure, quietFailure } from "../failure.js";
 import { standardInput, writeError } from "./streams.js";
 
 const endedCode = 130;

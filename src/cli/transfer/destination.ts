@@ -4,12 +4,12 @@
  */
 
 import { areAnyProtected } from "../../admin/connection/private-files.js";
-import { badArguments } from "../../admin/failure.js";
 import type { Comparison } from "../../admin/keys/compare-keys.js";
 import type { KeyReader } from "../../admin/keys/ranges.js";
 import { destinationKey, type PrefixMapping } from "../../admin/transfer/prefix-mapping.js";
 import { byteText, byteTextToBytes, goQuote } from "../../base/go-formats.js";
 import { boolean, type FlagValue, type FlagValues, type GlobalValues, text } from "../command-line/flags.js";
+import { badArguments } from "../failure.js";
 import type { Session, SessionConfig } from "../session/session.js";
 import { promptForPassword } from "../terminal/passwords.js";
 import { writeError } from "../terminal/streams.js";

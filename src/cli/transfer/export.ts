@@ -1,11 +1,11 @@
 /** Writes the output of `export` to a file or a pipe. */
 
-import { ExitCode, Failure, quietFailure } from "../../admin/failure.js";
 import type { Sink } from "../../admin/transfer/export.js";
 import { writeAtomically } from "../../base/atomic-write.js";
 import { fileName } from "../../base/file-names.js";
 import { aborted, abortOnInterrupt, reraiseSignal } from "../../base/signals.js";
 import { isSystemError, systemErrorMessage } from "../../base/system-errors.js";
+import { ExitCode, Failure, quietFailure } from "../failure.js";
 
 /**
  * Calls `work` and writes its output to `path`. A regular file appears only when it is complete, and a signal leaves no partial file

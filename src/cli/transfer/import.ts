@@ -7,7 +7,6 @@ import { createReadStream } from "node:fs";
 import { type FileHandle, open, stat, unlink } from "node:fs/promises";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
-import { ExitCode, Failure } from "../../admin/failure.js";
 import {
   checkRecords,
   conflictFailure,
@@ -21,6 +20,7 @@ import { formatCount } from "../../base/format-numbers.js";
 import { byteText } from "../../base/go-formats.js";
 import { openFailure } from "../../base/system-errors.js";
 import { keyRange } from "../command-line/argument-checks.js";
+import { asFailure, ExitCode, Failure } from "../failure.js";
 import type { Session } from "../session/session.js";
 import { ProgressLine, ProgressMeter } from "../terminal/progress-line.js";
 import { standardInput, writeError } from "../terminal/streams.js";
@@ -134,7 +134,7 @@ async function openInput(path: string | undefined, spool: Spool): Promise<Omit<I
     const chunks = (): AsyncIterable<Uint8Array> => createReadStream(name, { highWaterMark: chunkBytes });
     return { name: path, chunks: stats.isFile() ? chunks : await spool.fill(chunks()) };
   } catch (error) {
-    throw error instanceof Failure ? error : new Failure(ExitCode.Error, openFailure(path, error), { cause: error });
+    throw asFailure(error) ?? new Failure(ExitCode.Error, openFailure(path, error), { cause: error });
   }
 }
 

@@ -1,13 +1,13 @@
 /** `make-mirror --dry-run`: reports what the initial sync would change at the destination. */
 import { setTimeout as delay } from "node:timers/promises";
 import { status } from "../../../proto/status.js";
-import { ExitCode, Failure } from "../../admin/failure.js";
 import type { Comparison } from "../../admin/keys/compare-keys.js";
 import { scanRange } from "../../admin/keys/ranges.js";
 import { destinationKey } from "../../admin/transfer/prefix-mapping.js";
 import { formatCount } from "../../base/format-numbers.js";
 import { keyText } from "../../base/keys.js";
 import type { CallOptions, Watch } from "../../client/index.js";
+import { ExitCode, Failure } from "../failure.js";
 import type { Session } from "../session/session.js";
 import { ProgressLine, ProgressMeter } from "../terminal/progress-line.js";
 import { createComparison } from "./destination.js";

@@ -1,8 +1,8 @@
 /** `make-mirror --leases`: grants the source's leases at the destination, and renews them for as long as the source has them. */
 
-import { ExitCode, Failure } from "../../admin/failure.js";
 import { hexId } from "../../base/format-numbers.js";
 import { type EtcdClient, isEtcdError, type Lease } from "../../client/index.js";
+import { ExitCode, Failure } from "../failure.js";
 import { noDeadline } from "../session/each-endpoint.js";
 import { retryUntilDone } from "./mirror-writer.js";
 

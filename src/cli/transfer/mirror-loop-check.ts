@@ -1,9 +1,9 @@
 /** Rejects a mirror whose destination is inside the range that it watches. Such a mirror would copy its own writes in an endless loop. */
 
 import type { ClusterCalls } from "../../admin/connected-cluster.js";
-import { badArguments } from "../../admin/failure.js";
 import type { PrefixMapping } from "../../admin/transfer/prefix-mapping.js";
 import { isEtcdError } from "../../client/index.js";
+import { badArguments } from "../failure.js";
 import { noDeadline } from "../session/each-endpoint.js";
 import { retryUntilDone } from "./mirror-writer.js";
 

@@ -1,9 +1,9 @@
 /** Writes a mirror's changes to the destination, in transactions that fit the destination's request limits. */
 import type { DeepPartial, RequestOp, ResponseHeader } from "../../../proto/gen/etcd/rpc.js";
-import { ExitCode, Failure } from "../../admin/failure.js";
 import { isRequestTooLarge } from "../../admin/keys/revert.js";
 import { splitIfTooLarge } from "../../admin/transfer/batch-writer.js";
 import { isEtcdError, type RawClient } from "../../client/index.js";
+import { ExitCode, Failure } from "../failure.js";
 import { noDeadline } from "../session/each-endpoint.js";
 
 /** A put, or a deletion if there is no value. */

@@ -41,7 +41,7 @@ export class Clusters implements AsyncDisposable {
   }
 
   /**
-   * Returns the request handlers for a context, connecting if necessary. Rejects with InputError for an unknown context, and with Failure
+   * Returns the request handlers for a context, connecting if necessary. Rejects with InputError for an unknown context, and with OperationError
    * if its cluster does not respond. After a failure, the next call tries again.
    */
   async handlersFor(context: string): Promise<Handlers> {

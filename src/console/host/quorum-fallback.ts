@@ -5,7 +5,7 @@
  */
 
 import type { ConnectedCluster } from "../../admin/connected-cluster.js";
-import { ExitCode, Failure } from "../../admin/failure.js";
+import { OperationError } from "../../admin/operation-error.js";
 import { linkSignals } from "../../base/abort.js";
 import { isEtcdError } from "../../client/index.js";
 import type { Staleness } from "../messages.js";
@@ -107,6 +107,6 @@ export class Quorum {
   }
 }
 
-function noQuorumError(cause: unknown): Failure {
-  return new Failure(ExitCode.Error, "this data is unavailable until the cluster has a quorum again", { cause });
+function noQuorumError(cause: unknown): OperationError {
+  return new OperationError("failed", "this data is unavailable until the cluster has a quorum again", { cause });
 }

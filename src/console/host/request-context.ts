@@ -2,7 +2,7 @@
 import { Code } from "../../../proto/status.js";
 import type { ConnectedCluster } from "../../admin/connected-cluster.js";
 import { deadlineText, errorText } from "../../admin/error-text.js";
-import { Failure } from "../../admin/failure.js";
+import { OperationError } from "../../admin/operation-error.js";
 import { byteText, byteTextToBytes } from "../../base/go-formats.js";
 import type { KeyPart } from "../../base/key-parts.js";
 import {
@@ -63,7 +63,7 @@ const loginOutageText = "cannot log in: the cluster is unreachable or has no quo
 /** Whether the cluster was unavailable, so that the same request may succeed later. False if the cluster rejected the request. */
 export function isOutage(error: unknown): boolean {
   if (errorText(error) === deadlineText) return true;
-  if (error instanceof Failure || isEtcdError(error, "CredentialsFailed")) return isOutage(error.cause);
+  if (error instanceof OperationError || isEtcdError(error, "CredentialsFailed")) return isOutage(error.cause);
   return isEtcdError(error) && error.grpcStatus === Code.UNAVAILABLE;
 }
 

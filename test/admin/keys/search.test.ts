@@ -40,7 +40,7 @@ describe("a search", () => {
     };
     const pattern = { ...compileGlob("**", "/"), matches };
     await expect(search({ a: endless }, { pattern, value: /^(a+)+$/, matchMsMax: 10_000 })).rejects.toMatchObject({
-      exitCode: 130,
+      kind: "interrupted",
     });
     expect(await signalled).toContain("SIGINT");
   });

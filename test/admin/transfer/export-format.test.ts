@@ -167,7 +167,7 @@ describe("an export", () => {
     ["two headers", makeExport(header), "line 2 starts a second export: were two files concatenated?"],
   ])("with %s is rejected", async (_, text, problem) => {
     await expect(read(text)).rejects.toMatchObject({
-      exitCode: 3,
+      kind: "input",
       message: expect.stringContaining(`invalid export: ${problem}`),
     });
   });

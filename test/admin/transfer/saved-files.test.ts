@@ -94,7 +94,7 @@ describe("an export from the released version", () => {
     const bytes = Buffer.from(released);
     // An export without its final newline is still complete.
     for (let length = 1; length < bytes.length - 1; length += 1) {
-      await expect(read(bytes.subarray(0, length)), `${length} bytes`).rejects.toMatchObject({ exitCode: 3 });
+      await expect(read(bytes.subarray(0, length)), `${length} bytes`).rejects.toMatchObject({ kind: "input" });
     }
     await expect(read(releasedLines.slice(1).join("\n"))).rejects.toThrow("it is truncated: its first line is missing");
   });

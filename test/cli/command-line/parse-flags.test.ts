@@ -1,5 +1,6 @@
 /** Tests the flag parser against etcdctl's flag syntax. */
 import { describe, expect, it } from "vitest";
+import { parseList } from "../../../src/base/pflag.js";
 import {
   boolean,
   duration,
@@ -10,7 +11,7 @@ import {
   list,
   text,
 } from "../../../src/cli/command-line/flags.js";
-import { flagValues, parseCommandLine, parseRecord } from "../../../src/cli/command-line/parse-flags.js";
+import { flagValues, parseCommandLine } from "../../../src/cli/command-line/parse-flags.js";
 
 const table = {
   endpoints: list("", ["default"]),
@@ -165,7 +166,7 @@ describe("a comma-separated record", () => {
     ['"a,b",c', ["a,b", "c"]],
     ['"say ""hi"""', ['say "hi"']],
   ])("%j is split into the same fields as in Go", (line, fields) => {
-    expect(parseRecord(line)).toEqual(fields);
+    expect(parseList(line)).toEqual(fields);
   });
 
   it.each([
@@ -173,6 +174,6 @@ describe("a comma-separated record", () => {
     ['"ab', 'parse error on line 1, column 4: extraneous or missing " in quoted-field'],
     ['"a"b', 'parse error on line 1, column 3: extraneous or missing " in quoted-field'],
   ])("%j is rejected with Go's error", (line, message) => {
-    expect(() => parseRecord(line)).toThrow(message);
+    expect(() => parseList(line)).toThrow(message);
   });
 });

@@ -1,7 +1,6 @@
 /** Fuzzes the input of `litectl import`, a file that may be handwritten, truncated or modified. */
 import { createHash } from "node:crypto";
 import { isDeepStrictEqual } from "node:util";
-import { ExitCode, Failure } from "../../../src/admin/failure.js";
 import {
   type ContentRecord,
   type ExportRecord,
@@ -15,6 +14,7 @@ import {
   readExport,
 } from "../../../src/admin/transfer/import-reader.js";
 import { InputError } from "../../../src/base/go-formats.js";
+import { OperationError } from "../../../src/admin/operation-error.js";
 import { assertSameResult, expandRepeats, type ParseResult, splitIntoChunks } from "../chunks.js";
 import { must, mustBePrintable, type Target, tryParsePrintable } from "../target.js";
 
@@ -121,8 +121,8 @@ async function parseChunks(
     for await (const records of readExport(toStream(chunks), options)) items.push(...records);
     return { items, refusal: undefined };
   } catch (error) {
-    if (!(error instanceof Failure)) throw error;
-    must(error.exitCode === ExitCode.InvalidInput, "a parse error has the exit code for invalid input");
+    if (!(error instanceof OperationError)) throw error;
+    must(error.kind === "input", "a parse error is reported as invalid input");
     mustBePrintable(error);
     return { items, refusal: error.message };
   }

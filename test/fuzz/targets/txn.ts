@@ -1,13 +1,14 @@
 /** Fuzzes litectl's line parsers: the txn syntax, interactive watch, word splitting, flags and durations. */
 
 import { Compare, RequestOp } from "../../../proto/gen/etcd/rpc.js";
-import { Failure } from "../../../src/admin/failure.js";
 import { byteText, byteTextToBytes, formatDuration, InputError, parseDuration } from "../../../src/base/go-formats.js";
-import { flagValues, parseCommandLine, parseRecord } from "../../../src/cli/command-line/parse-flags.js";
+import { parseList } from "../../../src/base/pflag.js";
+import { flagValues, parseCommandLine } from "../../../src/cli/command-line/parse-flags.js";
 import { splitWords } from "../../../src/cli/command-line/split-etcdctl-words.js";
 import { getFlags, getRequest } from "../../../src/cli/commands/get.js";
 import { parseCompare, parseRequest } from "../../../src/cli/commands/txn.js";
 import { parseWatchLine } from "../../../src/cli/commands/watch.js";
+import { Failure } from "../../../src/cli/failure.js";
 import { must, type Target, tryParse, tryParseAsync } from "../target.js";
 
 const lines = [
@@ -52,7 +53,7 @@ export const txn: Target = {
     if (request !== undefined) RequestOp.encode(request.op).finish();
     tryParse([Failure], () => parseWatchLine(line, { key: "", rangeEnd: "" }));
     tryParse([Failure], () => parseWatchLine(line, { key: "a", rangeEnd: "b" }));
-    tryParse([InputError], () => parseRecord(line));
+    tryParse([InputError], () => parseList(line));
     const words = tryParse([Failure], () => splitWords(line));
     if (words !== undefined) readFlags(words);
     const duration = tryParse([InputError], () => parseDuration(line));

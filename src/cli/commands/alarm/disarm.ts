@@ -1,7 +1,7 @@
 /** `alarm disarm`: deactivates every alarm, one by one. */
 import type { AlarmMember } from "../../../../proto/gen/etcd/rpc.js";
-import { badArguments } from "../../../admin/failure.js";
 import { BaseCommand, type Call, oclifFlags } from "../../base-command.js";
+import { badArguments } from "../../failure.js";
 
 const flags = {} as const;
 const actions = { get: 0, deactivate: 2 } as const;

@@ -1,6 +1,7 @@
 /** `alarm list`: lists the active alarms. */
-import { badArguments } from "../../../admin/failure.js";
+
 import { BaseCommand, type Call, oclifFlags } from "../../base-command.js";
+import { badArguments } from "../../failure.js";
 
 const flags = {} as const;
 

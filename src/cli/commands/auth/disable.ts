@@ -1,6 +1,7 @@
 /** `auth disable`: disables authentication. */
-import { badArguments } from "../../../admin/failure.js";
+
 import { BaseCommand, type Call, oclifFlags } from "../../base-command.js";
+import { badArguments } from "../../failure.js";
 import { writeOut } from "../../terminal/streams.js";
 
 const flags = {} as const;

@@ -1,6 +1,7 @@
 /** `auth enable`: enables authentication. First grants the root role to the root user, if the user lacks that role. */
-import { badArguments } from "../../../admin/failure.js";
+
 import { BaseCommand, type Call, oclifFlags } from "../../base-command.js";
+import { badArguments } from "../../failure.js";
 import type { Session } from "../../session/session.js";
 import { writeOut } from "../../terminal/streams.js";
 

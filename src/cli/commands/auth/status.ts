@@ -1,6 +1,7 @@
 /** `auth status`: prints whether authentication is enabled. */
-import { badArguments } from "../../../admin/failure.js";
+
 import { BaseCommand, type Call, oclifFlags } from "../../base-command.js";
+import { badArguments } from "../../failure.js";
 
 const flags = {} as const;
 

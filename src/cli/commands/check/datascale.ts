@@ -1,6 +1,7 @@
 /** `check datascale`: measures how much memory a server needs for a data set. */
-import { ExitCode, quietFailure } from "../../../admin/failure.js";
+
 import { BaseCommand, type Call, oclifFlags } from "../../base-command.js";
+import { ExitCode, quietFailure } from "../../failure.js";
 import { checkFlags, dataLoad } from "../../tasks/check-workloads.js";
 
 const flags = checkFlags("datascale");

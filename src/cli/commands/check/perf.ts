@@ -1,6 +1,7 @@
 /** `check perf`: checks whether a cluster sustains a write load. */
-import { ExitCode, quietFailure } from "../../../admin/failure.js";
+
 import { BaseCommand, type Call, oclifFlags } from "../../base-command.js";
+import { ExitCode, quietFailure } from "../../failure.js";
 import { checkFlags, perfLoad } from "../../tasks/check-workloads.js";
 
 const flags = checkFlags("perf");

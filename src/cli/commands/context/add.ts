@@ -1,6 +1,7 @@
 /** `context add`: saves endpoints, certificates and a user under a name. etcdctl has no such command. */
-import { badArguments } from "../../../admin/failure.js";
+
 import { BaseCommand, type Call, oclifFlags } from "../../base-command.js";
+import { badArguments } from "../../failure.js";
 import {
   buildContext,
   checkContextName,

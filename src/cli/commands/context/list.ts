@@ -1,8 +1,10 @@
 /** `context list`: lists the contexts and marks the active one. */
+
 import { type Context, readContexts } from "../../../admin/connection/contexts.js";
-import { badArguments, Failure } from "../../../admin/failure.js";
+import { OperationError } from "../../../admin/operation-error.js";
 import { BaseCommand, type Call, oclifFlags } from "../../base-command.js";
 import { globalFlags } from "../../command-line/flags.js";
+import { badArguments } from "../../failure.js";
 import { resolveSettings } from "../../session/resolve-settings.js";
 import { isStderrInteractive, writeError, writeOut } from "../../terminal/streams.js";
 
@@ -49,7 +51,7 @@ export default class ContextList extends BaseCommand<typeof flags> {
         ? {}
         : { remark: "No context is active, because a flag or ETCDCTL_ENDPOINTS selects the cluster." };
     } catch (error) {
-      if (!(error instanceof Failure)) throw error;
+      if (!(error instanceof OperationError)) throw error;
       return { remark: `No context is active: ${error.message}` };
     }
   }

@@ -1,6 +1,7 @@
 /** `context remove`: deletes a context. */
-import { badArguments } from "../../../admin/failure.js";
+
 import { BaseCommand, type Call, oclifFlags } from "../../base-command.js";
+import { badArguments } from "../../failure.js";
 import { recordClusterIdentity } from "../../tasks/context-flags.js";
 import { writeOut } from "../../terminal/streams.js";
 

@@ -1,6 +1,7 @@
 /** `context rename`: renames a context. etcdctl has no such command. */
-import { badArguments } from "../../../admin/failure.js";
+
 import { BaseCommand, type Call, oclifFlags } from "../../base-command.js";
+import { badArguments } from "../../failure.js";
 import { checkContextName } from "../../tasks/context-flags.js";
 import { writeOut } from "../../terminal/streams.js";
 

@@ -1,6 +1,7 @@
 /** `context set`: changes the settings of a context. etcdctl has no such command. */
-import { badArguments } from "../../../admin/failure.js";
+
 import { BaseCommand, type Call, oclifFlags } from "../../base-command.js";
+import { badArguments } from "../../failure.js";
 import { buildContext, contextOwnFlags, recordClusterIdentity, unreachableNotice } from "../../tasks/context-flags.js";
 import { isStderrInteractive, writeError, writeOut } from "../../terminal/streams.js";
 

@@ -1,8 +1,8 @@
 /** `context show`: prints the settings of a context. etcdctl has no such command. */
 import type { Context } from "../../../admin/connection/contexts.js";
-import { badArguments, ExitCode, Failure } from "../../../admin/failure.js";
 import { BaseCommand, type Call, oclifFlags } from "../../base-command.js";
 import { globalFlags } from "../../command-line/flags.js";
+import { badArguments, ExitCode, Failure } from "../../failure.js";
 import { resolveSettings } from "../../session/resolve-settings.js";
 import { writeOut } from "../../terminal/streams.js";
 

@@ -1,7 +1,8 @@
 /** `context use`: sets the default context. */
-import { badArguments } from "../../../admin/failure.js";
+
 import { BaseCommand, type Call, oclifFlags } from "../../base-command.js";
 import { globalFlags } from "../../command-line/flags.js";
+import { badArguments } from "../../failure.js";
 import { resolveSettings } from "../../session/resolve-settings.js";
 import { isStderrInteractive, writeError, writeOut } from "../../terminal/streams.js";
 

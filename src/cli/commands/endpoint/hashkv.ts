@@ -1,7 +1,8 @@
 /** `endpoint hashkv`: prints a hash of each member's key history. */
-import { ExitCode, type Failure } from "../../../admin/failure.js";
+
 import { BaseCommand, type Call, oclifFlags } from "../../base-command.js";
 import { atFlag, endpointGroupFlags, integer } from "../../command-line/flags.js";
+import { ExitCode, type Failure } from "../../failure.js";
 import type { EndpointHash } from "../../output/results.js";
 import { chosenEndpoints } from "../../session/each-endpoint.js";
 import { writeError } from "../../terminal/streams.js";

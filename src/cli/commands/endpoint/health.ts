@@ -1,7 +1,8 @@
 /** `endpoint health`: checks that each endpoint can commit a proposal and has no active alarm. */
-import { ExitCode, Failure } from "../../../admin/failure.js";
+
 import { BaseCommand, oclifFlags } from "../../base-command.js";
 import { endpointGroupFlags } from "../../command-line/flags.js";
+import { ExitCode, Failure } from "../../failure.js";
 import { alarmName } from "../../output/etcdctl-text.js";
 import type { EndpointHealth } from "../../output/results.js";
 import { chosenEndpoints, elapsedNs } from "../../session/each-endpoint.js";

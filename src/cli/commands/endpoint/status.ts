@@ -1,7 +1,8 @@
 /** `endpoint status`: prints the version, size, leader and Raft state of each endpoint. */
-import { ExitCode, quietFailure } from "../../../admin/failure.js";
+
 import { BaseCommand, type Call, oclifFlags } from "../../base-command.js";
 import { boolean, endpointGroupFlags } from "../../command-line/flags.js";
+import { ExitCode, quietFailure } from "../../failure.js";
 import type { EndpointStatus } from "../../output/results.js";
 import { chosenEndpoints } from "../../session/each-endpoint.js";
 import type { Session } from "../../session/session.js";

@@ -1,8 +1,8 @@
 /** `lease grant`: creates a lease. */
 
-import { badArguments, ExitCode } from "../../../admin/failure.js";
 import { InputError, parseInteger } from "../../../base/go-formats.js";
 import { BaseCommand, type Call, oclifFlags } from "../../base-command.js";
+import { badArguments, ExitCode } from "../../failure.js";
 
 const flags = {} as const;
 

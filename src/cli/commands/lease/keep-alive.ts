@@ -1,10 +1,10 @@
 /** `lease keep-alive`: keeps renewing a lease until it expires or is revoked. With `--once`, renews it a single time. */
 import { status } from "../../../../proto/status.js";
-import { badArguments, ExitCode, Failure } from "../../../admin/failure.js";
 import { leaseId } from "../../../base/format-numbers.js";
 import { BaseCommand, type Call, oclifFlags } from "../../base-command.js";
 import { leaseIdArgument } from "../../command-line/argument-checks.js";
 import { boolean } from "../../command-line/flags.js";
+import { badArguments, ExitCode, Failure } from "../../failure.js";
 import { noDeadline } from "../../session/each-endpoint.js";
 import type { Session } from "../../session/session.js";
 import { writeOut } from "../../terminal/streams.js";

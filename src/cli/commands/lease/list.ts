@@ -1,6 +1,7 @@
 /** `lease list`: lists the IDs of all leases. */
-import { ExitCode } from "../../../admin/failure.js";
+
 import { BaseCommand, oclifFlags } from "../../base-command.js";
+import { ExitCode } from "../../failure.js";
 import { noDeadline } from "../../session/each-endpoint.js";
 
 const flags = {} as const;

@@ -1,10 +1,10 @@
 /** `lease revoke`: revokes a lease, which deletes its keys. */
 
-import { badArguments, ExitCode } from "../../../admin/failure.js";
 import { leaseId } from "../../../base/format-numbers.js";
 import { BaseCommand, type Call, oclifFlags } from "../../base-command.js";
 import { leaseIdArgument } from "../../command-line/argument-checks.js";
 import { boolean } from "../../command-line/flags.js";
+import { badArguments, ExitCode } from "../../failure.js";
 
 const flags = { "dry-run": boolean("list the keys that would be deleted, but keep the lease") } as const;
 

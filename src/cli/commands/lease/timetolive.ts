@@ -1,8 +1,9 @@
 /** `lease timetolive`: prints a lease's remaining TTL and the keys attached to it. */
-import { badArguments, ExitCode } from "../../../admin/failure.js";
+
 import { BaseCommand, type Call, oclifFlags } from "../../base-command.js";
 import { leaseIdArgument } from "../../command-line/argument-checks.js";
 import { boolean } from "../../command-line/flags.js";
+import { badArguments, ExitCode } from "../../failure.js";
 import { noDeadline } from "../../session/each-endpoint.js";
 
 const flags = { keys: boolean("get the keys attached to this lease") } as const;

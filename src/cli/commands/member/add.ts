@@ -1,8 +1,9 @@
 /** `member add`: adds a member to the cluster, before that member is started. */
-import { badArguments } from "../../../admin/failure.js";
+
 import { BaseCommand, type Call, oclifFlags } from "../../base-command.js";
 import { peerUrls } from "../../command-line/argument-checks.js";
 import { boolean, text } from "../../command-line/flags.js";
+import { badArguments } from "../../failure.js";
 
 const flags = {
   learner: boolean("add the member as a non-voting learner"),

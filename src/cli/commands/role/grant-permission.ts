@@ -1,8 +1,8 @@
 /** `role grant-permission`: lets a role read or write keys. */
 import type { Permission } from "../../../../proto/gen/etcd/auth.js";
-import { badArguments } from "../../../admin/failure.js";
 import { BaseCommand, type Call, oclifFlags } from "../../base-command.js";
 import { permissionFlags, permissionRange } from "../../command-line/argument-checks.js";
+import { badArguments } from "../../failure.js";
 import { noDeadline } from "../../session/each-endpoint.js";
 import { writeLog } from "../../terminal/streams.js";
 

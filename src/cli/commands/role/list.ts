@@ -1,6 +1,7 @@
 /** `role list`: lists the names of all roles. */
-import { badArguments } from "../../../admin/failure.js";
+
 import { BaseCommand, type Call, oclifFlags } from "../../base-command.js";
+import { badArguments } from "../../failure.js";
 import { noDeadline } from "../../session/each-endpoint.js";
 
 const flags = {} as const;

@@ -1,7 +1,8 @@
 /** `role revoke-permission`: removes a permission from a role. */
-import { badArguments } from "../../../admin/failure.js";
+
 import { BaseCommand, type Call, oclifFlags } from "../../base-command.js";
 import { permissionFlags, permissionRange } from "../../command-line/argument-checks.js";
+import { badArguments } from "../../failure.js";
 import { revokedText } from "../../output/etcdctl-text.js";
 import { noDeadline } from "../../session/each-endpoint.js";
 

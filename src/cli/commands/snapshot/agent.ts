@@ -1,9 +1,9 @@
 /** `snapshot agent`: takes and verifies snapshots on a schedule and removes old ones. etcdctl has no such command. */
 
-import { badArguments } from "../../../admin/failure.js";
 import { milliseconds } from "../../../base/go-formats.js";
 import { BaseCommand, type Call, oclifFlags } from "../../base-command.js";
 import { boolean, durationWithDays, integer, text } from "../../command-line/flags.js";
+import { badArguments } from "../../failure.js";
 
 const flags = {
   "after-save": text("shell command to run for each new snapshot; $1 is the file"),

@@ -1,8 +1,8 @@
 /** `snapshot save`: saves the data of one member to a file. */
 
-import { badArguments } from "../../../admin/failure.js";
 import { isStandardOutput } from "../../../base/file-names.js";
 import { BaseCommand, type Call, oclifFlags } from "../../base-command.js";
+import { badArguments } from "../../failure.js";
 import { noDeadline } from "../../session/each-endpoint.js";
 import type { Session } from "../../session/session.js";
 import { saveSnapshot, selectSource, snapshotFailure, staleSource } from "../../tasks/save-snapshot.js";

@@ -1,11 +1,11 @@
 /** `snapshot verify`: checks the integrity of a snapshot. etcdctl has no such command. */
 import { stat } from "node:fs/promises";
 import { join } from "node:path";
-import { badArguments, ExitCode, Failure } from "../../../admin/failure.js";
 import { utf8Path } from "../../../base/file-names.js";
 import { formatDuration } from "../../../base/go-formats.js";
 import { type Call, oclifFlags } from "../../base-command.js";
 import { durationWithDays, type FlagTable, globalFlags } from "../../command-line/flags.js";
+import { badArguments, ExitCode, Failure } from "../../failure.js";
 import { withOfflineTools } from "../../tasks/offline-tools.js";
 import { newestSnapshot, type SnapshotFile } from "../../tasks/snapshot-retention.js";
 import { writeOut } from "../../terminal/streams.js";

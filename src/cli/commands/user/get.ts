@@ -1,7 +1,8 @@
 /** `user get`: prints a user's roles and, with `--detail`, their permissions. */
-import { badArguments } from "../../../admin/failure.js";
+
 import { BaseCommand, type Call, oclifFlags } from "../../base-command.js";
 import { boolean } from "../../command-line/flags.js";
+import { badArguments } from "../../failure.js";
 import { noDeadline } from "../../session/each-endpoint.js";
 import { oneLineOnTerminal, writeOut } from "../../terminal/streams.js";
 

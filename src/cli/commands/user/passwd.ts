@@ -1,7 +1,8 @@
 /** `user passwd`: changes a user's password. */
-import { badArguments } from "../../../admin/failure.js";
+
 import { BaseCommand, type Call, oclifFlags } from "../../base-command.js";
 import { boolean } from "../../command-line/flags.js";
+import { badArguments } from "../../failure.js";
 import { noDeadline } from "../../session/each-endpoint.js";
 import { assertValidUtf8, promptForNewPassword, readPassword } from "../../terminal/passwords.js";
 

@@ -1,6 +1,7 @@
 /** `user revoke-role`: revokes a role from a user. */
-import { badArguments } from "../../../admin/failure.js";
+
 import { BaseCommand, type Call, oclifFlags } from "../../base-command.js";
+import { badArguments } from "../../failure.js";
 import { noDeadline } from "../../session/each-endpoint.js";
 
 const flags = {} as const;

@@ -1,7 +1,8 @@
 /** `utl defrag`: releases the unused disk space in a stopped member's database. */
-import { Failure } from "../../../admin/failure.js";
+
 import { type Call, oclifFlags } from "../../base-command.js";
 import { text } from "../../command-line/flags.js";
+import { Failure } from "../../failure.js";
 import { withOfflineTools } from "../../tasks/offline-tools.js";
 import { writeLog } from "../../terminal/streams.js";
 import { UtlCommand, utlGlobalFlags } from "../../utl-command.js";

@@ -59,7 +59,7 @@ function withProgress(error: unknown, writtenCount: number): unknown {
 /** A server's default limit on operations per transaction. The import uses smaller transactions if the server has a lower limit. */
 const opsMax = 128;
 
-/** Validates an import file and returns its warnings. Throws Failure if the file cannot be imported. */
+/** Validates an import file and returns its warnings. Throws OperationError if the file cannot be imported. */
 async function checkFile(plan: ImportPlan, content: Buffer): Promise<string> {
   let findings: Findings | undefined;
   const onEnd = (found: Findings): void => {

@@ -8,8 +8,8 @@ import { randomBytes } from "node:crypto";
 import { once } from "node:events";
 import { PassThrough, Readable } from "node:stream";
 import { deadlineText } from "../../../admin/error-text.js";
-import { ExitCode, Failure } from "../../../admin/failure.js";
 import { ReadablePart } from "../../../admin/keys/readable-keys.js";
+import { OperationError } from "../../../admin/operation-error.js";
 import { Export } from "../../../admin/transfer/export.js";
 import { onAbort } from "../../../base/abort.js";
 import { byteTextToBytes } from "../../../base/go-formats.js";
@@ -79,7 +79,7 @@ export class Downloads {
     const first = await parts
       .next()
       .catch((error: unknown) => {
-        throw abort.signal.aborted ? new Failure(ExitCode.Error, deadlineText, { cause: error }) : error;
+        throw abort.signal.aborted ? new OperationError("failed", deadlineText, { cause: error }) : error;
       })
       .finally(() => {
         clearTimeout(timer);

@@ -1,9 +1,9 @@
 /** Handlers that modify the store: put, delete, revert and undo. Loaded only if the console was started with --write. */
 
 import { errorText } from "../../../admin/error-text.js";
-import { ExitCode, Failure } from "../../../admin/failure.js";
 import { intervalToKeyRange, scanRange } from "../../../admin/keys/ranges.js";
 import { describePartialRevert, type RevertPlan, revertKeys } from "../../../admin/keys/revert.js";
+import { OperationError } from "../../../admin/operation-error.js";
 import { splitIfTooLarge } from "../../../admin/transfer/batch-writer.js";
 import { syntaxProblem } from "../../../admin/values/syntax.js";
 import { byteText, byteTextToBytes, InputError } from "../../../base/go-formats.js";
@@ -114,7 +114,7 @@ function toKeyRange({ kind, name }: KeyPart): KeyRange {
   return kind === "key" ? byteTextToBytes(name) : scanRange(byteTextToBytes(name));
 }
 
-/** Restores the keys under a prefix to their values at a revision. Rejects with a Failure if a concurrent change prevented the write. */
+/** Restores the keys under a prefix to their values at a revision. Rejects with an OperationError if a concurrent change prevented the write. */
 export function revert(
   context: RequestContext,
   { prefix, revision, deletesNew }: ApiRequest<"revert">,
@@ -153,7 +153,7 @@ async function runReverts(
   } catch (error) {
     const progress = describePartialRevert(error, written + deleted);
     if (progress === undefined) throw error;
-    throw new Failure(ExitCode.Error, `${progress} Retry to finish. Cause: ${errorText(error)}`, {
+    throw new OperationError("failed", `${progress} Retry to finish. Cause: ${errorText(error)}`, {
       cause: error,
     });
   }

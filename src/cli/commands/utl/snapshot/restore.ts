@@ -1,6 +1,5 @@
 /** `utl snapshot restore`: creates a data directory for a new cluster from a snapshot. */
 
-import { badArguments, ExitCode, Failure } from "../../../../admin/failure.js";
 import { utf8Path } from "../../../../base/file-names.js";
 import { hexId } from "../../../../base/format-numbers.js";
 import { goQuote } from "../../../../base/go-formats.js";
@@ -8,6 +7,7 @@ import { abortOnInterrupt, reraiseSignal } from "../../../../base/signals.js";
 import { type Call, oclifFlags } from "../../../base-command.js";
 import { peerUrlProblem } from "../../../command-line/argument-checks.js";
 import { boolean, type FlagValues, integer, text } from "../../../command-line/flags.js";
+import { badArguments, ExitCode, Failure } from "../../../failure.js";
 import { type OfflineTools, withOfflineTools } from "../../../tasks/offline-tools.js";
 import { type Amount, byteMeter, ProgressLine } from "../../../terminal/progress-line.js";
 import { writeLog } from "../../../terminal/streams.js";

@@ -1,8 +1,8 @@
 /** `utl snapshot status`: prints the hash, revision, size and version of a snapshot. */
 
-import { badArguments } from "../../../../admin/failure.js";
 import { utf8Path } from "../../../../base/file-names.js";
 import { type Call, oclifFlags } from "../../../base-command.js";
+import { badArguments } from "../../../failure.js";
 import { withOfflineTools } from "../../../tasks/offline-tools.js";
 import { writeOut } from "../../../terminal/streams.js";
 import { UtlCommand, utlGlobalFlags } from "../../../utl-command.js";

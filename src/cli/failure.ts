@@ -1,4 +1,5 @@
-/** `Failure`, the user-facing error type, and etcdctl's exit codes. */
+/** `Failure`, the error that ends a command, and etcdctl's exit codes. */
+import { OperationError, type OperationErrorKind } from "../admin/operation-error.js";
 
 /** The exit codes of etcdctl, plus 124 and 141, which follow shell conventions. */
 export const ExitCode = {
@@ -23,17 +24,33 @@ export const ExitCode = {
 } as const;
 
 /** An error that ends a command with `exitCode`. `message` is printed after "Error: ". */
-export class Failure extends Error {
+export class Failure extends OperationError {
   override readonly name = "Failure";
   readonly exitCode: number;
   /** True if the command has already reported the error, so no "Error: " line is printed. */
   readonly isReported: boolean;
 
   constructor(exitCode: number, message: string, options?: { cause?: unknown; isReported?: boolean }) {
-    super(message, { cause: options?.cause });
+    super("failed", message, { cause: options?.cause });
     this.exitCode = exitCode;
     this.isReported = options?.isReported ?? false;
   }
+}
+
+const exitCodes: Readonly<Record<OperationErrorKind, number>> = {
+  connection: ExitCode.BadConnection,
+  input: ExitCode.InvalidInput,
+  argument: ExitCode.BadArguments,
+  interrupted: 130, // the status that shells report for SIGINT
+  failed: ExitCode.Error,
+};
+
+/** Returns the error as a Failure, with the exit code for its kind. Returns undefined for any other error, such as a client error. */
+export function asFailure(error: unknown): Failure | undefined {
+  if (error instanceof Failure) return error;
+  if (!(error instanceof OperationError)) return undefined;
+  const { kind, message, cause } = error;
+  return new Failure(exitCodes[kind], message, { cause, isReported: kind === "interrupted" });
 }
 
 /** Creates a Failure for invalid arguments (exit code 128). */
