@@ -5,7 +5,7 @@
  */
 import { execFileSync } from "node:child_process";
 import { copyFileSync, existsSync, mkdirSync, readFileSync, writeFileSync } from "node:fs";
-import { cp, mkdir, readdir, readFile, rm, symlink, utimes, writeFile } from "node:fs/promises";
+import { cp, mkdir, readdir, rm, symlink, utimes, writeFile } from "node:fs/promises";
 import { join, resolve } from "node:path";
 import { build } from "esbuild";
 import { bundleQuickStart } from "./bundle/quick-start.mjs";
@@ -13,7 +13,6 @@ import { buildStaticAddon } from "./standalone/addon.mjs";
 
 const folder = "scripts/standalone";
 const out = "dist/single";
-const { "better-sqlite3": sqliteVersion } = JSON.parse(readFileSync(join(folder, "package.json"), "utf8")).dependencies;
 
 /** Target platforms, keyed by better-sqlite3's platform name: npm's platform fields and the suffix of the Bun package. */
 const systems = {
@@ -35,26 +34,12 @@ const entryPoints = {
   ...Object.fromEntries(threads.map((name) => [name, `src/server/workers/${name}.ts`])),
 };
 
-/** Rewrites runtime `createRequire` loads so that lazily loaded packages are bundled too. */
+/** Bundles the lazily loaded packages too. `litectl` is bundled separately. */
 const embedPackages = {
   name: "embed-packages",
-  setup({ onLoad, onResolve }) {
+  setup({ onResolve }) {
     onResolve({ filter: /^\.\.\/cli\/main\.js$/ }, () => ({ path: "./cli/main.cjs", external: true }));
-    onLoad({ filter: /\/src\/server\/.*\.ts$/ }, async ({ path }) => {
-      const source = await readFile(path, "utf8");
-      if (!source.includes("createRequire(import.meta.url)")) return undefined;
-      const contents = source
-        .replace("const load = createRequire(import.meta.url);", "")
-        .replace(
-          'createRequire(import.meta.url).resolve("bcryptjs")',
-          'require("node:url").fileURLToPath(new URL("./bcryptjs.js", import.meta.url))',
-        )
-        // Bun must embed the native addon, and it only follows imports from entry points, so load SQLite through sqlite.js.
-        .replace('load("better-sqlite3/package.json")', `{ version: "${sqliteVersion}" }`)
-        .replace('load("better-sqlite3")', 'createRequire(import.meta.url)("./sqlite.js").default')
-        .replace(/createRequire\(import\.meta\.url\)\((?="\w)|\bload\((?=")/g, "require(");
-      return { contents, loader: "ts" };
-    });
+    onResolve({ filter: /\/lazy-packages\.js$/ }, () => ({ path: resolve(folder, "lazy-packages.mjs") }));
   },
 };
 

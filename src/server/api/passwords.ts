@@ -2,11 +2,12 @@
  * Hashes and verifies passwords with bcrypt, which is deliberately slow and therefore runs on worker threads. The threads start on first
  * use.
  */
-import { createRequire } from "node:module";
+
 import { availableParallelism } from "node:os";
 import { Worker } from "node:worker_threads";
 import { Code, status, WireError, type WireStatus } from "../../../proto/status.js";
 import { abortErrorOr } from "../../base/cancellation.js";
+import { resolveBcrypt } from "../../base/lazy-packages.js";
 import type { WaitOptions } from "../replica/types.js";
 import { ensureWorkingDirectory } from "../runtime/os-integration.js";
 
@@ -151,7 +152,7 @@ const threadFailed: WireStatus = { code: Code.INTERNAL, message: "etcdserver: th
 /** Resolves the path of bcryptjs, an optional dependency that is needed only for password authentication. */
 function bcryptFile(): string {
   try {
-    return createRequire(import.meta.url).resolve("bcryptjs");
+    return resolveBcrypt();
   } catch (cause) {
     const message = 'etcdserver: passwords need the package "bcryptjs", which is not installed';
     throw new WireError({ code: Code.FAILED_PRECONDITION, message }, { cause });

@@ -1,7 +1,8 @@
 /** Reads the config file (YAML or JSON) the way etcd does. */
-import { createRequire } from "node:module";
+
 import type { Document, Scalar } from "yaml";
 import { closestMatch } from "../../base/did-you-mean.js";
+import { requirePackage } from "../../base/lazy-packages.js";
 import type { ConfigWarning } from "./config.js";
 import { formatAsWritten, formatQuoted, legacyStringValue, NeedsQuotes, Unquoted } from "./flag-types.js";
 import { type FlagName, flags } from "./flags.js";
@@ -97,7 +98,7 @@ const lineBreaks = /\r\n?|[\u0085\u2028\u2029]/g;
 
 function parseDocument(content: string): Parsed {
   // Load lazily: the import takes 12 ms, and is needed only with a config file.
-  const yaml = createRequire(import.meta.url)("yaml") as typeof import("yaml");
+  const yaml = requirePackage("yaml") as typeof import("yaml");
   try {
     const document = yaml.parseDocument(content.replace(lineBreaks, "\n"), {
       // Suppress the yaml package's warnings. By default it writes them to stderr, including lines from the config file.

@@ -2,13 +2,12 @@
  * Loads the native SQLite driver (better-sqlite3) on first use, because the client library does not need the driver. If loading fails, the
  * error explains how to fix the installation.
  */
-import { createRequire } from "node:module";
+
 import type BetterSqlite3 from "better-sqlite3";
+import { requirePackage } from "../../base/lazy-packages.js";
 import { asFailure, StorageRefused } from "./storage-errors.js";
 
 type Driver = typeof BetterSqlite3;
-
-const load = createRequire(import.meta.url);
 
 const advice =
   "The litecd server stores its data with better-sqlite3, an optional dependency. " +
@@ -79,9 +78,9 @@ export function lockShared(path: string): (() => void) | undefined {
 
 function loadDriver(): Driver {
   try {
-    const { version } = load("better-sqlite3/package.json") as { version: string };
+    const { version } = requirePackage("better-sqlite3/package.json") as { version: string };
     assertLoadable(version, Number(process.versions["napi"]), runtime());
-    return load("better-sqlite3") as Driver;
+    return requirePackage("better-sqlite3") as Driver;
   } catch (error) {
     if (error instanceof StorageRefused) throw error;
     throw missingDriverError(error);

@@ -2,10 +2,10 @@
 
 import { webcrypto, X509Certificate } from "node:crypto";
 import { chmodSync, existsSync, readFileSync, renameSync, writeFileSync } from "node:fs";
-import { createRequire } from "node:module";
 import { isIP } from "node:net";
 import { join } from "node:path";
 import { makeDirectories } from "../../base/directories.js";
+import { requirePackage } from "../../base/lazy-packages.js";
 import type { Logger } from "../runtime/logger.js";
 import { errorReason, type KeyPairFiles, TlsRefused } from "./config-and-pem-parsing.js";
 
@@ -95,10 +95,9 @@ async function makePair({ hosts, validityYears }: SelfSignedOptions) {
 
 /** Loads the optional certificate generation library. If it is missing, throws an error that explains how to install it. */
 export function certificateLibrary(): typeof import("@peculiar/x509") {
-  const load = createRequire(import.meta.url);
   try {
-    load("reflect-metadata"); // the x509 library needs this package but does not load it
-    return load("@peculiar/x509") as typeof import("@peculiar/x509");
+    requirePackage("reflect-metadata"); // the x509 library needs this package but does not load it
+    return requirePackage("@peculiar/x509") as typeof import("@peculiar/x509");
   } catch (error) {
     throw new Error(`cannot load @peculiar/x509 and reflect-metadata; install both packages (${errorReason(error)})`, {
       cause: error,

@@ -1,0 +1,17 @@
+/**
+ * Loads packages synchronously on first use, because they are optional or slow to load. Bundlers cannot follow these calls, so the
+ * standalone binary has its own version of this file: scripts/standalone/lazy-packages.mjs.
+ */
+import { createRequire } from "node:module";
+
+type LazyPackage = "@peculiar/x509" | "better-sqlite3" | "better-sqlite3/package.json" | "reflect-metadata" | "yaml";
+
+/** Throws if the package is not installed. */
+export function requirePackage(name: LazyPackage): unknown {
+  return createRequire(import.meta.url)(name);
+}
+
+/** Returns the path of bcryptjs, for worker threads to load. Throws if the package is not installed. */
+export function resolveBcrypt(): string {
+  return createRequire(import.meta.url).resolve("bcryptjs");
+}
