@@ -3,11 +3,12 @@
  * length of each response, which leaves the CPUs to the server under test.
  */
 import { connect, type Socket } from "node:net";
-import { type Frame, FrameReader, FrameWriter, readGoAway, readWindowUpdate } from "../src/http2/frames.js";
+import { FrameReader, FrameWriter, readGoAway, readWindowUpdate } from "../src/http2/frames.js";
 import { HeaderDecoder } from "../src/http2/hpack/decoder.js";
 import { HeaderEncoder } from "../src/http2/hpack/encoder.js";
 import {
   clientPreface,
+  type Frame,
   flag,
   framePayloadBytes,
   frameType,

@@ -16,7 +16,6 @@ import { ControlFrameLimiter, OutputSchedule, ReceiveWindow } from "./flow-contr
 import { FrameSocket } from "./frame-socket.js";
 import {
   checkPayloadLength,
-  type Frame,
   type FrameWriter,
   type GoAway,
   goAwayPayload,
@@ -35,6 +34,7 @@ import {
   ConnectionError,
   errorCode,
   errorCodeName,
+  type Frame,
   flag,
   frameType,
   isInitialSettings,

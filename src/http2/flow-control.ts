@@ -3,8 +3,7 @@
  * receive window sizes are set in `ConnectionOptions`.
  */
 import type { FrameWriter } from "./frames.js";
-import { ConnectionError, errorCode, framePayloadBytes, int31Max, windowBytesDefault } from "./protocol.js";
-import { ReceiveBuffer } from "./receive-buffer.js";
+import { ConnectionError, errorCode, int31Max, windowBytesDefault } from "./protocol.js";
 import type { Stream } from "./stream.js";
 
 /**
@@ -135,36 +134,5 @@ export class ReceiveWindow {
     this.receivedBytes = 0;
     this.leftBytes += bytes;
     this.increaseWindow(bytes);
-  }
-}
-
-/**
- * The unread data of a stream. Data that is read promptly is never copied. If the reader pauses, `detach` copies the data to a separate
- * buffer.
- */
-export class UnreadData {
-  private chunks: Buffer[] = [];
-  private readonly buffered = new ReceiveBuffer();
-
-  push(chunk: Buffer): void {
-    this.chunks.push(chunk);
-  }
-
-  /** Returns the next chunk, which is at most one frame long. */
-  next(): Buffer | undefined {
-    const { length } = this.buffered;
-    return length === 0 ? this.chunks.shift() : this.buffered.take(Math.min(length, framePayloadBytes));
-  }
-
-  /** Copies the data out of the socket's receive buffers. Call this method when reading pauses. */
-  detach(): void {
-    for (const chunk of this.chunks.splice(0)) this.buffered.add(chunk);
-    this.buffered.detach();
-  }
-
-  /** Drops all data, and returns its size in bytes. */
-  drop(): number {
-    const bufferedBytes = this.buffered.take(this.buffered.length).length;
-    return this.chunks.splice(0).reduce((sum, { length }) => sum + length, bufferedBytes);
   }
 }

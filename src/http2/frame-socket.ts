@@ -4,8 +4,8 @@
  */
 
 import type { Duplex } from "node:stream";
-import { type Frame, FrameReader, FrameWriter } from "./frames.js";
-import { ConnectionError } from "./protocol.js";
+import { FrameReader, FrameWriter } from "./frames.js";
+import { ConnectionError, type Frame } from "./protocol.js";
 
 export interface FrameSocketEvents {
   /** Called for each received frame. May throw a ConnectionError. */

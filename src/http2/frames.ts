@@ -1,23 +1,17 @@
 /** HTTP/2 frames (RFC 9113 4 and 6): the frame reader, the frame writer, and the payloads of control frames. */
+
 import type { Duplex } from "node:stream";
 import {
   ConnectionError,
   clientPreface,
   errorCode,
   errorCodeName,
+  type Frame,
   flag,
   frameHeaderBytes,
   framePayloadBytes,
   frameType,
 } from "./protocol.js";
-
-export interface Frame {
-  readonly type: number;
-  readonly flags: number;
-  readonly streamId: number;
-  /** A view of the receive buffer. */
-  readonly payload: Buffer;
-}
 
 const emptyBuffer = Buffer.alloc(0);
 

@@ -1,6 +1,6 @@
 /** HTTP/2 headers: assembly of header blocks from frames, validation (RFC 9113 8.2 and 8.3), and memory limits. */
-import { type Frame, unpadded } from "./frames.js";
-import { ConnectionError, errorCode, flag, frameType } from "./protocol.js";
+import { unpadded } from "./frames.js";
+import { ConnectionError, errorCode, type Frame, flag, frameType } from "./protocol.js";
 
 /** Header fields by name. If a name is repeated, the map has the first value. */
 export type FieldMap = Readonly<Record<string, string>>;

@@ -1,5 +1,4 @@
 /** RFC 9113 constants (frame types, flags, settings and error codes), SETTINGS parsing, and ConnectionError. */
-import type { Frame } from "./frames.js";
 
 export const frameType = {
   data: 0,
@@ -41,6 +40,14 @@ export const errorCode = {
   inadequateSecurity: 12,
   http11Required: 13,
 } as const;
+
+export interface Frame {
+  readonly type: number;
+  readonly flags: number;
+  readonly streamId: number;
+  /** A view of the receive buffer. */
+  readonly payload: Buffer;
+}
 
 /** The connection preface that every client sends first. */
 export const clientPreface = Buffer.from("PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n");

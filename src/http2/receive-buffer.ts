@@ -85,3 +85,34 @@ function chooseCapacity(neededBytes: number, announcedBytes: number): number {
   const canPreallocate = neededBytes <= announcedBytes && announcedBytes <= announcedFactorMax * neededBytes;
   return canPreallocate ? announcedBytes + Math.min(neededBytes, framePayloadBytes) : 2 * neededBytes;
 }
+
+/**
+ * The unread data of a stream. Data that is read promptly is never copied. If the reader pauses, `detach` copies the data to a separate
+ * buffer.
+ */
+export class UnreadData {
+  private chunks: Buffer[] = [];
+  private readonly buffered = new ReceiveBuffer();
+
+  push(chunk: Buffer): void {
+    this.chunks.push(chunk);
+  }
+
+  /** Returns the next chunk, which is at most one frame long. */
+  next(): Buffer | undefined {
+    const { length } = this.buffered;
+    return length === 0 ? this.chunks.shift() : this.buffered.take(Math.min(length, framePayloadBytes));
+  }
+
+  /** Copies the data out of the socket's receive buffers. Call this method when reading pauses. */
+  detach(): void {
+    for (const chunk of this.chunks.splice(0)) this.buffered.add(chunk);
+    this.buffered.detach();
+  }
+
+  /** Drops all data, and returns its size in bytes. */
+  drop(): number {
+    const bufferedBytes = this.buffered.take(this.buffered.length).length;
+    return this.chunks.splice(0).reduce((sum, { length }) => sum + length, bufferedBytes);
+  }
+}

@@ -2,7 +2,7 @@
  * An HTTP/2 stream (RFC 9113 5): one request and its response, with send and receive buffers. Listeners are called after all received
  * frames have been processed, so they can safely modify any stream.
  */
-import { UnreadData } from "./flow-control.js";
+
 import type { FrameWriter, SentCallback } from "./frames.js";
 import {
   type FieldMap,
@@ -12,6 +12,7 @@ import {
   parseTrailers,
 } from "./headers.js";
 import { errorCode, errorCodeName, framePayloadBytes, frameType, int31Max } from "./protocol.js";
+import { UnreadData } from "./receive-buffer.js";
 
 /** Receives the events of a stream. */
 export interface StreamListener {

@@ -2,7 +2,8 @@
 
 import { describe, expect, it } from "vitest";
 import { ClientConnection } from "../../src/http2/client.js";
-import { type Frame, FrameReader } from "../../src/http2/frames.js";
+import { FrameReader } from "../../src/http2/frames.js";
+import type { Frame } from "../../src/http2/protocol.js";
 import { ServerConnection } from "../../src/http2/server.js";
 import type { Stream } from "../../src/http2/stream.js";
 import { frame, headers, settings, type } from "../server/attacks/frames.js";

@@ -260,7 +260,15 @@ export const synchronousModules: readonly string[] = [
 ];
 
 /** Modules that must have no import cycles even when type-only and lazy imports are counted. */
-export const acyclicModules: readonly string[] = [base, admin, "src/cli/", "src/console/", "src/client/"];
+export const acyclicModules: readonly string[] = [
+  base,
+  admin,
+  "src/cli/",
+  "src/console/",
+  "src/client/",
+  "src/http2/",
+  ...["api", "offline", "sqlite", "state", "watch"].map((name) => `src/server/${name}/`),
+];
 
 /** The only CLI files that may write to stdout and stderr. */
 export const outputFiles: readonly string[] = [

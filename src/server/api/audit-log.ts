@@ -3,14 +3,15 @@
  * member that receives a request writes the line, because other members do not have that address. Log fields are picked from the request
  * one by one, so that no password, hash or token can reach the log.
  */
+
 import { isUtf8 } from "node:buffer";
 import { Permission_Type } from "../../../proto/gen/etcd/auth.js";
 import type { Auth as AuthCommand } from "../../../proto/gen/internal/command.js";
 import { Code, status, WireError } from "../../../proto/status.js";
+import type { Replica } from "../replica/types.js";
 import type { Clock } from "../runtime/clock.js";
 import type { LogFields, Logger } from "../runtime/logger.js";
 import type { Caller } from "../state/auth-types.js";
-import type { ApiDependencies } from "./dependencies.js";
 import type { CallContext } from "./types.js";
 
 /** Log message and fields for an administrative change. */
@@ -55,12 +56,16 @@ function isRefusal(error: unknown): boolean {
 const unknownOutcome = "a requested change may or may not have been applied";
 
 export class AuditLog {
-  private readonly replica: ApiDependencies["replica"];
+  private readonly replica: Replica;
   private readonly logger: Logger;
   private readonly failedLogins: RateLimitedLog;
   private readonly unknownOutcomes: RateLimitedLog;
 
-  constructor({ replica, logger, clock }: Pick<ApiDependencies, "replica" | "logger" | "clock">) {
+  constructor({
+    replica,
+    logger,
+    clock,
+  }: { readonly replica: Replica; readonly logger: Logger; readonly clock: Clock }) {
     this.replica = replica;
     this.logger = logger.in("audit");
     this.failedLogins = new RateLimitedLog("authentication failed", this.logger, clock);

@@ -1,7 +1,6 @@
 /**
- * The Auth service (users, roles, permissions and login), and `Guard`, which identifies the caller for every service. Changes go through
- * the Raft log, and the caller's permissions are checked when the entry is applied. Passwords are hashed before they are proposed. The Raft
- * log never contains a password or a token secret.
+ * The Auth service: users, roles, permissions and login. Changes go through the Raft log, and the caller's permissions are checked when the
+ * entry is applied. Passwords are hashed before they are proposed. The Raft log never contains a password or a token secret.
  */
 import { createHash } from "node:crypto";
 import { Permission_Type, type Permission as WirePermission } from "../../../proto/gen/etcd/auth.js";
@@ -14,13 +13,12 @@ import type {
   ResponseHeader,
 } from "../../../proto/gen/etcd/rpc.js";
 import { status, WireError } from "../../../proto/status.js";
-import type { Replica } from "../replica/types.js";
-import { type AuthView, anonymousCaller, type Caller, type Permission, type Role } from "../state/auth-types.js";
+import type { AuthView, Caller, Permission, Role } from "../state/auth-types.js";
 import { type AuthChange, describeAuthChange } from "./audit-log.js";
 import { CallOptions } from "./call-options.js";
 import type { GuardedDependencies } from "./dependencies.js";
 import { passwordBytesMax } from "./passwords.js";
-import type { Identity, TokenProvider } from "./tokens.js";
+import type { Identity } from "./tokens.js";
 import { type AuthHandlers, type CallContext, headerAt, headerNow } from "./types.js";
 
 export function createAuth(deps: GuardedDependencies): AuthHandlers {
@@ -243,66 +241,4 @@ function decoyHash(auth: AuthView, name: string): string | undefined {
     .map(({ passwordHash }) => passwordHash)
     .filter((hash) => hash !== "");
   return hashes[createHash("sha256").update(name).digest().readUInt32BE(0) % hashes.length];
-}
-
-export interface GuardOptions {
-  readonly replica: Replica;
-  readonly tokens: TokenProvider;
-}
-
-const bearer = "Bearer ";
-
-/**
- * Identifies the caller of an RPC by its token or client certificate. Permissions are checked in three ways:
- *
- * - The state machine checks reads and writes at the revision that they operate on. A member therefore never checks new data against old
- *   permissions.
- * - This class checks membership changes and member-local operations (defragment, snapshot, hash, move leader), on the member that receives
- *   the request.
- * - A watch is checked only when it is created, and continues after a permission is revoked, as in etcd.
- */
-export class Guard {
-  private readonly options: GuardOptions;
-
-  constructor(options: GuardOptions) {
-    this.options = options;
-  }
-
-  /**
-   * Returns the calling user, or `anonymousCaller` if the call has no credentials or authentication is disabled. Rejects with
-   * InvalidAuthToken if the token is not valid.
-   */
-  async caller(context: CallContext): Promise<Caller> {
-    const auth = this.options.replica.state.auth();
-    if (!auth.enabled) return anonymousCaller;
-    const { metadata, certificateName } = context;
-    const token = metadata.get("token")?.[0] ?? metadata.get("authorization")?.[0];
-    if (token !== undefined) return this.identifyByToken(token, context);
-    // Ignore the certificate of a call from a JSON gateway (grpc-gateway). Such a gateway connects with the server's own certificate, which
-    // does not identify the original caller.
-    const hasCertificateUser =
-      certificateName !== undefined && certificateName !== "" && !metadata.has("grpcgateway-accept");
-    return hasCertificateUser ? { kind: "user", name: certificateName, authRevision: auth.revision } : anonymousCaller;
-  }
-
-  /** Rejects unless the caller has the root role in this member's local state. */
-  async admin(context: CallContext): Promise<Caller> {
-    const caller = await this.caller(context);
-    this.options.replica.state.auth().assertAdmin(caller);
-    return caller;
-  }
-
-  /** Rejects unless the caller is an existing user. As in etcd, the auth revision of the credentials is not checked. */
-  async user(context: CallContext): Promise<Caller> {
-    const caller = await this.caller(context);
-    this.options.replica.state.auth().assertUser(caller);
-    return caller;
-  }
-
-  private async identifyByToken(token: string, context: CallContext): Promise<Caller> {
-    const bare = token.startsWith(bearer) ? token.slice(bearer.length) : token;
-    const identity = await this.options.tokens.identify(bare, context);
-    if (identity === undefined) throw new WireError(status.InvalidAuthToken);
-    return { kind: "user", name: identity.user, authRevision: identity.authRevision };
-  }
 }

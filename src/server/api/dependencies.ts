@@ -7,7 +7,7 @@ import type { Caller } from "../state/auth-types.js";
 import type { EncodedRead, RangeChunk, RangeResult, StateReader } from "../state/types.js";
 import type { WatchHub } from "../watch/hub.js";
 import type { AuditLog } from "./audit-log.js";
-import type { Guard } from "./auth.js";
+import type { Guard } from "./guard.js";
 import type { Passwords } from "./passwords.js";
 import type { TokenProvider } from "./tokens.js";
 import type { ApiLimits } from "./types.js";

@@ -1,9 +1,10 @@
 /** Creates all API services of the server. */
 import { AuditLog } from "./audit-log.js";
-import { createAuth, Guard } from "./auth.js";
+import { createAuth } from "./auth.js";
 import { createCluster } from "./cluster.js";
 import type { ApiDependencies } from "./dependencies.js";
 import { createElection } from "./election.js";
+import { Guard } from "./guard.js";
 import { createKv } from "./kv.js";
 import { createLease } from "./lease.js";
 import { createLock } from "./lock.js";

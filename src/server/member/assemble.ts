@@ -15,7 +15,7 @@ import type { Clock } from "../runtime/clock.js";
 import type { Logger } from "../runtime/logger.js";
 import { needsSpace } from "../state/alarms.js";
 import { decodeCommand } from "../state/command-codec.js";
-import { createWatchHub, type WatchHub } from "../watch/hub.js";
+import { WatchHub } from "../watch/hub.js";
 import type { WatchLimits } from "../watch/watcher.js";
 
 const mebibyte = 1024 * 1024;
@@ -111,7 +111,7 @@ export interface AssembledMember {
 
 export function assembleMember(deps: MemberDependencies): AssembledMember {
   const { clock, random, state, log, watch } = deps;
-  const hub = createWatchHub({
+  const hub = new WatchHub({
     source: { state: state.reader },
     clock,
     random,

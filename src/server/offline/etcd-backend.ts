@@ -7,17 +7,15 @@ import { rm } from "node:fs/promises";
 import { setImmediate as nextTurn } from "node:timers/promises";
 import { Role, User } from "../../../proto/gen/etcd/auth.js";
 import { KeyValue } from "../../../proto/gen/etcd/kv.js";
-import { Lease } from "../../../proto/gen/etcd/lease.js";
+import { Lease as LeaseMessage } from "../../../proto/gen/etcd/lease.js";
 import { createScratchDirectory, firstStateFile } from "../sqlite/data-directory-files.js";
 import { permissionTypes } from "../state/auth-store.js";
 import { crc32c } from "../state/hash.js";
 import { openStateReader } from "../state/reader.js";
 import { fitsInRowId, type LoadedAuth, type LoadedChange, StateLoader } from "../state/restore-and-import.js";
-import type { StoredLease } from "../state/small-tables.js";
-import type { StateReader } from "../state/types.js";
+import type { Lease, StateReader } from "../state/types.js";
 import { BboltDamaged, BboltDatabase, type Bucket, type ByteSource, fileByteSource, type Item } from "./bbolt.js";
-import { OfflineRefused } from "./snapshot-files.js";
-import type { SnapshotStatus } from "./snapshot-status.js";
+import { OfflineRefused, type SnapshotStatus } from "./snapshot-files.js";
 
 /**
  * Opens an etcd database file and runs `work` on it. Rejects with OfflineRefused if the file is invalid or a running etcd is using it.
@@ -363,9 +361,9 @@ export function decodeOrThrow<T>(decode: () => T, what: string): T {
 }
 
 /** Throws BboltDamaged. */
-export function* readLeases(bucket: Bucket | undefined): Generator<StoredLease> {
+export function* readLeases(bucket: Bucket | undefined): Generator<Lease> {
   for (const { key, value } of readPairs(bucket)) {
-    const lease = decodeOrThrow(() => Lease.decode(value), "a lease");
+    const lease = decodeOrThrow(() => LeaseMessage.decode(value), "a lease");
     const [ttlSeconds, remainingSeconds] = [Number(lease.TTL), Number(lease.RemainingTTL)];
     const isValid =
       key.length === 8 &&

@@ -11,6 +11,19 @@ import { followLink } from "../sqlite/data-directory-files.js";
 import { applicationId } from "../sqlite/migrations.js";
 import { hasWal } from "../sqlite/read-offline.js";
 
+/** Result of `snapshot status`. */
+export interface SnapshotStatus {
+  /** CRC-32C of the whole state. Equal states have equal hashes, regardless of file layout. */
+  readonly hash: number;
+  readonly revision: number;
+  /** Number of live keys. */
+  readonly keys: number;
+  /** Size of the database, excluding the trailing digest. */
+  readonly sizeBytes: number;
+  /** Storage version in etcd's numbering, x.y.z. */
+  readonly version: string;
+}
+
 /** Why an offline command rejected a file or directory. Nothing was changed. */
 export type OfflineReason =
   /** An etcd bbolt file, which litecd can read but not write. */

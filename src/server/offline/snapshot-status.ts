@@ -1,4 +1,5 @@
 /** Offline inspection of a snapshot, state file or data directory: status, verification and HashKV. */
+
 import { existsSync, statSync } from "node:fs";
 import { basename, dirname } from "node:path";
 import { RangeRequest } from "../../../proto/gen/etcd/rpc.js";
@@ -17,20 +18,8 @@ import {
   isBboltFile,
   memberDirectory,
   OfflineRefused,
+  type SnapshotStatus,
 } from "./snapshot-files.js";
-
-/** Result of `snapshot status`. */
-export interface SnapshotStatus {
-  /** CRC-32C of the whole state. Equal states have equal hashes, regardless of file layout. */
-  readonly hash: number;
-  readonly revision: number;
-  /** Number of live keys. */
-  readonly keys: number;
-  /** Size of the database, excluding the trailing digest. */
-  readonly sizeBytes: number;
-  /** Storage version in etcd's numbering, x.y.z. */
-  readonly version: string;
-}
 
 /**
  * Checks a snapshot, state file or etcd database and returns its status. For an etcd database, the result is the same as etcdutl's. The

@@ -18,9 +18,8 @@ import type {
 import { status, WireError, type WireStatus } from "../../../proto/status.js";
 import { invariant } from "../../base/invariant.js";
 import { type Auth, isRoot, permissionTypes, rootName } from "./auth-store.js";
-import type { AuthChange, User } from "./auth-types.js";
+import type { AuthChange, KeyRange, User } from "./auth-types.js";
 import type { StateHash } from "./hash.js";
-import type { KeyRange } from "./permissions.js";
 import type { StateStore } from "./state-file-connection.js";
 
 /** The state that auth commands modify. */

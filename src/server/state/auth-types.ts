@@ -1,6 +1,4 @@
 /** Types of the auth store: callers, users, roles and permissions. */
-import type { StoredUser } from "./auth-store.js";
-import type { KeyRange } from "./permissions.js";
 
 /** The identity on whose behalf a command or read runs. The auth store checks permissions when the command is applied. */
 export type Caller =
@@ -16,7 +14,26 @@ export const serverCaller: Caller = { kind: "server" };
 
 export type AccessType = "read" | "write";
 
-export type User = StoredUser;
+/** The `key` and `rangeEnd` of a request or permission; see `toKeyInterval`. */
+export interface KeyRange {
+  readonly key: Uint8Array;
+  readonly rangeEnd: Uint8Array;
+}
+
+/** A caller and the type of access that it needs. */
+export interface AccessRequest {
+  readonly caller: Caller;
+  readonly accessType: AccessType;
+}
+
+export interface User {
+  readonly name: string;
+  /** A bcrypt hash, or empty for a user without a password. */
+  readonly passwordHash: string;
+  readonly noPassword: boolean;
+  /** Sorted bytewise. */
+  readonly roles: readonly string[];
+}
 
 export interface Permission extends KeyRange {
   readonly accessTypes: readonly AccessType[];
@@ -69,4 +86,12 @@ export interface AuthView {
   isAdmin(caller: Caller): boolean;
   /** Throws WireError UserEmpty, UserNotFound or PermissionDenied unless the caller has the root role. */
   assertAdmin(caller: Caller): void;
+}
+
+/** Provides the auth store to the reader. */
+export interface AuthSource {
+  /** Returns the cached auth store. It includes at least every change that this thread has been notified of. */
+  known(): AuthView;
+  /** Returns the auth store as of the SQLite commit that is being read. Call only inside a read transaction. */
+  current(): AuthView;
 }

@@ -8,9 +8,8 @@ import { keyFieldBytes } from "./key-value-codec.js";
 import type { ReadableRevisions } from "./range.js";
 import type { Interval } from "./range-scan.js";
 import { positionBits, revisionId, type StoredRevision } from "./revision-table.js";
-import type { StoredMark } from "./small-tables.js";
 import type { StateSource, StateStore } from "./state-file-connection.js";
-import type { Compaction, HashResult } from "./types.js";
+import type { Compaction, HashResult, StateMark } from "./types.js";
 
 const positionMask = (1n << positionBits) - 1n;
 
@@ -212,7 +211,7 @@ export class StateHash {
   /** Finishes hashing the current entry. Stores a mark if the entry's index is a multiple of the interval. */
   end({ tables: { marks } }: StateStore): void {
     if (this.#index % this.#interval !== 0) return;
-    marks.insert({ index: this.#index, hash: this.#value } satisfies StoredMark);
+    marks.insert({ index: this.#index, hash: this.#value } satisfies StateMark);
   }
 
   /** Writes the hash to the state file, unless the hash still equals `before`. */

@@ -5,13 +5,7 @@
 
 import type { MetaTable } from "./small-tables.js";
 import { unpackSpan } from "./timestamp-milliseconds.js";
-
-/** A gap, in Unix ms. Both ends are exclusive. */
-export interface HistoryGap {
-  readonly fromMs: number;
-  /** Undefined until the leader of the restored cluster has written its first timestamp to the log. */
-  readonly untilMs?: number;
-}
+import type { HistoryGap } from "./types.js";
 
 /** Maximum number of stored gaps. If there are more, the two oldest gaps are merged. */
 const gapsMax = 16;

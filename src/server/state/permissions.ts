@@ -6,6 +6,7 @@
  * - A member-local operation (defragment, snapshot, hash, move-leader) is authorized by the member that receives the request.
  * - A watch is authorized when it is created. As in etcd, the watch continues if the permission or the user is removed later.
  */
+
 import {
   AlarmRequest_AlarmAction as Action,
   type DeleteRangeRequest,
@@ -13,7 +14,7 @@ import {
   type RequestOp,
   type TxnRequest,
 } from "../../../proto/gen/etcd/rpc.js";
-import type { Access, AccessType, AuthView, Caller } from "./auth-types.js";
+import type { Access, AccessRequest, AccessType, AuthView, Caller, KeyRange } from "./auth-types.js";
 import { noBytes } from "./key-value-codec.js";
 import type { StateSource } from "./state-file-connection.js";
 import type { CommandBody } from "./types.js";
@@ -65,12 +66,6 @@ export function authorize({ store, auth }: AuthorizeParts, caller: Caller, body:
 /** Like `authorize`, for a read-only transaction. Such a transaction does not go through the Raft log. */
 export function authorizeReads({ store, auth }: AuthorizeParts, caller: Caller, request: TxnRequest): void {
   if (auth.isEnforcedFor(caller)) new PermissionChecker(store, auth.access(caller)).txn(request);
-}
-
-/** A caller and the type of access that it needs. */
-export interface AccessRequest {
-  readonly caller: Caller;
-  readonly accessType: AccessType;
 }
 
 /**
@@ -146,12 +141,6 @@ class PermissionChecker {
       case undefined:
     }
   }
-}
-
-/** The `key` and `rangeEnd` of a request or permission; see `toKeyInterval`. */
-export interface KeyRange {
-  readonly key: Uint8Array;
-  readonly rangeEnd: Uint8Array;
 }
 
 /**

@@ -2,25 +2,33 @@
  * Reads the local state. The thread that applies entries reads through its writing connection. Every other thread opens a separate
  * read-only connection, which sees the latest SQLite commit.
  */
+
 import { join } from "node:path";
-import type { RangeRequest, TxnRequest } from "../../../proto/gen/etcd/rpc.js";
+import type { RangeRequest, TxnRequest, TxnResponse } from "../../../proto/gen/etcd/rpc.js";
 import { invariant } from "../../base/invariant.js";
 import type { Membership } from "../raft/types.js";
 import { Database, readOnlyOptions } from "../sqlite/database.js";
 import type { StorageFailure } from "../sqlite/storage-errors.js";
 import { toAlarms } from "./alarms.js";
 import { CachedAuth } from "./auth-store.js";
-import { type AuthView, type Caller, serverCaller } from "./auth-types.js";
+import {
+  type AccessRequest,
+  type AuthSource,
+  type AuthView,
+  type Caller,
+  type KeyRange,
+  serverCaller,
+} from "./auth-types.js";
 import { Counters, type CounterValues } from "./counters.js";
 import { hashAll, hashCompaction, hashKv } from "./hash.js";
 import { isLongRead } from "./long-read-estimate.js";
-import { type AccessRequest, authorizeLeases, authorizeReads, type KeyRange, rangeToAuthorize } from "./permissions.js";
+import { authorizeLeases, authorizeReads, rangeToAuthorize } from "./permissions.js";
 import type { PreviousReader } from "./put-and-delete.js";
 import { range, rangeChunk, toKeyInterval } from "./range.js";
 import { stateSchema } from "./schema.js";
 import { toMembership } from "./small-tables.js";
 import { databaseSize, openTables, type StateSource, type StateTables } from "./state-file-connection.js";
-import { lookUpTimestamp, type RevisionAtTime, revisionAt } from "./time-queries.js";
+import { lookUpTimestamp, revisionAt } from "./time-queries.js";
 import { isReadOnly, readOnlyTxn } from "./txn.js";
 import type {
   Alarm,
@@ -33,13 +41,13 @@ import type {
   RangeOnWorker,
   RangeResult,
   ReadOnWorker,
+  RevisionAtTime,
   RevisionChanges,
   StateMark,
   StateReader,
   StateSize,
   TimestampRequest,
   TimestampResult,
-  TxnOutcome,
   WholeRead,
 } from "./types.js";
 import { changesSince, previousReader } from "./watch-history.js";
@@ -53,14 +61,6 @@ export interface ReaderParts {
   readonly previous: PreviousReader;
   readonly rangeOnWorker?: RangeOnWorker | undefined;
   readonly readOnWorker?: ReadOnWorker | undefined;
-}
-
-/** Provides the auth store to the reader. */
-export interface AuthSource {
-  /** Returns the cached auth store. It includes at least every change that this thread has been notified of. */
-  known(): AuthView;
-  /** Returns the auth store as of the SQLite commit that is being read. Call only inside a read transaction. */
-  current(): AuthView;
 }
 
 export class LocalReader implements StateReader {
@@ -126,7 +126,7 @@ export class LocalReader implements StateReader {
   readTxn(
     request: TxnRequest,
     caller: Caller = serverCaller,
-  ): { readonly response: TxnOutcome; readonly revision: number } {
+  ): { readonly response: TxnResponse; readonly revision: number } {
     invariant(isReadOnly(request), "a transaction that writes must go through the Raft log");
     const response = this.#store.read(() => {
       authorizeReads({ store: this.#store, auth: this.#auth.current() }, caller, request);

@@ -1,14 +1,14 @@
 /** Builds the state file of a new cluster, either from a litecd snapshot or by importing another store's history. */
 import { invariant } from "../../base/invariant.js";
-import type { StoredPermission, StoredUser } from "./auth-store.js";
+import type { StoredPermission } from "./auth-tables.js";
+import type { User } from "./auth-types.js";
 import { compact } from "./compaction-step.js";
 import { hashAll } from "./hash.js";
 import { openGap } from "./history-gaps.js";
 import { encodePair, type Pair, tombstonePair } from "./key-value-codec.js";
 import { revisionChangesMax, revisionId } from "./revision-table.js";
-import type { StoredLease } from "./small-tables.js";
 import { StateStore } from "./state-file-connection.js";
-import type { Member } from "./types.js";
+import type { Lease, Member } from "./types.js";
 
 /** The maximum revision. A row id has 63 bits, and 20 of them hold a change's position within its revision, which leaves 43 bits. */
 export const revisionMax = 2 ** 43 - 1;
@@ -110,14 +110,14 @@ export interface LoadedMetadata {
   readonly revision: number;
   /** -1 if the store was never compacted. If compacted changes remain in the file, the member deletes them after it starts. */
   readonly compactRevision: number;
-  readonly leases: Iterable<StoredLease>;
+  readonly leases: Iterable<Lease>;
   readonly auth: LoadedAuth;
 }
 
 export interface LoadedAuth {
   readonly enabled: boolean;
   readonly revision: number;
-  readonly users: readonly StoredUser[];
+  readonly users: readonly User[];
   readonly roles: readonly string[];
   readonly permissions: readonly StoredPermission[];
 }

@@ -2,10 +2,12 @@
  * Reads and writes the small tables of a state file: meta, mark, lease, member, removed and alarm. Every row's checksum is verified when
  * the row is read.
  */
+
 import type { Membership } from "../raft/types.js";
 import type { StoredMember } from "../raft-log/types.js";
 import { decodeId, encodeId, RowCheck, rowChecksum } from "../sqlite/checksum.js";
 import type { Database, Statement } from "../sqlite/database.js";
+import type { Lease, StateMark } from "./types.js";
 
 /** Keys of the numeric values in `meta`. A value that was never written has no row. */
 export type MetaNumber =
@@ -149,18 +151,12 @@ export class CompactCursor {
   }
 }
 
-/** A mark: the value of the rolling state hash after entry `index` was applied. */
-export interface StoredMark {
-  readonly index: number;
-  readonly hash: number;
-}
-
 /** Number of marks to retain. */
 const marksMax = 8;
 
 export class MarkTable {
   readonly #check: RowCheck;
-  readonly #all: Statement<[], StoredMark & { readonly crc: number | null }>;
+  readonly #all: Statement<[], StateMark & { readonly crc: number | null }>;
   readonly #insert: Statement<[number, number, number]>;
   readonly #dropOld: Statement<[]>;
   readonly #clear: Statement<[]>;
@@ -176,7 +172,7 @@ export class MarkTable {
   }
 
   /** Oldest first. */
-  all(): readonly StoredMark[] {
+  all(): readonly StateMark[] {
     this.#check.assertPages();
     return this.#all.all().map(({ index, hash, crc }) => {
       this.#check.assert(crc, [index, hash]);
@@ -185,7 +181,7 @@ export class MarkTable {
   }
 
   /** Adds a mark, and drops the oldest mark if there are too many. */
-  insert({ index, hash }: StoredMark): void {
+  insert({ index, hash }: StateMark): void {
     this.#insert.run(index, hash, rowChecksum([index, hash]));
     this.#dropOld.run();
   }
@@ -193,13 +189,6 @@ export class MarkTable {
   clear(): void {
     this.#clear.run();
   }
-}
-
-export interface StoredLease {
-  readonly id: bigint;
-  readonly ttlSeconds: number;
-  /** Remaining TTL at the last lease checkpoint, or 0 if the lease has no checkpoint. */
-  readonly remainingSeconds: number;
 }
 
 type LeaseRow = [id: bigint, ttl: bigint, remaining: bigint, crc: bigint | null];
@@ -225,7 +214,7 @@ export class LeaseTable {
     this.#remove = database.statement("DELETE FROM lease WHERE id = ?");
   }
 
-  get(id: bigint): StoredLease | undefined {
+  get(id: bigint): Lease | undefined {
     const row = this.#get.get(id);
     if (row !== undefined) return this.#checked(row);
     // The lease may seem absent only because corruption altered its ID. The damaged row would be next to this position, so verify both
@@ -234,7 +223,7 @@ export class LeaseTable {
     return undefined;
   }
 
-  all(): readonly StoredLease[] {
+  all(): readonly Lease[] {
     this.#check.assertPages();
     return this.#all.all().map((row) => this.#checked(row));
   }
@@ -243,16 +232,16 @@ export class LeaseTable {
     return this.#atOffset.get(than) !== undefined;
   }
 
-  insert({ id, ttlSeconds, remainingSeconds }: StoredLease): void {
+  insert({ id, ttlSeconds, remainingSeconds }: Lease): void {
     this.#insert.run(id, ttlSeconds, remainingSeconds, rowChecksum([id, ttlSeconds, remainingSeconds]));
   }
 
   /** Stores a lease's remaining TTL. 0 clears the checkpoint. */
-  checkpoint({ id, ttlSeconds, remainingSeconds }: StoredLease): void {
+  checkpoint({ id, ttlSeconds, remainingSeconds }: Lease): void {
     this.#checkpoint.run(remainingSeconds, rowChecksum([id, ttlSeconds, remainingSeconds]), id);
   }
 
-  #checked([id, ttl, remaining, crc]: LeaseRow): StoredLease {
+  #checked([id, ttl, remaining, crc]: LeaseRow): Lease {
     this.#check.assert(crc, [id, ttl, remaining]);
     return { id, ttlSeconds: Number(ttl), remainingSeconds: Number(remaining) };
   }

@@ -9,7 +9,7 @@ import { Database, readOnlyOptions } from "../sqlite/database.js";
 import { downgradeFile } from "../sqlite/migrate-file.js";
 import { latestSchemaVersion, schemaVersionFor } from "../sqlite/migrations.js";
 import { ExportFailed, isDiskFull, type StorageFailure, StorageRefused } from "../sqlite/storage-errors.js";
-import { PermissionTable, RoleTable, UserTable } from "./auth-store.js";
+import { PermissionTable, RoleTable, UserTable } from "./auth-tables.js";
 import { KeyTable, type StagingLimits } from "./key-index.js";
 import { Scanner } from "./range-scan.js";
 import { RevisionTable } from "./revision-table.js";

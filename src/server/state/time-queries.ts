@@ -1,37 +1,19 @@
 /** Time queries: finds the revision that was current at a given time, and the timestamp and author of a given revision. */
+
 import { RangeRequest } from "../../../proto/gen/etcd/rpc.js";
-import { type HistoryGap, historyGaps } from "./history-gaps.js";
+import { historyGaps } from "./history-gaps.js";
 import { decodeKey } from "./key-value-codec.js";
 import { contains, type ReadableRevisions, range, toKeyInterval } from "./range.js";
 import { revisionId } from "./revision-table.js";
 import type { StateSource } from "./state-file-connection.js";
-import { revisionRuns, type TimeSpan } from "./timestamp-milliseconds.js";
-import type { RevisionTimestamp } from "./timestamp-table.js";
-import type { TimestampRequest, TimestampResult } from "./types.js";
+import { type TimeSpan, unpackSpan } from "./timestamp-milliseconds.js";
+import type { RevisionAtTime, RevisionTimestamp, TimestampRequest, TimestampResult } from "./types.js";
 
 /** The time to look up: one millisecond, or a whole second if `milliseconds` is absent. */
 export interface QueryTime {
   /** Unix time. */
   readonly seconds: number;
   readonly milliseconds?: number | undefined;
-}
-
-/** The latest revision at a given time. */
-export interface RevisionAtTime {
-  /** 0 if the revision is unknown or compacted. */
-  readonly revision: number;
-  /**
-   * The latest revision that was certainly written before the queried time. Timestamps have limited precision, so later revisions up to
-   * `revision` may have been written just after that time.
-   */
-  readonly orderedRevision: number;
-  /** Whether the correct revision may be higher than `revision`. This happens if the following revisions have no reliable timestamp. */
-  readonly isDoubtful: boolean;
-  /** The earliest time that can be queried, in Unix seconds, or 0 if no time can be queried. */
-  readonly earliestSeconds: number;
-  readonly earliestMilliseconds: number;
-  /** Set if the queried time falls in a history gap, which is a period that was lost when the cluster was restored from a backup. */
-  readonly gap: HistoryGap | undefined;
 }
 
 export function revisionAt(
@@ -137,4 +119,30 @@ function survivedCompaction(
 ): boolean {
   const request = RangeRequest.fromPartial({ key, revision: BigInt(readable.compactRevision) });
   return range(store, readable, request).kvs[0]?.modRevision === BigInt(revision);
+}
+
+/** Consecutive revisions with the same span. */
+interface RevisionRun {
+  readonly first: number;
+  readonly last: number;
+  readonly span: TimeSpan | undefined;
+}
+
+/** Maximum number of rows that one lookup reads. A lookup covers one second, which has far fewer time marks than this limit. */
+const runsMax = 1000;
+
+/** Splits the revisions from `first` to `last` into runs of revisions that have the same span. */
+function revisionRuns(
+  { tables: { meta, spans } }: StateSource,
+  { first, last }: Omit<RevisionRun, "span">,
+): readonly RevisionRun[] {
+  const later = first === last ? [] : spans.after(first, runsMax);
+  const until = Math.min(meta.number("time_ms_until") ?? 0, later[runsMax - 1]?.first ?? last, last);
+  const rows = [{ first, span: spans.of(first)?.span ?? 0 }, ...later].filter((row) => row.first <= until);
+  if (until < last) rows.push({ first: Math.max(first, until + 1), span: 0 });
+  return rows.map((row, at) => ({
+    first: row.first,
+    last: (rows[at + 1]?.first ?? last + 1) - 1,
+    span: unpackSpan(row.span),
+  }));
 }

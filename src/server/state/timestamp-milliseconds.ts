@@ -11,7 +11,6 @@
  */
 import { RowCheck, rowChecksum } from "../sqlite/checksum.js";
 import type { Database, Statement } from "../sqlite/database.js";
-import type { StateSource, StateStore } from "./state-file-connection.js";
 
 /** The period in which the commands that follow a time mark were proposed. It covers [startMs, startMs + spanMs) on the leader's clock. */
 export interface TimeSpan {
@@ -111,84 +110,3 @@ const spanSql = {
   removeBefore: `DELETE FROM moment_ms WHERE first IN (SELECT first FROM moment_ms
     WHERE first < (SELECT max(first) FROM moment_ms WHERE first <= ?) ORDER BY first LIMIT ?)`,
 } as const;
-
-/** Records the span of each revision while entries are applied. All spans in this class are packed; see `packSpan`. */
-export class SpanRecorder {
-  /** The span for new revisions. */
-  #span = 0;
-  #newestRowSpan = 0;
-  /** The `moment_ms` table is complete up to this revision. */
-  #until = 0;
-  #saved = { span: 0, until: 0 };
-
-  load({ tables: { meta, spans } }: StateSource): void {
-    this.#saved = { span: meta.number("time_ms") ?? 0, until: meta.number("time_ms_until") ?? 0 };
-    this.#until = this.#saved.until;
-    this.#span = this.#until === (meta.number("revision") ?? 1) ? this.#saved.span : 0;
-    this.#newestRowSpan = spans.of(Number.MAX_SAFE_INTEGER)?.span ?? 0;
-  }
-
-  /** Sets the span of the revisions that follow `revision`. */
-  mark(store: StateStore, revision: number, span: number): void {
-    this.#skipTo(store, revision);
-    this.#span = span;
-  }
-
-  wrote(store: StateStore, revision: number): void {
-    this.#skipTo(store, revision - 1);
-    this.#record(store, revision, this.#span);
-    this.#until = revision;
-  }
-
-  clear({ tables: { spans } }: StateStore): void {
-    spans.clear();
-    this.#span = 0;
-    this.#newestRowSpan = 0;
-  }
-
-  /** Call at the end of each SQLite transaction that applies entries. */
-  save({ tables: { meta } }: StateStore): void {
-    const [span, until] = [this.#span, this.#until];
-    if (span === this.#saved.span && until === this.#saved.until) return;
-    if (span !== this.#saved.span) meta.putNumber("time_ms", span);
-    if (until !== this.#saved.until) meta.putNumber("time_ms_until", until);
-    this.#saved = { span, until };
-  }
-
-  /** Advances to `revision`. Any skipped revisions were applied by an older litecd, and are recorded as having no span. */
-  #skipTo(store: StateStore, revision: number): void {
-    if (this.#until < revision) this.#record(store, this.#until + 1, 0);
-    this.#until = revision;
-  }
-
-  #record({ tables: { spans } }: StateStore, first: number, span: number): void {
-    if (span !== this.#newestRowSpan) spans.put({ first, span });
-    this.#newestRowSpan = span;
-  }
-}
-
-/** Consecutive revisions with the same span. */
-export interface RevisionRun {
-  readonly first: number;
-  readonly last: number;
-  readonly span: TimeSpan | undefined;
-}
-
-/** Maximum number of rows that one lookup reads. A lookup covers one second, which has far fewer time marks than this limit. */
-const runsMax = 1000;
-
-/** Splits the revisions from `first` to `last` into runs of revisions that have the same span. */
-export function revisionRuns(
-  { tables: { meta, spans } }: StateSource,
-  { first, last }: Omit<RevisionRun, "span">,
-): readonly RevisionRun[] {
-  const later = first === last ? [] : spans.after(first, runsMax);
-  const until = Math.min(meta.number("time_ms_until") ?? 0, later[runsMax - 1]?.first ?? last, last);
-  const rows = [{ first, span: spans.of(first)?.span ?? 0 }, ...later].filter((row) => row.first <= until);
-  if (until < last) rows.push({ first: Math.max(first, until + 1), span: 0 });
-  return rows.map((row, at) => ({
-    first: row.first,
-    last: (rows[at + 1]?.first ?? last + 1) - 1,
-    span: unpackSpan(row.span),
-  }));
-}

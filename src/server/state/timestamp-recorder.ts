@@ -16,9 +16,8 @@ import type { Caller } from "./auth-types.js";
 import { closeGap, hasOpenGap } from "./history-gaps.js";
 import type { ReadableRevisions } from "./range.js";
 import type { StateSource, StateStore } from "./state-file-connection.js";
-import { SpanRecorder, unpackSpan } from "./timestamp-milliseconds.js";
-import type { Author, RevisionTimestamp } from "./timestamp-table.js";
-import type { CommandBody } from "./types.js";
+import { unpackSpan } from "./timestamp-milliseconds.js";
+import type { Author, CommandBody, RevisionTimestamp } from "./types.js";
 
 /** The first member version that supports time marks. */
 const timeMarksSince = "3.8.0";
@@ -173,4 +172,59 @@ export function commandAuthor(caller: Caller, body: CommandBody): Author {
   // Only a lease expiry sets `onlyInTerm`. A revocation by a client leaves the field at 0.
   if (body.$case === "leaseRevoke" && body.value.onlyInTerm !== 0n) return { user: "", lease: body.value.id };
   return { user: caller.kind === "user" ? caller.name : "", lease: 0n };
+}
+
+/** Records the span of each revision while entries are applied. All spans in this class are packed; see `packSpan`. */
+class SpanRecorder {
+  /** The span for new revisions. */
+  #span = 0;
+  #newestRowSpan = 0;
+  /** The `moment_ms` table is complete up to this revision. */
+  #until = 0;
+  #saved = { span: 0, until: 0 };
+
+  load({ tables: { meta, spans } }: StateSource): void {
+    this.#saved = { span: meta.number("time_ms") ?? 0, until: meta.number("time_ms_until") ?? 0 };
+    this.#until = this.#saved.until;
+    this.#span = this.#until === (meta.number("revision") ?? 1) ? this.#saved.span : 0;
+    this.#newestRowSpan = spans.of(Number.MAX_SAFE_INTEGER)?.span ?? 0;
+  }
+
+  /** Sets the span of the revisions that follow `revision`. */
+  mark(store: StateStore, revision: number, span: number): void {
+    this.#skipTo(store, revision);
+    this.#span = span;
+  }
+
+  wrote(store: StateStore, revision: number): void {
+    this.#skipTo(store, revision - 1);
+    this.#record(store, revision, this.#span);
+    this.#until = revision;
+  }
+
+  clear({ tables: { spans } }: StateStore): void {
+    spans.clear();
+    this.#span = 0;
+    this.#newestRowSpan = 0;
+  }
+
+  /** Call at the end of each SQLite transaction that applies entries. */
+  save({ tables: { meta } }: StateStore): void {
+    const [span, until] = [this.#span, this.#until];
+    if (span === this.#saved.span && until === this.#saved.until) return;
+    if (span !== this.#saved.span) meta.putNumber("time_ms", span);
+    if (until !== this.#saved.until) meta.putNumber("time_ms_until", until);
+    this.#saved = { span, until };
+  }
+
+  /** Advances to `revision`. Any skipped revisions were applied by an older litecd, and are recorded as having no span. */
+  #skipTo(store: StateStore, revision: number): void {
+    if (this.#until < revision) this.#record(store, this.#until + 1, 0);
+    this.#until = revision;
+  }
+
+  #record({ tables: { spans } }: StateStore, first: number, span: number): void {
+    if (span !== this.#newestRowSpan) spans.put({ first, span });
+    this.#newestRowSpan = span;
+  }
 }

@@ -2,24 +2,10 @@
  * The `moment` table, which stores the timestamp and author of each revision. A row covers the revisions from its `first` column up to the
  * start of the next row.
  */
+
 import { RowCheck, rowChecksum } from "../sqlite/checksum.js";
 import type { Database, Statement } from "../sqlite/database.js";
-
-/** The author of a revision: a user, a lease expiry, or unknown. */
-export interface Author {
-  /** Empty if the write was not authenticated. */
-  readonly user: string;
-  /** ID of the expired lease, or 0n. */
-  readonly lease: bigint;
-}
-
-/** The timestamp and author of a revision. */
-export interface RevisionTimestamp extends Author {
-  /** Unix time, or 0 if unknown. */
-  readonly seconds: number;
-  /** Whether the time is unreliable, because a clock was wrong or the time is unknown. */
-  readonly isDoubtful: boolean;
-}
+import type { RevisionTimestamp } from "./types.js";
 
 /** A timestamp and the first revision that it applies to. */
 export interface StoredTimestamp extends RevisionTimestamp {

@@ -12,6 +12,7 @@ import {
   type ResponseHeader,
   type ResponseOp,
   type TxnRequest,
+  type TxnResponse,
 } from "../../../proto/gen/etcd/rpc.js";
 import { status, WireError } from "../../../proto/status.js";
 import { decodePair, noBytes } from "./key-value-codec.js";
@@ -30,7 +31,7 @@ import { assertReadable, contains, type ReadableRevisions, range, toKeyInterval 
 import type { Interval, KeyOnly } from "./range-scan.js";
 import { revisionOf } from "./revision-table.js";
 import type { StateSource } from "./state-file-connection.js";
-import type { RangeResult, TxnOutcome } from "./types.js";
+import type { RangeResult } from "./types.js";
 
 /** The branches that a transaction and its nested transactions take. All branches are chosen before any operation runs. */
 interface ExecutionPath {
@@ -43,7 +44,7 @@ type Step =
   | { readonly kind: "txn"; readonly path: ExecutionPath };
 
 /** Runs a transaction. If a WireError is thrown, nothing has changed. */
-export function txn(operations: Operations, request: TxnRequest): TxnOutcome {
+export function txn(operations: Operations, request: TxnRequest): TxnResponse {
   const { store, writer, compactRevision } = operations;
   const path = choosePath(store, request);
   assertRunnable(store, path, { revision: writer.revision, compactRevision });
@@ -51,7 +52,7 @@ export function txn(operations: Operations, request: TxnRequest): TxnOutcome {
 }
 
 /** Runs a read-only transaction. Throws WireError for a revision that cannot be read. */
-export function readOnlyTxn(store: StateSource, readable: ReadableRevisions, request: TxnRequest): TxnOutcome {
+export function readOnlyTxn(store: StateSource, readable: ReadableRevisions, request: TxnRequest): TxnResponse {
   const path = choosePath(store, request);
   assertRanges(flatten(path), readable);
   return run(path, ({ request: operation }) => {
@@ -126,7 +127,7 @@ function assertPut(store: StateSource, request: PutRequest, deleted: readonly In
   assertLease(store, request);
 }
 
-function run({ succeeded, steps }: ExecutionPath, execute: (operation: RequestOp) => ResponseOp): TxnOutcome {
+function run({ succeeded, steps }: ExecutionPath, execute: (operation: RequestOp) => ResponseOp): TxnResponse {
   const responses = steps.map((step): ResponseOp => {
     if (step.kind === "operation") return execute(step.operation);
     const inner = { ...run(step.path, execute), header: emptyHeader() };

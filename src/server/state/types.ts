@@ -9,11 +9,7 @@ import type { WireStatus } from "../../../proto/status.js";
 import type { Entry, Membership, MembershipChange } from "../raft/types.js";
 import type { StoredMember } from "../raft-log/types.js";
 import type { CheckStep } from "../sqlite/database.js";
-import type { AuthChange, AuthView, Caller } from "./auth-types.js";
-import type { AccessRequest, KeyRange } from "./permissions.js";
-import type { StoredLease, StoredMark } from "./small-tables.js";
-import type { RevisionAtTime } from "./time-queries.js";
-import type { RevisionTimestamp } from "./timestamp-table.js";
+import type { AccessRequest, AuthChange, AuthView, Caller, KeyRange } from "./auth-types.js";
 
 export type CommandBody = NonNullable<Command["body"]>;
 
@@ -64,7 +60,7 @@ export type CommandResponse =
       readonly list?: EncodedList;
     }
   /** If the result is large, the operations' responses are encoded in `list` instead of being stored in `response`. */
-  | { readonly kind: "txn"; readonly response: TxnOutcome; readonly list?: EncodedList }
+  | { readonly kind: "txn"; readonly response: TxnResponse; readonly list?: EncodedList }
   | { readonly kind: "compact" }
   | { readonly kind: "leaseGrant"; readonly id: bigint; readonly ttlSeconds: number }
   | { readonly kind: "leaseRevoke" }
@@ -74,8 +70,6 @@ export type CommandResponse =
   /** A token was issued. The token ends with `index`, the index of its log entry. */
   | { readonly kind: "token"; readonly index: number }
   | { readonly kind: "none" };
-
-export type TxnOutcome = TxnResponse;
 
 /**
  * The changes of one revision. A revision can have a million changes, and iteration may have to unpack each of them. Prefer `counts` where
@@ -144,11 +138,20 @@ export interface Alarm {
   readonly type: "NOSPACE" | "CORRUPT";
 }
 
-export type Lease = StoredLease;
-export type Member = StoredMember;
+export interface Lease {
+  readonly id: bigint;
+  readonly ttlSeconds: number;
+  /** Remaining TTL at the last lease checkpoint, or 0 if the lease has no checkpoint. */
+  readonly remainingSeconds: number;
+}
 
 /** The rolling state hash after applying entry `index`. It must be the same on every member. */
-export type StateMark = StoredMark;
+export interface StateMark {
+  readonly index: number;
+  readonly hash: number;
+}
+
+export type Member = StoredMember;
 
 /** A chunk of a range: its encoded key-value pairs, and whether more pairs follow. */
 export interface RangeChunk {
@@ -282,7 +285,7 @@ export interface StateReader {
    */
   readonly readOnWorker?: ReadOnWorker | undefined;
   /** Runs a transaction that has only range operations. Throws if it is not read-only. */
-  readTxn(request: TxnRequest, caller?: Caller): { readonly response: TxnOutcome; readonly revision: number };
+  readTxn(request: TxnRequest, caller?: Caller): { readonly response: TxnResponse; readonly revision: number };
   /**
    * Returns the changes of up to `revisionsMax` whole revisions starting at `from`, oldest first. Stops after the revision that brings the
    * total size of the encoded key-value pairs to `bytesMax` (default: no limit). With `page`, returns only one page of that result.
@@ -331,6 +334,47 @@ export interface StateReader {
   /** Returns the last few stored values of the rolling state hash, oldest first. */
   stateMarks(): readonly StateMark[];
   size(): StateSize;
+}
+
+/** The author of a revision: a user, a lease expiry, or unknown. */
+export interface Author {
+  /** Empty if the write was not authenticated. */
+  readonly user: string;
+  /** ID of the expired lease, or 0n. */
+  readonly lease: bigint;
+}
+
+/** The timestamp and author of a revision. */
+export interface RevisionTimestamp extends Author {
+  /** Unix time, or 0 if unknown. */
+  readonly seconds: number;
+  /** Whether the time is unreliable, because a clock was wrong or the time is unknown. */
+  readonly isDoubtful: boolean;
+}
+
+/** A period for which a restored cluster has no history, in Unix ms. Both ends are exclusive. */
+export interface HistoryGap {
+  readonly fromMs: number;
+  /** Undefined until the leader of the restored cluster has written its first timestamp to the log. */
+  readonly untilMs?: number;
+}
+
+/** The latest revision at a given time. */
+export interface RevisionAtTime {
+  /** 0 if the revision is unknown or compacted. */
+  readonly revision: number;
+  /**
+   * The latest revision that was certainly written before the queried time. Timestamps have limited precision, so later revisions up to
+   * `revision` may have been written just after that time.
+   */
+  readonly orderedRevision: number;
+  /** Whether the correct revision may be higher than `revision`. This happens if the following revisions have no reliable timestamp. */
+  readonly isDoubtful: boolean;
+  /** The earliest time that can be queried, in Unix seconds, or 0 if no time can be queried. */
+  readonly earliestSeconds: number;
+  readonly earliestMilliseconds: number;
+  /** Set if the queried time falls in a history gap, which is a period that was lost when the cluster was restored from a backup. */
+  readonly gap: HistoryGap | undefined;
 }
 
 export interface TimestampRequest extends KeyRange {

@@ -2,25 +2,20 @@
  * Delivers one applied revision to the synced watchers. Watchers with the same interval and options share one list of events, so the list
  * is encoded only once.
  */
+
 import type { AppliedChanges } from "../state/types.js";
-import { EventBatch, WatchedChange, type Watcher, type WatchOptions } from "./watcher.js";
+import { EventBatch, WatchedChange, type WatchOptions } from "./watcher.js";
+import type { WatcherGroup, WatcherIndex } from "./watcher-index.js";
 import { type Budget, costs, type Work } from "./work-queue.js";
-
-/** The synced watchers of one interval. */
-export type WatcherGroup = ReadonlySet<Watcher>;
-
-export interface WatcherGroups {
-  forEachGroup(key: WatchedChange["key"], visit: (group: WatcherGroup) => void): void;
-}
 
 /**
  * Delivers a revision, and returns the number of events offered to watchers. A large revision takes several time slices. Watchers may be
  * added or removed between slices, but a watcher added then must have a later start revision.
  */
-export function* deliver(applied: AppliedChanges, groups: WatcherGroups, budget: Budget): Work<number> {
+export function* deliver(applied: AppliedChanges, index: WatcherIndex, budget: Budget): Work<number> {
   const { revision } = applied;
   let offered = 0;
-  for (const [group, changes] of yield* match(applied, groups, budget)) {
+  for (const [group, changes] of yield* match(applied, index, budget)) {
     const batches: (EventBatch | undefined)[] = [];
     for (const watcher of group) {
       // Skip a watcher that starts at a later revision, or that has already read this revision while catching up.
@@ -36,13 +31,13 @@ export function* deliver(applied: AppliedChanges, groups: WatcherGroups, budget:
 
 function* match(
   { changes }: AppliedChanges,
-  groups: WatcherGroups,
+  index: WatcherIndex,
   budget: Budget,
 ): Work<ReadonlyMap<WatcherGroup, readonly WatchedChange[]>> {
   const matches = new Map<WatcherGroup, WatchedChange[]>();
   for (const change of changes) {
     const watched = new WatchedChange(change);
-    groups.forEachGroup(watched.key, (group) => {
+    index.forEachGroup(watched.key, (group) => {
       const known = matches.get(group);
       if (known === undefined) matches.set(group, [watched]);
       else known.push(watched);

@@ -1,11 +1,12 @@
 /** Fuzzes key range arithmetic: permissions, watches, reads and the CLI must agree on which keys a range contains. */
 
 import { byteText } from "../../../src/base/go-formats.js";
+import { IntervalTree } from "../../../src/base/interval-tree.js";
 import * as watch from "../../../src/base/keys.js";
 import { keyRange } from "../../../src/cli/command-line/argument-checks.js";
-import { type KeyRange, KeySet } from "../../../src/server/state/permissions.js";
+import type { KeyRange } from "../../../src/server/state/auth-types.js";
+import { KeySet } from "../../../src/server/state/permissions.js";
 import { contains as readContains, toKeyInterval as readInterval } from "../../../src/server/state/range.js";
-import { IntervalTree } from "../../../src/server/watch/hub.js";
 import { must, type Target } from "../target.js";
 
 /** Every key is checked against every range, so more keys only slow the run down. */

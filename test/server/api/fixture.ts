@@ -25,7 +25,7 @@ import { serverCaller } from "../../../src/server/state/auth-types.js";
 import { encodeCommand } from "../../../src/server/state/command-codec.js";
 import { openState } from "../../../src/server/state/open-state.js";
 import type { CommandBody, CommandResponse, Member, State } from "../../../src/server/state/types.js";
-import { createWatchHub, type WatchHub } from "../../../src/server/watch/hub.js";
+import { WatchHub } from "../../../src/server/watch/hub.js";
 import type { WatchLimits } from "../../../src/server/watch/watcher.js";
 import { type MemoryStream, memorySnapshot } from "../../support/snapshot-stream.js";
 
@@ -188,7 +188,7 @@ export class ApiFixture {
     const stateOptions = { dir: this.dir, file: "state-1.db", clusterId, unsafeNoFsync: true };
     this.state = openState({ ...stateOptions, bootstrap: { kind: "initial", members } });
     this.replica = new DirectReplica(this.state, this.dir);
-    this.hub = createWatchHub({
+    this.hub = new WatchHub({
       source: this.replica,
       clock: systemClock,
       random: { below: () => 0 },

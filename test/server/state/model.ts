@@ -7,9 +7,10 @@ import type {
   RangeRequest,
   RequestOp,
   TxnRequest,
+  TxnResponse,
 } from "../../../proto/gen/etcd/rpc.js";
 import { status } from "../../../proto/status.js";
-import type { CommandBody, CommandResult, RangeResult, TxnOutcome } from "../../../src/server/state/types.js";
+import type { CommandBody, CommandResult, RangeResult } from "../../../src/server/state/types.js";
 
 interface Version {
   readonly revision: number;
@@ -356,7 +357,7 @@ export function showResult(result: CommandResult): ModelResult {
   return response.kind === "txn" ? showTxn(response.response) : "";
 }
 
-function showTxn({ succeeded, responses }: TxnOutcome): ModelResult {
+function showTxn({ succeeded, responses }: TxnResponse): ModelResult {
   const results = responses.map(({ response }): ModelResult => {
     switch (response?.$case) {
       case "responsePut":

@@ -1,7 +1,8 @@
 /** Property test of merged permission intervals against a model that checks every key of a small universe. */
 
 import { expect, it } from "vitest";
-import { type KeyRange, KeySet } from "../../../src/server/state/permissions.js";
+import type { KeyRange } from "../../../src/server/state/auth-types.js";
+import { KeySet } from "../../../src/server/state/permissions.js";
 import { fc } from "../../support/fast-check.js";
 
 /** A small alphabet and short keys, so that intervals overlap, touch, nest or miss each other by one key. Byte 0 is the edge case. */

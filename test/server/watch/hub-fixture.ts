@@ -1,7 +1,7 @@
 /** Test fixture: a watch hub over the naive store with a manual clock, and compact formatting of stream messages. */
 
 import { rangeToInterval } from "../../../src/base/keys.js";
-import { createWatchHub, type WatchHub } from "../../../src/server/watch/hub.js";
+import { WatchHub } from "../../../src/server/watch/hub.js";
 import type { WatchMessage, WatchStream } from "../../../src/server/watch/stream.js";
 import type { WatchLimits, WatchOptions } from "../../../src/server/watch/watcher.js";
 import { NaiveStore, type Write } from "./naive-store.js";
@@ -16,7 +16,7 @@ export class HubFixture {
   private readonly scheduled: (() => void)[] = [];
 
   constructor(limits: Partial<WatchLimits> = {}) {
-    this.hub = createWatchHub({
+    this.hub = new WatchHub({
       source: this.store.source,
       clock: { monotonicMs: () => this.nowMs },
       random: { below: () => 0 },

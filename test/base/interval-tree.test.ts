@@ -1,9 +1,9 @@
 /** Compares the interval tree with a plain list. */
 
 import { describe, expect, it } from "vitest";
-import { contains, type Interval } from "../../../src/base/keys.js";
-import { IntervalTree } from "../../../src/server/watch/hub.js";
-import { fc } from "../../support/fast-check.js";
+import { IntervalTree } from "../../src/base/interval-tree.js";
+import { contains, type Interval } from "../../src/base/keys.js";
+import { fc } from "../support/fast-check.js";
 
 const shortKey = fc.string({ unit: fc.constantFrom("a", "b", "c"), maxLength: 2 });
 const interval: fc.Arbitrary<Interval> = fc.record({ start: shortKey, end: fc.option(shortKey, { nil: undefined }) });
