@@ -5,7 +5,6 @@
 // source: etcd/rpc.proto
 
 /* eslint-disable */
-import { noBytes } from "../../no-bytes.js";
 import { BinaryReader, BinaryWriter } from "@bufbuild/protobuf/wire";
 import { Permission, UserAddOptions } from "./auth.js";
 import { Event, KeyValue } from "./kv.js";
@@ -793,8 +792,8 @@ export const ResponseHeader: MessageFns<ResponseHeader> = {
 
 function createBaseRangeRequest(): RangeRequest {
   return {
-    key: noBytes,
-    rangeEnd: noBytes,
+    key: new Uint8Array(0),
+    rangeEnd: new Uint8Array(0),
     limit: 0n,
     revision: 0n,
     sortOrder: 0,
@@ -1128,8 +1127,8 @@ export const RangeResponse: MessageFns<RangeResponse> = {
 
 function createBasePutRequest(): PutRequest {
   return {
-    key: noBytes,
-    value: noBytes,
+    key: new Uint8Array(0),
+    value: new Uint8Array(0),
     lease: 0n,
     prevKv: false,
     ignoreValue: false,
@@ -1323,7 +1322,7 @@ export const PutResponse: MessageFns<PutResponse> = {
 };
 
 function createBaseDeleteRangeRequest(): DeleteRangeRequest {
-  return { key: noBytes, rangeEnd: noBytes, prevKv: false };
+  return { key: new Uint8Array(0), rangeEnd: new Uint8Array(0), prevKv: false };
 }
 
 export const DeleteRangeRequest: MessageFns<DeleteRangeRequest> = {
@@ -2738,8 +2737,8 @@ export const WatchRequest: MessageFns<WatchRequest> = {
 
 function createBaseWatchCreateRequest(): WatchCreateRequest {
   return {
-    key: noBytes,
-    rangeEnd: noBytes,
+    key: new Uint8Array(0),
+    rangeEnd: new Uint8Array(0),
     startRevision: 0n,
     progressNotify: false,
     filters: [],
@@ -6831,7 +6830,7 @@ export const AuthRoleGrantPermissionRequest: MessageFns<AuthRoleGrantPermissionR
 };
 
 function createBaseAuthRoleRevokePermissionRequest(): AuthRoleRevokePermissionRequest {
-  return { role: "", key: noBytes, rangeEnd: noBytes };
+  return { role: "", key: new Uint8Array(0), rangeEnd: new Uint8Array(0) };
 }
 
 export const AuthRoleRevokePermissionRequest: MessageFns<AuthRoleRevokePermissionRequest> = {
