@@ -68,7 +68,7 @@ const exported = {
 
 await Promise.all([
   bundleQuickStart("dist/cli", { main: "src/cli/main.ts" }),
-  bundle("dist/server", { main: "src/server/main.ts", ...threads }, program),
+  bundle("dist/server", { main: "src/litecd/main.ts", ...threads }, program),
   bundle("dist/console", { main: "src/console/page/main.tsx", style: "src/console/page/style.css" }, page).then(() =>
     copyFile("src/console/page/index.html", "dist/console/index.html"),
   ),

@@ -1,7 +1,7 @@
 /** The reference page for a member's metrics. */
-import { CallMetrics } from "../../src/server/grpc/metrics.js";
-import { createMetrics, type Metric } from "../../src/server/metrics/definitions.js";
-import { openFileMetrics } from "../../src/server/metrics/prometheus-text.js";
+import { CallMetrics } from "../../src/serving/grpc/metrics.js";
+import { createMetrics, type Metric } from "../../src/serving/metrics/definitions.js";
+import { openFileMetrics } from "../../src/serving/metrics/prometheus-text.js";
 import { blocks, code, page, table, text } from "./markdown.js";
 
 /** A metric is listed under the first prefix that matches its name. */

@@ -13,7 +13,7 @@ import {
   toRangeResult,
 } from "./convert.js";
 import type { Header, RevisionInput } from "./key-value.js";
-import { type LeaseFor } from "./lease/put-with-ttl.js";
+import type { LeaseFor } from "./lease/put-with-ttl.js";
 import type { Binding, Lease } from "./lease/types.js";
 import { known, txnOptionNames, withoutLease } from "./option-names.js";
 import { type KeyRange, wireRange } from "./ranges.js";

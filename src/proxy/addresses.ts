@@ -11,7 +11,7 @@ import {
   splitEndpoints,
   withoutSecrets,
 } from "../client/transport/endpoint-urls.js";
-import type { Logger } from "../server/runtime/logger.js";
+import type { Logger } from "../runtime/logger.js";
 import { type CommonValues, StartRefused } from "./flags.js";
 
 export interface Address {

@@ -3,9 +3,9 @@
  * values, passwords and tokens.
  */
 import { Code, WireError } from "../../proto/status.js";
-import type { CallContext } from "../server/api/types.js";
-import type { Method } from "../server/grpc/types.js";
-import type { Logger } from "../server/runtime/logger.js";
+import type { Logger } from "../runtime/logger.js";
+import type { CallContext } from "../serving/grpc/handler-types.js";
+import type { Method } from "../serving/grpc/types.js";
 
 type Handler<Input, Output> = (input: Input, context: CallContext) => Output;
 

@@ -1,7 +1,7 @@
 /** Identifies the caller of a request, selects the metadata to forward to a member, and maps a member's errors to client errors. */
 import { Code, status, WireError } from "../../proto/status.js";
 import { TransportError } from "../client/transport/transport.js";
-import type { CallContext } from "../server/api/types.js";
+import type { CallContext } from "../serving/grpc/handler-types.js";
 
 export type Metadata = Readonly<Record<string, string>>;
 

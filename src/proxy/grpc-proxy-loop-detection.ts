@@ -3,7 +3,7 @@
  * request that already carries its id. This works regardless of host names and addresses, and through TCP gateways and load balancers.
  */
 import { randomUUID } from "node:crypto";
-import type { CallContext } from "../server/api/types.js";
+import type { CallContext } from "../serving/grpc/handler-types.js";
 import { getForwardableMetadata, type Metadata, unavailable } from "./caller-metadata.js";
 
 const viaKey = "litecd-proxy-via";

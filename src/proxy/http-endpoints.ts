@@ -3,6 +3,7 @@ import type { RequestListener } from "node:http";
 import { readPage } from "../admin/members/http-pages.js";
 import { parseEndpoint } from "../client/transport/endpoint-urls.js";
 import { type SharedTlsOptions, sharedIdentity } from "../client/transport/tls.js";
+import type { Logger } from "../runtime/logger.js";
 import {
   type Endpoint,
   errorReply,
@@ -11,9 +12,8 @@ import {
   type Reply,
   serveEndpoints,
   textReply,
-} from "../server/http/handler.js";
-import type { Metric, Metrics } from "../server/metrics/definitions.js";
-import type { Logger } from "../server/runtime/logger.js";
+} from "../serving/http/handler.js";
+import type { Metric, Metrics } from "../serving/metrics/definitions.js";
 import type { Members } from "./member-selection.js";
 import { Coalescer } from "./request-coalescer.js";
 
@@ -56,7 +56,7 @@ async function checkHealth(members: Members): Promise<Reply> {
 }
 
 async function render(metrics: readonly Metric[]): Promise<string> {
-  const { renderMetrics } = await import("../server/metrics/prometheus-text.js");
+  const { renderMetrics } = await import("../serving/metrics/prometheus-text.js");
   return renderMetrics(metrics);
 }
 

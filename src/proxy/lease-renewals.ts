@@ -9,7 +9,7 @@ import { after, type Timer } from "../base/timers.js";
 import { WakeUp } from "../base/wake-up.js";
 import { streamMethods } from "../client/calls/rpc-table.js";
 import type { Duplex } from "../client/transport/transport.js";
-import type { CallContext } from "../server/api/types.js";
+import type { CallContext } from "../serving/grpc/handler-types.js";
 import { type Caller, getCaller, isTransient, toWireError, unavailable } from "./caller-metadata.js";
 import type { Members } from "./member-selection.js";
 import { Coalescer } from "./request-coalescer.js";

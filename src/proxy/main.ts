@@ -1,11 +1,21 @@
 /** Entry point of `litecd gateway` and `litecd grpc-proxy`: parses the command line, and prints help or runs until a shutdown signal. */
 import { InputError } from "../base/go-formats.js";
+import { litecdVersion } from "../base/versions.js";
 import { type CommandLine, flagValues, parseCommandLine } from "../cli/command-line/parse-flags.js";
-import { ListenError } from "../server/listen/multiplexed-port.js";
-import { createLogger, type Logger } from "../server/runtime/logger.js";
-import { notifySystemd, type StandardOutput } from "../server/runtime/os-integration.js";
-import { boundNewSpace } from "../server/runtime/v8-new-space.js";
-import { TlsRefused } from "../server/tls/config-and-pem-parsing.js";
+import { createLogger } from "../runtime/logger.js";
+import { notifySystemd } from "../runtime/os-integration.js";
+import {
+  aborted,
+  exitBrokenPipe,
+  exitFailed,
+  exitOnUncaughtErrors,
+  shutdownSignal,
+  type World,
+  watchOutputs,
+} from "../runtime/process.js";
+import { boundNewSpace } from "../runtime/v8-new-space.js";
+import { ListenError } from "../serving/listen/multiplexed-port.js";
+import { TlsRefused } from "../serving/tls/config-and-pem-parsing.js";
 import {
   gatewayFlags,
   grpcProxyFlags,
@@ -18,22 +28,9 @@ import {
 import type { ProxyEnvironment } from "./grpc-proxy.js";
 import type { Running } from "./tcp-gateway.js";
 
-/** The process environment that the TCP gateway and the gRPC proxy use. */
-export interface ProxyRuntime {
-  readonly env: Readonly<Record<string, string | undefined>>;
-  readonly stdout: StandardOutput;
-  readonly stderr: StandardOutput;
-  /** Installs the handlers for signals and uncaught errors. `shownWords` is the command line to log. */
-  run(
-    logger: Logger,
-    shownWords: readonly string[],
-  ): { readonly shutdown: Promise<unknown>; readonly onFatal: (error: unknown) => void };
-}
-
-const exitFailed = 1;
-
-/** Runs the TCP gateway or the gRPC proxy, and resolves with the exit code. */
-export async function runProxy(name: ProgramName, words: readonly string[], world: ProxyRuntime): Promise<number> {
+/** Runs the TCP gateway or the gRPC proxy with the arguments after its name. */
+export async function runProxy(name: ProgramName, words: readonly string[], world: World): Promise<void> {
+  const unread = watchOutputs(world);
   const { stdout, stderr } = world;
   let line: CommandLine;
   try {
@@ -41,23 +38,28 @@ export async function runProxy(name: ProgramName, words: readonly string[], worl
   } catch (error) {
     if (!(error instanceof InputError)) throw error;
     stderr.write(`Error: ${usageError(error, name, words)}\n${startUsage(name)}`);
-    return exitFailed;
+    world.exitCode = exitFailed;
+    return;
   }
-  if (line.args[0] === "start" && !line.wantsHelp) return serve(name, { ...line, words }, world);
+  if (line.args[0] === "start" && !line.wantsHelp) {
+    const code = await serve(name, { ...line, words, unread }, world);
+    return world.exit(unread.aborted ? exitBrokenPipe : code);
+  }
   stdout.write(line.args[0] === "start" ? `${programs[name].summary}\n\n${startUsage(name)}` : programHelp(name));
-  return 0;
 }
 
 async function serve(
   name: ProgramName,
-  { given, words }: CommandLine & { readonly words: readonly string[] },
-  world: ProxyRuntime,
+  { given, words, unread }: CommandLine & { readonly words: readonly string[]; readonly unread: AbortSignal },
+  world: World,
 ): Promise<number> {
   const { stderr, env } = world;
   const level = given.get("debug") === true ? "debug" : "info";
   const format = stderr.isTTY === true ? "console" : "json";
   const logger = createLogger({ level, format, write: (text) => void stderr.write(text), now: () => new Date() }, name);
-  const { shutdown, onFatal } = world.run(logger, words.map(withoutCredentials));
+  logger.info("Running: ", { args: ["litecd", name, ...words.map(withoutCredentials)], version: litecdVersion });
+  const onFatal = exitOnUncaughtErrors(world, logger);
+  const shutdown = aborted(shutdownSignal(world, unread, logger));
   boundNewSpace();
   let running: Running;
   try {

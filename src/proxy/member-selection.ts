@@ -18,7 +18,7 @@ import { authMethods, kvMethods, maintenanceMethods, streamMethods } from "../cl
 import { withoutSecrets } from "../client/transport/endpoint-urls.js";
 import { type ConnectionSettings, type Duplex, type Method, TransportError } from "../client/transport/transport.js";
 import { CheckedProgress, statusMsMax } from "../client/watch/progress-verification.js";
-import type { Logger } from "../server/runtime/logger.js";
+import type { Logger } from "../runtime/logger.js";
 import { type Caller, isFromLearner, type Metadata, toWireError } from "./caller-metadata.js";
 import { isLoop, viaThisProxy } from "./grpc-proxy-loop-detection.js";
 import { Member, type PooledConnection, probe, type State, states } from "./member-connections.js";

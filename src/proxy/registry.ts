@@ -7,7 +7,7 @@ import { Member } from "../../proto/gen/etcd/rpc.js";
 import { sleep } from "../base/abort.js";
 import { endpoints, register, type ServiceEndpoint, type ServiceRegistration } from "../client/discovery/index.js";
 import { type ClientOptions, createClient, type EtcdClient } from "../client/index.js";
-import type { Logger } from "../server/runtime/logger.js";
+import type { Logger } from "../runtime/logger.js";
 
 export interface ProxyRegistryOptions {
   readonly client: ClientOptions;

@@ -6,8 +6,8 @@ import { type AddressInfo, connect, createServer, type Socket } from "node:net";
 import { networkInterfaces } from "node:os";
 import { formatDuration, goQuote, milliseconds } from "../base/go-formats.js";
 import { parseEndpoint, withoutSecrets } from "../client/transport/endpoint-urls.js";
-import { isWildcard, listenAt } from "../server/listen/multiplexed-port.js";
-import type { Logger } from "../server/runtime/logger.js";
+import type { Logger } from "../runtime/logger.js";
+import { isWildcard, listenAt } from "../serving/listen/multiplexed-port.js";
 import {
   type Address,
   addressText,

@@ -4,16 +4,11 @@
  * already been dropped from the buffer, the reader switches to another feed.
  */
 import type { Event } from "../../proto/gen/etcd/kv.js";
-import {
-  type ResponseHeader,
-  type WatchCreateRequest,
-  type WatchRequest,
-  type WatchResponse,
-} from "../../proto/gen/etcd/rpc.js";
+import type { ResponseHeader, WatchCreateRequest, WatchRequest, WatchResponse } from "../../proto/gen/etcd/rpc.js";
 import { sleep } from "../base/abort.js";
 import { after } from "../base/timers.js";
 import type { Duplex } from "../client/transport/transport.js";
-import { eventBytes } from "../server/watch/watcher.js";
+import { eventBytes } from "../serving/watch-events.js";
 import { type Caller, isTransient, toWireError, unavailable } from "./caller-metadata.js";
 import type { Members } from "./member-selection.js";
 import { Coalescer } from "./request-coalescer.js";

@@ -1,22 +1,22 @@
 /** Opens the client ports, which serve gRPC, the JSON gateway and plain HTTP. */
 import type { Socket } from "node:net";
 import { serverVersion, storageVersionFor, versionForClients } from "../base/versions.js";
+import type { FileReserve } from "../runtime/file-descriptor-reserve.js";
+import type { Logger } from "../runtime/logger.js";
+import { createRpcServer, type RpcServer } from "../serving/grpc/server.js";
+import { type AccessRules, createHttpHandler, type HttpHandlerOptions } from "../serving/http/handler.js";
+import type { HttpHealth } from "../serving/http/health-checks.js";
+import { createHttpServer, type Http2Request, serveOverHttp2 } from "../serving/http/server.js";
+import { clientRequests, openListeners } from "../serving/listen/listen.js";
+import type { Metrics } from "../serving/metrics/definitions.js";
+import type { Admission } from "../serving/tls/acceptor.js";
+import { getClientCommonName } from "../serving/tls/certificate-names.js";
 import type { Services } from "./api/types.js";
 import type { ServerConfig } from "./config/config.js";
-import { methodTable } from "./grpc/methods.js";
-import { createRpcServer, type RpcServer } from "./grpc/server.js";
-import { type AccessRules, createHttpHandler, type HttpHandlerOptions } from "./http/handler.js";
-import type { HttpHealth } from "./http/health-checks.js";
-import { createHttpServer, type Http2Request, serveOverHttp2 } from "./http/server.js";
+import { methodTable } from "./grpc-methods.js";
 import { LazyGateway } from "./json-gateway/lazy-gateway.js";
-import { clientRequests, openListeners } from "./listen/listen.js";
 import type { Member } from "./member/member.js";
 import { clientListenerTls } from "./member/tls-setup.js";
-import type { Metrics } from "./metrics/definitions.js";
-import type { FileReserve } from "./runtime/file-descriptor-reserve.js";
-import type { Logger } from "./runtime/logger.js";
-import type { Admission } from "./tls/acceptor.js";
-import { getClientCommonName } from "./tls/certificate-names.js";
 
 /** At shutdown, calls in flight get this long plus two election timeouts to finish. That sum equals the request timeout. */
 const drainBaseMs = 5000;

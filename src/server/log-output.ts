@@ -3,8 +3,8 @@ import { closeSync, createReadStream, createWriteStream, fstatSync, openSync, re
 import { readdir, rename, rm } from "node:fs/promises";
 import { dirname, extname, join, resolve } from "node:path";
 import { pipeline } from "node:stream/promises";
+import { createLogger, type Logger, type LogLevel } from "../runtime/logger.js";
 import type { LogConfig, LogOutput, LogRotation } from "./config/config.js";
-import { createLogger, type Logger, type LogLevel } from "./runtime/logger.js";
 
 export interface OpenLog {
   readonly logger: Logger;

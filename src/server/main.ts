@@ -1,36 +1,28 @@
-/** Entry point of `litecd`: prints the help or version, or runs a member, a development cluster or a proxy until shutdown. */
+/** The server program: prints the help or version, or runs a member or a development cluster until shutdown. */
 import { readFileSync } from "node:fs";
 import { InvariantError } from "../base/invariant.js";
 import { decodeText } from "../base/text-encoding.js";
 import { litecdVersion } from "../base/versions.js";
+import { createLogger, type Logger } from "../runtime/logger.js";
+import { defaultHost, notifySystemd } from "../runtime/os-integration.js";
+import {
+  aborted,
+  exitBrokenPipe,
+  exitFailed,
+  exitFatal,
+  exitOnUncaughtErrors,
+  formatError,
+  shutdownSignal,
+  type World,
+  watchOutputs,
+} from "../runtime/process.js";
+import { boundNewSpace } from "../runtime/v8-new-space.js";
+import { growOldSpaceWithBuffers } from "../runtime/v8-old-space.js";
 import type { LogConfig, ServerConfig } from "./config/config.js";
 import { type DevConfig, memberEnvironment } from "./config/dev.js";
 import { type ParsedConfig, parseConfig } from "./config/parse.js";
 import { readyText, startupHint } from "./config/startup-hints.js";
-import type { DevProgram } from "./dev/dev-cluster.js";
 import { type OpenLog, openLog } from "./log-output.js";
-import { createLogger, type Logger } from "./runtime/logger.js";
-import { brokenPipeSignal, defaultHost, notifySystemd, type StandardOutput } from "./runtime/os-integration.js";
-import { boundNewSpace } from "./runtime/v8-new-space.js";
-import { growOldSpaceWithBuffers } from "./runtime/v8-old-space.js";
-
-/** The parts of `process` that `main` uses. */
-export interface World {
-  /** The first two elements are the Node executable and the script. */
-  readonly argv: readonly string[];
-  /** The command that starts another instance of this program. Default: the first two elements of `argv`. */
-  readonly program?: Pick<DevProgram, "command" | "args">;
-  readonly env: Readonly<Record<string, string | undefined>>;
-  readonly stdout: StandardOutput;
-  readonly stderr: StandardOutput;
-  exitCode?: number | string | null | undefined;
-  exit(code: number): void;
-  on(event: WorldEvent, listener: (reason: unknown) => void): void;
-  /** Sends a message to the parent process, if there is an IPC channel. */
-  send?(message: string): unknown;
-}
-
-type WorldEvent = "SIGTERM" | "SIGINT" | "SIGUSR2" | "disconnect" | "uncaughtException" | "unhandledRejection";
 
 /** The part of the server module that `main` uses. */
 export interface Program {
@@ -48,21 +40,12 @@ interface StartedServer {
   close(): Promise<void>;
 }
 
-/** Exit code when the member's memory or disk state can no longer be trusted. */
-const exitFatal = 70;
-const exitFailed = 1;
-/** Exit code when stdout or stderr is closed. Shells report SIGPIPE with this code. */
-const exitBrokenPipe = 141;
-
 /** Loads the server lazily, so that help, version and config errors are printed without delay. */
 const loadServer = (): Promise<Program> => import("./index.js");
 
 /** Runs the program. Resolves after printing help, the version or an error, or when the member has stopped. */
 export async function main(world: World, load: () => Promise<Program> = loadServer): Promise<void> {
-  const unread = brokenPipeSignal([world.stdout, world.stderr]);
-  unread.addEventListener("abort", () => (world.exitCode = exitBrokenPipe), { once: true });
-  const [, , first, ...words] = world.argv;
-  if (first === "gateway" || first === "grpc-proxy") return proxy(world, { name: first, words, unread });
+  const unread = watchOutputs(world);
   const parsed = parseConfig({
     argv: world.argv.slice(2),
     env: world.env,
@@ -158,8 +141,8 @@ interface Start {
 }
 
 async function runMember(world: World, { config, logger, load, unread }: Start): Promise<void> {
-  const onFatal = exitOnUncaughtErrors(world, logger, "fatal error; exiting immediately");
-  const signal = shutdownSignal(world, unread, ({ name }) => logger.info("received a signal", { signal: name }));
+  const onFatal = exitOnUncaughtErrors(world, logger);
+  const signal = shutdownSignal(world, unread, logger);
   logger.info("starting litecd", { version: litecdVersion, name: config.name, "data-dir": config.dataDir });
   try {
     const program = await load();
@@ -204,7 +187,7 @@ async function runDevCluster(world: World, config: DevConfig, unread: AbortSigna
   const { runDev } = await import("./dev/dev-cluster.js");
   const [node = "", ...file] = world.argv.slice(0, 2);
   const { command, args } = world.program ?? { command: node, args: file };
-  const signal = shutdownSignal(world, unread, () => undefined);
+  const signal = shutdownSignal(world, unread);
   try {
     await runDev({
       config,
@@ -219,81 +202,6 @@ async function runDevCluster(world: World, config: DevConfig, unread: AbortSigna
     world.stderr.write(`litecd: ${formatError(error)}\n`);
     world.exit(exitFailed);
   }
-}
-
-interface ProxyStart {
-  readonly name: "gateway" | "grpc-proxy";
-  readonly words: readonly string[];
-  readonly unread: AbortSignal;
-}
-
-/** Runs the TCP gateway or the gRPC proxy (proxy/main.ts). */
-async function proxy(world: World, { name, words, unread }: ProxyStart): Promise<void> {
-  const { runProxy } = await import("../proxy/main.js");
-  let hasRun = false;
-  const run = (logger: Logger, shownWords: readonly string[]) => {
-    hasRun = true;
-    logger.info("Running: ", { args: ["litecd", name, ...shownWords], version: litecdVersion });
-    const onFatal = exitOnUncaughtErrors(world, logger, "fatal error; exiting immediately");
-    const signal = shutdownSignal(world, unread, (received) =>
-      logger.info("received a signal", { signal: received.name }),
-    );
-    return { shutdown: aborted(signal), onFatal };
-  };
-  const code = await runProxy(name, words, { env: world.env, stdout: world.stdout, stderr: world.stderr, run });
-  if (hasRun) world.exit(unread.aborted ? exitBrokenPipe : code);
-  else if (!unread.aborted) world.exitCode = code;
-}
-
-/**
- * Makes the process exit on any uncaught error, since in-memory state cannot be trusted after a bug. Returns the error handler, so that the
- * caller can use it for other fatal errors.
- */
-function exitOnUncaughtErrors(world: World, logger: Logger, message: string): (error: unknown) => void {
-  const onFatal = (error: unknown): void => {
-    const evidence = error instanceof InvariantError ? error.details : {};
-    logger.error(message, { ...evidence, error: formatError(error) });
-    world.exit(exitFatal);
-  };
-  world.on("uncaughtException", onFatal);
-  world.on("unhandledRejection", onFatal);
-  return onFatal;
-}
-
-interface Signal {
-  readonly name: "SIGTERM" | "SIGINT";
-  readonly number: number;
-}
-
-const signals: readonly Signal[] = [
-  { name: "SIGTERM", number: 15 },
-  { name: "SIGINT", number: 2 },
-];
-
-/**
- * Returns an AbortSignal that aborts on SIGTERM or SIGINT, or when stdout or stderr is closed. It also aborts when the IPC channel to the
- * parent process closes, so that `--dev` members do not outlive their parent. A second SIGTERM or SIGINT ends the process immediately.
- */
-function shutdownSignal(world: World, unread: AbortSignal, onSignal: (signal: Signal) => void): AbortSignal {
-  const controller = new AbortController();
-  for (const signal of signals) {
-    world.on(signal.name, () => {
-      onSignal(signal);
-      if (controller.signal.aborted) world.exit(128 + signal.number);
-      else controller.abort();
-    });
-  }
-  world.on("disconnect", () => controller.abort());
-  if (unread.aborted) controller.abort();
-  else unread.addEventListener("abort", () => controller.abort(), { once: true });
-  return controller.signal;
-}
-
-function aborted(signal: AbortSignal): Promise<"aborted"> {
-  return new Promise((resolve) => {
-    if (signal.aborted) resolve("aborted");
-    else signal.addEventListener("abort", () => resolve("aborted"), { once: true });
-  });
 }
 
 /** Logs that this member was removed. Uses etcd's messages, because users search for them. */
@@ -315,14 +223,4 @@ function exitCodeFor(error: unknown): number {
   const { exitCode } = error as { exitCode?: unknown };
   if (typeof exitCode === "number") return exitCode;
   return error instanceof InvariantError ? exitFatal : exitFailed;
-}
-
-/**
- * Returns the message of an expected error, or the stack trace of an unexpected one. An error is expected if it has a `code` or `reason`
- * property.
- */
-function formatError(error: unknown): string {
-  if (!(error instanceof Error)) return String(error);
-  const expected = "reason" in error || "code" in error;
-  return expected ? error.message : (error.stack ?? error.message);
 }

@@ -4,6 +4,12 @@
  */
 import { resolve } from "node:path";
 import { memberVersion } from "../base/versions.js";
+import { systemClock, systemRandom } from "../runtime/clock.js";
+import { type FileReserve, fileReserve } from "../runtime/file-descriptor-reserve.js";
+import type { Logger } from "../runtime/logger.js";
+import type { DurableMode } from "../runtime/os-integration.js";
+import { assertSocketPathFits } from "../serving/listen/multiplexed-port.js";
+import { createMetrics, type Metrics } from "../serving/metrics/definitions.js";
 import { AuditLog } from "./api/audit-log.js";
 import type { ApiDependencies } from "./api/dependencies.js";
 import { quotaBytes } from "./api/quota.js";
@@ -11,7 +17,6 @@ import { createServices } from "./api/services.js";
 import type { ApiLimits } from "./api/types.js";
 import { type ClientPorts, openClientPorts } from "./client-ports.js";
 import type { ServerConfig } from "./config/config.js";
-import { assertSocketPathFits } from "./listen/multiplexed-port.js";
 import { publish } from "./member/assemble.js";
 import { type Authentication, openAuthentication } from "./member/authentication.js";
 import { ClusterVersion, versionRefusal } from "./member/cluster-version.js";
@@ -21,12 +26,7 @@ import { type AppliedListener, type Member, MemberRemoved, openMember, storageDi
 import { countCalls, readMetricsFrom } from "./member/metrics.js";
 import { openSecurity, type Security } from "./member/tls-setup.js";
 import { observeCalls } from "./metrics/call-latency.js";
-import { createMetrics, type Metrics } from "./metrics/definitions.js";
 import { observeReads } from "./metrics/replica.js";
-import { systemClock, systemRandom } from "./runtime/clock.js";
-import { type FileReserve, fileReserve } from "./runtime/file-descriptor-reserve.js";
-import type { Logger } from "./runtime/logger.js";
-import type { DurableMode } from "./runtime/os-integration.js";
 import { openTracing } from "./tracing/lazy-tracing.js";
 import type { Tracing } from "./tracing/tracing.js";
 import type { AppliedBatch } from "./workers/runner-interfaces.js";

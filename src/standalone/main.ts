@@ -6,5 +6,5 @@ if (/ctl/i.test(basename(process.argv0))) {
   void import("../cli/main.js");
 } else {
   const program = { command: process.execPath, args: [] };
-  void import("../server/main.js").then(({ main }) => main(Object.assign(process, { program })));
+  void import("../litecd/main.js").then(({ main }) => main(Object.assign(process, { program })));
 }

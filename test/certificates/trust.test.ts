@@ -9,7 +9,7 @@ import type * as X509 from "@peculiar/x509";
 import { afterAll, beforeAll, describe, expect, it } from "vitest";
 import { checkPurpose } from "../../src/certificates/key-usage-check.js";
 import { createClient } from "../../src/client/index.js";
-import { RefusalLog, type Secured, TlsAcceptor } from "../../src/server/tls/acceptor.js";
+import { RefusalLog, type Secured, TlsAcceptor } from "../../src/serving/tls/acceptor.js";
 import type { Captured } from "../cli/captured.js";
 import { etcdctl } from "../cli/etcdctl.js";
 import { identityFromFiles, logTo, openTestTls, plainTls } from "../server/tls/tls-fixtures.js";

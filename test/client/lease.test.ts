@@ -2,7 +2,7 @@
 import { afterAll, beforeAll, beforeEach, expect, it } from "vitest";
 import { createClient, type EtcdClient, formatId } from "../../src/client/index.js";
 import { startTcpProxy, type TcpProxy } from "../../src/server/testing/proxy.js";
-import { type RealEtcd } from "../support/real-etcd.js";
+import type { RealEtcd } from "../support/real-etcd.js";
 import { onlyServer } from "../support/settings.js";
 import { onTargets } from "./on-targets.js";
 

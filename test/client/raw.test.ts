@@ -8,7 +8,7 @@ import { LockDefinition } from "../../proto/gen/etcd/lock.js";
 import * as rpc from "../../proto/gen/etcd/rpc.js";
 import { createClient, type EtcdClient, LeaseLostError } from "../../src/client/index.js";
 import { startTcpProxy } from "../../src/server/testing/proxy.js";
-import { type RealEtcd } from "../support/real-etcd.js";
+import type { RealEtcd } from "../support/real-etcd.js";
 import { onlyServer } from "../support/settings.js";
 import { onTargets, withServer } from "./on-targets.js";
 import { take } from "./watch-events.js";

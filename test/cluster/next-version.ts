@@ -56,7 +56,7 @@ export async function buildNextVersion(): Promise<Program & AsyncDisposable> {
   await build({
     absWorkingDir: root,
     entryPoints: {
-      main: "src/server/main.ts",
+      main: "src/litecd/main.ts",
       "store-thread": `${threads}/store-thread.ts`,
       "helper-thread": `${threads}/helper-thread.ts`,
       "range-thread": `${threads}/range-thread.ts`,

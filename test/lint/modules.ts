@@ -10,7 +10,7 @@ export interface Module {
 }
 
 const base = "src/base/";
-const runtime = "src/server/runtime/";
+const runtime = "src/runtime/";
 const sdk = "src/client/index.ts";
 const admin = "src/admin/";
 
@@ -19,7 +19,9 @@ const failure = "src/cli/failure.ts";
 const below = [base, sdk, admin, "proto/", failure];
 const raftTypes = "src/server/raft/types.ts";
 const sqlite = "src/server/sqlite/";
-const metrics = ["src/server/metrics/definitions.ts", "src/server/metrics/instruments.ts"];
+const metrics = "src/serving/metrics/";
+const handlerTypes = "src/serving/grpc/handler-types.ts";
+const watchEvents = "src/serving/watch-events.ts";
 
 function cli(...names: readonly string[]): readonly string[] {
   return names.map((name) => `src/cli/${name}/`);
@@ -115,10 +117,19 @@ const modules: readonly Module[] = [
       "proto/",
     ],
   },
-  { prefix: "src/server/watch/", mayImport: [base, "src/server/state/", "proto/"] },
+  { prefix: "src/server/watch/", mayImport: [base, watchEvents, "src/server/state/", "proto/"] },
   {
     prefix: "src/server/api/",
-    mayImport: [base, runtime, "src/server/replica/", "src/server/state/", "src/server/watch/", "proto/"],
+    mayImport: [
+      base,
+      runtime,
+      handlerTypes,
+      watchEvents,
+      "src/server/replica/",
+      "src/server/state/",
+      "src/server/watch/",
+      "proto/",
+    ],
   },
   {
     prefix: "src/server/peer/",
@@ -130,24 +141,26 @@ const modules: readonly Module[] = [
       "src/grpc/",
       "src/server/raft-log/origin.ts",
       "src/server/replica/types.ts",
-      "src/server/tls/",
-      "src/server/listen/",
+      "src/serving/tls/",
+      "src/serving/listen/",
       "proto/",
     ],
   },
   {
-    prefix: "src/server/grpc/",
-    mayImport: [base, "src/http2/", "src/grpc/", runtime, ...metrics, "src/server/api/types.ts", "proto/"],
+    prefix: "src/serving/grpc/",
+    mayImport: [base, "src/http2/", "src/grpc/", runtime, metrics, "proto/"],
   },
-  { prefix: "src/server/http/", mayImport: [base, "src/http2/", runtime, "src/server/metrics/"] },
+  { prefix: "src/serving/http/", mayImport: [base, "src/http2/", runtime, metrics] },
+  { prefix: metrics, mayImport: [base, runtime] },
+  { prefix: watchEvents, mayImport: ["proto/"] },
   {
     prefix: "src/server/json-gateway/",
-    mayImport: [base, "src/http2/", "src/grpc/", runtime, "src/server/grpc/", "src/server/http/", "proto/"],
+    mayImport: [base, "src/http2/", "src/grpc/", runtime, "src/serving/grpc/", "src/serving/http/", "proto/"],
   },
-  { prefix: "src/server/listen/", mayImport: [base] },
-  { prefix: "src/server/tls/", mayImport: [base, "src/certificates/", runtime] },
+  { prefix: "src/serving/listen/", mayImport: [base] },
+  { prefix: "src/serving/tls/", mayImport: [base, "src/certificates/", runtime] },
   // The configuration includes the TLS options, but not the TLS implementation.
-  { prefix: "src/server/config/", mayImport: [base, runtime, "src/server/tls/config-and-pem-parsing.ts"] },
+  { prefix: "src/server/config/", mayImport: [base, runtime, "src/serving/tls/config-and-pem-parsing.ts"] },
   {
     prefix: "src/server/discovery/",
     mayImport: [base, runtime, "src/server/config/", "src/client/index.ts", "src/client/transport/endpoint-urls.ts"],
@@ -160,6 +173,8 @@ const modules: readonly Module[] = [
       runtime,
       "src/server/config/config.ts",
       "src/server/api/",
+      handlerTypes,
+      metrics,
       "src/server/metrics/",
       "src/server/replica/",
       "src/server/state/",
@@ -173,13 +188,18 @@ const modules: readonly Module[] = [
     mayImport: [base, runtime, "src/server/config/", sqlite, "src/server/raft-log/", "src/server/state/", "proto/"],
   },
   { prefix: "src/server/dev/", mayImport: [base, "src/server/config/"] },
-  { prefix: "src/server/testing/", mayImport: [base, "src/server/", "src/client/index.ts", "proto/"] },
+  {
+    prefix: "src/server/testing/",
+    mayImport: [base, runtime, "src/serving/", "src/server/", "src/client/index.ts", "proto/"],
+  },
   // The code that assembles a member may import the whole server.
-  ...["client-ports.ts", "index.ts", "log-output.ts", "member/", "server.ts"].map((file) => ({
-    prefix: `src/server/${file}`,
-    mayImport: [base, "src/server/", "proto/"],
-  })),
-  { prefix: "src/server/main.ts", mayImport: [base, "src/server/", "src/proxy/main.ts"] },
+  ...["client-ports.ts", "grpc-methods.ts", "index.ts", "log-output.ts", "main.ts", "member/", "server.ts"].map(
+    (file) => ({
+      prefix: `src/server/${file}`,
+      mayImport: [base, runtime, "src/serving/", "src/server/", "proto/"],
+    }),
+  ),
+  { prefix: "src/litecd/", mayImport: [runtime, "src/server/main.ts", "src/proxy/main.ts"] },
   // The proxy uses the client and the server's network layers, but no storage code.
   {
     prefix: "src/proxy/",
@@ -191,13 +211,11 @@ const modules: readonly Module[] = [
       "src/client/",
       "src/cli/command-line/",
       "src/admin/members/http-pages.ts",
-      ...["grpc/", "http/", "listen/", "metrics/", "tls/", "watch/", "config/parse.ts"].map(
-        (part) => `src/server/${part}`,
-      ),
-      ...["api/types", "member/tls-setup"].map((file) => `src/server/${file}.ts`),
+      "src/serving/",
+      ...["config/parse", "member/tls-setup"].map((file) => `src/server/${file}.ts`),
     ],
   },
-  { prefix: "src/standalone/", mayImport: ["src/cli/main.ts", "src/server/main.ts"] },
+  { prefix: "src/standalone/", mayImport: ["src/cli/main.ts", "src/litecd/main.ts"] },
 ];
 
 const pagePackages = [
@@ -228,14 +246,14 @@ export const packages: Readonly<Record<string, readonly string[]>> = {
   "@opentelemetry/api": ["src/client/otel/"],
   // Commands use oclif only through the base class.
   "@oclif/core": ["src/cli/base-command.ts", "src/cli/command-line/command-nodes.ts", "src/cli/program.ts"],
-  "@peculiar/x509": ["src/server/tls/self-signed.ts", "src/server/testing/"],
+  "@peculiar/x509": ["src/serving/tls/self-signed.ts", "src/server/testing/"],
   "better-sqlite3": ["src/server/sqlite/"],
   "cli-table3": ["src/cli/output/"],
   inquirer: ["src/cli/terminal/prompts.ts"],
   // A server without JWT authentication never loads jose.
   jose: ["src/server/api/jwt-tokens.ts"],
-  "prom-client": ["src/server/metrics/prometheus-text.ts"],
-  "reflect-metadata": ["src/server/tls/self-signed.ts"],
+  "prom-client": ["src/serving/metrics/prometheus-text.ts"],
+  "reflect-metadata": ["src/serving/tls/self-signed.ts"],
   tinyqueue: ["src/server/replica/"],
   ws: ["src/server/json-gateway/gateway-call.ts", "src/server/json-gateway/gateway.ts"],
   yaml: ["src/admin/values/syntax.ts", "src/server/config/"],

@@ -92,8 +92,8 @@ describe("layering", () => {
     ["src/server/replica/replica.ts", 'export { Peers } from "../peer/peers.js";'],
     ["src/server/peer/send.ts", 'import { RaftCore } from "../raft/core.js";'],
     ["src/server/api/kv.ts", 'import { serve } from "../grpc/server.js";'],
-    ["src/server/grpc/server.ts", 'import { Replica } from "../replica/replica.js";'],
-    ["src/server/http/health.ts", 'const replica = await import("../replica/replica.js");'],
+    ["src/serving/grpc/server.ts", 'import { Replica } from "../replica/replica.js";'],
+    ["src/serving/http/health.ts", 'const replica = await import("../../server/replica/replica.js");'],
     ["src/server/listen/multiplexed-port.ts", 'import { Logger } from "../runtime/logger.js";'],
     ["src/client/kv.ts", 'import { startServer } from "../server/index.js";'],
     ["src/cli/commands/get.ts", 'import { kv } from "../../client/kv.js";'],
@@ -135,12 +135,12 @@ describe("packages", () => {
   it.each([
     ["src/server/api/kv.ts", 'import { status } from "@grpc/grpc-js";'],
     ["src/client/kv.ts", 'import type { ServiceError } from "@grpc/grpc-js";'],
-    ["src/server/grpc/server.ts", 'import { Server } from "@grpc/grpc-js";'],
+    ["src/serving/grpc/server.ts", 'import { Server } from "@grpc/grpc-js";'],
     ["proto/gen/etcd/rpc.ts", 'import { Client } from "@grpc/grpc-js";'],
     ["src/server/state/state-machine.ts", 'import Database from "better-sqlite3";'],
     ["src/client/index.ts", 'export { Command } from "@oclif/core";'],
     ["src/server/raft/core.ts", 'import { map } from "lodash/fp";'],
-    ["src/server/http/json.ts", 'import { readFileSync } from "fs";'],
+    ["src/serving/http/json.ts", 'import { readFileSync } from "fs";'],
     ["src/server/state/state-machine.ts", 'const Database = require("better-sqlite3");'],
     ["src/console/page/app.tsx", 'import { parse } from "yaml"; const app = <p />;'],
   ])("rejects in %s: %s", (path, text) => {
@@ -149,7 +149,7 @@ describe("packages", () => {
 
   it.each([
     ["src/client/transport/grpc-js.ts", 'import { Client } from "@grpc/grpc-js";'],
-    ["src/server/grpc/server.ts", 'import { createServer } from "node:http2";'],
+    ["src/serving/grpc/server.ts", 'import { createServer } from "node:http2";'],
     ["src/server/sqlite/database.ts", 'const Database = require("better-sqlite3");'],
     ["src/server/state/state-machine.ts", 'import { BinaryReader } from "@bufbuild/protobuf/wire";'],
   ])("accepts in %s: %s", (path, text) => {

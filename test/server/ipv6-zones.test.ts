@@ -4,8 +4,8 @@ import { networkInterfaces, tmpdir } from "node:os";
 import { join } from "node:path";
 import { afterEach, beforeEach, describe, expect, it } from "vitest";
 import { createClient } from "../../src/client/index.js";
+import { silentLogger } from "../../src/runtime/logger.js";
 import { parsePeerUrl } from "../../src/server/peer/client-connection.js";
-import { silentLogger } from "../../src/server/runtime/logger.js";
 import { startServerWith } from "../../src/server/server.js";
 import { configOf } from "./config/parse.js";
 

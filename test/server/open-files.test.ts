@@ -3,7 +3,7 @@ import { EventEmitter } from "node:events";
 import { connect, type Socket } from "node:net";
 import { afterEach, beforeEach, describe, expect, it } from "vitest";
 import { Code } from "../../proto/status.js";
-import { FileReserve, type FileReserveOptions } from "../../src/server/runtime/file-descriptor-reserve.js";
+import { FileReserve, type FileReserveOptions } from "../../src/runtime/file-descriptor-reserve.js";
 import { litecd, Member, type Program } from "../support/member.js";
 import { type RawClient, rawClient } from "../support/raw-client.js";
 

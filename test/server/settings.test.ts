@@ -3,7 +3,7 @@ import { once } from "node:events";
 import { connect as connectHttp2 } from "node:http2";
 import { connect } from "node:net";
 import { afterAll, beforeAll, describe, expect, it } from "vitest";
-import { createLogger } from "../../src/server/runtime/logger.js";
+import { createLogger } from "../../src/runtime/logger.js";
 import { startTestServer, type TestServer } from "../../src/server/testing/index.js";
 import { preface } from "../http2/wire.js";
 

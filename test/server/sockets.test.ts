@@ -5,7 +5,7 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { describe, expect, it } from "vitest";
 import { createClient } from "../../src/client/index.js";
-import { silentLogger } from "../../src/server/runtime/logger.js";
+import { silentLogger } from "../../src/runtime/logger.js";
 import { startServerWith } from "../../src/server/server.js";
 import { configOf } from "./config/parse.js";
 

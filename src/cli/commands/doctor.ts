@@ -9,7 +9,7 @@ import { byteTextToBytes } from "../../base/go-formats.js";
 import { BaseCommand, type Call, oclifFlags, toErrorExitCode } from "../base-command.js";
 import { badArguments, quietFailure } from "../failure.js";
 import { maxLineWidth, wrapParagraphs } from "../output/help.js";
-import { type ResultOf } from "../output/results.js";
+import type { ResultOf } from "../output/results.js";
 import type { Session, SessionConfig } from "../session/session.js";
 import { styled } from "../terminal/colours.js";
 import { escapeControls, escapeLineFeeds } from "../terminal/control-characters.js";

@@ -1,6 +1,6 @@
 /** `make-mirror`: copies keys to another cluster and follows their changes. */
 import { setTimeout as delay } from "node:timers/promises";
-import { type PrefixMapping } from "../../admin/transfer/prefix-mapping.js";
+import type { PrefixMapping } from "../../admin/transfer/prefix-mapping.js";
 import { formatCount, humanSize } from "../../base/format-numbers.js";
 import { byteTextToBytes, goQuote } from "../../base/go-formats.js";
 import { BaseCommand, type Call, oclifFlags } from "../base-command.js";

@@ -8,7 +8,7 @@ import { formatCount, humanSize } from "../../base/format-numbers.js";
 import { escapeToOneLine } from "../terminal/control-characters.js";
 import { cellWidth } from "../terminal/display-width.js";
 import { oneLineOnTerminal } from "../terminal/streams.js";
-import { type ResultOf } from "./results.js";
+import type { ResultOf } from "./results.js";
 
 const memberColumns = ["MEMBER", "ROLE", "CALLS/S", "READ", "FSYNC", "SIZE", "IN USE", "QUOTA"];
 

@@ -13,13 +13,14 @@ import type {
   ResponseHeader,
 } from "../../../proto/gen/etcd/rpc.js";
 import { status, WireError } from "../../../proto/status.js";
+import type { CallContext } from "../../serving/grpc/handler-types.js";
 import type { AuthView, Caller, Permission, Role } from "../state/auth-types.js";
 import { type AuthChange, describeAuthChange } from "./audit-log.js";
 import { CallOptions } from "./call-options.js";
 import type { GuardedDependencies } from "./dependencies.js";
 import { passwordBytesMax } from "./passwords.js";
 import type { Identity } from "./tokens.js";
-import { type AuthHandlers, type CallContext, headerAt, headerNow } from "./types.js";
+import { type AuthHandlers, headerAt, headerNow } from "./types.js";
 
 export function createAuth(deps: GuardedDependencies): AuthHandlers {
   return { ...createAuthControl(deps), ...createUsers(deps), ...createRoles(deps) };

@@ -4,11 +4,12 @@
  */
 import type * as rpc from "../../../proto/gen/etcd/rpc.js";
 import { status, WireError } from "../../../proto/status.js";
-import type { LogFields } from "../runtime/logger.js";
+import type { LogFields } from "../../runtime/logger.js";
+import type { CallContext } from "../../serving/grpc/handler-types.js";
 import type { Member } from "../state/types.js";
 import { truncateForLog } from "./audit-log.js";
 import type { GuardedDependencies } from "./dependencies.js";
-import { type CallContext, type ClusterHandlers, headerWithoutRevision } from "./types.js";
+import { type ClusterHandlers, headerWithoutRevision } from "./types.js";
 
 export function createCluster(deps: GuardedDependencies): ClusterHandlers {
   const { replica, guard, audit } = deps;

@@ -1,8 +1,8 @@
 /** Dependencies of the API services, and wrappers that time each read of the local state for metrics and tracing. */
 import type { RangeRequest, TxnRequest } from "../../../proto/gen/etcd/rpc.js";
+import type { Clock } from "../../runtime/clock.js";
+import type { Logger } from "../../runtime/logger.js";
 import type { Replica } from "../replica/types.js";
-import type { Clock } from "../runtime/clock.js";
-import type { Logger } from "../runtime/logger.js";
 import type { Caller } from "../state/auth-types.js";
 import type { EncodedRead, RangeChunk, RangeResult, StateReader } from "../state/types.js";
 import type { WatchHub } from "../watch/hub.js";

@@ -7,6 +7,7 @@ import { Event_EventType } from "../../../proto/gen/etcd/kv.js";
 import { RangeRequest, type RequestOp } from "../../../proto/gen/etcd/rpc.js";
 import { status, WireError } from "../../../proto/status.js";
 import { prefixEnd } from "../../base/keys.js";
+import type { CallContext } from "../../serving/grpc/handler-types.js";
 import {
   enqueue,
   ensureLease,
@@ -22,7 +23,7 @@ import {
   withWrappedErrors,
   wrapError,
 } from "./lock.js";
-import type { CallContext, ElectionHandlers } from "./types.js";
+import type { ElectionHandlers } from "./types.js";
 
 export function createElection(deps: LockDependencies): ElectionHandlers {
   return {

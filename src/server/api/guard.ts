@@ -8,10 +8,10 @@
  * - A watch is checked only when it is created, and continues after a permission is revoked, as in etcd.
  */
 import { status, WireError } from "../../../proto/status.js";
+import type { CallContext } from "../../serving/grpc/handler-types.js";
 import type { Replica } from "../replica/types.js";
 import { anonymousCaller, type Caller } from "../state/auth-types.js";
 import type { TokenProvider } from "./tokens.js";
-import type { CallContext } from "./types.js";
 
 const bearer = "Bearer ";
 

@@ -1,6 +1,7 @@
 /** The KV service. Each handler validates the request, reads the state (after ReadIndex) or proposes a write, and adds the header. */
 import * as rpc from "../../../proto/gen/etcd/rpc.js";
 import { yieldToEventLoop } from "../../base/cancellation.js";
+import type { CallContext, Encoded } from "../../serving/grpc/handler-types.js";
 import { CallOptions } from "./call-options.js";
 import { type GuardedDependencies, readTxnInline } from "./dependencies.js";
 import {
@@ -16,7 +17,7 @@ import {
 import { putCostBytes, type Quota, txnCostBytes } from "./quota.js";
 import { range, rangeEncoded, rangeStream } from "./range.js";
 import { RangeResponseCache } from "./range-cache.js";
-import { type CallContext, decoded, type Encoded, headerAt, type KvHandlers, withEncoded } from "./types.js";
+import { decoded, headerAt, type KvHandlers, withEncoded } from "./types.js";
 import { type LongReadDependencies, ReadQueue, readOnWorkerIfLong } from "./worker-reads.js";
 
 export function createKv(dependencies: GuardedDependencies, quota: Quota): KvHandlers {

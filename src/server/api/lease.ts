@@ -1,18 +1,11 @@
 /** The Lease service. Grants and revocations go through the Raft log. Renewals and TTL queries use the leader's lease timers. */
 import * as rpc from "../../../proto/gen/etcd/rpc.js";
+import type { CallContext, Encoded } from "../../serving/grpc/handler-types.js";
 import { orderLeases } from "../state/long-read-estimate.js";
 import { CallOptions } from "./call-options.js";
 import type { GuardedDependencies } from "./dependencies.js";
 import { leaseGrantCostBytes, type Quota } from "./quota.js";
-import {
-  type CallContext,
-  decoded,
-  type Encoded,
-  headerAt,
-  headerNow,
-  type LeaseHandlers,
-  withEncoded,
-} from "./types.js";
+import { decoded, headerAt, headerNow, type LeaseHandlers, withEncoded } from "./types.js";
 import { type LongReadDependencies, ReadQueue, readOnWorkerIfLong } from "./worker-reads.js";
 
 export function createLease(dependencies: GuardedDependencies, quota: Quota): LeaseHandlers {

@@ -18,8 +18,9 @@ import { Code, status, WireError } from "../../../proto/status.js";
 import { abortErrorOr } from "../../base/cancellation.js";
 import { invariant } from "../../base/invariant.js";
 import { prefixEnd, rangeToInterval } from "../../base/keys.js";
+import type { CallContext } from "../../serving/grpc/handler-types.js";
 import type { GuardedDependencies } from "./dependencies.js";
-import type { CallContext, KvHandlers, LeaseHandlers, LockHandlers } from "./types.js";
+import type { KvHandlers, LeaseHandlers, LockHandlers } from "./types.js";
 import { WatchFeed } from "./watch.js";
 
 export function createLock(deps: LockDependencies): LockHandlers {

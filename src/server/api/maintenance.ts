@@ -21,12 +21,13 @@ import {
   versionFromClient,
 } from "../../base/versions.js";
 import { WakeUp } from "../../base/wake-up.js";
+import type { CallContext } from "../../serving/grpc/handler-types.js";
 import type { SnapshotStream } from "../replica/types.js";
 import type { Alarm } from "../state/types.js";
 import { CallOptions } from "./call-options.js";
 import type { GuardedDependencies } from "./dependencies.js";
 import { quotaBytes } from "./quota.js";
-import { type CallContext, type HealthHandlers, headerAt, headerNow, type MaintenanceHandlers } from "./types.js";
+import { type HealthHandlers, headerAt, headerNow, type MaintenanceHandlers } from "./types.js";
 
 export function createMaintenance(deps: GuardedDependencies, serving: ServingStatus): MaintenanceHandlers {
   const { replica, guard, limits } = deps;

@@ -8,8 +8,8 @@ import { Worker } from "node:worker_threads";
 import { Code, status, WireError, type WireStatus } from "../../../proto/status.js";
 import { abortErrorOr } from "../../base/cancellation.js";
 import { resolveBcrypt } from "../../base/lazy-packages.js";
+import { ensureWorkingDirectory } from "../../runtime/os-integration.js";
 import type { WaitOptions } from "../replica/types.js";
-import { ensureWorkingDirectory } from "../runtime/os-integration.js";
 
 export interface Passwords {
   /** Rejects with TooManyRequests if the queue is full. */

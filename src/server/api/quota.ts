@@ -10,11 +10,11 @@ import {
   type TxnRequest,
 } from "../../../proto/gen/etcd/rpc.js";
 import { status, WireError } from "../../../proto/status.js";
+import type { CallContext } from "../../serving/grpc/handler-types.js";
 import type { Replica } from "../replica/types.js";
 import { serverCaller } from "../state/auth-types.js";
 import type { StateReader } from "../state/types.js";
 import type { ApiDependencies } from "./dependencies.js";
-import type { CallContext } from "./types.js";
 
 type StateSize = ReturnType<StateReader["size"]>;
 

@@ -5,10 +5,10 @@
 import { encoded } from "../../../proto/encoded.js";
 import { type RangeRequest, RangeResponse } from "../../../proto/gen/etcd/rpc.js";
 import { keyText } from "../../base/keys.js";
+import type { Encoded } from "../../serving/grpc/handler-types.js";
 import type { Replica } from "../replica/types.js";
 import type { Caller } from "../state/auth-types.js";
 import { encodePairs } from "../state/range-chunks.js";
-import type { Encoded } from "./types.js";
 
 /** Size limits of the whole cache and of a single response. */
 const bytesMax = 4 * 2 ** 20;

@@ -17,6 +17,7 @@ import {
 } from "../../../proto/gen/etcd/rpc.js";
 import { status, WireError } from "../../../proto/status.js";
 import { abortErrorOr, yieldToEventLoop } from "../../base/cancellation.js";
+import { type CallContext, Encoded } from "../../serving/grpc/handler-types.js";
 import type { Replica } from "../replica/types.js";
 import { decodePair } from "../state/key-value-codec.js";
 import {
@@ -42,7 +43,7 @@ import {
 } from "./inline-or-worker-range.js";
 import { validateRange } from "./kv-validate.js";
 import { encodeRangeResponse, type RangeResponseCache } from "./range-cache.js";
-import { type CallContext, decoded, Encoded, headerAt } from "./types.js";
+import { decoded, headerAt } from "./types.js";
 import type { LongReadDependencies, ReadQueue } from "./worker-reads.js";
 
 /** Number of keys in the first chunk of a Range. Most ranges fit into this chunk, and reading it is fast even if the values are large. */

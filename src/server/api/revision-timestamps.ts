@@ -5,10 +5,11 @@
 import type * as times from "../../../proto/gen/litecd/times.js";
 import { Code, status, WireError } from "../../../proto/status.js";
 import { yieldToEventLoop } from "../../base/cancellation.js";
+import type { CallContext } from "../../serving/grpc/handler-types.js";
 import type { Caller } from "../state/auth-types.js";
 import type { TimestampResult } from "../state/types.js";
 import type { GuardedDependencies } from "./dependencies.js";
-import { type CallContext, headerAt, headerNow, type TimesHandlers } from "./types.js";
+import { headerAt, headerNow, type TimesHandlers } from "./types.js";
 
 const revisionsMax = 1000;
 /** Number of revisions to look up before yielding to the event loop. */

@@ -9,36 +9,8 @@ import type * as rpc from "../../../proto/gen/etcd/rpc.js";
 import type { ResponseHeader } from "../../../proto/gen/etcd/rpc.js";
 import type * as times from "../../../proto/gen/litecd/times.js";
 import { noBytes } from "../../../proto/no-bytes.js";
+import { type Duplex, Encoded, type ServerStream, type Unary } from "../../serving/grpc/handler-types.js";
 import type { Replica } from "../replica/types.js";
-
-/** Information about a call and its client. */
-export interface CallContext {
-  /** The call's gRPC metadata. Keys are in lower case, and values are unchanged. */
-  readonly metadata: ReadonlyMap<string, readonly string[]>;
-  /** Aborts when the client cancels or disconnects, or when the deadline passes. */
-  readonly signal: AbortSignal;
-  /** Whether the signal has aborted. Unlike reading `signal`, this does not allocate an AbortSignal. */
-  readonly isAborted?: boolean;
-  readonly remote: string;
-  /** Common name of the verified client certificate, if the listener requested one. */
-  readonly certificateName: string | undefined;
-}
-
-/**
- * A unary handler. It reports errors by rejecting with a WireError (proto/status.ts). Any other rejection is a bug and is sent as UNKNOWN.
- */
-export type Unary<Req, Res> = (request: Req, context: CallContext) => Promise<Res>;
-export type ServerStream<Req, Res> = (request: Req, context: CallContext) => AsyncIterable<Res>;
-export type Duplex<Req, Res> = (requests: AsyncIterable<Req>, context: CallContext) => AsyncIterable<Res>;
-
-/** A response that is already encoded as protobuf. The chunks together form one message, and no field spans two chunks. */
-export class Encoded {
-  readonly chunks: readonly Uint8Array[];
-
-  constructor(chunks: readonly Uint8Array[]) {
-    this.chunks = chunks;
-  }
-}
 
 /** Returns a response as a decoded message, for callers inside the server. */
 export function decoded<Response>(type: rpc.MessageFns<Response>, response: Response | Encoded): Response {

@@ -15,14 +15,16 @@ import { onAbort } from "../../base/abort.js";
 import { abortErrorOr, yieldToEventLoop } from "../../base/cancellation.js";
 import { rangeToInterval } from "../../base/keys.js";
 import { WakeUp } from "../../base/wake-up.js";
+import type { Clock } from "../../runtime/clock.js";
+import { type CallContext, Encoded } from "../../serving/grpc/handler-types.js";
+import { allWatchersId, encodeEventsCached } from "../../serving/watch-events.js";
 import type { Replica } from "../replica/types.js";
-import type { Clock } from "../runtime/clock.js";
 import type { WatchHub } from "../watch/hub.js";
-import { allWatchersId, type Refusal, type WatchMessage, type WatchStream } from "../watch/stream.js";
-import { chunkBytesMax, encodeEventsCached, encodeInChunks, type WatchOptions } from "../watch/watcher.js";
+import type { Refusal, WatchMessage, WatchStream } from "../watch/stream.js";
+import { chunkBytesMax, encodeInChunks, type WatchOptions } from "../watch/watcher.js";
 import { type Budget, costs, type Work } from "../watch/work-queue.js";
 import type { GuardedDependencies } from "./dependencies.js";
-import { type CallContext, Encoded, headerAt, type WatchHandlers } from "./types.js";
+import { headerAt, type WatchHandlers } from "./types.js";
 
 /** A response may exceed the request size limit by this much before it is fragmented. Incoming requests get the same allowance. */
 const fragmentSlackBytes = 512 * 1024;

@@ -3,10 +3,10 @@
  */
 import { status, WireError } from "../../../proto/status.js";
 import { abortErrorOr } from "../../base/cancellation.js";
+import type { CallContext } from "../../serving/grpc/handler-types.js";
 import type { Caller } from "../state/auth-types.js";
 import type { EncodedRead, ReadOutcome, WholeRead } from "../state/types.js";
 import type { GuardedDependencies } from "./dependencies.js";
-import type { CallContext } from "./types.js";
 
 export interface LongReadDependencies extends GuardedDependencies {
   readonly workerReadQueue: ReadQueue;

@@ -1,6 +1,12 @@
 /** Builds and validates the TLS config, and warns about insecure or unused TLS settings. */
 import { getCiphers } from "node:tls";
-import type { KeyPairFiles, NameRule, TlsConfig, TlsIdentity, TlsProtocol } from "../tls/config-and-pem-parsing.js";
+import type {
+  KeyPairFiles,
+  NameRule,
+  TlsConfig,
+  TlsIdentity,
+  TlsProtocol,
+} from "../../serving/tls/config-and-pem-parsing.js";
 import type { ConfigWarning, ServerConfig } from "./config.js";
 import { BadValue, isSecureUrl } from "./flag-types.js";
 import type { FlagName, FlagValues } from "./flags.js";

@@ -17,9 +17,9 @@ import {
   type TlsOptions,
 } from "../../client/index.js";
 import { splitEndpoints } from "../../client/transport/endpoint-urls.js";
+import type { Clock } from "../../runtime/clock.js";
+import type { Logger } from "../../runtime/logger.js";
 import type { DiscoveryService } from "../config/config.js";
-import type { Clock } from "../runtime/clock.js";
-import type { Logger } from "../runtime/logger.js";
 import { DiscoveryFailed } from "./initial-members.js";
 
 const retryFirstMs = 1000;

@@ -3,11 +3,11 @@
  * use the wording of etcd and of Go's resolver.
  */
 import { type HostPort, LookupFailed, type NameService, systemNameService } from "../../base/dns-lookup.js";
+import type { Logger } from "../../runtime/logger.js";
 import { computeMemberId } from "../config/bootstrap-checks.js";
 import { parseInitialCluster } from "../config/build-and-validate.js";
 import type { InitialMember, ServerConfig } from "../config/config.js";
 import { parseHost } from "../config/flag-types.js";
-import type { Logger } from "../runtime/logger.js";
 import type { ServiceDependencies } from "./discovery-service.js";
 
 export interface DiscoveryDependencies extends ServiceDependencies {

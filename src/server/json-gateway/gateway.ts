@@ -11,9 +11,9 @@ import { Code, type WireStatus } from "../../../proto/status.js";
 import { invariant } from "../../base/invariant.js";
 import { formatRemoteAddress } from "../../base/sockets.js";
 import { parseTimeoutMs } from "../../grpc/frames.js";
-import type { VirtualConnection } from "../grpc/connection.js";
-import type { RpcServer } from "../grpc/server.js";
-import type { CallStream } from "../grpc/server-call.js";
+import type { VirtualConnection } from "../../serving/grpc/connection.js";
+import type { RpcServer } from "../../serving/grpc/server.js";
+import type { CallStream } from "../../serving/grpc/server-call.js";
 import {
   type AcceptSocket,
   createHttpWriter,

@@ -1,9 +1,9 @@
 /** Entry point of the JSON gateway: recognizes gateway requests, checks access and loads the gateway on the first request. */
 import { type IncomingMessage, type ServerResponse, STATUS_CODES } from "node:http";
 import type { Socket } from "node:net";
-import { type AccessRules, checkWebSocketAccess, errorReply, type Reply, send } from "../http/handler.js";
-import type { Upgrades } from "../http/server.js";
-import type { Logger } from "../runtime/logger.js";
+import type { Logger } from "../../runtime/logger.js";
+import { type AccessRules, checkWebSocketAccess, errorReply, type Reply, send } from "../../serving/http/handler.js";
+import type { Upgrades } from "../../serving/http/server.js";
 import type { Gateway, GatewayOptions } from "./gateway.js";
 
 export interface LazyGatewayOptions extends GatewayOptions {

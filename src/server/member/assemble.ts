@@ -4,6 +4,8 @@
  * injected clock.
  */
 import { WireError } from "../../../proto/status.js";
+import type { Clock } from "../../runtime/clock.js";
+import type { Logger } from "../../runtime/logger.js";
 import { RaftCore } from "../raft/core.js";
 import { majority } from "../raft/membership.js";
 import type { RaftLimits } from "../raft/types.js";
@@ -11,8 +13,6 @@ import type { InitialState } from "../raft-log/types.js";
 import type { ReplicaOptions } from "../replica/options.js";
 import { LocalReplica } from "../replica/replica.js";
 import type { AppliedListener, PeerListener, Peers, Replica } from "../replica/types.js";
-import type { Clock } from "../runtime/clock.js";
-import type { Logger } from "../runtime/logger.js";
 import { needsSpace } from "../state/alarms.js";
 import { decodeCommand } from "../state/command-codec.js";
 import { WatchHub } from "../watch/hub.js";

@@ -1,11 +1,12 @@
 /** Sets up password hashing and the token provider from the server config. */
+
+import { systemClock } from "../../runtime/clock.js";
+import type { Logger } from "../../runtime/logger.js";
 import { JwtTokens } from "../api/jwt-tokens.js";
 import { bcryptCostDefault, isBcryptCost, type Passwords, PasswordThreads } from "../api/passwords.js";
 import { SimpleTokens, type TokenProvider, TokenStore } from "../api/tokens.js";
 import type { ServerConfig } from "../config/config.js";
 import type { Replica } from "../replica/types.js";
-import { systemClock } from "../runtime/clock.js";
-import type { Logger } from "../runtime/logger.js";
 import type { Applied } from "../state/types.js";
 
 export interface Authentication {

@@ -5,8 +5,10 @@
 import { existsSync, readdirSync } from "node:fs";
 import type { Answer, Question } from "../../../proto/gen/internal/peer.js";
 import { onAbort } from "../../base/abort.js";
-import { type NameService } from "../../base/dns-lookup.js";
+import type { NameService } from "../../base/dns-lookup.js";
 import { memberVersion } from "../../base/versions.js";
+import type { Clock } from "../../runtime/clock.js";
+import type { Logger } from "../../runtime/logger.js";
 import {
   bootstrapProblem,
   type ClusterView,
@@ -22,8 +24,6 @@ import { resolveInitialCluster } from "../discovery/initial-members.js";
 import { PeerIsEtcd } from "../peer/client-connection.js";
 import { isValidOrigin } from "../raft-log/origin.js";
 import type { Bootstrap } from "../raft-log/types.js";
-import type { Clock } from "../runtime/clock.js";
-import type { Logger } from "../runtime/logger.js";
 import { peerAddressesIn } from "../state/offline-raft-log-rewrite.js";
 import type { Member } from "../state/types.js";
 import type { Durable } from "../workers/threaded-runners.js";

@@ -17,9 +17,9 @@ import {
   parseMinor,
   versionCompatibility,
 } from "../../base/versions.js";
+import type { Clock } from "../../runtime/clock.js";
+import type { Logger } from "../../runtime/logger.js";
 import type { Peers, Replica } from "../replica/types.js";
-import type { Clock } from "../runtime/clock.js";
-import type { Logger } from "../runtime/logger.js";
 
 export interface ClusterVersionOptions {
   readonly replica: Replica;

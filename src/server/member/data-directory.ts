@@ -2,10 +2,11 @@
  * Opens the Raft log and the state database in a member's data directory. A server runs both on worker threads. Tests that run the
  * TypeScript sources directly open both on the main thread ("inline").
  */
+
+import type { Clock } from "../../runtime/clock.js";
+import type { DurableMode } from "../../runtime/os-integration.js";
 import { openLogStore } from "../raft-log/log-store.js";
 import type { Bootstrap, InitialState, LogStore } from "../raft-log/types.js";
-import type { Clock } from "../runtime/clock.js";
-import type { DurableMode } from "../runtime/os-integration.js";
 import { removeStrayStateFiles } from "../sqlite/data-directory-files.js";
 import { openState, type StateOptions, stateBootstrapFromLog } from "../state/open-state.js";
 import type { State } from "../state/types.js";

@@ -5,6 +5,8 @@
  */
 import { WireError } from "../../../proto/status.js";
 import type { DiskShortage } from "../../base/disk-shortage.js";
+import type { Clock } from "../../runtime/clock.js";
+import type { Logger } from "../../runtime/logger.js";
 import { countedBytes, isSpaceAlarmRaised, raiseSpaceAlarm } from "../api/quota.js";
 import {
   type DiskSpace,
@@ -19,8 +21,6 @@ import {
 } from "../replica/ballast.js";
 import type { LocalReplica } from "../replica/replica.js";
 import type { Replica } from "../replica/types.js";
-import type { Clock } from "../runtime/clock.js";
-import type { Logger } from "../runtime/logger.js";
 import { isSystemError } from "../sqlite/system-errors.js";
 import type { Applied } from "../state/types.js";
 

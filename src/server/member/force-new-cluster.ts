@@ -3,6 +3,7 @@
  * other members have a quorum. The Raft log is rewritten in state/offline-raft-log-rewrite.ts.
  */
 import type { ClusterViewAnswer, Question } from "../../../proto/gen/internal/peer.js";
+import { systemRandom } from "../../runtime/clock.js";
 import { otherPeerUrls } from "../config/bootstrap-checks.js";
 import type { PeerOptions } from "../peer/types.js";
 import { majority } from "../raft/membership.js";
@@ -14,7 +15,6 @@ import {
   writeOriginRecord,
 } from "../raft-log/origin.js";
 import type { Identity } from "../raft-log/types.js";
-import { systemRandom } from "../runtime/clock.js";
 import { forceNewCluster, forciblyRemovedMembers, peerAddressesIn } from "../state/offline-raft-log-rewrite.js";
 import type { Durable } from "../workers/threaded-runners.js";
 import { type BootstrapOptions, orUndefined } from "./bootstrap.js";

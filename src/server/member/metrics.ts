@@ -1,11 +1,11 @@
 /** Updates a member's metrics. Gauges are read at scrape time, and counters are incremented as events occur. */
 import { RangeRequest } from "../../../proto/gen/etcd/rpc.js";
 import { parseMinor, serverVersion, versionForClients } from "../../base/versions.js";
+import type { Metrics } from "../../serving/metrics/definitions.js";
+import type { Family, Gauge } from "../../serving/metrics/instruments.js";
 import type { CountedCall } from "../api/dependencies.js";
 import { quotaBytes } from "../api/quota.js";
 import type { ServerConfig } from "../config/config.js";
-import type { Metrics } from "../metrics/definitions.js";
-import type { Family, Gauge } from "../metrics/instruments.js";
 import type { PeerObserver } from "../peer/types.js";
 import type { Applied, StateReader } from "../state/types.js";
 import type { Member } from "./member.js";

@@ -1,14 +1,14 @@
 /** Loads and validates the TLS files before anything else is opened, so that startup fails early if a file is invalid. */
 import { join } from "node:path";
 import { withoutZone } from "../../base/ipv6-zones.js";
+import type { Logger } from "../../runtime/logger.js";
+import type { ListenOptions } from "../../serving/listen/listen.js";
+import type { Secure } from "../../serving/listen/multiplexed-port.js";
+import { type Admission, RefusalLog, TlsAcceptor } from "../../serving/tls/acceptor.js";
+import { defaultDialer, type OpenTlsOptions, openTls } from "../../serving/tls/certificate-reload.js";
+import type { TlsDialer } from "../../serving/tls/dialer.js";
 import type { ServerConfig } from "../config/config.js";
 import { isSecureUrl, parseHost } from "../config/flag-types.js";
-import type { ListenOptions } from "../listen/listen.js";
-import type { Secure } from "../listen/multiplexed-port.js";
-import type { Logger } from "../runtime/logger.js";
-import { type Admission, RefusalLog, TlsAcceptor } from "../tls/acceptor.js";
-import { defaultDialer, type OpenTlsOptions, openTls } from "../tls/certificate-reload.js";
-import type { TlsDialer } from "../tls/dialer.js";
 
 export interface Security {
   /** TLS settings for accepting clients; undefined if no client URL uses TLS. */

@@ -4,10 +4,12 @@
  */
 import { encodedLength } from "../../../proto/encoded-length.js";
 import * as rpc from "../../../proto/gen/etcd/rpc.js";
-import { type CallContext, Encoded, type Services, type Unary } from "../api/types.js";
-import type { Clock } from "../runtime/clock.js";
-import type { LogFields, Logger } from "../runtime/logger.js";
-import type { Metrics } from "./definitions.js";
+import type { Clock } from "../../runtime/clock.js";
+import type { LogFields, Logger } from "../../runtime/logger.js";
+import { type CallContext, Encoded, type Unary } from "../../serving/grpc/handler-types.js";
+import type { Metrics } from "../../serving/metrics/definitions.js";
+import type { Histogram } from "../../serving/metrics/instruments.js";
+import type { Services } from "../api/types.js";
 import {
   capitalize,
   describeKeys,
@@ -16,7 +18,6 @@ import {
   describeTxn,
   durationText,
 } from "./describe-requests.js";
-import type { Histogram } from "./instruments.js";
 
 export interface CallObserverOptions {
   readonly metrics: Metrics;

@@ -1,14 +1,14 @@
 /** Records metrics for the replica and for state reads, and logs warnings for slow operations. */
 import { RangeResponse, TxnResponse } from "../../../proto/gen/etcd/rpc.js";
+import type { Logger } from "../../runtime/logger.js";
+import type { Metrics } from "../../serving/metrics/definitions.js";
+import type { Histogram } from "../../serving/metrics/instruments.js";
 import type { ObservedRead } from "../api/dependencies.js";
 import type { ReplicaObserver } from "../replica/options.js";
-import type { Logger } from "../runtime/logger.js";
 import { decodePair } from "../state/key-value-codec.js";
 import type { RangeChunk, RangeResult } from "../state/types.js";
 import { type AppliedBatch, type AppliedCommand, commandsIn } from "../workers/runner-interfaces.js";
-import type { Metrics } from "./definitions.js";
 import { capitalize, describeEntry, describeRange, describeTxn, durationText } from "./describe-requests.js";
-import type { Histogram } from "./instruments.js";
 
 export interface ReplicaObserverOptions {
   readonly metrics: Metrics;

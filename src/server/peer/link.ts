@@ -4,11 +4,11 @@
  */
 import type { Answer, Question } from "../../../proto/gen/internal/peer.js";
 import { Code } from "../../../proto/status.js";
+import type { Clock, Random } from "../../runtime/clock.js";
+import type { Logger } from "../../runtime/logger.js";
+import type { TlsDialer } from "../../serving/tls/dialer.js";
 import type { MemberId, Message } from "../raft/types.js";
 import type { OutgoingSnapshot, PeerAddress, PeerListener } from "../replica/types.js";
-import type { Clock, Random } from "../runtime/clock.js";
-import type { Logger } from "../runtime/logger.js";
-import type { TlsDialer } from "../tls/dialer.js";
 import {
   openConnection,
   type PeerEndpoint,

@@ -9,9 +9,9 @@ import { linkSignals, onAbort } from "../../base/abort.js";
 import { invariant } from "../../base/invariant.js";
 import { encodeFrame, frameHeaderBytes, writeFrameHeader } from "../../grpc/frames.js";
 import { framePayloadBytes } from "../../http2/protocol.js";
+import type { Clock } from "../../runtime/clock.js";
 import type { MemberId } from "../raft/types.js";
 import type { OutgoingSnapshot, SnapshotContent, SnapshotHead, SnapshotSink } from "../replica/types.js";
-import type { Clock } from "../runtime/clock.js";
 import { type Connection, methods } from "./client-connection.js";
 import { OutgoingCall } from "./grpc-call.js";
 

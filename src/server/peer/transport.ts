@@ -26,11 +26,11 @@
 import { createServer, type Server, type Socket } from "node:net";
 import type { Answer, Question } from "../../../proto/gen/internal/peer.js";
 import { invariant } from "../../base/invariant.js";
-import { type Admit, boundUrl, listenAt, socketOptions, withReusePort } from "../listen/multiplexed-port.js";
+import { type Admit, boundUrl, listenAt, socketOptions, withReusePort } from "../../serving/listen/multiplexed-port.js";
+import { type Admission, RefusalLog, TlsAcceptor } from "../../serving/tls/acceptor.js";
+import { defaultDialer } from "../../serving/tls/certificate-reload.js";
 import type { MemberId, Message } from "../raft/types.js";
 import type { OutgoingSnapshot, PeerAddress, PeerListener } from "../replica/types.js";
-import { type Admission, RefusalLog, TlsAcceptor } from "../tls/acceptor.js";
-import { defaultDialer } from "../tls/certificate-reload.js";
 import { PeerUrlError, parsePeerUrl, peerUnreachable } from "./client-connection.js";
 import { Link, type LinkContext } from "./link.js";
 import { PeerServer } from "./peer-server.js";

@@ -1,12 +1,12 @@
 /** Options and interfaces of the peer transport. The replica uses the transport through the `Peers` interface in replica/types.ts. */
 
-import type { Admit } from "../listen/multiplexed-port.js";
+import type { Clock, Random } from "../../runtime/clock.js";
+import type { Logger } from "../../runtime/logger.js";
+import type { Admit } from "../../serving/listen/multiplexed-port.js";
+import type { Admission } from "../../serving/tls/acceptor.js";
+import type { TlsDialer } from "../../serving/tls/dialer.js";
 import type { MemberId } from "../raft/types.js";
 import type { PeerListener, Peers } from "../replica/types.js";
-import type { Clock, Random } from "../runtime/clock.js";
-import type { Logger } from "../runtime/logger.js";
-import type { Admission } from "../tls/acceptor.js";
-import type { TlsDialer } from "../tls/dialer.js";
 
 /** TLS settings for accepting and dialing peer connections. */
 export interface PeerTls {

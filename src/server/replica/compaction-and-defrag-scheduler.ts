@@ -8,9 +8,9 @@
 import { join } from "node:path";
 import { Code, status, WireError } from "../../../proto/status.js";
 import { deadline, orAborted } from "../../base/cancellation.js";
+import type { Clock } from "../../runtime/clock.js";
+import type { Logger } from "../../runtime/logger.js";
 import type { RaftCore } from "../raft/core.js";
-import type { Clock } from "../runtime/clock.js";
-import type { Logger } from "../runtime/logger.js";
 import { nextStateFile } from "../sqlite/data-directory-files.js";
 import { ExportFailed } from "../sqlite/storage-errors.js";
 import type { Compaction, HashResult } from "../state/types.js";

@@ -10,9 +10,9 @@ import { AlarmRequest_AlarmAction as Action, AlarmType } from "../../../proto/ge
 import type { Question } from "../../../proto/gen/internal/peer.js";
 import { status } from "../../../proto/status.js";
 import { timerMsMax } from "../../base/timers.js";
+import type { Clock } from "../../runtime/clock.js";
+import type { Logger } from "../../runtime/logger.js";
 import type { MemberId } from "../raft/types.js";
-import type { Clock } from "../runtime/clock.js";
-import type { Logger } from "../runtime/logger.js";
 import type { CommandBody, Compaction, HashResult, StateMark, StateReader } from "../state/types.js";
 import type { LogRunner, StateRunner, TimedCheck, WorkObserver } from "../workers/runner-interfaces.js";
 import type { Peers } from "./types.js";

@@ -6,10 +6,10 @@
  */
 import { status, WireError } from "../../../proto/status.js";
 import { orAborted } from "../../base/cancellation.js";
+import type { Clock, Random } from "../../runtime/clock.js";
+import type { Logger } from "../../runtime/logger.js";
 import type { RaftCore } from "../raft/core.js";
 import type { MemberId, RaftEvent } from "../raft/types.js";
-import type { Clock, Random } from "../runtime/clock.js";
-import type { Logger } from "../runtime/logger.js";
 import type { StateReader } from "../state/types.js";
 import type { ReplicaLimits, ReplicaObserver } from "./options.js";
 import type { Peers, WaitOptions } from "./types.js";

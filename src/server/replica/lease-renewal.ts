@@ -3,9 +3,9 @@
  * from the expiry heap, which holds the lease deadlines (see lease-expiry.ts). Other members forward the requests to the leader.
  */
 import { status, WireError } from "../../../proto/status.js";
+import type { Clock } from "../../runtime/clock.js";
+import type { Logger } from "../../runtime/logger.js";
 import type { RaftCore } from "../raft/core.js";
-import type { Clock } from "../runtime/clock.js";
-import type { Logger } from "../runtime/logger.js";
 import type { CommandBody, LeaseChange, StateReader } from "../state/types.js";
 import { LeaseExpiry } from "./lease-expiry.js";
 import type { ReplicaObserver } from "./options.js";

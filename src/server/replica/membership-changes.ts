@@ -9,10 +9,10 @@
 import type { Answer, Question } from "../../../proto/gen/internal/peer.js";
 import { status, WireError } from "../../../proto/status.js";
 import { abortError, orAborted, pause } from "../../base/cancellation.js";
+import type { Clock } from "../../runtime/clock.js";
+import type { Logger } from "../../runtime/logger.js";
 import type { RaftCore } from "../raft/core.js";
 import type { MemberId, MembershipChange, RejectReason } from "../raft/types.js";
-import type { Clock } from "../runtime/clock.js";
-import type { Logger } from "../runtime/logger.js";
 import type { Applied, CommandBody, Member, StateReader } from "../state/types.js";
 import {
   type ChangeRequest,

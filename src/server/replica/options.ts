@@ -2,10 +2,11 @@
  * Options for a replica, and the observer interface for its metrics. All I/O is injected, so that production and the simulator run the same
  * code.
  */
+
+import type { Clock, Random } from "../../runtime/clock.js";
+import type { Logger } from "../../runtime/logger.js";
 import type { RaftCore } from "../raft/core.js";
 import type { Identity } from "../raft-log/types.js";
-import type { Clock, Random } from "../runtime/clock.js";
-import type { Logger } from "../runtime/logger.js";
 import type { LogRunner, StateRunner, WorkObserver } from "../workers/runner-interfaces.js";
 import type { AutoCompactionRule, RevisionHistory } from "./auto-and-log-compaction.js";
 import type { DiskSpace } from "./ballast.js";

@@ -3,10 +3,10 @@ import type { Answer, MemberRecord, Question } from "../../../proto/gen/internal
 import { Code, status, WireError } from "../../../proto/status.js";
 import { deadline, orAborted, pause } from "../../base/cancellation.js";
 import { memberVersion } from "../../base/versions.js";
+import type { Clock } from "../../runtime/clock.js";
+import type { Logger } from "../../runtime/logger.js";
 import type { RaftCore } from "../raft/core.js";
 import type { MemberId } from "../raft/types.js";
-import type { Clock } from "../runtime/clock.js";
-import type { Logger } from "../runtime/logger.js";
 import type { HashResult, Member, StateReader } from "../state/types.js";
 import type { ReplicaLeases } from "./lease-renewal.js";
 import type { MembershipChanges } from "./membership-changes.js";

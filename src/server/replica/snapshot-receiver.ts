@@ -4,10 +4,10 @@
  */
 import { join } from "node:path";
 import type { DiskShortage } from "../../base/disk-shortage.js";
+import type { Clock } from "../../runtime/clock.js";
+import type { Logger } from "../../runtime/logger.js";
 import type { RaftCore } from "../raft/core.js";
 import type { RaftEvent, SnapshotMeta } from "../raft/types.js";
-import type { Clock } from "../runtime/clock.js";
-import type { Logger } from "../runtime/logger.js";
 import { nextStateFile } from "../sqlite/data-directory-files.js";
 import type { StateFileCheck } from "../state/inspect-state-file.js";
 import type { StateRunner } from "../workers/runner-interfaces.js";

@@ -5,10 +5,10 @@
  */
 
 import { pause } from "../../base/cancellation.js";
+import type { Clock } from "../../runtime/clock.js";
+import type { Logger } from "../../runtime/logger.js";
 import type { RaftCore } from "../raft/core.js";
 import type { MemberId, RaftEvent } from "../raft/types.js";
-import type { Clock } from "../runtime/clock.js";
-import type { Logger } from "../runtime/logger.js";
 import { SnapshotCancelled, type SnapshotSource } from "./snapshot-source.js";
 import type { Peers } from "./types.js";
 

@@ -9,9 +9,9 @@
 import { join } from "node:path";
 import { Code, status, WireError } from "../../../proto/status.js";
 import { errorIfAborted, pause } from "../../base/cancellation.js";
+import type { Clock } from "../../runtime/clock.js";
+import type { Logger } from "../../runtime/logger.js";
 import type { RaftCore } from "../raft/core.js";
-import type { Clock } from "../runtime/clock.js";
-import type { Logger } from "../runtime/logger.js";
 import { ExportFailed } from "../sqlite/storage-errors.js";
 import type { StateImage, StateRunner, StateSummary } from "../workers/runner-interfaces.js";
 import { type DiskSpace, freeBytesMin } from "./ballast.js";

@@ -6,13 +6,13 @@ import { join } from "node:path";
 import { performance } from "node:perf_hooks";
 import type * as X509 from "@peculiar/x509";
 import { type EtcdClient, isEtcdError } from "../../client/index.js";
+import { type Logger, silentLogger } from "../../runtime/logger.js";
+import type { KeyPairFiles } from "../../serving/tls/config-and-pem-parsing.js";
+import { certificateLibrary } from "../../serving/tls/self-signed.js";
 import type { InitialMember, ServerConfig } from "../config/config.js";
 import { defaultConfig } from "../config/parse.js";
 import { choosePorts } from "../dev/directories-and-ports.js";
-import { type Logger, silentLogger } from "../runtime/logger.js";
 import { type RunningServer, startServerWith } from "../server.js";
-import type { KeyPairFiles } from "../tls/config-and-pem-parsing.js";
-import { certificateLibrary } from "../tls/self-signed.js";
 import { ProxyFaults, type TcpProxy } from "./proxy.js";
 import type { TestCertificates, TestMember, TestServerOptions } from "./types.js";
 

@@ -1,7 +1,7 @@
 /** Public types of `litecd/testing`. */
 import type { ClientOptions, EtcdClient } from "../../client/index.js";
+import type { Logger } from "../../runtime/logger.js";
 import type { ServerConfig } from "../config/config.js";
-import type { Logger } from "../runtime/logger.js";
 import type { TcpProxy } from "./proxy.js";
 
 /** Options of `startTestServer`. By default, it starts one member without TLS or authentication. */

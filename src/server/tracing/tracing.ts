@@ -18,13 +18,13 @@ import {
 } from "../../../proto/gen/otlp/trace.js";
 import { methodsOf } from "../../../proto/methods.js";
 import { litecdVersion } from "../../base/versions.js";
+import type { Clock, Random } from "../../runtime/clock.js";
+import type { Logger } from "../../runtime/logger.js";
 import type { ObservedRead } from "../api/dependencies.js";
 import type { Services } from "../api/types.js";
 import type { TracingConfig } from "../config/config.js";
 import { wrapUnaryHandlers } from "../metrics/call-latency.js";
 import type { Replica } from "../replica/types.js";
-import type { Clock, Random } from "../runtime/clock.js";
-import type { Logger } from "../runtime/logger.js";
 import type { AppliedBatch } from "../workers/runner-interfaces.js";
 
 export interface TracingOptions {

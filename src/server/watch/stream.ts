@@ -5,13 +5,11 @@
 import type { Event } from "../../../proto/gen/etcd/kv.js";
 import { invariant } from "../../base/invariant.js";
 import { isEmpty } from "../../base/keys.js";
+import { allWatchersId } from "../../serving/watch-events.js";
 import { type CatchUpReader, selectEvents, type WatchSource } from "./catch-up.js";
 import type { EventBatch, EventSink, Watcher, WatchLimits, WatchOptions } from "./watcher.js";
 import type { WatcherIndex } from "./watcher-index.js";
 import type { Work, WorkQueue } from "./work-queue.js";
-
-/** The watch ID that addresses all watchers of a stream. No watcher may use it. */
-export const allWatchersId = -1n;
 
 /** Why a watcher was not created. */
 export type Refusal = "emptyRange" | "duplicateId" | "compacted";

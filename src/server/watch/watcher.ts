@@ -1,8 +1,7 @@
 /** A single watcher: its options and position, the conversion of changes to events, and event encoding. */
-import { encoded } from "../../../proto/encoded.js";
 import { type Event, Event_EventType } from "../../../proto/gen/etcd/kv.js";
-import { WatchResponse } from "../../../proto/gen/etcd/rpc.js";
 import { type Interval, type KeyText, keyText } from "../../base/keys.js";
+import { encodeEventsCached, eventBytes } from "../../serving/watch-events.js";
 import type { Change } from "../state/types.js";
 import { type Budget, costs, type Work } from "./work-queue.js";
 
@@ -89,18 +88,6 @@ export class EventBatch {
   }
 }
 
-const encodedByEvent = new WeakMap<Event, Uint8Array>();
-const encodedByList = new WeakMap<readonly Event[], Uint8Array>();
-
-/** Encodes events as fields of a WatchResponse. The result is cached and shared by all watchers. */
-export function encodeEventsCached(events: readonly Event[]): Uint8Array {
-  const [first] = events;
-  if (events.length === 1 && first !== undefined) return encodeEventCached(first);
-  const cached = encodedByList.get(events) ?? encodeEvents(events);
-  encodedByList.set(events, cached);
-  return cached;
-}
-
 const encodedChunksByList = new WeakMap<readonly Event[], readonly Uint8Array[]>();
 
 /** Bytes of events to encode without yielding. */
@@ -124,30 +111,6 @@ export function* encodeInChunks(events: readonly Event[], budget: Budget): Work<
   }
   encodedChunksByList.set(events, chunks);
   return chunks;
-}
-
-function encodeEventCached(event: Event): Uint8Array {
-  const cached = encodedByEvent.get(event) ?? encodeEvents([event]);
-  encodedByEvent.set(event, cached);
-  return cached;
-}
-
-function encodeEvents(events: readonly Event[]): Uint8Array {
-  return encoded((writer) => WatchResponse.encode({ ...noResponse, events: [...events] }, writer));
-}
-
-const noResponse = WatchResponse.create();
-
-/** Upper bound on the encoded size of an event, excluding its keys and values. */
-const eventOverheadBytes = 64;
-
-/** Returns the approximate size of an event in memory and on the wire. */
-export function eventBytes({ kv, prevKv }: Event): number {
-  return eventOverheadBytes + pairBytes(kv) + pairBytes(prevKv);
-}
-
-function pairBytes(kv: Event["kv"]): number {
-  return kv === undefined ? 0 : kv.key.length + kv.value.length;
 }
 
 /** Limits on the memory of watch streams and on the work done in one synchronous step. */

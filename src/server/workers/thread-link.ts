@@ -4,7 +4,7 @@
  */
 import { parentPort, type Transferable, Worker } from "node:worker_threads";
 import { InvariantError, invariant } from "../../base/invariant.js";
-import { ensureWorkingDirectory } from "../runtime/os-integration.js";
+import { ensureWorkingDirectory } from "../../runtime/os-integration.js";
 import { type FailureReason, type RefusalReason, StorageFailure, StorageRefused } from "../sqlite/storage-errors.js";
 
 /** The request and response types of each operation that a thread supports. */

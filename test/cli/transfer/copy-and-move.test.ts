@@ -1,6 +1,6 @@
 /** Tests that a move with concurrent writers loses and overwrites nothing. */
 import { afterAll, beforeAll, beforeEach, describe, expect, it } from "vitest";
-import { type Relocation } from "../../../src/admin/transfer/copy-and-move.js";
+import type { Relocation } from "../../../src/admin/transfer/copy-and-move.js";
 import type { Session } from "../../../src/cli/session/session.js";
 import { relocate } from "../../../src/cli/transfer/copy-and-move.js";
 import { bytes, type EtcdClient } from "../../../src/client/index.js";

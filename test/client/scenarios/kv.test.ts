@@ -16,7 +16,7 @@ import {
   jsonReplacer,
   op,
 } from "../../../src/client/index.js";
-import { type RealEtcd } from "../../support/real-etcd.js";
+import type { RealEtcd } from "../../support/real-etcd.js";
 import { onTargets, withServer } from "../on-targets.js";
 
 onTargets("keys and values", (target) => {

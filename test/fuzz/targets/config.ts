@@ -2,7 +2,7 @@
 
 import { DerError } from "../../../src/certificates/der-parser.js";
 import { type ParsedConfig, parseConfig } from "../../../src/server/config/parse.js";
-import { revokedSerials } from "../../../src/server/tls/revocation.js";
+import { revokedSerials } from "../../../src/serving/tls/revocation.js";
 import { must, type Target, tryParse } from "../target.js";
 
 /** The first byte of an input selects the kind of the remaining bytes. */

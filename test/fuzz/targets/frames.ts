@@ -2,7 +2,7 @@
 import { gzipSync } from "node:zlib";
 import { WireError } from "../../../proto/status.js";
 import { MessageReader, parseMetadata, parseTimeoutMs } from "../../../src/grpc/frames.js";
-import { splitPath } from "../../../src/server/grpc/types.js";
+import { splitPath } from "../../../src/serving/grpc/types.js";
 import { assertSameResult, type ParseResult, splitIntoChunks } from "../chunks.js";
 import { must, type Target } from "../target.js";
 

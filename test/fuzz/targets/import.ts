@@ -1,6 +1,7 @@
 /** Fuzzes the input of `litectl import`, a file that may be handwritten, truncated or modified. */
 import { createHash } from "node:crypto";
 import { isDeepStrictEqual } from "node:util";
+import { OperationError } from "../../../src/admin/operation-error.js";
 import {
   type ContentRecord,
   type ExportRecord,
@@ -14,7 +15,6 @@ import {
   readExport,
 } from "../../../src/admin/transfer/import-reader.js";
 import { InputError } from "../../../src/base/go-formats.js";
-import { OperationError } from "../../../src/admin/operation-error.js";
 import { assertSameResult, expandRepeats, type ParseResult, splitIntoChunks } from "../chunks.js";
 import { must, mustBePrintable, type Target, tryParsePrintable } from "../target.js";
 

@@ -11,7 +11,7 @@ import {
   validateTxn,
 } from "../../../src/server/api/kv-validate.js";
 import type { Services } from "../../../src/server/api/types.js";
-import { methodTable } from "../../../src/server/grpc/methods.js";
+import { methodTable } from "../../../src/server/grpc-methods.js";
 import { must, type Target, tryParse } from "../target.js";
 
 /** The method table needs handlers, but none is called here. */

@@ -1,8 +1,8 @@
 /** Audit log lines for user, role and membership changes and for failed logins. */
 import { afterEach, describe, expect, it } from "vitest";
 import { status } from "../../../proto/status.js";
-import { systemClock } from "../../../src/server/runtime/clock.js";
-import { createLogger } from "../../../src/server/runtime/logger.js";
+import { systemClock } from "../../../src/runtime/clock.js";
+import { createLogger } from "../../../src/runtime/logger.js";
 import { startTestServer } from "../../../src/server/testing/index.js";
 import { memberId, useFixtures } from "./fixture.js";
 

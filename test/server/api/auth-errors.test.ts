@@ -8,9 +8,9 @@ import { afterAll, afterEach, describe, expect, it, onTestFinished, vi } from "v
 import { AuthUserAddRequest } from "../../../proto/gen/etcd/rpc.js";
 import type { Auth as AuthCommand } from "../../../proto/gen/internal/command.js";
 import { Code, status } from "../../../proto/status.js";
+import { systemClock } from "../../../src/runtime/clock.js";
 import { JwtTokens } from "../../../src/server/api/jwt-tokens.js";
 import { PasswordThreads } from "../../../src/server/api/passwords.js";
-import { systemClock } from "../../../src/server/runtime/clock.js";
 import { throwing } from "../../support/system-error.js";
 import { root } from "../state/auth-fixture.js";
 import { useFixtures } from "./fixture.js";

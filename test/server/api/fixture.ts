@@ -5,11 +5,13 @@ import { mkdtempSync, readFileSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { WireError, type WireStatus } from "../../../proto/status.js";
+import { type Clock, systemClock } from "../../../src/runtime/clock.js";
+import { type Logger, silentLogger } from "../../../src/runtime/logger.js";
 import type { ApiDependencies } from "../../../src/server/api/dependencies.js";
 import { PasswordThreads } from "../../../src/server/api/passwords.js";
 import { createServices } from "../../../src/server/api/services.js";
 import { SimpleTokens, TokenStore } from "../../../src/server/api/tokens.js";
-import type { ApiLimits, CallContext, Services } from "../../../src/server/api/types.js";
+import type { ApiLimits, Services } from "../../../src/server/api/types.js";
 import type {
   LeaseClock,
   MembershipControl,
@@ -19,14 +21,13 @@ import type {
   ReplicaMaintenance,
   ReplicaStatus,
 } from "../../../src/server/replica/types.js";
-import { type Clock, systemClock } from "../../../src/server/runtime/clock.js";
-import { type Logger, silentLogger } from "../../../src/server/runtime/logger.js";
 import { serverCaller } from "../../../src/server/state/auth-types.js";
 import { encodeCommand } from "../../../src/server/state/command-codec.js";
 import { openState } from "../../../src/server/state/open-state.js";
 import type { CommandBody, CommandResponse, Member, State } from "../../../src/server/state/types.js";
 import { WatchHub } from "../../../src/server/watch/hub.js";
 import type { WatchLimits } from "../../../src/server/watch/watcher.js";
+import type { CallContext } from "../../../src/serving/grpc/handler-types.js";
 import { type MemoryStream, memorySnapshot } from "../../support/snapshot-stream.js";
 
 export const clusterId = 0xcdf818194e3a8c32n;

@@ -1,11 +1,11 @@
 /** The Range response cache: hits for identical requests, invalidation on writes, permission checks and size limits. */
 import { afterEach, describe, expect, it } from "vitest";
 import { status, WireError } from "../../../proto/status.js";
+import { systemClock } from "../../../src/runtime/clock.js";
 import { type ObservedRead, readFromCache } from "../../../src/server/api/dependencies.js";
 import { RangeResponseCache } from "../../../src/server/api/range-cache.js";
-import { Encoded } from "../../../src/server/api/types.js";
-import { systemClock } from "../../../src/server/runtime/clock.js";
 import { anonymousCaller, serverCaller } from "../../../src/server/state/auth-types.js";
+import { Encoded } from "../../../src/serving/grpc/handler-types.js";
 import { useFixtures } from "./fixture.js";
 import { like, put, range } from "./wire.js";
 

@@ -2,9 +2,9 @@
 import { afterEach, describe, expect, it } from "vitest";
 import { RangeResponse } from "../../../proto/gen/etcd/rpc.js";
 import { status } from "../../../proto/status.js";
-import { Encoded } from "../../../src/server/api/types.js";
-import { systemClock } from "../../../src/server/runtime/clock.js";
+import { systemClock } from "../../../src/runtime/clock.js";
 import { nextChunkKeys } from "../../../src/server/state/range-chunks.js";
+import { Encoded } from "../../../src/serving/grpc/handler-types.js";
 import { clusterId, type FixtureOptions, memberId, useFixtures } from "./fixture.js";
 import { like, op, put, range, text, times, txn } from "./wire.js";
 

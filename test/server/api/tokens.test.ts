@@ -3,8 +3,8 @@ import { afterEach, beforeEach, describe, expect, it } from "vitest";
 import { AuthUserAddRequest } from "../../../proto/gen/etcd/rpc.js";
 import { Command } from "../../../proto/gen/internal/command.js";
 import { status } from "../../../proto/status.js";
-import type { CallContext } from "../../../src/server/api/types.js";
-import { systemClock } from "../../../src/server/runtime/clock.js";
+import { systemClock } from "../../../src/runtime/clock.js";
+import type { CallContext } from "../../../src/serving/grpc/handler-types.js";
 import { type ApiFixture, useFixtures } from "./fixture.js";
 import { like } from "./wire.js";
 

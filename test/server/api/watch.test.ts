@@ -2,7 +2,7 @@
 import { afterEach, describe, expect, it } from "vitest";
 import { type WatchRequest, WatchResponse } from "../../../proto/gen/etcd/rpc.js";
 import { status } from "../../../proto/status.js";
-import type { Encoded } from "../../../src/server/api/types.js";
+import type { Encoded } from "../../../src/serving/grpc/handler-types.js";
 import { type ApiFixture, clusterId, type FixtureOptions, memberId, useFixtures } from "./fixture.js";
 import {
   bytes,

@@ -1,11 +1,12 @@
 /** Checks which reads run on the range thread, and that their responses equal those of the main thread. */
 import { afterEach, describe, expect, it, vi } from "vitest";
 import { Compare_CompareTarget } from "../../../proto/gen/etcd/rpc.js";
-import type { CallContext, Services } from "../../../src/server/api/types.js";
-import { systemClock } from "../../../src/server/runtime/clock.js";
+import { systemClock } from "../../../src/runtime/clock.js";
+import type { Services } from "../../../src/server/api/types.js";
 import { changesBackMax } from "../../../src/server/state/long-read-estimate.js";
 import type { ReadOnWorker } from "../../../src/server/state/types.js";
 import { encodeRead } from "../../../src/server/workers/encoded-responses.js";
+import type { CallContext } from "../../../src/serving/grpc/handler-types.js";
 import { useFixtures } from "./fixture.js";
 import { all, compare, del, op, put, range, text, times, txn } from "./wire.js";
 

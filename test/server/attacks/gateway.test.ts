@@ -9,7 +9,7 @@ import { afterAll, beforeAll, describe, expect, it } from "vitest";
 import { WebSocket } from "ws";
 import { LockResponse } from "../../../proto/gen/etcd/lock.js";
 import { PutRequest, PutResponse, RangeResponse, WatchResponse } from "../../../proto/gen/etcd/rpc.js";
-import type { CallContext } from "../../../src/server/api/types.js";
+import type { CallContext } from "../../../src/serving/grpc/handler-types.js";
 import { type GatewayHarness, startGateway } from "../json-gateway/harness.js";
 import { b64, post } from "../json-gateway/requests.js";
 

@@ -5,11 +5,11 @@ import { once } from "node:events";
 import { request } from "node:http";
 import { connect, type Socket } from "node:net";
 import { afterAll, beforeAll, describe, expect, it } from "vitest";
-import { createHttpHandler } from "../../../src/server/http/handler.js";
-import { createHttpServer } from "../../../src/server/http/server.js";
-import { type Listeners, openListeners } from "../../../src/server/listen/listen.js";
-import { createMetrics } from "../../../src/server/metrics/definitions.js";
-import { silentLogger } from "../../../src/server/runtime/logger.js";
+import { silentLogger } from "../../../src/runtime/logger.js";
+import { createHttpHandler } from "../../../src/serving/http/handler.js";
+import { createHttpServer } from "../../../src/serving/http/server.js";
+import { type Listeners, openListeners } from "../../../src/serving/listen/listen.js";
+import { createMetrics } from "../../../src/serving/metrics/definitions.js";
 
 let listeners: Listeners;
 let port: number;

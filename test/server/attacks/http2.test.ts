@@ -3,8 +3,8 @@ import { connect, constants } from "node:http2";
 import { gzipSync } from "node:zlib";
 import { afterAll, beforeAll, describe, expect, it } from "vitest";
 import { DeleteRangeResponse, PutResponse, RangeResponse } from "../../../proto/gen/etcd/rpc.js";
-import type { RpcServerOptions } from "../../../src/server/grpc/server.js";
-import { systemClock } from "../../../src/server/runtime/clock.js";
+import { systemClock } from "../../../src/runtime/clock.js";
+import type { RpcServerOptions } from "../../../src/serving/grpc/server.js";
 import { callOn, frame as grpcFrame, type Harness, putPath, startRpc, statusOf } from "../grpc/harness.js";
 import { block, flag, frame, grpcFields, headers, RawConnection, settings, type, u32 } from "./frames.js";
 

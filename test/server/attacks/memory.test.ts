@@ -3,11 +3,11 @@ import { setFlagsFromString } from "node:v8";
 import { runInNewContext } from "node:vm";
 import { expect, it } from "vitest";
 import { PutResponse, RangeResponse } from "../../../proto/gen/etcd/rpc.js";
-import type { CallContext } from "../../../src/server/api/types.js";
+import type { CallContext } from "../../../src/serving/grpc/handler-types.js";
 import { type PartialServices, putPath, startRpc } from "../grpc/harness.js";
 import { flag, frame, grpcFields, headers, RawConnection, type } from "./frames.js";
 
-/** Measured: 690 MB, which comes from the limits in src/server/grpc/connection-memory-limits.ts and those of the HTTP/2 layer. */
+/** Measured: 690 MB, which comes from the limits in src/serving/grpc/connection-memory-limits.ts and those of the HTTP/2 layer. */
 const connectionBytesMax = 900e6;
 const mebibyte = 1 << 20;
 const polling = { timeout: 60_000, interval: 50 };

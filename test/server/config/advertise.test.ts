@@ -1,9 +1,9 @@
 /** The URLs that a member advertises when no flag sets them. */
 import { isIPv4 } from "node:net";
 import { describe, expect, it } from "vitest";
+import { defaultHost } from "../../../src/runtime/os-integration.js";
 import type { ServerConfig } from "../../../src/server/config/config.js";
 import { parseConfig } from "../../../src/server/config/parse.js";
-import { defaultHost } from "../../../src/server/runtime/os-integration.js";
 
 function configOn(host: string | undefined, line: string, content = ""): ServerConfig {
   const parsed = parseConfig({ argv: line.split(" "), env: {}, readFile: () => content, defaultHost: () => host });

@@ -1,11 +1,11 @@
 /** Initial members that find each other through another cluster, using etcd's v3 discovery protocol. */
 import { afterAll, beforeAll, describe, expect, it } from "vitest";
 import { createClient, type EtcdClient } from "../../../src/client/index.js";
+import { systemClock } from "../../../src/runtime/clock.js";
+import { createLogger } from "../../../src/runtime/logger.js";
 import { computeMemberId } from "../../../src/server/config/bootstrap-checks.js";
 import type { ServerConfig } from "../../../src/server/config/config.js";
 import { resolveInitialCluster } from "../../../src/server/discovery/initial-members.js";
-import { systemClock } from "../../../src/server/runtime/clock.js";
-import { createLogger } from "../../../src/server/runtime/logger.js";
 import { startTestServer } from "../../../src/server/testing/index.js";
 import { freePort } from "../../support/free-ports.js";
 import { startRealEtcd } from "../../support/real-etcd.js";

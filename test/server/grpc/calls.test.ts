@@ -13,7 +13,7 @@ import {
   SnapshotResponse,
 } from "../../../proto/gen/etcd/rpc.js";
 import { Code, status, WireError } from "../../../proto/status.js";
-import type { CallContext } from "../../../src/server/api/types.js";
+import type { CallContext } from "../../../src/serving/grpc/handler-types.js";
 import {
   callOn,
   callOnce,

@@ -13,8 +13,8 @@ import {
   StatusResponse,
 } from "../../../proto/gen/etcd/rpc.js";
 import { status, WireError } from "../../../proto/status.js";
-import type { RpcServerOptions } from "../../../src/server/grpc/server.js";
-import { renderMetrics } from "../../../src/server/metrics/prometheus-text.js";
+import type { RpcServerOptions } from "../../../src/serving/grpc/server.js";
+import { renderMetrics } from "../../../src/serving/metrics/prometheus-text.js";
 import {
   flag,
   type as frameType,

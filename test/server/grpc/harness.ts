@@ -11,12 +11,12 @@ import {
 import { createServer, type Socket } from "node:net";
 import { BinaryReader } from "@bufbuild/protobuf/wire";
 import { PutRequest, PutResponse } from "../../../proto/gen/etcd/rpc.js";
+import { type Clock, systemClock } from "../../../src/runtime/clock.js";
+import { silentLogger } from "../../../src/runtime/logger.js";
 import type { Services } from "../../../src/server/api/types.js";
-import { methodTable } from "../../../src/server/grpc/methods.js";
-import { createRpcServer, type RpcServer, type RpcServerOptions } from "../../../src/server/grpc/server.js";
-import { createMetrics, type Metrics } from "../../../src/server/metrics/definitions.js";
-import { type Clock, systemClock } from "../../../src/server/runtime/clock.js";
-import { silentLogger } from "../../../src/server/runtime/logger.js";
+import { methodTable } from "../../../src/server/grpc-methods.js";
+import { createRpcServer, type RpcServer, type RpcServerOptions } from "../../../src/serving/grpc/server.js";
+import { createMetrics, type Metrics } from "../../../src/serving/metrics/definitions.js";
 /** Handlers by service. A test supplies only those that it calls. */
 export type PartialServices = { readonly [Service in keyof Services]?: Partial<Services[Service]> };
 

@@ -13,10 +13,10 @@ import {
   parseTimeoutMs,
   writeFrameHeader,
 } from "../../../src/grpc/frames.js";
-import { PingGuard } from "../../../src/server/grpc/connection.js";
-import { methodTable } from "../../../src/server/grpc/methods.js";
-import { Inbox } from "../../../src/server/grpc/request-queue.js";
-import { splitPath } from "../../../src/server/grpc/types.js";
+import { methodTable } from "../../../src/server/grpc-methods.js";
+import { PingGuard } from "../../../src/serving/grpc/connection.js";
+import { Inbox } from "../../../src/serving/grpc/request-queue.js";
+import { splitPath } from "../../../src/serving/grpc/types.js";
 import { frame } from "./harness.js";
 
 describe("a response that was encoded in chunks", () => {

@@ -4,11 +4,11 @@ import { Agent, request as send } from "node:http";
 import { connect, createServer, type Socket } from "node:net";
 import { afterEach, describe, expect, it } from "vitest";
 import { litecdVersion } from "../../../src/base/versions.js";
-import { createHttpHandler, type HttpHandlerOptions, redactSecrets } from "../../../src/server/http/handler.js";
-import type { HttpHealth } from "../../../src/server/http/health-checks.js";
-import { createHttpServer, type HttpServer, type HttpServerOptions } from "../../../src/server/http/server.js";
-import { createMetrics } from "../../../src/server/metrics/definitions.js";
-import { silentLogger } from "../../../src/server/runtime/logger.js";
+import { silentLogger } from "../../../src/runtime/logger.js";
+import { createHttpHandler, type HttpHandlerOptions, redactSecrets } from "../../../src/serving/http/handler.js";
+import type { HttpHealth } from "../../../src/serving/http/health-checks.js";
+import { createHttpServer, type HttpServer, type HttpServerOptions } from "../../../src/serving/http/server.js";
+import { createMetrics } from "../../../src/serving/metrics/definitions.js";
 import { startEtcd } from "../../support/real-etcd.js";
 
 const healthy: HttpHealth = {

@@ -1,9 +1,9 @@
 /** Metrics as a scraper sees them: etcd's names, types, labels and buckets. */
 
 import { describe, expect, it } from "vitest";
-import { createMetrics } from "../../../src/server/metrics/definitions.js";
-import { Counter, exponentialBounds, Family, Histogram } from "../../../src/server/metrics/instruments.js";
-import { renderMetrics } from "../../../src/server/metrics/prometheus-text.js";
+import { createMetrics } from "../../../src/serving/metrics/definitions.js";
+import { Counter, exponentialBounds, Family, Histogram } from "../../../src/serving/metrics/instruments.js";
+import { renderMetrics } from "../../../src/serving/metrics/prometheus-text.js";
 
 function lines(text: string, start: string): string[] {
   return text.split("\n").filter((line) => line.startsWith(start));

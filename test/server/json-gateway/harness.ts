@@ -1,10 +1,10 @@
 /** Starts the gateway on its own port, with handlers that the test supplies and limits that the test can lower. */
 import { createServer, type Socket } from "node:net";
-import type { RpcServerOptions } from "../../../src/server/grpc/server.js";
-import { createHttpHandler } from "../../../src/server/http/handler.js";
-import { createHttpServer, type HttpServer } from "../../../src/server/http/server.js";
+import { silentLogger } from "../../../src/runtime/logger.js";
 import { LazyGateway } from "../../../src/server/json-gateway/lazy-gateway.js";
-import { silentLogger } from "../../../src/server/runtime/logger.js";
+import type { RpcServerOptions } from "../../../src/serving/grpc/server.js";
+import { createHttpHandler } from "../../../src/serving/http/handler.js";
+import { createHttpServer, type HttpServer } from "../../../src/serving/http/server.js";
 import { type Harness, type PartialServices, startRpc } from "../grpc/harness.js";
 
 export interface GatewayLimits {

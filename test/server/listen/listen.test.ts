@@ -12,8 +12,8 @@ import {
   type Listeners,
   type ListenRequest,
   openListeners,
-} from "../../../src/server/listen/listen.js";
-import { parseListenUrl, sniffProtocol } from "../../../src/server/listen/multiplexed-port.js";
+} from "../../../src/serving/listen/listen.js";
+import { parseListenUrl, sniffProtocol } from "../../../src/serving/listen/multiplexed-port.js";
 
 let directory: string;
 const opened: Listeners[] = [];

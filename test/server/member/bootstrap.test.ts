@@ -4,10 +4,10 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { describe, expect, it } from "vitest";
 import type { Answer, ClusterViewAnswer } from "../../../proto/gen/internal/peer.js";
+import { systemClock } from "../../../src/runtime/clock.js";
+import { silentLogger } from "../../../src/runtime/logger.js";
 import { computeClusterId, computeMemberId } from "../../../src/server/config/bootstrap-checks.js";
 import { bootstrapMember, findFirstPeers, hasData } from "../../../src/server/member/bootstrap.js";
-import { systemClock } from "../../../src/server/runtime/clock.js";
-import { silentLogger } from "../../../src/server/runtime/logger.js";
 import { startTestServer } from "../../../src/server/testing/index.js";
 import { configOf } from "../config/parse.js";
 

@@ -1,13 +1,13 @@
 /** The cluster version: how it is derived from the members' versions, and which member may write it. */
 import { afterEach, expect, it } from "vitest";
 import type { Answer } from "../../../proto/gen/internal/peer.js";
+import { silentLogger } from "../../../src/runtime/logger.js";
 import {
   ClusterVersion,
   haveReached,
   nextVersion,
   versionRefusal,
 } from "../../../src/server/member/cluster-version.js";
-import { silentLogger } from "../../../src/server/runtime/logger.js";
 import { InMemoryCluster, type MemberInstance, neverAborted } from "../replica/in-memory-cluster.js";
 
 let cluster = new InMemoryCluster();

@@ -4,7 +4,7 @@ import { chownSync, mkdirSync, mkdtempSync, readdirSync, rmSync, symlinkSync, wr
 import { constants, tmpdir } from "node:os";
 import { join } from "node:path";
 import { afterEach, beforeEach, describe, expect, it } from "vitest";
-import { silentLogger } from "../../../src/server/runtime/logger.js";
+import { silentLogger } from "../../../src/runtime/logger.js";
 import { startServerWith } from "../../../src/server/server.js";
 import { describeSystemError } from "../../../src/server/sqlite/system-errors.js";
 import { noSmallDisk, SmallDisk } from "../../support/small-disk.js";

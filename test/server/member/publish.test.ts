@@ -1,9 +1,9 @@
 /** How a member publishes its name and client URLs. */
 import { expect, it } from "vitest";
 import { status, WireError } from "../../../proto/status.js";
+import { systemClock } from "../../../src/runtime/clock.js";
+import { silentLogger } from "../../../src/runtime/logger.js";
 import { publish } from "../../../src/server/member/assemble.js";
-import { systemClock } from "../../../src/server/runtime/clock.js";
-import { silentLogger } from "../../../src/server/runtime/logger.js";
 import type { CommandBody } from "../../../src/server/state/types.js";
 
 const name = "one";

@@ -1,10 +1,10 @@
 /** Metrics of events that a test cannot trigger reliably in a running cluster. */
 import { expect, it } from "vitest";
-import { createMetrics } from "../../../src/server/metrics/definitions.js";
-import { renderMetrics } from "../../../src/server/metrics/prometheus-text.js";
+import { silentLogger } from "../../../src/runtime/logger.js";
 import { observeReplica } from "../../../src/server/metrics/replica.js";
 import { HeartbeatMonitor } from "../../../src/server/replica/leadership.js";
-import { silentLogger } from "../../../src/server/runtime/logger.js";
+import { createMetrics } from "../../../src/serving/metrics/definitions.js";
+import { renderMetrics } from "../../../src/serving/metrics/prometheus-text.js";
 import { parseScrape } from "./scrape.js";
 
 it("counts a leader's heartbeats that are sent more than two intervals after the previous ones", async () => {

@@ -8,7 +8,7 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { afterEach, beforeEach, describe, expect, it } from "vitest";
 import { createClient } from "../../../src/client/index.js";
-import { silentLogger } from "../../../src/server/runtime/logger.js";
+import { silentLogger } from "../../../src/runtime/logger.js";
 import { type RunningServer, startServerWith } from "../../../src/server/server.js";
 import { BboltPages } from "../../support/bbolt-file.js";
 import { etcdIn, inShell, litecd, litectl, Member } from "../../support/member.js";

@@ -1,13 +1,13 @@
 /** Test harness for the peer transport: real sockets, and listeners that record what they receive. */
 import { Metadata } from "@grpc/grpc-js";
 import type { Answer, Question } from "../../../proto/gen/internal/peer.js";
+import { systemClock, systemRandom } from "../../../src/runtime/clock.js";
+import { createLogger, type Logger } from "../../../src/runtime/logger.js";
 import { helloHeaders } from "../../../src/server/peer/handshake.js";
 import { startPeers } from "../../../src/server/peer/transport.js";
 import type { PeerNetwork, PeerOptions } from "../../../src/server/peer/types.js";
 import type { MemberId, Message } from "../../../src/server/raft/types.js";
 import type { ForwardedProposal, PeerListener, SnapshotHead, SnapshotSink } from "../../../src/server/replica/types.js";
-import { systemClock, systemRandom } from "../../../src/server/runtime/clock.js";
-import { createLogger, type Logger } from "../../../src/server/runtime/logger.js";
 
 export const clusterId = 0xc1n;
 

@@ -1,10 +1,10 @@
 /** Tests unary peer RPCs, both between members and from servers that are not members yet. */
 import { describe, expect, it, onTestFinished, vi } from "vitest";
 import type { Answer, Question } from "../../../proto/gen/internal/peer.js";
+import { silentLogger } from "../../../src/runtime/logger.js";
 import { createPeerUrlRequester } from "../../../src/server/peer/client-connection.js";
-import { silentLogger } from "../../../src/server/runtime/logger.js";
 import { startTcpProxy } from "../../../src/server/testing/proxy.js";
-import { defaultDialer } from "../../../src/server/tls/certificate-reload.js";
+import { defaultDialer } from "../../../src/serving/tls/certificate-reload.js";
 import { createEndlessWebServer, listenDuringTest } from "../../support/foreign-servers.js";
 import { freePort } from "../../support/free-ports.js";
 import { hourMs } from "../../support/timing.js";

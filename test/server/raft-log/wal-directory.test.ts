@@ -7,8 +7,8 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { afterEach, beforeEach, describe, expect, it } from "vitest";
 import { createClient } from "../../../src/client/index.js";
+import { silentLogger } from "../../../src/runtime/logger.js";
 import { defragDirectory, hashKvAt } from "../../../src/server/offline/index.js";
-import { silentLogger } from "../../../src/server/runtime/logger.js";
 import { startServerWith } from "../../../src/server/server.js";
 import { configOf } from "../config/parse.js";
 

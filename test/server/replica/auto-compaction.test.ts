@@ -4,6 +4,7 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { afterEach, beforeEach, describe, expect, it } from "vitest";
 import { status, WireError } from "../../../proto/status.js";
+import { silentLogger } from "../../../src/runtime/logger.js";
 import {
   type AutoCompaction,
   AutoCompactor,
@@ -11,7 +12,6 @@ import {
   createAutoCompaction,
   RevisionHistoryFile,
 } from "../../../src/server/replica/auto-and-log-compaction.js";
-import { silentLogger } from "../../../src/server/runtime/logger.js";
 
 const minuteMs = 60_000;
 const hourMs = 60 * minuteMs;

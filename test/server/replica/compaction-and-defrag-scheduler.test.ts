@@ -4,6 +4,8 @@ import { join } from "node:path";
 import BetterSqlite3 from "better-sqlite3";
 import { afterEach, beforeEach, describe, expect, it, vi } from "vitest";
 import { Code, status, WireError } from "../../../proto/status.js";
+import { systemClock } from "../../../src/runtime/clock.js";
+import { silentLogger } from "../../../src/runtime/logger.js";
 import { openLogStore } from "../../../src/server/raft-log/log-store.js";
 import {
   Defragmentation,
@@ -13,8 +15,6 @@ import {
 } from "../../../src/server/replica/compaction-and-defrag-scheduler.js";
 import { FileLock, RunnerCallbacks, snapshotFilesIn } from "../../../src/server/replica/snapshot-files.js";
 import { SnapshotSource, type SnapshotSourceOptions } from "../../../src/server/replica/snapshot-source.js";
-import { systemClock } from "../../../src/server/runtime/clock.js";
-import { silentLogger } from "../../../src/server/runtime/logger.js";
 import { inspectStateFile } from "../../../src/server/state/inspect-state-file.js";
 import type { Compaction, HashResult } from "../../../src/server/state/types.js";
 import type { StateRunner } from "../../../src/server/workers/runner-interfaces.js";

@@ -2,14 +2,14 @@
 import { readdirSync } from "node:fs";
 import { afterEach, beforeEach, describe, expect, it } from "vitest";
 import { Code, status } from "../../../proto/status.js";
+import { systemClock } from "../../../src/runtime/clock.js";
+import { silentLogger } from "../../../src/runtime/logger.js";
 import type { Entry } from "../../../src/server/raft/types.js";
 import {
   Defragmentation,
   type DefragmentationOptions,
 } from "../../../src/server/replica/compaction-and-defrag-scheduler.js";
 import { FileLock, RunnerCallbacks, snapshotFilesIn } from "../../../src/server/replica/snapshot-files.js";
-import { systemClock } from "../../../src/server/runtime/clock.js";
-import { silentLogger } from "../../../src/server/runtime/logger.js";
 import { ExportFailed } from "../../../src/server/sqlite/storage-errors.js";
 import type { StateRunner } from "../../../src/server/workers/runner-interfaces.js";
 import type { Durable } from "../../../src/server/workers/threaded-runners.js";

@@ -4,8 +4,8 @@ import { type FileHandle, open } from "node:fs/promises";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { afterEach, beforeEach, describe, expect, it, vi } from "vitest";
+import { silentLogger } from "../../../src/runtime/logger.js";
 import { snapshotFilesIn } from "../../../src/server/replica/snapshot-files.js";
-import { silentLogger } from "../../../src/server/runtime/logger.js";
 
 let dir: string;
 

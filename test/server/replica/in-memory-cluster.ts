@@ -7,6 +7,7 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { PutRequest, RangeRequest } from "../../../proto/gen/etcd/rpc.js";
 import { status, WireError } from "../../../proto/status.js";
+import type { Clock } from "../../../src/runtime/clock.js";
 import {
   type AssembledMember,
   assembleMember,
@@ -18,7 +19,6 @@ import type { Message, RaftLimits } from "../../../src/server/raft/types.js";
 import type { Bootstrap } from "../../../src/server/raft-log/types.js";
 import type { LocalReplica } from "../../../src/server/replica/replica.js";
 import type { OutgoingSnapshot, PeerAddress, PeerListener, Peers } from "../../../src/server/replica/types.js";
-import type { Clock } from "../../../src/server/runtime/clock.js";
 import type { CommandBody } from "../../../src/server/state/types.js";
 import { inlineLog, inlineState, SerialWork } from "../../../src/server/workers/inline-runners.js";
 import { seededRandom, synchronousFilesIn } from "./in-memory-fakes.js";

@@ -1,8 +1,8 @@
 /** Deterministic fakes for the in-memory cluster: a seeded PRNG and synchronous snapshot files. */
 import { closeSync, openSync, readdirSync, readFileSync, writeSync } from "node:fs";
 import { join } from "node:path";
+import type { Random } from "../../../src/runtime/clock.js";
 import type { SnapshotFiles } from "../../../src/server/replica/types.js";
-import type { Random } from "../../../src/server/runtime/clock.js";
 import { removeDatabase } from "../../../src/server/sqlite/data-directory-files.js";
 
 /** Returns a PRNG that produces the same numbers in every run. */

@@ -1,6 +1,8 @@
 /** A single replica with the real core, log and state in a directory. It runs in real time and without a network. */
 import { join } from "node:path";
 import { status, WireError } from "../../../proto/status.js";
+import { systemClock, systemRandom } from "../../../src/runtime/clock.js";
+import { silentLogger } from "../../../src/runtime/logger.js";
 import {
   type AssembledMember,
   assembleMember,
@@ -12,8 +14,6 @@ import type { Bootstrap, InitialState, LogStore } from "../../../src/server/raft
 import type { ReplicaLimits } from "../../../src/server/replica/options.js";
 import { snapshotFilesIn } from "../../../src/server/replica/snapshot-files.js";
 import type { Peers } from "../../../src/server/replica/types.js";
-import { systemClock, systemRandom } from "../../../src/server/runtime/clock.js";
-import { silentLogger } from "../../../src/server/runtime/logger.js";
 import { openState, stateBootstrapFromLog } from "../../../src/server/state/open-state.js";
 import type { State } from "../../../src/server/state/types.js";
 import { inlineLog, inlineState, SerialWork } from "../../../src/server/workers/inline-runners.js";

@@ -5,8 +5,8 @@ import { join } from "node:path";
 import { afterEach, beforeEach, describe, expect, it, vi } from "vitest";
 import { PutRequest, RangeRequest } from "../../../proto/gen/etcd/rpc.js";
 import { status } from "../../../proto/status.js";
+import { systemClock } from "../../../src/runtime/clock.js";
 import type { ReplicaLimits } from "../../../src/server/replica/options.js";
-import { systemClock } from "../../../src/server/runtime/clock.js";
 import type { CommandBody } from "../../../src/server/state/types.js";
 import { type OpenedMember as Member, openOneMember } from "./one-member.js";
 

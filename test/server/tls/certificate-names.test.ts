@@ -1,14 +1,14 @@
 /** Names in certificates, and the check that a peer connects from an address that its certificate covers. */
 import { X509Certificate } from "node:crypto";
 import { afterAll, beforeAll, describe, expect, it } from "vitest";
-import { AddressCheck, type NameService, systemNames } from "../../../src/server/tls/address-check.js";
+import { AddressCheck, type NameService, systemNames } from "../../../src/serving/tls/address-check.js";
 import {
   checkNameRule,
   getAlternativeNames,
   getCommonName,
   isValidForHost,
   walkChain,
-} from "../../../src/server/tls/certificate-names.js";
+} from "../../../src/serving/tls/certificate-names.js";
 import { type CertificateOptions, TestCa } from "../../support/certificates.js";
 
 let issuer: TestCa;

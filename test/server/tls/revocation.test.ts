@@ -5,7 +5,7 @@ import { readFileSync, rmSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { afterAll, beforeAll, describe, expect, it } from "vitest";
 import { DerError, parseDerInteger, parseDerValues } from "../../../src/certificates/der-parser.js";
-import { RevocationList, revokedSerials } from "../../../src/server/tls/revocation.js";
+import { RevocationList, revokedSerials } from "../../../src/serving/tls/revocation.js";
 import { type IssuedCertificate, TestCa } from "../../support/certificates.js";
 import { fc } from "../../support/fast-check.js";
 import { logTo } from "./tls-fixtures.js";

@@ -4,7 +4,7 @@ import { mkdtempSync, readFileSync, rmSync, statSync, writeFileSync } from "node
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { afterEach, beforeEach, describe, expect, it } from "vitest";
-import { type SelfSignedOptions, selfSignedPair } from "../../../src/server/tls/self-signed.js";
+import { type SelfSignedOptions, selfSignedPair } from "../../../src/serving/tls/self-signed.js";
 import { TestCa } from "../../support/certificates.js";
 import { logTo } from "./tls-fixtures.js";
 

@@ -1,9 +1,9 @@
 /** Tests of the inline runners with a scheduler that delays them, as in the simulator. Ordering must hold for any delays. */
 
 import { afterEach, beforeEach, describe, expect, it } from "vitest";
+import { systemClock } from "../../../src/runtime/clock.js";
 import { openLogStore } from "../../../src/server/raft-log/log-store.js";
 import type { LogStore } from "../../../src/server/raft-log/types.js";
-import { systemClock } from "../../../src/server/runtime/clock.js";
 import { StorageFailure } from "../../../src/server/sqlite/storage-errors.js";
 import { openState, stateBootstrapFromLog } from "../../../src/server/state/open-state.js";
 import type { State } from "../../../src/server/state/types.js";

@@ -5,10 +5,10 @@
 import { mkdtempSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
+import { systemClock } from "../../../src/runtime/clock.js";
 import type { Entry } from "../../../src/server/raft/types.js";
 import { openLogStore } from "../../../src/server/raft-log/log-store.js";
 import type { Bootstrap, LogBatch } from "../../../src/server/raft-log/types.js";
-import { systemClock } from "../../../src/server/runtime/clock.js";
 import { encodeCommand } from "../../../src/server/state/command-codec.js";
 import { openState, stateBootstrapFromLog } from "../../../src/server/state/open-state.js";
 import type { Applied, CommandBody } from "../../../src/server/state/types.js";

@@ -1,7 +1,8 @@
 /** Simulated RPCs: calls a member's handlers without gRPC, with a delay in each direction, a deadline, and member crashes. */
 import { status, WireError } from "../../../proto/status.js";
-import type { CallContext, Services } from "../../../src/server/api/types.js";
+import type { Services } from "../../../src/server/api/types.js";
 import { StorageFailure } from "../../../src/server/sqlite/storage-errors.js";
+import type { CallContext } from "../../../src/serving/grpc/handler-types.js";
 import type { SimProcess } from "../world/process.js";
 import type { RandomStream } from "../world/random.js";
 import type { SimEvent, World } from "../world/world.js";

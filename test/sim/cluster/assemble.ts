@@ -1,11 +1,12 @@
 /** Assembles the modules of one member as production does, but with a simulated clock, network and disk. */
+
+import type { Clock } from "../../../src/runtime/clock.js";
+import { type Logger, silentLogger } from "../../../src/runtime/logger.js";
 import { type AssembledMember, assembleMember, createCore } from "../../../src/server/member/assemble.js";
 import type { RaftCore } from "../../../src/server/raft/core.js";
 import { openLogStore } from "../../../src/server/raft-log/log-store.js";
 import type { Bootstrap, LogStore } from "../../../src/server/raft-log/types.js";
 import { snapshotFilesIn } from "../../../src/server/replica/snapshot-files.js";
-import type { Clock } from "../../../src/server/runtime/clock.js";
-import { type Logger, silentLogger } from "../../../src/server/runtime/logger.js";
 import { removeStrayStateFiles } from "../../../src/server/sqlite/data-directory-files.js";
 import { StorageFailure } from "../../../src/server/sqlite/storage-errors.js";
 import { openState, stateBootstrapFromLog } from "../../../src/server/state/open-state.js";

@@ -3,11 +3,11 @@
  * entries, so it must refuse to start if any peer reports that it has run before.
  */
 import type { Answer } from "../../../proto/gen/internal/peer.js";
+import { silentLogger } from "../../../src/runtime/logger.js";
 import type { ServerConfig } from "../../../src/server/config/config.js";
 import { defaultConfig } from "../../../src/server/config/parse.js";
 import { BootstrapRefused, bootstrapMember } from "../../../src/server/member/bootstrap.js";
 import type { MemberId } from "../../../src/server/raft/types.js";
-import { silentLogger } from "../../../src/server/runtime/logger.js";
 import type { Member } from "../../../src/server/state/types.js";
 import { name } from "../checks/raft-checks.js";
 import { SimProcess } from "../world/process.js";

@@ -2,7 +2,7 @@
  * A simulated process. It can be paused and killed, and its clock may run slightly fast or slow. Work that arrives during a pause is queued
  * and runs in a burst on resume.
  */
-import type { Clock } from "../../../src/server/runtime/clock.js";
+import type { Clock } from "../../../src/runtime/clock.js";
 import type { RandomStream } from "./random.js";
 import type { SimEvent, World } from "./world.js";
 

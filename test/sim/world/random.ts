@@ -1,5 +1,5 @@
 /** Named random streams derived from the run's seed. Each component has its own, so adding a draw to one does not change the others. */
-import type { Random } from "../../../src/server/runtime/clock.js";
+import type { Random } from "../../../src/runtime/clock.js";
 
 /** A small, fast PRNG (sfc32). The same seed and name always produce the same sequence. */
 export class RandomStream implements Random {

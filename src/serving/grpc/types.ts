@@ -1,9 +1,9 @@
 /** gRPC method descriptors: a path, request and response codecs, a handler and a streaming mode. */
 import type { Codec } from "../../grpc/frames.js";
-import type { Duplex, Encoded, ServerStream, Unary } from "../api/types.js";
-import type { Clock } from "../runtime/clock.js";
-import type { Logger } from "../runtime/logger.js";
+import type { Clock } from "../../runtime/clock.js";
+import type { Logger } from "../../runtime/logger.js";
 import type { ConnectionLoad } from "./connection-memory-limits.js";
+import type { Duplex, Encoded, ServerStream, Unary } from "./handler-types.js";
 import type { CallMetrics } from "./metrics.js";
 import type { Call } from "./server-call.js";
 

@@ -17,7 +17,7 @@ import {
 } from "../../grpc/frames.js";
 import type { ParsedHeaders } from "../../http2/headers.js";
 import type { Stream, StreamListener } from "../../http2/stream.js";
-import type { CallContext } from "../api/types.js";
+import type { CallContext } from "./handler-types.js";
 import type { MethodCounts } from "./metrics.js";
 import type { CallHost, Method } from "./types.js";
 

@@ -9,7 +9,7 @@
 import { constants, type X509Certificate } from "node:crypto";
 import { createSecureContext, type SecureContext, type SecureContextOptions } from "node:tls";
 import { decodeText } from "../../base/text-encoding.js";
-import type { Logger } from "../runtime/logger.js";
+import type { Logger } from "../../runtime/logger.js";
 import type { Admission } from "./acceptor.js";
 import { systemNames } from "./address-check.js";
 import {

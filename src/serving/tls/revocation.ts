@@ -13,7 +13,7 @@ import {
   parseDerValues,
   tags,
 } from "../../certificates/der-parser.js";
-import type { Logger } from "../runtime/logger.js";
+import type { Logger } from "../../runtime/logger.js";
 import { type NamedFile, readNamed, TlsRefused } from "./config-and-pem-parsing.js";
 
 export class RevocationList {

@@ -2,7 +2,7 @@
 import type { X509Certificate } from "node:crypto";
 import { lookup, reverse } from "node:dns/promises";
 import { plainAddress } from "../../base/sockets.js";
-import { type Clock, systemClock } from "../runtime/clock.js";
+import { type Clock, systemClock } from "../../runtime/clock.js";
 import { getAlternativeNames, isValidForHost } from "./certificate-names.js";
 
 /** The DNS lookups that the check needs. */

@@ -7,7 +7,7 @@ import type { Socket } from "node:net";
 import { TLSSocket } from "node:tls";
 import { formatRemoteAddress } from "../../base/sockets.js";
 import { verifyChain } from "../../certificates/verification.js";
-import type { Logger } from "../runtime/logger.js";
+import type { Logger } from "../../runtime/logger.js";
 import { AddressCheck, type NameService } from "./address-check.js";
 import { checkNameRule, getCommonName, walkChain } from "./certificate-names.js";
 import type { Credentials, LoadedCredentials } from "./certificate-reload.js";

@@ -6,7 +6,7 @@ import { isIP } from "node:net";
 import { join } from "node:path";
 import { makeDirectories } from "../../base/directories.js";
 import { requirePackage } from "../../base/lazy-packages.js";
-import type { Logger } from "../runtime/logger.js";
+import type { Logger } from "../../runtime/logger.js";
 import { errorReason, type KeyPairFiles, TlsRefused } from "./config-and-pem-parsing.js";
 
 export interface SelfSignedOptions {

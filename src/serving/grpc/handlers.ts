@@ -1,7 +1,7 @@
 /** Runs a method's handler for a unary, server-streaming or bidirectional call. */
 import { Code, WireError } from "../../../proto/status.js";
 import { type Codec, decodeMessage, decodeProblem, okStatus } from "../../grpc/frames.js";
-import { Encoded } from "../api/types.js";
+import { Encoded } from "./handler-types.js";
 import { Inbox } from "./request-queue.js";
 import type { Call, Receiver } from "./server-call.js";
 import type { DuplexMethod, Method, ServerStreamMethod, UnaryMethod } from "./types.js";

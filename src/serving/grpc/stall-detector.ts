@@ -6,7 +6,7 @@
 import { existsSync, readFileSync, readlinkSync } from "node:fs";
 import type { Socket } from "node:net";
 import type { ServerConnection } from "../../http2/server.js";
-import type { Clock } from "../runtime/clock.js";
+import type { Clock } from "../../runtime/clock.js";
 
 /** A client that reads none of its pending data for this long is disconnected, even if the connection is already closing. */
 const stalledMsMax = 30_000;

@@ -2,9 +2,9 @@
 import type { IncomingMessage, RequestListener, ServerResponse } from "node:http";
 import { isEncrypted } from "../../base/sockets.js";
 import { litecdVersion } from "../../base/versions.js";
+import type { Logger } from "../../runtime/logger.js";
+import { openFilesMax } from "../../runtime/os-integration.js";
 import type { Metrics } from "../metrics/definitions.js";
-import type { Logger } from "../runtime/logger.js";
-import { openFilesMax } from "../runtime/os-integration.js";
 import { type CheckKind, checksByKind, type HttpHealth, healthVerdict, runChecks } from "./health-checks.js";
 
 /** The versions reported by /version. They have the form x.y.z without a suffix, because clients parse them. */

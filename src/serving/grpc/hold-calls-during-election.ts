@@ -7,7 +7,7 @@
  * would lose their watches.
  */
 import { parseMetadata, parseTimeoutMs } from "../../grpc/frames.js";
-import type { Clock } from "../runtime/clock.js";
+import type { Clock } from "../../runtime/clock.js";
 import type { IncomingStream } from "./server-call.js";
 
 export interface ElectionHoldOptions {

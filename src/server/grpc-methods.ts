@@ -1,12 +1,12 @@
 /** The table of all gRPC methods that the server offers, keyed by path. */
-import { ElectionDefinition } from "../../../proto/gen/etcd/election.js";
-import { HealthDefinition } from "../../../proto/gen/etcd/health.js";
-import { LockDefinition } from "../../../proto/gen/etcd/lock.js";
-import * as rpc from "../../../proto/gen/etcd/rpc.js";
-import { TimesDefinition } from "../../../proto/gen/litecd/times.js";
-import { methodsOf } from "../../../proto/methods.js";
-import type { Services } from "../api/types.js";
-import { duplex, type Method, serverStream, unary } from "./types.js";
+import { ElectionDefinition } from "../../proto/gen/etcd/election.js";
+import { HealthDefinition } from "../../proto/gen/etcd/health.js";
+import { LockDefinition } from "../../proto/gen/etcd/lock.js";
+import * as rpc from "../../proto/gen/etcd/rpc.js";
+import { TimesDefinition } from "../../proto/gen/litecd/times.js";
+import { methodsOf } from "../../proto/methods.js";
+import { duplex, type Method, serverStream, unary } from "../serving/grpc/types.js";
+import type { Services } from "./api/types.js";
 
 const kvService = methodsOf(rpc.KVDefinition);
 const watchService = methodsOf(rpc.WatchDefinition);

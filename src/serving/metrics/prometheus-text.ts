@@ -1,7 +1,7 @@
 /** Renders all instruments and process metrics in the Prometheus text format. Loaded on the first scrape. */
 import { readdirSync } from "node:fs";
 import { collectDefaultMetrics, Registry } from "prom-client";
-import { openFilesMax } from "../runtime/os-integration.js";
+import { openFilesMax } from "../../runtime/os-integration.js";
 import type { Metric } from "./definitions.js";
 
 /** Shared by all servers in the process, because the metrics library's process collectors cannot be stopped. */

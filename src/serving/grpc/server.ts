@@ -18,9 +18,9 @@ import {
 } from "../../grpc/frames.js";
 import type { FieldMap, ParsedHeaders } from "../../http2/headers.js";
 import type { Stream } from "../../http2/stream.js";
+import type { Clock } from "../../runtime/clock.js";
+import type { Logger } from "../../runtime/logger.js";
 import type { Metrics } from "../metrics/definitions.js";
-import type { Clock } from "../runtime/clock.js";
-import type { Logger } from "../runtime/logger.js";
 import { Connection, type ConnectionOptions, type KeepaliveLimits, VirtualConnection } from "./connection.js";
 import { defaultLoadLimits, type LoadLimits } from "./connection-memory-limits.js";
 import { serve } from "./handlers.js";

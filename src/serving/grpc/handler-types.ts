@@ -1,0 +1,30 @@
+/** Types of RPC handlers. A handler is a plain function of a request and its context, and does not depend on the transport. */
+
+/** Information about a call and its client. */
+export interface CallContext {
+  /** The call's gRPC metadata. Keys are in lower case, and values are unchanged. */
+  readonly metadata: ReadonlyMap<string, readonly string[]>;
+  /** Aborts when the client cancels or disconnects, or when the deadline passes. */
+  readonly signal: AbortSignal;
+  /** Whether the signal has aborted. Unlike reading `signal`, this does not allocate an AbortSignal. */
+  readonly isAborted?: boolean;
+  readonly remote: string;
+  /** Common name of the verified client certificate, if the listener requested one. */
+  readonly certificateName: string | undefined;
+}
+
+/**
+ * A unary handler. It reports errors by rejecting with a WireError (proto/status.ts). Any other rejection is a bug and is sent as UNKNOWN.
+ */
+export type Unary<Req, Res> = (request: Req, context: CallContext) => Promise<Res>;
+export type ServerStream<Req, Res> = (request: Req, context: CallContext) => AsyncIterable<Res>;
+export type Duplex<Req, Res> = (requests: AsyncIterable<Req>, context: CallContext) => AsyncIterable<Res>;
+
+/** A response that is already encoded as protobuf. The chunks together form one message, and no field spans two chunks. */
+export class Encoded {
+  readonly chunks: readonly Uint8Array[];
+
+  constructor(chunks: readonly Uint8Array[]) {
+    this.chunks = chunks;
+  }
+}
