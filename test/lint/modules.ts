@@ -179,6 +179,7 @@ const modules: readonly Module[] = [
       "src/server/replica/",
       "src/server/state/",
       "src/server/workers/runner-interfaces.ts",
+      "src/server/workers/stopwatch.ts",
       "proto/",
     ],
   })),

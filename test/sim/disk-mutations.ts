@@ -3,7 +3,7 @@ import type { Mutation } from "./mutations.js";
 
 /** Removes the fsync before the state file pointer is switched, which would otherwise hide an unsynced export. */
 const noFinalSync = {
-  file: "src/server/workers/inline-runners.ts",
+  file: "src/server/workers/storage-work.ts",
   find: "this.copy?.makeDurable()",
   replace: "undefined",
 };

@@ -243,7 +243,7 @@ export const mutations: readonly Mutation[] = [
     bug: "entries applied during defragmentation are lost, or the revision differs afterwards (etcd 14685)",
     patches: [
       {
-        file: "src/server/replica/compaction-and-defrag-scheduler.ts",
+        file: "src/server/replica/defragmentation.ts",
         find: "const resume = await pauseApply();",
         replace: "const resume = () => undefined;",
       },
@@ -258,7 +258,7 @@ export const mutations: readonly Mutation[] = [
     only: ["defrag", "crash"],
     patches: [
       {
-        file: "src/server/replica/compaction-and-defrag-scheduler.ts",
+        file: "src/server/replica/defragmentation.ts",
         find: "return copied.appliedIndex;",
         replace: "return this.options.core.appliedIndex;",
       },
@@ -358,7 +358,7 @@ export const mutations: readonly Mutation[] = [
     bug: "the log is compacted up to the applied index instead of the state file's durable index",
     patches: [
       {
-        file: "src/server/replica/auto-and-log-compaction.ts",
+        file: "src/server/replica/log-compaction.ts",
         find: "state.makeDurable((durableIndex) => {",
         replace: "((done: (index: number) => void) => done(Number.MAX_SAFE_INTEGER))((durableIndex) => {",
       },

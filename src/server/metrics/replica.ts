@@ -7,7 +7,8 @@ import type { ObservedRead } from "../api/dependencies.js";
 import type { ReplicaObserver } from "../replica/options.js";
 import { decodePair } from "../state/key-value-codec.js";
 import type { RangeChunk, RangeResult } from "../state/types.js";
-import { type AppliedBatch, type AppliedCommand, commandsIn } from "../workers/runner-interfaces.js";
+import type { AppliedBatch } from "../workers/runner-interfaces.js";
+import { type AppliedCommand, commandsIn } from "../workers/stopwatch.js";
 import { capitalize, describeEntry, describeRange, describeTxn, durationText } from "./describe-requests.js";
 
 export interface ReplicaObserverOptions {

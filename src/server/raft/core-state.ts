@@ -2,7 +2,6 @@
 import { RaftLog } from "./in-memory-log.js";
 import { isMember, membershipAfter } from "./membership.js";
 import { Progress } from "./progress.js";
-import { ReadQueue } from "./read-index.js";
 import type {
   ConfirmedRead,
   MemberId,
@@ -31,6 +30,36 @@ export interface PendingRemoval {
   /** Index of the latest removal. */
   readonly index: number;
   elapsedTicks: number;
+}
+
+/** A read that the leader must confirm. `from` is the member that forwarded it, or undefined for a local read. */
+export interface PendingRead {
+  readonly requestId: number;
+  readonly from: MemberId | undefined;
+  readonly boot: number;
+}
+
+interface ReadRound {
+  readonly number: number;
+  readonly index: number;
+  readonly reads: readonly PendingRead[];
+}
+
+interface ForwardedReads {
+  readonly requestIds: readonly number[];
+  ageTicks: number;
+}
+
+/** Pending reads: waiting for a round, in the current round, or forwarded to the leader. */
+class ReadQueue {
+  waiting: PendingRead[] = [];
+  round: ReadRound | undefined;
+  roundCount = 0;
+  /** Follower only: local reads that have not been forwarded yet. */
+  toForward: number[] = [];
+  /** Follower only: the batches of reads that were forwarded to the leader, keyed by an id that is never reused. */
+  readonly forwardedBatches = new Map<number, ForwardedReads>();
+  forwardedBatchCount = 0;
 }
 
 export class RaftState {

@@ -4,40 +4,10 @@
  * the round trip, but is unsafe when a process pauses or clocks drift.
  */
 
-import type { RaftState } from "./core-state.js";
+import type { PendingRead, RaftState } from "./core-state.js";
 import { quorumSpace } from "./disk-space.js";
 import { quorumReached } from "./membership.js";
-import type { MemberId, Message } from "./types.js";
-
-/** A read that the leader must confirm. `from` is the member that forwarded it, or undefined for a local read. */
-interface PendingRead {
-  readonly requestId: number;
-  readonly from: MemberId | undefined;
-  readonly boot: number;
-}
-
-interface ReadRound {
-  readonly number: number;
-  readonly index: number;
-  readonly reads: readonly PendingRead[];
-}
-
-interface ForwardedReads {
-  readonly requestIds: readonly number[];
-  ageTicks: number;
-}
-
-/** Pending reads: waiting for a round, in the current round, or forwarded to the leader. */
-export class ReadQueue {
-  waiting: PendingRead[] = [];
-  round: ReadRound | undefined;
-  roundCount = 0;
-  /** Follower only: local reads that have not been forwarded yet. */
-  toForward: number[] = [];
-  /** Follower only: the batches of reads that were forwarded to the leader, keyed by an id that is never reused. */
-  readonly forwardedBatches = new Map<number, ForwardedReads>();
-  forwardedBatchCount = 0;
-}
+import type { Message } from "./types.js";
 
 /** Handles a local read. If there is no leader, the read is rejected, and the caller may retry with a new id. */
 export function onRead(state: RaftState, requestId: number): void {

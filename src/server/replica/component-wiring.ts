@@ -1,19 +1,28 @@
 /** Creates and connects the components of a replica, and collects their metrics and the Raft status. */
-import type { RaftCore } from "../raft/core.js";
-import type { MemberId, MembershipChange, RaftEvent } from "../raft/types.js";
+import type { MembershipChange, RaftEvent } from "../raft/types.js";
 import type { CommandBody } from "../state/types.js";
-import { AutoCompactor, LogCompactor } from "./auto-and-log-compaction.js";
-import { Defragmentation, Maintenance } from "./compaction-and-defrag-scheduler.js";
-import { DivergenceChecker, Scrubber } from "./corruption-checks.js";
-import { HeartbeatMonitor, LeadershipTransfer, PeerDown, SlowLeader } from "./leadership.js";
+import { AutoCompactor } from "./auto-compaction.js";
+import { Defragmentation } from "./defragmentation.js";
+import { DivergenceChecker } from "./divergence-check.js";
+import { FileLock } from "./file-lock.js";
+import { HeartbeatMonitor } from "./heartbeat-monitor.js";
+import { LeaderCalls } from "./leader-calls.js";
+import { LeadershipTransfer } from "./leadership-transfer.js";
 import { ReplicaLeases } from "./lease-renewal.js";
 import { LinearizableReads } from "./linearizable-reads.js";
+import { LogCompactor } from "./log-compaction.js";
 import { LowDisk } from "./low-disk.js";
-import { MembershipChanges, PeerLinks, RemovalNotice } from "./membership-changes.js";
+import { Maintenance } from "./maintenance.js";
+import { MembershipChanges } from "./membership-changes.js";
 import type { ReplicaOptions } from "./options.js";
-import { LeaderCalls, PeerRequestHandler } from "./peer-requests.js";
+import { PeerDown } from "./peer-down.js";
+import { PeerLinks } from "./peer-links.js";
+import { PeerRequestHandler } from "./peer-requests.js";
 import { AppliedWait, Proposals } from "./proposals.js";
-import { FileLock, RunnerCallbacks } from "./snapshot-files.js";
+import { RemovalNotice } from "./removal-notice.js";
+import { RunnerCallbacks } from "./runner-callbacks.js";
+import { Scrubber } from "./scrubber.js";
+import { SlowLeader } from "./slow-leader.js";
 import { SnapshotReceiver } from "./snapshot-receiver.js";
 import { SnapshotSender } from "./snapshot-send-scheduler.js";
 import { SnapshotSource } from "./snapshot-source.js";
@@ -169,48 +178,4 @@ export function collectCounts(
     defragmenting: defragmentation.pinned() !== undefined,
     installingSnapshot: receiver.isInstalling,
   };
-}
-
-/** The Raft status in etcd's format, with ids in hex. */
-export type RaftStatus = Readonly<Record<string, string | number | Readonly<Record<string, ProgressStatus>>>>;
-
-interface ProgressStatus {
-  readonly match: number;
-  readonly next: number;
-  readonly state: string;
-}
-
-export function getRaftStatus(core: RaftCore, memberId: MemberId): RaftStatus {
-  const { voters, learners } = core.membership;
-  const progress = [...voters, ...learners].flatMap((id): [string, ProgressStatus][] => {
-    const known = id === memberId ? ownProgress(core) : core.peer(id);
-    return known === undefined
-      ? []
-      : [[hex(id), { match: known.match, next: known.next, state: toEtcdStateName(known.state) }]];
-  });
-  return {
-    id: hex(memberId),
-    term: core.term,
-    vote: hex(core.vote),
-    commit: core.commitIndex,
-    lead: hex(core.leader),
-    raftState: toEtcdStateName(core.role),
-    applied: core.appliedIndex,
-    progress: Object.fromEntries(progress),
-    leadtransferee: hex(core.transferTarget),
-  };
-}
-
-/** Returns this member's own progress, or undefined if it is not the leader. Only the leader tracks progress. */
-function ownProgress({ role, stableIndex, lastIndex }: RaftCore): ProgressStatus | undefined {
-  return role === "leader" ? { match: stableIndex, next: lastIndex + 1, state: "replicate" } : undefined;
-}
-
-function hex(id: MemberId | undefined): string {
-  return (id ?? 0n).toString(16);
-}
-
-/** Converts a state name to etcd's form, for example `preCandidate` to `StatePreCandidate`. */
-function toEtcdStateName(state: string): string {
-  return `State${state.charAt(0).toUpperCase()}${state.slice(1)}`;
 }

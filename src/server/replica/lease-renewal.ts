@@ -7,9 +7,9 @@ import type { Clock } from "../../runtime/clock.js";
 import type { Logger } from "../../runtime/logger.js";
 import type { RaftCore } from "../raft/core.js";
 import type { CommandBody, LeaseChange, StateReader } from "../state/types.js";
+import type { LeaderCalls } from "./leader-calls.js";
 import { LeaseExpiry } from "./lease-expiry.js";
 import type { ReplicaObserver } from "./options.js";
-import type { LeaderCalls } from "./peer-requests.js";
 import type { AppliedWait } from "./proposals.js";
 import type { LeaseClock, LeaseTime, WaitOptions } from "./types.js";
 

@@ -1,5 +1,5 @@
 /**
- * Handles membership changes, updates the peer links after a change, and shuts down a removed member.
+ * Adds, removes, updates and promotes members.
  *
  * The leader validates and proposes a change in one synchronous step, and only while no earlier change is pending. The membership cannot
  * change between validation and proposal, so the Raft core and the state machine agree that the change is valid. Other members forward the
@@ -10,10 +10,10 @@ import type { Answer, Question } from "../../../proto/gen/internal/peer.js";
 import { status, WireError } from "../../../proto/status.js";
 import { abortError, orAborted, pause } from "../../base/cancellation.js";
 import type { Clock } from "../../runtime/clock.js";
-import type { Logger } from "../../runtime/logger.js";
 import type { RaftCore } from "../raft/core.js";
-import type { MemberId, MembershipChange, RejectReason } from "../raft/types.js";
+import type { MembershipChange, RejectReason } from "../raft/types.js";
 import type { Applied, CommandBody, Member, StateReader } from "../state/types.js";
+import { failureToError } from "./leader-calls.js";
 import {
   type ChangeRequest,
   type ClusterStatus,
@@ -23,9 +23,8 @@ import {
   prepareChange,
 } from "./membership-checks.js";
 import type { ReconfigurationRules, ReplicaObserver } from "./options.js";
-import { failureToError } from "./peer-requests.js";
 import type { AppliedWait } from "./proposals.js";
-import type { MembershipControl, PeerAddress, Peers, WaitOptions } from "./types.js";
+import type { MembershipControl, Peers, WaitOptions } from "./types.js";
 
 export interface MembershipOptions {
   readonly memberId: bigint;
@@ -349,131 +348,4 @@ function toPeerRequest(request: ChangeRequest): Question {
 
 function isNotLeader(error: unknown): boolean {
   return error instanceof WireError && error.message === status.NotLeader.message;
-}
-
-/** How long links to a removed member stay open. */
-const removedLinksMs = 5000;
-
-interface PeerLinksOptions {
-  readonly memberId: MemberId;
-  readonly state: Pick<StateReader, "members" | "isRemoved">;
-  readonly peers: Pick<Peers, "setMembers" | "connectedSinceMs">;
-  readonly firstPeers: readonly PeerAddress[];
-  readonly clock: Pick<Clock, "monotonicMs">;
-}
-
-interface RemovedPeer extends PeerAddress {
-  readonly untilMs: number;
-}
-
-/**
- * Configures which peers the transport connects to. Links to a removed member stay open for a grace period, so that the member learns of
- * its removal. A removed leader also needs the links to receive acknowledgements of its removal. The links close early if the removed
- * member is disconnected and another member has taken its address.
- */
-export class PeerLinks {
-  private readonly options: PeerLinksOptions;
-  private others: readonly PeerAddress[] = [];
-  private removed: readonly RemovedPeer[] = [];
-
-  constructor(options: PeerLinksOptions) {
-    this.options = options;
-  }
-
-  /** Called at startup and after every applied membership change. */
-  update(): void {
-    const { memberId, state, firstPeers, clock } = this.options;
-    const members = state.members();
-    const before = this.others;
-    // A joining member has no member list until its first snapshot. It uses `firstPeers` until then, so that it can reply to the leader
-    // that sends the snapshot.
-    this.others = members.length === 0 ? firstPeers : members.filter(({ id }) => id !== memberId);
-    const untilMs = clock.monotonicMs() + removedLinksMs;
-    const newlyRemoved = before.filter(({ id }) => state.isRemoved(id)).map((address) => ({ ...address, untilMs }));
-    this.removed = [...this.removed, ...newlyRemoved].filter((peer) => !this.isReplaced(peer));
-    this.updateTransport();
-  }
-
-  /** Called on every tick. Closes links to removed members whose grace period is over or whose address was reused. */
-  tick(nowMs: number): void {
-    const remaining = this.removed.filter((peer) => peer.untilMs > nowMs && !this.isReplaced(peer));
-    if (remaining.length === this.removed.length) return;
-    this.removed = remaining;
-    this.updateTransport();
-  }
-
-  /** Whether member `id` was removed and its links are closed. */
-  isRemovedAndDisconnected(id: MemberId): boolean {
-    return this.options.state.isRemoved(id) && !this.removed.some((member) => member.id === id);
-  }
-
-  private isReplaced({ id, peerUrls }: PeerAddress): boolean {
-    const isAddressTaken = this.others.some((other) => other.peerUrls.some((url) => peerUrls.includes(url)));
-    return isAddressTaken && this.options.peers.connectedSinceMs(id) === undefined;
-  }
-
-  private updateTransport(): void {
-    const addresses = [...this.others, ...this.removed].map(({ id, peerUrls }) => ({ id, peerUrls }));
-    this.options.peers.setMembers(addresses);
-  }
-}
-
-/** Delay between a confirmed removal and the shutdown. The delay allows time to finish in-flight requests and send the last messages. */
-const graceMs = 1000;
-/**
- * Delay before the shutdown if only a peer has reported the removal. It gives the Raft core time to confirm that a majority has persisted
- * the removal.
- */
-const unconfirmedMs = 2000;
-
-interface RemovalNoticeOptions {
-  readonly memberId: MemberId;
-  readonly core: Pick<RaftCore, "removed">;
-  readonly clock: Clock;
-  readonly logger: Logger;
-  readonly onRemoved: () => void;
-}
-
-/**
- * Detects that this member was removed from the cluster and calls `onRemoved` once. The member must keep running after it applies its own
- * removal. Until the other members have persisted the removal, they may need this member's vote and entries.
- */
-export class RemovalNotice {
-  private readonly options: RemovalNoticeOptions;
-  private stage: "member" | "unconfirmed" | "certain" | "notified" = "member";
-  private cancel: (() => void) | undefined;
-
-  constructor(options: RemovalNoticeOptions) {
-    this.options = options;
-  }
-
-  /** Called on every tick. */
-  tick(): void {
-    if (this.stage === "certain" || this.stage === "notified" || !this.options.core.removed) return;
-    this.stage = "certain";
-    this.notifyAfter(graceMs);
-  }
-
-  /** Called when a peer reports that this member was removed. The removal entry may never reach this member. */
-  reportedByPeer(): void {
-    if (this.stage !== "member") return;
-    this.stage = "unconfirmed";
-    this.notifyAfter(unconfirmedMs);
-  }
-
-  stop(): void {
-    this.cancel?.();
-    this.stage = "notified";
-  }
-
-  private notifyAfter(delayMs: number): void {
-    this.cancel?.();
-    this.cancel = this.options.clock.after(delayMs, () => {
-      this.stage = "notified";
-      this.options.logger.warn("this member was removed from the cluster", {
-        "local-member-id": this.options.memberId,
-      });
-      this.options.onRemoved();
-    });
-  }
 }

@@ -8,8 +8,8 @@ import type { Logger } from "../../runtime/logger.js";
 import type { RaftCore } from "../raft/core.js";
 import type { Identity } from "../raft-log/types.js";
 import type { LogRunner, StateRunner, WorkObserver } from "../workers/runner-interfaces.js";
-import type { AutoCompactionRule, RevisionHistory } from "./auto-and-log-compaction.js";
 import type { DiskSpace } from "./ballast.js";
+import type { RevisionHistory } from "./revision-history.js";
 import type { AppliedListener, PeerAddress, Peers, SnapshotFiles } from "./types.js";
 
 export interface ReplicaLimits {
@@ -35,6 +35,12 @@ export interface ReconfigurationRules {
   readonly strict: boolean;
   readonly learnersMax: number;
 }
+
+/** etcd's `--auto-compaction-mode` and `--auto-compaction-retention`. */
+export type AutoCompactionRule =
+  | { readonly kind: "off" }
+  | { readonly kind: "periodic"; readonly retentionMs: number }
+  | { readonly kind: "revision"; readonly retentionRevisions: number };
 
 export interface ReplicaOptions {
   readonly core: RaftCore;

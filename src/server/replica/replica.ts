@@ -9,19 +9,13 @@ import type { Effects, MembershipChange, RoleChange, SnapshotMeta } from "../raf
 import { type Caller, serverCaller } from "../state/auth-types.js";
 import { encodeCommand } from "../state/command-codec.js";
 import type { Applied, CommandBody, CommandResponse, StateReader } from "../state/types.js";
-import type { Maintenance } from "./compaction-and-defrag-scheduler.js";
-import {
-  type Components,
-  collectCounts,
-  createComponents,
-  getRaftStatus,
-  type RaftStatus,
-  type ReplicaCounts,
-} from "./component-wiring.js";
+import { type Components, collectCounts, createComponents, type ReplicaCounts } from "./component-wiring.js";
 import type { ReplicaLeases } from "./lease-renewal.js";
+import type { Maintenance } from "./maintenance.js";
 import type { MembershipChanges } from "./membership-changes.js";
 import type { ReplicaOptions } from "./options.js";
 import { RaftDriver } from "./raft-driver.js";
+import { getRaftStatus, type RaftStatus } from "./raft-status.js";
 import type { Outcome, PeerListener, ProposeOptions, Replica, ReplicaStatus, WaitOptions } from "./types.js";
 
 const leaseScanIntervalMs = 500;

@@ -1,41 +1,11 @@
-/** File I/O for sending and receiving snapshots, and the lock on the next state file. */
+/** File I/O for sending and receiving snapshots. */
 import { readdirSync, renameSync } from "node:fs";
 import { type FileHandle, open, rm } from "node:fs/promises";
 import { join } from "node:path";
-import { status, WireError } from "../../../proto/status.js";
 import { syncHandle } from "../../base/disk-sync.js";
 import type { Logger } from "../../runtime/logger.js";
 import { removeDatabase } from "../sqlite/data-directory-files.js";
 import type { FileReader, FileWriter, SnapshotFiles } from "./types.js";
-
-/**
- * A mutex for writing the next state file, which will replace the current state file. Receiving a snapshot and defragmenting both write a
- * next state file under the same name, so they must not run at the same time.
- */
-export class FileLock {
-  private taken = false;
-  private readonly waiting: (() => void)[] = [];
-
-  /** Returns the release function, or undefined if the lock is held. */
-  tryTake(): (() => void) | undefined {
-    if (this.taken) return undefined;
-    this.taken = true;
-    return () => this.release();
-  }
-
-  async take(): Promise<() => void> {
-    if (this.taken) await new Promise<void>((resolve) => this.waiting.push(resolve));
-    this.taken = true;
-    return () => this.release();
-  }
-
-  /** Passes the lock directly to the next waiter, so that no other caller can take it in between. */
-  private release(): void {
-    const next = this.waiting.shift();
-    if (next === undefined) this.taken = false;
-    else next();
-  }
-}
 
 const fileMode = 0o600;
 /**
@@ -202,40 +172,5 @@ class LocalFileWriter implements FileWriter {
     }
     // Sync only full buffers. `finish` syncs the last, partial buffer.
     if (bytes.byteLength === writeBytes) await this.file.datasync();
-  }
-}
-
-/**
- * Wraps the callbacks of the log runner and the state runner in promises. The promises are rejected when the member stops, because a runner
- * that has failed never calls back.
- */
-export class RunnerCallbacks {
-  private readonly stops = new Set<() => void>();
-  private stopped = false;
-
-  get closed(): boolean {
-    return this.stopped;
-  }
-
-  /** Resolves to the value passed to `done`. Rejects with Stopped if the member stops first. */
-  wait<T>(start: (done: (value: T) => void) => void): Promise<T> {
-    return new Promise((resolve, reject) => {
-      const stop = (): void => reject(new WireError(status.Stopped));
-      if (this.stopped) {
-        stop();
-        return;
-      }
-      this.stops.add(stop);
-      start((value) => {
-        this.stops.delete(stop);
-        resolve(value);
-      });
-    });
-  }
-
-  close(): void {
-    this.stopped = true;
-    for (const stop of this.stops) stop();
-    this.stops.clear();
   }
 }

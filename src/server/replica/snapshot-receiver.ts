@@ -12,8 +12,8 @@ import { nextStateFile } from "../sqlite/data-directory-files.js";
 import type { StateFileCheck } from "../state/inspect-state-file.js";
 import type { StateRunner } from "../workers/runner-interfaces.js";
 import { workBytes } from "./ballast.js";
+import type { FileLock } from "./file-lock.js";
 import type { ReplicaObserver, ReplicaOptions } from "./options.js";
-import type { FileLock } from "./snapshot-files.js";
 import type { FileWriter, SnapshotFiles, SnapshotHead, SnapshotSink } from "./types.js";
 
 const mebibyte = 1024 * 1024;

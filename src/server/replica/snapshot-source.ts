@@ -16,7 +16,7 @@ import { ExportFailed } from "../sqlite/storage-errors.js";
 import type { StateImage, StateRunner, StateSummary } from "../workers/runner-interfaces.js";
 import { type DiskSpace, freeBytesMin } from "./ballast.js";
 import type { ReplicaObserver, ReplicaOptions } from "./options.js";
-import type { RunnerCallbacks } from "./snapshot-files.js";
+import type { RunnerCallbacks } from "./runner-callbacks.js";
 import type { SnapshotFiles, SnapshotStream, WaitOptions } from "./types.js";
 
 export interface SnapshotSourceOptions {

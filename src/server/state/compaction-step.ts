@@ -1,6 +1,6 @@
 /**
  * MVCC compaction in the state file. `compact` makes old revisions unreadable at once, and each `compactStep` physically deletes a few of
- * them. The size and pace of the steps are set in replica/compaction-and-defrag-scheduler.ts.
+ * them. The size and pace of the steps are set in replica/maintenance.ts.
  */
 import { status, WireError } from "../../../proto/status.js";
 import { decodePair } from "./key-value-codec.js";

@@ -12,9 +12,9 @@ import type { ReadableRevisions } from "../state/range.js";
 import { SelfCheck } from "../state/self-check.js";
 import { type StateSource, StateStore } from "../state/state-file-connection.js";
 import type { Compaction, HashResult } from "../state/types.js";
-import { CopyUpdater, hashOutcome, summarizeCopy, timedCheck } from "./inline-runners.js";
 import { unpackEntries } from "./packed-batches.js";
 import type { CopyStep, HashOutcome, StateSummary, TimedCheck } from "./runner-interfaces.js";
+import { CopyUpdater, hashOutcome, summarizeCopy, timedCheck } from "./storage-work.js";
 import { opened, serve } from "./thread-link.js";
 
 /** The result of an export. A failure is a plain value, because an error loses its class when it is sent between threads. */

@@ -11,15 +11,7 @@ import type { LogBatch } from "../raft-log/types.js";
 import type { CheckStep } from "../sqlite/database.js";
 import type { ExportFailed } from "../sqlite/storage-errors.js";
 import type { StateFileCheck, StateFileSummary } from "../state/inspect-state-file.js";
-import type {
-  Applied,
-  CommandResult,
-  Compaction,
-  CopyPace,
-  HashResult,
-  StateProbe,
-  StateReader,
-} from "../state/types.js";
+import type { Applied, Compaction, CopyPace, HashResult, StateReader } from "../state/types.js";
 
 export interface LogRunner {
   /** Calls `done` once the batch is durable. Batches are written in submission order. */
@@ -173,75 +165,9 @@ export interface ApplyTimes {
   readonly durationsMs: Float64Array;
   /**
    * One code per entry. The code is twice the command's index in `operations`, plus 1 if the command failed. An entry without a command has
-   * the code {@link noCommand}.
+   * the code 255.
    */
   readonly codes: Uint8Array;
   /** The kinds of commands in the batch. */
   readonly operations: readonly string[];
-}
-
-export interface AppliedCommand {
-  readonly at: number;
-  /** The name used in proto/internal/command.proto. */
-  readonly operation: string;
-  readonly succeeded: boolean;
-  readonly durationMs: number;
-}
-
-const noCommand = 255;
-
-/** Times each entry on the thread that applies it, for metrics. */
-export class Stopwatch implements StateProbe {
-  private deletedRevisions = 0;
-  private readonly startedMs: number;
-  private readonly nowMs: () => number;
-  private readonly durationsMs: Float64Array;
-  private readonly codes: Uint8Array;
-  private readonly operations: string[] = [];
-  private lastMs: number;
-  private at = 0;
-
-  constructor(entries: number, nowMs: () => number) {
-    this.nowMs = nowMs;
-    this.durationsMs = new Float64Array(entries);
-    this.codes = new Uint8Array(entries);
-    this.startedMs = nowMs();
-    this.lastMs = this.startedMs;
-  }
-
-  applied(operation: string | undefined, result: CommandResult): void {
-    const nowMs = this.nowMs();
-    this.durationsMs[this.at] = nowMs - this.lastMs;
-    this.codes[this.at] =
-      operation === undefined ? noCommand : this.operationCode(operation) + (result.kind === "ok" ? 0 : 1);
-    this.lastMs = nowMs;
-    this.at += 1;
-  }
-
-  deleted(revisions: number): void {
-    this.deletedRevisions += revisions;
-  }
-
-  get times(): ApplyTimes {
-    return { durationsMs: this.durationsMs, codes: this.codes, operations: this.operations };
-  }
-
-  /** The number of deleted changes and the elapsed time. Meaningful only if this stopwatch timed a compaction step. */
-  get compacted(): CompactedStep {
-    return { deletedRevisions: this.deletedRevisions, durationMs: this.nowMs() - this.startedMs };
-  }
-
-  private operationCode(operation: string): number {
-    const known = this.operations.indexOf(operation);
-    return 2 * (known < 0 ? this.operations.push(operation) - 1 : known);
-  }
-}
-
-/** Yields the commands of a batch in order. */
-export function* commandsIn({ durationsMs, codes, operations }: ApplyTimes): Generator<AppliedCommand> {
-  for (const [at, code] of codes.entries()) {
-    const operation = operations[code >> 1];
-    if (code === noCommand || operation === undefined) continue;
-    yield { at, operation, succeeded: (code & 1) === 0, durationMs: durationsMs[at] ?? 0 };
-  }
 }

@@ -10,7 +10,6 @@ import { type LogStoreOptions, openLogStore } from "../raft-log/log-store.js";
 import type { InitialState, PipelinedLogStore } from "../raft-log/types.js";
 import { openState, type StateOptions } from "../state/open-state.js";
 import type { CheckpointPart, HeldReadPoint, ReadPointInfo, State } from "../state/types.js";
-import { compactUpToKnownRevision, timedCheck } from "./inline-runners.js";
 import {
   type PackedApplied,
   packApplied,
@@ -19,13 +18,9 @@ import {
   transferList,
   unpackEntries,
 } from "./packed-batches.js";
-import {
-  type ApplyTimes,
-  type CompactedStep,
-  type CompactionStep,
-  Stopwatch,
-  type TimedCheck,
-} from "./runner-interfaces.js";
+import type { ApplyTimes, CompactedStep, CompactionStep, TimedCheck } from "./runner-interfaces.js";
+import { Stopwatch } from "./stopwatch.js";
+import { compactUpToKnownRevision, timedCheck } from "./storage-work.js";
 import { Pipeline } from "./sync-apply-pipeline.js";
 import { type HandlerResult, opened, serve } from "./thread-link.js";
 

@@ -3,9 +3,8 @@
  * does slow work on the state file, and the range thread serves long reads. The main thread reads the state through its own connection,
  * which never waits for a writer.
  */
-import { type FileHandle, open } from "node:fs/promises";
+
 import { join } from "node:path";
-import { setTimeout as delay } from "node:timers/promises";
 import type { Entry } from "../raft/types.js";
 import type { LogStoreOptions } from "../raft-log/log-store.js";
 import type { InitialState } from "../raft-log/types.js";
@@ -15,7 +14,6 @@ import type { StateFileCheck } from "../state/inspect-state-file.js";
 import { openStateReader, type StateReaderHandle } from "../state/reader.js";
 import type { Applied, Compaction, HashResult, StateReader } from "../state/types.js";
 import type { ExportOutcome, HelperWork } from "./helper-thread.js";
-import { batchBytes, walFileBytes } from "./inline-runners.js";
 import { packEntries, unpackApplied, unpackOwnEntries } from "./packed-batches.js";
 import type { RangeWork } from "./range-thread.js";
 import { RangeThreadClient } from "./range-thread-client.js";
@@ -32,9 +30,11 @@ import type {
   TimedCheck,
   WorkObserver,
 } from "./runner-interfaces.js";
+import { batchBytes, walFileBytes } from "./storage-work.js";
 import type { StateThreadOptions, StoreWork } from "./store-thread.js";
 import { FailureLatch, ThreadLink } from "./thread-link.js";
 import { Checkpoints } from "./wal-checkpoints.js";
+import { WriteBack } from "./write-back.js";
 
 interface ThreadsOptions {
   readonly log: LogStoreOptions;
@@ -404,64 +404,4 @@ async function finishExport({ path, writeBack, outcome }: WrittenCopy): Promise<
     return new ExportFailed(`no space for ${path}`, { cause: error });
   }
   return outcome.kind === "exported" ? outcome.facts : new ExportFailed(outcome.message);
-}
-
-/** Pause between syncs. It is the shortest delay that a timer supports, so that each sync has little to write. */
-const syncPauseMs = 1;
-
-/**
- * Syncs a file repeatedly while another thread writes it, from the file's creation until {@link WriteBack.stop}. Syncing a gigabyte at once
- * would stall every other fsync on the machine for 200 ms, including the Raft log's fsync. Not syncing at all would cause the same stall
- * half a minute later, when the OS flushes the file.
- */
-export class WriteBack {
-  private readonly running: Promise<void>;
-  private stopping = false;
-
-  constructor(path: string) {
-    this.running = this.run(path);
-    // Avoid an unhandled rejection. The caller of `stop` receives the failure.
-    this.running.catch(() => undefined);
-  }
-
-  /**
-   * Stops syncing, and resolves when the descriptor is closed. The file must not be opened as a database before then, because closing a
-   * descriptor drops all of the process's locks on the file. Rejects with a system error if a sync failed. The contents of the disk are
-   * then unknown.
-   */
-  stop(): Promise<void> {
-    this.stopping = true;
-    return this.running;
-  }
-
-  private async run(path: string): Promise<void> {
-    const file = await this.opened(path);
-    if (file === undefined) return;
-    try {
-      while (!this.stopping) {
-        await file.datasync();
-        await pauseBetweenSyncs();
-      }
-    } finally {
-      await file.close();
-    }
-  }
-
-  /** Waits until the file exists, and opens it. Returns undefined if `stop` is called first. */
-  private async opened(path: string): Promise<FileHandle | undefined> {
-    while (!this.stopping) {
-      try {
-        return await open(path, "r+");
-      } catch (error) {
-        if ((error as NodeJS.ErrnoException).code !== "ENOENT") throw error;
-      }
-      await pauseBetweenSyncs();
-    }
-    return undefined;
-  }
-}
-
-/** Waits between two syncs. The timer does not keep the process alive. */
-async function pauseBetweenSyncs(): Promise<void> {
-  await delay(syncPauseMs, undefined, { ref: false });
 }

@@ -10,8 +10,8 @@ import {
   AutoCompactor,
   type AutoCompactorOptions,
   createAutoCompaction,
-  RevisionHistoryFile,
-} from "../../../src/server/replica/auto-and-log-compaction.js";
+} from "../../../src/server/replica/auto-compaction.js";
+import { RevisionHistoryFile } from "../../../src/server/replica/revision-history.js";
 
 const minuteMs = 60_000;
 const hourMs = 60 * minuteMs;

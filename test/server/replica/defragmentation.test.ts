@@ -5,11 +5,10 @@ import { Code, status } from "../../../proto/status.js";
 import { systemClock } from "../../../src/runtime/clock.js";
 import { silentLogger } from "../../../src/runtime/logger.js";
 import type { Entry } from "../../../src/server/raft/types.js";
-import {
-  Defragmentation,
-  type DefragmentationOptions,
-} from "../../../src/server/replica/compaction-and-defrag-scheduler.js";
-import { FileLock, RunnerCallbacks, snapshotFilesIn } from "../../../src/server/replica/snapshot-files.js";
+import { Defragmentation, type DefragmentationOptions } from "../../../src/server/replica/defragmentation.js";
+import { FileLock } from "../../../src/server/replica/file-lock.js";
+import { RunnerCallbacks } from "../../../src/server/replica/runner-callbacks.js";
+import { snapshotFilesIn } from "../../../src/server/replica/snapshot-files.js";
 import { ExportFailed } from "../../../src/server/sqlite/storage-errors.js";
 import type { StateRunner } from "../../../src/server/workers/runner-interfaces.js";
 import type { Durable } from "../../../src/server/workers/threaded-runners.js";

@@ -1,6 +1,6 @@
 /** Tests that the leader detects members whose states differ after the same entries, and raises the alarm for the minority. */
 import { afterEach, describe, expect, it } from "vitest";
-import { findDivergent } from "../../../src/server/replica/corruption-checks.js";
+import { findDivergent } from "../../../src/server/replica/divergence-check.js";
 import { InMemoryCluster } from "./in-memory-cluster.js";
 
 let cluster = new InMemoryCluster();

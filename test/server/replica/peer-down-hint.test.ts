@@ -1,7 +1,7 @@
 /** Tests the peer-down hint, which replaces a leader whose process has exited without waiting for the election timeout. */
 import { afterEach, describe, expect, it } from "vitest";
 import type { RaftEvent } from "../../../src/server/raft/types.js";
-import { PeerDown } from "../../../src/server/replica/leadership.js";
+import { PeerDown } from "../../../src/server/replica/peer-down.js";
 import { InMemoryCluster } from "./in-memory-cluster.js";
 
 let cluster = new InMemoryCluster();

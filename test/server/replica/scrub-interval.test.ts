@@ -1,7 +1,7 @@
 /** Tests the scrubber's interval on the system clock, whose timers have a maximum delay. */
 import { afterEach, expect, it, vi } from "vitest";
 import { systemClock } from "../../../src/runtime/clock.js";
-import { Scrubber } from "../../../src/server/replica/corruption-checks.js";
+import { Scrubber } from "../../../src/server/replica/scrubber.js";
 
 type Options = ConstructorParameters<typeof Scrubber>[0];
 

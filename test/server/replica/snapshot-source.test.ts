@@ -3,7 +3,7 @@ import { setImmediate } from "node:timers/promises";
 import { describe, expect, it, vi } from "vitest";
 import { Code, status } from "../../../proto/status.js";
 import { silentLogger } from "../../../src/runtime/logger.js";
-import { RunnerCallbacks } from "../../../src/server/replica/snapshot-files.js";
+import { RunnerCallbacks } from "../../../src/server/replica/runner-callbacks.js";
 import { longWalBytes, SnapshotSource, stallMs } from "../../../src/server/replica/snapshot-source.js";
 import type { StateReader } from "../../../src/server/state/types.js";
 import { ManualClock } from "../grpc/harness.js";

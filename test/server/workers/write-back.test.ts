@@ -15,7 +15,7 @@ import { join } from "node:path";
 import { afterEach, beforeEach, describe, expect, it, vi } from "vitest";
 import { ExportFailed } from "../../../src/server/sqlite/storage-errors.js";
 import type { StateSummary } from "../../../src/server/workers/runner-interfaces.js";
-import { WriteBack } from "../../../src/server/workers/threaded-runners.js";
+import { WriteBack } from "../../../src/server/workers/write-back.js";
 import { apply, close, newDirectory, openDurable, puts, report } from "./runner-fixture.js";
 
 const polling = { timeout: 15_000, interval: 1 };

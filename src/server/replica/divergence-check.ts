@@ -1,20 +1,15 @@
 /**
- * Corruption detection. Each member verifies (scrubs) its own data in the background, and the leader compares hashes across members. If a
- * member finds corruption in its own data, only that member stops. A hash mismatch raises the CORRUPT alarm. As in etcd, all writes are
- * then rejected until an operator intervenes.
+ * Compares hashes of the state across members. A mismatch raises the CORRUPT alarm. As in etcd, all writes are then rejected until an
+ * operator intervenes. Each member also verifies its own data: see scrubber.ts.
  *
  * Each member keeps a rolling hash of all changes that it has applied. A "mark" is the value of that hash at a particular log index.
  */
-
 import { AlarmRequest_AlarmAction as Action, AlarmType } from "../../../proto/gen/etcd/rpc.js";
 import type { Question } from "../../../proto/gen/internal/peer.js";
 import { status } from "../../../proto/status.js";
-import { timerMsMax } from "../../base/timers.js";
-import type { Clock } from "../../runtime/clock.js";
 import type { Logger } from "../../runtime/logger.js";
 import type { MemberId } from "../raft/types.js";
-import type { CommandBody, Compaction, HashResult, StateMark, StateReader } from "../state/types.js";
-import type { LogRunner, StateRunner, TimedCheck, WorkObserver } from "../workers/runner-interfaces.js";
+import type { CommandBody, HashResult, StateMark, StateReader } from "../state/types.js";
 import type { Peers } from "./types.js";
 
 const intervalMs = 5000;
@@ -350,147 +345,4 @@ function initialFailure(failure: string): string {
   if (failure === status.FutureRev.message) return "cannot fetch hash from slow remote peer";
   if (failure === status.Compacted.message) return "cannot fetch hash from remote peer; local member is behind";
   return "failed hash kv request";
-}
-
-/** Number of compaction hashes to retain, the same as in etcd. */
-const cachedHashesMax = 10;
-/**
- * A state larger than this is not hashed at compactions, because a full scan takes about 4 s of CPU time per GB. The limit equals etcd's
- * default storage quota.
- */
-const hashedStateBytesMax = 2 * 1024 ** 3;
-
-type HashCallback = (hash: HashResult | undefined) => void;
-
-/**
- * Serves HashKV at compaction revisions. As in etcd, the hash is computed before the compaction deletes anything, and is cached until the
- * member stops. After a restart, or for a large state, no hash is cached, and HashKV hashes the remaining data instead. The two methods can
- * give different hashes, so the corruption checks never use the cached hashes.
- */
-export class CompactionHashes {
-  private readonly state: Pick<StateRunner, "hashCompaction" | "reader">;
-  private readonly cached = new Map<number, HashResult>();
-  /** Compactions that have not been hashed yet, oldest first. */
-  private readonly due: Compaction[] = [];
-  private readonly waiting: { readonly revision: number; readonly reply: HashCallback }[] = [];
-
-  constructor(state: Pick<StateRunner, "hashCompaction" | "reader">) {
-    this.state = state;
-  }
-
-  /** Queues an applied compaction for hashing. The compacted rows must not be deleted until the hash has been computed. */
-  enqueue(compaction: Compaction): void {
-    this.due.push(compaction);
-  }
-
-  /** The next compaction to hash. */
-  get next(): Compaction | undefined {
-    return this.due[0];
-  }
-
-  /** Computes the hash for {@link next}. */
-  computeHash(next: Compaction, done: () => void): void {
-    const onHashed = (hash: HashResult | undefined): void => {
-      this.due.shift();
-      this.storeHash(next, hash);
-      done();
-    };
-    if (this.state.reader.size().inUseBytes > hashedStateBytesMax) onHashed(undefined);
-    else this.state.hashCompaction(next, onHashed);
-  }
-
-  /**
-   * Calls `reply` with the hash for the compaction at `revision`, waiting for the hash if it is still being computed. Passes undefined if
-   * no hash is cached.
-   */
-  get(revision: number, reply: HashCallback): void {
-    if (this.due.some((compaction) => compaction.revision === revision)) this.waiting.push({ revision, reply });
-    else reply(this.cached.get(revision));
-  }
-
-  private storeHash({ revision }: Compaction, hash: HashResult | undefined): void {
-    if (hash !== undefined) this.cached.set(revision, hash);
-    const [oldest] = this.cached.keys();
-    if (oldest !== undefined && this.cached.size > cachedHashesMax) this.cached.delete(oldest);
-    const matching = this.waiting.filter((waiter) => waiter.revision === revision);
-    const others = this.waiting.filter((waiter) => waiter.revision !== revision);
-    this.waiting.splice(0, this.waiting.length, ...others);
-    for (const { reply } of matching) reply(hash);
-  }
-}
-
-/** Rows per scrub step, about 2 ms of work. */
-const stepRowsMax = 200;
-const bytesPerSecondMax = 20_000_000;
-/** The pause after a step is this multiple of the step's duration. */
-const pauseFactor = 9;
-/** Delay before the first scrub pass, because startup has more urgent work. */
-const firstDelayMs = 10_000;
-
-interface ScrubberOptions {
-  readonly state: Pick<StateRunner, "check">;
-  readonly log: Pick<LogRunner, "check">;
-  readonly clock: Clock;
-  readonly logger: Logger;
-  /** Time from the end of one pass to the start of the next. 0 disables the scrubber. */
-  readonly scrubIntervalMs: number;
-  readonly observer: WorkObserver | undefined;
-}
-
-/**
- * Verifies this member's stored data in the background. Any corruption is fatal to the member. The scrubber works in small steps. The pause
- * after a step is proportional to the step's duration, so the scrubber slows down when the machine is busy.
- */
-export class Scrubber {
-  private readonly options: ScrubberOptions;
-  private cancel: () => void = () => undefined;
-  private closed = false;
-  private bytes = 0;
-
-  constructor(options: ScrubberOptions) {
-    this.options = options;
-  }
-
-  start(): void {
-    const { scrubIntervalMs } = this.options;
-    if (scrubIntervalMs > 0) this.after(Math.min(firstDelayMs, scrubIntervalMs), () => this.checkState());
-  }
-
-  stop(): void {
-    this.closed = true;
-    this.cancel();
-  }
-
-  private after(delayMs: number, work: () => void): void {
-    // Split a long delay into several timers, because a timer longer than `timerMsMax` would never fire.
-    const next = delayMs > timerMsMax ? (): void => this.after(delayMs - timerMsMax, work) : work;
-    if (!this.closed)
-      this.cancel = this.options.clock.after(Math.min(delayMs, timerMsMax), () => this.closed || next());
-  }
-
-  private checkState(): void {
-    this.options.state.check(stepRowsMax, (step) => {
-      this.pauseAfterStep(step, () => (step.done ? this.checkLog() : this.checkState()));
-    });
-  }
-
-  private checkLog(): void {
-    this.options.log.check(stepRowsMax, (step) => {
-      this.pauseAfterStep(step, () => (step.done ? this.finish() : this.checkLog()));
-    });
-  }
-
-  private pauseAfterStep({ bytes, durationMs }: TimedCheck, next: () => void): void {
-    this.bytes += bytes;
-    this.options.observer?.scrubbed(bytes);
-    this.after(Math.max((bytes / bytesPerSecondMax) * 1000, durationMs * pauseFactor), next);
-  }
-
-  private finish(): void {
-    const { logger, scrubIntervalMs, observer } = this.options;
-    logger.info("finished scrubbing the stored data; no corruption found", { bytes: this.bytes });
-    observer?.scrubFinished();
-    this.bytes = 0;
-    this.after(scrubIntervalMs, () => this.checkState());
-  }
 }

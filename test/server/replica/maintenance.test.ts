@@ -7,13 +7,11 @@ import { Code, status, WireError } from "../../../proto/status.js";
 import { systemClock } from "../../../src/runtime/clock.js";
 import { silentLogger } from "../../../src/runtime/logger.js";
 import { openLogStore } from "../../../src/server/raft-log/log-store.js";
-import {
-  Defragmentation,
-  type DefragmentationOptions,
-  Maintenance,
-  type MaintenanceOptions,
-} from "../../../src/server/replica/compaction-and-defrag-scheduler.js";
-import { FileLock, RunnerCallbacks, snapshotFilesIn } from "../../../src/server/replica/snapshot-files.js";
+import { Defragmentation, type DefragmentationOptions } from "../../../src/server/replica/defragmentation.js";
+import { FileLock } from "../../../src/server/replica/file-lock.js";
+import { Maintenance, type MaintenanceOptions } from "../../../src/server/replica/maintenance.js";
+import { RunnerCallbacks } from "../../../src/server/replica/runner-callbacks.js";
+import { snapshotFilesIn } from "../../../src/server/replica/snapshot-files.js";
 import { SnapshotSource, type SnapshotSourceOptions } from "../../../src/server/replica/snapshot-source.js";
 import { inspectStateFile } from "../../../src/server/state/inspect-state-file.js";
 import type { Compaction, HashResult } from "../../../src/server/state/types.js";

@@ -1,0 +1,69 @@
+/**
+ * Serves HashKV at compaction revisions. As in etcd, the hash is computed before the compaction deletes anything, and is cached until the
+ * member stops. After a restart, or for a large state, no hash is cached, and HashKV hashes the remaining data instead. The two methods can
+ * give different hashes, so the corruption checks never use the cached hashes.
+ */
+import type { Compaction, HashResult } from "../state/types.js";
+import type { StateRunner } from "../workers/runner-interfaces.js";
+
+/** Number of compaction hashes to retain, the same as in etcd. */
+const cachedHashesMax = 10;
+/**
+ * A state larger than this is not hashed at compactions, because a full scan takes about 4 s of CPU time per GB. The limit equals etcd's
+ * default storage quota.
+ */
+const hashedStateBytesMax = 2 * 1024 ** 3;
+
+type HashCallback = (hash: HashResult | undefined) => void;
+
+export class CompactionHashes {
+  private readonly state: Pick<StateRunner, "hashCompaction" | "reader">;
+  private readonly cached = new Map<number, HashResult>();
+  /** Compactions that have not been hashed yet, oldest first. */
+  private readonly due: Compaction[] = [];
+  private readonly waiting: { readonly revision: number; readonly reply: HashCallback }[] = [];
+
+  constructor(state: Pick<StateRunner, "hashCompaction" | "reader">) {
+    this.state = state;
+  }
+
+  /** Queues an applied compaction for hashing. The compacted rows must not be deleted until the hash has been computed. */
+  enqueue(compaction: Compaction): void {
+    this.due.push(compaction);
+  }
+
+  /** The next compaction to hash. */
+  get next(): Compaction | undefined {
+    return this.due[0];
+  }
+
+  /** Computes the hash for {@link next}. */
+  computeHash(next: Compaction, done: () => void): void {
+    const onHashed = (hash: HashResult | undefined): void => {
+      this.due.shift();
+      this.storeHash(next, hash);
+      done();
+    };
+    if (this.state.reader.size().inUseBytes > hashedStateBytesMax) onHashed(undefined);
+    else this.state.hashCompaction(next, onHashed);
+  }
+
+  /**
+   * Calls `reply` with the hash for the compaction at `revision`, waiting for the hash if it is still being computed. Passes undefined if
+   * no hash is cached.
+   */
+  get(revision: number, reply: HashCallback): void {
+    if (this.due.some((compaction) => compaction.revision === revision)) this.waiting.push({ revision, reply });
+    else reply(this.cached.get(revision));
+  }
+
+  private storeHash({ revision }: Compaction, hash: HashResult | undefined): void {
+    if (hash !== undefined) this.cached.set(revision, hash);
+    const [oldest] = this.cached.keys();
+    if (oldest !== undefined && this.cached.size > cachedHashesMax) this.cached.delete(oldest);
+    const matching = this.waiting.filter((waiter) => waiter.revision === revision);
+    const others = this.waiting.filter((waiter) => waiter.revision !== revision);
+    this.waiting.splice(0, this.waiting.length, ...others);
+    for (const { reply } of matching) reply(hash);
+  }
+}

@@ -1,0 +1,71 @@
+/**
+ * Compacts the Raft log. These entries are retained:
+ * - the most recent entries, for lagging members;
+ * - entries that are not yet durably applied to the state file;
+ * - entries that follow a snapshot being sent, which the receiving member needs next.
+ */
+import type { Clock } from "../../runtime/clock.js";
+import type { RaftCore } from "../raft/core.js";
+import type { RaftEvent } from "../raft/types.js";
+import type { StateRunner } from "../workers/runner-interfaces.js";
+import type { ReplicaLimits, ReplicaObserver } from "./options.js";
+
+interface LogCompactorOptions {
+  readonly core: Pick<RaftCore, "appliedIndex" | "firstIndex" | "logBytes">;
+  readonly state: Pick<StateRunner, "makeDurable">;
+  readonly limits: Pick<ReplicaLimits, "catchUpEntries" | "logSlackEntries" | "logBytesMax">;
+  /**
+   * Returns the index after which a snapshot transfer or a defragmentation still needs the log entries. Returns undefined if no entries are
+   * needed.
+   */
+  readonly pinned: () => number | undefined;
+  readonly step: (event: RaftEvent) => void;
+  readonly clock: Pick<Clock, "monotonicMs">;
+  readonly observer: Pick<ReplicaObserver, "madeDurable"> | undefined;
+}
+
+/**
+ * Once the log exceeds this multiple of its size limit, it is compacted even if a snapshot transfer still needs the entries. The receiving
+ * member then needs another snapshot.
+ */
+const pinnedBytesFactor = 4;
+
+export class LogCompactor {
+  private readonly options: LogCompactorOptions;
+  private inFlight = false;
+
+  constructor(options: LogCompactorOptions) {
+    this.options = options;
+  }
+
+  /** Called after each applied batch. */
+  applied(): void {
+    if (this.inFlight || this.target() === undefined) return;
+    this.inFlight = true;
+    const { state, clock, observer } = this.options;
+    const startedMs = clock.monotonicMs();
+    state.makeDurable((durableIndex) => {
+      this.inFlight = false;
+      observer?.madeDurable(clock.monotonicMs() - startedMs);
+      const index = Math.min(this.target() ?? 0, durableIndex);
+      if (index >= this.options.core.firstIndex) this.options.step({ kind: "compact", index });
+    });
+  }
+
+  /** Returns the last index to discard, or undefined if no compaction is due. */
+  private target(): number | undefined {
+    const { core, limits, pinned } = this.options;
+    const appliedCount = core.appliedIndex - core.firstIndex + 1;
+    const index = this.unpinnedTarget(appliedCount);
+    if (index === undefined || core.logBytes > pinnedBytesFactor * limits.logBytesMax) return index;
+    const target = Math.min(index, pinned() ?? index);
+    return target >= core.firstIndex ? target : undefined;
+  }
+
+  private unpinnedTarget(appliedCount: number): number | undefined {
+    const { core, limits } = this.options;
+    if (core.logBytes > limits.logBytesMax && appliedCount > 1) return core.firstIndex + Math.floor(appliedCount / 2);
+    if (appliedCount < limits.catchUpEntries + limits.logSlackEntries) return undefined;
+    return core.appliedIndex - limits.catchUpEntries;
+  }
+}

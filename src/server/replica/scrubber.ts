@@ -1,0 +1,80 @@
+/**
+ * Verifies this member's stored data in the background. Any corruption is fatal to the member. The scrubber works in small steps. The pause
+ * after a step is proportional to the step's duration, so the scrubber slows down when the machine is busy.
+ */
+import { timerMsMax } from "../../base/timers.js";
+import type { Clock } from "../../runtime/clock.js";
+import type { Logger } from "../../runtime/logger.js";
+import type { LogRunner, StateRunner, TimedCheck, WorkObserver } from "../workers/runner-interfaces.js";
+
+/** Rows per scrub step, about 2 ms of work. */
+const stepRowsMax = 200;
+const bytesPerSecondMax = 20_000_000;
+/** The pause after a step is this multiple of the step's duration. */
+const pauseFactor = 9;
+/** Delay before the first scrub pass, because startup has more urgent work. */
+const firstDelayMs = 10_000;
+
+interface ScrubberOptions {
+  readonly state: Pick<StateRunner, "check">;
+  readonly log: Pick<LogRunner, "check">;
+  readonly clock: Clock;
+  readonly logger: Logger;
+  /** Time from the end of one pass to the start of the next. 0 disables the scrubber. */
+  readonly scrubIntervalMs: number;
+  readonly observer: WorkObserver | undefined;
+}
+
+export class Scrubber {
+  private readonly options: ScrubberOptions;
+  private cancel: () => void = () => undefined;
+  private closed = false;
+  private bytes = 0;
+
+  constructor(options: ScrubberOptions) {
+    this.options = options;
+  }
+
+  start(): void {
+    const { scrubIntervalMs } = this.options;
+    if (scrubIntervalMs > 0) this.after(Math.min(firstDelayMs, scrubIntervalMs), () => this.checkState());
+  }
+
+  stop(): void {
+    this.closed = true;
+    this.cancel();
+  }
+
+  private after(delayMs: number, work: () => void): void {
+    // Split a long delay into several timers, because a timer longer than `timerMsMax` would never fire.
+    const next = delayMs > timerMsMax ? (): void => this.after(delayMs - timerMsMax, work) : work;
+    if (!this.closed)
+      this.cancel = this.options.clock.after(Math.min(delayMs, timerMsMax), () => this.closed || next());
+  }
+
+  private checkState(): void {
+    this.options.state.check(stepRowsMax, (step) => {
+      this.pauseAfterStep(step, () => (step.done ? this.checkLog() : this.checkState()));
+    });
+  }
+
+  private checkLog(): void {
+    this.options.log.check(stepRowsMax, (step) => {
+      this.pauseAfterStep(step, () => (step.done ? this.finish() : this.checkLog()));
+    });
+  }
+
+  private pauseAfterStep({ bytes, durationMs }: TimedCheck, next: () => void): void {
+    this.bytes += bytes;
+    this.options.observer?.scrubbed(bytes);
+    this.after(Math.max((bytes / bytesPerSecondMax) * 1000, durationMs * pauseFactor), next);
+  }
+
+  private finish(): void {
+    const { logger, scrubIntervalMs, observer } = this.options;
+    logger.info("finished scrubbing the stored data; no corruption found", { bytes: this.bytes });
+    observer?.scrubFinished();
+    this.bytes = 0;
+    this.after(scrubIntervalMs, () => this.checkState());
+  }
+}

@@ -1,0 +1,70 @@
+/**
+ * Transfers leadership when the leader's disk or state machine stalls. A stalled leader still sends heartbeats, so no follower starts an
+ * election. Without a transfer, requests would time out and leases would expire. Time is counted in ticks, so that a suspended process is
+ * not mistaken for a slow disk.
+ */
+import type { Logger } from "../../runtime/logger.js";
+import type { RaftCore } from "../raft/core.js";
+import type { MemberId } from "../raft/types.js";
+import type { ReplicaLimits } from "./options.js";
+
+export interface SlowLeaderOptions {
+  readonly core: Pick<RaftCore, "role" | "transferring" | "transferCandidate" | "commitIndex" | "appliedIndex">;
+  readonly limits: Pick<ReplicaLimits, "heartbeatMs" | "electionMs">;
+  readonly logger: Logger;
+  /** Starts a leadership transfer. */
+  readonly transfer: (to: MemberId) => void;
+}
+
+/** Work counts as stalled after this many election timeouts without progress. */
+const stalledElections = 2;
+
+export class SlowLeader {
+  private readonly options: SlowLeaderOptions;
+  private appliedIndex = 0;
+  /** Number of consecutive ticks in which committed entries were waiting but none was applied. */
+  private applyTicks = 0;
+  /**
+   * Ticks until the next transfer attempt. Each attempt blocks writes. If no follower can take over, writes can still proceed between
+   * attempts.
+   */
+  private cooldownTicks = 0;
+
+  constructor(options: SlowLeaderOptions) {
+    this.options = options;
+  }
+
+  /** Called on every Raft tick with the age of the oldest in-flight write in ticks, or 0 if there is none. */
+  tick(writeTicks: number): void {
+    this.countApplying();
+    this.cooldownTicks = Math.max(0, this.cooldownTicks - 1);
+    if (this.isStalled(writeTicks)) this.handOver("a disk write is stalled", writeTicks);
+    else if (this.isStalled(this.applyTicks)) this.handOver("applying committed entries is stalled", this.applyTicks);
+  }
+
+  private countApplying(): void {
+    const { core } = this.options;
+    const { appliedIndex } = core;
+    const hasUnapplied = core.role === "leader" && core.commitIndex > appliedIndex;
+    this.applyTicks = hasUnapplied && appliedIndex === this.appliedIndex ? this.applyTicks + 1 : 0;
+    this.appliedIndex = appliedIndex;
+  }
+
+  private isStalled(ticks: number): boolean {
+    return ticks >= this.stalledTicks;
+  }
+
+  private get stalledTicks(): number {
+    const { heartbeatMs, electionMs } = this.options.limits;
+    return Math.ceil((stalledElections * electionMs) / heartbeatMs);
+  }
+
+  private handOver(problem: string, owedTicks: number): void {
+    const { core, logger, transfer } = this.options;
+    const { transferCandidate: to } = core;
+    if (this.cooldownTicks > 0 || core.role !== "leader" || core.transferring || to === undefined) return;
+    this.cooldownTicks = this.stalledTicks;
+    logger.warn(`${problem}; transferring leadership`, { to, owedTicks });
+    transfer(to);
+  }
+}
