@@ -1,9 +1,11 @@
 /** The KV service. Each handler validates the request, reads the state (after ReadIndex) or proposes a write, and adds the header. */
+
 import * as rpc from "../../../proto/gen/etcd/rpc.js";
 import { yieldToEventLoop } from "../../base/cancellation.js";
+import { Mutex } from "../../base/mutex.js";
 import type { CallContext, Encoded } from "../../serving/grpc/handler-types.js";
 import { CallOptions } from "./call-options.js";
-import { type GuardedDependencies, readTxnInline } from "./dependencies.js";
+import type { GuardedDependencies } from "./dependencies.js";
 import {
   isReadOnly,
   isSerializable,
@@ -14,23 +16,24 @@ import {
   validatePut,
   validateTxn,
 } from "./kv-validate.js";
+import { type LongReadDependencies, measureRead, runOnWorkerIfLong } from "./local-reads.js";
 import { putCostBytes, type Quota, txnCostBytes } from "./quota.js";
-import { range, rangeEncoded, rangeStream } from "./range.js";
-import { RangeResponseCache } from "./range-cache.js";
+import { RangeResponseCache } from "./range/cache.js";
+import { rangeStream } from "./range/stream.js";
+import { range } from "./range/unary.js";
 import { decoded, headerAt, type KvHandlers, withEncoded } from "./types.js";
-import { type LongReadDependencies, ReadQueue, readOnWorkerIfLong } from "./worker-reads.js";
 
 export function createKv(dependencies: GuardedDependencies, quota: Quota): KvHandlers {
   const deps = {
     ...dependencies,
     quota,
-    chunkedReadQueue: new ReadQueue(),
-    workerReadQueue: new ReadQueue(),
+    chunkedMutex: new Mutex(),
+    workerMutex: new Mutex(),
     responseCache: new RangeResponseCache(dependencies.replica),
   };
   return {
-    range: (request, context) => range(deps, request, context),
-    rangeEncoded: (request, context) => rangeEncoded(deps, request, context),
+    range: async (request, context) => decoded(rpc.RangeResponse, await range(deps, request, context)),
+    rangeEncoded: (request, context) => range(deps, request, context),
     rangeStream: (request, context) => rangeStream(deps, request, context),
     put: (request, context) => put(deps, request, context),
     deleteRange: async (request, context) =>
@@ -112,7 +115,7 @@ async function readOnlyTxn(deps: KvDependencies, request: rpc.TxnRequest, contex
   const { replica, guard } = deps;
   if (!isSerializable(request)) await replica.linearizableRead(context);
   const caller = await guard.caller(context);
-  const workerResult = await readOnWorkerIfLong({ deps, context, caller }, { kind: "txn", request });
+  const workerResult = await runOnWorkerIfLong({ deps, context, caller }, { kind: "txn", request });
   if (workerResult !== undefined) {
     return withEncoded(
       rpc.TxnResponse,
@@ -120,7 +123,11 @@ async function readOnlyTxn(deps: KvDependencies, request: rpc.TxnRequest, contex
       workerResult,
     );
   }
-  const { revision, response } = readTxnInline(deps, request, caller);
+  const { revision, response } = measureRead(
+    deps,
+    () => replica.state.readTxn(request, caller),
+    (result) => ({ kind: "txn", request, result }),
+  );
   return { ...response, header: headerAt(replica, revision) };
 }
 

@@ -1,15 +1,17 @@
 /** The Lease service. Grants and revocations go through the Raft log. Renewals and TTL queries use the leader's lease timers. */
+
 import * as rpc from "../../../proto/gen/etcd/rpc.js";
+import { Mutex } from "../../base/mutex.js";
 import type { CallContext, Encoded } from "../../serving/grpc/handler-types.js";
 import { orderLeases } from "../state/long-read-estimate.js";
 import { CallOptions } from "./call-options.js";
 import type { GuardedDependencies } from "./dependencies.js";
+import { type LongReadDependencies, runOnWorkerIfLong } from "./local-reads.js";
 import { leaseGrantCostBytes, type Quota } from "./quota.js";
 import { decoded, headerAt, headerNow, type LeaseHandlers, withEncoded } from "./types.js";
-import { type LongReadDependencies, ReadQueue, readOnWorkerIfLong } from "./worker-reads.js";
 
 export function createLease(dependencies: GuardedDependencies, quota: Quota): LeaseHandlers {
-  const deps = { ...dependencies, workerReadQueue: new ReadQueue() };
+  const deps = { ...dependencies, workerMutex: new Mutex() };
   return {
     leaseGrant: async (request, context) => {
       await quota.check(leaseGrantCostBytes, context);
@@ -102,7 +104,7 @@ async function timeToLive(
   };
   if (!withKeys) return response;
   await replica.linearizableRead(context);
-  const workerResult = await readOnWorkerIfLong({ deps, context, caller }, { kind: "leaseKeys", id: ID });
+  const workerResult = await runOnWorkerIfLong({ deps, context, caller }, { kind: "leaseKeys", id: ID });
   if (workerResult !== undefined) return withEncoded(rpc.LeaseTimeToLiveResponse, response, workerResult);
   return { ...response, keys: [...replica.state.leaseKeys(ID, { caller, accessType: "read" })] };
 }
@@ -117,7 +119,7 @@ async function leases(deps: LongReadDependencies, context: CallContext): Promise
   // Reject unauthenticated clients before the expensive sort.
   if (caller.kind === "anonymous") replica.state.auth().assertUser(caller);
   const order = new BigInt64Array(replica.leases.ordered());
-  const workerResult = await readOnWorkerIfLong({ deps, context, caller }, { kind: "leases", order });
+  const workerResult = await runOnWorkerIfLong({ deps, context, caller }, { kind: "leases", order });
   if (workerResult !== undefined)
     return withEncoded(rpc.LeaseLeasesResponse, { header: headerNow(replica), leases: [] }, workerResult);
   return { header: headerNow(replica), leases: orderLeases(replica.state.leases(caller), order) };

@@ -140,7 +140,7 @@ function operationName(operation: string): string {
 }
 
 function responseText({ kind, result }: ObservedRead): string {
-  if (result === undefined || result === "known") return "";
+  if (result === undefined || result === "cached") return "";
   if (kind === "txn") {
     if ("list" in result) return `size:${result.list.length}`;
     const response = TxnResponse.fromPartial({ responses: result.response.responses });

@@ -1,9 +1,10 @@
 /** Reads large ranges in chunks. Decides where each chunk starts and how many keys it has, and encodes the chunk's key-value pairs. */
+
 import { type RangeRequest, RangeRequest_SortOrder, RangeRequest_SortTarget } from "../../../proto/gen/etcd/rpc.js";
 import { noBytes } from "../../../proto/no-bytes.js";
 import { keyAfter, keyBytes, keyText } from "../../base/keys.js";
 import { decodeKey, keyFieldBytes } from "./key-value-codec.js";
-import type { RangeChunk, StateReader } from "./types.js";
+import type { ChunkPosition, RangeChunk } from "./types.js";
 
 /**
  * Maximum number of keys per chunk. The limit applies even to small keys, because a client's decoded objects take many times more memory
@@ -11,85 +12,53 @@ import type { RangeChunk, StateReader } from "./types.js";
  */
 const chunkKeysMax = 2048;
 
-/** The state of a chunked range read. */
-export interface RangeProgress {
-  /** The revision at which all chunks are read. */
-  readonly revision: number;
-  /** The encoded key-value pairs of every chunk except the first. */
-  readonly rest: Uint8Array[];
-  chunk: RangeChunk;
-  /** The key limit of the latest chunk. */
-  keys: number;
-  /** Total number of keys read so far. */
-  taken: number;
-}
-
-export interface ChunkReadOptions {
-  readonly reader: Pick<StateReader, "rangeChunk">;
-  /** Target size of a chunk. */
-  readonly chunkBytes: number;
-  /** Called after each chunk. Returns whether to read another. */
-  readonly shouldContinue: () => boolean;
-}
-
-export function isDone({ limit }: RangeRequest, { chunk, taken }: RangeProgress): boolean {
-  return !chunk.more || (limit > 0n && BigInt(taken) >= limit);
-}
-
-/** Reads at least one more chunk, and continues until the range is complete or `shouldContinue` returns false. */
-export function readMoreChunks(
-  request: RangeRequest,
-  progress: RangeProgress,
-  { reader, chunkBytes, shouldContinue }: ChunkReadOptions,
-): void {
-  do {
-    const next = followingChunkRequest(request, progress, chunkBytes);
-    addChunk(progress, next, reader.rangeChunk(next));
-  } while (!isDone(request, progress) && shouldContinue());
-}
-
-/** Returns the request for the next chunk. */
-export function followingChunkRequest(
-  request: RangeRequest,
-  progress: RangeProgress,
-  chunkBytes: number,
-): RangeRequest {
-  const { chunk, keys, taken, revision } = progress;
-  return nextChunkRequest(request, nextChunkKeys(chunkSizeBytes(chunk), keys, chunkBytes), {
-    lastKey: lastKeyInChunk(chunk),
-    taken,
-    revision,
-  });
-}
-
-/** Records a chunk that was read with the request from {@link followingChunkRequest}. */
-export function addChunk(progress: RangeProgress, { limit }: RangeRequest, chunk: RangeChunk): void {
-  progress.keys = Number(limit);
-  progress.chunk = chunk;
-  progress.taken += chunk.pairs.length;
-  progress.rest.push(encodePairs(chunk.pairs));
-}
-
 /** Returns the request for the first `keys` keys of a range. */
 export function firstChunkRequest(request: RangeRequest, keys: number): RangeRequest {
   return chunkRequest(request, keys, 0);
 }
 
-/** Where the next chunk starts. */
-interface Position extends Pick<RangeProgress, "taken" | "revision"> {
-  /** Undefined if no key has been read. */
-  readonly lastKey: Uint8Array | undefined;
-}
+/** The progress of a chunked read. Pass the result of each {@link nextRequest} to {@link advance}, until {@link isDone}. */
+export class ChunkCursor {
+  readonly #request: RangeRequest;
+  position: ChunkPosition;
+  /** Number of keys read so far. */
+  taken = 0;
+  /** Whether the range has more keys, even if they exceed the request's limit. */
+  more = true;
 
-/** Returns the request for the next `keys` keys of a range. */
-export function nextChunkRequest(
-  request: RangeRequest,
-  keys: number,
-  { lastKey, taken, revision }: Position,
-): RangeRequest {
-  const key = lastKey === undefined ? request.key : keyBytes(keyAfter(keyText(lastKey)));
-  const at = request.revision > 0n ? request.revision : BigInt(revision);
-  return { ...chunkRequest(request, keys, taken), revision: at, key };
+  constructor(request: RangeRequest, position: ChunkPosition) {
+    this.#request = request;
+    this.position = position;
+  }
+
+  /** Returns a cursor that continues after `chunk`, at the same revision. */
+  static after(request: RangeRequest, chunk: RangeChunk, size: Pick<ChunkPosition, "keys" | "bytes">): ChunkCursor {
+    const cursor = new ChunkCursor(request, { ...size, lastKey: undefined, revision: chunk.revision });
+    cursor.advance(chunk);
+    return cursor;
+  }
+
+  get isDone(): boolean {
+    const { limit } = this.#request;
+    return !this.more || (limit > 0n && BigInt(this.taken) >= limit);
+  }
+
+  nextRequest(): RangeRequest {
+    const request = this.#request;
+    const { keys, lastKey, revision } = this.position;
+    const key = lastKey === undefined ? request.key : keyBytes(keyAfter(keyText(lastKey)));
+    const at = request.revision > 0n ? request.revision : BigInt(revision);
+    return { ...chunkRequest(request, keys, this.taken), revision: at, key };
+  }
+
+  advance({ pairs, more }: RangeChunk): void {
+    const { keys, bytes, revision } = this.position;
+    const last = pairs.at(-1);
+    const chunkBytes = pairs.reduce((sum, { length }) => sum + length, 0);
+    this.position = { keys: nextChunkKeys(chunkBytes, keys, bytes), bytes, lastKey: last && decodeKey(last), revision };
+    this.taken += pairs.length;
+    this.more = more;
+  }
 }
 
 /** Builds a chunk request that stays within the original request's limit. */
@@ -103,15 +72,6 @@ function chunkRequest(request: RangeRequest, keys: number, taken: number): Range
 export function nextChunkKeys(bytes: number, keys: number, chunkBytes: number): number {
   if (bytes < chunkBytes / 2) return Math.min(keys * 2, chunkKeysMax);
   return bytes > chunkBytes * 2 ? Math.max(1, Math.floor(keys / 2)) : keys;
-}
-
-export function chunkSizeBytes({ pairs }: RangeChunk): number {
-  return pairs.reduce((sum, { length }) => sum + length, 0);
-}
-
-export function lastKeyInChunk({ pairs }: RangeChunk): Uint8Array | undefined {
-  const last = pairs.at(-1);
-  return last === undefined ? undefined : decodeKey(last);
 }
 
 /** Protobuf tag of the `kvs` field of RangeResponse. */

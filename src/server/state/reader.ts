@@ -24,7 +24,7 @@ import { hashAll, hashCompaction, hashKv } from "./hash.js";
 import { isLongRead } from "./long-read-estimate.js";
 import { authorizeLeases, authorizeReads, rangeToAuthorize } from "./permissions.js";
 import type { PreviousReader } from "./put-and-delete.js";
-import { range, rangeChunk, toKeyInterval } from "./range.js";
+import { range, rangeChunk } from "./range.js";
 import { stateSchema } from "./schema.js";
 import { toMembership } from "./small-tables.js";
 import { databaseSize, openTables, type StateSource, type StateTables } from "./state-file-connection.js";
@@ -110,13 +110,6 @@ export class LocalReader implements StateReader {
       if (caller !== serverCaller) this.#auth.current().access(caller).assert("read", rangeToAuthorize(request));
       return rangeChunk(this.#store, this.#counters, request);
     });
-  }
-
-  hasMoreKeys(request: RangeRequest, than: number): boolean {
-    const interval = toKeyInterval(request);
-    return (
-      interval.kind !== "one" && this.#store.read(() => this.#store.tables.scanner.countUpTo(interval, than + 1)) > than
-    );
   }
 
   isLongRead(read: WholeRead): boolean {

@@ -161,22 +161,19 @@ export interface RangeChunk {
   readonly revision: number;
 }
 
-/** A request to the worker thread to continue a range read. */
-export interface WorkerRangeRequest {
-  /** Maximum number of keys in the chunk. `bytes` is the chunk's target size. */
+/** Where a chunked read continues. */
+export interface ChunkPosition {
+  /** Maximum number of keys in the next chunk. `bytes` is the chunk's target size. */
   readonly keys: number;
   readonly bytes: number;
-  /**
-   * The last key read so far; `revision` is the revision at which it was read. If the store has a newer revision, the worker restarts from
-   * the beginning of the range.
-   */
+  /** The last key read so far, if any; `revision` is the revision at which it was read. */
   readonly lastKey: Uint8Array | undefined;
   readonly revision: number;
 }
 
 /** The part of a range that the worker thread read in one time slice. */
 export interface WorkerRangeResult {
-  /** Whether the result starts at the beginning of the range instead of after {@link WorkerRangeRequest.lastKey}. */
+  /** Whether the store had a newer revision than the {@link ChunkPosition}, so that the result starts at the beginning of the range. */
   readonly restarted: boolean;
   /** The store's revision at the time of the read. */
   readonly revision: number;
@@ -218,7 +215,7 @@ export type ReadOutcome =
 
 export type RangeOnWorker = (
   request: RangeRequest,
-  chunk: WorkerRangeRequest,
+  chunk: ChunkPosition,
   done: (result: WorkerRangeResult) => void,
 ) => boolean;
 
@@ -275,8 +272,6 @@ export interface StateReader {
    * worker is busy. Absent if the reader has no worker. Does not check permissions.
    */
   readonly rangeOnWorker?: RangeOnWorker | undefined;
-  /** Whether the number of keys in a range exceeds `than`. Deleted keys count too, until they are compacted. */
-  hasMoreKeys(request: RangeRequest, than: number): boolean;
   /** Whether a read would block the event loop for more than about 10 ms. */
   isLongRead(read: WholeRead): boolean;
   /**

@@ -2,7 +2,7 @@
 import { availableParallelism } from "node:os";
 import type { RangeRequest } from "../../../proto/gen/etcd/rpc.js";
 import type { Caller } from "../state/auth-types.js";
-import type { ReadOutcome, WholeRead, WorkerRangeRequest, WorkerRangeResult } from "../state/types.js";
+import type { ChunkPosition, ReadOutcome, WholeRead, WorkerRangeResult } from "../state/types.js";
 import type { RangeWork } from "./range-thread.js";
 import type { ThreadLink } from "./thread-link.js";
 
@@ -37,7 +37,7 @@ export class RangeThreadClient {
   /**
    * Asks the range thread to read a range for one time slice. Returns false if the thread is busy or closed, or if there is only one CPU.
    */
-  read(request: RangeRequest, chunk: WorkerRangeRequest, done: (result: WorkerRangeResult) => void): boolean {
+  read(request: RangeRequest, chunk: ChunkPosition, done: (result: WorkerRangeResult) => void): boolean {
     if (this.closed || this.wholeReads > 0 || this.inFlight >= inFlightMax || availableParallelism() === 1)
       return false;
     this.inFlight += 1;

@@ -2,19 +2,13 @@
  * The range thread: a worker thread that runs long reads, so that they do not block the main thread. It has its own SQLite connection and
  * returns encoded responses.
  */
+
 import type { RangeRequest } from "../../../proto/gen/etcd/rpc.js";
 import { WireError } from "../../../proto/status.js";
 import type { Caller } from "../state/auth-types.js";
-import {
-  encodePairs,
-  firstChunkRequest,
-  isDone,
-  nextChunkRequest,
-  type RangeProgress,
-  readMoreChunks,
-} from "../state/range-chunks.js";
+import { ChunkCursor, encodePairs } from "../state/range-chunks.js";
 import { openStateReader, type StateReaderHandle } from "../state/reader.js";
-import type { ReadOutcome, WholeRead, WorkerRangeRequest, WorkerRangeResult } from "../state/types.js";
+import type { ChunkPosition, ReadOutcome, WholeRead, WorkerRangeResult } from "../state/types.js";
 import { encodeRead } from "./encoded-responses.js";
 import { type HandlerResult, opened, serve } from "./thread-link.js";
 
@@ -22,7 +16,7 @@ export interface RangeWork {
   /** Opens the state file, or switches to its replacement. */
   readonly open: { readonly request: { readonly dir: string; readonly file: string }; readonly response: undefined };
   readonly read: {
-    readonly request: { readonly request: RangeRequest; readonly continuation: WorkerRangeRequest };
+    readonly request: { readonly request: RangeRequest; readonly continuation: ChunkPosition };
     readonly response: WorkerRangeResult;
   };
   readonly readWhole: {
@@ -48,31 +42,24 @@ function read(state: StateReaderHandle, { request, continuation }: RangeWork["re
   const endMs = performance.now() + sliceMs;
   state.invalidate("no auth");
   const { reader } = state;
-  const { keys, bytes: chunkBytes, lastKey, revision: known } = continuation;
-  const restarted = reader.revision() !== known;
-  const chunk = reader.rangeChunk(
-    restarted
-      ? firstChunkRequest(request, keys)
-      : nextChunkRequest(request, keys, { lastKey, taken: 0, revision: known }),
-  );
-  const { revision, pairs } = chunk;
-  const rest = [encodePairs(pairs)];
-  const progress: RangeProgress = { revision, rest, chunk, keys, taken: pairs.length };
-  const bytes = (): number => rest.reduce((sum, { length }) => sum + length, 0);
-  const shouldContinue = (): boolean => performance.now() < endMs && bytes() < sliceBytes;
-  if (!isDone(request, progress) && shouldContinue())
-    readMoreChunks(request, progress, { reader, chunkBytes, shouldContinue });
+  const revision = reader.revision();
+  const restarted = revision !== continuation.revision;
+  const cursor = new ChunkCursor(request, restarted ? { ...continuation, lastKey: undefined, revision } : continuation);
+  const parts: Uint8Array[] = [];
+  let bytes = 0;
+  let last: Uint8Array | undefined;
+  do {
+    const chunk = reader.rangeChunk(cursor.nextRequest());
+    cursor.advance(chunk);
+    const part = encodePairs(chunk.pairs);
+    parts.push(part);
+    bytes += part.length;
+    last = chunk.pairs.at(-1);
+  } while (!cursor.isDone && performance.now() < endMs && bytes < sliceBytes);
   // End the read transaction, because an open read transaction prevents the WAL from being reset.
   state.invalidate("no auth");
-  const { more, pairs: lastPairs } = progress.chunk;
-  return {
-    restarted,
-    revision,
-    pairs: concatenate(rest, bytes()),
-    taken: progress.taken,
-    more,
-    last: lastPairs.at(-1)?.slice(),
-  };
+  const { taken, more } = cursor;
+  return { restarted, revision, pairs: concatenate(parts, bytes), taken, more, last: last?.slice() };
 }
 
 function readWhole(state: StateReaderHandle, whole: RangeWork["readWhole"]["request"]): HandlerResult<ReadOutcome> {

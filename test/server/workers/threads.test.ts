@@ -12,7 +12,7 @@ import { ExportFailed, StorageFailure, StorageRefused } from "../../../src/serve
 import { anonymousCaller, type Caller } from "../../../src/server/state/auth-types.js";
 import type { StateFileCheck } from "../../../src/server/state/inspect-state-file.js";
 import { StateStore } from "../../../src/server/state/state-file-connection.js";
-import type { Applied, ReadOutcome, WorkerRangeRequest, WorkerRangeResult } from "../../../src/server/state/types.js";
+import type { Applied, ChunkPosition, ReadOutcome, WorkerRangeResult } from "../../../src/server/state/types.js";
 import type { AppliedBatch, HashOutcome, StateSummary } from "../../../src/server/workers/runner-interfaces.js";
 import type { Durable } from "../../../src/server/workers/threaded-runners.js";
 import { fc } from "../../support/fast-check.js";
@@ -78,12 +78,12 @@ function dyingThreads(victim: "store" | "helper"): URL {
   return pathToFileURL(`${entries}/`);
 }
 
-const fromTheStart: WorkerRangeRequest = { keys: 30, bytes: 1_000_000, lastKey: undefined, revision: 0 };
+const fromTheStart: ChunkPosition = { keys: 30, bytes: 1_000_000, lastKey: undefined, revision: 0 };
 
 /** Reads all keys on the range worker thread, in chunks of 30. */
 async function readOnWorker(
   { state }: Durable,
-  known: Partial<WorkerRangeRequest> = {},
+  known: Partial<ChunkPosition> = {},
 ): Promise<{ result: WorkerRangeResult; kvs: readonly KeyValue[] }> {
   const result = await report<WorkerRangeResult>((done) => {
     const isRead = state.reader.rangeOnWorker?.(range("k", "l"), { ...fromTheStart, ...known }, done);

@@ -1,12 +1,14 @@
 /** Long ranges are read in chunks, interleaved with other work, and still return one response at one revision. */
+
 import { afterEach, describe, expect, it } from "vitest";
-import { RangeResponse } from "../../../proto/gen/etcd/rpc.js";
-import { status } from "../../../proto/status.js";
-import { systemClock } from "../../../src/runtime/clock.js";
-import { nextChunkKeys } from "../../../src/server/state/range-chunks.js";
-import { Encoded } from "../../../src/serving/grpc/handler-types.js";
-import { clusterId, type FixtureOptions, memberId, useFixtures } from "./fixture.js";
-import { like, op, put, range, text, times, txn } from "./wire.js";
+import { RangeResponse } from "../../../../proto/gen/etcd/rpc.js";
+import { status, WireError } from "../../../../proto/status.js";
+import { systemClock } from "../../../../src/runtime/clock.js";
+import { ChunkCursor, encodePairs, nextChunkKeys } from "../../../../src/server/state/range-chunks.js";
+import type { RangeOnWorker } from "../../../../src/server/state/types.js";
+import { Encoded } from "../../../../src/serving/grpc/handler-types.js";
+import { clusterId, type FixtureOptions, memberId, useFixtures } from "../fixture.js";
+import { like, op, put, range, text, times, txn } from "../wire.js";
 
 const openFixture = useFixtures(afterEach);
 const header = (revision: bigint) => ({ clusterId, memberId, revision, raftTerm: 2n });
@@ -72,6 +74,45 @@ describe("a range of many keys", () => {
     await new Promise((resolve) => setImmediate(resolve));
     await compactSoon();
     await expect(old).rejects.toMatchObject(like(status.Compacted));
+  });
+
+  it.each([false, true])("continues after a time slice on the range thread (restarted: %s)", async (restarted) => {
+    const { services, context, replica } = await openFilled();
+    let offers = 0;
+    const rangeOnWorker: RangeOnWorker = (request, position, done) => {
+      offers += 1;
+      void (async () => {
+        if (restarted) await services.kv.put(put("k", "new"), context());
+        const start = restarted ? { ...position, lastKey: undefined, revision: replica.state.revision() } : position;
+        const { pairs, more, revision } = replica.state.rangeChunk(new ChunkCursor(request, start).nextRequest());
+        done({
+          restarted,
+          revision,
+          more,
+          pairs: new Uint8Array(encodePairs(pairs)),
+          taken: pairs.length,
+          last: pairs.at(-1),
+        });
+      })();
+      return true;
+    };
+    Object.assign(replica.state, { rangeOnWorker });
+    const { kvs, count, header: head } = await services.kv.range(range("k", "l"), context());
+    const expected = [...(restarted ? ["k"] : []), ...Array.from({ length: keys }, (_, n) => keyAt(n))];
+    expect(kvs.map(({ key }) => text(key))).toEqual(expected);
+    expect([count, head, offers]).toEqual([BigInt(expected.length), header(restarted ? 32n : 31n), 1]);
+  });
+
+  it("is read in one step after compactions have interrupted three attempts", async () => {
+    const { services, context, replica } = await openFilled();
+    const rangeChunk = replica.state.rangeChunk.bind(replica.state);
+    let attempts = 0;
+    replica.state.rangeChunk = (request) => {
+      if (request.revision > 0n) throw new WireError(status.Compacted);
+      attempts += 1;
+      return rangeChunk(request);
+    };
+    expect([(await services.kv.range(range("k", "l"), context())).kvs.length, attempts]).toEqual([keys, 3]);
   });
 
   it("respects limit, keysOnly, descending order and revision filters", async () => {

@@ -1,13 +1,13 @@
 /** Long ranges that need all keys at once (counts, sorts, filters) run on a worker thread and still read at one revision. */
 import { afterEach, describe, expect, it } from "vitest";
-import { RangeResponse, type RangeStreamResponse } from "../../../proto/gen/etcd/rpc.js";
-import { status } from "../../../proto/status.js";
-import type { Caller } from "../../../src/server/state/auth-types.js";
-import type { ReadOutcome, WholeRead } from "../../../src/server/state/types.js";
-import { encodeRead } from "../../../src/server/workers/encoded-responses.js";
-import { Encoded } from "../../../src/serving/grpc/handler-types.js";
-import { useFixtures } from "./fixture.js";
-import { like, op, put, range, text, times, txn } from "./wire.js";
+import { RangeResponse, type RangeStreamResponse } from "../../../../proto/gen/etcd/rpc.js";
+import { status } from "../../../../proto/status.js";
+import type { Caller } from "../../../../src/server/state/auth-types.js";
+import type { ReadOutcome, WholeRead } from "../../../../src/server/state/types.js";
+import { encodeRead } from "../../../../src/server/workers/encoded-responses.js";
+import { Encoded } from "../../../../src/serving/grpc/handler-types.js";
+import { useFixtures } from "../fixture.js";
+import { like, op, put, range, text, times, txn } from "../wire.js";
 
 const openFixture = useFixtures(afterEach);
 const keys = 10_100;

@@ -1,20 +1,39 @@
-/**
- * Encodes and caches Range responses. Only reads of the latest revision are cached. An identical request gets the cached response until the
- * next write.
- */
-import { encoded } from "../../../proto/encoded.js";
-import { type RangeRequest, RangeResponse } from "../../../proto/gen/etcd/rpc.js";
-import { keyText } from "../../base/keys.js";
-import type { Encoded } from "../../serving/grpc/handler-types.js";
-import type { Replica } from "../replica/types.js";
-import type { Caller } from "../state/auth-types.js";
-import { encodePairs } from "../state/range-chunks.js";
+/** The cached strategy: identical requests share a response until the next write. Only reads of the latest revision are cached. */
+
+import type { RangeRequest } from "../../../../proto/gen/etcd/rpc.js";
+import { keyText } from "../../../base/keys.js";
+import type { Encoded } from "../../../serving/grpc/handler-types.js";
+import type { Replica } from "../../replica/types.js";
+import type { Caller } from "../../state/auth-types.js";
+import type { ApiDependencies } from "../dependencies.js";
 
 /** Size limits of the whole cache and of a single response. */
 const bytesMax = 4 * 2 ** 20;
 const responseBytesMax = 2 ** 20;
 /** Estimated memory overhead of a cache entry. */
 const overheadBytes = 500;
+
+/** Looks up a cached response. Calls `onRead` for a cache hit or a permission error, but not for a cache miss. */
+export function readCached(
+  {
+    responseCache,
+    clock,
+    onRead,
+  }: Pick<ApiDependencies, "clock" | "onRead"> & { readonly responseCache: Pick<RangeResponseCache, "find"> },
+  request: RangeRequest,
+  caller: Caller,
+): Encoded | undefined {
+  if (onRead === undefined) return responseCache.find(request, caller);
+  const startedMs = clock.monotonicMs();
+  try {
+    const response = responseCache.find(request, caller);
+    if (response !== undefined) onRead({ kind: "range", request, result: "cached" }, clock.monotonicMs() - startedMs);
+    return response;
+  } catch (error) {
+    onRead({ kind: "range", request, result: undefined }, clock.monotonicMs() - startedMs);
+    throw error;
+  }
+}
 
 type Generation = Map<string, Encoded>;
 
@@ -77,32 +96,4 @@ export class RangeResponseCache {
 /** Returns the cache key of a request. The key contains every field that affects a cacheable response. */
 function cacheKey({ key, rangeEnd, limit, keysOnly }: RangeRequest): string {
   return `${key.length} ${limit} ${keysOnly} ${keyText(key)}${keyText(rangeEnd)}`;
-}
-
-/** Maximum bytes of key-value pairs copied into one chunk. Larger buffers are slow to allocate. */
-const chunkBytesMax = 2 ** 20;
-
-/**
- * Encodes a response as chunks. The key-value pairs in `pairs` are already in wire format, so each is copied only once. `response` holds
- * all other fields.
- */
-export function encodeRangeResponse(response: RangeResponse, pairs: readonly Uint8Array[]): readonly Uint8Array[] {
-  const head = encoded((writer) => RangeResponse.encode(response, writer));
-  const [first = [], ...others] = groupIntoChunks(pairs);
-  return [encodePairs(first, head), ...others.map((chunk) => encodePairs(chunk))];
-}
-
-/** Groups key-value pairs into chunks of at most {@link chunkBytesMax}. A pair above that size gets its own chunk. */
-function groupIntoChunks(pairs: readonly Uint8Array[]): readonly (readonly Uint8Array[])[] {
-  const chunks: Uint8Array[][] = [];
-  let bytes = chunkBytesMax;
-  for (const pair of pairs) {
-    if (bytes + pair.length > chunkBytesMax) {
-      chunks.push([]);
-      bytes = 0;
-    }
-    chunks.at(-1)?.push(pair);
-    bytes += pair.length;
-  }
-  return chunks;
 }

@@ -1,13 +1,14 @@
 /** The Range response cache: hits for identical requests, invalidation on writes, permission checks and size limits. */
+
 import { afterEach, describe, expect, it } from "vitest";
-import { status, WireError } from "../../../proto/status.js";
-import { systemClock } from "../../../src/runtime/clock.js";
-import { type ObservedRead, readFromCache } from "../../../src/server/api/dependencies.js";
-import { RangeResponseCache } from "../../../src/server/api/range-cache.js";
-import { anonymousCaller, serverCaller } from "../../../src/server/state/auth-types.js";
-import { Encoded } from "../../../src/serving/grpc/handler-types.js";
-import { useFixtures } from "./fixture.js";
-import { like, put, range } from "./wire.js";
+import { status, WireError } from "../../../../proto/status.js";
+import { systemClock } from "../../../../src/runtime/clock.js";
+import type { ObservedRead } from "../../../../src/server/api/dependencies.js";
+import { RangeResponseCache, readCached } from "../../../../src/server/api/range/cache.js";
+import { anonymousCaller, serverCaller } from "../../../../src/server/state/auth-types.js";
+import { Encoded } from "../../../../src/serving/grpc/handler-types.js";
+import { useFixtures } from "../fixture.js";
+import { like, put, range } from "../wire.js";
 
 const openFixture = useFixtures(afterEach);
 const responseOfSize = (bytes: number): Encoded => new Encoded([new Uint8Array(bytes)]);
@@ -73,12 +74,14 @@ describe("the Range response cache", () => {
 
   it("reports hits and denied requests as reads, but not misses", () => {
     const results: unknown[] = [];
-    const { replica } = openFixture();
-    const deps = { replica, clock: systemClock, onRead: (read: ObservedRead) => results.push(read.result) };
-    expect(readFromCache(deps, range("a"), () => undefined)).toBeUndefined();
+    const deps = { clock: systemClock, onRead: (read: ObservedRead) => results.push(read.result) };
+    const read = (find: () => Encoded | undefined) =>
+      readCached({ ...deps, responseCache: { find } }, range("a"), serverCaller);
+    const response = responseOfSize(10);
+    expect(read(() => undefined)).toBeUndefined();
     expect(results).toEqual([]);
-    expect(readFromCache(deps, range("a"), () => "response")).toBe("response");
-    expect(() => readFromCache(deps, range("a"), deny)).toThrow(WireError);
-    expect(results).toEqual(["known", undefined]);
+    expect(read(() => response)).toBe(response);
+    expect(() => read(deny)).toThrow(WireError);
+    expect(results).toEqual(["cached", undefined]);
   });
 });

@@ -1,0 +1,70 @@
+/**
+ * Runs one read of the local state, either inline (on the main thread) or on the range thread, and reports its duration for metrics and
+ * tracing. Used by ranges, read-only transactions and lease queries.
+ */
+
+import { WireError } from "../../../proto/status.js";
+import { abortError } from "../../base/cancellation.js";
+import { invariant } from "../../base/invariant.js";
+import type { Mutex } from "../../base/mutex.js";
+import type { CallContext } from "../../serving/grpc/handler-types.js";
+import type { Caller } from "../state/auth-types.js";
+import type { EncodedRead, ReadOutcome, StateReader, WholeRead } from "../state/types.js";
+import type { GuardedDependencies, ObservedRead } from "./dependencies.js";
+
+export interface LongReadDependencies extends GuardedDependencies {
+  /** Runs a service's long reads one at a time, because building many large responses at once could exhaust memory. */
+  readonly workerMutex: Mutex;
+}
+
+export interface ReadCall {
+  readonly deps: LongReadDependencies;
+  readonly context: CallContext;
+  readonly caller: Caller;
+}
+
+/** Runs `work` inline. `describe` receives the result, or undefined if `work` throws. */
+export function measureRead<T>(
+  { clock, onRead }: GuardedDependencies,
+  work: () => T,
+  describe: (result: T | undefined) => ObservedRead,
+): T {
+  if (onRead === undefined) return work();
+  const startedMs = clock.monotonicMs();
+  let result: T | undefined;
+  try {
+    result = work();
+    return result;
+  } finally {
+    onRead(describe(result), clock.monotonicMs() - startedMs);
+  }
+}
+
+/** Whether the read would block the event loop, and the member has a range thread. */
+export function needsWorker(state: StateReader, read: WholeRead): boolean {
+  return state.readOnWorker !== undefined && state.isLongRead(read);
+}
+
+/** Returns undefined if the caller must read inline. */
+export function runOnWorkerIfLong(call: ReadCall, read: WholeRead): Promise<EncodedRead | undefined> | undefined {
+  return needsWorker(call.deps.replica.state, read) ? runOnWorker(call, read) : undefined;
+}
+
+/** Runs the read on the range thread. Resolves with undefined if the thread is closed; the caller must then read inline. */
+export function runOnWorker({ deps, context, caller }: ReadCall, read: WholeRead): Promise<EncodedRead | undefined> {
+  const { replica, workerMutex, clock, onRead } = deps;
+  const { readOnWorker } = replica.state;
+  invariant(readOnWorker !== undefined, "a read on the range thread needs a reader that has one");
+  return workerMutex.run(async () => {
+    if (context.signal.aborted) throw abortError(context.signal);
+    const startedMs = clock.monotonicMs();
+    const outcome = await new Promise<ReadOutcome | undefined>((resolve) => readOnWorker(read, caller, resolve));
+    if (outcome === undefined) return undefined;
+    const result = outcome.kind === "read" ? outcome.result : undefined;
+    const durationMs = clock.monotonicMs() - startedMs;
+    if (read.kind === "txn") onRead?.({ ...read, result }, durationMs);
+    else if ("request" in read) onRead?.({ kind: "range", request: read.request, result }, durationMs);
+    if (outcome.kind === "refused") throw new WireError(outcome.status);
+    return result;
+  });
+}

@@ -1,0 +1,166 @@
+/**
+ * The chunked strategy: reads a range in chunks at one revision, and yields to the event loop between time slices. Most ranges end within
+ * the first chunk. A chunk at a revision far in the past is slow however few keys it has, so the range thread reads it.
+ */
+import { encoded } from "../../../../proto/encoded.js";
+import { type RangeRequest, RangeResponse } from "../../../../proto/gen/etcd/rpc.js";
+import { status, WireError } from "../../../../proto/status.js";
+import { abortError, yieldToEventLoop } from "../../../base/cancellation.js";
+import { Encoded } from "../../../serving/grpc/handler-types.js";
+import { ChunkCursor, encodePairs, firstChunkRequest, splitPairs } from "../../state/range-chunks.js";
+import type { RangeChunk, WorkerRangeResult } from "../../state/types.js";
+import { measureRead, runOnWorkerIfLong } from "../local-reads.js";
+import { headerAt } from "../types.js";
+import type { RangeCall } from "./plan.js";
+import { readWholeRange } from "./whole.js";
+
+/** Number of keys in the first chunk. Reading this many is fast even if the values are large. */
+const firstChunkKeys = 32;
+/** How long chunks are read before yielding to the event loop. */
+const timeSliceMs = 5;
+const attemptsMax = 3;
+
+/**
+ * Reads the range and caches the response. A read of the latest revision must not fail because of a concurrent compaction, so it is
+ * retried. Returns undefined if every attempt was interrupted. The caller must then read the range in one step.
+ */
+export async function readChunked(call: RangeCall, offload: boolean): Promise<Encoded | undefined> {
+  const { deps, request } = call;
+  for (let attempt = 0; attempt < attemptsMax; attempt += 1) {
+    try {
+      const { first, count } = await readFirstChunk(call, firstChunkKeys);
+      const { pairs, rest, taken, more, revision } = first.more
+        ? await readOtherChunks(call, first, offload)
+        : { pairs: first.pairs, rest: [], taken: first.pairs.length, more: false, revision: first.revision };
+      const fields = { header: headerAt(deps.replica, revision), kvs: [], more, count: BigInt(count ?? taken) };
+      const response = new Encoded([...encodeResponse(fields, pairs), ...rest]);
+      deps.responseCache.store(request, revision, response);
+      return response;
+    } catch (error) {
+      const compacted = error instanceof WireError && error.message === status.Compacted.message;
+      if (!compacted || request.revision > 0n) throw error;
+    }
+  }
+  return undefined;
+}
+
+/** Reads the first chunk of a range. If the request has a limit and more keys follow, also counts all keys at the same revision. */
+export async function readFirstChunk(
+  call: RangeCall,
+  keys: number,
+): Promise<{ readonly first: RangeChunk; readonly count: number | undefined }> {
+  const { request } = call;
+  const chunkRequest = firstChunkRequest(request, keys);
+  const first =
+    (request.revision > 0n ? await readChunkOnWorkerIfLong(call, chunkRequest) : undefined) ??
+    readMeasuredChunk(call, chunkRequest);
+  // Without a limit, all keys are read, so no separate count is needed.
+  if (request.limit <= 0n || !first.more) return { first, count: undefined };
+  const { count, revision } = await readWholeRange({ ...call, request: { ...request, limit: 0n, countOnly: true } });
+  if (request.revision > 0n || revision === first.revision) return { first, count };
+  return { first: { ...readMeasuredChunk(call, { ...chunkRequest, revision: BigInt(revision) }), revision }, count };
+}
+
+function readMeasuredChunk({ deps, caller }: RangeCall, request: RangeRequest): RangeChunk {
+  const work = (): RangeChunk => deps.replica.state.rangeChunk(request, caller);
+  return measureRead(deps, work, (result) => ({ kind: "range", request, result }));
+}
+
+/** Returns undefined if the caller must read the chunk inline. */
+export async function readChunkOnWorkerIfLong(call: RangeCall, request: RangeRequest): Promise<RangeChunk | undefined> {
+  const result = await runOnWorkerIfLong(call, { kind: "chunk", request });
+  if (result === undefined) return undefined;
+  const { head, list, revision } = result;
+  return { pairs: [...splitPairs(list)], more: RangeResponse.decode(head).more, revision };
+}
+
+/** A complete range. `pairs` are those of the first chunk, and `rest` holds the other chunks, each encoded as a `kvs` field. */
+interface Chunks extends RangeChunk {
+  readonly rest: readonly Uint8Array[];
+  readonly taken: number;
+}
+
+/** Throws WireError Compacted if the revision is compacted between two chunks. */
+async function readOtherChunks(call: RangeCall, first: RangeChunk, offload: boolean): Promise<Chunks> {
+  const { deps, request, caller } = call;
+  const size = { keys: firstChunkKeys, bytes: deps.limits.requestBytesMax };
+  let cursor = ChunkCursor.after(request, first, size);
+  let { pairs } = first;
+  const rest: Uint8Array[] = [];
+  // Read one time slice before queueing. Most reads finish within that slice, and so never wait behind long reads.
+  const slice = offload ? await readTimeSliceOnWorker(call, cursor) : undefined;
+  if (slice !== undefined) {
+    // Check again, because the caller's permissions may have changed since the first chunk.
+    deps.replica.state.assertAllowed({ caller, accessType: "read" }, request);
+    const { last, more, revision } = slice;
+    if (slice.restarted) pairs = [];
+    rest.push(slice.pairs);
+    cursor = ChunkCursor.after(request, { pairs: last === undefined ? [] : [last], more, revision }, size);
+    cursor.taken = pairs.length + slice.taken;
+  } else if (!cursor.isDone) await readTimeSlice(call, cursor, rest);
+  if (!cursor.isDone) {
+    await deps.chunkedMutex.run(async () => {
+      while (!cursor.isDone) {
+        await yieldBetweenChunks(call);
+        await readTimeSlice(call, cursor, rest);
+      }
+    });
+  }
+  return { pairs, rest, taken: cursor.taken, more: cursor.more, revision: cursor.position.revision };
+}
+
+/** Returns undefined if the range thread is busy or the member has none. */
+function readTimeSliceOnWorker(
+  { deps, request }: RangeCall,
+  cursor: ChunkCursor,
+): Promise<WorkerRangeResult | undefined> {
+  return new Promise((resolve) => {
+    if (deps.replica.state.rangeOnWorker?.(request, cursor.position, resolve) !== true) resolve(undefined);
+  });
+}
+
+/** Appends chunks to `rest` until the time slice ends. If the next chunk is slow, reads only that chunk, on the range thread. */
+async function readTimeSlice(call: RangeCall, cursor: ChunkCursor, rest: Uint8Array[]): Promise<void> {
+  const { clock, replica } = call.deps;
+  const slowChunk = await readChunkOnWorkerIfLong(call, cursor.nextRequest());
+  const endMs = clock.monotonicMs() + timeSliceMs;
+  do {
+    const chunk = slowChunk ?? replica.state.rangeChunk(cursor.nextRequest(), call.caller);
+    cursor.advance(chunk);
+    rest.push(encodePairs(chunk.pairs));
+  } while (slowChunk === undefined && !cursor.isDone && clock.monotonicMs() < endMs);
+}
+
+/** Yields to the event loop, then throws if the call was cancelled. */
+export async function yieldBetweenChunks({ deps, context }: RangeCall): Promise<void> {
+  await yieldToEventLoop(deps.clock);
+  if (context.signal.aborted) throw abortError(context.signal);
+}
+
+/** Maximum bytes of key-value pairs copied into one chunk. Larger buffers are slow to allocate. */
+const chunkBytesMax = 2 ** 20;
+
+/**
+ * Encodes a response as chunks. The key-value pairs in `pairs` are already in wire format, so each is copied only once. `response` holds
+ * all other fields.
+ */
+function encodeResponse(response: RangeResponse, pairs: readonly Uint8Array[]): readonly Uint8Array[] {
+  const head = encoded((writer) => RangeResponse.encode(response, writer));
+  const [first = [], ...others] = groupIntoChunks(pairs);
+  return [encodePairs(first, head), ...others.map((chunk) => encodePairs(chunk))];
+}
+
+/** Groups key-value pairs into chunks of at most {@link chunkBytesMax}. A pair above that size gets its own chunk. */
+function groupIntoChunks(pairs: readonly Uint8Array[]): readonly (readonly Uint8Array[])[] {
+  const chunks: Uint8Array[][] = [];
+  let bytes = chunkBytesMax;
+  for (const pair of pairs) {
+    if (bytes + pair.length > chunkBytesMax) {
+      chunks.push([]);
+      bytes = 0;
+    }
+    chunks.at(-1)?.push(pair);
+    bytes += pair.length;
+  }
+  return chunks;
+}

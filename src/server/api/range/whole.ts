@@ -1,0 +1,27 @@
+/** The inline and worker strategies, which read a whole range in one step. */
+import { RangeResponse } from "../../../../proto/gen/etcd/rpc.js";
+import type { EncodedList, RangeResult } from "../../state/types.js";
+import { measureRead, runOnWorker } from "../local-reads.js";
+import { planWholeRange, type RangeCall } from "./plan.js";
+
+export interface WholeRange extends RangeResult {
+  /** If the range thread did the read, the key-value pairs are encoded here, and `kvs` is empty. */
+  readonly list?: EncodedList;
+}
+
+export function readInline({ deps, request, caller }: RangeCall): WholeRange {
+  const work = (): RangeResult => deps.replica.state.range(request, caller);
+  return measureRead(deps, work, (result) => ({ kind: "range", request, result }));
+}
+
+export async function readOnWorker(call: RangeCall): Promise<WholeRange> {
+  const result = await runOnWorker(call, { kind: "range", request: call.request });
+  if (result === undefined) return readInline(call);
+  const { count, more } = RangeResponse.decode(result.head);
+  return { kvs: [], list: result.list, count: Number(count), more, revision: result.revision };
+}
+
+/** Plans and runs a read that must be done in one step. */
+export async function readWholeRange(call: RangeCall): Promise<WholeRange> {
+  return planWholeRange(call).kind === "worker" ? await readOnWorker(call) : readInline(call);
+}

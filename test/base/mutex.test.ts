@@ -1,0 +1,28 @@
+/** The in-process FIFO mutex. */
+import { expect, it } from "vitest";
+import { Mutex } from "../../src/base/mutex.js";
+
+it("runs work one at a time in order of arrival, and continues after a failure", async () => {
+  const mutex = new Mutex();
+  const events: string[] = [];
+  const run = (name: string) =>
+    mutex.run(async () => {
+      events.push(`start ${name}`);
+      await new Promise((resolve) => setImmediate(resolve));
+      events.push(`end ${name}`);
+      if (name === "b") throw new Error("failed");
+    });
+  const results = await Promise.allSettled(["a", "b", "c"].map(run));
+  expect(results.map(({ status }) => status)).toEqual(["fulfilled", "rejected", "fulfilled"]);
+  expect(events).toEqual(["start a", "end a", "start b", "end b", "start c", "end c"]);
+});
+
+it("passes the mutex to a waiter before another caller can take it", async () => {
+  const mutex = new Mutex();
+  const release = await mutex.take();
+  const waiter = mutex.take();
+  release();
+  expect(mutex.tryTake()).toBeUndefined();
+  (await waiter)();
+  expect(mutex.tryTake()).toBeDefined();
+});
