@@ -6,6 +6,7 @@ import { constants } from "node:fs";
 import { type FileHandle, lstat, open, readlink, rename, rm, stat } from "node:fs/promises";
 import { dirname, isAbsolute } from "node:path";
 import { syncHandle } from "./disk-sync.js";
+import { isError } from "./error-values.js";
 
 /**
  * Calls `work` to write the temporary file `name` + `suffix`, and then renames that file to `name`. On failure, removes the temporary file,
@@ -125,5 +126,5 @@ async function syncFolder(name: Buffer): Promise<void> {
 const ignoredSyncErrors: readonly unknown[] = ["EACCES", "EPERM", "EINVAL", "ENOTSUP", "EISDIR"];
 
 function errorCode(error: unknown): unknown {
-  return error instanceof Error && "code" in error ? error.code : undefined;
+  return isError(error) && "code" in error ? error.code : undefined;
 }

@@ -2,6 +2,7 @@
  * Makes the stack traces of SDK errors include the application's call site. To build an async stack trace, V8 follows the chain of `await`s
  * back to the caller. This works only if every function in the chain uses `await`, and if `Error.stackTraceLimit` is high enough.
  */
+import { isError } from "./error-values.js";
 
 /** Maximum number of SDK frames between the application's call and the creation of the error. */
 const ownFramesMax = 30;
@@ -22,7 +23,7 @@ export const errorBrand: unique symbol = Symbol.for("litecd.EtcdError");
  * handler would otherwise have no frames from the caller.
  */
 export function withCurrentStack(error: unknown): unknown {
-  if (!(error instanceof Error) || !(errorBrand in error)) return error;
+  if (!isError(error) || !(errorBrand in error)) return error;
   const restoreLimit = raiseStackTraceLimit();
   Error.captureStackTrace(error, withCurrentStack);
   restoreLimit();

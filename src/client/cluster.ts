@@ -1,6 +1,7 @@
 /** Implements `client.cluster` (membership changes) and syncs the client's endpoints with the member list. */
 import type * as rpc from "../../proto/gen/etcd/rpc.js";
 import { Code } from "../../proto/status.js";
+import { isError, toError } from "../base/error-values.js";
 import type { Cluster, MemberInfo } from "./admin-types.js";
 import type { CallOptions } from "./calls/options.js";
 import { clusterMethods, memberListAs, statusAs } from "./calls/rpc-table.js";
@@ -121,7 +122,7 @@ export class MemberSync {
       const reason = context.endpoints.wrongClusterError(endpoint) ?? failure;
       const memberId = status?.header?.memberId;
       const info = { endpoint: name, memberId, version: status?.version, learner: status?.isLearner ?? false };
-      return withJson(reason instanceof Error ? { ...info, failure: reason } : info);
+      return withJson(isError(reason) ? { ...info, failure: reason } : info);
     });
     return withJson({
       clusterId: context.endpoints.clusterId ?? header?.clusterId ?? 0n,
@@ -169,7 +170,7 @@ export class MemberSync {
     const foreign = endpoints.wrongClusterError(endpoint);
     if (foreign !== undefined) return { endpoint, failure: foreign };
     if (status !== undefined || endpoint.verified) return { endpoint, failure: undefined };
-    return { endpoint, failure: failure instanceof Error ? failure : new Error(String(failure)) };
+    return { endpoint, failure: toError(failure) };
   }
 
   private syncInBackground(): void {

@@ -3,6 +3,7 @@
  * Messages never contain stored values, passwords or tokens.
  */
 import { channel, subscribe, unsubscribe } from "node:diagnostics_channel";
+import { toError } from "../base/error-values.js";
 import type { CallOptions } from "./calls/options.js";
 import { type EtcdError, isEtcdError, type LeaseLostReason, type Outcome } from "./errors.js";
 import { withJson } from "./json-form.js";
@@ -237,10 +238,6 @@ export function observedCall<Options extends CallOptions>(
 function toOutcome(error: EtcdError | Error | undefined): Outcome {
   if (error === undefined) return "applied";
   return isEtcdError(error) ? error.outcome : "not-applied";
-}
-
-function toError(failure: unknown): Error {
-  return failure instanceof Error ? failure : new Error(String(failure));
 }
 
 /** Measures how long a watch was disconnected, and publishes the duration when the watch resumes. */

@@ -3,6 +3,7 @@
  * reports the endpoint, the number of attempts, and whether the request was applied (`outcome`).
  */
 import { Code, type StatusName, status } from "../../proto/status.js";
+import { isError } from "../base/error-values.js";
 import { errorBrand, raiseStackTraceLimit } from "../base/stack-traces.js";
 import { jsonFields } from "./json-form.js";
 import type { KeyValue } from "./key-value.js";
@@ -255,7 +256,7 @@ export class DecodeError extends EtcdError {
   readonly modRevision: bigint;
 
   constructor({ key, modRevision }: Pick<DecodeError, "key" | "modRevision">, cause: unknown) {
-    const why = cause instanceof Error && safeCodecErrors.has(cause) ? `: ${cause.message}` : "";
+    const why = isError(cause) && safeCodecErrors.has(cause) ? `: ${cause.message}` : "";
     super(`failed to decode the value of ${JSON.stringify(key)} at revision ${modRevision}${why}`, {
       code: "Decode",
       grpcStatus: Code.OK,

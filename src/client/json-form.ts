@@ -4,6 +4,7 @@
  * compared, spread and cloned like plain objects.
  */
 import { type InspectOptions, inspect } from "node:util";
+import { isError } from "../base/error-values.js";
 
 // These descriptors are shared by all results, since a list may hold thousands of entries.
 const asJson: PropertyDescriptor = { value: toJSON, writable: true, configurable: true };
@@ -90,7 +91,7 @@ function toJsonValue(value: unknown): unknown {
   if (value instanceof Uint8Array) return Buffer.from(value).toString("base64");
   // `JSON.stringify` will call the value's own `toJSON`.
   if ("toJSON" in value) return value;
-  if (value instanceof Error) return { name: value.name, message: value.message };
+  if (isError(value)) return { name: value.name, message: value.message };
   if (Array.isArray(value)) return value.map((item: unknown) => toJsonValue(item));
   const prototype: unknown = Object.getPrototypeOf(value);
   return prototype === Object.prototype || prototype === null ? jsonFields(value) : value;

@@ -8,6 +8,7 @@ import { BinaryReader, type BinaryWriter } from "@bufbuild/protobuf/wire";
 import { encoded } from "../../proto/encoded.js";
 import { percentDecode, percentEncode } from "../../proto/percent-encoding.js";
 import { Code, WireError, type WireStatus } from "../../proto/status.js";
+import { errorMessage } from "../base/error-values.js";
 import type { FieldMap } from "../http2/headers.js";
 import { ReceiveBuffer } from "../http2/receive-buffer.js";
 
@@ -164,7 +165,7 @@ export function decodeMessage<Message>(codec: Codec<Message>, bytes: Uint8Array)
 /** Returns the message for a decoding error, matching Go's protobuf library where possible. */
 export function decodeProblem(error: unknown): string {
   if (error instanceof RangeError) return "unexpected EOF";
-  return error instanceof Error ? error.message : String(error);
+  return errorMessage(error);
 }
 
 /** Protocol headers, which are not metadata. */

@@ -1,4 +1,5 @@
 /** Structured logger in etcd's format: one JSON object per line, with level, ts, caller and msg. */
+import { isError } from "../base/error-values.js";
 
 /** Log levels, from the most verbose ("debug") to the least ("fatal"). */
 export type LogLevel = "debug" | "info" | "warn" | "error" | "panic" | "fatal";
@@ -72,7 +73,7 @@ const unsafeCharacters = /[\p{Cc}\p{Zl}\p{Zp}\p{Bidi_Control}]/gu;
 function toJson(value: unknown): string {
   const json = JSON.stringify(value, (_key, part: unknown) => {
     if (typeof part === "bigint") return part.toString(16);
-    if (part instanceof Error) return part.message;
+    if (isError(part)) return part.message;
     return part;
   });
   return json.replace(unsafeCharacters, (character) => `\\u${character.charCodeAt(0).toString(16).padStart(4, "0")}`);

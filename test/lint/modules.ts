@@ -36,7 +36,7 @@ const modules: readonly Module[] = [
   { prefix: "src/http2/", mayImport: [] },
   { prefix: "src/certificates/", mayImport: [] },
   // gRPC framing, shared by the client, the server and peer connections.
-  { prefix: "src/grpc/", mayImport: ["src/http2/", "proto/"] },
+  { prefix: "src/grpc/", mayImport: [base, "src/http2/", "proto/"] },
 
   {
     prefix: "src/client/",

@@ -1,5 +1,6 @@
 /** An in-memory cache of a key range. Serves reads locally, at the consistency level that the caller chooses. */
 import { onAbort } from "../../base/abort.js";
+import { toError } from "../../base/error-values.js";
 import { refuseRangeOptions } from "../../base/key-range.js";
 import { contains, type Interval, isEmpty, type KeyText } from "../../base/keys.js";
 import { optionNames } from "../../base/option-names.js";
@@ -176,7 +177,7 @@ class RangeCache<V> implements Cache<V> {
     try {
       await this.feed.run(signal);
     } catch (error) {
-      if (!signal.aborted) this.failure = error instanceof Error ? error : new Error(String(error));
+      if (!signal.aborted) this.failure = toError(error);
     }
     this.unlisten();
     this.closer.abort();

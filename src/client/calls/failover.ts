@@ -26,6 +26,7 @@
  */
 import type { ResponseHeader } from "../../../proto/gen/etcd/rpc.js";
 import { Code } from "../../../proto/status.js";
+import { isError } from "../../base/error-values.js";
 import { throwIfAborted } from "../../base/stack-traces.js";
 import { type EtcdError, isEtcdError, type Outcome } from "../errors.js";
 import { StalledReadError, sendWithStallCheck } from "../transport/auth-tokens.js";
@@ -475,7 +476,7 @@ export class Attempts {
 
 /** Whether `reason` comes from `AbortSignal.timeout`. */
 function isTimeout(reason: unknown): boolean {
-  return reason instanceof Error && reason.name === "TimeoutError";
+  return isError(reason) && reason.name === "TimeoutError";
 }
 
 function isPermanent({ code, passing }: FailureClassification): boolean {

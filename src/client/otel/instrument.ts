@@ -15,6 +15,7 @@ import {
   type Tracer,
   trace,
 } from "@opentelemetry/api";
+import { isError } from "../../base/error-values.js";
 import { optionNames } from "../../base/option-names.js";
 import {
   type CallAttempt,
@@ -133,7 +134,7 @@ class CallSpans {
 
   attempted({ call, attempt, endpoint, error }: CallAttempt): void {
     if (error === undefined) return;
-    const type = isEtcdError(error) ? error.code : error instanceof Error ? error.name : "unknown";
+    const type = isEtcdError(error) ? error.code : isError(error) ? error.name : "unknown";
     const attributes = { "litecd.attempt": attempt, "error.type": type, ...serverAttributes(endpoint) };
     this.spans.get(call)?.addEvent("attempt failed", attributes);
   }

@@ -7,6 +7,7 @@ import { once } from "node:events";
 import { connect, isIP, type Socket } from "node:net";
 import { Code } from "../../../proto/status.js";
 import { linkSignals, onAbort, sleep } from "../../base/abort.js";
+import { errorMessage } from "../../base/error-values.js";
 import { tlsAlertRecordType } from "../../base/plaintext-probe.js";
 import { ClientConnection } from "../../http2/client.js";
 import type { EndpointUrl } from "./endpoint-urls.js";
@@ -71,7 +72,7 @@ export async function dial(url: EndpointUrl, options: DialOptions): Promise<Dial
 /** Wraps a connection error in a TransportError that marks the request as not sent. */
 function toNotSentError(cause: unknown): TransportError {
   if (cause instanceof TransportError) return cause;
-  const message = cause instanceof Error ? cause.message : String(cause);
+  const message = errorMessage(cause);
   return new TransportError(message, { grpcStatus: Code.UNAVAILABLE, sent: false, cause });
 }
 

@@ -3,6 +3,7 @@
  * the endpoint for each call, and drains endpoints that were removed from the list.
  */
 import { Code } from "../../../proto/status.js";
+import { toError } from "../../base/error-values.js";
 import type { Target } from "../calls/options.js";
 import { EtcdError } from "../errors.js";
 import { endpointList, type Settings } from "../options.js";
@@ -200,7 +201,7 @@ export class Endpoints {
         this.listener.onList(this.names());
       },
       (error: unknown) => {
-        lookup.failure = error instanceof Error ? error : new Error(String(error));
+        lookup.failure = toError(error);
       },
     );
     this.lookup = lookup;

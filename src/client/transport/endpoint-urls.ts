@@ -3,6 +3,7 @@
  * fragment of an endpoint URL are ignored. They are stripped before the endpoint appears in a list, an error or a log.
  */
 
+import { errorMessage } from "../../base/error-values.js";
 import { decodeUrlHost } from "../../base/ipv6-zones.js";
 import { optionNames } from "../../base/option-names.js";
 import { socketPathProblem } from "../../base/socket-path.js";
@@ -188,10 +189,6 @@ function sortRecords(records: readonly SrvRecord[]): readonly SrvRecord[] {
 
 function recordUrl({ name, port }: SrvRecord, scheme = "http"): string {
   return `${scheme}://${name.replace(/\.$/, "")}:${port}`;
-}
-
-function errorMessage(reason: unknown): string {
-  return reason instanceof Error ? reason.message : String(reason);
 }
 
 /** Loads the resolver lazily, because most clients do not use SRV records. */

@@ -13,6 +13,7 @@ import {
 } from "@grpc/grpc-js";
 import { Code } from "../../../proto/status.js";
 import { onAbort } from "../../base/abort.js";
+import { isError } from "../../base/error-values.js";
 import { timerMsMax } from "../../base/timers.js";
 import { publishConnection } from "../diagnostics.js";
 import { type EndpointUrl, parseEndpoint } from "./endpoint-urls.js";
@@ -411,7 +412,7 @@ function limitBuffering(stream: object): void {
 }
 
 function isStatus(error: unknown): error is Error & Status {
-  return error instanceof Error && "code" in error && "details" in error;
+  return isError(error) && "code" in error && "details" in error;
 }
 
 /**

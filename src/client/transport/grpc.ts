@@ -4,6 +4,7 @@
  */
 import { Code } from "../../../proto/status.js";
 import { onAbort } from "../../base/abort.js";
+import { isError } from "../../base/error-values.js";
 import { timerMsMax } from "../../base/timers.js";
 import { litecdVersion } from "../../base/versions.js";
 import { frameHeaderBytes, writeFrameHeader } from "../../grpc/frames.js";
@@ -182,7 +183,7 @@ class GrpcConnection implements Connection {
 
   private emitFailure(error: unknown, durationMs: number): void {
     if (this.closing.signal.aborted) return;
-    this.emit({ type: "failed", durationMs, ...(error instanceof Error ? { cause: error } : {}) });
+    this.emit({ type: "failed", durationMs, ...(isError(error) ? { cause: error } : {}) });
   }
 
   private emit(event: Omit<ConnectionEvent, "endpoint">): void {

@@ -6,6 +6,7 @@ import type { X509Certificate } from "node:crypto";
 import type { Socket } from "node:net";
 import { connect as connectTls } from "node:tls";
 import { Code } from "../../../proto/status.js";
+import { errorMessage, isError, toError } from "../../base/error-values.js";
 import { withoutZone } from "../../base/ipv6-zones.js";
 import { probePlaintext } from "../../base/plaintext-probe.js";
 import { silent } from "../options.js";
@@ -92,7 +93,7 @@ class TlsConnector implements SocketConnector {
         state.diagnosis = undefined;
         state.connected = false;
         await this.identity.material().catch((error: unknown) => {
-          const message = `TLS: ${error instanceof Error ? error.message : String(error)}`;
+          const message = `TLS: ${errorMessage(error)}`;
           state.diagnosis = connectError({ message, lasting: true }, error);
           throw state.diagnosis;
         });
@@ -157,7 +158,7 @@ class TlsConnector implements SocketConnector {
   private toHandshakeFailure(error: unknown, clientCert: X509Certificate | undefined): TransportError {
     const cause = error instanceof HandshakeError ? error.cause : error;
     const certificate = error instanceof HandshakeError ? error.certificate : undefined;
-    const reason = cause instanceof Error ? cause : new Error(String(cause));
+    const reason = toError(cause);
     return connectError(explainHandshake(reason, { tls: this.tls, host: this.host, certificate, clientCert }), reason);
   }
 }
@@ -212,7 +213,7 @@ function getRemoteAddress({ remoteAddress: host, remotePort: port }: Socket): Ad
 }
 
 function errorCode(error: unknown): string {
-  return error instanceof Error && "code" in error ? String(error.code) : "";
+  return isError(error) && "code" in error ? String(error.code) : "";
 }
 
 /**

@@ -14,6 +14,7 @@ import {
   type SecureContext,
   type TLSSocket,
 } from "node:tls";
+import { errorMessage } from "../../base/error-values.js";
 import { decodeText } from "../../base/text-encoding.js";
 import { manualVerification, verifyServer } from "../../certificates/verification.js";
 import type { LogEntry, Pem, TlsOptions } from "./transport.js";
@@ -94,7 +95,7 @@ export class TlsIdentity {
    * repeat the warning.
    */
   private warn(error: unknown): void {
-    const why = error instanceof Error ? error.message : String(error);
+    const why = errorMessage(error);
     if (why === this.lastWarning) return;
     this.lastWarning = why;
     this.log({
@@ -145,7 +146,7 @@ function pemLabel(tls: TlsOptions, name: PemName): string {
 }
 
 function throwUnreadable(tls: TlsOptions, name: PemName, cause: unknown): never {
-  const why = cause instanceof Error ? cause.message : String(cause);
+  const why = errorMessage(cause);
   throw new Error(`${pemLabel(tls, name)} cannot be read: ${why}`, { cause });
 }
 

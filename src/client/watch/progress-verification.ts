@@ -26,6 +26,7 @@ import {
   type WatchResponse,
 } from "../../../proto/gen/etcd/rpc.js";
 import { Code, type StatusName, status } from "../../../proto/status.js";
+import { isError } from "../../base/error-values.js";
 import { after, type Timer } from "../../base/timers.js";
 import { statusName } from "../errors.js";
 import { type Duplex, TransportError } from "../transport/transport.js";
@@ -168,7 +169,7 @@ export class CheckedProgress implements WatchDuplex {
     } catch (error) {
       // If Status failed for a reason other than auth, the version is unknown, so run checks. Checks work on every version and only add
       // latency.
-      this.trusted = error instanceof Error && authRefusals.has(statusName(error.message)) ? "any" : "none";
+      this.trusted = isError(error) && authRefusals.has(statusName(error.message)) ? "any" : "none";
     }
     for (; this.deferred > 0 && !this.isOver; this.deferred--) {
       this.#inner.write({ requestUnion: { $case: "progressRequest", value: {} } });

@@ -7,6 +7,7 @@ import type * as rpc from "../../../proto/gen/etcd/rpc.js";
 import type { WatchResponse } from "../../../proto/gen/etcd/rpc.js";
 import { Code, type StatusName, status } from "../../../proto/status.js";
 import { onAbort } from "../../base/abort.js";
+import { errorMessage } from "../../base/error-values.js";
 import { after, type Timer } from "../../base/timers.js";
 import type { CallOptions } from "../calls/options.js";
 import type { Calls } from "../calls/send-rpc.js";
@@ -405,10 +406,6 @@ function disconnectTimeoutError(limitMs: number, failure: Failure | undefined): 
     retryable: true,
     ...failure,
   });
-}
-
-function errorMessage(cause: unknown): string {
-  return cause instanceof Error ? cause.message : String(cause);
 }
 
 /** The callers that are waiting for a progress response. */

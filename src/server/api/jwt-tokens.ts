@@ -6,6 +6,7 @@ import { createHash, createPrivateKey, createPublicKey, createSecretKey, type Ke
 import { readFile } from "node:fs/promises";
 import type * as Jose from "jose";
 import { status, WireError } from "../../../proto/status.js";
+import { errorMessage } from "../../base/error-values.js";
 import { decodeText } from "../../base/text-encoding.js";
 import type { Clock } from "../../runtime/clock.js";
 import type { Identity, TokenProvider } from "./tokens.js";
@@ -187,8 +188,4 @@ function parseKey(option: string, parse: () => KeyObject): KeyObject {
   } catch (cause) {
     throw new JwtKeyError(`auth-token: ${option} does not contain a PEM key: ${errorMessage(cause)}`, { cause });
   }
-}
-
-function errorMessage(error: unknown): string {
-  return error instanceof Error ? error.message : String(error);
 }

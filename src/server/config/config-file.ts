@@ -2,6 +2,7 @@
 
 import type { Document, Scalar } from "yaml";
 import { closestMatch } from "../../base/did-you-mean.js";
+import { errorMessage } from "../../base/error-values.js";
 import { requirePackage } from "../../base/lazy-packages.js";
 import type { ConfigWarning } from "./config.js";
 import { formatAsWritten, formatQuoted, legacyStringValue, NeedsQuotes, Unquoted } from "./flag-types.js";
@@ -114,9 +115,7 @@ function parseDocument(content: string): Parsed {
     return { root: rootMapping(document), repeated: repeated.map(({ message }) => firstLine(message)) };
   } catch (error) {
     if (error instanceof ConfigError) throw error;
-    throw new ConfigError(
-      `failed to read the config file: ${firstLine(error instanceof Error ? error.message : String(error))}`,
-    );
+    throw new ConfigError(`failed to read the config file: ${firstLine(errorMessage(error))}`);
   }
 }
 

@@ -1,5 +1,6 @@
 /** Parses the command line, the environment and the config file into a server config, help or version text, or an error. */
 import { closestMatch } from "../../base/did-you-mean.js";
+import { errorMessage } from "../../base/error-values.js";
 import { buildConfig, configWarnings } from "./build-and-validate.js";
 import type { ConfigWarning, ServerConfig } from "./config.js";
 import { readConfigFile } from "./config-file.js";
@@ -131,7 +132,7 @@ function readConfigText(path: string, readFile: (path: string) => string): strin
   try {
     return readFile(path);
   } catch (error) {
-    throw new ConfigError(`failed to read the config file: ${error instanceof Error ? error.message : String(error)}`);
+    throw new ConfigError(`failed to read the config file: ${errorMessage(error)}`);
   }
 }
 

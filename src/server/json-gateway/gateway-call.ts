@@ -8,6 +8,7 @@ import type { WebSocket } from "ws";
 import type { JsonMethod } from "../../../proto/gen/etcd/json-fields.js";
 import { percentDecode } from "../../../proto/percent-encoding.js";
 import { Code, WireError, type WireStatus } from "../../../proto/status.js";
+import { errorMessage } from "../../base/error-values.js";
 import { InvariantError, invariant } from "../../base/invariant.js";
 import { frameHeaderBytes, writeFrameHeader } from "../../grpc/frames.js";
 import type { SentCallback } from "../../http2/frames.js";
@@ -308,7 +309,7 @@ export class GatewayCall implements CallStream {
     const { connection } = this.options;
     if (error instanceof InvariantError) connection.onFatal(error);
     connection.logger.error("gateway call failed with an unexpected error", { error });
-    return { code: Code.UNKNOWN, message: error instanceof Error ? error.message : String(error) };
+    return { code: Code.UNKNOWN, message: errorMessage(error) };
   }
 }
 

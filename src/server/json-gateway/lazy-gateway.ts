@@ -1,6 +1,7 @@
 /** Entry point of the JSON gateway: recognizes gateway requests, checks access and loads the gateway on the first request. */
 import { type IncomingMessage, type ServerResponse, STATUS_CODES } from "node:http";
 import type { Socket } from "node:net";
+import { isError } from "../../base/error-values.js";
 import type { Logger } from "../../runtime/logger.js";
 import { type AccessRules, checkWebSocketAccess, errorReply, type Reply, send } from "../../serving/http/handler.js";
 import type { Upgrades } from "../../serving/http/server.js";
@@ -89,7 +90,7 @@ function getGatewayPath({ url = "" }: IncomingMessage): string | undefined {
 const socketsMissing = errorReply(501, "WebSockets require the ws package: run 'npm install ws' on the server");
 
 function isMissing(error: unknown): boolean {
-  return error instanceof Error && "code" in error && error.code === "ERR_MODULE_NOT_FOUND";
+  return isError(error) && "code" in error && error.code === "ERR_MODULE_NOT_FOUND";
 }
 
 /** Writes an HTTP error response directly to the socket of an upgrade request. Node's HTTP server has already released that socket. */

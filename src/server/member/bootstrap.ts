@@ -6,6 +6,7 @@ import { existsSync, readdirSync } from "node:fs";
 import type { Answer, Question } from "../../../proto/gen/internal/peer.js";
 import { onAbort } from "../../base/abort.js";
 import type { NameService } from "../../base/dns-lookup.js";
+import { isError } from "../../base/error-values.js";
 import { memberVersion } from "../../base/versions.js";
 import type { Clock } from "../../runtime/clock.js";
 import type { Logger } from "../../runtime/logger.js";
@@ -235,7 +236,7 @@ export function orUndefined<T>(work: Promise<T>, signal: AbortSignal): Promise<T
 
 function describe(response: Answer | undefined, error: unknown): string {
   if (response?.kind?.$case === "failure") return response.kind.value.message;
-  return error instanceof Error ? error.message : "unexpected response type";
+  return isError(error) ? error.message : "unexpected response type";
 }
 
 function toInitialMembers({ initialCluster, initialClusterToken }: ServerConfig): readonly Member[] {

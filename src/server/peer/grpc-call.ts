@@ -1,5 +1,6 @@
 /** A gRPC call between peers: the server side (`IncomingCall`) and the client side (`OutgoingCall`). */
 import { Code, WireError, type WireStatus } from "../../../proto/status.js";
+import { errorMessage } from "../../base/error-values.js";
 import { type Codec, encodeFrame, MessageReader, okStatus, responseFields, statusFields } from "../../grpc/frames.js";
 import type { FieldMap, ParsedHeaders } from "../../http2/headers.js";
 import { errorCode } from "../../http2/protocol.js";
@@ -164,7 +165,7 @@ export class OutgoingCall {
       this.stream = connection.call(path, headers);
     } catch (error) {
       // The connection has just closed and its owner has not been notified yet.
-      this.failure = unavailable(error instanceof Error ? error.message : String(error));
+      this.failure = unavailable(errorMessage(error));
     }
     let open: (() => void) | undefined;
     const opened = new Promise<"open">((resolve) => {

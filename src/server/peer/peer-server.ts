@@ -6,6 +6,7 @@ import type { Socket } from "node:net";
 import { Answer, Question } from "../../../proto/gen/internal/peer.js";
 import { Receipt, SnapshotReply } from "../../../proto/gen/internal/raft.js";
 import { Code, WireError, type WireStatus } from "../../../proto/status.js";
+import { errorMessage } from "../../base/error-values.js";
 import { InvariantError } from "../../base/invariant.js";
 import { okStatus } from "../../grpc/frames.js";
 import type { FieldMap } from "../../http2/headers.js";
@@ -161,7 +162,7 @@ export class PeerServer {
       );
       call.finishWith(SnapshotReply, {});
     } catch (error) {
-      const reason = error instanceof Error ? error.message : String(error);
+      const reason = errorMessage(error);
       this.options.logger.warn("failed to receive a snapshot", { member: from, reason });
       call.finish(failedPrecondition(`failed to receive the snapshot: ${reason}`));
       if (error instanceof InvariantError) throw error;

@@ -7,6 +7,7 @@
 import { AlarmRequest_AlarmAction as Action, AlarmType } from "../../../proto/gen/etcd/rpc.js";
 import type { Question } from "../../../proto/gen/internal/peer.js";
 import { status } from "../../../proto/status.js";
+import { errorMessage } from "../../base/error-values.js";
 import type { Logger } from "../../runtime/logger.js";
 import type { MemberId } from "../raft/types.js";
 import type { CommandBody, HashResult, StateMark, StateReader } from "../state/types.js";
@@ -328,7 +329,7 @@ class HashChecks {
       if (kind?.$case !== "hashKv") return { id, failure: "unexpected response" };
       return { id, hash: kind.value.hash, compactRevision: Number(kind.value.compactRevision) };
     } catch (error) {
-      return { id, failure: error instanceof Error ? error.message : String(error) };
+      return { id, failure: errorMessage(error) };
     }
   }
 }

@@ -2,6 +2,7 @@
 import type { Answer, MemberRecord, Question } from "../../../proto/gen/internal/peer.js";
 import { Code, status, WireError } from "../../../proto/status.js";
 import { deadline } from "../../base/cancellation.js";
+import { errorMessage } from "../../base/error-values.js";
 import { memberVersion } from "../../base/versions.js";
 import type { Clock } from "../../runtime/clock.js";
 import type { Logger } from "../../runtime/logger.js";
@@ -110,7 +111,7 @@ export class PeerRequestHandler {
   private failure(error: unknown): { code: number; message: string } {
     if (error instanceof WireError) return { code: error.code, message: error.message };
     this.options.logger.error("failed to handle a peer request", { error });
-    return { code: Code.INTERNAL, message: error instanceof Error ? error.message : String(error) };
+    return { code: Code.INTERNAL, message: errorMessage(error) };
   }
 }
 

@@ -4,6 +4,7 @@
  */
 import { join } from "node:path";
 import type { DiskShortage } from "../../base/disk-shortage.js";
+import { isError } from "../../base/error-values.js";
 import type { Clock } from "../../runtime/clock.js";
 import type { Logger } from "../../runtime/logger.js";
 import type { RaftCore } from "../raft/core.js";
@@ -195,7 +196,7 @@ class IncomingSnapshot implements SnapshotSink {
   abort(reason: unknown): void {
     if (this.stage !== "writing") return;
     this.stage = "ended";
-    this.failure = reason instanceof Error ? reason : new SnapshotRefused(String(reason));
+    this.failure = isError(reason) ? reason : new SnapshotRefused(String(reason));
     this.options.logger.warn("aborted an incoming snapshot", { "remote-peer-id": this.head.from, reason });
     void this.discard();
   }

@@ -3,6 +3,7 @@ import { closeSync, openSync, statfsSync, statSync } from "node:fs";
 import { dirname } from "node:path";
 import type BetterSqlite3 from "better-sqlite3";
 import { syncData, syncDataAsync } from "../../base/disk-sync.js";
+import { isError } from "../../base/error-values.js";
 import { freeBytesIn } from "../../base/free-space.js";
 import { invariant } from "../../base/invariant.js";
 import { compareVersions } from "../../base/versions.js";
@@ -458,7 +459,7 @@ function assertSqliteVersion(connection: BetterSqlite3.Database): void {
 }
 
 function isBusy(error: unknown): boolean {
-  return error instanceof Error && String((error as { code?: unknown }).code).startsWith("SQLITE_BUSY");
+  return isError(error) && String((error as { code?: unknown }).code).startsWith("SQLITE_BUSY");
 }
 
 /** Progress made by one step of an incremental check of a file. */

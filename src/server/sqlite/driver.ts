@@ -4,6 +4,7 @@
  */
 
 import type BetterSqlite3 from "better-sqlite3";
+import { errorMessage, isError } from "../../base/error-values.js";
 import { requirePackage } from "../../base/lazy-packages.js";
 import { asFailure, StorageRefused } from "./storage-errors.js";
 
@@ -111,7 +112,7 @@ export function assertLoadable(driverVersion: string, napiVersion: number, loade
 }
 
 function missingDriverError(cause: unknown): StorageRefused {
-  const text = cause instanceof Error ? cause.message : String(cause);
+  const text = errorMessage(cause);
   if (errorCode(cause) === embeddedFailure) return new StorageRefused("missingDriver", text, { cause });
   if (errorCode(cause) === "ERR_DLOPEN_FAILED") {
     // Remove Node's generic advice from the end of the message. `rebuildAdvice` is more specific.
@@ -123,11 +124,11 @@ function missingDriverError(cause: unknown): StorageRefused {
 }
 
 function errorCode(error: unknown): unknown {
-  return error instanceof Error && "code" in error ? error.code : undefined;
+  return isError(error) && "code" in error ? error.code : undefined;
 }
 
 function isLoadError(error: unknown): boolean {
-  if (!(error instanceof Error)) return false;
+  if (!isError(error)) return false;
   const code = errorCode(error);
   if (code === embeddedFailure) return true;
   return code === "ERR_DLOPEN_FAILED" || code === "MODULE_NOT_FOUND" || error.message.startsWith(notBuilt);

@@ -1,4 +1,5 @@
 /** Storage errors: failures that must end the process, and reasons for refusing to open a data directory. */
+import { errorMessage, isError } from "../../base/error-values.js";
 
 /** The kind of failure that stopped the member. */
 export type FailureReason = "io" | "full" | "corrupt" | "lostTail" | "other";
@@ -56,7 +57,7 @@ export class ExportFailed extends Error {
 export function asFailure(error: unknown, where: string): unknown {
   const code = errorCode(error);
   if (code === undefined) return error;
-  const text = error instanceof Error ? error.message : String(error);
+  const text = errorMessage(error);
   const reason = classifyErrorCode(code);
   return new StorageFailure(reason, `${where}: ${text} (${code})${advice[reason] ?? ""}`, { cause: error });
 }
@@ -72,7 +73,7 @@ export function isDiskFull(error: unknown): error is StorageFailure {
 
 /** Returns the driver's `SQLITE_*` code or the file system's errno name, or undefined for litecd's own errors. */
 function errorCode(error: unknown): string | undefined {
-  if (!(error instanceof Error) || error instanceof StorageFailure) return undefined;
+  if (!isError(error) || error instanceof StorageFailure) return undefined;
   const code = (error as { code?: unknown }).code;
   if (typeof code !== "string") return undefined;
   return code.startsWith("SQLITE_") || /^E[A-Z0-9]+$/.test(code) ? code : undefined;

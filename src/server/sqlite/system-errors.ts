@@ -2,6 +2,7 @@
 import { existsSync, type Stats, statSync } from "node:fs";
 import { dirname } from "node:path";
 import { getSystemErrorMap } from "node:util";
+import { isError } from "../../base/error-values.js";
 
 /** Returns the path if it exists, otherwise its nearest existing ancestor. */
 export function nearestExisting(path: string): string {
@@ -11,7 +12,7 @@ export function nearestExisting(path: string): string {
 
 /** Whether an error comes from the operating system. Only operating system errors have an `errno`. */
 export function isSystemError(error: unknown): error is NodeJS.ErrnoException {
-  return error instanceof Error && typeof (error as NodeJS.ErrnoException).errno === "number";
+  return isError(error) && typeof (error as NodeJS.ErrnoException).errno === "number";
 }
 
 /** Describes a system error, including the affected path and what is wrong with it. */

@@ -5,6 +5,7 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { performance } from "node:perf_hooks";
 import type * as X509 from "@peculiar/x509";
+import { isError } from "../../base/error-values.js";
 import { type EtcdClient, isEtcdError } from "../../client/index.js";
 import { type Logger, silentLogger } from "../../runtime/logger.js";
 import type { KeyPairFiles } from "../../serving/tls/config-and-pem-parsing.js";
@@ -41,7 +42,7 @@ export async function startLocalServer(options: TestServerOptions): Promise<Loca
 }
 
 function isPortInUse(error: unknown): boolean {
-  return error instanceof Error && (/EADDRINUSE/.test(error.message) || isPortInUse(error.cause));
+  return isError(error) && (/EADDRINUSE/.test(error.message) || isPortInUse(error.cause));
 }
 
 async function startOnce(options: TestServerOptions): Promise<LocalServer> {

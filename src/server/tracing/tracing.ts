@@ -17,6 +17,7 @@ import {
   TraceServiceDefinition,
 } from "../../../proto/gen/otlp/trace.js";
 import { methodsOf } from "../../../proto/methods.js";
+import { errorMessage } from "../../base/error-values.js";
 import { litecdVersion } from "../../base/versions.js";
 import type { Clock, Random } from "../../runtime/clock.js";
 import type { Logger } from "../../runtime/logger.js";
@@ -67,7 +68,7 @@ export class Tracing {
       const result = this.current.run(span, () => handler(request, context));
       result.then(
         () => span.end(),
-        (error: unknown) => span.end(error instanceof Error ? error.message : String(error)),
+        (error: unknown) => span.end(errorMessage(error)),
       );
       return result;
     });

@@ -3,6 +3,7 @@
  * order, and only the first failure is reported.
  */
 import { parentPort, type Transferable, Worker } from "node:worker_threads";
+import { isError } from "../../base/error-values.js";
 import { InvariantError, invariant } from "../../base/invariant.js";
 import { ensureWorkingDirectory } from "../../runtime/os-integration.js";
 import { type FailureReason, type RefusalReason, StorageFailure, StorageRefused } from "../sqlite/storage-errors.js";
@@ -184,7 +185,7 @@ interface PackedError {
 }
 
 export function packError(error: unknown): PackedError {
-  const { message, stack } = error instanceof Error ? error : { message: String(error), stack: undefined };
+  const { message, stack } = isError(error) ? error : { message: String(error), stack: undefined };
   const packed = { message, stack, reason: undefined, details: "{}" };
   if (error instanceof StorageFailure) return { ...packed, kind: "failure", reason: error.reason };
   if (error instanceof StorageRefused) return { ...packed, kind: "refused", reason: error.reason };

@@ -1,6 +1,7 @@
 /** A gRPC call on one HTTP/2 stream: the handler's context, incoming and outgoing messages, the deadline and the final status. */
 
 import { Code, status, WireError, type WireStatus } from "../../../proto/status.js";
+import { errorMessage, isError } from "../../base/error-values.js";
 import { InvariantError } from "../../base/invariant.js";
 import { timerMsMax } from "../../base/timers.js";
 import {
@@ -364,9 +365,9 @@ export class Call implements CallContext, StreamListener {
 }
 
 function unknownStatus(error: unknown): WireStatus {
-  return { code: Code.UNKNOWN, message: error instanceof Error ? error.message : String(error) };
+  return { code: Code.UNKNOWN, message: errorMessage(error) };
 }
 
 function describe(error: unknown): string {
-  return error instanceof Error ? (error.stack ?? error.message) : String(error);
+  return isError(error) ? (error.stack ?? error.message) : String(error);
 }

@@ -5,6 +5,7 @@
 import { createPrivateKey, type KeyObject, X509Certificate } from "node:crypto";
 import { readFileSync } from "node:fs";
 import { resolve } from "node:path";
+import { isError } from "../../base/error-values.js";
 
 /** The PEM files of a certificate and its private key. The certificate file may also contain intermediate certificates after the leaf. */
 export interface KeyPairFiles {
@@ -159,7 +160,7 @@ function parsePrivateKey({ flag, path }: NamedFile, bytes: Buffer): KeyObject {
 
 /** Returns a one-line error message without OpenSSL's source file names. */
 export function errorReason(error: unknown): string {
-  if (!(error instanceof Error)) return String(error);
+  if (!isError(error)) return String(error);
   const { reason } = error as { reason?: unknown };
   return typeof reason === "string" ? reason : (error.message.split("\n")[0] ?? "");
 }
