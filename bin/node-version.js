@@ -2,8 +2,7 @@
 
 /**
  * Returns an error message if this Node version cannot run litecd, otherwise undefined. All imported modules exist from 20.15 and 22.2;
- * package.json is stricter, and npm warns about the difference. The build copies this function into the library, so it must be
- * self-contained.
+ * package.json is stricter, and npm warns about the difference.
  */
 function nodeProblem(version) {
   const [major, minor] = version.split(".").map(Number);
@@ -19,4 +18,10 @@ function requireSupportedNode() {
   process.exit(1);
 }
 
-module.exports = { requireSupportedNode, nodeProblem };
+/** The library's check, which throws instead of exiting. */
+function assertSupportedNode() {
+  const problem = nodeProblem(process.versions.node);
+  if (problem !== undefined) throw new Error(problem);
+}
+
+module.exports = { assertSupportedNode, requireSupportedNode, nodeProblem };

@@ -5,13 +5,12 @@
  * resolving and reading small modules.
  */
 import { readFileSync } from "node:fs";
-import { copyFile, mkdir, rm, writeFile } from "node:fs/promises";
+import { copyFile, rm } from "node:fs/promises";
 import { build } from "esbuild";
 import { bundleCommonJs } from "./bundle/common-js.mjs";
-import { withoutDocComments } from "./bundle/doc-comments.mjs";
-import { versionCheckOptions, writeVersionCheck } from "./bundle/node-version-check.mjs";
 import { bundleQuickStart } from "./bundle/quick-start.mjs";
 
+const defaults = { bundle: true, platform: "node", target: "node20", logLevel: "warning" };
 const threadsDirectory = "src/server/workers";
 const threads = {
   "store-thread": `${threadsDirectory}/store-thread.ts`,
@@ -19,8 +18,8 @@ const threads = {
   "range-thread": `${threadsDirectory}/range-thread.ts`,
 };
 const program = {
-  // An optional dependency with a native addon.
-  external: ["better-sqlite3"],
+  // Only the trace exporter loads this large package.
+  external: ["@grpc/grpc-js"],
   // CommonJS packages load Node's built-in modules with `require`, which ES modules lack.
   banner: {
     js: 'import { createRequire as nodeRequire } from "node:module"; const require = nodeRequire(import.meta.url);',
@@ -32,7 +31,6 @@ const program = {
 // used, and resolving them takes longer than reading them.
 const { dependencies, optionalDependencies, peerDependencies } = JSON.parse(readFileSync("package.json", "utf8"));
 const library = {
-  ...versionCheckOptions,
   inject: ["src/base/real-timers.ts"],
   // Keep names and line breaks for readable stack traces. Minifying only the syntax still reduces the download.
   minifySyntax: true,
@@ -65,6 +63,7 @@ const exported = {
   testing: "src/server/testing/index.ts",
   proto: "proto/index.ts",
 };
+const libraryEntries = { ...exported, ...threads, "grpc-resolver": "src/client/discovery/resolver.ts" };
 
 await Promise.all([
   bundleQuickStart("dist/cli", { main: "src/cli/main.ts" }),
@@ -72,32 +71,22 @@ await Promise.all([
   bundle("dist/console", { main: "src/console/page/main.tsx", style: "src/console/page/style.css" }, page).then(() =>
     copyFile("src/console/page/index.html", "dist/console/index.html"),
   ),
-  bundle(
-    "dist/lib",
-    { ...exported, ...threads, "grpc-resolver": "src/client/discovery/resolver.ts" },
-    { ...library, plugins: [separateResolver], write: false },
-  ).then(finishLibrary),
-  bundleCommonJs("dist/common", exported, library),
+  bundle("dist/lib", libraryEntries, {
+    ...library,
+    // The version check must run before any chunk, so every file imports it first.
+    banner: { js: 'import "./node-version.js";' },
+    plugins: [separateResolver],
+  }).then(() => bundleCommonJs(exported, { ...defaults, ...library })),
 ]);
-
-async function finishLibrary({ outputFiles }) {
-  await mkdir("dist/lib", { recursive: true });
-  await Promise.all(outputFiles.map(({ path, text }) => writeFile(path, withoutDocComments(text))));
-  await writeVersionCheck("dist/lib", exported);
-}
+await build({
+  ...defaults,
+  stdin: { contents: 'require("./bin/node-version.js").assertSupportedNode();', resolveDir: "." },
+  format: "esm",
+  outfile: "dist/lib/node-version.js",
+});
 
 async function bundle(outdir, entryPoints, options) {
   await rm(outdir, { recursive: true, force: true });
-  return await build({
-    entryPoints,
-    outdir,
-    bundle: true,
-    // Put lazily loaded code and code shared between entry points in separate chunks.
-    splitting: true,
-    format: "esm",
-    platform: "node",
-    target: "node20",
-    logLevel: "warning",
-    ...options,
-  });
+  // Splitting puts lazily loaded code and code shared between entry points in separate chunks.
+  await build({ ...defaults, entryPoints, outdir, splitting: true, format: "esm", ...options });
 }

@@ -1,67 +1,36 @@
 /**
- * Builds a CommonJS copy of the library for loaders that cannot require an ES module, such as Jest and transpiling loaders. `require`
- * resolves "#lib/…" in package.json to this copy. Node's own loader gets the ES modules instead, so an application loads the library only
- * once.
+ * Supports `require("litecd")`. Each entry point has a wrapper that checks the Node version and requires "#lib/NAME". package.json resolves
+ * that name to the ES module, so that an application loads the library only once. Loaders that cannot require an ES module, such as Jest,
+ * get the CommonJS copy in dist/common instead.
  */
-import { mkdir, rm, writeFile } from "node:fs/promises";
-import { basename, join } from "node:path";
-import { build, transform } from "esbuild";
-import { withoutDocComments } from "./doc-comments.mjs";
+import { rm, writeFile } from "node:fs/promises";
+import { build } from "esbuild";
 
-const common = { platform: "node", target: "node20", minifySyntax: true, logLevel: "warning" };
-
-/** Definitions prepended to the output files that use them. */
-const helpers = {
-  // Worker scripts and installed packages are resolved relative to the ES module build, which worker threads run.
-  libraryUrl: `require("node:url").pathToFileURL(require("node:path").join(__dirname, "../lib/index.js")).href`,
-  // Jest gives each test file its own `Error` class, so errors thrown by Node fail `instanceof Error`.
-  isAnyError: `(value) => value instanceof Error || require("node:util").types.isNativeError(value)`,
-};
-
-/** Matches expressions like `a?.b instanceof Error` and captures the left operand. */
-const anyError = /(?<![\w$]|(?<!\.\.)\.)((?:[\w$]+\??\.)*[\w$]+) instanceof Error\b/g;
-
-/**
- * Dependencies without a CommonJS build. The small one is bundled. The optional one is imported by Node's own loader, through a file that
- * no other loader transforms.
- */
-const bundledPackage = "tinyqueue";
-const nativeImport = 'import("jose")';
-const importer = "import.cjs";
-const imported = `process.getBuiltinModule("node:module").createRequire(__filename)("./${importer}")("jose")`;
-
-/** Bundles `entryPoints` (name to source file) into OUTDIR/NAME.cjs plus shared chunks. `external` and `inject` go to esbuild. */
-export async function bundleCommonJs(outdir, entryPoints, { external, inject }) {
-  await rm(outdir, { recursive: true, force: true });
-  const { outputFiles } = await build({
-    ...common,
-    entryPoints,
-    outdir,
-    outExtension: { ".js": ".cjs" },
-    bundle: true,
-    splitting: true, // esbuild supports splitting only for ES modules
-    format: "esm",
-    write: false,
-    inject,
-    external: external.filter((name) => name !== bundledPackage),
+/** `sources` maps the names of the entry points to their source files. `options` go to esbuild. */
+export async function bundleCommonJs(sources, options) {
+  await rm("dist/common", { recursive: true, force: true });
+  // esbuild cannot split CommonJS output. One file holds all entry points, so that they share classes, and evaluates each on first use.
+  const loaders = Object.entries(sources).map(([name, source]) => `exports.${name} = () => require("./${source}");`);
+  await build({
+    ...options,
+    stdin: { contents: loaders.join("\n"), resolveDir: "." },
+    outfile: "dist/common/library.cjs",
+    format: "cjs",
+    supported: { "dynamic-import": false },
+    // These two packages have no CommonJS build.
+    external: options.external.filter((name) => name !== "jose" && name !== "tinyqueue"),
+    minifyWhitespace: true,
+    lineLimit: 200,
+    // Worker threads run the ES modules, so paths are resolved relative to dist/lib.
+    define: { "import.meta.url": "libraryUrl" },
+    banner: {
+      js: '"use strict"; const libraryUrl = require("node:url").pathToFileURL(`${__dirname}/../lib/index.js`).href;',
+    },
   });
-  await mkdir(outdir, { recursive: true });
-  await writeFile(join(outdir, importer), '"use strict";\nmodule.exports = (name) => import(name);\n');
-  await Promise.all(
-    outputFiles.map(async ({ path, text }) => {
-      const own = text.replace(nativeImport, imported).replace(anyError, "isAnyError($1)");
-      const { code } = await transform(own, {
-        ...common,
-        format: "cjs",
-        supported: { "dynamic-import": false },
-        define: { "import.meta.url": "libraryUrl" },
-      });
-      await writeFile(join(outdir, basename(path)), withHelpers(withoutDocComments(code)));
-    }),
-  );
-}
-
-function withHelpers(code) {
-  const used = Object.entries(helpers).filter(([name]) => code.includes(name));
-  return used.map(([name, value]) => `const ${name} = ${value};\n`).join("") + code;
+  for (const [name, source] of Object.entries(sources)) {
+    const check = 'require("../../bin/node-version.js").assertSupportedNode();';
+    await writeFile(`dist/lib/${name}.cjs`, `${check}\nmodule.exports = require("#lib/${name}");\n`);
+    await writeFile(`dist/lib/${name}.d.cts`, `export * from "../types/${source.slice(0, -".ts".length)}.js";\n`);
+    await writeFile(`dist/common/${name}.cjs`, `module.exports = require("./library.cjs").${name}();\n`);
+  }
 }

@@ -118,7 +118,7 @@ describe("the tarball", () => {
       .map((file) => file.replace(/^package\//, ""));
     const started = /^(?:bin\/(?:litecd|litectl|compile-cache|node-version|start-litecd)\.js|bin\/package\.json)$/;
     const built =
-      /^dist\/(?:(?:cli|common)\/[\w-]+\.cjs|(?:lib|server)\/[\w-]+\.js|console\/[\w-]+\.(?:css|html|js|woff2)|lib\/\w+(?:\.d)?\.c[jt]s|(?:proto|src\/(?:base|client|server))\/.*\.d\.ts)$/;
+      /^dist\/(?:(?:cli|common)\/[\w-]+\.cjs|(?:lib|server)\/[\w-]+\.js|console\/[\w-]+\.(?:css|html|js|woff2)|lib\/\w+(?:\.d)?\.c[jt]s|types\/(?:proto|src\/(?:base|client|runtime|server|serving))\/.*\.d\.ts)$/;
     const read =
       /^(?:docs\/(?:api\/.*|(?:guides|reference)\/[\w-]+|README|performance)\.md|docs\/console\.png|man\/.*\.[18]|[A-Z]+\.md|LICENSE)$/;
     const copied = /^(?:deploy\/.*|examples\/.*(?:README\.md|\.(?:m?js|ts))|proto\/.*\.proto|package\.json)$/;

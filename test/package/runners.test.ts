@@ -99,3 +99,28 @@ it.each(withFakeTimers)(
     expect(stdout + stderr).toMatch(passed);
   },
 );
+
+it("the library recognizes Node's errors in Jest, where they are no instances of Error, and can sign JWTs", async () => {
+  const code = `
+    const { generateKeyPairSync } = require("node:crypto");
+    const { writeFileSync } = require("node:fs");
+    const { startTestServer } = require("litecd/testing");
+    it("works", async () => {
+      const authToken = { kind: "jwt", method: "ES256", ttlMs: 60_000, privateKeyFile: "private.pem" };
+      const start = () => startTestServer({ auth: true, config: { authToken } });
+      await expect(start()).rejects.toThrow(/^(?!.*Error: ).*no such file or directory/);
+      const { privateKey } = generateKeyPairSync("ec", { namedCurve: "P-256" });
+      writeFileSync("private.pem", privateKey.export({ type: "pkcs8", format: "pem" }));
+      const server = await start();
+      await server.client().put("key", "value").finally(() => server.close());
+    }, 60_000);`;
+  await writeFile(join(project.directory, "realm.test.js"), code);
+  const { stderr } = await project.command(process.execPath, [jest, "realm.test.js"], { NODE_ENV: "", NO_COLOR: "1" });
+  expect(stderr).toMatch(/Tests: +1 passed/);
+});
+
+it("the library uses isError instead of instanceof Error", () => {
+  const library = readFileSync(join(root, "dist/common/library.cjs"), "utf8");
+  const ours = library.matchAll(/\w+\s+instanceof\s+Error\b/g);
+  expect(Array.from(ours, String)).toEqual(["value instanceof Error"]);
+});
