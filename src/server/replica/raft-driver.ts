@@ -17,6 +17,7 @@ import type {
 } from "../raft/types.js";
 import type { Applied } from "../state/types.js";
 import type { LogRunner, StateRunner } from "../workers/runner-interfaces.js";
+import { EarlyApply } from "./early-apply.js";
 
 export interface RaftDriverOptions {
   readonly core: RaftCore;
@@ -53,9 +54,7 @@ export class RaftDriver {
   private applying = 0;
   /** Index of the last entry submitted to the state machine. */
   private submittedIndex: number;
-  /** Results of entries that were applied before the core emitted them in an `apply` effect. */
-  private readonly early: Applied[] = [];
-  private onEarlyResults: (() => void) | undefined;
+  private readonly early: EarlyApply;
   /** `apply` effects that are deferred while applying is paused. Undefined if applying is not paused. */
   private deferredApplies: Apply[] | undefined;
   private whenIdle: (() => void)[] = [];
@@ -66,6 +65,15 @@ export class RaftDriver {
   constructor(options: RaftDriverOptions) {
     this.options = options;
     this.submittedIndex = options.core.appliedIndex;
+    this.early = new EarlyApply({
+      core: options.core,
+      submittedIndex: () => this.submittedIndex,
+      submit: (entries, done) => this.submitToState(entries, done),
+      onApplied: (entries, batch) => this.applied(entries, batch),
+      applyRest: (apply) => {
+        if (!this.stopped) this.apply(apply);
+      },
+    });
   }
 
   /** Steps the core with one event and schedules an iteration. */
@@ -138,26 +146,7 @@ export class RaftDriver {
       if (install === undefined) this.finished(write);
       else this.install(install, write);
     });
-    if (this.deferredApplies === undefined) this.applyEarly();
-  }
-
-  /**
-   * Submits entries to the state machine before they are committed, if they are certain to commit once they are locally durable. This is
-   * safe because the state runner starts work only after all earlier log writes have finished. The results are then ready when the core
-   * emits the `apply` effect.
-   */
-  private applyEarly(): void {
-    const { core } = this.options;
-    for (
-      let next = core.committedOnceDurable(this.submittedIndex);
-      next.length > 0;
-      next = core.committedOnceDurable(this.submittedIndex)
-    ) {
-      this.submitToState(next, (batch) => {
-        this.early.push(...batch);
-        this.onEarlyResults?.();
-      });
-    }
+    if (this.deferredApplies === undefined) this.early.submit();
   }
 
   /**
@@ -188,33 +177,15 @@ export class RaftDriver {
   }
 
   private apply(apply: Apply): void {
-    const early = Math.min(this.submittedIndex - apply.first + 1, apply.entries.length);
-    if (early > 0) {
-      this.completeEarlyApply(apply, early);
-    } else if (this.deferredApplies !== undefined) {
-      this.deferredApplies.push(apply);
-    } else {
-      this.submitToState(apply.entries, (batch) => this.applied(apply.entries, batch));
-    }
+    if (this.early.complete(apply)) return;
+    if (this.deferredApplies !== undefined) this.deferredApplies.push(apply);
+    else this.submitToState(apply.entries, (batch) => this.applied(apply.entries, batch));
   }
 
   private submitToState(entries: readonly Entry[], done: (batch: readonly Applied[]) => void): void {
     this.submittedIndex = entries.at(-1)?.index ?? this.submittedIndex;
     this.applying += entries.length;
     this.options.state.apply(entries, done);
-  }
-
-  /** Completes an apply whose first `count` entries were submitted early. */
-  private completeEarlyApply({ entries, last }: Apply, count: number): void {
-    this.onEarlyResults = () => {
-      if (this.early.length < count) return;
-      this.onEarlyResults = undefined;
-      this.applied(entries.slice(0, count), this.early.splice(0, count));
-      const remaining = entries.slice(count);
-      const [next] = remaining;
-      if (next !== undefined && !this.stopped) this.apply({ first: next.index, last, entries: remaining });
-    };
-    this.onEarlyResults();
   }
 
   private applied(entries: readonly Entry[], batch: readonly Applied[]): void {
