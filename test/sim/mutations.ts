@@ -244,7 +244,7 @@ export const mutations: readonly Mutation[] = [
     patches: [
       {
         file: "src/server/replica/defragmentation.ts",
-        find: "const resume = await pauseApply();",
+        find: "const resume = await pauseApplying();",
         replace: "const resume = () => undefined;",
       },
     ],

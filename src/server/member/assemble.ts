@@ -103,10 +103,9 @@ export interface AssembledMember {
   /** Starts the timers and Raft messaging, and takes part in elections. */
   start(): void;
   /**
-   * Stops the replica, then closes the log and the state. If `transfer` is set, a leadership transfer is attempted first. Resolves when all
-   * pending work has finished. Later calls return the same promise.
+   * Stops the replica, then closes the log and the state. Resolves when all pending work has finished. Later calls return the same promise.
    */
-  close(how?: { readonly transfer?: boolean }): Promise<void>;
+  close(): Promise<void>;
 }
 
 export function assembleMember(deps: MemberDependencies): AssembledMember {
@@ -135,9 +134,9 @@ export function assembleMember(deps: MemberDependencies): AssembledMember {
     const nowMs = clock.monotonicMs();
     stopTicking = clock.after(Math.max(hub.tick(nowMs) - nowMs, watchTickMsMin), tick);
   };
-  const close = async (how?: { readonly transfer?: boolean }): Promise<void> => {
+  const close = async (): Promise<void> => {
     stopTicking?.();
-    await replica.close(how);
+    await replica.close();
     hub.close();
     await deps.closePeers?.();
     await new Promise<void>((resolve) => log.close(resolve));
@@ -152,7 +151,7 @@ export function assembleMember(deps: MemberDependencies): AssembledMember {
       tick();
       replica.start();
     },
-    close: (how) => (closing ??= close(how)),
+    close: () => (closing ??= close()),
   };
 }
 

@@ -1,6 +1,7 @@
-/** Creates and connects the components of a replica, and collects their metrics and the Raft status. */
+/** Creates the components of a replica, in dependency order. Each component receives exactly the dependencies that are named here. */
 import type { MembershipChange, RaftEvent } from "../raft/types.js";
-import type { CommandBody } from "../state/types.js";
+import type { CommandBody, HashResult } from "../state/types.js";
+import { AppliedWait } from "./applied-wait.js";
 import { AutoCompactor } from "./auto-compaction.js";
 import { Defragmentation } from "./defragmentation.js";
 import { DivergenceChecker } from "./divergence-check.js";
@@ -18,7 +19,7 @@ import type { ReplicaOptions } from "./options.js";
 import { PeerDown } from "./peer-down.js";
 import { PeerLinks } from "./peer-links.js";
 import { PeerRequestHandler } from "./peer-requests.js";
-import { AppliedWait, Proposals } from "./proposals.js";
+import { Proposals } from "./proposals.js";
 import { RemovalNotice } from "./removal-notice.js";
 import { RunnerCallbacks } from "./runner-callbacks.js";
 import { Scrubber } from "./scrubber.js";
@@ -50,56 +51,17 @@ const windowBytes = 8 * 1024 * 1024;
 export type Components = ReturnType<typeof createComponents>;
 
 export function createComponents(options: ReplicaOptions, hooks: ReplicaHooks) {
-  const requestComponents = createRequestComponents(options, hooks);
-  const state = options.state.reader;
-  const { limits, identity } = options;
-  const lowDisk = new LowDisk({ ...options, ...hooks, ...requestComponents });
-  const files = createFileComponents(options, hooks, lowDisk);
-  // To compare members, always hash the stored data. The hashes cached at compaction are unsuitable: they are lost on restart, and older
-  // litecd versions have none.
-  const hashKv = (revision: number) => files.maintenance.hashStored(revision);
-  const shared = { ...options, ...hooks, ...requestComponents, state, memberId: identity.memberId, ...limits, hashKv };
-  const leases = new ReplicaLeases({ ...shared, checkpoint: options.leaseCheckpoint });
-  const transfer = new LeadershipTransfer(shared);
-  const members = new MembershipChanges({
-    ...shared,
-    applied: requestComponents.appliedWait,
-    isPaused: () => lowDisk.isPaused,
-    rules: options.reconfiguration,
-    transfer: (to, waitOptions) => transfer.to(to, waitOptions),
-  });
-  return {
-    ...requestComponents,
-    ...files,
-    leases,
-    transfer,
-    members,
-    peerRequests: new PeerRequestHandler({ ...shared, membership: members, leases, clusterId: identity.clusterId }),
-    autoCompactor: new AutoCompactor({ ...shared, rule: options.autoCompaction }),
-    divergence: new DivergenceChecker({
-      ...shared,
-      hashIntervalMs: options.corruptCheckIntervalMs,
-      compactHashIntervalMs: options.compactHashCheckIntervalMs ?? 0,
-    }),
-    scrubber: new Scrubber({ ...options, scrubIntervalMs: options.scrubIntervalMs ?? 0 }),
-    links: new PeerLinks(shared),
-    peerDown: new PeerDown(shared),
-    removal: new RemovalNotice(shared),
-    lowDisk,
-    heartbeatPace: new HeartbeatMonitor(shared),
-    slowLeader: new SlowLeader({ ...shared, transfer: (to) => hooks.step({ kind: "transfer", to }) }),
-  };
-}
+  const { core, identity, bootCount, log, state, peers, firstPeers, clock, random, logger, observer } = options;
+  const { limits, dataDir, files, diskSpace, revisionHistory, onPaused, onRemoved } = options;
+  const { step, linearizableRead, proposeAsLeader, proposeChange, pauseApplying } = hooks;
+  const { clusterId, memberId } = identity;
+  const { heartbeatMs, electionMs, requestTimeoutMs } = limits;
+  const { reader } = state;
 
-/**
- * Creates the components that hold waiting requests. A request can wait for a proposal's result, a read index, the leader's response, or an
- * entry to be applied.
- */
-function createRequestComponents(options: ReplicaOptions, { step }: ReplicaHooks) {
-  const { core, peers, clock, identity, limits } = options;
+  // Requests that wait for a proposal's result, a read index, the leader's response, or an entry to be applied.
   const proposals = new Proposals({
     term: () => core.term,
-    timeoutMs: limits.requestTimeoutMs,
+    timeoutMs: requestTimeoutMs,
     heldBytesMax,
     windowBytes,
     propose: (requestId, data) => {
@@ -107,75 +69,152 @@ function createRequestComponents(options: ReplicaOptions, { step }: ReplicaHooks
       step({ kind: "propose", requestId, data });
     },
   });
-  const timeMarks = new TimeMarks({ ...options, step, nextRequestId: () => proposals.nextSequence() });
-  const reads = new LinearizableReads({
-    timeoutMs: limits.requestTimeoutMs,
-    nextRequestId: () => proposals.nextSequence(),
-    requestReadIndex: (requestId) => step({ kind: "read", requestId }),
-  });
-  const calls = new LeaderCalls({
-    memberId: identity.memberId,
-    core,
-    peers,
-    clock,
-    requestTimeoutMs: limits.requestTimeoutMs,
-    askTimeoutMs: 2 * limits.electionMs,
-  });
-  return { proposals, timeMarks, reads, calls, appliedWait: new AppliedWait(core.appliedIndex) };
-}
+  const nextRequestId = (): number => proposals.nextSequence();
+  const timeMarks = new TimeMarks({ core, state, identity, bootCount, clock, step, nextRequestId });
+  const requestReadIndex = (requestId: number): void => step({ kind: "read", requestId });
+  const reads = new LinearizableReads({ timeoutMs: requestTimeoutMs, nextRequestId, requestReadIndex });
+  const calls = new LeaderCalls({ memberId, core, peers, clock, requestTimeoutMs, askTimeoutMs: 2 * electionMs });
+  const appliedWait = new AppliedWait(core.appliedIndex);
+  const lowDisk = new LowDisk({ core, limits, logger, reads, appliedWait, step, onPaused });
 
-/** Creates the components for snapshots, defragmentation and compaction. */
-function createFileComponents(
-  options: ReplicaOptions,
-  { step, pauseApplying, linearizableRead }: ReplicaHooks,
-  lowDisk: LowDisk,
-) {
-  const { identity, limits } = options;
-  const shared = { ...options, ...identity, step, lock: new FileLock(), reports: new RunnerCallbacks() };
-  const source = new SnapshotSource(shared);
-  const sender = new SnapshotSender({ ...shared, source, retryMs: limits.electionMs });
-  const defragmentation = new Defragmentation({ ...shared, pauseApply: pauseApplying });
+  // Snapshots, defragmentation and compaction.
+  const lock = new FileLock();
+  const callbacks = new RunnerCallbacks();
+  const source = new SnapshotSource({ core, state, dataDir, files, diskSpace, callbacks, clock, logger, observer });
+  const sender = new SnapshotSender({ memberId, core, source, peers, step, clock, logger, retryMs: electionMs });
+  const defragmentation = new Defragmentation({
+    core,
+    state,
+    log,
+    dataDir,
+    files,
+    diskSpace,
+    lock,
+    callbacks,
+    pauseApplying,
+    clock,
+    logger,
+    observer,
+  });
+  const receiver = new SnapshotReceiver({
+    clusterId,
+    core,
+    state,
+    dataDir,
+    files,
+    diskSpace,
+    lock,
+    step,
+    clock,
+    logger,
+    observer,
+    onSpaceChecked: (shortage) => lowDisk.snapshotChecked(shortage),
+  });
+  const pinned = (): number | undefined => lowest(sender.pinned(), defragmentation.pinned());
+  const logCompactor = new LogCompactor({ core, state, limits, pinned, step, clock, observer });
+  const maintenance = new Maintenance({
+    core,
+    state,
+    limits,
+    source,
+    defragmentation,
+    callbacks,
+    linearizableRead,
+    clock,
+    logger,
+    observer,
+  });
+
+  // Leases, membership changes, and the peer requests that they serve.
+  const leases = new ReplicaLeases({
+    memberId,
+    core,
+    state: reader,
+    calls,
+    appliedWait,
+    proposeAsLeader,
+    linearizableRead,
+    limits,
+    checkpoint: options.leaseCheckpoint,
+    clock,
+    logger,
+    observer,
+  });
+  const transfer = new LeadershipTransfer({ memberId, core, state: reader, peers, step, clock, electionMs });
+  const members = new MembershipChanges({
+    memberId,
+    core,
+    state: reader,
+    peers,
+    appliedWait,
+    lowDisk,
+    transfer,
+    proposeChange,
+    limits,
+    rules: options.reconfiguration,
+    clock,
+    observer,
+  });
+  // To compare members, always hash the stored data. The hashes cached at compaction are unsuitable: they are lost on restart, and older
+  // litecd versions have none.
+  const hashKv = (revision: number): Promise<HashResult> => maintenance.hashStored(revision);
+  const peerRequests = new PeerRequestHandler({
+    clusterId,
+    state: reader,
+    leases,
+    members,
+    hashKv,
+    requestTimeoutMs,
+    clock,
+    logger,
+  });
+
   return {
+    proposals,
+    timeMarks,
+    reads,
+    calls,
+    appliedWait,
+    lowDisk,
     source,
     sender,
     defragmentation,
-    receiver: new SnapshotReceiver({ ...shared, onSpaceChecked: (shortage) => lowDisk.snapshotChecked(shortage) }),
-    logCompactor: new LogCompactor({ ...shared, pinned: () => lowest(sender.pinned(), defragmentation.pinned()) }),
-    maintenance: new Maintenance({ ...shared, source, defragmentation, linearizableRead }),
+    receiver,
+    logCompactor,
+    maintenance,
+    leases,
+    transfer,
+    members,
+    peerRequests,
+    // Background work. No other component depends on these.
+    autoCompactor: new AutoCompactor({
+      core,
+      state: reader,
+      rule: options.autoCompaction,
+      revisionHistory,
+      proposeAsLeader,
+      clock,
+      logger,
+    }),
+    divergence: new DivergenceChecker({
+      memberId,
+      state: reader,
+      peers,
+      hashKv,
+      proposeAsLeader,
+      logger,
+      hashIntervalMs: options.corruptCheckIntervalMs,
+      compactHashIntervalMs: options.compactHashCheckIntervalMs ?? 0,
+    }),
+    scrubber: new Scrubber({ state, log, clock, logger, observer, scrubIntervalMs: options.scrubIntervalMs ?? 0 }),
+    links: new PeerLinks({ memberId, state: reader, peers, firstPeers, clock }),
+    peerDown: new PeerDown({ core, step, clock, random, electionMs }),
+    removal: new RemovalNotice({ memberId, core, onRemoved, clock, logger }),
+    heartbeatMonitor: new HeartbeatMonitor({ core, heartbeatMs, logger, observer }),
+    slowLeader: new SlowLeader({ core, limits, step, logger }),
   };
 }
 
 function lowest(a: number | undefined, b: number | undefined): number | undefined {
   return a === undefined || b === undefined ? (a ?? b) : Math.min(a, b);
-}
-
-/** A replica's current counters and gauges, for metrics. */
-export interface ReplicaCounts {
-  readonly pendingProposals: number;
-  readonly failedProposals: number;
-  readonly slowReads: number;
-  readonly failedReads: number;
-  readonly leaderChanges: number;
-  /** Number of read transactions that are open for snapshots and hashes. */
-  readonly longReads: number;
-  /** Whether a defragmentation is running. */
-  readonly defragmenting: boolean;
-  /** Whether a snapshot from a peer is being installed. */
-  readonly installingSnapshot: boolean;
-}
-
-export function collectCounts(
-  { proposals, reads, source, maintenance, defragmentation, receiver }: Components,
-  leaderChanges: number,
-): ReplicaCounts {
-  return {
-    pendingProposals: proposals.pendingCount,
-    failedProposals: proposals.failedCount,
-    slowReads: reads.slowCount,
-    failedReads: reads.failedCount,
-    leaderChanges,
-    longReads: maintenance.longReads + source.openCount,
-    defragmenting: defragmentation.pinned() !== undefined,
-    installingSnapshot: receiver.isInstalling,
-  };
 }

@@ -32,9 +32,9 @@ export interface DefragmentationOptions {
   readonly diskSpace?: ReplicaOptions["diskSpace"];
   /** Held for the whole defragmentation, so that no snapshot is installed in the meantime. */
   readonly lock: FileLock;
-  readonly reports: RunnerCallbacks;
+  readonly callbacks: RunnerCallbacks;
   /** Pauses the applying of entries. Once no apply is in flight, resolves to a function that resumes applying. */
-  readonly pauseApply: () => Promise<() => void>;
+  readonly pauseApplying: () => Promise<() => void>;
   readonly observer: Pick<ReplicaObserver, "defragmented"> | undefined;
 }
 
@@ -112,8 +112,8 @@ export class Defragmentation {
 
   /** Writes the copy to `file` and switches to it. Returns the duration of the final pause in applying, in ms. */
   private async rewrite(file: string): Promise<number> {
-    const { files, clock, reports } = this.options;
-    if (reports.closed) throw new WireError(status.Stopped);
+    const { files, clock, callbacks } = this.options;
+    if (callbacks.closed) throw new WireError(status.Stopped);
     // Remove any file left by an earlier attempt. That is safe, because the pointer in raft.db does not refer to this file.
     files.remove(file);
     let resume: () => void;
@@ -135,9 +135,9 @@ export class Defragmentation {
 
   /** Copies the state to `file` and returns the copy's applied index. */
   private async copy(file: string): Promise<number> {
-    const { state, dataDir, reports } = this.options;
+    const { state, dataDir, callbacks } = this.options;
     const path = join(dataDir, file);
-    const copied = await reports.wait<StateSummary | ExportFailed>((done) => state.exportTo(path, done));
+    const copied = await callbacks.wait<StateSummary | ExportFailed>((done) => state.exportTo(path, done));
     if (copied instanceof ExportFailed) throw toWireError(copied);
     return copied.appliedIndex;
   }
@@ -147,14 +147,14 @@ export class Defragmentation {
     file: string,
     from: number,
   ): Promise<{ readonly resume: () => void; readonly pausedMs: number }> {
-    const { core, clock, pauseApply, reports } = this.options;
+    const { core, clock, pauseApplying, callbacks } = this.options;
     for (let last = from; ; ) {
       last = await this.narrowGap(file, last);
       // Sync now, so that little is left to sync during the pause.
       await this.sync();
       last = await this.narrowGap(file, last);
       const pausedMs = clock.monotonicMs();
-      const resume = await pauseApply();
+      const resume = await pauseApplying();
       try {
         while (last < core.appliedIndex && clock.monotonicMs() - pausedMs < catchUpMsMax) {
           last = await this.step(file, last, "paused");
@@ -162,7 +162,7 @@ export class Defragmentation {
         // Sync the copy before the switch. The log may already have discarded some of the copy's entries, so they could not be replayed
         // after a crash.
         if (last === core.appliedIndex) await this.sync();
-        if (reports.closed) throw new WireError(status.Stopped);
+        if (callbacks.closed) throw new WireError(status.Stopped);
       } catch (error) {
         resume();
         throw error;
@@ -187,12 +187,12 @@ export class Defragmentation {
 
   /** Applies one batch to the copy and returns the copy's new applied index. */
   private async step(file: string, last: number, pace: keyof typeof steps): Promise<number> {
-    const { core, state, reports } = this.options;
+    const { core, state, callbacks } = this.options;
     if (core.firstIndex > last + 1) throw new WireError(tooManyWritesStatus);
     const { entriesMax, bytesMax } = steps[pace];
     const to = Math.min(core.appliedIndex, last + entriesMax);
     const entries = core.entries({ from: last + 1, to }, bytesMax);
-    const failure = await reports.wait<ExportFailed | undefined>((done) =>
+    const failure = await callbacks.wait<ExportFailed | undefined>((done) =>
       state.applyToCopy({ file, entries, pace }, done),
     );
     if (failure !== undefined) throw toWireError(failure);
@@ -200,15 +200,15 @@ export class Defragmentation {
   }
 
   private async sync(): Promise<void> {
-    const { state, reports } = this.options;
-    const failure = await reports.wait<ExportFailed | undefined>((done) => state.syncCopy(done));
+    const { state, callbacks } = this.options;
+    const failure = await callbacks.wait<ExportFailed | undefined>((done) => state.syncCopy(done));
     if (failure !== undefined) throw toWireError(failure);
   }
 
   private async switchToCopy(file: string): Promise<void> {
-    const { state, log, reports } = this.options;
-    await reports.wait<void>((done) => log.switchStateFile(file, () => done()));
-    await reports.wait<void>((done) => state.open(file, () => done()));
+    const { state, log, callbacks } = this.options;
+    await callbacks.wait<void>((done) => log.switchStateFile(file, () => done()));
+    await callbacks.wait<void>((done) => state.open(file, () => done()));
   }
 
   /**
@@ -216,9 +216,9 @@ export class Defragmentation {
    * the current one, which raft.db names.
    */
   private async discard(file: string): Promise<void> {
-    const { state, files, reports } = this.options;
-    if (reports.closed) return;
-    await reports.wait<void>((done) => state.leaveCopy(() => done()));
+    const { state, files, callbacks } = this.options;
+    if (callbacks.closed) return;
+    await callbacks.wait<void>((done) => state.leaveCopy(() => done()));
     files.remove(file);
   }
 }

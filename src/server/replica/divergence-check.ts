@@ -17,8 +17,34 @@ const intervalMs = 5000;
 const marksTimeoutMs = 2000;
 const marksRequest: Question = { kind: { $case: "stateMarks", value: {} } };
 
-interface DivergenceOptions extends HashCheckOptions {
+/** Timeout for fetching a peer's hash. It is long because the peer reads its whole store to compute the hash. */
+const hashTimeoutMs = 60_000;
+
+/** A peer's hash at a revision, or etcd's error text if the peer could not provide it. */
+type PeerHash =
+  | { readonly id: MemberId; readonly hash: number; readonly compactRevision: number }
+  | { readonly id: MemberId; readonly failure: string };
+
+/**
+ * Thrown if this member's data differs from its peers' data. The member must not serve clients, so the process exits with code 1, as etcd
+ * does.
+ */
+class DataInconsistent extends Error {
+  override readonly name = "DataInconsistent";
+  readonly reason = "dataInconsistent";
+}
+
+interface DivergenceOptions {
+  readonly memberId: MemberId;
   readonly state: Pick<StateReader, "stateMarks" | "alarms" | "members" | "compactRevision">;
+  readonly peers: Pick<Peers, "ask">;
+  readonly logger: Logger;
+  /** Interval between comparisons of the stored data. 0 disables them. */
+  readonly hashIntervalMs: number;
+  /** Interval between checks for a new compaction. Members are compared at each new compaction revision. 0 disables these checks. */
+  readonly compactHashIntervalMs: number;
+  /** Hashes this member's stored data at a revision (0 for the current revision). Rejects with a WireError. */
+  readonly hashKv: (revision: number) => Promise<HashResult>;
   /** Proposes only while this member is the leader. */
   readonly proposeAsLeader: (body: CommandBody) => Promise<unknown>;
 }
@@ -27,31 +53,80 @@ interface DivergenceOptions extends HashCheckOptions {
 type Groups = ReadonlyMap<number, readonly MemberId[]>;
 
 /**
- * Checks on the leader that members at the same applied index have the same state. Compares the rolling hashes and, if configured, hashes
- * of the stored data. Raises the CORRUPT alarm for members that differ.
+ * Checks on the leader that members at the same applied index have the same state, and raises the CORRUPT alarm for members that differ.
+ * Always compares the rolling hashes. If configured, also compares hashes of the stored data as etcd does: periodically (`--corrupt-check-
+ * time`), after compactions (feature gate CompactHashCheck) and at startup (InitialCorruptCheck). The log messages match etcd's, because
+ * operators search for them.
  */
 export class DivergenceChecker {
   private readonly options: DivergenceOptions;
   private lastCheckMs = 0;
   private lastIndex = 0;
-  private inFlight = false;
-  private readonly hashes: HashChecks;
+  private isFetchingMarks = false;
+  private lastHashMs = 0;
+  private lastCompactHashMs = 0;
+  /** The last compaction revision at which all members were compared. */
+  private checkedCompaction = 0;
+  private isHashing = false;
   private closed = false;
 
   constructor(options: DivergenceOptions) {
     this.options = options;
-    this.hashes = new HashChecks(options, (comparison) => this.compare(comparison));
   }
 
   /** Called on every tick on the leader. */
   tick(nowMs: number): void {
     this.tickMarks(nowMs);
-    this.hashes.tick(nowMs);
+    const { hashIntervalMs, compactHashIntervalMs } = this.options;
+    if (hashIntervalMs > 0 && !this.isHashing && nowMs - this.lastHashMs >= hashIntervalMs) {
+      this.lastHashMs = nowMs;
+      this.runHashCheck(() => this.checkNewest());
+    }
+    if (compactHashIntervalMs > 0 && !this.isHashing && nowMs - this.lastCompactHashMs >= compactHashIntervalMs) {
+      this.lastCompactHashMs = nowMs;
+      this.runHashCheck(() => this.checkCompaction());
+    }
   }
 
-  /** Runs before this member serves clients. See {@link HashChecks.checkInitially}. */
-  checkInitially(): Promise<void> {
-    return this.hashes.checkInitially();
+  /**
+   * Runs before this member serves clients. Rejects with DataInconsistent if a peer has different data at the same revision. Ignores peers
+   * that do not respond.
+   */
+  async checkInitially(): Promise<void> {
+    const { memberId, logger, hashKv } = this.options;
+    const local = { "local-member-id": memberId };
+    logger.info("starting initial corruption check", { ...local, timeout: `${hashTimeoutMs / 1000}s` });
+    const own = await hashKv(0);
+    const fields = {
+      ...local,
+      "local-member-revision": own.hashRevision,
+      "local-member-compact-revision": own.compactRevision,
+      "local-member-hash": own.hash,
+    };
+    let mismatches = 0;
+    for (const peer of await this.peerHashes(own.hashRevision)) {
+      const peerFields = { ...fields, "remote-peer-id": peer.id };
+      if ("failure" in peer) {
+        logger.warn(initialFailure(peer.failure), { ...peerFields, error: peer.failure });
+        continue;
+      }
+      if (peer.hash === own.hash) continue;
+      const mismatchFields = {
+        ...peerFields,
+        "remote-peer-compact-revision": peer.compactRevision,
+        "remote-peer-hash": peer.hash,
+      };
+      const comparable = peer.compactRevision === own.compactRevision;
+      logger.warn(
+        `found different ${comparable ? "hash" : "compact revision"} values from remote peer`,
+        mismatchFields,
+      );
+      if (comparable) mismatches += 1;
+    }
+    if (mismatches > 0) {
+      throw new DataInconsistent(`${memberId.toString(16)} found data inconsistency with peers; replace this member`);
+    }
+    logger.info("initial corruption checking passed; no corruption", local);
   }
 
   /**
@@ -63,26 +138,26 @@ export class DivergenceChecker {
 
   /** Compares the rolling hashes every few seconds, if a new mark was recorded. */
   private tickMarks(nowMs: number): void {
-    if (this.inFlight || nowMs - this.lastCheckMs < intervalMs) return;
+    if (this.isFetchingMarks || nowMs - this.lastCheckMs < intervalMs) return;
     this.lastCheckMs = nowMs;
     const newest = this.options.state.stateMarks().at(-1)?.index ?? 0;
     if (newest === this.lastIndex) return;
-    this.inFlight = true;
+    this.isFetchingMarks = true;
     void this.checkMarks(newest);
   }
 
   private async checkMarks(newest: number): Promise<void> {
     const { state, memberId } = this.options;
     const responses = await Promise.all(
-      otherMembers(this.options).map(async (id) => ({ id, marks: await this.fetchMarks(id) })),
+      this.otherMembers().map(async (id) => ({ id, marks: await this.fetchMarks(id) })),
     );
-    this.inFlight = false;
+    this.isFetchingMarks = false;
     if (this.closed) return;
     // If a member did not respond, leave `lastIndex` unchanged, so that the next interval repeats the check.
     if (responses.every(({ marks }) => marks !== undefined)) this.lastIndex = newest;
     const known = responses.filter((reply): reply is MemberMarks => reply.marks !== undefined);
     const members = [{ id: memberId, marks: state.stateMarks() }, ...known];
-    this.compare({ members, problem: "detected a state hash mismatch between members" });
+    this.compare(members, "detected a state hash mismatch between members");
   }
 
   private async fetchMarks(id: MemberId): Promise<readonly StateMark[] | undefined> {
@@ -96,7 +171,74 @@ export class DivergenceChecker {
     }
   }
 
-  private compare({ members, problem }: Comparison): void {
+  private runHashCheck(check: () => Promise<void>): void {
+    this.isHashing = true;
+    void check()
+      .catch((error: unknown) => this.options.logger.warn("failed to check hash KV", { error }))
+      .finally(() => {
+        this.isHashing = false;
+      });
+  }
+
+  /** Compares the members at the current revision. Skips members that are behind or have a different compact revision. */
+  private async checkNewest(): Promise<void> {
+    const own = await this.options.hashKv(0);
+    const checked = await this.checkAt(own, "same compact revision then hashes must match");
+    this.options.logger.info("finished peer corruption check", { "number-of-peers-checked": checked });
+  }
+
+  /**
+   * Compares the members at the latest compaction revision. All members compact at the same revisions, so the remaining data must be
+   * identical.
+   */
+  private async checkCompaction(): Promise<void> {
+    const { state, hashKv, logger, memberId } = this.options;
+    const revision = state.compactRevision();
+    if (revision <= this.checkedCompaction) return;
+    logger.info("starting compact hash check", { "local-member-id": memberId, revision });
+    const own = await hashKv(revision);
+    const checked = await this.checkAt(own, "Detected compaction hash mismatch");
+    // If a member did not respond, repeat the check later.
+    if (checked === this.otherMembers().length) this.checkedCompaction = revision;
+    logger.info("finished compaction hash check", { "number-of-hashes-checked": checked });
+  }
+
+  /** Compares `own` with each peer's hash at the same revision. Returns the number of peers that could be compared. */
+  private async checkAt(own: HashResult, problem: string): Promise<number> {
+    const responses = await this.peerHashes(own.hashRevision);
+    const comparable = responses.flatMap((peer) =>
+      "failure" in peer || peer.compactRevision !== own.compactRevision ? [] : [peer],
+    );
+    const marks = [{ id: this.options.memberId, hash: own.hash }, ...comparable].map(({ id, hash }) => {
+      return { id, marks: [{ index: own.hashRevision, hash }] };
+    });
+    this.compare(marks, problem);
+    return comparable.length;
+  }
+
+  private peerHashes(revision: number): Promise<readonly PeerHash[]> {
+    return Promise.all(this.otherMembers().map((id) => this.fetchHash(id, revision)));
+  }
+
+  private async fetchHash(id: MemberId, revision: number): Promise<PeerHash> {
+    const request: Question = { kind: { $case: "hashKv", value: { revision: BigInt(revision) } } };
+    try {
+      const { kind } = await this.options.peers.ask(id, request, { timeoutMs: hashTimeoutMs });
+      if (kind?.$case === "failure") return { id, failure: kind.value.message };
+      if (kind?.$case !== "hashKv") return { id, failure: "unexpected response" };
+      return { id, hash: kind.value.hash, compactRevision: Number(kind.value.compactRevision) };
+    } catch (error) {
+      return { id, failure: errorMessage(error) };
+    }
+  }
+
+  private otherMembers(): readonly MemberId[] {
+    const { state, memberId } = this.options;
+    return state.members().flatMap(({ id }) => (id === memberId ? [] : [id]));
+  }
+
+  /** Raises the alarm for each member whose hashes differ. `problem` is the message to log. */
+  private compare(members: readonly MemberMarks[], problem: string): void {
     if (this.closed) return;
     const active = this.options.state.alarms();
     for (const difference of findDivergent(members)) {
@@ -165,180 +307,6 @@ function findMinority(groups: Groups): readonly MemberId[] | undefined {
   const memberIds = [...groups.values()].flat();
   const majority = [...groups.values()].find((ids) => ids.length * 2 > memberIds.length);
   return majority === undefined ? undefined : memberIds.filter((id) => !majority.includes(id));
-}
-
-/** Timeout for fetching a peer's hash. It is long because the peer reads its whole store to compute the hash. */
-const hashTimeoutMs = 60_000;
-
-interface HashCheckOptions {
-  readonly memberId: MemberId;
-  readonly state: Pick<StateReader, "members" | "compactRevision">;
-  readonly peers: Pick<Peers, "ask">;
-  readonly logger: Logger;
-  /** Interval between comparisons of the stored data. 0 disables them. */
-  readonly hashIntervalMs: number;
-  /** Interval between checks for a new compaction. Members are compared at each new compaction revision. 0 disables these checks. */
-  readonly compactHashIntervalMs: number;
-  /** Hashes this member's stored data at a revision (0 for the current revision). Rejects with a WireError. */
-  readonly hashKv: (revision: number) => Promise<HashResult>;
-}
-
-/** The members' hashes at some indexes or revisions. `problem` is the message to log if the hashes differ. */
-interface Comparison {
-  readonly members: readonly MemberMarks[];
-  readonly problem: string;
-}
-
-/** A peer's hash at a revision, or etcd's error text if the peer could not provide it. */
-type PeerHash =
-  | { readonly id: MemberId; readonly hash: number; readonly compactRevision: number }
-  | { readonly id: MemberId; readonly failure: string };
-
-/**
- * Thrown if this member's data differs from its peers' data. The member must not serve clients, so the process exits with code 1, as etcd
- * does.
- */
-class DataInconsistent extends Error {
-  override readonly name = "DataInconsistent";
-  readonly reason = "dataInconsistent";
-}
-
-/**
- * Compares hashes of the stored data as etcd does: periodically (`--corrupt-check-time`), after compactions (feature gate CompactHashCheck)
- * and at startup (InitialCorruptCheck). The log messages match etcd's, because operators search for them.
- */
-class HashChecks {
-  private readonly options: HashCheckOptions;
-  private readonly compare: (comparison: Comparison) => void;
-  private lastHashMs = 0;
-  private lastCompactHashMs = 0;
-  /** The last compaction revision at which all members were compared. */
-  private checkedCompaction = 0;
-  private busy = false;
-
-  constructor(options: HashCheckOptions, compare: (comparison: Comparison) => void) {
-    this.options = options;
-    this.compare = compare;
-  }
-
-  /** Called on every tick on the leader. */
-  tick(nowMs: number): void {
-    const { hashIntervalMs, compactHashIntervalMs } = this.options;
-    if (hashIntervalMs > 0 && !this.busy && nowMs - this.lastHashMs >= hashIntervalMs) {
-      this.lastHashMs = nowMs;
-      this.run(() => this.checkNewest());
-    }
-    if (compactHashIntervalMs > 0 && !this.busy && nowMs - this.lastCompactHashMs >= compactHashIntervalMs) {
-      this.lastCompactHashMs = nowMs;
-      this.run(() => this.checkCompaction());
-    }
-  }
-
-  /** Rejects with DataInconsistent if a peer has different data at the same revision. Ignores peers that do not respond. */
-  async checkInitially(): Promise<void> {
-    const { memberId, logger, hashKv } = this.options;
-    const local = { "local-member-id": memberId };
-    logger.info("starting initial corruption check", { ...local, timeout: `${hashTimeoutMs / 1000}s` });
-    const own = await hashKv(0);
-    const fields = {
-      ...local,
-      "local-member-revision": own.hashRevision,
-      "local-member-compact-revision": own.compactRevision,
-      "local-member-hash": own.hash,
-    };
-    let mismatches = 0;
-    for (const peer of await this.peerHashes(own.hashRevision)) {
-      const peerFields = { ...fields, "remote-peer-id": peer.id };
-      if ("failure" in peer) {
-        logger.warn(initialFailure(peer.failure), { ...peerFields, error: peer.failure });
-        continue;
-      }
-      if (peer.hash === own.hash) continue;
-      const mismatchFields = {
-        ...peerFields,
-        "remote-peer-compact-revision": peer.compactRevision,
-        "remote-peer-hash": peer.hash,
-      };
-      const comparable = peer.compactRevision === own.compactRevision;
-      logger.warn(
-        `found different ${comparable ? "hash" : "compact revision"} values from remote peer`,
-        mismatchFields,
-      );
-      if (comparable) mismatches += 1;
-    }
-    if (mismatches > 0) {
-      throw new DataInconsistent(`${memberId.toString(16)} found data inconsistency with peers; replace this member`);
-    }
-    logger.info("initial corruption checking passed; no corruption", local);
-  }
-
-  private run(check: () => Promise<void>): void {
-    this.busy = true;
-    void check()
-      .catch((error: unknown) => this.options.logger.warn("failed to check hash KV", { error }))
-      .finally(() => {
-        this.busy = false;
-      });
-  }
-
-  /** Compares the members at the current revision. Skips members that are behind or have a different compact revision. */
-  private async checkNewest(): Promise<void> {
-    const own = await this.options.hashKv(0);
-    const checked = await this.checkAt(own, "same compact revision then hashes must match");
-    this.options.logger.info("finished peer corruption check", { "number-of-peers-checked": checked });
-  }
-
-  /**
-   * Compares the members at the latest compaction revision. All members compact at the same revisions, so the remaining data must be
-   * identical.
-   */
-  private async checkCompaction(): Promise<void> {
-    const { state, hashKv, logger, memberId } = this.options;
-    const revision = state.compactRevision();
-    if (revision <= this.checkedCompaction) return;
-    logger.info("starting compact hash check", { "local-member-id": memberId, revision });
-    const own = await hashKv(revision);
-    const checked = await this.checkAt(own, "Detected compaction hash mismatch");
-    // If a member did not respond, repeat the check later.
-    if (checked === otherMembers(this.options).length) this.checkedCompaction = revision;
-    logger.info("finished compaction hash check", { "number-of-hashes-checked": checked });
-  }
-
-  /** Compares `own` with each peer's hash at the same revision. Returns the number of peers that could be compared. */
-  private async checkAt(own: HashResult, problem: string): Promise<number> {
-    const responses = await this.peerHashes(own.hashRevision);
-    const comparable = responses.flatMap((peer) =>
-      "failure" in peer || peer.compactRevision !== own.compactRevision ? [] : [peer],
-    );
-    const marks = [{ id: this.options.memberId, hash: own.hash }, ...comparable].map(({ id, hash }) => {
-      return { id, marks: [{ index: own.hashRevision, hash }] };
-    });
-    this.compare({ members: marks, problem });
-    return comparable.length;
-  }
-
-  private peerHashes(revision: number): Promise<readonly PeerHash[]> {
-    return Promise.all(otherMembers(this.options).map((id) => this.fetchHash(id, revision)));
-  }
-
-  private async fetchHash(id: MemberId, revision: number): Promise<PeerHash> {
-    const request: Question = { kind: { $case: "hashKv", value: { revision: BigInt(revision) } } };
-    try {
-      const { kind } = await this.options.peers.ask(id, request, { timeoutMs: hashTimeoutMs });
-      if (kind?.$case === "failure") return { id, failure: kind.value.message };
-      if (kind?.$case !== "hashKv") return { id, failure: "unexpected response" };
-      return { id, hash: kind.value.hash, compactRevision: Number(kind.value.compactRevision) };
-    } catch (error) {
-      return { id, failure: errorMessage(error) };
-    }
-  }
-}
-
-function otherMembers({ state, memberId }: Pick<HashCheckOptions, "state" | "memberId">): readonly MemberId[] {
-  return state
-    .members()
-    .map(({ id }) => id)
-    .filter((id) => id !== memberId);
 }
 
 /** Returns etcd's log message for a peer whose hash could not be fetched. */

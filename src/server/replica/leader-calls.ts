@@ -46,8 +46,8 @@ export class LeaderCalls {
     for (;;) {
       if (this.closed) throw new WireError(status.Stopped);
       const { leader } = core;
-      const failure = leader === undefined ? new WireError(status.NoLeader) : undefined;
-      const outcome = failure ?? (await orAborted(this.attempt(call, leader), signal));
+      const outcome =
+        leader === undefined ? new WireError(status.NoLeader) : await orAborted(this.attempt(call, leader), signal);
       if (!(outcome instanceof WireError)) return outcome.value;
       if (!isRetryable(outcome)) throw outcome;
       if (clock.monotonicMs() >= deadlineMs) throw leader === undefined ? outcome : finalError(outcome);
@@ -59,13 +59,9 @@ export class LeaderCalls {
     this.closed = true;
   }
 
-  private async attempt<T>(
-    call: LeaderCall<T>,
-    leader: MemberId | undefined,
-  ): Promise<WireError | { readonly value: T }> {
+  private async attempt<T>(call: LeaderCall<T>, leader: MemberId): Promise<WireError | { readonly value: T }> {
     const { memberId, peers, askTimeoutMs } = this.options;
     try {
-      if (leader === undefined) return new WireError(status.NoLeader);
       if (leader === memberId) return { value: await call.here() };
       const { kind } = await peers.ask(leader, call.request, { timeoutMs: askTimeoutMs });
       if (kind?.$case === "failure") return failureToError(kind.value);

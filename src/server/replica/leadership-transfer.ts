@@ -13,7 +13,6 @@ export interface LeadershipTransferOptions {
   readonly state: Pick<StateReader, "members">;
   readonly peers: Pick<Peers, "connectedSinceMs">;
   readonly clock: Clock;
-  readonly heartbeatMs: number;
   readonly electionMs: number;
   readonly step: (event: RaftEvent) => void;
 }

@@ -7,10 +7,10 @@ import type { Clock } from "../../runtime/clock.js";
 import type { Logger } from "../../runtime/logger.js";
 import type { RaftCore } from "../raft/core.js";
 import type { CommandBody, LeaseChange, StateReader } from "../state/types.js";
+import type { AppliedWait } from "./applied-wait.js";
 import type { LeaderCalls } from "./leader-calls.js";
 import { LeaseExpiry } from "./lease-expiry.js";
-import type { ReplicaObserver } from "./options.js";
-import type { AppliedWait } from "./proposals.js";
+import type { ReplicaLimits, ReplicaObserver } from "./options.js";
 import type { LeaseClock, LeaseTime, WaitOptions } from "./types.js";
 
 export interface ReplicaLeasesOptions {
@@ -18,8 +18,7 @@ export interface ReplicaLeasesOptions {
   readonly core: Pick<RaftCore, "term" | "membership" | "appliedIndex">;
   readonly clock: Clock;
   readonly logger: Logger;
-  readonly electionMs: number;
-  readonly heartbeatMs: number;
+  readonly limits: Pick<ReplicaLimits, "heartbeatMs" | "electionMs">;
   readonly state: StateReader;
   /** Whether the remaining time of long leases is periodically written to the log (checkpointed). */
   readonly checkpoint: boolean;
@@ -56,14 +55,15 @@ export class ReplicaLeases implements LeaseClock {
 
   constructor(options: ReplicaLeasesOptions) {
     this.options = options;
-    const electionTicks = Math.floor(options.electionMs / options.heartbeatMs);
-    this.ttlSecondsMin = Math.ceil((Math.floor((3 * electionTicks) / 2) * options.heartbeatMs) / 1000);
-    this.active = new ActiveClock(options.clock, { tickMs: options.heartbeatMs });
+    const { heartbeatMs, electionMs } = options.limits;
+    const electionTicks = Math.floor(electionMs / heartbeatMs);
+    this.ttlSecondsMin = Math.ceil((Math.floor((3 * electionTicks) / 2) * heartbeatMs) / 1000);
+    this.active = new ActiveClock(options.clock, { tickMs: heartbeatMs });
     this.lastTickMs = options.clock.monotonicMs();
     this.expiry = new LeaseExpiry({
       revoke: (id) => this.revokeExpired(id),
       nowMs: () => this.active.nowMs(),
-      extendMs: options.electionMs,
+      extendMs: electionMs,
     });
   }
 
@@ -170,7 +170,7 @@ export class ReplicaLeases implements LeaseClock {
   tick(): void {
     this.active.tick();
     const nowMs = this.options.clock.monotonicMs();
-    if (nowMs - this.lastTickMs > stallHeartbeats * this.options.heartbeatMs && this.leadershipCheck === "none")
+    if (nowMs - this.lastTickMs > stallHeartbeats * this.options.limits.heartbeatMs && this.leadershipCheck === "none")
       this.leadershipCheck = "stalled";
     this.lastTickMs = nowMs;
   }

@@ -5,9 +5,9 @@
 import { status } from "../../../proto/status.js";
 import type { DiskShortage } from "../../base/disk-shortage.js";
 import type { RaftEvent } from "../raft/types.js";
+import type { AppliedWait } from "./applied-wait.js";
 import type { LinearizableReads } from "./linearizable-reads.js";
 import type { ReplicaOptions } from "./options.js";
-import type { AppliedWait } from "./proposals.js";
 
 export interface LowDiskOptions extends Pick<ReplicaOptions, "core" | "logger" | "limits" | "onPaused"> {
   readonly reads: Pick<LinearizableReads, "failAll">;

@@ -28,7 +28,7 @@ export interface MaintenanceOptions {
   readonly source: Pick<SnapshotSource, "open">;
   readonly linearizableRead: () => Promise<void>;
   readonly limits: Pick<ReplicaLimits, "compactionRowsMax" | "compactionSleepMs">;
-  readonly reports: RunnerCallbacks;
+  readonly callbacks: RunnerCallbacks;
   readonly defragmentation: Pick<Defragmentation, "run">;
   readonly observer: ReplicaObserver | undefined;
 }
@@ -81,15 +81,15 @@ export class Maintenance implements ReplicaMaintenance {
 
   private compact(): void {
     this.needsAnotherStep = true;
-    if (this.compacting || this.options.reports.closed) return;
+    if (this.compacting || this.options.callbacks.closed) return;
     this.compacting = true;
     this.compactStep();
   }
 
   async compactionFinished(): Promise<void> {
-    if (this.options.reports.closed) throw new WireError(status.Stopped);
+    if (this.options.callbacks.closed) throw new WireError(status.Stopped);
     if (!this.compacting) return;
-    await this.options.reports.wait<void>((done) => this.awaitingCompaction.add(() => done()));
+    await this.options.callbacks.wait<void>((done) => this.awaitingCompaction.add(() => done()));
   }
 
   async defragment(): Promise<void> {
@@ -128,16 +128,16 @@ export class Maintenance implements ReplicaMaintenance {
   }
 
   async hashKv(revision: number): Promise<HashResult> {
-    const { reports, state } = this.options;
-    const cachedHash = await reports.wait<HashResult | undefined>((done) => this.hashes.get(revision, done));
+    const { callbacks, state } = this.options;
+    const cachedHash = await callbacks.wait<HashResult | undefined>((done) => this.hashes.get(revision, done));
     return cachedHash === undefined ? this.hashStored(revision) : { ...cachedHash, revision: state.reader.revision() };
   }
 
   /** Like {@link hashKv}, but always hashes the currently stored data, even at a compaction revision. */
   async hashStored(revision: number): Promise<HashResult> {
-    const { reports, state, observer } = this.options;
+    const { callbacks, state, observer } = this.options;
     const outcome = await this.measureLongRead(
-      () => reports.wait<HashOutcome>((done) => state.hashKv(revision, done)),
+      () => callbacks.wait<HashOutcome>((done) => state.hashKv(revision, done)),
       (durationMs) => observer?.hashed("revision", durationMs),
     );
     if (outcome.kind === "refused") throw new WireError(outcome.status);
@@ -145,16 +145,16 @@ export class Maintenance implements ReplicaMaintenance {
   }
 
   hashAll(): Promise<number> {
-    const { reports, state, observer } = this.options;
+    const { callbacks, state, observer } = this.options;
     return this.measureLongRead(
-      () => reports.wait<number>((done) => state.hashAll(done)),
+      () => callbacks.wait<number>((done) => state.hashAll(done)),
       (durationMs) => observer?.hashed("all", durationMs),
     );
   }
 
   /** Rejects all waiting calls. Work in progress ends when the runners stop, and the next start deletes leftover copies. */
   close(): void {
-    this.options.reports.close();
+    this.options.callbacks.close();
   }
 
   /** Runs `work` and counts it in `longReads`. On success, passes the duration of `work` to `report`. */
@@ -178,7 +178,7 @@ export class Maintenance implements ReplicaMaintenance {
   }
 
   private compactStep(): void {
-    if (this.options.reports.closed) return;
+    if (this.options.callbacks.closed) return;
     const { next } = this.hashes;
     if (next === undefined) return this.deleteStep();
     this.longReads += 1;
@@ -197,7 +197,7 @@ export class Maintenance implements ReplicaMaintenance {
     const rowsMax = Math.min(this.stepRows, compactionRowsMax);
     this.options.state.compactStep({ rowsMax, compactRevision }, ({ more, durationMs }) => {
       this.stepRows = Math.max(stepRowsMin, Math.round(rowsMax * Math.min(2, stepMs / durationMs)));
-      if (this.options.reports.closed) return;
+      if (this.options.callbacks.closed) return;
       if (more) this.compactingSinceMs ??= startedMs;
       if (more || this.needsAnotherStep) {
         // Scale the pause to the step size, so that the total pause is the same as with the configured step size.

@@ -6,6 +6,7 @@
  * request to the leader, and respond once they have applied the change themselves. A request that may have reached the leader is never
  * retried.
  */
+
 import type { Answer, Question } from "../../../proto/gen/internal/peer.js";
 import { status, WireError } from "../../../proto/status.js";
 import { abortError, orAborted, pause } from "../../base/cancellation.js";
@@ -13,7 +14,10 @@ import type { Clock } from "../../runtime/clock.js";
 import type { RaftCore } from "../raft/core.js";
 import type { MembershipChange, RejectReason } from "../raft/types.js";
 import type { Applied, CommandBody, Member, StateReader } from "../state/types.js";
+import type { AppliedWait } from "./applied-wait.js";
 import { failureToError } from "./leader-calls.js";
+import type { LeadershipTransfer } from "./leadership-transfer.js";
+import type { LowDisk } from "./low-disk.js";
 import {
   type ChangeRequest,
   type ClusterStatus,
@@ -22,25 +26,22 @@ import {
   type PreparedChange,
   prepareChange,
 } from "./membership-checks.js";
-import type { ReconfigurationRules, ReplicaObserver } from "./options.js";
-import type { AppliedWait } from "./proposals.js";
+import type { ReconfigurationRules, ReplicaLimits, ReplicaObserver } from "./options.js";
 import type { MembershipControl, Peers, WaitOptions } from "./types.js";
 
 export interface MembershipOptions {
   readonly memberId: bigint;
   readonly core: RaftCore;
-  /** Whether this member is paused for lack of disk space. */
-  readonly isPaused: () => boolean;
+  readonly lowDisk: Pick<LowDisk, "isPaused">;
   readonly state: StateReader;
   readonly peers: Pick<Peers, "ask" | "activeSinceMs">;
   readonly clock: Clock;
-  readonly heartbeatMs: number;
-  readonly requestTimeoutMs: number;
+  readonly limits: Pick<ReplicaLimits, "heartbeatMs" | "requestTimeoutMs">;
   readonly rules: ReconfigurationRules;
-  readonly applied: AppliedWait;
+  readonly appliedWait: AppliedWait;
   /** Proposes a change and returns its request id. */
   readonly proposeChange: (change: MembershipChange, body: CommandBody) => number;
-  readonly transfer: MembershipControl["transfer"];
+  readonly transfer: Pick<LeadershipTransfer, "to">;
   readonly observer?: Pick<ReplicaObserver, "promotionDecided"> | undefined;
 }
 
@@ -94,7 +95,7 @@ export class MembershipChanges implements MembershipControl {
   }
 
   transfer(to: bigint, options: WaitOptions): Promise<void> {
-    return this.options.transfer(to, options);
+    return this.options.transfer.to(to, options);
   }
 
   /**
@@ -126,7 +127,7 @@ export class MembershipChanges implements MembershipControl {
         return outcome;
       }
       // Wait for an earlier change or a leadership transfer to finish.
-      await pause(this.options.clock, this.options.heartbeatMs, signal);
+      await pause(this.options.clock, this.options.limits.heartbeatMs, signal);
     }
   }
 
@@ -146,11 +147,11 @@ export class MembershipChanges implements MembershipControl {
   }
 
   private async change(request: ChangeRequest, { signal }: WaitOptions): Promise<DecidedChange> {
-    const { core, memberId, clock, heartbeatMs, applied } = this.options;
+    const { core, memberId, clock, limits, appliedWait } = this.options;
     const startedMs = clock.monotonicMs();
     for (;;) {
       this.assertOpen(signal);
-      if (this.options.isPaused()) throw new WireError(status.NoLeader);
+      if (this.options.lowDisk.isPaused) throw new WireError(status.NoLeader);
       const { leader } = core;
       if (leader === undefined) this.waitOrRefuse(request, startedMs);
       else {
@@ -160,11 +161,11 @@ export class MembershipChanges implements MembershipControl {
         if (outcome !== undefined) {
           // A removed member may never apply its own removal, so do not wait in that case.
           const applies = request.kind !== "remove" || request.id !== memberId;
-          if (applies) await orAborted(applied.reached(outcome.index), signal);
+          if (applies) await orAborted(appliedWait.reached(outcome.index), signal);
           return outcome;
         }
       }
-      await pause(clock, heartbeatMs, signal);
+      await pause(clock, limits.heartbeatMs, signal);
     }
   }
 
@@ -173,10 +174,10 @@ export class MembershipChanges implements MembershipControl {
    * the request timeout, and other changes wait until the caller cancels.
    */
   private waitOrRefuse(request: ChangeRequest, startedMs: number): void {
-    const { clock, requestTimeoutMs } = this.options;
+    const { clock, limits } = this.options;
     checkHealth(request, this.getClusterStatus());
     const waitedMs = clock.monotonicMs() - startedMs;
-    if (request.kind === "promote" && waitedMs >= requestTimeoutMs) throw new WireError(status.NoLeader);
+    if (request.kind === "promote" && waitedMs >= limits.requestTimeoutMs) throw new WireError(status.NoLeader);
   }
 
   /** Returns undefined if this member is no longer the leader. */
@@ -204,7 +205,7 @@ export class MembershipChanges implements MembershipControl {
       throw failure;
     }
     if (kind?.$case !== "memberChange") throw new WireError(status.Timeout);
-    return fromPeerResponse(kind.value);
+    return { index: Number(kind.value.index), added: kind.value.added };
   }
 
   /**
@@ -212,11 +213,11 @@ export class MembershipChanges implements MembershipControl {
    * the call fails but this member has applied the requested removal in the meantime.
    */
   private async callLeader(leader: bigint, request: ChangeRequest, signal: AbortSignal): Promise<Answer | "applied"> {
-    const { peers, state, requestTimeoutMs } = this.options;
+    const { peers, state, limits } = this.options;
     const isRemovalApplied = (): boolean => !this.closed && request.kind === "remove" && state.isRemoved(request.id);
     const wasRemovalApplied = isRemovalApplied();
     try {
-      return await orAborted(peers.ask(leader, toPeerRequest(request), { timeoutMs: requestTimeoutMs }), signal);
+      return await orAborted(peers.ask(leader, toPeerRequest(request), { timeoutMs: limits.requestTimeoutMs }), signal);
     } catch (error) {
       if (signal.aborted || !(error instanceof WireError)) throw error;
       if (!wasRemovalApplied && isRemovalApplied()) return "applied";
@@ -231,8 +232,8 @@ export class MembershipChanges implements MembershipControl {
    * stays applied either way.
    */
   private async waitForRemovalPersisted(signal: AbortSignal): Promise<void> {
-    const { core, clock, requestTimeoutMs } = this.options;
-    const endMs = clock.monotonicMs() + requestTimeoutMs;
+    const { core, clock, limits } = this.options;
+    const endMs = clock.monotonicMs() + limits.requestTimeoutMs;
     while (!this.closed && core.role === "leader" && clock.monotonicMs() < endMs) {
       await pause(clock, removalPollMs, signal);
     }
@@ -240,12 +241,12 @@ export class MembershipChanges implements MembershipControl {
 
   /** Waits until every earlier change is applied locally. Rejects with NotLeader if this member is not the leader. */
   private async earlierChangesApplied(signal: AbortSignal): Promise<void> {
-    const { core, clock, heartbeatMs } = this.options;
+    const { core, clock, limits } = this.options;
     for (;;) {
       this.assertOpen(signal);
       if (core.role !== "leader") throw new WireError(status.NotLeader);
       if (!core.changePending && !core.transferring) return;
-      await pause(clock, heartbeatMs, signal);
+      await pause(clock, limits.heartbeatMs, signal);
     }
   }
 
@@ -288,7 +289,7 @@ export class MembershipChanges implements MembershipControl {
     const peer = this.options.core.peer(id);
     // A learner that is low on disk space is not ready for promotion, even if it has caught up.
     if (peer?.diskLow === true) return undefined;
-    return peer && { match: peer.match, silentMs: peer.lastActiveTicks * this.options.heartbeatMs };
+    return peer && { match: peer.match, silentMs: peer.lastActiveTicks * this.options.limits.heartbeatMs };
   }
 
   private assertOpen(signal: AbortSignal): void {
@@ -322,13 +323,6 @@ function toDecidedChange({ index, result }: Applied, { change }: PreparedChange)
   if (result.kind === "failed") throw new WireError(result.status);
   const members = result.response.kind === "members" ? result.response.members : [];
   return { index, added: members.find(({ id }) => id === change.member) };
-}
-
-function fromPeerResponse({
-  index,
-  added,
-}: Extract<Answer["kind"], { $case: "memberChange" }>["value"]): DecidedChange {
-  return { index: Number(index), added };
 }
 
 function toPeerRequest(request: ChangeRequest): Question {

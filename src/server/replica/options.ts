@@ -1,5 +1,5 @@
 /**
- * Options for a replica, and the observer interface for its metrics. All I/O is injected, so that production and the simulator run the same
+ * Options for a replica, and the interfaces for its metrics. All I/O is injected, so that production and the simulator run the same
  * code.
  */
 
@@ -81,12 +81,27 @@ export interface ReplicaOptions {
   /** Called after a snapshot has replaced the state. Watchers continue from their current revision. */
   readonly onRestored: () => void;
   /** Called when this member pauses or resumes replication because of disk space. */
-  readonly onPaused?: (paused: boolean) => void;
+  readonly onPaused?: ((paused: boolean) => void) | undefined;
   /** Called at most once, when this member has been removed from the cluster and has to stop. */
   readonly onRemoved: () => void;
   /** Called when the in-memory state may differ from the state on disk, or when an invariant is violated. The process must exit. */
   readonly onFatal: (error: unknown) => void;
   readonly observer: ReplicaObserver | undefined;
+}
+
+/** A replica's current counters and gauges, for metrics. */
+export interface ReplicaCounts {
+  readonly pendingProposals: number;
+  readonly failedProposals: number;
+  readonly slowReads: number;
+  readonly failedReads: number;
+  readonly leaderChanges: number;
+  /** Number of read transactions that are open for snapshots and hashes. */
+  readonly longReads: number;
+  /** Whether a defragmentation is running. */
+  readonly defragmenting: boolean;
+  /** Whether a snapshot from a peer is being installed. */
+  readonly installingSnapshot: boolean;
 }
 
 /** Receives replica events for metrics. All times are in ms. */

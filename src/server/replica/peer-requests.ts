@@ -17,7 +17,7 @@ interface PeerRequestHandlerOptions {
   readonly clusterId: bigint;
   readonly state: StateReader;
   readonly leases: ReplicaLeases;
-  readonly membership: MembershipChanges;
+  readonly members: MembershipChanges;
   /** Hashes this member's stored data at a revision. Rejects with a WireError. */
   readonly hashKv: (revision: number) => Promise<HashResult>;
   readonly clock: Clock;
@@ -86,10 +86,10 @@ export class PeerRequestHandler {
   }
 
   private async change(request: ChangeRequest): Promise<ResponseKind> {
-    const { membership, clock, requestTimeoutMs } = this.options;
+    const { members, clock, requestTimeoutMs } = this.options;
     const { signal, cancel } = deadline(clock, requestTimeoutMs);
     try {
-      const { index, added } = await membership.decide(request, signal);
+      const { index, added } = await members.decide(request, signal);
       const value = { index: BigInt(index), added: added === undefined ? undefined : toMemberRecord(added) };
       return { $case: "memberChange", value };
     } finally {

@@ -162,11 +162,10 @@ export class Proposals {
     for (const call of this.waiting.values()) if (this.wasProposed(call)) call.term = undefined;
   }
 
-  /** Fails the call whose attempt the core rejected because of backpressure or disk space. Returns false if there is no such call. */
-  refused(requestId: number, wireStatus: WireStatus): boolean {
+  /** Fails the call whose attempt the core rejected because of backpressure or disk space. */
+  refused(requestId: number, wireStatus: WireStatus): void {
     const call = this.findCall(requestId);
     if (call?.attempt === requestId) this.fail(call.sequence, wireStatus);
-    return call !== undefined;
   }
 
   /** Proposes every held call under a new request id. Called once a leader is known. */
@@ -299,38 +298,5 @@ export class Proposals {
     this.leaveWindow(call);
     if (this.held.delete(sequence) || this.queued.delete(call)) this.heldBytes -= call.data.byteLength;
     return call;
-  }
-}
-
-interface IndexWaiter {
-  readonly index: number;
-  readonly resolve: () => void;
-  readonly reject: (error: WireError) => void;
-}
-
-/** Calls that wait until this member has applied an index. */
-export class AppliedWait {
-  private waiting: IndexWaiter[] = [];
-  private appliedIndex: number;
-
-  constructor(appliedIndex: number) {
-    this.appliedIndex = appliedIndex;
-  }
-
-  reached(index: number): Promise<void> {
-    if (index <= this.appliedIndex) return Promise.resolve();
-    return new Promise((resolve, reject) => this.waiting.push({ index, resolve, reject }));
-  }
-
-  advance(appliedIndex: number): void {
-    this.appliedIndex = appliedIndex;
-    if (this.waiting.length === 0) return;
-    const { waiting } = this;
-    this.waiting = waiting.filter(({ index }) => index > appliedIndex);
-    for (const { index, resolve } of waiting) if (index <= appliedIndex) resolve();
-  }
-
-  failAll(wireStatus: WireStatus): void {
-    for (const { reject } of this.waiting.splice(0)) reject(new WireError(wireStatus));
   }
 }

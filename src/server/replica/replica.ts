@@ -2,18 +2,18 @@
  * The local replica: drives the Raft core and connects the components for proposals, reads, leases, membership changes, snapshots and log
  * compaction. Watchers and the transport are injected.
  */
-import { status, WireError, type WireStatus } from "../../../proto/status.js";
+import { status, WireError } from "../../../proto/status.js";
 import type { DiskShortage } from "../../base/disk-shortage.js";
 import { majority } from "../raft/membership.js";
 import type { Effects, MembershipChange, RoleChange, SnapshotMeta } from "../raft/types.js";
 import { type Caller, serverCaller } from "../state/auth-types.js";
 import { encodeCommand } from "../state/command-codec.js";
 import type { Applied, CommandBody, CommandResponse, StateReader } from "../state/types.js";
-import { type Components, collectCounts, createComponents, type ReplicaCounts } from "./component-wiring.js";
+import { type Components, createComponents } from "./component-wiring.js";
 import type { ReplicaLeases } from "./lease-renewal.js";
 import type { Maintenance } from "./maintenance.js";
 import type { MembershipChanges } from "./membership-changes.js";
-import type { ReplicaOptions } from "./options.js";
+import type { ReplicaCounts, ReplicaOptions } from "./options.js";
 import { RaftDriver } from "./raft-driver.js";
 import { getRaftStatus, type RaftStatus } from "./raft-status.js";
 import type { Outcome, PeerListener, ProposeOptions, Replica, ReplicaStatus, WaitOptions } from "./types.js";
@@ -39,7 +39,6 @@ export class LocalReplica implements Replica {
   private closed = false;
 
   constructor(options: ReplicaOptions) {
-    const { state } = options;
     this.options = options;
     this.driver = this.createDriver();
     this.components = createComponents(options, {
@@ -49,7 +48,7 @@ export class LocalReplica implements Replica {
       proposeChange: (change, body) => this.proposeChange(change, body),
       pauseApplying: () => this.driver.pauseApplying(),
     });
-    this.state = state.reader;
+    this.state = options.state.reader;
     this.leases = this.components.leases;
     this.maintenance = this.components.maintenance;
     this.members = this.components.members;
@@ -79,9 +78,8 @@ export class LocalReplica implements Replica {
     if (!this.closed) await this.components.transfer.transferToBestVoter();
   }
 
-  /** Stops the replica. With `transfer`, first tries to transfer leadership for up to one election timeout. */
-  async close(how: { readonly transfer?: boolean } = {}): Promise<void> {
-    if (how.transfer === true) await this.handOver();
+  /** Stops the replica. For a graceful shutdown, call {@link handOver} first. */
+  async close(): Promise<void> {
     this.stop();
     this.maintenance.close();
     await Promise.all([this.components.source.close(), this.components.receiver.close()]);
@@ -157,7 +155,17 @@ export class LocalReplica implements Replica {
 
   /** Returns the counters and gauges for metrics. */
   counts(): ReplicaCounts {
-    return collectCounts(this.components, this.leaderChanges);
+    const { proposals, reads, source, maintenance, defragmentation, receiver } = this.components;
+    return {
+      pendingProposals: proposals.pendingCount,
+      failedProposals: proposals.failedCount,
+      slowReads: reads.slowCount,
+      failedReads: reads.failedCount,
+      leaderChanges: this.leaderChanges,
+      longReads: maintenance.longReads + source.openCount,
+      defragmenting: defragmentation.pinned() !== undefined,
+      installingSnapshot: receiver.isInstalling,
+    };
   }
 
   /** Truncates the state's WAL if it is larger than `bytesMax`. */
@@ -225,16 +233,19 @@ export class LocalReplica implements Replica {
   }
 
   private createDriver(): RaftDriver {
-    const { options } = this;
+    const { core, log, state, schedule, peers, clock } = this.options;
     return new RaftDriver({
-      ...options,
-      send: (messages) => options.peers.send(messages),
-      onIteration: () => this.components.reads.startRound(options.clock.monotonicMs()),
+      core,
+      log,
+      state,
+      schedule,
+      send: (messages) => peers.send(messages),
+      onIteration: () => this.components.reads.startRound(clock.monotonicMs()),
       onApplied: (batch, changed) => this.applied(batch, changed),
       onRole: (change) => this.roleChanged(change),
       onRead: ({ requestId, index }) => {
         this.components.reads.confirmed(requestId, index);
-        this.components.reads.applied(options.core.appliedIndex);
+        this.components.reads.applied(core.appliedIndex);
       },
       onRejected: (rejected) => this.rejected(rejected),
       onNeedSnapshot: (peers) => this.components.sender.send(peers),
@@ -373,7 +384,7 @@ export class LocalReplica implements Replica {
     const { clock, core } = this.options;
     const { leases, reads, proposals, autoCompactor, divergence, sender, removal, links, slowLeader } = this.components;
     const nowMs = clock.monotonicMs();
-    this.components.heartbeatPace.tick(nowMs);
+    this.components.heartbeatMonitor.tick(nowMs);
     leases.tick();
     this.driver.step({ kind: "tick" });
     slowLeader.tick(this.driver.tickWrites());
@@ -433,11 +444,7 @@ export class LocalReplica implements Replica {
     this.components.scrubber.stop();
     calls.close();
     members.close();
-    failAll([proposals, reads, appliedWait], status.Stopped);
+    for (const waiting of [proposals, reads, appliedWait]) waiting.failAll(status.Stopped);
     leases.demote();
   }
-}
-
-function failAll(waiting: readonly { failAll(wireStatus: WireStatus): void }[], wireStatus: WireStatus): void {
-  for (const calls of waiting) calls.failAll(wireStatus);
 }

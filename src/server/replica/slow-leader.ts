@@ -5,15 +5,14 @@
  */
 import type { Logger } from "../../runtime/logger.js";
 import type { RaftCore } from "../raft/core.js";
-import type { MemberId } from "../raft/types.js";
+import type { RaftEvent } from "../raft/types.js";
 import type { ReplicaLimits } from "./options.js";
 
 export interface SlowLeaderOptions {
   readonly core: Pick<RaftCore, "role" | "transferring" | "transferCandidate" | "commitIndex" | "appliedIndex">;
   readonly limits: Pick<ReplicaLimits, "heartbeatMs" | "electionMs">;
   readonly logger: Logger;
-  /** Starts a leadership transfer. */
-  readonly transfer: (to: MemberId) => void;
+  readonly step: (event: RaftEvent) => void;
 }
 
 /** Work counts as stalled after this many election timeouts without progress. */
@@ -60,11 +59,11 @@ export class SlowLeader {
   }
 
   private handOver(problem: string, owedTicks: number): void {
-    const { core, logger, transfer } = this.options;
+    const { core, logger, step } = this.options;
     const { transferCandidate: to } = core;
     if (this.cooldownTicks > 0 || core.role !== "leader" || core.transferring || to === undefined) return;
     this.cooldownTicks = this.stalledTicks;
     logger.warn(`${problem}; transferring leadership`, { to, owedTicks });
-    transfer(to);
+    step({ kind: "transfer", to });
   }
 }

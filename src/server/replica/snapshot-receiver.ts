@@ -64,8 +64,7 @@ export class SnapshotReceiver {
       throw new SnapshotRefused(
         `the snapshot is not needed: its index ${head.index} is already committed on this member`,
       );
-    const incoming = new IncomingSnapshot({
-      ...this.options,
+    const incoming = new IncomingSnapshot(this.options, {
       head,
       fileLock: this.fileLock(head),
       stopped: this.stopped,
@@ -123,7 +122,7 @@ export class SnapshotReceiver {
   }
 }
 
-interface IncomingOptions extends SnapshotReceiverOptions {
+interface IncomingTransfer {
   readonly head: SnapshotHead;
   /** Resolves to the release function once this snapshot holds the lock on the next state file. */
   readonly fileLock: Promise<() => void>;
@@ -142,7 +141,8 @@ class IncomingSnapshot implements SnapshotSink {
   readonly head: SnapshotHead;
   /** Resolves when all writing has ended. */
   readonly ended: Promise<void>;
-  private readonly options: IncomingOptions;
+  private readonly options: SnapshotReceiverOptions;
+  private readonly transfer: IncomingTransfer;
   private readonly opened: Promise<IncomingFile>;
   private readonly startedMs: number;
   private writtenBytes = 0;
@@ -150,14 +150,15 @@ class IncomingSnapshot implements SnapshotSink {
   private failure: Error | undefined;
   private resolveEnded: () => void = () => undefined;
 
-  constructor(options: IncomingOptions) {
+  constructor(options: SnapshotReceiverOptions, transfer: IncomingTransfer) {
     this.options = options;
-    this.head = options.head;
+    this.transfer = transfer;
+    this.head = transfer.head;
     this.startedMs = options.clock.monotonicMs();
     this.ended = new Promise((resolve) => {
       this.resolveEnded = resolve;
     });
-    this.opened = options.fileLock.then(() => this.open());
+    this.opened = transfer.fileLock.then(() => this.open());
     // Prevent an unhandled rejection. The next `write` or `finish` reports the failure.
     this.opened.catch(() => undefined);
   }
@@ -216,10 +217,10 @@ class IncomingSnapshot implements SnapshotSink {
    * Throws unless the disk has space for the snapshot. If the snapshot filled the disk, the member could not write its log and would stop.
    */
   private async assertSpace(): Promise<void> {
-    const { diskSpace, dataDir, head, onSpaceChecked } = this.options;
+    const { diskSpace, dataDir, onSpaceChecked } = this.options;
     const space = await diskSpace?.();
     if (space === undefined) return;
-    const neededBytes = head.sizeBytes + workBytes(space);
+    const neededBytes = this.head.sizeBytes + workBytes(space);
     const fits = space.freeBytes >= neededBytes;
     onSpaceChecked(fits ? undefined : { dir: dataDir, freeBytes: space.freeBytes, neededBytes });
     if (fits) return;
@@ -237,7 +238,7 @@ class IncomingSnapshot implements SnapshotSink {
       await writer.finish();
       const nowMs = clock.monotonicMs();
       observer?.snapshotStored({ totalMs: nowMs - this.startedMs, syncMs: nowMs - syncingMs });
-      isInstalled = await this.options.install(this.verifyAgainstHeader(name, await this.checkReceivedFile(name)));
+      isInstalled = await this.transfer.install(this.verifyAgainstHeader(name, await this.checkReceivedFile(name)));
     } finally {
       if (!isInstalled) this.options.files.remove(name);
     }
@@ -256,15 +257,15 @@ class IncomingSnapshot implements SnapshotSink {
   }
 
   private async end(): Promise<void> {
-    const release = await this.options.fileLock;
+    const release = await this.transfer.fileLock;
     release();
     this.resolveEnded();
   }
 
   private async checkReceivedFile(name: string): Promise<StateFileCheck> {
-    const { state, dataDir, stopped } = this.options;
+    const { state, dataDir } = this.options;
     const fileCheck = new Promise<StateFileCheck>((resolve) => state.receive(join(dataDir, name), resolve));
-    const stop = stopped.then(() => {
+    const stop = this.transfer.stopped.then(() => {
       throw new SnapshotRefused("this member is stopping");
     });
     return Promise.race([fileCheck, stop]);

@@ -27,7 +27,7 @@ export interface SnapshotSourceOptions {
   readonly dataDir: string;
   readonly files: Pick<SnapshotFiles, "names" | "remove" | "open">;
   readonly diskSpace?: ReplicaOptions["diskSpace"];
-  readonly reports: RunnerCallbacks;
+  readonly callbacks: RunnerCallbacks;
   readonly observer: Pick<ReplicaObserver, "exported"> | undefined;
 }
 
@@ -86,10 +86,10 @@ export class SnapshotSource {
 
   /** Opens a snapshot that includes everything applied before the call. The caller must close it. Rejects with a WireError. */
   async open(wait: Partial<WaitOptions> = {}): Promise<SnapshotStream> {
-    const { core, clock, reports } = this.options;
+    const { core, clock, callbacks } = this.options;
     const index = core.appliedIndex;
     for (let waitedMs = 0; waitedMs < queuedMsMax; waitedMs += checkMs) {
-      const refusal = reports.closed ? new WireError(status.Stopped) : errorIfAborted(wait);
+      const refusal = callbacks.closed ? new WireError(status.Stopped) : errorIfAborted(wait);
       if (refusal !== undefined) throw refusal;
       const recent = [...this.images].find(({ image }) => image.index >= index);
       if (recent !== undefined) return this.join(recent);
@@ -104,7 +104,7 @@ export class SnapshotSource {
    * releases them, even after a failure.
    */
   async close(): Promise<void> {
-    this.options.reports.close();
+    this.options.callbacks.close();
     for (const shared of this.images) cancel(shared, new WireError(status.Stopped));
     await Promise.all([...this.closing].flatMap(([{ isLive }, closed]) => (isLive ? [] : [closed])));
   }
@@ -114,14 +114,14 @@ export class SnapshotSource {
   }
 
   private async openImage(): Promise<SnapshotStream> {
-    const { state, reports, clock, observer } = this.options;
+    const { state, callbacks, clock, observer } = this.options;
     const startedMs = clock.monotonicMs();
     const before = { walBytes: state.walBytes(), stateBytes: state.reader.size().allocatedBytes };
     this.isOpening = true;
     try {
-      const live = await reports.wait<StateImage | undefined>((done) => state.holdReadPoint(done));
+      const live = await callbacks.wait<StateImage | undefined>((done) => state.holdReadPoint(done));
       const image = live ?? (await this.convertedCopy());
-      if (reports.closed) {
+      if (callbacks.closed) {
         await image.close();
         throw new WireError(status.Stopped);
       }
@@ -134,11 +134,13 @@ export class SnapshotSource {
   }
 
   private async convertedCopy(): Promise<StateImage> {
-    const { state, reports, files, dataDir } = this.options;
+    const { state, callbacks, files, dataDir } = this.options;
     await this.assertSpaceForCopy();
     this.copyNumber += 1;
     const name = `snapshot-${this.copyNumber}.db.tmp`;
-    const facts = await reports.wait<StateSummary | ExportFailed>((done) => state.exportTo(join(dataDir, name), done));
+    const facts = await callbacks.wait<StateSummary | ExportFailed>((done) =>
+      state.exportTo(join(dataDir, name), done),
+    );
     if (facts instanceof ExportFailed) throw new SnapshotCancelled(`cannot take a snapshot: ${facts.message}`);
     const file = await files.open(name).catch((error: unknown) => {
       files.remove(name);

@@ -62,8 +62,8 @@ function createDefragmentation(durable: Durable, more: Partial<DefragmentationOp
     dataDir: directory.dir,
     files: snapshotFilesIn(directory.dir, silentLogger),
     lock: new FileLock(),
-    reports: new RunnerCallbacks(),
-    pauseApply: async () => {
+    callbacks: new RunnerCallbacks(),
+    pauseApplying: async () => {
       pauses += 1;
       return () => undefined;
     },
@@ -175,7 +175,7 @@ describe("defragmentation", () => {
     const defragmentation = createDefragmentation(durable, {
       state,
       clock: { monotonicMs: () => nowMs },
-      pauseApply: async () => {
+      pauseApplying: async () => {
         pauses += 1;
         // Entries that were in flight when the pause began.
         await write(durable, 300);
@@ -209,10 +209,10 @@ describe("defragmentation", () => {
 
   it("waits for the state file lock, and fails if the member stops in the meantime", async () => {
     const durable = await start("inline");
-    const [lock, reports] = [new FileLock(), new RunnerCallbacks()];
+    const [lock, callbacks] = [new FileLock(), new RunnerCallbacks()];
     const release = lock.tryTake();
-    const running = createDefragmentation(durable, { lock, reports }).run();
-    reports.close();
+    const running = createDefragmentation(durable, { lock, callbacks }).run();
+    callbacks.close();
     release?.();
     await expect(running).rejects.toMatchObject(status.Stopped);
     expect(lock.tryTake()).toBeDefined();

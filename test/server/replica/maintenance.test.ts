@@ -64,8 +64,8 @@ function createMaintenance(durable: Durable, more: Partial<Options> = {}): Maint
     files: snapshotFilesIn(directory.dir, silentLogger),
     limits: { compactionRowsMax: 1000, compactionSleepMs: 1 },
     lock: new FileLock(),
-    reports: new RunnerCallbacks(),
-    pauseApply: async () => {
+    callbacks: new RunnerCallbacks(),
+    pauseApplying: async () => {
       pauses.push("pause");
       return () => pauses.push("resume");
     },
@@ -224,7 +224,7 @@ describe.each(modes)("maintenance of a state %s", (mode) => {
         firstIndex: 1,
         entries: () => late,
       },
-      pauseApply: async () => {
+      pauseApplying: async () => {
         if (durable.state.reader.appliedIndex() === 1) await apply(durable, late);
         return () => undefined;
       },

@@ -358,7 +358,7 @@ describe("leadership transfer", () => {
     const leader = await startHealthy(3);
     // The other members are too far into their shutdown to take over, and exit shortly afterwards.
     cluster.drops = ({ kind }) => kind === "timeoutNow";
-    const closed = leader.close({ transfer: true });
+    const closed = leader.replica.handOver().then(() => leader.close());
     await cluster.run(50);
     for (const { id } of cluster.running()) if (id !== leader.id) cluster.kill(id);
     const startedMs = cluster.nowMs;
@@ -383,8 +383,7 @@ describe("leadership transfer", () => {
   it("precedes a graceful shutdown", async () => {
     const leader = await startHealthy(3);
     const { term } = leader.core;
-    const closed = leader.close({ transfer: true });
-    await cluster.settle(Promise.all([closed, leader.close()]));
+    await cluster.settle(leader.replica.handOver().then(() => Promise.all([leader.close(), leader.close()])));
     leader.alive = false;
     const next = await cluster.leader();
     expect(next.id).not.toBe(leader.id);

@@ -59,7 +59,7 @@ function createSource(kind: "live" | "copy") {
       holdReadPoint: (done) => done(kind === "live" ? (image satisfies StateImage) : undefined),
       exportTo: (_path, done) => done({ appliedIndex: 1, appliedTerm: 1, sizeBytes: 100 } as StateSummary),
     },
-    reports: new RunnerCallbacks(),
+    callbacks: new RunnerCallbacks(),
     observer: undefined,
   });
   return { ...parts, image, source };
@@ -129,10 +129,10 @@ describe("the snapshot source", () => {
 });
 
 it("sends no request to the state runner after the member has stopped", async () => {
-  const reports = new RunnerCallbacks();
+  const callbacks = new RunnerCallbacks();
   const request = vi.fn((done: (value: number) => void) => done(1));
-  reports.close();
-  await expect(reports.wait(request)).rejects.toMatchObject(status.Stopped);
+  callbacks.close();
+  await expect(callbacks.wait(request)).rejects.toMatchObject(status.Stopped);
   expect(request).not.toHaveBeenCalled();
 });
 

@@ -37,7 +37,7 @@ function setUp(needsCopy = false) {
     dataDir: "/data",
     files: { names: () => [], remove: vi.fn(), open: vi.fn() },
     diskSpace: async () => ({ freeBytes: fake.freeBytes, totalBytes: 400 * mebibyte }),
-    reports: new RunnerCallbacks(),
+    callbacks: new RunnerCallbacks(),
     observer: undefined,
   });
   const advance = async (ms: number) => {
