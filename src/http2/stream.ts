@@ -117,11 +117,6 @@ export class Stream {
     return this.state !== "open";
   }
 
-  /** Whether the peer has ended its side, even if some data is unread. */
-  get hasReceivedAll(): boolean {
-    return this.receiving === "ended";
-  }
-
   /** The error code of the peer's RST_STREAM, if it sent one. */
   get resetCode(): number | undefined {
     return this.resetBy;

@@ -73,7 +73,7 @@ function maintenanceMethods({ maintenance }: Services): readonly Method[] {
     unary(maintenanceService.status, maintenance.status),
     unary(maintenanceService.defragment, maintenance.defragment),
     unary(maintenanceService.hash, maintenance.hash),
-    unary(maintenanceService.hashKV, maintenance.hashKv),
+    unary(maintenanceService.hashKV, maintenance.hashKV),
     serverStream(maintenanceService.snapshot, maintenance.snapshot),
     unary(maintenanceService.moveLeader, maintenance.moveLeader),
     unary(maintenanceService.downgrade, maintenance.downgrade),

@@ -9,7 +9,7 @@ import type { CallContext } from "../../serving/grpc/handler-types.js";
 import type { Member } from "../state/types.js";
 import { truncateForLog } from "./audit-log.js";
 import type { GuardedDependencies } from "./dependencies.js";
-import { type ClusterHandlers, headerWithoutRevision } from "./types.js";
+import { type ClusterHandlers, headerAt } from "./types.js";
 
 export function createCluster(deps: GuardedDependencies): ClusterHandlers {
   const { replica, guard, audit } = deps;
@@ -71,10 +71,10 @@ interface MembersResponse {
   readonly members: rpc.Member[];
 }
 
-/** Returns a response with the members in the local state, sorted by id. */
+/** Returns a response with the members in the local state, sorted by id. The header has no revision. */
 function membersResponse({ replica }: GuardedDependencies): MembersResponse {
   const members = replica.state.members().map(wireMember);
-  return { header: headerWithoutRevision(replica), members: members.toSorted((a, b) => (a.ID < b.ID ? -1 : 1)) };
+  return { header: headerAt(replica, 0), members: members.toSorted((a, b) => (a.ID < b.ID ? -1 : 1)) };
 }
 
 function wireMember({ id, name, peerUrls, clientUrls, learner }: Member): rpc.Member {

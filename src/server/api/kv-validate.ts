@@ -63,11 +63,6 @@ export function operationCount({ compare, success, failure }: TxnRequest): numbe
   return count;
 }
 
-/** Whether both branches of a transaction contain only reads. A nested transaction counts as a write. */
-export function isReadOnly({ success, failure }: TxnRequest): boolean {
-  return [...success, ...failure].every(({ request }) => request?.$case === "requestRange");
-}
-
 /** Whether a transaction can be served from local state: it has at least one operation, and all are serializable reads. */
 export function isSerializable({ success, failure }: TxnRequest): boolean {
   const ops = [...success, ...failure];

@@ -4,10 +4,10 @@ import * as rpc from "../../../proto/gen/etcd/rpc.js";
 import { yieldToEventLoop } from "../../base/cancellation.js";
 import { Mutex } from "../../base/mutex.js";
 import type { CallContext, Encoded } from "../../serving/grpc/handler-types.js";
+import { isReadOnly } from "../state/txn.js";
 import { CallOptions } from "./call-options.js";
 import type { GuardedDependencies } from "./dependencies.js";
 import {
-  isReadOnly,
   isSerializable,
   operationCount,
   txnChecks,

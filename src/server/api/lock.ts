@@ -2,6 +2,7 @@
  * The Lock service, and the wait queue that both locks and elections use. Each waiter creates a key under the lock's name, and the waiter
  * with the oldest key holds the lock. The service calls the KV and Lease handlers in-process, with the caller's permissions and limits.
  */
+
 import { type Event, Event_EventType, type KeyValue } from "../../../proto/gen/etcd/kv.js";
 import type { LockRequest, LockResponse } from "../../../proto/gen/etcd/lock.js";
 import {
@@ -15,7 +16,7 @@ import {
   type TxnResponse,
 } from "../../../proto/gen/etcd/rpc.js";
 import { Code, status, WireError } from "../../../proto/status.js";
-import { abortErrorOr } from "../../base/cancellation.js";
+import { abortError } from "../../base/cancellation.js";
 import { invariant } from "../../base/invariant.js";
 import { prefixEnd, rangeToInterval } from "../../base/keys.js";
 import type { CallContext } from "../../serving/grpc/handler-types.js";
@@ -75,7 +76,7 @@ export async function withWrappedErrors<T>(context: CallContext, work: () => Pro
 }
 
 export function wrapError(error: unknown, { signal }: CallContext): unknown {
-  if (signal.aborted) return abortErrorOr(signal, status.Canceled);
+  if (signal.aborted) return abortError(signal);
   return error instanceof WireError
     ? new WireError({ code: Code.UNKNOWN, message: error.message }, { cause: error })
     : error;

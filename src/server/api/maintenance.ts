@@ -1,4 +1,5 @@
 /** The Maintenance service, and the standard gRPC health service, whose status can change during defragmentation. */
+
 import { createHash } from "node:crypto";
 import {
   type HealthCheckResponse,
@@ -7,7 +8,7 @@ import {
 import * as rpc from "../../../proto/gen/etcd/rpc.js";
 import { status, WireError } from "../../../proto/status.js";
 import { onAbort } from "../../base/abort.js";
-import { abortErrorOr } from "../../base/cancellation.js";
+import { abortError } from "../../base/cancellation.js";
 import { formatShortage } from "../../base/disk-shortage.js";
 import { invariant } from "../../base/invariant.js";
 import {
@@ -49,7 +50,7 @@ export function createMaintenance(deps: GuardedDependencies, serving: ServingSta
       const hash = await replica.maintenance.hashAll();
       return { header: headerNow(replica), hash };
     },
-    hashKv: async (request, context) => {
+    hashKV: async (request, context) => {
       await guard.admin(context);
       return hashKv(deps, request);
     },
@@ -172,7 +173,7 @@ async function* streamBlobs(
     invariant(bytes === chunk.length, "a snapshot must not be shorter than its declared size", { bytes, remaining });
     digest.update(chunk);
     for (let at = 0; at < chunk.length; at += blobBytes) {
-      if (signal.aborted) throw abortErrorOr(signal, status.Canceled);
+      if (signal.aborted) throw abortError(signal);
       const blob = chunk.subarray(at, at + blobBytes);
       remaining -= blob.length;
       yield snapshotResponse(remaining, blob, version);
@@ -305,5 +306,5 @@ async function* watch(
   } finally {
     for (const stop of stopListening) stop();
   }
-  throw abortErrorOr(signal, status.Canceled);
+  throw abortError(signal);
 }

@@ -6,7 +6,7 @@
 import { availableParallelism } from "node:os";
 import { Worker } from "node:worker_threads";
 import { Code, status, WireError, type WireStatus } from "../../../proto/status.js";
-import { abortErrorOr } from "../../base/cancellation.js";
+import { abortError } from "../../base/cancellation.js";
 import { resolveBcrypt } from "../../base/lazy-packages.js";
 import { ensureWorkingDirectory } from "../../runtime/os-integration.js";
 import type { WaitOptions } from "../replica/types.js";
@@ -115,7 +115,7 @@ export class PasswordThreads implements Passwords {
 
   private startWaiting(): void {
     for (let job = this.waiting[0]; job !== undefined; job = this.waiting[0]) {
-      if (job.signal.aborted) job.reject(abortErrorOr(job.signal, status.Canceled));
+      if (job.signal.aborted) job.reject(abortError(job.signal));
       else {
         const worker = this.idle.pop() ?? this.newThread();
         if (worker === undefined) return;

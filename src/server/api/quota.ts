@@ -13,10 +13,8 @@ import { status, WireError } from "../../../proto/status.js";
 import type { CallContext } from "../../serving/grpc/handler-types.js";
 import type { Replica } from "../replica/types.js";
 import { serverCaller } from "../state/auth-types.js";
-import type { StateReader } from "../state/types.js";
+import type { StateSize } from "../state/types.js";
 import type { ApiDependencies } from "./dependencies.js";
-
-type StateSize = ReturnType<StateReader["size"]>;
 
 /** The quota when none is configured: 2 GiB. */
 export const quotaBytesDefault = 2 * 1024 * 1024 * 1024;

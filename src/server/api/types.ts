@@ -29,96 +29,45 @@ export function withEncoded<Response>(
   return list === undefined ? response : new Encoded([Buffer.concat([type.encode(response).finish(), head]), list]);
 }
 
-export interface KvHandlers {
-  range: Unary<rpc.RangeRequest, rpc.RangeResponse>;
+/** The handlers of a gRPC service, with the names and message types of its generated definition. */
+type Handlers<Service extends { readonly methods: object }> = {
+  [Name in keyof Service["methods"]]: Handler<Service["methods"][Name]>;
+};
+
+type Handler<Method> = Method extends {
+  readonly requestType: { create(): infer Request };
+  readonly responseType: { create(): infer Response };
+}
+  ? Method extends { readonly requestStream: true }
+    ? Duplex<Request, Response>
+    : Method extends { readonly responseStream: true }
+      ? ServerStream<Request, Response>
+      : Unary<Request, Response>
+  : never;
+
+export interface KvHandlers extends Handlers<rpc.KVDefinition> {
   /** Same as `range`, but may return an already encoded response. The other `…Encoded` handlers follow the same pattern. */
   rangeEncoded: Unary<rpc.RangeRequest, rpc.RangeResponse | Encoded>;
-  rangeStream: ServerStream<rpc.RangeRequest, rpc.RangeStreamResponse>;
-  put: Unary<rpc.PutRequest, rpc.PutResponse>;
-  deleteRange: Unary<rpc.DeleteRangeRequest, rpc.DeleteRangeResponse>;
   deleteRangeEncoded: Unary<rpc.DeleteRangeRequest, rpc.DeleteRangeResponse | Encoded>;
-  txn: Unary<rpc.TxnRequest, rpc.TxnResponse>;
   txnEncoded: Unary<rpc.TxnRequest, rpc.TxnResponse | Encoded>;
-  compact: Unary<rpc.CompactionRequest, rpc.CompactionResponse>;
 }
 
-export interface WatchHandlers {
-  watch: Duplex<rpc.WatchRequest, rpc.WatchResponse>;
-  /** Same as `watch`, but may yield already encoded responses. */
+export interface WatchHandlers extends Handlers<rpc.WatchDefinition> {
   watchEncoded: Duplex<rpc.WatchRequest, rpc.WatchResponse | Encoded>;
 }
 
-export interface LeaseHandlers {
-  leaseGrant: Unary<rpc.LeaseGrantRequest, rpc.LeaseGrantResponse>;
-  leaseRevoke: Unary<rpc.LeaseRevokeRequest, rpc.LeaseRevokeResponse>;
-  leaseKeepAlive: Duplex<rpc.LeaseKeepAliveRequest, rpc.LeaseKeepAliveResponse>;
-  leaseTimeToLive: Unary<rpc.LeaseTimeToLiveRequest, rpc.LeaseTimeToLiveResponse>;
+export interface LeaseHandlers extends Handlers<rpc.LeaseDefinition> {
   leaseTimeToLiveEncoded: Unary<rpc.LeaseTimeToLiveRequest, rpc.LeaseTimeToLiveResponse | Encoded>;
-  leaseLeases: Unary<rpc.LeaseLeasesRequest, rpc.LeaseLeasesResponse>;
   leaseLeasesEncoded: Unary<rpc.LeaseLeasesRequest, rpc.LeaseLeasesResponse | Encoded>;
 }
 
-export interface ClusterHandlers {
-  memberAdd: Unary<rpc.MemberAddRequest, rpc.MemberAddResponse>;
-  memberRemove: Unary<rpc.MemberRemoveRequest, rpc.MemberRemoveResponse>;
-  memberUpdate: Unary<rpc.MemberUpdateRequest, rpc.MemberUpdateResponse>;
-  memberList: Unary<rpc.MemberListRequest, rpc.MemberListResponse>;
-  memberPromote: Unary<rpc.MemberPromoteRequest, rpc.MemberPromoteResponse>;
-}
-
-export interface MaintenanceHandlers {
-  alarm: Unary<rpc.AlarmRequest, rpc.AlarmResponse>;
-  status: Unary<rpc.StatusRequest, rpc.StatusResponse>;
-  defragment: Unary<rpc.DefragmentRequest, rpc.DefragmentResponse>;
-  hash: Unary<rpc.HashRequest, rpc.HashResponse>;
-  hashKv: Unary<rpc.HashKVRequest, rpc.HashKVResponse>;
-  snapshot: ServerStream<rpc.SnapshotRequest, rpc.SnapshotResponse>;
-  moveLeader: Unary<rpc.MoveLeaderRequest, rpc.MoveLeaderResponse>;
-  downgrade: Unary<rpc.DowngradeRequest, rpc.DowngradeResponse>;
-}
-
-export interface AuthHandlers {
-  authEnable: Unary<rpc.AuthEnableRequest, rpc.AuthEnableResponse>;
-  authDisable: Unary<rpc.AuthDisableRequest, rpc.AuthDisableResponse>;
-  authStatus: Unary<rpc.AuthStatusRequest, rpc.AuthStatusResponse>;
-  authenticate: Unary<rpc.AuthenticateRequest, rpc.AuthenticateResponse>;
-  userAdd: Unary<rpc.AuthUserAddRequest, rpc.AuthUserAddResponse>;
-  userGet: Unary<rpc.AuthUserGetRequest, rpc.AuthUserGetResponse>;
-  userList: Unary<rpc.AuthUserListRequest, rpc.AuthUserListResponse>;
-  userDelete: Unary<rpc.AuthUserDeleteRequest, rpc.AuthUserDeleteResponse>;
-  userChangePassword: Unary<rpc.AuthUserChangePasswordRequest, rpc.AuthUserChangePasswordResponse>;
-  userGrantRole: Unary<rpc.AuthUserGrantRoleRequest, rpc.AuthUserGrantRoleResponse>;
-  userRevokeRole: Unary<rpc.AuthUserRevokeRoleRequest, rpc.AuthUserRevokeRoleResponse>;
-  roleAdd: Unary<rpc.AuthRoleAddRequest, rpc.AuthRoleAddResponse>;
-  roleGet: Unary<rpc.AuthRoleGetRequest, rpc.AuthRoleGetResponse>;
-  roleList: Unary<rpc.AuthRoleListRequest, rpc.AuthRoleListResponse>;
-  roleDelete: Unary<rpc.AuthRoleDeleteRequest, rpc.AuthRoleDeleteResponse>;
-  roleGrantPermission: Unary<rpc.AuthRoleGrantPermissionRequest, rpc.AuthRoleGrantPermissionResponse>;
-  roleRevokePermission: Unary<rpc.AuthRoleRevokePermissionRequest, rpc.AuthRoleRevokePermissionResponse>;
-}
-
-export interface LockHandlers {
-  lock: Unary<lock.LockRequest, lock.LockResponse>;
-  unlock: Unary<lock.UnlockRequest, lock.UnlockResponse>;
-}
-
-export interface ElectionHandlers {
-  campaign: Unary<election.CampaignRequest, election.CampaignResponse>;
-  proclaim: Unary<election.ProclaimRequest, election.ProclaimResponse>;
-  leader: Unary<election.LeaderRequest, election.LeaderResponse>;
-  observe: ServerStream<election.LeaderRequest, election.LeaderResponse>;
-  resign: Unary<election.ResignRequest, election.ResignResponse>;
-}
-
-export interface HealthHandlers {
-  check: Unary<health.HealthCheckRequest, health.HealthCheckResponse>;
-  watch: ServerStream<health.HealthCheckRequest, health.HealthCheckResponse>;
-}
-
-export interface TimesHandlers {
-  revisionAt: Unary<times.RevisionAtRequest, times.RevisionAtResponse>;
-  moments: Unary<times.MomentsRequest, times.MomentsResponse>;
-}
+export type ClusterHandlers = Handlers<rpc.ClusterDefinition>;
+export type MaintenanceHandlers = Handlers<rpc.MaintenanceDefinition>;
+export type AuthHandlers = Handlers<rpc.AuthDefinition>;
+export type LockHandlers = Handlers<lock.LockDefinition>;
+export type ElectionHandlers = Handlers<election.ElectionDefinition>;
+export type HealthHandlers = Handlers<health.HealthDefinition>;
+export type TimesHandlers = Handlers<times.TimesDefinition>;
 
 /** All services of the server. The transports depend only on this interface. */
 export interface Services {
@@ -152,9 +101,4 @@ export function headerAt(replica: Replica, revision: number): ResponseHeader {
 /** Returns a response header with the current revision. */
 export function headerNow(replica: Replica): ResponseHeader {
   return headerAt(replica, replica.state.revision());
-}
-
-/** Returns a response header without a revision, as used by the Cluster service. */
-export function headerWithoutRevision(replica: Replica): ResponseHeader {
-  return headerAt(replica, 0);
 }

@@ -20,7 +20,7 @@ import { type CallContext, Encoded } from "../../serving/grpc/handler-types.js";
 import { allWatchersId, encodeEventsCached } from "../../serving/watch-events.js";
 import type { Replica } from "../replica/types.js";
 import type { WatchHub } from "../watch/hub.js";
-import type { Refusal, WatchMessage, WatchStream } from "../watch/stream.js";
+import type { WatchMessage, WatchStream } from "../watch/stream.js";
 import { chunkBytesMax, encodeInChunks, type WatchOptions } from "../watch/watcher.js";
 import { type Budget, costs, type Work } from "../watch/work-queue.js";
 import type { GuardedDependencies } from "./dependencies.js";
@@ -176,18 +176,12 @@ function safeRevision(revision: bigint): number {
   return revision > BigInt(Number.MAX_SAFE_INTEGER) ? Number.MAX_SAFE_INTEGER : Number(revision);
 }
 
-const refusalReason: Readonly<Record<Refusal, string>> = {
-  emptyRange: watchCancelReason.emptyRange,
-  duplicateId: watchCancelReason.duplicateId,
-  compacted: watchCancelReason.compacted,
-};
-
 function toWatchResponse(replica: Replica, message: WatchMessage): WatchResponse {
   switch (message.kind) {
     case "created":
       return { ...emptyResponse(replica, message), created: true };
     case "refused":
-      return refused(replica, message.revision, refusalReason[message.reason]);
+      return refused(replica, message.revision, watchCancelReason[message.reason]);
     case "denied":
       return refused(replica, message.revision, message.reason);
     case "canceled":

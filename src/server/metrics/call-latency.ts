@@ -95,7 +95,7 @@ export function wrapUnaryHandlers(services: Services, wrap: HandlerWrapper): Ser
 
 /** Returns the gRPC method name for a handler. */
 function methodName(handler: string): string {
-  return handler === "hashKv" ? "HashKV" : capitalize(handler.replace(/Encoded$/, ""));
+  return capitalize(handler.replace(/Encoded$/, ""));
 }
 
 /** Returns the success and failure histograms for a method. Only KV, Lease, Auth and Alarm methods have histograms. */

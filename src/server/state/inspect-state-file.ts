@@ -52,12 +52,6 @@ export function findDamage(path: string): string | undefined {
   }
 }
 
-/** Returns the summary of a file that passes {@link checkStateFile}, otherwise undefined. */
-export function inspectStateFile(path: string): StateFileSummary | undefined {
-  const checked = checkStateFile(path);
-  return checked.kind === "intact" ? checked.facts : undefined;
-}
-
 /**
  * Checks a state file that was received as a snapshot. A file from an older litecd is first upgraded in place, so no other process may use
  * the file.

@@ -1,19 +1,19 @@
 /** Opens a member's state file and builds the `State` object, which combines the state machine, the reader and file maintenance. */
+
 import { join } from "node:path";
 import type { Entry } from "../raft/types.js";
 import type { InitialState, LogStore } from "../raft-log/types.js";
 import { createDirectory, nextStateFile, removeDatabase } from "../sqlite/data-directory-files.js";
 import type { CheckStep } from "../sqlite/database.js";
-import { ExportFailed, isDiskFull, type StorageFailure, StorageRefused } from "../sqlite/storage-errors.js";
+import { ExportFailed, isDiskFull, StorageRefused } from "../sqlite/storage-errors.js";
 import { Alarms } from "./alarms.js";
 import { Auth } from "./auth-store.js";
 import { compactStep } from "./compaction-step.js";
 import { Counters } from "./counters.js";
 import { StateHash } from "./hash.js";
-import type { StagingLimits } from "./key-index.js";
 import { LocalReader } from "./reader.js";
 import { checkSmallState, SelfCheck } from "./self-check.js";
-import { StateStore } from "./state-file-connection.js";
+import { StateStore, type StateStoreOptions } from "./state-file-connection.js";
 import { CommandMachine } from "./state-machine.js";
 import { TimestampRecorder } from "./timestamp-recorder.js";
 import type {
@@ -28,10 +28,7 @@ import type {
 } from "./types.js";
 import { previousReader } from "./watch-history.js";
 
-export interface StateOptions {
-  readonly dir: string;
-  /** File name inside `dir`, from {@link LogStore.initial}. */
-  readonly file: string;
+export interface StateOptions extends Omit<StateStoreOptions, "mode"> {
   readonly clusterId: bigint;
   /**
    * The initial state, used if the file is missing or empty. The rest of the state is then rebuilt by replaying the log, so set this option
@@ -40,12 +37,6 @@ export interface StateOptions {
   readonly bootstrap?: StateBootstrap | undefined;
   /** The rolling state hash is stored once per this many applied entries. Defaults to 1024, and must be the same on all members. */
   readonly markIntervalEntries?: number | undefined;
-  /** Limits of the staging table for new keys. Only tests set this, since the default is tuned to the cache sizes. */
-  readonly stagingLimits?: StagingLimits | undefined;
-  /** Disables fsync. For tests. */
-  readonly unsafeNoFsync?: boolean | undefined;
-  /** Called with every StorageFailure before it is thrown, because corruption found by a read must also end the process. */
-  readonly onFailure?: ((failure: StorageFailure) => void) | undefined;
 }
 
 /**
@@ -72,10 +63,10 @@ const compactRowsMax = 1000;
 
 /** Throws StorageRefused (`notInitialized`, `wrongCluster`, `unsupportedVersion`) and StorageFailure. */
 export function openState(options: StateOptions): State {
-  const { dir, file, bootstrap, stagingLimits, unsafeNoFsync, onFailure } = options;
+  const { dir, bootstrap } = options;
   if (bootstrap !== undefined) createDirectory(dir);
   const mode = bootstrap === undefined ? "existing" : "create";
-  const store = new StateStore({ dir, file, mode, stagingLimits, unsafeNoFsync, onFailure });
+  const store = new StateStore({ ...options, mode });
   try {
     initialize(store, options);
     checkSmallState(store);

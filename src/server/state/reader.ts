@@ -6,7 +6,6 @@
 import { join } from "node:path";
 import type { RangeRequest, TxnRequest, TxnResponse } from "../../../proto/gen/etcd/rpc.js";
 import { invariant } from "../../base/invariant.js";
-import type { Membership } from "../raft/types.js";
 import { Database, readOnlyOptions } from "../sqlite/database.js";
 import type { StorageFailure } from "../sqlite/storage-errors.js";
 import { toAlarms } from "./alarms.js";
@@ -26,7 +25,6 @@ import { authorizeLeases, authorizeReads, rangeToAuthorize } from "./permissions
 import type { PreviousReader } from "./put-and-delete.js";
 import { range, rangeChunk } from "./range.js";
 import { stateSchema } from "./schema.js";
-import { toMembership } from "./small-tables.js";
 import { databaseSize, openTables, type StateSource, type StateTables } from "./state-file-connection.js";
 import { lookUpTimestamp, revisionAt } from "./time-queries.js";
 import { isReadOnly, readOnlyTxn } from "./txn.js";
@@ -178,10 +176,6 @@ export class LocalReader implements StateReader {
     return this.#store.read(() => this.#store.tables.members.all());
   }
 
-  membership(): Membership {
-    return toMembership(this.members());
-  }
-
   isRemoved(id: bigint): boolean {
     return this.#store.read(() => this.#store.tables.removed.has(id));
   }
@@ -274,14 +268,7 @@ export interface StateReaderHandle {
 }
 
 /** Throws StorageRefused (`unsupportedVersion`) and StorageFailure. */
-export function openStateReader({
-  dir,
-  file,
-  onFailure,
-  afterIteration,
-  rangeOnWorker,
-  readOnWorker,
-}: StateReaderOptions): StateReaderHandle {
+export function openStateReader({ rangeOnWorker, readOnWorker, ...options }: StateReaderOptions): StateReaderHandle {
   const counters = new Counters();
   let cachedAlarms: readonly Alarm[] | undefined;
   const onChange = (source: StateSource): void => {
@@ -289,7 +276,7 @@ export function openStateReader({
     cachedAlarms = undefined;
     auth.commitChanged();
   };
-  const store = new ReadStore({ dir, file, onChange, onFailure, afterIteration });
+  const store = new ReadStore({ ...options, onChange });
   const auth = new CachedAuth(store);
   // Check the cache inside the read, because starting the read may clear the cache.
   const list = (): readonly Alarm[] => store.read(() => (cachedAlarms ??= toAlarms(store.tables.alarms.all())));
@@ -360,18 +347,9 @@ class LazyCounters implements CounterValues {
   }
 }
 
-export interface ReadStoreOptions {
-  readonly dir: string;
-  /** File name. Another connection in this process has the file open for writing. */
-  readonly file: string;
+interface ReadStoreOptions extends StateReaderOptions {
   /** Called inside the first read that sees a new SQLite commit. The callback may itself read from `source`. */
   readonly onChange: (source: StateSource) => void;
-  /**
-   * Schedules a callback for the end of the current event-loop iteration. If set, all reads in an iteration share one read transaction.
-   * Otherwise each read has its own.
-   */
-  readonly afterIteration?: ((work: () => void) => void) | undefined;
-  readonly onFailure?: ((failure: StorageFailure) => void) | undefined;
 }
 
 /**
@@ -386,7 +364,7 @@ const mappedBytesMax = 2 ** 30;
  * A read transaction lasts at most until the end of the event-loop iteration, because an open read transaction prevents the WAL from being
  * reset.
  */
-export class ReadStore implements StateSource {
+class ReadStore implements StateSource {
   readonly #options: ReadStoreOptions;
   #database: Database;
   #tables: StateTables;

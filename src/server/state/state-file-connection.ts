@@ -43,7 +43,7 @@ export interface StateStoreOptions {
   readonly stagingLimits?: StagingLimits | undefined;
   /** Disables fsync. For tests. */
   readonly unsafeNoFsync?: boolean | undefined;
-  /** Called with every StorageFailure, including those from reads, before it is thrown. */
+  /** Called with every StorageFailure before it is thrown, because corruption found by a read must also end the process. */
   readonly onFailure?: ((failure: StorageFailure) => void) | undefined;
 }
 

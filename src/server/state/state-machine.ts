@@ -69,7 +69,6 @@ import type {
   Compaction,
   Lease,
   LeaseChange,
-  Machine,
   StateProbe,
 } from "./types.js";
 
@@ -99,7 +98,7 @@ type Performed = Pick<Applied, "result" | "leases"> & Pick<Outcome, "auth" | "co
 const noLeases: readonly LeaseChange[] = [];
 const emptyOutcome: Outcome = { response: { kind: "none" }, leases: noLeases };
 
-export class CommandMachine implements Machine {
+export class CommandMachine {
   readonly #parts: MachineParts;
 
   constructor(parts: MachineParts) {

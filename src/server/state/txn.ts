@@ -61,7 +61,7 @@ export function readOnlyTxn(store: StateSource, readable: ReadableRevisions, req
   });
 }
 
-/** Whether both branches of a transaction contain only range operations. */
+/** Whether both branches of a transaction contain only range operations. A nested transaction counts as a write. */
 export function isReadOnly({ success, failure }: TxnRequest): boolean {
   return [...success, ...failure].every(({ request }) => request?.$case === "requestRange");
 }

@@ -6,7 +6,7 @@ import type { KeyValue } from "../../../proto/gen/etcd/kv.js";
 import type { RangeRequest, TxnRequest, TxnResponse } from "../../../proto/gen/etcd/rpc.js";
 import type { Command } from "../../../proto/gen/internal/command.js";
 import type { WireStatus } from "../../../proto/status.js";
-import type { Entry, Membership, MembershipChange } from "../raft/types.js";
+import type { Entry, MembershipChange } from "../raft/types.js";
 import type { StoredMember } from "../raft-log/types.js";
 import type { CheckStep } from "../sqlite/database.js";
 import type { AccessRequest, AuthChange, AuthView, Caller, KeyRange } from "./auth-types.js";
@@ -236,11 +236,6 @@ export interface HashResult {
   readonly revision: number;
 }
 
-/** Applies committed entries in order. Each batch is one SQLite transaction, which also stores the applied index. */
-export interface Machine {
-  apply(entries: readonly Entry[], probe?: StateProbe): readonly Applied[];
-}
-
 /** Observes the state machine's work, for metrics. Its methods return nothing, so a probe cannot affect the state. */
 export interface StateProbe {
   /** Called after each entry of the batch. `operation` is undefined if the entry held no command. */
@@ -298,8 +293,6 @@ export interface StateReader {
   /** Throws WireError unless the caller has permission for every key in the range. */
   assertAllowed(accessRequest: AccessRequest, range: KeyRange): void;
   members(): readonly Member[];
-  /** Returns the current members as a Raft configuration. */
-  membership(): Membership;
   /** Whether this ID belongs to a removed member, which can never rejoin. */
   isRemoved(id: bigint): boolean;
   /** Returns the IDs of all removed members, sorted. */
@@ -415,7 +408,9 @@ export interface HeldReadPoint {
 }
 
 /** One member's state: applies entries, serves reads and maintains the state file. */
-export interface State extends Machine {
+export interface State {
+  /** Applies committed entries in order. Each batch is one SQLite transaction, which also stores the applied index. */
+  apply(entries: readonly Entry[], probe?: StateProbe): readonly Applied[];
   readonly reader: StateReader;
   /** Name of the state file, without the directory. */
   readonly file: string;

@@ -82,10 +82,10 @@ it("rejects nested puts in either branch when over the quota or under a NOSPACE 
 it("rejects a compaction at revision 0 and leaves the hash unchanged", async () => {
   const { services, context } = openFixture();
   await services.kv.put(put("a"), context());
-  const before = await services.maintenance.hashKv({ revision: 0n }, context());
+  const before = await services.maintenance.hashKV({ revision: 0n }, context());
   const compact = services.kv.compact({ revision: 0n, physical: true }, context());
   await expect(compact).rejects.toMatchObject(like(status.Compacted));
-  expect(await services.maintenance.hashKv({ revision: 0n }, context())).toEqual(before);
+  expect(await services.maintenance.hashKV({ revision: 0n }, context())).toEqual(before);
 });
 
 it("enabling and canceling a downgrade both return a response", async () => {

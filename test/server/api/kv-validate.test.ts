@@ -3,13 +3,13 @@ import { describe, expect, it, vi } from "vitest";
 import type { RequestOp } from "../../../proto/gen/etcd/rpc.js";
 import { status } from "../../../proto/status.js";
 import {
-  isReadOnly,
   isSerializable,
   validateCompaction,
   validatePut,
   validateRange,
   validateTxn,
 } from "../../../src/server/api/kv-validate.js";
+import { isReadOnly } from "../../../src/server/state/txn.js";
 import { bytes, compare, type Fields, like, op, open, put, range, times, txn } from "./wire.js";
 
 /** Counts the comparisons of a key with an interval. */

@@ -90,7 +90,7 @@ describe("hashes", () => {
   it("from HashKV come with the hashed revision and the current revision", async () => {
     const { services, context } = openFixture();
     for (let n = 0; n < 3; n += 1) await services.kv.put(put("a"), context());
-    const at = (revision: bigint) => services.maintenance.hashKv({ revision }, context());
+    const at = (revision: bigint) => services.maintenance.hashKV({ revision }, context());
     expect(await at(3n)).toMatchObject({ header: { revision: 4n }, compactRevision: -1n, hashRevision: 3n });
     expect((await at(0n)).hash).toBe((await at(4n)).hash);
     expect((await at(3n)).hash).not.toBe((await at(4n)).hash);

@@ -74,7 +74,7 @@ describe("a learner", () => {
       snapshot: async function* () {
         yield SnapshotResponse.fromPartial({});
       },
-      hashKv: async () => HashKVResponse.fromPartial({}),
+      hashKV: async () => HashKVResponse.fromPartial({}),
     },
     health: { check: async () => ({ status: 1 }) },
   };

@@ -13,10 +13,10 @@ import { Maintenance, type MaintenanceOptions } from "../../../src/server/replic
 import { RunnerCallbacks } from "../../../src/server/replica/runner-callbacks.js";
 import { snapshotFilesIn } from "../../../src/server/replica/snapshot-files.js";
 import { SnapshotSource, type SnapshotSourceOptions } from "../../../src/server/replica/snapshot-source.js";
-import { inspectStateFile } from "../../../src/server/state/inspect-state-file.js";
 import type { Compaction, HashResult } from "../../../src/server/state/types.js";
 import type { StateRunner } from "../../../src/server/workers/runner-interfaces.js";
 import type { Durable } from "../../../src/server/workers/threaded-runners.js";
+import { inspectStateFile } from "../state/state-fixture.js";
 import { apply, close, command, modes, newDirectory, openDurable, puts } from "../workers/runner-fixture.js";
 
 let directory: ReturnType<typeof newDirectory>;

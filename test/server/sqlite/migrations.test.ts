@@ -11,10 +11,10 @@ import { logSchema } from "../../../src/server/raft-log/schema.js";
 import { Database } from "../../../src/server/sqlite/database.js";
 import { downgradeFile, upgradeFile } from "../../../src/server/sqlite/migrate-file.js";
 import { latestSchemaVersion, type MigrationConnection, type Schema } from "../../../src/server/sqlite/migrations.js";
-import { inspectStateFile, receiveStateFile } from "../../../src/server/state/inspect-state-file.js";
+import { receiveStateFile } from "../../../src/server/state/inspect-state-file.js";
 import { openState, stateBootstrapFromLog } from "../../../src/server/state/open-state.js";
 import { stateSchema } from "../../../src/server/state/schema.js";
-import { StateFixture } from "../state/state-fixture.js";
+import { inspectStateFile, StateFixture } from "../state/state-fixture.js";
 
 /** Data written by the first litecd: both files at schema version 1, keys `greeting` and `leased`, compacted at revision 3. */
 const firstMember = new URL("first-member/", import.meta.url);

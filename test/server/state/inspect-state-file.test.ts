@@ -4,10 +4,11 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import BetterSqlite3 from "better-sqlite3";
 import { afterEach, beforeEach, describe, expect, it } from "vitest";
-import { inspectStateFile, readStateSummary } from "../../../src/server/state/inspect-state-file.js";
+import { readStateSummary } from "../../../src/server/state/inspect-state-file.js";
 import { encodePair } from "../../../src/server/state/key-value-codec.js";
 import { revisionId } from "../../../src/server/state/revision-table.js";
 import { StateStore } from "../../../src/server/state/state-file-connection.js";
+import { inspectStateFile } from "./state-fixture.js";
 
 let dir: string;
 let store: StateStore;

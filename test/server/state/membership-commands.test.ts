@@ -1,4 +1,5 @@
 /** Tests of members in the state: bootstrapping and joining, membership changes, and their invariants. */
+
 import { afterEach, beforeEach, describe, expect, it } from "vitest";
 import { status } from "../../../proto/status.js";
 import { InvariantError } from "../../../src/base/invariant.js";
@@ -7,6 +8,7 @@ import type { MembershipChange } from "../../../src/server/raft/types.js";
 import { openLogStore } from "../../../src/server/raft-log/log-store.js";
 import type { InitialState } from "../../../src/server/raft-log/types.js";
 import { openState, stateBootstrapFromLog } from "../../../src/server/state/open-state.js";
+import { toMembership } from "../../../src/server/state/small-tables.js";
 import type { Applied, CommandBody } from "../../../src/server/state/types.js";
 import { clusterId, failure, memberId, StateFixture } from "./state-fixture.js";
 
@@ -57,7 +59,7 @@ describe("a membership change", () => {
       membership: { op: "addLearner", member: 2n },
     });
     expect(fixture.reader.members()).toEqual([two, one]);
-    expect(fixture.reader.membership()).toEqual({ voters: [memberId], learners: [2n] });
+    expect(toMembership(fixture.reader.members())).toEqual({ voters: [memberId], learners: [2n] });
   });
 
   it("promotes a learner and preserves its other attributes", () => {
@@ -70,7 +72,7 @@ describe("a membership change", () => {
       clientUrls: ["http://two:2379"],
       learner: false,
     });
-    expect(fixture.reader.membership()).toEqual({ voters: [2n, memberId], learners: [] });
+    expect(toMembership(fixture.reader.members())).toEqual({ voters: [2n, memberId], learners: [] });
   });
 
   it("updates the peer URLs of a member, even a learner, and nothing else", () => {
@@ -181,7 +183,7 @@ describe("the initial state", () => {
       initialMember.reader.appliedTerm(),
       initialMember.reader.revision(),
     ]).toEqual([1, 1, 1]);
-    expect(initialMember.reader.membership()).toEqual({ voters: [2n, memberId], learners: [] });
+    expect(toMembership(initialMember.reader.members())).toEqual({ voters: [2n, memberId], learners: [] });
     initialMember.close();
   });
 

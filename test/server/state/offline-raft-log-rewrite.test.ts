@@ -2,6 +2,7 @@
  * Tests of --force-new-cluster, which turns a surviving member into a single-member cluster: the resulting membership, the entries that are
  * retained, and when it is refused.
  */
+
 import { afterEach, beforeEach, describe, expect, it } from "vitest";
 import { encodeChange } from "../../../src/server/raft/membership.js";
 import type { Entry, MemberId, MembershipChange } from "../../../src/server/raft/types.js";
@@ -9,6 +10,7 @@ import { openLogStore } from "../../../src/server/raft-log/log-store.js";
 import type { Bootstrap, LogBatch, LogStore } from "../../../src/server/raft-log/types.js";
 import { encodeCommand } from "../../../src/server/state/command-codec.js";
 import { forceNewCluster } from "../../../src/server/state/offline-raft-log-rewrite.js";
+import { toMembership } from "../../../src/server/state/small-tables.js";
 import type { CommandBody, Member } from "../../../src/server/state/types.js";
 import { clusterId, memberId, put, StateFixture } from "./state-fixture.js";
 
@@ -92,7 +94,7 @@ describe("a forced new cluster", () => {
     expect(fixture.reader.members().map(({ id, peerUrls }) => [id, peerUrls])).toEqual([
       [memberId, [`http://m${memberId}:2380`]],
     ]);
-    expect(fixture.reader.membership()).toEqual({ voters: [memberId], learners: [] });
+    expect(toMembership(fixture.reader.members())).toEqual({ voters: [memberId], learners: [] });
     expect([2n, 3n, 4n, memberId].map((id) => fixture.reader.isRemoved(id))).toEqual([true, true, true, false]);
     expect(log.initial.identity).toEqual(bootstrap.identity);
     expect(fixture.list("a")).toEqual(["a=1"]);
@@ -120,7 +122,7 @@ describe("a forced new cluster", () => {
     log = openLogStore({ dir: fixture.dir, bootstrap: { ...bootstrap, identity: { clusterId, memberId: 9n } } });
     append([change(2, "addLearner", 9n)], 2);
     expect(new Set(force())).toEqual(new Set([2n, 3n, memberId]));
-    expect(fixture.reader.membership()).toEqual({ voters: [9n], learners: [] });
+    expect(toMembership(fixture.reader.members())).toEqual({ voters: [9n], learners: [] });
   });
 
   it("starts from the membership at the start of a compacted log", () => {
@@ -129,13 +131,13 @@ describe("a forced new cluster", () => {
     log.append({ ...emptyBatch, compact: { to: 3, membership: { voters: [memberId, 3n], learners: [] } } });
     reopen();
     expect(force()).toEqual([3n, 5n]);
-    expect(fixture.reader.membership().voters).toEqual([memberId]);
+    expect(toMembership(fixture.reader.members()).voters).toEqual([memberId]);
   });
 
   it("discards an uncommitted removal of this member, and all later entries", () => {
     append([command(2, "1"), change(3, "remove", memberId), command(4, "2")], 2);
     force();
-    expect(fixture.reader.membership().voters).toEqual([memberId]);
+    expect(toMembership(fixture.reader.members()).voters).toEqual([memberId]);
     expect(fixture.list("a")).toEqual(["a=1"]);
   });
 
@@ -165,6 +167,6 @@ describe("a forced new cluster", () => {
       { term: 9, vote: memberId, commit: 4 },
       [7, 8, 8],
     ]);
-    expect(fixture.reader.membership().voters).toEqual([memberId]);
+    expect(toMembership(fixture.reader.members()).voters).toEqual([memberId]);
   });
 });

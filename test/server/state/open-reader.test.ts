@@ -1,4 +1,5 @@
 /** Tests of a reader that runs concurrently with the writer thread. It sees the latest commit, and never a partial one. */
+
 import { once } from "node:events";
 import { existsSync, readFileSync, statSync } from "node:fs";
 import { join } from "node:path";
@@ -12,6 +13,7 @@ import { WireError } from "../../../proto/status.js";
 import { InvariantError } from "../../../src/base/invariant.js";
 import type { StorageFailure } from "../../../src/server/sqlite/storage-errors.js";
 import { openStateReader, type StateReaderHandle } from "../../../src/server/state/reader.js";
+import { toMembership } from "../../../src/server/state/small-tables.js";
 import { clusterId, memberId, op, range, StateFixture, text, toEnd, txn } from "./state-fixture.js";
 import type { WriterData } from "./writer-thread.js";
 
@@ -37,7 +39,7 @@ function queryAll({ reader }: Pick<StateReaderHandle, "reader">): unknown {
     reader.readTxn(txn({ success: [op.range("a")] })),
     reader.changesSince(2, 10).map(({ revision, changes }) => [revision, changes.map((one) => [one.kind, one.kv])]),
     [reader.leases(), reader.lease(7n), reader.leaseKeys(7n)],
-    [reader.members(), reader.membership(), reader.isRemoved(5n), reader.isRemoved(memberId)],
+    [reader.members(), toMembership(reader.members()), reader.isRemoved(5n), reader.isRemoved(memberId)],
     [reader.alarms(), reader.clusterVersion(), reader.downgradeTarget()],
     [reader.hashKv(0), reader.hashAll(), reader.stateMarks(), reader.size()],
     [reader.revision(), reader.compactRevision(), reader.appliedIndex(), reader.appliedTerm()],

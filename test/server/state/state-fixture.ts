@@ -1,4 +1,5 @@
 /** Test fixture: a state in a temporary directory, driven with commands as if they came from the Raft log. */
+
 import { mkdtempSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
@@ -15,6 +16,7 @@ import { WireError } from "../../../proto/status.js";
 import { encodeChange } from "../../../src/server/raft/membership.js";
 import type { Entry, MembershipChange } from "../../../src/server/raft/types.js";
 import { encodeCommand } from "../../../src/server/state/command-codec.js";
+import { checkStateFile, type StateFileSummary } from "../../../src/server/state/inspect-state-file.js";
 import { openState, type StateOptions } from "../../../src/server/state/open-state.js";
 import type { Applied, CommandBody, CommandResponse, State, StateReader } from "../../../src/server/state/types.js";
 
@@ -193,4 +195,10 @@ export class StateFixture {
 /** Returns a command's error message, or `undefined` if it succeeded. */
 export function failure({ result }: Applied): string | undefined {
   return result.kind === "failed" ? result.status.message : undefined;
+}
+
+/** Returns the summary of a file that passes {@link checkStateFile}, otherwise undefined. */
+export function inspectStateFile(path: string): StateFileSummary | undefined {
+  const checked = checkStateFile(path);
+  return checked.kind === "intact" ? checked.facts : undefined;
 }
