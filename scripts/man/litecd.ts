@@ -1,13 +1,14 @@
 /** Generates litecd's man page from the flag table. */
-import type { Flag } from "../../src/server/config/flag-types.js";
+
 import { flagSections } from "../../src/server/config/flags.js";
 import { chapters, examples } from "../../src/server/config/help.js";
+import { describeArgument, describeFlag, type Flag } from "../../src/serving/flags.js";
 import { bold, header, italic, item, paragraphs, plain, section, seeAlso, subsection, verbatim } from "./roff.js";
 import { litecdDescription } from "./texts.js";
 
 export function litecdPage(): string {
   const options = Object.entries(flagSections).map(([title, rows]) =>
-    subsection(title, Object.entries<Flag<unknown>>(rows).map(flagItem).join("")),
+    subsection(title, Object.entries<Flag>(rows).map(flagItem).join("")),
   );
   const general =
     item(bold("--version"), "Print the version and exit.") +
@@ -37,14 +38,6 @@ export function litecdPage(): string {
   ].join("");
 }
 
-export const effectNotes = { now: "", never: " (ignored)" } as const;
-
-function flagItem([name, flag]: readonly [string, Flag<unknown>]): string {
-  const initial = flag.defaultText === "" ? "" : ` Default: ${flag.defaultText}`;
-  return item(`${bold(`--${name}`)}${argument(flag)}`, plain(`${flag.meaning}${initial}${effectNotes[flag.effect]}`));
-}
-
-function argument({ argument: word, bareText }: Flag<unknown>): string {
-  if (word === undefined) return "[=false]";
-  return bareText === undefined ? ` ${italic(word)}` : ` [${italic(word)}]`;
+function flagItem([name, flag]: readonly [string, Flag]): string {
+  return item(bold(`--${name}`) + describeArgument(flag, italic), plain(describeFlag(flag)));
 }

@@ -1,5 +1,5 @@
 /** Everything that `npm run man` generates: man pages, Markdown reference pages and the sample config file. */
-export { sampleConfig } from "../../src/server/config/help.js";
+export { sampleConfig } from "./sample-config.js";
 
 import { cliPage } from "../reference/cli.js";
 import { metricsPage } from "../reference/metrics.js";

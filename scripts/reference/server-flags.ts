@@ -1,17 +1,13 @@
 /** The reference page for the flags of the server, the gateway and the gRPC proxy. */
 import { programs } from "../../src/proxy/flags.js";
-import type { Flag } from "../../src/server/config/flag-types.js";
 import { flagSections } from "../../src/server/config/flags.js";
 import { chapters } from "../../src/server/config/help.js";
-import { effectNotes } from "../man/litecd.js";
+import type { FlagTable } from "../../src/serving/flags.js";
 import { litecdDescription } from "../man/texts.js";
-import { flagTable } from "./cli.js";
 import { blocks, code, page, paragraphs, table, termTable, text } from "./markdown.js";
 
 export function serverFlagsPage(): string {
-  const sections = Object.entries(flagSections).map(([title, flags]) =>
-    blocks(`## ${title}`, table(["flag", "default", "description"], Object.entries<Flag<unknown>>(flags).map(flagRow))),
-  );
+  const sections = Object.entries(flagSections).map(([title, flags]) => blocks(`## ${title}`, flagTable(flags)));
   const proxies = Object.entries(programs).map(([name, { flags }]) =>
     blocks(`## litecd ${name} start`, "See [proxies](../guides/proxies.md).", flagTable(flags)),
   );
@@ -26,7 +22,11 @@ export function serverFlagsPage(): string {
   );
 }
 
-function flagRow([name, flag]: readonly [string, Flag<unknown>]): readonly string[] {
-  const term = flag.argument === undefined ? `--${name}` : `--${name} <${flag.argument}>`;
-  return [code(term), code(flag.defaultText), text(flag.meaning + effectNotes[flag.effect])];
+function flagTable(flags: FlagTable): string {
+  const rows = Object.entries(flags).map(([name, { argument, defaultText, meaning, isIgnored }]) => [
+    code(argument === undefined ? `--${name}` : `--${name} <${argument}>`),
+    code(defaultText),
+    text(isIgnored ? `${meaning} (ignored)` : meaning),
+  ]);
+  return table(["flag", "default", "description"], rows);
 }

@@ -225,8 +225,14 @@ const booleans: ReadonlyMap<string, boolean> = new Map([
 
 // Durations.
 
-/** Parses a duration such as "1m30s" into nanoseconds. `days` enables the unit "d" (24 hours), which Go lacks. Throws InputError. */
-export function parseDuration(text: string, { days = false }: { readonly days?: boolean } = {}): bigint {
+/**
+ * Parses a duration such as "1m30s" into nanoseconds. `days` enables the unit "d" (24 hours), which Go lacks. `unbounded` lifts Go's limit
+ * of about 292 years. Throws InputError.
+ */
+export function parseDuration(
+  text: string,
+  { days = false, unbounded = false }: { readonly days?: boolean; readonly unbounded?: boolean } = {},
+): bigint {
   const [, sign = "", body = ""] = /^([+-]?)(.*)$/su.exec(text) ?? [];
   if (body === "0") return 0n;
   if (body === "") throw invalidDurationError(text);
@@ -243,7 +249,7 @@ export function parseDuration(text: string, { days = false }: { readonly days?: 
     total += BigInt(whole === "" ? 0 : whole) * unit + (BigInt(`0${fraction}`) * unit) / 10n ** BigInt(fraction.length);
     remaining = tail;
   }
-  if (total > (sign === "-" ? durationMax + 1n : durationMax)) throw invalidDurationError(text);
+  if (!unbounded && total > (sign === "-" ? durationMax + 1n : durationMax)) throw invalidDurationError(text);
   return sign === "-" ? -total : total;
 }
 

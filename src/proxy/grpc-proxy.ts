@@ -9,8 +9,6 @@ import type { ConnectionSettings } from "../client/transport/transport.js";
 import { systemClock } from "../runtime/clock.js";
 import { fileReserve } from "../runtime/file-descriptor-reserve.js";
 import type { Logger } from "../runtime/logger.js";
-import { parseConfig } from "../server/config/parse.js";
-import { clientListenerTls, openClientTls } from "../server/member/tls-setup.js";
 import { createRpcServer, type RpcServer } from "../serving/grpc/server.js";
 import { createHttpServer, serveOverHttp2 } from "../serving/http/server.js";
 import { type Listeners, openListeners } from "../serving/listen/listen.js";
@@ -18,6 +16,8 @@ import { createMetrics, type Metrics } from "../serving/metrics/definitions.js";
 import { Counter } from "../serving/metrics/instruments.js";
 import type { Admission } from "../serving/tls/acceptor.js";
 import { getCommonName } from "../serving/tls/certificate-names.js";
+import { clientTlsFromFlags, tlsProtocol } from "../serving/tls/flags.js";
+import { clientListenerTls, openTlsFor } from "../serving/tls/listener-setup.js";
 import { listenFailure, parseAddress, readNamedFile, resolveTargets } from "./addresses.js";
 import { withCallLog } from "./call-log.js";
 import { type GrpcProxyValues, StartRefused } from "./flags.js";
@@ -92,11 +92,13 @@ function withoutCredentials(values: GrpcProxyValues): GrpcProxyValues {
 
 function validateFlags(values: GrpcProxyValues): void {
   const { "resolver-prefix": prefix, "resolver-ttl": ttl, "listen-addr": listen, "metrics-addr": metricsUrl } = values;
+  const { "tls-min-version": min, "tls-max-version": max, "self-signed-cert-validity": years } = values;
   const problems: readonly (readonly [boolean, string])[] = [
     [prefix !== "" && ttl < 1n, `invalid resolver-ttl ${ttl}`],
     [prefix === "" && ttl > 0n, 'invalid resolver-prefix ""'],
     [prefix !== "" && values["advertise-client-url"] === "", 'invalid advertise-client-url ""'],
-    [values["self-signed-cert-validity"] === 0n, "selfSignedCertValidity is invalid,it should be greater than 0"],
+    [years === 0n, "selfSignedCertValidity is invalid,it should be greater than 0"],
+    [years > Number.MAX_SAFE_INTEGER, `--self-signed-cert-validity=${years}: the value is too large`],
     [parseAddress(listen) === undefined, `listen tcp: address ${listen}: expected host:port`],
     [
       metricsUrl !== "" && !/^(https?|unixs?):\/\//.test(metricsUrl),
@@ -108,6 +110,8 @@ function validateFlags(values: GrpcProxyValues): void {
       "--experimental-leasing-prefix is not supported: remove the flag. " +
         "The proxy forwards linearizable reads to a member and caches serializable reads",
     ],
+    [!["TLS1.2", "TLS1.3"].includes(min), `--tls-min-version=${min}: must be one of "TLS1.2", "TLS1.3"`],
+    [!["", "TLS1.2", "TLS1.3"].includes(max), `--tls-max-version=${max}: must be one of "", "TLS1.2", "TLS1.3"`],
   ];
   const [, problem] = problems.find(([isWrong]) => isWrong) ?? [];
   if (problem !== undefined) throw new StartRefused(problem);
@@ -115,29 +119,22 @@ function validateFlags(values: GrpcProxyValues): void {
 
 /** Configures TLS for clients in the same way as a member with the same flags. */
 async function createClientTls(values: GrpcProxyValues, logger: Logger): Promise<Admission | undefined> {
-  const scheme = isSecure(values) ? "https" : "http";
-  const same = ["auto-tls", "cert-file", "key-file", "client-crl-file", "trusted-ca-file", "data-dir"] as const;
-  const versions = ["self-signed-cert-validity", "tls-min-version", "tls-max-version"] as const;
+  const suites = values["listen-cipher-suites"].join(",");
+  const flags = {
+    ...values,
+    "cipher-suites": suites === "" ? [] : suites.split(",").map((name) => name.trim()),
+    "self-signed-cert-validity": Number(values["self-signed-cert-validity"]),
+  };
+  const config = clientTlsFromFlags(flags, tlsProtocol(flags));
+  if (config.identity === undefined) {
+    if (!config.requireCertificate) return undefined;
+    throw new StartRefused("--trusted-ca-file requires --cert-file and --key-file, or --auto-tls");
+  }
   // With `--auto-tls`, the generated certificate must be valid for the hosts in these URLs.
-  const urls = [values["listen-addr"], values["advertise-client-url"].replace(/^\w+:\/\//, "")]
-    .filter((address) => (parseAddress(address)?.host ?? "") !== "")
-    .map((address) => `${scheme}://${address}`);
-  const argv = [
-    ...[...same, ...versions].map((name) => `--${name}=${values[name]}`),
-    `--cipher-suites=${values["listen-cipher-suites"].join(",")}`,
-    `--listen-client-urls=${scheme}://localhost:23790`,
-    `--advertise-client-urls=${[`${scheme}://localhost:23790`, ...urls].join(",")}`,
-  ];
-  const parsed = parseConfig({ argv, env: {}, readFile: () => "" });
-  if (parsed.kind === "error") throw new StartRefused(parsed.message);
-  return parsed.kind === "config" ? openClientTls(parsed.config, logger) : undefined;
-}
-
-function isSecure(values: GrpcProxyValues): boolean {
-  return (
-    values["auto-tls"] ||
-    [values["cert-file"], values["key-file"], values["trusted-ca-file"]].some((file) => file !== "")
-  );
+  const urls = ["localhost:23790", values["listen-addr"], values["advertise-client-url"].replace(/^\w+:\/\//, "")]
+    .filter((address) => parseAddress(address) !== undefined)
+    .map((address) => `https://${address}`);
+  return (await openTlsFor(config, { dataDir: values["data-dir"] || "default.etcd", urls, logger })).admission;
 }
 
 async function createConnectionSettings(values: GrpcProxyValues, logger: Logger): Promise<ConnectionSettings> {

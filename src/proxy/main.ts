@@ -1,7 +1,7 @@
 /** Entry point of `litecd gateway` and `litecd grpc-proxy`: parses the command line, and prints help or runs until a shutdown signal. */
 import { InputError } from "../base/go-formats.js";
+import { type FlagSyntax, type ParsedWords, parsePflags } from "../base/pflag.js";
 import { litecdVersion } from "../base/versions.js";
-import { type CommandLine, flagValues, parseCommandLine } from "../cli/command-line/parse-flags.js";
 import { createLogger } from "../runtime/logger.js";
 import { notifySystemd } from "../runtime/os-integration.js";
 import {
@@ -14,6 +14,7 @@ import {
   watchOutputs,
 } from "../runtime/process.js";
 import { boundNewSpace } from "../runtime/v8-new-space.js";
+import { type FlagTable, withDefaults } from "../serving/flags.js";
 import { ListenError } from "../serving/listen/multiplexed-port.js";
 import { TlsRefused } from "../serving/tls/config-and-pem-parsing.js";
 import {
@@ -27,6 +28,8 @@ import {
 } from "./flags.js";
 import type { ProxyEnvironment } from "./grpc-proxy.js";
 import type { Running } from "./tcp-gateway.js";
+
+type CommandLine = ParsedWords<unknown>;
 
 /** Runs the TCP gateway or the gRPC proxy with the arguments after its name. */
 export async function runProxy(name: ProgramName, words: readonly string[], world: World): Promise<void> {
@@ -46,6 +49,17 @@ export async function runProxy(name: ProgramName, words: readonly string[], worl
     return world.exit(unread.aborted ? exitBrokenPipe : code);
   }
   stdout.write(line.args[0] === "start" ? `${programs[name].summary}\n\n${startUsage(name)}` : programHelp(name));
+}
+
+/** Throws InputError. */
+function parseCommandLine(words: readonly string[], flags: FlagTable): CommandLine {
+  const syntax = Object.entries(flags).map(([name, { argument }]): [string, FlagSyntax] => [
+    name,
+    { type: argument === undefined ? "boolean" : "option" },
+  ]);
+  return parsePflags<unknown>(words, Object.fromEntries(syntax), (name, word, before) =>
+    flags[name]?.parse(word, before),
+  );
 }
 
 async function serve(
@@ -103,8 +117,8 @@ function usageError(error: InputError, name: ProgramName, words: readonly string
 async function start(name: ProgramName, given: CommandLine["given"], environment: ProxyEnvironment): Promise<Running> {
   if (name === "gateway") {
     const { startGateway } = await import("./tcp-gateway.js");
-    return startGateway(flagValues(gatewayFlags, given), environment.logger);
+    return startGateway(withDefaults(gatewayFlags, given), environment.logger);
   }
   const { startGrpcProxy } = await import("./grpc-proxy.js");
-  return startGrpcProxy(flagValues(grpcProxyFlags, given), environment);
+  return startGrpcProxy(withDefaults(grpcProxyFlags, given), environment);
 }

@@ -11,12 +11,12 @@ import { clientRequests, openListeners } from "../serving/listen/listen.js";
 import type { Metrics } from "../serving/metrics/definitions.js";
 import type { Admission } from "../serving/tls/acceptor.js";
 import { getClientCommonName } from "../serving/tls/certificate-names.js";
+import { clientListenerTls } from "../serving/tls/listener-setup.js";
 import type { Services } from "./api/types.js";
 import type { ServerConfig } from "./config/config.js";
 import { methodTable } from "./grpc-methods.js";
 import { LazyGateway } from "./json-gateway/lazy-gateway.js";
 import type { Member } from "./member/member.js";
-import { clientListenerTls } from "./member/tls-setup.js";
 
 /** At shutdown, calls in flight get this long plus two election timeouts to finish. That sum equals the request timeout. */
 const drainBaseMs = 5000;

@@ -18,8 +18,8 @@ import {
 } from "../runtime/process.js";
 import { boundNewSpace } from "../runtime/v8-new-space.js";
 import { growOldSpaceWithBuffers } from "../runtime/v8-old-space.js";
-import type { LogConfig, ServerConfig } from "./config/config.js";
-import { type DevConfig, memberEnvironment } from "./config/dev.js";
+import type { DevConfig, LogConfig, ServerConfig } from "./config/config.js";
+import { memberEnvironment } from "./config/dev.js";
 import { type ParsedConfig, parseConfig } from "./config/parse.js";
 import { readyText, startupHint } from "./config/startup-hints.js";
 import { type OpenLog, openLog } from "./log-output.js";

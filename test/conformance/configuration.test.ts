@@ -7,7 +7,7 @@ import { mkdtempSync, rmSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { afterAll, beforeAll, describe, expect, it } from "vitest";
-import { sampleConfig } from "../../src/server/config/help.js";
+import { sampleConfig } from "../../scripts/man/sample-config.js";
 import { etcdSample } from "../server/config/etcd-sample.js";
 import { parse } from "../server/config/parse.js";
 import { realEtcdDirectory } from "../support/real-etcd.js";

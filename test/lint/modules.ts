@@ -20,6 +20,8 @@ const below = [base, sdk, admin, "proto/", failure];
 const raftTypes = "src/server/raft/types.ts";
 const sqlite = "src/server/sqlite/";
 const metrics = "src/serving/metrics/";
+const flags = "src/serving/flags.ts";
+const urls = "src/serving/listen/urls.ts";
 const handlerTypes = "src/serving/grpc/handler-types.ts";
 const watchEvents = "src/serving/watch-events.ts";
 
@@ -158,12 +160,23 @@ const modules: readonly Module[] = [
     mayImport: [base, "src/http2/", "src/grpc/", runtime, "src/serving/grpc/", "src/serving/http/", "proto/"],
   },
   { prefix: "src/serving/listen/", mayImport: [base] },
-  { prefix: "src/serving/tls/", mayImport: [base, "src/certificates/", runtime] },
+  { prefix: "src/serving/tls/", mayImport: [base, "src/certificates/", runtime, "src/serving/listen/"] },
+  { prefix: flags, mayImport: [base] },
   // The configuration includes the TLS options, but not the TLS implementation.
-  { prefix: "src/server/config/", mayImport: [base, runtime, "src/serving/tls/config-and-pem-parsing.ts"] },
+  {
+    prefix: "src/server/config/",
+    mayImport: [base, runtime, flags, urls, "src/serving/tls/config-and-pem-parsing.ts", "src/serving/tls/flags.ts"],
+  },
   {
     prefix: "src/server/discovery/",
-    mayImport: [base, runtime, "src/server/config/", "src/client/index.ts", "src/client/transport/endpoint-urls.ts"],
+    mayImport: [
+      base,
+      runtime,
+      urls,
+      "src/server/config/",
+      "src/client/index.ts",
+      "src/client/transport/endpoint-urls.ts",
+    ],
   },
   // Metrics and tracing wrap the other modules, which import only the metric definitions.
   ...["metrics", "tracing"].map((name) => ({
@@ -201,20 +214,10 @@ const modules: readonly Module[] = [
     }),
   ),
   { prefix: "src/litecd/", mayImport: [runtime, "src/server/main.ts", "src/proxy/main.ts"] },
-  // The proxy uses the client and the server's network layers, but no storage code.
+  // The proxies use the client and the shared network layers, and nothing of the server or the CLI.
   {
     prefix: "src/proxy/",
-    mayImport: [
-      base,
-      runtime,
-      "proto/",
-      "src/grpc/",
-      "src/client/",
-      "src/cli/command-line/",
-      "src/admin/members/http-pages.ts",
-      "src/serving/",
-      ...["config/parse", "member/tls-setup"].map((file) => `src/server/${file}.ts`),
-    ],
+    mayImport: [base, runtime, "proto/", "src/grpc/", "src/client/", "src/admin/members/http-pages.ts", "src/serving/"],
   },
   { prefix: "src/standalone/", mayImport: ["src/cli/main.ts", "src/litecd/main.ts"] },
 ];

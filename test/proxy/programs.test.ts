@@ -6,6 +6,7 @@ import { join } from "node:path";
 import { text } from "node:stream/consumers";
 import { createServer as createTlsServer } from "node:tls";
 import { describe, expect, it, onTestFinished } from "vitest";
+import { formatDuration, parseDuration } from "../../src/base/go-formats.js";
 import { createClient } from "../../src/client/index.js";
 import { Coalescer } from "../../src/proxy/request-coalescer.js";
 import { pick } from "../../src/proxy/tcp-gateway.js";
@@ -50,11 +51,19 @@ function withDnsServer(address: string): Program {
   return { ...litecd, args: ["--import", `data:text/javascript,${encodeURIComponent(resolver)}`, ...litecd.args] };
 }
 
-/** Returns the flag names and defaults in a help text. */
+/** Returns the flag names and defaults in etcd's help text, which omits zero values. */
+function etcdFlagsIn(help: string): string[] {
+  const flags = help.matchAll(/^ +(?:-h, )?(--\S+).*?(?:\(default ["[]?([^ ]*?)["\]]?\))?$/gm);
+  return [...flags].map(([, name, initial]) => `${name} ${initial}`);
+}
+
+/** Returns the flag names and defaults in litecd's help text, in the form of `etcdFlagsIn`. */
 function flagsIn(help: string): string[] {
-  return [...help.matchAll(/^ +(?:-h, )?(--\S+).*?(\(default [^ ]*\))?$/gm)].map(
-    ([, name, initial]) => `${name} ${initial}`,
-  );
+  const flags = help.replaceAll("\n    ", " ").matchAll(/^ {2}(--[\w-]+)( <duration>)?.*?(?:Default: (\S+))?$/gm);
+  return [...flags].map(([, name, isDuration, written = ""]) => {
+    const initial = isDuration === undefined ? written : formatDuration(parseDuration(written));
+    return `${name} ${["", "0", "0s", "false"].includes(initial) ? undefined : initial}`;
+  });
 }
 
 function remote(endpoint: string, priority: number, weight: number, deadUntilMs = 0) {
@@ -65,7 +74,7 @@ describe("the proxy commands", () => {
   it.each(["gateway", "grpc-proxy"])("%s has the same flags and defaults as etcd's", (name) => {
     const [ours, theirs] = [litecd, etcdIn(realEtcdDirectory)].map((program) => run(program, `${name} start --help`));
     const since36 = name === "grpc-proxy" ? ["--experimental-enable-grpc-logging undefined"] : [];
-    expect(new Set(flagsIn(ours?.stdout ?? ""))).toEqual(new Set([...flagsIn(theirs?.stdout ?? ""), ...since36]));
+    expect(new Set(flagsIn(ours?.stdout ?? ""))).toEqual(new Set([...etcdFlagsIn(theirs?.stdout ?? ""), ...since36]));
     expect(flagsIn(ours?.stdout ?? "").length).toBeGreaterThan(7);
     expect(run(litecd, name)).toMatchObject({
       status: 0,
@@ -80,6 +89,10 @@ describe("the proxy commands", () => {
     ["gateway start --listen-addr=:9 --endpoints=127.0.0.1:9", "should not resolve to the gateway listen addr (:9)"],
     ["grpc-proxy start --resolver-prefix=p", "invalid resolver-ttl 0"],
     ["grpc-proxy start --tls-min-version=x", 'must be one of "TLS1.2", "TLS1.3"'],
+    ["grpc-proxy start --tls-max-version=x", 'must be one of "", "TLS1.2", "TLS1.3"'],
+    ["grpc-proxy start --listen-cipher-suites=x", "is not a Go cipher suite name"],
+    ["grpc-proxy start --cert-file=c", "--cert-file and --key-file must be set together"],
+    ["grpc-proxy start --trusted-ca-file=ca", "--trusted-ca-file requires --cert-file and --key-file, or --auto-tls"],
     ["grpc-proxy start --cacert=/no/such", "open /no/such: no such file or directory"],
     ["grpc-proxy start --experimental-leasing-prefix=p", "is not supported"],
   ])("reject %s", (line, message) => {

@@ -1,4 +1,6 @@
 /** Builds the server config from the flag values, and validates combinations of flags. */
+
+import { parseHost } from "../../serving/listen/urls.js";
 import type {
   AuthTokenConfig,
   AutoCompaction,
@@ -12,12 +14,12 @@ import type {
   TracingConfig,
 } from "./config.js";
 import { listFeatures } from "./feature-gates.js";
-import { parseDurationMs, parseHost, parseUrl } from "./flag-types.js";
+import { parseDurationMs, parseUrl } from "./flag-types.js";
 import type { FlagName, FlagValues } from "./flags.js";
 import { ConfigError, type Settings, withErrorPrefix } from "./settings.js";
 import { tlsConfig, tlsWarnings } from "./tls.js";
 
-/** Builds the config. Throws ConfigError (exit code 1). */
+/** Builds the config. Throws ConfigError (exit code 1) or TlsRefused. */
 export function buildConfig(settings: Settings): ServerConfig {
   const values = settings.values();
   checkTiming(values);

@@ -289,3 +289,15 @@ export interface ConfigWarning {
   /** Log fields that identify the setting. */
   readonly fields: Readonly<Record<string, string>>;
 }
+
+/** Settings of a `--dev` cluster. */
+export interface DevConfig {
+  /** Number of members. */
+  readonly memberCount: number;
+  /** The first port to use. Each member takes two consecutive ports: one for clients and one for peers. 0 picks free ports. */
+  readonly portBase: number;
+  /** Directory for persistent data. If undefined, the data is deleted on exit. */
+  readonly dataDir: string | undefined;
+  /** Flags passed to every member. */
+  readonly memberFlags: readonly string[];
+}

@@ -1,18 +1,7 @@
 /** Config for `--dev`, which starts a local cluster and chooses the member names and addresses. */
+import type { DevConfig } from "./config.js";
 import type { FlagName } from "./flags.js";
 import { ConfigError, type Settings } from "./settings.js";
-
-/** Settings of a `--dev` cluster. */
-export interface DevConfig {
-  /** Number of members. */
-  readonly memberCount: number;
-  /** The first port to use. Each member takes two consecutive ports: one for clients and one for peers. 0 picks free ports. */
-  readonly portBase: number;
-  /** Directory for persistent data. If undefined, the data is deleted on exit. */
-  readonly dataDir: string | undefined;
-  /** Flags passed to every member. */
-  readonly memberFlags: readonly string[];
-}
 
 /** Flags that cannot be used with `--dev`, because `--dev` chooses the members' names, addresses and directories itself. */
 const decidedByDev: readonly FlagName[] = [

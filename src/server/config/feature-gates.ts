@@ -1,6 +1,6 @@
 /** Parses `--feature-gates`. Also lists the known gates, and records which of them have an effect in litecd. */
 import type { Feature } from "./config.js";
-import { BadValue, type Flag } from "./flag-types.js";
+import { BadValue, type ServerFlag } from "./flag-types.js";
 
 export type FeatureGates = ReadonlyMap<string, boolean>;
 
@@ -63,15 +63,8 @@ export function findGateByExperimentalFlag(name: string): string | undefined {
 }
 
 /** Defines `--feature-gates` (`Gate=true,Gate=false`). The parsed value contains only the gates that are set, by name or by group. */
-export function featureGates(meaning: string): Flag<FeatureGates> {
-  return {
-    argument: "gates",
-    defaultText: "",
-    effect: "now",
-    meaning,
-    parse: parseGates,
-    fromFile: parseGatesFromFile,
-  };
+export function featureGates(meaning: string): ServerFlag<FeatureGates> {
+  return { argument: "gates", defaultText: "", meaning, parse: parseGates, fromFile: parseGatesFromFile };
 }
 
 function parseGatesFromFile(value: unknown): FeatureGates {

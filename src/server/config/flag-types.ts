@@ -1,30 +1,16 @@
-/** Flag types, and their parsers for strings (command line and environment) and for config file values. */
-import { decodeUrlHost } from "../../base/ipv6-zones.js";
+/** The server's flag types, and their parsers for strings (command line and environment) and for config file values. */
+import { InputError, parseBoolean, parseDuration } from "../../base/go-formats.js";
+import type { Flag } from "../../serving/flags.js";
 
-/** Whether a flag has an effect: "now" or "never" (litecd has no equivalent feature). */
-export type Effect = "now" | "never";
-
-export interface Flag<Value> {
-  /** The value's type as shown in the help; undefined for boolean flags, which take no argument. */
-  readonly argument: string | undefined;
-  /**
-   * The value to use if the flag is given without an argument. If `bareText` is set, the flag's argument is optional: the next command-line
-   * word is taken as the argument only if it is a number.
-   */
-  readonly bareText?: string;
-  /** The default value, in command-line syntax. */
-  readonly defaultText: string;
-  readonly effect: Effect;
-  readonly meaning: string;
+/** A flag of the server. Its parsers throw {@link BadValue}. */
+export interface ServerFlag<Value = unknown> extends Flag<Value> {
   /**
    * Exit code for an invalid value on the command line. The default is 2. Set to 1 for flags that etcd validates only after parsing all
    * flags, since etcd then exits with 1.
    */
   readonly badValueExit?: 1;
-  /** Parses a string. Throws {@link BadValue}. */
-  parse(text: string): Value;
-  /** Parses a config file value. Numbers and booleans arrive wrapped in `Unquoted`. Throws {@link BadValue}. */
-  fromFile(value: unknown): Value;
+  /** Parses a config file value. Numbers and booleans arrive wrapped in `Unquoted`. By default, a string is passed to `parse`. */
+  fromFile?(value: unknown): Value;
 }
 
 /** An invalid flag value. The message completes the sentence "--flag=value ...". */
@@ -32,48 +18,34 @@ export class BadValue extends Error {
   override readonly name = "BadValue";
 }
 
-export function text(defaultText: string, effect: Effect, meaning: string): Flag<string> {
-  return { argument: "text", defaultText, effect, meaning, parse: identity, fromFile: fromSingleValue(identity) };
-}
-
-function identity(word: string): string {
-  return word;
-}
-
 /** A flag that takes one of `words`. The first is the default. */
-export function choice<Word extends string>(
-  words: readonly [Word, ...Word[]],
-  effect: Effect,
-  meaning: string,
-): Flag<Word> {
+export function choice<Word extends string>(words: readonly [Word, ...Word[]], meaning: string): ServerFlag<Word> {
   const parse = (given: string): Word => {
     const found = words.find((word) => word === given);
     if (found === undefined) throw new BadValue(`must be one of ${words.map((word) => `"${word}"`).join(", ")}`);
     return found;
   };
-  return { argument: "word", defaultText: words[0], effect, meaning, parse, fromFile: fromSingleValue(parse) };
+  return { argument: "word", defaultText: words[0], meaning, parse };
 }
 
 /** Like `choice`, but an invalid value exits with code 1 instead of 2. Used for flags that etcd validates after parsing all flags. */
-export function lateChoice<Word extends string>(
-  words: readonly [Word, ...Word[]],
-  effect: Effect,
-  meaning: string,
-): Flag<Word> {
-  return { ...choice(words, effect, meaning), badValueExit: 1 };
+export function lateChoice<Word extends string>(words: readonly [Word, ...Word[]], meaning: string): ServerFlag<Word> {
+  return { ...choice(words, meaning), badValueExit: 1 };
 }
 
-const trueWords = ["1", "t", "T", "TRUE", "true", "True"];
-const falseWords = ["0", "f", "F", "FALSE", "false", "False"];
-
-export function toggle(initial: boolean, effect: Effect, meaning: string): Flag<boolean> {
-  return { argument: undefined, defaultText: String(initial), effect, meaning, parse: parseBoolean, fromFile: boolean };
+export function toggle(initial: boolean, meaning: string): ServerFlag<boolean> {
+  const parse = (word: string): boolean => boolean(tryParse(() => parseBoolean(word)));
+  return { argument: undefined, defaultText: String(initial), meaning, parse, fromFile: boolean };
 }
 
-function parseBoolean(word: string): boolean {
-  if (trueWords.includes(word)) return true;
-  if (falseWords.includes(word)) return false;
-  throw new BadValue("must be true or false");
+/** Returns the result of a parser of Go's syntax, or undefined for invalid input. The server has its own error messages. */
+function tryParse<Value>(parse: () => Value): Value | undefined {
+  try {
+    return parse();
+  } catch (error) {
+    if (error instanceof InputError) return undefined;
+    throw error;
+  }
 }
 
 function boolean(given: unknown): boolean {
@@ -90,7 +62,7 @@ interface Bounds {
 }
 
 /** An integer flag, non-negative unless `bounds` sets another minimum. */
-export function integer(initial: number, effect: Effect, meaning: string, bounds: Bounds = {}): Flag<number> {
+export function integer(initial: number, meaning: string, bounds: Bounds = {}): ServerFlag<number> {
   const { min = 0, max = Number.MAX_SAFE_INTEGER, unit } = bounds;
   const check = (value: number, written: string): number => {
     if (Number.isInteger(value) && value >= min && value <= max) return value;
@@ -101,7 +73,7 @@ export function integer(initial: number, effect: Effect, meaning: string, bounds
     const value = yamlValue(given);
     return check(typeof value === "number" ? value : NaN, typeof value === "string" ? value : "");
   };
-  return { argument: "number", defaultText: String(initial), effect, meaning, parse, fromFile };
+  return { argument: "number", defaultText: String(initial), meaning, parse, fromFile };
 }
 
 interface IntegerConstraints {
@@ -119,20 +91,20 @@ function describeInteger({ min, max, unit }: IntegerConstraints, written: string
 }
 
 /** An integer flag with an optional argument. Its value is undefined if the flag is absent, and 1 if the flag has no argument. */
-export function optionalCount(meaning: string, bounds: Required<Omit<Bounds, "unit">>): Flag<number | undefined> {
-  const count = integer(1, "now", meaning, bounds);
+export function optionalCount(meaning: string, bounds: Required<Omit<Bounds, "unit">>): ServerFlag<number | undefined> {
+  const count = integer(1, meaning, bounds);
   const parse = (word: string): number | undefined => (word === "" ? undefined : count.parse(word));
   return { ...count, argument: "number", bareText: "1", defaultText: "", parse };
 }
 
 /** A duration flag, parsed to milliseconds. Strings use Go syntax (`1h30m`, `250ms`); config file values are nanoseconds. */
-export function duration(defaultText: string, effect: Effect, meaning: string): Flag<number> {
-  return { argument: "duration", defaultText, effect, meaning, parse: parseDurationMs, fromFile: nanosecondsToMs };
+export function duration(defaultText: string, meaning: string): ServerFlag<number> {
+  return { argument: "duration", defaultText, meaning, parse: parseDurationMs, fromFile: nanosecondsToMs };
 }
 
 /** A duration flag that also accepts days, as in `7d`. Only for flags that etcd does not have. */
-export function durationWithDays(defaultText: string, effect: Effect, meaning: string): Flag<number> {
-  return { ...duration(defaultText, effect, meaning), parse: (given) => parseDurationMs(daysToHours(given)) };
+export function durationWithDays(defaultText: string, meaning: string): ServerFlag<number> {
+  return { ...duration(defaultText, meaning), parse: (given) => parseDurationMs(daysToHours(given)) };
 }
 
 function daysToHours(given: string): string {
@@ -149,9 +121,9 @@ function nanosecondsToMs(given: unknown): number {
 }
 
 /** A flag that takes `*` or comma-separated CORS origins. A config file may also use a list. */
-export function origins(defaultText: string, effect: Effect, meaning: string): Flag<readonly string[]> {
+export function origins(defaultText: string, meaning: string): ServerFlag<readonly string[]> {
   const fromFile = commaSeparated(parseOrigins);
-  return { argument: "urls", defaultText, effect, meaning, parse: parseOrigins, fromFile };
+  return { argument: "urls", defaultText, meaning, parse: parseOrigins, fromFile };
 }
 
 function parseOrigins(words: string): readonly string[] {
@@ -162,28 +134,24 @@ function parseOrigins(words: string): readonly string[] {
 }
 
 /** A flag that takes comma-separated URLs. A config file may also use a list. */
-export function urls(defaultText: string, effect: Effect, meaning: string): Flag<readonly string[]> {
+export function urls(defaultText: string, meaning: string): ServerFlag<readonly string[]> {
   const fromFile = commaSeparated(parseUrls);
-  return { argument: "urls", defaultText, effect, meaning, parse: parseUrls, fromFile };
+  return { argument: "urls", defaultText, meaning, parse: parseUrls, fromFile };
 }
 
 /** A flag that takes comma-separated strings. A config file may also use a list. */
-export function list(defaultText: string, effect: Effect, meaning: string): Flag<readonly string[]> {
+export function list(defaultText: string, meaning: string): ServerFlag<readonly string[]> {
   const fromFile = commaSeparated(parseList);
-  return { argument: "list", defaultText, effect, meaning, parse: parseList, fromFile };
+  return { argument: "list", defaultText, meaning, parse: parseList, fromFile };
 }
 
 /** Like `list`, but shown as a comma-separated string in the sample config file. */
-export function hosts(defaultText: string, effect: Effect, meaning: string): Flag<readonly string[]> {
-  return { ...list(defaultText, effect, meaning), argument: "hosts" };
+export function hosts(defaultText: string, meaning: string): ServerFlag<readonly string[]> {
+  return { ...list(defaultText, meaning), argument: "hosts" };
 }
 
 function parseList(words: string): readonly string[] {
   return words === "" ? [] : [...new Set(words.split(",").map((word) => word.trim()))];
-}
-
-function fromSingleValue<Value>(parse: (text: string) => Value): (value: unknown) => Value {
-  return (value) => parseWritten([value], parse);
 }
 
 function commaSeparated<Value>(parse: (text: string) => Value): (value: unknown) => Value {
@@ -204,17 +172,6 @@ export function parseDurationMs(given: string): number {
 /** The unit of an integer flag. If a user writes `8GB` or `5m`, the error suggests the equivalent number in this unit. */
 type Unit = "bytes" | "MiB" | "milliseconds" | "seconds" | "nanoseconds";
 
-const timeUnits: Readonly<Record<string, number>> = {
-  ns: 1e-6,
-  us: 1e-3,
-  "\u00b5s": 1e-3,
-  "\u03bcs": 1e-3,
-  ms: 1,
-  s: 1000,
-  m: 60_000,
-  h: 3_600_000,
-};
-
 const msIn: Readonly<Record<Exclude<Unit, "bytes" | "MiB">, number>> = {
   nanoseconds: 1e-6,
   milliseconds: 1,
@@ -223,17 +180,7 @@ const msIn: Readonly<Record<Exclude<Unit, "bytes" | "MiB">, number>> = {
 
 /** Parses a duration in Go syntax (`1h30m`) to milliseconds. Returns undefined for any other string. */
 function durationMs(given: string): number | undefined {
-  const [, sign = "", body = ""] = /^([+-]?)(.*)$/s.exec(given) ?? [];
-  if (body === "0") return 0;
-  const part = /(\d+\.?\d*|\.\d+)(ns|us|\u00b5s|\u03bcs|ms|s|m|h)/gy;
-  let totalMs = 0;
-  let readTo = 0;
-  for (const found of body.matchAll(part)) {
-    totalMs += Number(found[1]) * (timeUnits[found[2] ?? ""] ?? NaN);
-    readTo = found.index + found[0].length;
-  }
-  if (readTo === 0 || readTo !== body.length) return undefined;
-  return sign === "-" ? -totalMs : totalMs;
+  return tryParse(() => Number(parseDuration(given, { unbounded: true })) / 1e6);
 }
 
 /**
@@ -289,19 +236,6 @@ export function parseUrl(word: string): string {
 function hasPort(hostPort: string): boolean {
   const port = /^(?:\[[^\]]*\]|[^:]*):(\d{1,5})$/.exec(hostPort)?.[1];
   return port !== undefined && Number(port) <= 65_535;
-}
-
-/** Returns the host of a URL accepted by {@link parseUrl}, without IPv6 brackets. Returns undefined for Unix sockets. */
-export function parseHost(url: string): string | undefined {
-  if (/^unixs?:/.test(url)) return undefined;
-  const [, name, ipv6] = /^\w+:\/\/(?:[^@/]*@)?(\[([^\]]*)\]|[^:]*):\d+$/.exec(url) ?? [];
-  const host = ipv6 ?? name;
-  return host === undefined ? undefined : decodeUrlHost(host);
-}
-
-/** Whether a URL accepted by {@link parseUrl} uses TLS. */
-export function isSecureUrl(url: string): boolean {
-  return /^(https|unixs):/.test(url);
 }
 
 function quote(word: string): string {

@@ -1,13 +1,14 @@
 /** Parses the command line, the environment and the config file into a server config, help or version text, or an error. */
 import { closestMatch } from "../../base/did-you-mean.js";
 import { errorMessage } from "../../base/error-values.js";
+import { TlsRefused } from "../../serving/tls/config-and-pem-parsing.js";
 import { buildConfig, configWarnings } from "./build-and-validate.js";
-import type { ConfigWarning, ServerConfig } from "./config.js";
+import type { ConfigWarning, DevConfig, ServerConfig } from "./config.js";
 import { readConfigFile } from "./config-file.js";
-import { type DevConfig, devConfig } from "./dev.js";
+import { devConfig } from "./dev.js";
 import { gatesWithoutEffect } from "./feature-gates.js";
-import type { Flag } from "./flag-types.js";
-import { flags, ignoredFlags } from "./flags.js";
+import type { ServerFlag } from "./flag-types.js";
+import { flags, obsoleteFlags } from "./flags.js";
 import { helpText, versionText } from "./help.js";
 import { ConfigError, findTarget, isSwitch, Settings, type Target, withErrorPrefix } from "./settings.js";
 
@@ -63,6 +64,7 @@ export function parseConfig(sources: ConfigSources): ParsedConfig {
   try {
     return parse(sources);
   } catch (error) {
+    if (error instanceof TlsRefused) return { kind: "error", exitCode: 1, message: error.message, warnings: [] };
     if (!(error instanceof ConfigError)) throw error;
     const { exitCode, message, warnings } = error;
     return { kind: "error", exitCode, message, warnings };
@@ -159,7 +161,7 @@ function readArguments(argv: readonly string[], settings: Settings): Request {
       if (name === "help" || name === "h") return "help";
       if (name === "version") return "version";
     }
-    if (!ignoredFlags.has(name)) setArgument({ name, text }, rest, settings);
+    if (!obsoleteFlags.has(name)) setArgument({ name, text }, rest, settings);
   }
   if (rest[0] !== undefined)
     throw new ConfigError(`unexpected argument ${JSON.stringify(rest[0])}: litecd takes only flags`);
@@ -177,7 +179,7 @@ function setArgument({ name, text }: Argument, rest: string[], settings: Setting
   if (target === undefined) throw unknownFlag(name);
   const value = text ?? takeValue(target, rest);
   if (value === undefined) throw new ConfigError(`--${name} requires a value`, 2);
-  const exitCode = target.kind === "flag" ? ((flags[target.flag] as Flag<unknown>).badValueExit ?? 2) : 2;
+  const exitCode = target.kind === "flag" ? ((flags[target.flag] as ServerFlag).badValueExit ?? 2) : 2;
   withErrorPrefix(`--${name}=${value}:`, exitCode, () => settings.setText(target, value));
   settings.recordArgument({ name, value });
 }
@@ -195,7 +197,7 @@ function nearestFlag(name: string): string | undefined {
 /** Returns the value of a flag that was given without `=`. */
 function takeValue(target: Target, rest: string[]): string | undefined {
   if (isSwitch(target)) return "true";
-  const bareText = target.kind === "flag" ? (flags[target.flag] as Flag<unknown>).bareText : undefined;
+  const bareText = target.kind === "flag" ? flags[target.flag].bareText : undefined;
   return bareText === undefined || /^\d+$/.test(rest[0] ?? "") ? rest.shift() : bareText;
 }
 
@@ -214,7 +216,7 @@ function toVariableName(flag: string): string {
 }
 
 /** Applies the `ETCD_` variables. Throws ConfigError if a flag and its variable are both set, or if a value is invalid. */
-export function readEnvironment(env: Environment, settings: Settings): readonly ConfigWarning[] {
+function readEnvironment(env: Environment, settings: Settings): readonly ConfigWarning[] {
   const fromArguments = new Set(settings.spelled().keys());
   const warnings: ConfigWarning[] = [];
   const variables = Object.entries(env).filter(([variable]) => variable.startsWith(prefix));
@@ -259,18 +261,9 @@ function noEffectWarnings(settings: Settings): readonly ConfigWarning[] {
   const gates = gatesWithoutEffect(settings.values()["feature-gates"]).map((gate) => {
     return { message: "this feature gate has no effect in this version", fields: { gate } };
   });
-  return [...gates, ...flagsWithoutEffect(settings)];
-}
-
-function flagsWithoutEffect(settings: Settings): readonly ConfigWarning[] {
-  return [...settings.spelled()].flatMap(([flag, spelling]): ConfigWarning[] => {
-    switch (flags[flag].effect) {
-      case "now":
-        return [];
-      case "never":
-        return [{ message: "this flag does not apply to litecd and is ignored", fields: { flag: `--${spelling}` } }];
-    }
-  });
+  const ignored = [...settings.spelled()].filter(([flag]) => flags[flag].isIgnored);
+  const message = "this flag does not apply to litecd and is ignored";
+  return [...gates, ...ignored.map(([, spelling]) => ({ message, fields: { flag: `--${spelling}` } }))];
 }
 
 /** Matches a listen URL that binds to all interfaces. */

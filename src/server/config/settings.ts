@@ -2,9 +2,10 @@
  * The flags that were set on the command line, in the environment or in a config file. Records each flag's value and spelling. The spelling
  * is the name that the user wrote, which may have etcd 3.5's `experimental-` prefix.
  */
+import { withDefaults } from "../../serving/flags.js";
 import type { ConfigWarning } from "./config.js";
 import { findGateByExperimentalFlag } from "./feature-gates.js";
-import { BadValue, toggle } from "./flag-types.js";
+import { BadValue, parseWritten, type ServerFlag, toggle } from "./flag-types.js";
 import { type FlagName, type FlagValues, findFlagByExperimentalName, flags, isFlagName } from "./flags.js";
 
 /** An invalid configuration. As in etcd, `exitCode` is 2 for an invalid command line, and 1 otherwise. */
@@ -46,7 +47,11 @@ export interface CommandArgument {
   readonly value: string;
 }
 
-const gateSwitch = toggle(false, "now", "");
+const gateSwitch = toggle(false, "");
+
+function parseFileValue<Value>(flag: ServerFlag<Value>, value: unknown): Value {
+  return flag.fromFile === undefined ? parseWritten([value], (word) => flag.parse(word)) : flag.fromFile(value);
+}
 
 /** The flags that were set. All other flags have their defaults. */
 export class Settings {
@@ -71,8 +76,8 @@ export class Settings {
 
   /** Sets a flag from a config file value. Throws the same errors as {@link setText}. */
   setFileValue(target: Target, value: unknown): void {
-    if (target.kind === "gate") this.setGate(target, gateSwitch.fromFile(value));
-    else this.set(target, flags[target.flag].fromFile(value));
+    if (target.kind === "gate") this.setGate(target, parseFileValue(gateSwitch, value));
+    else this.set(target, parseFileValue<unknown>(flags[target.flag], value));
   }
 
   isSet(flag: FlagName): boolean {
@@ -95,9 +100,7 @@ export class Settings {
   }
 
   values(): FlagValues {
-    const defaults = Object.entries(flags).map(([name, flag]) => [name, flag.parse(flag.defaultText)] as const);
-    // The cast is safe: each value was produced by its own flag's parser.
-    return Object.fromEntries([...defaults, ...this.given]) as unknown as FlagValues;
+    return withDefaults(flags, this.given);
   }
 
   private set(target: Target & { kind: "flag" }, value: unknown): void {

@@ -4,7 +4,7 @@ import { createServer, type Server } from "node:net";
 import { tmpdir } from "node:os";
 import { join, resolve } from "node:path";
 import { makeDirectories } from "../../base/directories.js";
-import type { DevConfig } from "../config/dev.js";
+import type { DevConfig } from "../config/config.js";
 
 export interface DevMember {
   readonly name: string;

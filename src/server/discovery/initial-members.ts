@@ -4,10 +4,10 @@
  */
 import { type HostPort, LookupFailed, type NameService, systemNameService } from "../../base/dns-lookup.js";
 import type { Logger } from "../../runtime/logger.js";
+import { parseHost } from "../../serving/listen/urls.js";
 import { computeMemberId } from "../config/bootstrap-checks.js";
 import { parseInitialCluster } from "../config/build-and-validate.js";
 import type { InitialMember, ServerConfig } from "../config/config.js";
-import { parseHost } from "../config/flag-types.js";
 import type { ServiceDependencies } from "./discovery-service.js";
 
 export interface DiscoveryDependencies extends ServiceDependencies {

@@ -5,8 +5,9 @@ import { join } from "node:path";
 import { describe, expect, it } from "vitest";
 import { litecdVersion } from "../../../src/base/versions.js";
 import { bootstrapProblem, computeClusterId, computeMemberId } from "../../../src/server/config/bootstrap-checks.js";
-import { durationWithDays, parseDurationMs, parseHost } from "../../../src/server/config/flag-types.js";
+import { durationWithDays, parseDurationMs } from "../../../src/server/config/flag-types.js";
 import { defaultConfig } from "../../../src/server/config/parse.js";
+import { parseHost } from "../../../src/serving/listen/urls.js";
 import { realEtcdDirectory, startEtcd } from "../../support/real-etcd.js";
 import { configOf, errorOf, parse } from "./parse.js";
 
@@ -153,7 +154,7 @@ describe("the config", () => {
 
 describe("a duration", () => {
   it("may be given in days for flags that etcd does not have", () => {
-    expect(durationWithDays("0", "now", "").parse("1.5d30m")).toBe(parseDurationMs("36h30m"));
+    expect(durationWithDays("0", "").parse("1.5d30m")).toBe(parseDurationMs("36h30m"));
   });
 
   it.each([
@@ -165,6 +166,7 @@ describe("a duration", () => {
     [".5s", 500],
     ["250us", 0.25],
     ["-2s", -2000],
+    ["3000000h", 10_800_000_000_000],
   ])("%s is %d ms", (text, ms) => {
     expect(parseDurationMs(text)).toBeCloseTo(ms, 6);
   });

@@ -1,6 +1,7 @@
 /** The flag `--dev`, and flags that cannot be combined with it. */
 import { describe, expect, it } from "vitest";
-import { type DevConfig, memberEnvironment } from "../../../src/server/config/dev.js";
+import type { DevConfig } from "../../../src/server/config/config.js";
+import { memberEnvironment } from "../../../src/server/config/dev.js";
 import { configOf, errorOf, parse } from "./parse.js";
 
 function parseDev(line: string, env: Readonly<Record<string, string>> = {}): DevConfig {

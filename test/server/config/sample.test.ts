@@ -2,8 +2,8 @@
 import { readFileSync } from "node:fs";
 import { fileURLToPath } from "node:url";
 import { describe, expect, it } from "vitest";
+import { sampleConfig } from "../../../scripts/man/sample-config.js";
 import { flags } from "../../../src/server/config/flags.js";
-import { sampleConfig } from "../../../src/server/config/help.js";
 import { defaultConfig } from "../../../src/server/config/parse.js";
 import { configOf, file, warningsOf } from "./parse.js";
 
@@ -25,7 +25,7 @@ describe("the sample config file", () => {
   });
 
   it("lists every flag that has an effect and is allowed in a config file", () => {
-    const effective = Object.values(flags).filter(({ effect }) => effect === "now");
+    const effective = Object.values(flags).filter(({ isIgnored }) => !isIgnored);
     expect(uncommented.match(/^ *[a-z-]+: \S.*# /gm)).toHaveLength(
       effective.length - ["config-file", "dev", "dev-port"].length,
     );

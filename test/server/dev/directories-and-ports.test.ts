@@ -4,7 +4,7 @@ import { type AddressInfo, createServer } from "node:net";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { afterEach, beforeEach, expect, it } from "vitest";
-import type { DevConfig } from "../../../src/server/config/dev.js";
+import type { DevConfig } from "../../../src/server/config/config.js";
 import { createLayout } from "../../../src/server/dev/directories-and-ports.js";
 
 let directory: string;
