@@ -8,7 +8,7 @@ import { readFileSync } from "node:fs";
 import { copyFile, rm } from "node:fs/promises";
 import { build } from "esbuild";
 import { bundleCommonJs } from "./bundle/common-js.mjs";
-import { bundleQuickStart } from "./bundle/quick-start.mjs";
+import { oclifEntryPoints, writeManifest } from "./bundle/oclif.mjs";
 
 const defaults = { bundle: true, platform: "node", target: "node20", logLevel: "warning" };
 const threadsDirectory = "src/server/workers";
@@ -26,6 +26,12 @@ const program = {
   },
   minifySyntax: true,
   minifyWhitespace: true,
+};
+const cli = {
+  ...program,
+  minify: true,
+  // Few commands load these packages.
+  external: ["better-sqlite3", "@grpc/grpc-js", "inquirer", "typescript", "yaml"],
 };
 // Dependencies stay external so that the user's package manager can deduplicate them. The exception is protobuf: only two small files are
 // used, and resolving them takes longer than reading them.
@@ -66,7 +72,7 @@ const exported = {
 const libraryEntries = { ...exported, ...threads, "grpc-resolver": "src/client/discovery/resolver.ts" };
 
 await Promise.all([
-  bundleQuickStart("dist/cli", { main: "src/cli/main.ts" }),
+  bundle("dist/cli", ["src/cli/main.ts", ...oclifEntryPoints], cli).then(writeManifest),
   bundle("dist/server", { main: "src/litecd/main.ts", ...threads }, program),
   bundle("dist/console", { main: "src/console/page/main.tsx", style: "src/console/page/style.css" }, page).then(() =>
     copyFile("src/console/page/index.html", "dist/console/index.html"),

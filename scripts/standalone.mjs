@@ -6,9 +6,9 @@
 import { execFileSync } from "node:child_process";
 import { copyFileSync, existsSync, mkdirSync, readFileSync, writeFileSync } from "node:fs";
 import { cp, mkdir, readdir, rm, symlink, utimes, writeFile } from "node:fs/promises";
-import { join, resolve } from "node:path";
+import { join, relative, resolve } from "node:path";
 import { build } from "esbuild";
-import { bundleQuickStart } from "./bundle/quick-start.mjs";
+import { oclifEntryPoints } from "./bundle/oclif.mjs";
 import { buildStaticAddon } from "./standalone/addon.mjs";
 
 const folder = "scripts/standalone";
@@ -38,16 +38,25 @@ const entryPoints = {
 const embedPackages = {
   name: "embed-packages",
   setup({ onResolve }) {
-    onResolve({ filter: /^\.\.\/cli\/main\.js$/ }, () => ({ path: "./cli/main.cjs", external: true }));
+    onResolve({ filter: /^\.\.\/cli\/main\.js$/ }, () => ({ path: "./dist/cli/main.js", external: true }));
     onResolve({ filter: /\/lazy-packages\.js$/ }, () => ({ path: resolve(folder, "lazy-packages.mjs") }));
   },
 };
 
-/** Placeholder paths, which keep the build directory out of the binary. Packages find no files relative to them. */
-const placeholderPaths = { __dirname: '"/"', __filename: '"/"' };
-
-/** Resolves `import.meta` paths to the binary's entry point, so that relative lookups find the embedded files. */
-const importMetaDefines = { "import.meta.dirname": "Bun.main", "import.meta.url": "Bun.main", ...placeholderPaths };
+const program = {
+  ...quiet,
+  splitting: true,
+  format: "esm",
+  platform: "node",
+  target: "node24",
+  minifySyntax: true,
+  minifyWhitespace: true,
+  // Placeholder paths keep the build directory out of the binary. Packages find no files relative to them.
+  define: { __dirname: '"/"', __filename: '"/"' },
+  plugins: [embedPackages],
+};
+/** Packages that `litectl` never loads: the grpc-js transport, the editor prompt, and oclif's support for TypeScript sources. */
+const unused = ["@grpc/grpc-js", "@inquirer/external-editor", "typescript"];
 
 const own = `${process.platform}-${process.arch}`;
 const requested = process.argv.slice(2);
@@ -67,26 +76,18 @@ async function make(system) {
   await mkdir(directory, { recursive: true });
   const runtime = runtimeFor(system);
   const modules = join(runtime, "../../../..");
-  const client = await bundleQuickStart(
-    join(code, "cli"),
-    { main: "src/cli/main.ts" },
-    { plugins: [embedPackages], define: importMetaDefines },
-  );
-  const { metafile } = await build({
-    ...quiet,
-    entryPoints,
-    outdir: code,
-    splitting: true,
-    format: "esm",
-    platform: "node",
-    target: "node24",
-    minifySyntax: true,
-    minifyWhitespace: true,
-    define: placeholderPaths,
-    plugins: [embedPackages],
+  const { metafile: client } = await build({
+    ...program,
+    entryPoints: ["src/cli/main.ts", ...oclifEntryPoints],
+    outdir: join(code, "dist/cli"),
+    external: unused,
   });
+  const oclifFiles = Object.entries(client.outputs).flatMap(([path, { entryPoint }]) =>
+    /^src.cli.(commands|hooks|help)/.test(entryPoint) ? `./${relative(code, path)}` : [],
+  );
+  const { metafile } = await build({ ...program, entryPoints, outdir: code });
   await writeFile(join(code, "sqlite.js"), sqliteEntry(system, modules));
-  const assets = ["package.json", "dist/console", "man"];
+  const assets = ["package.json", "oclif.manifest.json", "dist/console", "man"];
   for (const asset of assets) await cp(asset, join(code, asset), { recursive: true });
   // Bun embeds file timestamps, so reset them for a reproducible build.
   for (const path of await readdir(code, { recursive: true })) await utimes(join(code, path), 0, 0);
@@ -99,11 +100,11 @@ async function make(system) {
       system === own ? "--aot" : "--bytecode",
       // The binary must not load .env or bunfig.toml from the user's working directory.
       ...["--no-compile-autoload-dotenv", "--no-compile-autoload-bunfig"],
-      // Never used: the grpc-js transport and the editor prompt.
-      ...["--external", "@grpc/grpc-js", "--external", "@inquirer/external-editor"],
+      ...unused.flatMap((name) => ["--external", name]),
       ...["--compile-executable-path", bun, "--outfile", outfile],
-      ...["package.json", "dist", "man"].flatMap((asset) => ["--asset", asset]),
+      ...assets.flatMap((asset) => ["--asset", asset]),
       ...[...Object.keys(entryPoints), "sqlite"].map((name) => `./${name}.js`),
+      ...oclifFiles,
     ],
     // Paths relative to `cwd` become the paths inside the binary. Warnings are hidden because they concern unused code.
     { cwd: code, stdio: ["ignore", "ignore", "pipe"] },

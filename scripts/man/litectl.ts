@@ -1,56 +1,27 @@
-/** Generates litectl's man pages from the command tree: one for the program, and one for each group and command. */
-
-import {
-  type CommandClass,
-  type Group,
-  type HelpNode,
-  type Leaf,
-  titles,
-} from "../../src/cli/command-line/command-nodes.js";
-import { contextFlags, type FlagTable, globalFlags } from "../../src/cli/command-line/flags.js";
-import { commandTree } from "../../src/cli/command-tree.js";
-import { helpSummary } from "../../src/cli/output/help.js";
-import { commandOptions, nodeSummary, type Option, tableOptions } from "./options.js";
+/** Generates litectl's man pages from its oclif definitions: one for the program, and one for each topic and command. */
+import type { Command } from "@oclif/core/command";
+import type { Config } from "@oclif/core/config";
+import { topicFlags } from "../../src/cli/command-line/etcdctl-grammar.js";
+import type { FlagTable } from "../../src/cli/command-line/flags.js";
+import { categories, type Subcommand, subcommands } from "../../src/cli/command-line/subcommands.js";
+import { flagEntries, listedFlags, usageLines } from "../../src/cli/output/help-text.js";
 import { bold, header, italic, item, paragraphs, plain, section, seeAlso, subsection, verbatim } from "./roff.js";
 import { environmentRule, environmentVariables, exitCodes, litectlDescription, type Term } from "./texts.js";
 
-type Node = Group | Leaf | HelpNode;
+type Page = [file: string, text: string];
 
-/** Returns the file name and text of each page. */
-export async function litectlPages(): Promise<[file: string, text: string][]> {
-  const below = await Promise.all(Object.entries(commandTree.children).map(([name, node]) => nodePages([name], node)));
-  return [["litectl.1", await rootPage()], ...below.flat()];
-}
-
-async function nodePages(path: readonly string[], node: Node): Promise<[string, string][]> {
+/** Returns the page of the topic at `path`, and the pages of everything below it. */
+export async function litectlPages(config: Config, path: readonly string[] = [], summary = ""): Promise<Page[]> {
   const file = `${pageName(path)}.1`;
-  switch (node.kind) {
-    case "help":
-      return [[file, helpPage(path)]];
-    case "command":
-      return [[file, commandPage(path, (await node.load()).default, groupFlags(path))]];
-    case "group": {
-      const children: [string, Node][] = Object.entries(node.children);
-      const below = await Promise.all(children.map(([name, child]) => nodePages([...path, name], child)));
-      return [[file, await groupPage(path, node)], ...below.flat()];
-    }
-  }
+  const command = await config.findCommand(path.join(":"))?.load();
+  if (command !== undefined) return [[file, commandPage(path, command)]];
+  const children = subcommands(config, path);
+  const below = await Promise.all(children.map((child) => litectlPages(config, [...path, child.name], child.summary)));
+  return [[file, path.length === 0 ? rootPage(children) : topicPage(path, summary, children)], ...below.flat()];
 }
 
 function pageName(path: readonly string[]): string {
   return ["litectl", ...path].join("-");
-}
-
-/** The flags that a command inherits from its groups. */
-function groupFlags(path: readonly string[]): FlagTable {
-  let table: FlagTable = {};
-  let children: Readonly<Record<string, Node>> = commandTree.children;
-  for (const name of path.slice(0, -1)) {
-    const node = children[name];
-    table = { ...table, ...node?.flags };
-    children = node?.kind === "group" ? node.children : {};
-  }
-  return table;
 }
 
 function head(path: readonly string[], summary: string, synopsis: readonly string[]): string {
@@ -61,22 +32,25 @@ function head(path: readonly string[], summary: string, synopsis: readonly strin
   ].join("");
 }
 
-async function rootPage(): Promise<string> {
-  const lists = await Promise.all(
-    Object.entries(titles).map(async ([key, title]) => {
-      const nodes = Object.entries(commandTree.children).filter(([, node]) => node.title === key);
-      return subsection(title, await commandList([], nodes));
-    }),
-  );
+function rootPage(children: readonly Subcommand[]): string {
+  const lists = Object.entries(categories).map(([key, title]) => {
+    return subsection(
+      title,
+      commandList(
+        [],
+        children.filter(({ category }) => category === key),
+      ),
+    );
+  });
   return [
     head([], "a client for etcd and litecd servers", ["[global options] command [subcommand] [options] [arguments]"]),
     section("description", paragraphs(litectlDescription)),
     section("commands", lists.join("")),
-    section("global options", flagItems({ ...globalFlags, ...contextFlags })),
+    section("global options", flagItems(topicFlags([]))),
     section("environment", paragraphs(environmentRule) + environmentVariables.map(termItem).join("")),
     section("exit status", exitCodes.map(termItem).join("")),
     section("examples", verbatim(rootExamples)),
-    section("see also", seeAlso([["litecd", 8], ...Object.keys(commandTree.children).map((name) => page([name]))])),
+    section("see also", seeAlso([["litecd", 8], ...children.map(({ name }) => page([name]))])),
   ].join("");
 }
 
@@ -91,44 +65,30 @@ function termItem([name, meaning]: Term): string {
   return item(bold(name), plain(meaning));
 }
 
-async function commandList(path: readonly string[], nodes: readonly (readonly [string, Node])[]): Promise<string> {
-  const items = nodes.map(async ([name, node]) => {
-    const reference = `${plain(await nodeSummary(node))}.\nSee ${bold(pageName([...path, name]))}(1).`;
+function commandList(path: readonly string[], children: readonly Subcommand[]): string {
+  const items = children.map(({ name, summary }) => {
+    const reference = `${plain(summary)}.\nSee ${bold(pageName([...path, name]))}(1).`;
     return item(bold([...path, name].join(" ")), reference.replace("..\n", ".\n"));
   });
-  return (await Promise.all(items)).join("");
+  return items.join("");
 }
 
-async function groupPage(path: readonly string[], node: Group): Promise<string> {
-  const children: [string, Node][] = Object.entries(node.children);
+function topicPage(path: readonly string[], summary: string, children: readonly Subcommand[]): string {
   return [
-    head(path, node.summary, [`${path.join(" ")} command [options] [arguments]`]),
-    section("commands", await commandList(path, children)),
-    section("options", flagItems(node.flags ?? {})),
-    section("see also", seeAlso([page(path.slice(0, -1)), ...children.map(([name]) => page([...path, name]))])),
+    head(path, summary, [`${path.join(" ")} command [options] [arguments]`]),
+    section("commands", commandList(path, children)),
+    section("options", flagItems(listedFlags({ flags: topicFlags(path) }))),
+    section("see also", seeAlso([page(path.slice(0, -1)), ...children.map(({ name }) => page([...path, name]))])),
   ].join("");
 }
 
-function helpPage(path: readonly string[]): string {
+function commandPage(path: readonly string[], command: Command.Class): string {
+  const text = command.description ?? command.summary ?? "";
   return [
-    head(path, helpSummary, ["help [command] [subcommand]"]),
-    section(
-      "description",
-      paragraphs("Prints the description and flags of a command. Without an argument, lists the commands."),
-    ),
-    section("see also", seeAlso([page([])])),
-  ].join("");
-}
-
-function commandPage(path: readonly string[], Command: CommandClass, inherited: FlagTable): string {
-  const usage = [Command.usage ?? ""].flat().join("\n").split("\n");
-  const synopsis = usage.map((line) => line.trim().replace(/^litectl /, ""));
-  const text = Command.description ?? Command.summary ?? "";
-  return [
-    head(path, Command.summary ?? "", synopsis),
+    head(path, command.summary ?? "", usageLines(command)),
     section("description", paragraphs(text.endsWith(".") ? text : `${text}.`)),
-    section("options", flagItems(inherited) + commandOptions(Command).map(optionItem).join("")),
-    section("examples", verbatim((Command.examples ?? []).map(String))),
+    section("options", flagItems(listedFlags(command))),
+    section("examples", verbatim((command.examples ?? []).map(String))),
     section("exit status", `See ${bold("litectl")}(1), which also lists the global options.\n`),
     section("see also", seeAlso([page([]), ...(path.length > 1 ? [page(path.slice(0, -1))] : [])])),
   ].join("");
@@ -138,12 +98,10 @@ function page(path: readonly string[]): readonly [string, number] {
   return [pageName(path), 1];
 }
 
-function flagItems(table: FlagTable): string {
-  return tableOptions(table).map(optionItem).join("");
-}
-
-function optionItem({ name, short, value, summary }: Option): string {
-  const shortTerm = short === undefined ? "" : `${bold(`-${short}`)}, `;
-  const term = `${shortTerm}${bold(`--${name}`)}${value === undefined ? "" : `=${italic(value)}`}`;
-  return item(term, `${plain(summary)}.`);
+function flagItems(flags: FlagTable): string {
+  const items = flagEntries(flags).map(({ name, char, type, summary }) => {
+    const short = char === undefined ? "" : `${bold(`-${char}`)}, `;
+    return item(`${short}${bold(`--${name}`)}${type === undefined ? "" : `=${italic(type)}`}`, `${plain(summary)}.`);
+  });
+  return items.join("");
 }

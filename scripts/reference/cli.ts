@@ -1,70 +1,69 @@
 /** The reference page for litectl's commands. */
-import { type CommandClass, getChildren, type TreeNode, titles } from "../../src/cli/command-line/command-nodes.js";
-import { contextFlags, type FlagTable, globalFlags } from "../../src/cli/command-line/flags.js";
-import { commandTree } from "../../src/cli/command-tree.js";
-import { commandOptions, nodeSummary, type Option, tableOptions } from "../man/options.js";
+import type { Command } from "@oclif/core/command";
+import type { Config } from "@oclif/core/config";
+import { topicFlags } from "../../src/cli/command-line/etcdctl-grammar.js";
+import type { FlagTable } from "../../src/cli/command-line/flags.js";
+import { categories, subcommands } from "../../src/cli/command-line/subcommands.js";
+import { flagEntries, listedFlags, usageLines } from "../../src/cli/output/help-text.js";
 import { environmentRule, environmentVariables, exitCodes, litectlDescription } from "../man/texts.js";
 import { blocks, code, codeBlock, page, paragraphs, table, termTable, text } from "./markdown.js";
 
-export async function cliPage(): Promise<string> {
-  const commands = Object.entries(commandTree.children);
-  const index = Object.entries(titles).map(async ([key, title]) => {
-    const rows = commands
-      .filter(([, node]) => node.title === key)
-      .map(async ([name, node]) => [`[${code(name)}](#litectl-${name})`, text(await nodeSummary(node))]);
-    return blocks(`### ${title}`, table(["command", "description"], await Promise.all(rows)));
+export async function cliPage(config: Config): Promise<string> {
+  const index = Object.entries(categories).map(([key, title]) => {
+    const rows = subcommands(config, [])
+      .filter(({ category }) => category === key)
+      .map(({ name, summary }) => [`[${code(name)}](#litectl-${name})`, text(summary)]);
+    return blocks(`### ${title}`, table(["command", "description"], rows));
   });
   return page(
     "litectl commands",
     paragraphs(litectlDescription),
     "## Overview",
-    ...(await Promise.all(index)),
+    ...index,
     "## Global flags",
-    flagTable({ ...globalFlags, ...contextFlags }),
+    flagTable(topicFlags([])),
     "## Environment",
     text(environmentRule),
     termTable("variable", environmentVariables),
     "## Exit codes",
     termTable("code", exitCodes),
     "## Commands",
-    ...(await Promise.all(commands.map(([name, node]) => section([name], node)))),
+    ...(await sections(config, [])),
   );
 }
 
-export function flagTable(flags: FlagTable): string {
-  return optionTable(tableOptions(flags));
+/** Returns a section for each subcommand of the topic at `parent`. */
+function sections(config: Config, parent: readonly string[]): Promise<string[]> {
+  const all = subcommands(config, parent).map(async ({ name, summary }) => {
+    const path = [...parent, name];
+    const heading = `${path.length === 1 ? "###" : "####"} litectl ${path.join(" ")}`;
+    const command = await config.findCommand(path.join(":"))?.load();
+    if (command !== undefined) return blocks(heading, commandSection(command));
+    return blocks(heading, `${text(summary)}.`, ...(await sections(config, path)));
+  });
+  return Promise.all(all);
 }
 
-async function section(path: readonly string[], node: TreeNode): Promise<string> {
-  const heading = `${path.length === 1 ? "###" : "####"} litectl ${path.join(" ")}`;
-  if (node.kind === "command") return blocks(heading, commandSection((await node.load()).default));
-  const below = Object.entries(getChildren(node)).map(([name, child]) => section([...path, name], child));
-  const summary = node.kind === "root" ? "" : `${text(await nodeSummary(node))}.`;
-  const flags = flagTable(node.flags ?? {});
-  return blocks(heading, summary, flags && "Flags of all subcommands:", flags, ...(await Promise.all(below)));
-}
-
-function commandSection(Command: CommandClass): string {
-  const usage = [Command.usage ?? ""].flat().join("\n").split("\n");
-  const description = Command.description ?? Command.summary ?? "";
-  const examples = codeBlock((Command.examples ?? []).map(String));
+function commandSection(command: Command.Class): string {
+  const description = command.description ?? command.summary ?? "";
+  const examples = codeBlock((command.examples ?? []).map(String));
   return blocks(
     codeBlock(
-      usage.map((line) => `litectl ${line.trim().replace(/^litectl /, "")}`),
+      usageLines(command).map((line) => `litectl ${line}`),
       "text",
     ),
     paragraphs(description.endsWith(".") ? description : `${description}.`),
-    optionTable(commandOptions(Command)),
+    flagTable(listedFlags(command)),
     examples && "Examples:",
     examples,
   );
 }
 
-function optionTable(options: readonly Option[]): string {
+function flagTable(flags: FlagTable): string {
   return termTable(
     "flag",
-    options.map(({ name, short, value, summary }) => [
-      `${short === undefined ? "" : `-${short}, `}--${name}${value === undefined ? "" : `=${value}`}`,
+    flagEntries(flags).map(({ name, char, type, summary }) => [
+      `${char === undefined ? "" : `-${char}, `}--${name}${type === undefined ? "" : `=${type}`}`,
       summary,
     ]),
   );

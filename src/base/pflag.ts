@@ -98,10 +98,18 @@ class LineParser<Value> {
       else this.given.set(name, this.parseValue(name, value, this.given.get(name)));
     } catch (error) {
       if (!(error instanceof InputError)) throw error;
-      const flagLabel = flag.char === undefined ? `--${name}` : `-${flag.char}, --${name}`;
-      throw new InputError(`invalid argument ${goQuote(value)} for "${flagLabel}" flag: ${error.message}`);
+      throw invalidFlagValue({ name, flag, text: value }, error);
     }
   }
+}
+
+/** Adds the flag and its text to the error of a value parser. */
+export function invalidFlagValue(
+  { name, flag, text }: { name: string; flag: FlagSyntax; text: string },
+  error: InputError,
+): InputError {
+  const label = flag.char === undefined ? `--${name}` : `-${flag.char}, --${name}`;
+  return new InputError(`invalid argument ${goQuote(text)} for "${label}" flag: ${error.message}`);
 }
 
 /** Parses a list flag as one record of Go's encoding/csv. An empty string gives an empty list. Throws InputError with Go's messages. */

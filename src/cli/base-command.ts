@@ -1,72 +1,78 @@
 /**
- * The base class of all commands: an oclif command that parses its arguments with etcdctl's grammar. A command validates its arguments,
- * connects, sends its requests and passes the response to the printer.
+ * The base class of all commands. A command declares its arguments and flags in oclif's terms. Its `execute` method validates the
+ * arguments, connects, sends its requests and passes the response to the printer.
  */
-import type { Config, Interfaces } from "@oclif/core";
 import { Command } from "@oclif/core/command";
+import type { Config } from "@oclif/core/config";
+import { loadHelpClass } from "@oclif/core/help";
+import type { LoadOptions } from "@oclif/core/interfaces";
 import { areAnyProtected } from "../admin/connection/private-files.js";
 import { virtualProcess } from "../base/command-process.js";
 import { formatDuration, InputError } from "../base/go-formats.js";
-import type { Program } from "./command-line/command-nodes.js";
+import { type CommandLine, parseCommandLine } from "./command-line/etcdctl-grammar.js";
 import {
   contextFlags,
-  environmentName,
-  type Flag,
+  defaultValue,
   type FlagTable,
   type FlagValue,
   type FlagValues,
+  flagValues,
   globalFlags,
+  valueType,
 } from "./command-line/flags.js";
-import { type CommandLine, flagValues, parseCommandLine } from "./command-line/parse-flags.js";
 import { asFailure, ExitCode, Failure, quietFailure } from "./failure.js";
 import { loadPrinter, parseFormat, ResultPrinter } from "./output/formats.js";
-import { commandHelp } from "./output/help.js";
 import type { ResultKind } from "./output/results.js";
 import { resolveSettings, type Settings } from "./session/resolve-settings.js";
 import type { RevisionFlags } from "./session/revision-at-time.js";
 import type { Session, SessionConfig } from "./session/session.js";
-import { writeError, writeLog, writeOut } from "./terminal/streams.js";
+import { writeError, writeLog } from "./terminal/streams.js";
 
 /** The parsed command line, for `execute`. */
-export interface Call<Table extends FlagTable> {
+export interface Call<Class extends typeof Command> {
+  /** Not checked against `static args`, because etcdctl has a different message for each command. */
   readonly args: readonly string[];
   /** Number of arguments before `--`; undefined if there is no `--`. */
   readonly argsBeforeDashes: number | undefined;
   /** The command's own flags. */
-  readonly flags: FlagValues<Table>;
+  readonly flags: FlagValues<Class["flags"]>;
 }
 
-/** The flags of a command: its own, and those of its group. */
-interface CommandTables<Table extends FlagTable> {
-  readonly own: Table;
-  readonly group?: FlagTable;
-}
-
-export abstract class BaseCommand<Table extends FlagTable = FlagTable> extends Command {
+export abstract class BaseCommand<Class extends typeof Command> extends Command {
   static override strict = false;
-  protected abstract readonly tables: CommandTables<Table>;
-  /** Flags that every command of this program accepts. */
-  protected readonly globals: FlagTable = globalFlags;
+  static override baseFlags: FlagTable = { ...globalFlags, ...contextFlags };
+  /** The heading in the root help: a key of `categories`. */
+  static category = "utility";
+  /** Whether the command may delete or overwrite data. Such a command needs confirmation in a protected context. */
+  static isDestructive = true;
   protected given: ReadonlyMap<string, FlagValue> = new Map();
   private args: readonly string[] = [];
-  /** The program that is running this command. Lets a command such as `shell` run other commands. */
-  protected readonly program: Program;
 
-  constructor(argv: string[], config: Config, program: Program) {
-    super(argv, config);
-    this.program = program;
+  /** Runs the command with the loaded configuration. oclif's own method would load it a second time. */
+  static override run<T extends Command>(
+    this: new (
+      argv: string[],
+      config: Config,
+    ) => T,
+    argv: string[] = [],
+    config?: LoadOptions,
+  ): Promise<ReturnType<T["run"]>> {
+    return new this(argv, config as Config).run() as Promise<ReturnType<T["run"]>>;
   }
 
   /** Runs the command. Throws Failure or a client error. A client error is printed with the message that etcdctl would print. */
-  protected abstract execute(call: Call<Table>): Promise<void>;
+  protected abstract execute(call: Call<Class>): Promise<void>;
 
   override async run(): Promise<void> {
-    this.parsed = true; // oclif's parser does not support etcdctl's grammar
     const { given, args, argsBeforeDashes, wantsHelp } = await this.parseArgv();
-    if (wantsHelp) return writeOut(this.helpText());
+    if (wantsHelp) return this.showHelp({ sendToStderr: false });
+    const own: Class["flags"] = this.ctor.flags ?? {};
+    const missing = Object.keys(own).filter((name) => own[name]?.required === true && !given.has(name));
+    if (missing.length > 0)
+      throw await this.usageError(`required flag(s) ${missing.map((name) => `"${name}"`).join(", ")} not set`);
     this.given = given;
     this.args = args;
-    await this.execute({ args, argsBeforeDashes, flags: flagValues(this.tables.own, given) });
+    await this.execute({ args, argsBeforeDashes, flags: flagValues(own, given) });
   }
 
   /**
@@ -75,7 +81,8 @@ export abstract class BaseCommand<Table extends FlagTable = FlagTable> extends C
    */
   protected async connect(kind?: ResultKind, loadedConfig?: SessionConfig): Promise<Session> {
     const resolvedConfig = loadedConfig ?? (await this.sessionConfig(kind));
-    const line = { usage: String(this.ctor.usage), args: this.args, given: this.given };
+    const { isDestructive } = this.ctor as typeof BaseCommand;
+    const line = { id: this.ctor.id, isDestructive, args: this.args, given: this.given };
     if (resolvedConfig.context?.protected === true || virtualProcess() !== undefined) {
       const { confirmChange } = await import("./session/confirm-destructive-command.js");
       await confirmChange(line, resolvedConfig);
@@ -105,7 +112,7 @@ export abstract class BaseCommand<Table extends FlagTable = FlagTable> extends C
   protected async sessionConfig(kind?: ResultKind): Promise<SessionConfig> {
     const { given, context } = await this.settings();
     const values = flagValues(globalFlags, given);
-    if (values.debug) await showFlags({ ...globalFlags, ...this.tables.group }, given);
+    if (values.debug) await showFlags({ ...this.ctor.flags, ...globalFlags }, given);
     const format = parseFormat(values["write-out"]);
     const printer = new ResultPrinter(format, await loadPrinter(format), { hex: values.hex });
     if (kind !== undefined) printer.mustSupport(kind);
@@ -127,8 +134,7 @@ export abstract class BaseCommand<Table extends FlagTable = FlagTable> extends C
 
   private async parseArgv(): Promise<CommandLine> {
     try {
-      const extraFlags = this.globals === globalFlags ? contextFlags : {};
-      return parseCommandLine(this.argv, { ...extraFlags, ...this.globals, ...this.tables.group, ...this.tables.own });
+      return await parseCommandLine(this.argv, { ...this.ctor.baseFlags, ...this.ctor.flags });
     } catch (error) {
       if (!(error instanceof InputError)) throw error;
       throw await this.usageError(error.message);
@@ -137,12 +143,13 @@ export abstract class BaseCommand<Table extends FlagTable = FlagTable> extends C
 
   /** Prints a parse error followed by the usage, and returns the failure to throw. */
   protected async usageError(message: string): Promise<Failure> {
-    await writeError(`Error: ${message}\n${this.helpText("usage")}`);
+    await writeError(`Error: ${message}`);
+    await this.showHelp({ sendToStderr: true });
     return quietFailure(ExitCode.Error, message);
   }
 
   private async settings(): Promise<Settings> {
-    const settings = await resolveSettings(this.given, { ...globalFlags, ...this.tables.group });
+    const settings = await resolveSettings(this.given, { ...this.ctor.flags, ...globalFlags });
     const [conflict] = settings.conflicts;
     if (conflict !== undefined) {
       await writeLog("fatal", shadowedText, { "environment-variable": conflict });
@@ -154,15 +161,9 @@ export abstract class BaseCommand<Table extends FlagTable = FlagTable> extends C
     return settings;
   }
 
-  private helpText(part: "whole" | "usage" = "whole"): string {
-    const { usage, summary, description, examples } = this.ctor;
-    return commandHelp({
-      usage: String(usage),
-      text: description ?? summary ?? "",
-      examples: (examples ?? []).map(String),
-      flags: { ...this.tables.group, ...this.tables.own },
-      part,
-    });
+  private async showHelp(options: { sendToStderr: boolean }): Promise<void> {
+    const Help = await loadHelpClass(this.config);
+    await new Help(this.config, options).showCommandHelp(this.config.findCommand(this.ctor.id, { must: true }), []);
   }
 }
 
@@ -170,11 +171,13 @@ const shadowedText =
   "conflicting environment variable is shadowed by corresponding command-line flag " +
   "(either unset environment variable or disable flag))";
 
-/** Prints every inherited flag in the form of an environment variable, for `--debug`. */
+/** Prints every flag that has an environment variable, in the form of that variable, for `--debug`. */
 async function showFlags(table: FlagTable, given: ReadonlyMap<string, FlagValue>): Promise<void> {
   for (const [name, flag] of Object.entries(table).toSorted(([left], [right]) => (left < right ? -1 : 1))) {
-    const line = await withoutSecret(name, formatFlagValue(flag, given.get(name) ?? flag.initial));
-    await writeError(`${environmentName(name)}=${line}`);
+    if (flag.env === undefined) continue;
+    const value = given.get(name) ?? defaultValue(flag);
+    const text = valueType(flag) === "duration" ? formatDuration(value as bigint) : String(value);
+    await writeError(`${flag.env}=${await withoutSecret(name, text)}`);
   }
 }
 
@@ -185,33 +188,12 @@ async function withoutSecret(flagName: string, line: string): Promise<string> {
   if (flagName === "endpoints") {
     // Imported lazily, so that the client is loaded only when needed.
     const { splitEndpoints } = await import("../client/transport/endpoint-urls.js");
-    return `[${splitEndpoints([line.slice(1, -1)]).join(",")}]`;
+    return `[${splitEndpoints([line]).join(",")}]`;
   }
   const secret = "********";
   if (flagName === "user") return line.replace(/:.*$/s, `:${secret}`);
   const isSecret = flagName === "password" || flagName === "auth-jwt-token";
   return isSecret && line !== "" ? secret : line;
-}
-
-/** Converts a flag table to oclif's format, for its manifest. */
-export function oclifFlags(table: FlagTable): Interfaces.FlagInput {
-  return Object.fromEntries(Object.entries(table).map(([name, flag]) => [name, oclifFlag(name, flag)]));
-}
-
-function oclifFlag(name: string, flag: Flag): Interfaces.Flag<unknown> {
-  const char = flag.short === undefined ? {} : { char: flag.short };
-  const common = { name, summary: flag.summary, description: flag.summary, ...char };
-  const kind =
-    flag.kind === "boolean"
-      ? { type: "boolean", allowNo: false, default: flag.initial }
-      : { type: "option", multiple: flag.kind === "list", default: formatFlagValue(flag, flag.initial) };
-  return { ...common, ...kind } as Interfaces.Flag<unknown>;
-}
-
-/** Formats a value as etcdctl does: Go durations, and lists in brackets. */
-function formatFlagValue(flag: Flag, value: FlagValue): string {
-  if (flag.kind === "duration") return formatDuration(value as bigint);
-  return Array.isArray(value) ? `[${value.join(",")}]` : String(value);
 }
 
 /**

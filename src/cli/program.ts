@@ -1,186 +1,83 @@
-/** Runs a command line: resolves the command, runs it, reports errors and returns the exit code. */
+/** Runs a command line: resolves the command, lets oclif run it, reports errors and returns the exit code. */
+
 import { Config } from "@oclif/core/config";
+import { loadHelpClass } from "@oclif/core/help";
+import type { Logger } from "@oclif/core/interfaces";
+import { settings } from "@oclif/core/settings";
 import { InputError } from "../base/go-formats.js";
+import { packageFolder } from "../base/package-folder.js";
 import { exactArguments } from "../base/raw-arguments.js";
-import {
-  type Group,
-  type HelpNode,
-  type Leaf,
-  type Root,
-  type TreeNode,
-  titles,
-} from "./command-line/command-nodes.js";
-import { globalFlags } from "./command-line/flags.js";
-import { parseCommandLine } from "./command-line/parse-flags.js";
-import { type Resolved, resolveCommand, UnknownCommand } from "./command-line/resolve-command.js";
-import { commandTree } from "./command-tree.js";
+import { parseCommandLine, programName, resolveCommand, topicFlags } from "./command-line/etcdctl-grammar.js";
+import { subcommands } from "./command-line/subcommands.js";
 import { asFailure, ExitCode, quietFailure } from "./failure.js";
-import { type HelpSection, helpSummary, listHelp } from "./output/help.js";
-import { isStderrInteractive, writeError, writeOut } from "./terminal/streams.js";
+import { isStderrInteractive, writeError } from "./terminal/streams.js";
 
-/** Runs a command line, prints any error, and returns the exit code. */
-export async function runCommandLine(words: readonly string[]): Promise<number> {
-  const argv = exactArguments(words);
-  try {
-    await run(argv);
-    return ExitCode.Success;
-  } catch (error) {
-    return printFailure(error, argv);
-  }
-}
+function ignore(): void {}
 
-/** Resolves and runs the command. Throws Failure or a client error. */
-async function run(argv: readonly string[]): Promise<void> {
-  const [first = "", ...rest] = argv;
-  if (Object.hasOwn(completionHelpers, first)) return printCompletions(rest, completionHelpers[first] ?? "notes");
-  const { node, path, words } = await resolve(argv);
-  switch (node.kind) {
-    case "command": {
-      const { default: CommandClass } = await node.load();
-      await new CommandClass([...words], configuration(), { tree: commandTree, runCommandLine }).run();
-      return;
-    }
-    case "group":
-    case "root":
-      return groupHelp(node, path, await groupArguments(node, path, words));
-    case "help":
-      return helpTopic(path.slice(0, -1), words);
-  }
-}
-
-/**
- * The hidden commands that completion scripts call, as in etcdctl. Each maps to an output mode: "notes" includes the candidates'
- * descriptions, and "words" omits them.
- */
-const completionHelpers: Readonly<Record<string, "notes" | "words">> = {
-  __complete: "notes",
-  __completeNoDesc: "words",
+/** oclif's own logger would print the arguments, including passwords, whenever the environment has DEBUG=*. */
+const silent: Logger = {
+  namespace: "litectl",
+  child: () => silent,
+  debug: ignore,
+  error: ignore,
+  info: ignore,
+  trace: ignore,
+  warn: ignore,
 };
 
-async function printCompletions(words: readonly string[], notes: "notes" | "words"): Promise<void> {
-  const { complete, formatCompletions } = await import("./completion/complete.js");
-  await writeOut(formatCompletions(await complete(commandTree, words), notes));
+/** Loads oclif's configuration: the `oclif` section of package.json, and the manifest of commands that the build generates. */
+export function loadConfig(): Promise<Config> {
+  // Otherwise NODE_ENV=test in the user's environment would make oclif look for TypeScript sources.
+  settings.enableAutoTranspile = false;
+  return Config.load({ root: packageFolder(), userPlugins: false, devPlugins: false, logger: silent });
 }
 
-async function resolve(argv: readonly string[]): Promise<Resolved<TreeNode>> {
+/** Runs a command line, prints any error, and returns the exit code. */
+export async function runCommandLine(config: Config, words: readonly string[]): Promise<number> {
+  const argv = exactArguments(words);
   try {
-    return resolveCommand<TreeNode>(commandTree, argv);
+    const { path, words: rest, unknown } = resolveCommand(config, argv);
+    const id = path.join(":");
+    if (config.findCommand(id) !== undefined) await config.runCommand(id, [...rest]);
+    else {
+      if (unknown === undefined || programName(path) === undefined) await checkTopicFlags(config, path, rest);
+      await showHelp(config, path, unknown);
+    }
+    return ExitCode.Success;
   } catch (error) {
-    if (!(error instanceof UnknownCommand)) throw error;
-    const suggestion = isStderrInteractive() && error.program === "etcdctl" ? familiarNames.get(error.word) : undefined;
-    const { message } = suggestion === undefined ? error : new UnknownCommand(error.program, error.word, [suggestion]);
-    const program = (isStderrInteractive() ? programs.get(error.program) : undefined) ?? error.program;
-    await writeError(`Error: ${message}\nRun '${program} --help' for usage.`);
-    throw quietFailure(ExitCode.Error);
+    return printFailure(config, error, argv);
   }
 }
 
-/** The litectl equivalent of each etcd program. */
-const programs: ReadonlyMap<string, string> = new Map([
-  ["etcdctl", "litectl"],
-  ["etcdutl", "litectl utl"],
-]);
-
-/** Maps command names from shells and other stores to the litectl command to suggest. */
-const familiarNames: ReadonlyMap<string, string> = new Map([
-  ["cat", "get"],
-  ["cp", "copy"],
-  ["ctx", "context"],
-  ["delete", "del"],
-  ["ls", "tree"],
-  ["mv", "move"],
-  ["rm", "del"],
-  ["set", "put"],
-]);
-
 /**
- * Returns an oclif `Config` without calling its `load` method. The commands do not need the loaded data, and loading would slow down
- * startup.
+ * Shows the help of the command or topic at `path`. `unknown` is a word after the topic that names no subcommand. The hook reports that
+ * word.
  */
-function configuration(): Config {
-  return new Config({ root: import.meta.dirname });
+export async function showHelp(config: Config, path: readonly string[], unknown?: string): Promise<void> {
+  if (unknown === undefined || programName(path) === undefined) {
+    const Help = await loadHelpClass(config);
+    await new Help(config).showHelp(path.length === 0 ? [] : [path.join(":")]);
+  }
+  if (unknown === undefined) return;
+  const { failures } = await config.runHook("command_not_found", { id: path.join(":"), argv: [unknown] });
+  if (failures[0] !== undefined) throw failures[0].error;
+  if (programName(path) !== undefined) throw quietFailure(ExitCode.Error);
 }
 
-/** Parses a group's arguments. Unknown subcommands are ignored, but invalid flags are an error. */
-async function groupArguments(node: Group | Root, path: readonly string[], words: readonly string[]) {
+async function checkTopicFlags(config: Config, path: readonly string[], words: readonly string[]): Promise<void> {
   try {
-    return parseCommandLine(words, { ...globalFlags, ...node.flags }).args;
+    await parseCommandLine(words, topicFlags(path));
   } catch (error) {
     if (!(error instanceof InputError)) throw error;
-    await writeError(`Error: ${error.message}\n${groupUsage(node, path)}`);
+    const names = subcommands(config, path).map(({ name }) => name);
+    const usage = `Usage:\n  ${["litectl", ...path, "[command]"].join(" ")}\n\nCommands: ${names.join(" ")}`;
+    await writeError(`Error: ${error.message}\n${usage}`);
     throw quietFailure(ExitCode.Error, error.message);
   }
 }
 
-function groupUsage(node: Group | Root, path: readonly string[]): string {
-  return `Usage:\n  ${["litectl", ...path, "[command]"].join(" ")}\n\nCommands: ${Object.keys(node.children).join(" ")}`;
-}
-
-/**
- * Runs `help`, `help COMMAND` or `help GROUP COMMAND`. `programPath` holds the words before `help`: `["utl"]` for `litectl utl help`, or
- * none.
- */
-async function helpTopic(programPath: readonly string[], words: readonly string[]): Promise<void> {
-  const { node: programNode } = await resolve(programPath);
-  const names = programNode.kind === "root" || programNode.kind === "group" ? Object.keys(programNode.children) : [];
-  if (!names.some((name) => name.startsWith(words[0] ?? ""))) {
-    await writeError(`Unknown help topic [${words.map((word) => `\`${word}\``).join(" ")}]`);
-    await run(programPath);
-    return hintUnknownCommand(words[0], [...programPath, "help"], names);
-  }
-  const { node, path, words: rest } = await resolve([...programPath, ...words.filter((word) => !word.startsWith("-"))]);
-  if (node.kind === "group" || node.kind === "root") return groupHelp(node, path, rest);
-  if (node.kind === "help") return writeOut(await help(commandTree, path));
-  return run([...path, "--help"]);
-}
-
-async function groupHelp(node: Group | Root, path: readonly string[], args: readonly string[]): Promise<void> {
-  await writeOut(await help(node, path));
-  await hintUnknownCommand(args[0], path, Object.keys(node.children));
-}
-
-/** On a terminal, prints a hint about an unknown subcommand. etcdctl only shows the help. */
-async function hintUnknownCommand(
-  word: string | undefined,
-  path: readonly string[],
-  known: readonly string[],
-): Promise<void> {
-  if (word === undefined || !isStderrInteractive()) return;
-  const { unknownCommandHint } = await import("./advice/error-hints.js");
-  await writeError(unknownCommandHint(word, ["litectl", ...path].join(" "), known));
-}
-
-async function help(node: Group | Root, path: readonly string[]): Promise<string> {
-  if (node.kind === "group") {
-    const entries = await summaries(Object.entries(node.children));
-    const head = { text: node.summary, usage: `${path.join(" ")} [command]` };
-    return listHelp(head, [{ title: "Available commands", entries }]);
-  }
-  const sections: HelpSection[] = [];
-  for (const [key, title] of Object.entries(titles)) {
-    const children = Object.entries(node.children).filter(([, child]) => child.title === key);
-    sections.push({ title, entries: await summaries(children) });
-  }
-  return listHelp({ text: "A client for etcd and litecd servers.", usage: "[command]" }, sections);
-}
-
-function summaries(children: readonly (readonly [string, Group | Leaf | HelpNode])[]) {
-  return Promise.all(children.map(async ([name, child]) => [name, await getSummary(child)] as const));
-}
-
-async function getSummary(node: Group | Leaf | HelpNode): Promise<string> {
-  switch (node.kind) {
-    case "group":
-      return node.summary;
-    case "help":
-      return helpSummary;
-    case "command":
-      return (await node.load()).default.summary ?? "";
-  }
-}
-
 /** Prints the error as etcdctl does, followed by hints. Returns the exit code. */
-async function printFailure(error: unknown, argv: readonly string[]): Promise<number> {
+async function printFailure(config: Config, error: unknown, argv: readonly string[]): Promise<number> {
   const failure = asFailure(error);
   const exitCode = failure?.exitCode ?? ExitCode.Error;
   if (failure !== undefined) {
@@ -192,6 +89,6 @@ async function printFailure(error: unknown, argv: readonly string[]): Promise<nu
     await writeError(`Error: ${errorText(error)}`);
   }
   const { explain } = await import("./advice/explain-failure.js");
-  await explain(error, commandTree, argv);
+  await explain(error, config, argv);
   return exitCode;
 }

@@ -1,6 +1,7 @@
 /** Runs litectl in the test process and captures its output. */
 import { vi } from "vitest";
 import { runCommandLine } from "../../src/cli/program.js";
+import { config } from "./oclif-config.js";
 
 export interface Captured {
   readonly exitCode: number;
@@ -54,7 +55,7 @@ export async function litectlBytes(argv: readonly string[], env: Readonly<Record
   Object.assign(process.env, { XDG_CONFIG_HOME: "/dev/null" }, env);
   const signalListeners = new Map((["SIGINT", "SIGTERM"] as const).map((name) => [name, process.listeners(name)]));
   try {
-    const { result: exitCode, ...written } = await captureBytes(() => runCommandLine(argv));
+    const { result: exitCode, ...written } = await captureBytes(() => runCommandLine(config, argv));
     return { exitCode, ...written };
   } finally {
     removeNewSignalListeners(signalListeners);

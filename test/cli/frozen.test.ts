@@ -5,55 +5,34 @@
 import { readFileSync } from "node:fs";
 import { dirname, join } from "node:path";
 import { fileURLToPath } from "node:url";
-import { Config } from "@oclif/core/config";
 import { describe, expect, it } from "vitest";
 import { formatDuration } from "../../src/base/go-formats.js";
-import { acceptedFlags, type Group, type Leaf, type Root } from "../../src/cli/command-line/command-nodes.js";
 import {
   contextFlags,
-  endpointGroupFlags,
+  defaultValue,
   type Flag,
   type FlagTable,
   globalFlags,
+  valueType,
 } from "../../src/cli/command-line/flags.js";
-import { commandTree } from "../../src/cli/command-tree.js";
 import { loadPrinter, ResultPrinter } from "../../src/cli/output/formats.js";
 import type { ResultKind } from "../../src/cli/output/results.js";
-import { runCommandLine } from "../../src/cli/program.js";
 import { utlGlobalFlags } from "../../src/cli/utl-command.js";
+import { commands } from "./oclif-config.js";
 import { samples } from "./output/samples.js";
 
 const sources = fileURLToPath(new URL("../../src/cli/commands/", import.meta.url));
-const config = new Config({ root: import.meta.dirname });
-
-function leaves(group: Root | Group = commandTree, before: readonly string[] = []): [path: string[], leaf: Leaf][] {
-  return Object.entries(group.children).flatMap(([name, node]) => {
-    const path = [...before, name];
-    if (node.kind === "command") return [[path, node] as [string[], Leaf]];
-    return node.kind === "help" ? [] : leaves(node, path);
-  });
-}
-
-/** The flag tables that a command's parser uses. */
-interface Tables {
-  readonly tables: { readonly own: FlagTable; readonly group?: FlagTable };
-  readonly globals: FlagTable;
-}
-
-async function loadFlagTables(leaf: Leaf): Promise<Tables> {
-  const { default: CommandClass } = await leaf.load();
-  return new CommandClass([], config, { tree: commandTree, runCommandLine }) as unknown as Tables;
-}
 
 function flagLine([name, flag]: [string, Flag]): string {
-  const short = flag.short === undefined ? "" : `, -${flag.short}`;
-  const sign = flag.kind === "integer" && flag.sign === "unsigned" ? "unsigned " : "";
-  return `  --${name}${short}  ${sign}${flag.kind}, ${formatDefault(flag)}: ${flag.summary}`;
+  const short = flag.char === undefined ? "" : `, -${flag.char}`;
+  const sign = "sign" in flag ? "unsigned " : "";
+  return `  --${name}${short}  ${sign}${valueType(flag) ?? "boolean"}, ${formatDefault(flag)}: ${flag.summary}`;
 }
 
 function formatDefault(flag: Flag): string {
-  if (flag.kind === "duration") return formatDuration(flag.initial);
-  return flag.kind === "list" || flag.kind === "string" ? JSON.stringify(flag.initial) : String(flag.initial);
+  const value = defaultValue(flag) ?? "";
+  if (valueType(flag) === "duration") return formatDuration(value as bigint);
+  return typeof value === "bigint" ? String(value) : JSON.stringify(value);
 }
 
 function section(title: string, table: FlagTable): string {
@@ -61,37 +40,18 @@ function section(title: string, table: FlagTable): string {
   return [title, ...(lines.length === 0 ? ["  no flags of its own"] : lines)].join("\n");
 }
 
-const syntax = (table: FlagTable): string[] =>
-  Object.entries(table)
-    .filter(([name]) => !(name in contextFlags))
-    .map(([name, { short = "", kind }]) => `--${name} -${short}${kind === "boolean" ? "" : " VALUE"}`)
-    .toSorted();
-
 describe("the flags", () => {
   it("match the snapshot of names, short forms, types, defaults and descriptions", async () => {
     const sections = [section("litectl", globalFlags), section("litectl utl", utlGlobalFlags)];
-    for (const [path, leaf] of leaves()) {
-      const { tables } = await loadFlagTables(leaf);
-      sections.push(section(`litectl ${path.join(" ")}`, { ...tables.group, ...tables.own }));
-    }
+    for (const { path, load } of commands)
+      sections.push(section(`litectl ${path.join(" ")}`, (await load()).flags ?? {}));
     await expect(`${sections.join("\n\n")}\n`).toMatchFileSnapshot("expected/flags.txt");
   });
 
-  it("are the same for every command if they are global, and within a group if they belong to the group", async () => {
-    for (const [path, leaf] of leaves()) {
-      const { globals, tables } = await loadFlagTables(leaf);
-      expect(globals, path.join(" ")).toBe(path[0] === "utl" ? utlGlobalFlags : globalFlags);
-      expect(tables.group ?? {}, path.join(" ")).toEqual(path[0] === "endpoint" ? endpointGroupFlags : {});
-    }
-  });
-
-  // Each command declares its flags twice: as `tables` for the parser, and as static `flags` for completion and man pages.
-  it("offered by completion match those that each command parses, except for the context flags", async () => {
-    for (const [path, leaf] of leaves()) {
-      const { default: CommandClass } = await leaf.load();
-      const { globals, tables } = await loadFlagTables(leaf);
-      const parsed = { ...globals, ...tables.group, ...tables.own };
-      expect(syntax(acceptedFlags(commandTree, path, CommandClass)), path.join(" ")).toEqual(syntax(parsed));
+  it("include the global flags of etcdctl or etcdutl", async () => {
+    for (const { path, load } of commands) {
+      const expected = path[0] === "utl" ? utlGlobalFlags : { ...globalFlags, ...contextFlags };
+      expect((await load()).baseFlags, path.join(" ")).toEqual(expected);
     }
   });
 });
@@ -130,17 +90,17 @@ function jsonShape(json: string): string {
 
 describe("-w json", () => {
   it("matches the snapshot of field names, field order and value types for each command", async () => {
-    const commands = leaves().map(([path]) => ({
+    const printers = commands.map(({ path }) => ({
       name: path.join(" "),
       kinds: resultKinds(`${join(sources, ...path)}.ts`),
     }));
     const parts: string[] = [];
     for (const kind of Object.keys(samples) as ResultKind[]) {
-      const printing = commands.filter(({ kinds }) => kinds.includes(kind)).map(({ name }) => name);
+      const printing = printers.filter(({ kinds }) => kinds.includes(kind)).map(({ name }) => name);
       expect(printing, `no command prints ${kind}`).not.toEqual([]);
       parts.push(`${printing.join(", ")}:\n${jsonShape(await sampleText(kind))}`);
     }
-    const silent = commands.filter(({ kinds }) => kinds.length === 0).map(({ name }) => name);
+    const silent = printers.filter(({ kinds }) => kinds.length === 0).map(({ name }) => name);
     parts.push(`plain text, whatever the format:\n${silent.map((name) => `  ${name}`).join("\n")}`);
     await expect(`${parts.join("\n\n")}\n`).toMatchFileSnapshot("expected/json-shapes.txt");
   });

@@ -3,7 +3,7 @@
  * tests the location of the compile cache. Needs `dist`.
  */
 import { execFile } from "node:child_process";
-import { chown, mkdir, mkdtemp, rm, stat, writeFile } from "node:fs/promises";
+import { chown, mkdir, mkdtemp, readdir, readFile, rm, stat } from "node:fs/promises";
 import module, { createRequire } from "node:module";
 import { tmpdir } from "node:os";
 import { join, relative } from "node:path";
@@ -17,20 +17,8 @@ const root = fileURLToPath(new URL("../..", import.meta.url));
 let directory: string;
 let server: TestServer;
 
-/** A preload script that prints the loaded files and Node built-in modules to stderr on exit. */
-const tracer = `
-const fs = require("node:fs");
-const before = new Set(process.moduleLoadList);
-process.on("exit", () => {
-  const files = Object.keys(require.cache).filter((file) => file !== __filename);
-  const builtins = process.moduleLoadList.filter((name) => !before.has(name)).map((name) => name.replace("NativeModule ", ""));
-  fs.writeSync(2, JSON.stringify({ files, builtins }));
-});
-`;
-
 beforeAll(async () => {
   [directory, server] = await Promise.all([mkdtemp(join(tmpdir(), "litectl-start-")), startTestServer()]);
-  await writeFile(join(directory, "tracer.cjs"), tracer);
 });
 afterAll(async () => {
   await server.close();
@@ -45,11 +33,15 @@ interface Loaded {
   readonly builtins: readonly string[];
 }
 
+/** Runs litectl. V8's coverage report lists the scripts that it loaded. */
 async function litectl(...args: readonly string[]): Promise<Loaded> {
-  const argv = ["--require", join(directory, "tracer.cjs"), join(root, "bin/litectl.js"), ...args];
-  const env = { PATH: process.env["PATH"], HOME: directory };
-  const { stdout, stderr } = await run(process.execPath, argv, { env });
-  const { files, builtins } = JSON.parse(stderr) as { files: string[]; builtins: string[] };
+  const coverage = await mkdtemp(join(directory, "coverage-"));
+  const env = { PATH: process.env["PATH"], HOME: directory, NODE_V8_COVERAGE: coverage };
+  const { stdout } = await run(process.execPath, [join(root, "bin/litectl.js"), ...args], { env });
+  const [report = ""] = await readdir(coverage);
+  const { result } = JSON.parse(await readFile(join(coverage, report), "utf8")) as { result: { url: string }[] };
+  const files = result.flatMap(({ url }) => (url.startsWith("file:") ? [fileURLToPath(url)] : []));
+  const builtins = result.flatMap(({ url }) => (url.startsWith("node:") ? [url.slice("node:".length)] : []));
   const sizes = await Promise.all(files.map(async (file) => (await stat(file)).size));
   const kibibytes = sizes.reduce((total, size) => total + size, 0) / 1024;
   return { stdout, files: files.map((file) => relative(root, file)), kibibytes, builtins };
@@ -61,30 +53,58 @@ describe("starting litectl", () => {
   it("loads a few kilobytes and no networking modules for version", async () => {
     const { stdout, files, kibibytes, builtins } = await litectl("version");
     expect(stdout).toMatch(/^etcdctl version: /);
-    expect(files).toContain("dist/cli/main.cjs");
-    expect(files.length).toBeLessThanOrEqual(9);
+    expect(files).toContain("dist/cli/main.js");
+    expect(files.length).toBeLessThanOrEqual(12);
     expect(kibibytes).toBeLessThan(32);
     // Node treats a piped stdout as a socket.
     expect(builtins.filter((name) => heavy.includes(name) && name !== "net")).toEqual([]);
   });
 
-  it("loads one file of commands, the client and gRPC for get, and no installed package", async () => {
+  it("loads only its own command, the client and gRPC for get, and no installed package", async () => {
     await server.client().put("greeting", "hello");
     const { stdout, files, kibibytes, builtins } = await litectl("get", "greeting", "--endpoints", server.endpoint);
     expect(stdout).toBe("greeting\nhello\n");
     expect(files.filter((file) => !/^(?:bin|dist\/cli)\//.test(file))).toEqual([]);
-    expect(files.length).toBeLessThanOrEqual(40);
+    expect(files.filter((file) => file.includes("/commands/"))).toEqual(["dist/cli/commands/get.js"]);
+    expect(files.length).toBeLessThanOrEqual(80);
     expect(kibibytes).toBeLessThan(1_050);
     expect(builtins).toContain("net");
     expect(builtins.filter((name) => ["http", "http2", "https"].includes(name))).toEqual([]);
   });
 
-  it("loads every command for help, but not the client, gRPC or the server", async () => {
-    const { stdout, kibibytes, builtins } = await litectl("help");
+  it("lists the commands from the manifest, without loading them or the client", async () => {
+    const { stdout, files, kibibytes, builtins } = await litectl("--help");
+    expect(files.filter((file) => file.includes("/commands/"))).toEqual([]);
     expect(stdout).toContain("make-mirror");
     expect(kibibytes).toBeLessThan(550);
     expect(builtins).not.toContain("tls");
   });
+});
+
+describe("oclif", () => {
+  const litectlWith = (env: Record<string, string>, args: readonly string[], uid?: number) =>
+    run(process.execPath, [join(root, "bin/litectl.js"), ...args], {
+      env: { PATH: process.env["PATH"], ...env },
+      uid,
+      cwd: root,
+    });
+
+  it.each([{ DEBUG: "*" }, { NODE_ENV: "development" }, { NODE_ENV: "test" }])(
+    "prints nothing with %j",
+    async (env) => {
+      const { stdout, stderr } = await litectlWith(env, ["lease", "list", "--endpoints", server.endpoint]);
+      expect({ stdout, stderr }).toEqual({ stdout: "found 0 leases\n", stderr: "" });
+    },
+  );
+
+  it.skipIf(process.getuid?.() !== 0)(
+    "works without HOME and SHELL for a user who is not in the passwd file",
+    async () => {
+      const { stdout } = await litectlWith({}, ["lock", "--endpoints", server.endpoint, "name", "env"], 54_321);
+      expect(stdout).toContain("ETCD_LOCK_KEY=");
+      expect(stdout).not.toMatch(/^(?:HOME|SHELL)=/m);
+    },
+  );
 });
 
 /** The parts of `process` that `bin/compile-cache.js` reads. */

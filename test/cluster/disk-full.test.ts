@@ -8,8 +8,8 @@ import { AlarmRequest_AlarmAction as Action, AlarmType } from "../../proto/gen/e
 import { Code, status } from "../../proto/status.js";
 import { type DiskShortage, findShortage } from "../../src/base/disk-shortage.js";
 import { diagnosePausedEndpoints, findFullDisks, parseFailedLine } from "../../src/cli/advice/failure-diagnostics.js";
-import { commandTree } from "../../src/cli/command-tree.js";
 import { createClient } from "../../src/client/index.js";
+import { config } from "../cli/oclif-config.js";
 import { Cluster, quickTicks } from "../support/cluster.js";
 import { litecd, litectl, type Member } from "../support/member.js";
 import { type RawClient, rawClient } from "../support/raw-client.js";
@@ -129,7 +129,7 @@ describe.skipIf(noSmallDisk !== undefined)(where, () => {
     const { stdout } = spawnSync(litectl.command, [...litectl.args, "--endpoints", small.endpoint, "doctor"]);
     expect(String(stdout)).toMatch(new RegExp(`${named}.* MB free in "${small.dataDir}/member"`));
     expect(String(stdout)).not.toContain("quota");
-    const line = await parseFailedLine(commandTree, ["--endpoints", small.endpoint, "put", "k", "v"]);
+    const line = await parseFailedLine(config, ["--endpoints", small.endpoint, "put", "k", "v"]);
     // Poll, because `findFullDisks` times out after one second.
     await expect
       .poll(() => findFullDisks(line), soon)
@@ -367,13 +367,7 @@ describe.skipIf(noSmallDisk !== undefined)(where, () => {
     const reason = new RegExp(`member at .*${small.endpoint} is paused because its disk is nearly full: ${space}`);
     // The reason is in a log line, where quotes are escaped.
     expect(asRoot(small.endpoint, "doctor").replaceAll('\\"', '"')).toMatch(reason);
-    const line = await parseFailedLine(commandTree, [
-      "--endpoints",
-      allEndpoints(),
-      "--user=root",
-      "endpoint",
-      "status",
-    ]);
+    const line = await parseFailedLine(config, ["--endpoints", allEndpoints(), "--user=root", "endpoint", "status"]);
     expect(await diagnosePausedEndpoints(line)).toEqual([expect.stringMatching(reason)]);
 
     await client.range({ key, serializable: true }, { metadata: { token } });

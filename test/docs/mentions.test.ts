@@ -3,15 +3,8 @@ import { readdirSync, readFileSync } from "node:fs";
 import { join } from "node:path";
 import { fileURLToPath } from "node:url";
 import { describe, expect, it } from "vitest";
-import {
-  acceptedFlags,
-  type Group,
-  type HelpNode,
-  type Leaf,
-  type Root,
-} from "../../src/cli/command-line/command-nodes.js";
-import { resolveCommand } from "../../src/cli/command-line/resolve-command.js";
-import { commandTree } from "../../src/cli/command-tree.js";
+import { acceptedFlags, programName, resolveCommand } from "../../src/cli/command-line/etcdctl-grammar.js";
+import { config } from "../cli/oclif-config.js";
 
 const root = fileURLToPath(new URL("../..", import.meta.url));
 const pages = [
@@ -31,10 +24,10 @@ function findMentions(text: string): string[] {
 /** Returns the problem with a command line, or undefined if its command and flags exist. */
 async function checkMention(line: string): Promise<string | undefined> {
   const words = line.split(/ -- /)[0]?.split(/\s+/) ?? [];
-  const { node, path } = resolveCommand<Root | Group | Leaf | HelpNode>(commandTree, words);
+  const { path, unknown: word } = resolveCommand(config, words);
+  if (word !== undefined && programName(path) !== undefined) return `unknown command "${word}"`;
   if (path[0] !== words[0]) return `${words[0]} is abbreviated or is not a command`;
-  const CommandClass = node.kind === "command" ? (await node.load()).default : undefined;
-  const table = acceptedFlags(commandTree, path, CommandClass);
+  const table = await acceptedFlags(config, path);
   const unknown = words.flatMap((word) => /^--([a-z-]+)/.exec(word)?.[1] ?? []).filter((name) => !(name in table));
   return unknown.length === 0 ? undefined : `${path.join(" ")} has no --${unknown.join(", --")}`;
 }
@@ -52,7 +45,7 @@ describe("the mention checker", () => {
     const lines = findMentions("$ litectl get k --nosuch\nSee `litectl getx k`, `litectl lease list`.\n");
     expect(lines).toEqual(["get k --nosuch", "getx k", "lease list"]);
     await expect(checkMention(lines[0] ?? "")).resolves.toBe("get has no --nosuch");
-    await expect(checkMention(lines[1] ?? "")).rejects.toThrow('unknown command "getx"');
+    await expect(checkMention(lines[1] ?? "")).resolves.toBe('unknown command "getx"');
   });
 
   it("finds the command lines in the README", () => {

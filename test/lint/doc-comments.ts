@@ -18,7 +18,9 @@ export function declaredEntries(root: string): string[] {
   const { exports } = JSON.parse(readFileSync(join(root, "package.json"), "utf8")) as {
     exports: Record<string, { readonly types?: string }>;
   };
-  return Object.values(exports).flatMap(({ types }) => (types?.startsWith("./dist/types/src/") ? [join(root, types)] : []));
+  return Object.values(exports).flatMap(({ types }) =>
+    types?.startsWith("./dist/types/src/") ? [join(root, types)] : [],
+  );
 }
 
 /**

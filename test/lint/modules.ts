@@ -60,7 +60,7 @@ const modules: readonly Module[] = [
   { prefix: "src/cli/tasks/", mayImport: [...below, ...session, "src/server/offline/index.ts"] },
   { prefix: "src/cli/transfer/", mayImport: [...below, ...session] },
   { prefix: "src/cli/completion/", mayImport: [...below, ...session] },
-  { prefix: "src/cli/shell/", mayImport: [...below, ...session, "src/cli/completion/"] },
+  { prefix: "src/cli/shell/", mayImport: [...below, ...session, "src/cli/completion/", "src/cli/program.ts"] },
   { prefix: "src/cli/advice/", mayImport: [...below, ...session] },
   ...["base-command", "utl-command"].map((file) => ({
     prefix: `src/cli/${file}.ts`,
@@ -71,12 +71,12 @@ const modules: readonly Module[] = [
     mayImport: [
       ...below,
       ...session,
-      ...cli("tasks", "transfer", "completion", "shell"),
-      ...["base-command", "utl-command", "version"].map((file) => `src/cli/${file}.ts`),
+      ...cli("tasks", "transfer", "completion", "shell", "hooks"),
+      ...["base-command", "utl-command", "program", "version"].map((file) => `src/cli/${file}.ts`),
       "src/console/host/",
     ],
   },
-  // The entry point, the command tree and the dispatcher.
+  // The entry point, the dispatcher, and oclif's help class and hooks.
   { prefix: "src/cli/", mayImport: [base, admin, "src/cli/"] },
 
   // The page runs in a browser and shares only the message types with its host.
@@ -248,8 +248,7 @@ export const packages: Readonly<Record<string, readonly string[]>> = {
   ],
   // An optional peer dependency, needed only by litecd/otel.
   "@opentelemetry/api": ["src/client/otel/"],
-  // Commands use oclif only through the base class.
-  "@oclif/core": ["src/cli/base-command.ts", "src/cli/command-line/command-nodes.ts", "src/cli/program.ts"],
+  "@oclif/core": ["src/cli/"],
   "@peculiar/x509": ["src/serving/tls/self-signed.ts", "src/server/testing/"],
   "better-sqlite3": ["src/server/sqlite/"],
   "cli-table3": ["src/cli/output/table.ts"],

@@ -342,10 +342,6 @@ describe("commands", () => {
     const text = 'import Status from "../utl/status.js";\nexport default class Old extends Status {}';
     expect(broken("src/cli/commands/snapshot/status.ts", text)).toEqual([]);
   });
-
-  it("rejects a direct import of oclif", () => {
-    expect(broken("src/cli/commands/get.ts", command('import { Flags } from "@oclif/core";'))).toEqual(["package"]);
-  });
 });
 
 describe("text", () => {

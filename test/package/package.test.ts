@@ -125,7 +125,7 @@ describe("the tarball", () => {
     const expected = [started, built, read, copied];
     expect(files.filter((file) => !expected.some((pattern) => pattern.test(file)))).toEqual([]);
     for (const needed of [
-      "dist/cli/main.cjs",
+      "dist/cli/main.js",
       "dist/console/index.html",
       "dist/server/main.js",
       "dist/lib/index.js",

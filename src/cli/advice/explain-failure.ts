@@ -3,12 +3,12 @@
  * timeouts and "EOF" errors get a hint, formatted like etcdctl's log lines so that scripts ignore it.
  */
 
+import type { Config } from "@oclif/core/config";
 import { status } from "../../../proto/status.js";
 import { CertificateFileProblem } from "../../admin/connection/certificate-files.js";
 import { deadlineAdvice, deadlineCause, deadlineText, errorText } from "../../admin/error-text.js";
 import { OperationError } from "../../admin/operation-error.js";
 import { isEtcdError } from "../../client/index.js";
-import type { Root } from "../command-line/command-nodes.js";
 import { asFailure, ExitCode } from "../failure.js";
 import { isStderrInteractive, writeError, writeLog } from "../terminal/streams.js";
 import { findHint, tlsAdvice } from "./error-hints.js";
@@ -19,9 +19,9 @@ const pauseAdvice =
 const quorumAdvice = "Start the missing members, or check the network between them. For details, run: litectl doctor";
 
 /** Prints the hints for `error`. `argv` is the command line that failed. */
-export async function explain(error: unknown, tree: Root, argv: readonly string[]): Promise<void> {
+export async function explain(error: unknown, config: Config, argv: readonly string[]): Promise<void> {
   if (!isStderrInteractive()) {
-    const logFields = await timeoutLogFields(error, tree, argv);
+    const logFields = await timeoutLogFields(error, config, argv);
     if (logFields !== undefined) await writeLog("warn", "the request timed out", logFields);
     const cause = error instanceof OperationError && error.message === "EOF" ? errorMessages(error)[1] : undefined;
     if (cause !== undefined)
@@ -31,27 +31,30 @@ export async function explain(error: unknown, tree: Root, argv: readonly string[
     return;
   }
   const { parseFailedLine } = await import("./failure-diagnostics.js");
-  const lines = await hints(error, await parseFailedLine(tree, argv));
+  const lines = await hints(error, await parseFailedLine(config, argv));
   if (lines.length > 0) await writeError(lines.join("\n").replace(/^/gm, "  "));
 }
 
 /** Returns the log fields that explain a timeout, or undefined if the error is not a timeout or its cause is unknown. */
 async function timeoutLogFields(
   error: unknown,
-  tree: Root,
+  config: Config,
   argv: readonly string[],
 ): Promise<Record<"error" | "hint", string> | undefined> {
   const failed = error instanceof OperationError ? error.cause : error;
   if (errorText(failed) !== deadlineText) return undefined;
   const cause = deadlineCause(failed);
   // `memberCause` fetches the members' metrics. Skip it if the connection failed, because that fetch would fail too.
-  const member = isEtcdError(failed, "ConnectFailed") ? undefined : await memberCause(tree, argv);
+  const member = isEtcdError(failed, "ConnectFailed") ? undefined : await memberCause(config, argv);
   return member ?? (cause === undefined ? undefined : { error: cause, hint: deadlineAdvice(error) });
 }
 
-async function memberCause(tree: Root, argv: readonly string[]): Promise<Record<"error" | "hint", string> | undefined> {
+async function memberCause(
+  config: Config,
+  argv: readonly string[],
+): Promise<Record<"error" | "hint", string> | undefined> {
   const { parseFailedLine } = await import("./failure-diagnostics.js");
-  const found = await pauseOrLostQuorum(await parseFailedLine(tree, argv));
+  const found = await pauseOrLostQuorum(await parseFailedLine(config, argv));
   return found && { error: found.lines.join(" "), hint: found.hint };
 }
 

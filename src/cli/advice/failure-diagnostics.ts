@@ -3,6 +3,7 @@
  * usage.
  */
 
+import type { Config } from "@oclif/core/config";
 import { openConnection } from "../../admin/connection/connection.js";
 import { endpointUrls, needsTerminal } from "../../admin/connection/endpoints.js";
 import { describePause, getDiskShortage, isPaused } from "../../admin/members/disk-shortage.js";
@@ -14,10 +15,8 @@ import { tryFetch } from "../../admin/members/member-reachability.js";
 import { Metrics } from "../../admin/members/parse-metrics.js";
 import { describeShortage } from "../../base/disk-shortage.js";
 import { createClient, type RawClient } from "../../client/index.js";
-import { acceptedFlags, type Root, type TreeNode } from "../command-line/command-nodes.js";
-import { type FlagTable, type FlagValue, type GlobalValues, globalFlags } from "../command-line/flags.js";
-import { type CommandLine, flagValues, parseCommandLine, tryParse } from "../command-line/parse-flags.js";
-import { type Resolved, resolveCommand } from "../command-line/resolve-command.js";
+import { acceptedFlags, type CommandLine, parseCommandLine, resolveCommand } from "../command-line/etcdctl-grammar.js";
+import { type FlagTable, type FlagValue, flagValues, type GlobalValues, globalFlags } from "../command-line/flags.js";
 import { resolveSettings } from "../session/resolve-settings.js";
 import type { FailedCommand } from "./error-hints.js";
 
@@ -32,11 +31,10 @@ export interface FailedLine {
 }
 
 /** Parses the command line again, ignoring errors. */
-export async function parseFailedLine(tree: Root, argv: readonly string[]): Promise<FailedLine> {
-  const { node, path, words } = tryParse(() => resolveCommand<TreeNode>(tree, argv)) ?? resolvedToRoot(tree);
-  const CommandClass = node.kind === "command" ? (await node.load()).default : undefined;
-  const table = acceptedFlags(tree, path, CommandClass);
-  const { given: onLine, args } = tryParse(() => parseCommandLine(words, table)) ?? emptyLine;
+export async function parseFailedLine(config: Config, argv: readonly string[]): Promise<FailedLine> {
+  const { path, words } = resolveCommand(config, argv);
+  const table = await acceptedFlags(config, path);
+  const { given: onLine, args } = await parseCommandLine(words, table).catch(() => emptyLine);
   // If the context (a saved connection) is invalid, the command has already reported that error. Treat the target cluster as unknown.
   const { given, conflicts } = await resolveSettings(onLine, globalFlags).catch(() => ({
     given: onLine,
@@ -61,10 +59,6 @@ export async function parseFailedLine(tree: Root, argv: readonly string[]): Prom
     given,
     hasTarget: conflicts.length === 0,
   };
-}
-
-function resolvedToRoot(tree: Root): Resolved<TreeNode> {
-  return { node: tree, path: [], words: [] };
 }
 
 const emptyLine: CommandLine = { given: new Map(), args: [], argsBeforeDashes: undefined, wantsHelp: false };

@@ -1,9 +1,10 @@
 /** Validation of arguments and flag values that several commands share: keys and ranges, IDs, peer URLs and versions. */
 
+import * as Flags from "@oclif/core/flags";
 import { byteTextToBytes, goQuote, InputError, parseInteger } from "../../base/go-formats.js";
 import { prefixEnd } from "../../base/keys.js";
 import { badArguments, ExitCode, Failure } from "../failure.js";
-import { boolean, type FlagTable, type FlagValues } from "./flags.js";
+import type { FlagValues } from "./flags.js";
 
 /** A key range as given on the command line. */
 interface RangeSelection {
@@ -29,9 +30,9 @@ type PermissionFlags = FlagValues<typeof permissionFlags>;
 
 /** The flags of `role grant-permission` and `role revoke-permission`. */
 export const permissionFlags = {
-  "from-key": boolean("all keys greater than or equal to this key"),
-  prefix: boolean("all keys with this prefix"),
-} as const satisfies FlagTable;
+  "from-key": Flags.boolean({ summary: "all keys greater than or equal to this key" }),
+  prefix: Flags.boolean({ summary: "all keys with this prefix" }),
+};
 
 /**
  * Returns the key range of a permission from the arguments `[key, end]` and the flags. Without `--prefix` or `--from-key`, an empty key

@@ -1,21 +1,22 @@
 /** `compaction`: drops the history before a revision. */
 
+import * as Args from "@oclif/core/args";
+import * as Flags from "@oclif/core/flags";
 import { InputError, parseInteger } from "../../base/go-formats.js";
-import { BaseCommand, type Call, oclifFlags } from "../base-command.js";
-import { boolean } from "../command-line/flags.js";
+import { BaseCommand, type Call } from "../base-command.js";
 import { badArguments, ExitCode, Failure } from "../failure.js";
 import { writeOut } from "../terminal/streams.js";
 
-const flags = { physical: boolean("wait until the old revisions are physically removed") } as const;
-
-export default class Compaction extends BaseCommand<typeof flags> {
+export default class Compaction extends BaseCommand<typeof Compaction> {
   static override summary = "Compacts the event history in etcd";
-  static override usage = "compaction [options] <revision>";
+  static override category = "keyValue";
   static override examples = ["litectl compaction 1000 --physical"];
-  static override flags = oclifFlags(flags);
-  protected readonly tables = { own: flags };
+  static override args = { revision: Args.string({ required: true }) };
+  static override flags = {
+    physical: Flags.boolean({ summary: "wait until the old revisions are physically removed" }),
+  };
 
-  protected async execute({ args, flags: { physical } }: Call<typeof flags>): Promise<void> {
+  protected async execute({ args, flags: { physical } }: Call<typeof Compaction>): Promise<void> {
     const [text] = args;
     if (text === undefined || args.length !== 1) throw badArguments("compaction command needs 1 argument");
     const revision = parseRevision(text);

@@ -1,31 +1,20 @@
 /** `console`: serves the web console. etcdctl has no such command. */
 
+import * as Args from "@oclif/core/args";
+import * as Flags from "@oclif/core/flags";
 import type { NamedContext } from "../../admin/connection/contexts.js";
 import { aborted, abortOnInterrupt } from "../../base/signals.js";
 import { isSystemError } from "../../base/system-errors.js";
 import type { Clusters, ClustersOptions } from "../../console/host/cluster-connections.js";
 import type { Console, ServeOptions } from "../../console/host/http-server.js";
-import { BaseCommand, type Call, oclifFlags } from "../base-command.js";
-import { boolean, type FlagValues, integer, text } from "../command-line/flags.js";
+import { BaseCommand, type Call } from "../base-command.js";
+import { type FlagValues, integer } from "../command-line/flags.js";
 import { badArguments, ExitCode, Failure } from "../failure.js";
 import { printNote } from "../output/report.js";
 import type { Session } from "../session/session.js";
 import { hasDisplay, openBrowser } from "../terminal/browser.js";
 
-const flags = {
-  "link-port": integer("port that redirects shared links to this console; 0 disables it", {
-    initial: 23_799n,
-    sign: "unsigned",
-  }),
-  "no-contexts": boolean("show only this cluster, not other contexts"),
-  "no-open": boolean("print the URL without opening a browser"),
-  port: integer("port to listen on; 0 picks a free port", { sign: "unsigned" }),
-  separator: text("separator between the levels of a key", { initial: "/" }),
-  url: text("public URL of the console behind a proxy"),
-  write: boolean("allow changing and deleting keys"),
-} as const;
-
-export default class ConsoleCommand extends BaseCommand<typeof flags> {
+export default class ConsoleCommand extends BaseCommand<typeof ConsoleCommand> {
   static override summary = "Opens the web console";
   static override description =
     "Opens a web console for keys, history, live changes, members, leases, locks and permissions. Ctrl-C stops it. The\n" +
@@ -33,16 +22,29 @@ export default class ConsoleCommand extends BaseCommand<typeof flags> {
     "permissions in all your contexts, but is read-only without --write. To change a protected context, start the console\n" +
     "in that context. Pass a shared link to open the console at that key.\n\n" +
     "-w json prints {address}.";
-  static override usage = "console [options] [link]";
+  static override category = "cluster";
+  static override isDestructive = false;
   static override examples = [
     "litectl console",
     "litectl --context shop console --write",
     "litectl console --port 8080 --url https://tools.example.com/etcd/",
   ];
-  static override flags = oclifFlags(flags);
-  protected readonly tables = { own: flags };
+  static override args = { link: Args.string() };
+  static override flags = {
+    "link-port": integer({
+      summary: "port that redirects shared links to this console; 0 disables it",
+      default: 23_799n,
+      sign: "unsigned",
+    }),
+    "no-contexts": Flags.boolean({ summary: "show only this cluster, not other contexts" }),
+    "no-open": Flags.boolean({ summary: "print the URL without opening a browser" }),
+    port: integer({ summary: "port to listen on; 0 picks a free port", sign: "unsigned" }),
+    separator: Flags.string({ summary: "separator between the levels of a key", default: "/" }),
+    url: Flags.string({ summary: "public URL of the console behind a proxy", default: "" }),
+    write: Flags.boolean({ summary: "allow changing and deleting keys" }),
+  };
 
-  protected async execute({ args, flags: values }: Call<typeof flags>): Promise<void> {
+  protected async execute({ args, flags: values }: Call<typeof ConsoleCommand>): Promise<void> {
     const options = parseOptions(args, values);
     await using session = await this.connect("report");
     const connect = values["no-contexts"] ? undefined : (context: NamedContext) => openContextSession(context, session);
@@ -61,7 +63,7 @@ interface ConsoleOptions extends ServeOptions {
 }
 
 /** Validates the arguments and flags. Throws Failure (exit code 128) if they are invalid. */
-function parseOptions(args: readonly string[], values: FlagValues<typeof flags>): ConsoleOptions {
+function parseOptions(args: readonly string[], values: FlagValues<typeof ConsoleCommand.flags>): ConsoleOptions {
   const link = /^[^?#]*(\?context=[\w.-]+)?#(\/\w+\/[\w%/.!~*'()-]*)$/.exec(args[0] ?? "");
   if (args.length > (link === null ? 0 : 1)) {
     throw badArguments(

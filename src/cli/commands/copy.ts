@@ -1,22 +1,22 @@
 /** `copy`: copies a key or a prefix. `move` takes the same arguments. etcdctl has no such command. */
 
+import * as Args from "@oclif/core/args";
+import * as Flags from "@oclif/core/flags";
 import type { Relocation } from "../../admin/transfer/copy-and-move.js";
 import { byteTextToBytes, goQuote } from "../../base/go-formats.js";
-import { BaseCommand, type Call, oclifFlags } from "../base-command.js";
-import { boolean, type FlagValues } from "../command-line/flags.js";
+import { BaseCommand, type Call } from "../base-command.js";
+import type { FlagValues } from "../command-line/flags.js";
 import { badArguments } from "../failure.js";
 import { destContextFlag, endsInName, openDestination, openDestinationForWrite } from "../transfer/destination.js";
 
 export const relocationFlags = {
-  "dry-run": boolean("report what would change without writing"),
-  "no-leases": boolean("drop the keys' leases, so that they never expire"),
-  overwrite: boolean("replace destination keys that differ"),
-  prefix: boolean("treat <from> and <to> as prefixes; <to> gets a final / if <from> has one"),
+  "dry-run": Flags.boolean({ summary: "report what would change without writing" }),
+  "no-leases": Flags.boolean({ summary: "drop the keys' leases, so that they never expire" }),
+  overwrite: Flags.boolean({ summary: "replace destination keys that differ" }),
+  prefix: Flags.boolean({ summary: "treat <from> and <to> as prefixes; <to> gets a final / if <from> has one" }),
 } as const;
 
-const copyFlags = { ...destContextFlag, ...relocationFlags } as const;
-
-export default class Copy extends BaseCommand<typeof copyFlags> {
+export default class Copy extends BaseCommand<typeof Copy> {
   static override summary = "Copies a key or a prefix to another name or cluster";
   static override description =
     "Copies values and leases from a single revision. If a destination key exists and differs, nothing is copied unless\n" +
@@ -26,16 +26,16 @@ export default class Copy extends BaseCommand<typeof copyFlags> {
     "--dest-context copies to another cluster, where <to> defaults to <from>. Leases are recreated there with their full\n" +
     "TTL.\n\n" +
     '-w json prints {copied, replaced, unchanged, dry_run}; "copied" includes the replaced and unchanged keys.';
-  static override usage = "copy [options] <from> <to>";
+  static override category = "keyValue";
   static override examples = [
     "litectl copy config/web config/web.old",
     "litectl copy --prefix config/ backup/config/",
     "litectl --context staging copy --prefix config/ --dest-context prod --dry-run",
   ];
-  static override flags = oclifFlags(copyFlags);
-  protected readonly tables = { own: copyFlags };
+  static override args = { from: Args.string({ required: true }), to: Args.string({ required: true }) };
+  static override flags = { ...destContextFlag, ...relocationFlags };
 
-  protected async execute({ args, flags: values }: Call<typeof copyFlags>): Promise<void> {
+  protected async execute({ args, flags: values }: Call<typeof Copy>): Promise<void> {
     const isOtherCluster = values["dest-context"] !== "";
     const relocation = parseRelocation(args, values, isOtherCluster ? "elsewhere" : "copy");
     await using session = await this.connect("report");

@@ -1,24 +1,23 @@
 /** `defrag`: releases the unused disk space in each member's database. */
 
+import * as Flags from "@oclif/core/flags";
 import { formatDuration } from "../../base/go-formats.js";
-import { BaseCommand, type Call, oclifFlags } from "../base-command.js";
-import { boolean } from "../command-line/flags.js";
+import { BaseCommand, type Call } from "../base-command.js";
 import { ExitCode, quietFailure } from "../failure.js";
 import { chosenEndpoints, elapsedNs } from "../session/each-endpoint.js";
 import type { Session } from "../session/session.js";
 import type { DefragProgress } from "../tasks/defrag-progress.js";
 import { writeError, writeLog, writeOut } from "../terminal/streams.js";
 
-const flags = { cluster: boolean("defragment every member in the cluster's member list") } as const;
-
-export default class Defrag extends BaseCommand<typeof flags> {
+export default class Defrag extends BaseCommand<typeof Defrag> {
   static override summary = "Defragments the storage of the etcd members with given endpoints";
-  static override usage = "defrag [--cluster]";
+  static override category = "cluster";
   static override examples = ["litectl defrag --cluster --command-timeout=1m"];
-  static override flags = oclifFlags(flags);
-  protected readonly tables = { own: flags };
+  static override flags = {
+    cluster: Flags.boolean({ summary: "defragment every member in the cluster's member list" }),
+  };
 
-  protected async execute({ flags: { cluster } }: Call<typeof flags>): Promise<void> {
+  protected async execute({ flags: { cluster } }: Call<typeof Defrag>): Promise<void> {
     await using session = await this.connect();
     const endpoints = await chosenEndpoints(session, cluster);
     const { DefragProgress } = await import("../tasks/defrag-progress.js");

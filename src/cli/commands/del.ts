@@ -1,12 +1,15 @@
 /** `del`: removes a key or a range of keys. `txn` takes the same flags and arguments in its request lines. */
+
 import { setTimeout as sleep } from "node:timers/promises";
+import * as Args from "@oclif/core/args";
+import * as Flags from "@oclif/core/flags";
 import type { DeleteRangeRequest } from "../../../proto/gen/etcd/rpc.js";
 import { formatCount } from "../../base/format-numbers.js";
 import { goQuote } from "../../base/go-formats.js";
 import { shellQuote } from "../../base/shell-quote.js";
-import { BaseCommand, type Call, oclifFlags } from "../base-command.js";
+import { BaseCommand, type Call } from "../base-command.js";
 import { keyRange } from "../command-line/argument-checks.js";
-import { boolean, type FlagTable, type FlagValues } from "../command-line/flags.js";
+import type { FlagValues } from "../command-line/flags.js";
 import { badArguments } from "../failure.js";
 import type { Session } from "../session/session.js";
 import { writeError, writeOut } from "../terminal/streams.js";
@@ -14,30 +17,28 @@ import { checkRangeFlags, checkSingleKey } from "./get.js";
 
 /** The flags of `del` that define the request. `txn` accepts only these. */
 export const deleteFlags = {
-  "from-key": boolean("delete all keys greater than or equal to this key"),
-  prefix: boolean("delete all keys with this prefix"),
-  "prev-kv": boolean("return the deleted key-value pairs"),
-  range: boolean("confirm a range deletion and skip the delay"),
-} as const satisfies FlagTable;
+  "from-key": Flags.boolean({ summary: "delete all keys greater than or equal to this key" }),
+  prefix: Flags.boolean({ summary: "delete all keys with this prefix" }),
+  "prev-kv": Flags.boolean({ summary: "return the deleted key-value pairs" }),
+  range: Flags.boolean({ summary: "confirm a range deletion and skip the delay" }),
+};
 
-const commandFlags = {
-  ...deleteFlags,
-  "dry-run": boolean("show what would be deleted without deleting"),
-  yes: boolean("skip the confirmation prompt in 'litectl shell'"),
-} as const;
-
-export default class Del extends BaseCommand<typeof commandFlags> {
+export default class Del extends BaseCommand<typeof Del> {
   static override summary = "Removes the specified key or range of keys [key, range_end)";
   static override description =
     "Removes the specified key or range of keys [key, range_end).\n\n" +
     "On a terminal, deleting a prefix also prints the command that restores the keys.\n" +
     "With -w json, --dry-run prints {endpoints, deleted, first_keys: [{key}, ...], dry_run}.";
-  static override usage = "del [options] <key> [range_end]";
+  static override category = "keyValue";
   static override examples = ["litectl del foo", "litectl del --prefix /tmp/ --dry-run", "litectl del a c --range"];
-  static override flags = oclifFlags(commandFlags);
-  protected readonly tables = { own: commandFlags };
+  static override args = { key: Args.string({ required: true }), range_end: Args.string() };
+  static override flags = {
+    ...deleteFlags,
+    "dry-run": Flags.boolean({ summary: "show what would be deleted without deleting" }),
+    yes: Flags.boolean({ summary: "skip the confirmation prompt in 'litectl shell'" }),
+  };
 
-  protected async execute({ args, flags: given }: Call<typeof commandFlags>): Promise<void> {
+  protected async execute({ args, flags: given }: Call<typeof Del>): Promise<void> {
     const { request, warning } = parseDeletion(args, given);
     if (given["dry-run"]) {
       await using session = await this.connect("report");

@@ -1,9 +1,11 @@
 /** `diff`: compares the keys of two clusters, or of two revisions of one cluster. etcdctl has no such command. */
 
+import * as Args from "@oclif/core/args";
+import * as Flags from "@oclif/core/flags";
 import type { Comparison, ComparisonState } from "../../admin/keys/compare-keys.js";
 import { formatCount } from "../../base/format-numbers.js";
-import { BaseCommand, type Call, oclifFlags, toErrorExitCode } from "../base-command.js";
-import { atFlag, boolean, integer, text } from "../command-line/flags.js";
+import { BaseCommand, type Call, toErrorExitCode } from "../base-command.js";
+import { atFlag, integer } from "../command-line/flags.js";
 import { badArguments, ExitCode, quietFailure } from "../failure.js";
 import type { Session } from "../session/session.js";
 import { escapeToOneLine } from "../terminal/control-characters.js";
@@ -17,29 +19,27 @@ import {
   parseKeyMove,
 } from "../transfer/destination.js";
 
-const flags = {
-  at: atFlag,
-  ...destinationFlags,
-  ...moveFlags,
-  leases: boolean("also compare lease IDs"),
-  prefix: text("compare only keys with this prefix"),
-  rev: integer("read the source at this revision; 0 is the latest"),
-} as const;
-
-export default class DiffCommand extends BaseCommand<typeof flags> {
+export default class DiffCommand extends BaseCommand<typeof DiffCommand> {
   static override summary = "Compares the keys of two clusters, or of two revisions of one cluster";
   static override description =
     'Lists every key that differs: "-" if missing at the destination, "+" if only there, "~" if the value differs.\n' +
     "The exit code is 0 if there are no differences, 1 if there are some, and 2 or more on error.\n" +
     "Each side is read at a single revision, so concurrent writes may show up as differences.\n" +
     "With --at or --rev and no destination, compares the cluster's past state with its current state.";
-  static override usage = "diff [options] [destination]";
+  static override isDestructive = false;
   static override examples = [
     "litectl diff --endpoints 10.0.0.7:2379 127.0.0.1:2379",
     "litectl diff --at 14:00 --prefix config/",
   ];
-  static override flags = oclifFlags(flags);
-  protected readonly tables = { own: flags };
+  static override args = { destination: Args.string() };
+  static override flags = {
+    at: atFlag,
+    ...destinationFlags,
+    ...moveFlags,
+    leases: Flags.boolean({ summary: "also compare lease IDs" }),
+    prefix: Flags.string({ summary: "compare only keys with this prefix", default: "" }),
+    rev: integer({ summary: "read the source at this revision; 0 is the latest" }),
+  };
 
   private isDifferent = false;
 
@@ -52,7 +52,7 @@ export default class DiffCommand extends BaseCommand<typeof flags> {
     if (this.isDifferent) throw quietFailure(ExitCode.Error);
   }
 
-  protected async execute({ args, flags: values }: Call<typeof flags>): Promise<void> {
+  protected async execute({ args, flags: values }: Call<typeof DiffCommand>): Promise<void> {
     const isHistorical = values.at !== "" || values.rev !== 0n;
     const hasDestination = args.length > 0 || values["dest-context"] !== "" || !isHistorical;
     const missing =

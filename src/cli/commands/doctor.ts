@@ -6,9 +6,9 @@ import type { SkippedCheck } from "../../admin/health/facts-and-findings.js";
 import type { ReportData } from "../../admin/values/report-json.js";
 import { formatCount } from "../../base/format-numbers.js";
 import { byteTextToBytes } from "../../base/go-formats.js";
-import { BaseCommand, type Call, oclifFlags, toErrorExitCode } from "../base-command.js";
+import { BaseCommand, type Call, toErrorExitCode } from "../base-command.js";
 import { badArguments, quietFailure } from "../failure.js";
-import { maxLineWidth, wrapParagraphs } from "../output/help.js";
+import { maxLineWidth, wrapParagraphs } from "../output/help-text.js";
 import type { ResultOf } from "../output/results.js";
 import type { Session, SessionConfig } from "../session/session.js";
 import { styled } from "../terminal/colours.js";
@@ -16,9 +16,7 @@ import { escapeControls, escapeLineFeeds } from "../terminal/control-characters.
 import { ProgressLine } from "../terminal/progress-line.js";
 import { oneLineOnTerminal, writeStyled } from "../terminal/streams.js";
 
-const flags = {} as const;
-
-export default class Doctor extends BaseCommand<typeof flags> {
+export default class Doctor extends BaseCommand<typeof Doctor> {
   static override summary = "Checks the cluster for problems and suggests fixes";
   static override description =
     `Checks for common problems: quorum and leader; unreachable, lagging or inconsistent members; alarms; space; uncompacted history;
@@ -31,10 +29,9 @@ The exit code is 0 if the cluster is healthy, 1 if something needs attention, an
 -w json prints {"well": boolean, "members": number, "findings": [{"name", "level": "critical" or "warning", "member", "what",
 "meaning", "help"}], "unseen": [{"name", "member", "why"}]}. Check names are stable. "member" is omitted for cluster-wide entries,
 and "members" is 0 if the number is unknown.`;
-  static override usage = "doctor";
+  static override category = "cluster";
+  static override isDestructive = false;
   static override examples = ["litectl doctor", "litectl doctor -w json | jq -r '.findings[].name'"];
-  static override flags = oclifFlags(flags);
-  protected readonly tables = { own: flags };
 
   private exitCode: 0 | 1 | 2 = 0;
 
@@ -47,7 +44,7 @@ and "members" is 0 if the number is unknown.`;
     if (this.exitCode !== 0) throw quietFailure(this.exitCode);
   }
 
-  protected async execute({ args }: Call<typeof flags>): Promise<void> {
+  protected async execute({ args }: Call<typeof Doctor>): Promise<void> {
     if (args.length > 0) throw badArguments("'doctor' takes no arguments: select the cluster with --endpoints");
     const { examine, examineWithoutLogin } = await import("../../admin/health/diagnosis.js");
     const sessionConfig = await this.sessionConfig("report");

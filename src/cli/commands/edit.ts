@@ -1,5 +1,7 @@
 /** `edit`: opens a value in the user's editor and writes it back. etcdctl has no such command. */
 
+import * as Args from "@oclif/core/args";
+import * as Flags from "@oclif/core/flags";
 import { apply, isSameValue, type KeyChange, type State } from "../../admin/keys/compare-and-swap.js";
 import type { Merged } from "../../admin/values/merge.js";
 import { type EditedForm, editedForm } from "../../admin/values/one-line-json.js";
@@ -7,8 +9,7 @@ import { readableText } from "../../admin/values/report-json.js";
 import type { Syntax } from "../../admin/values/syntax.js";
 import { byteText, byteTextToBytes, goQuote } from "../../base/go-formats.js";
 import type { ConflictError } from "../../client/index.js";
-import { BaseCommand, type Call, oclifFlags } from "../base-command.js";
-import { boolean } from "../command-line/flags.js";
+import { BaseCommand, type Call } from "../base-command.js";
 import { badArguments, badFeature, ExitCode, Failure } from "../failure.js";
 import type { Session } from "../session/session.js";
 import { changeLines, readKeyState, reportChange } from "../tasks/key-change-report.js";
@@ -16,12 +17,7 @@ import { chosenEditor, Draft } from "../terminal/editor.js";
 import { canPrompt, confirm, confirmRetry } from "../terminal/prompts.js";
 import { writeError } from "../terminal/streams.js";
 
-const flags = {
-  "dry-run": boolean("only show the diff and keep the edited file"),
-  "skip-syntax-check": boolean("allow a JSON or YAML value to become invalid"),
-} as const;
-
-export default class Edit extends BaseCommand<typeof flags> {
+export default class Edit extends BaseCommand<typeof Edit> {
   static override summary = "Edits the value of a key in a text editor";
   static override description =
     "Opens the value in $VISUAL, $EDITOR or vi, using a temporary file that only you can read. Then shows the diff and\n" +
@@ -31,15 +27,18 @@ export default class Edit extends BaseCommand<typeof flags> {
     "Conflicting lines open in the editor with both versions. Merging needs a terminal. If your edits are not written,\n" +
     "the file is kept and its path is printed. A GUI editor needs its wait option, as in 'code --wait'.\n\n" +
     '-w json prints {key, outcome: "written" or "unchanged", revision, dry_run}; "revision" is the key\'s mod revision.';
-  static override usage = "edit [options] <key>";
+  static override category = "keyValue";
   static override examples = [
     "litectl edit config/web.yaml",
     "EDITOR='sed -i s/blue/green/' litectl edit config/colour",
   ];
-  static override flags = oclifFlags(flags);
-  protected readonly tables = { own: flags };
+  static override args = { key: Args.string({ required: true }) };
+  static override flags = {
+    "dry-run": Flags.boolean({ summary: "only show the diff and keep the edited file" }),
+    "skip-syntax-check": Flags.boolean({ summary: "allow a JSON or YAML value to become invalid" }),
+  };
 
-  protected async execute({ args, flags: values }: Call<typeof flags>): Promise<void> {
+  protected async execute({ args, flags: values }: Call<typeof Edit>): Promise<void> {
     const [key] = args;
     if (key === undefined || key === "" || args.length !== 1) throw badArguments("'edit' takes one argument: the key");
     const editor = chosenEditor() ?? (canPrompt() ? "vi" : undefined);

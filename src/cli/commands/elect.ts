@@ -1,24 +1,24 @@
 /** `elect`: campaigns in an election and stays leader until interrupted, or observes the election. */
 
+import * as Args from "@oclif/core/args";
+import * as Flags from "@oclif/core/flags";
 import { byteTextToBytes } from "../../base/go-formats.js";
 import { aborted, abortOnInterrupt } from "../../base/signals.js";
-import { BaseCommand, type Call, oclifFlags } from "../base-command.js";
-import { boolean } from "../command-line/flags.js";
+import { BaseCommand, type Call } from "../base-command.js";
 import { badArguments, ExitCode, Failure } from "../failure.js";
 import { noDeadline } from "../session/each-endpoint.js";
 import type { Session } from "../session/session.js";
 import { leaders, QueueEntry } from "../tasks/lock-queue.js";
 
-const flags = { listen: boolean("observation mode", { short: "l" }) } as const;
-
-export default class Elect extends BaseCommand<typeof flags> {
+export default class Elect extends BaseCommand<typeof Elect> {
   static override summary = "Observes and participates in leader election";
-  static override usage = "elect <election-name> [proposal]";
+  static override category = "concurrency";
+  static override isDestructive = false;
   static override examples = ["litectl elect service host1:8080", "litectl elect service -l"];
-  static override flags = oclifFlags(flags);
-  protected readonly tables = { own: flags };
+  static override args = { "election-name": Args.string({ required: true }), proposal: Args.string() };
+  static override flags = { listen: Flags.boolean({ summary: "observation mode", char: "l" }) };
 
-  protected async execute({ args, flags: { listen } }: Call<typeof flags>): Promise<void> {
+  protected async execute({ args, flags: { listen } }: Call<typeof Elect>): Promise<void> {
     const [name, proposal] = args;
     if (name === undefined || args.length > 2) {
       throw badArguments("elect takes one election name argument and an optional proposal argument");

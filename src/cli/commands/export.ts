@@ -1,39 +1,41 @@
 /** `export`: writes the keys at one revision as JSON Lines, for `import` into another cluster. etcdctl has no such command. */
 
+import * as Args from "@oclif/core/args";
+import * as Flags from "@oclif/core/flags";
 import type { ExportState } from "../../admin/transfer/export.js";
 import { isStandardOutput } from "../../base/file-names.js";
 import { formatCount } from "../../base/format-numbers.js";
 import { byteTextToBytes } from "../../base/go-formats.js";
-import { BaseCommand, type Call, oclifFlags } from "../base-command.js";
-import { atFlag, boolean, type FlagValues, integer, text } from "../command-line/flags.js";
+import { BaseCommand, type Call } from "../base-command.js";
+import { atFlag, type FlagValues, integer } from "../command-line/flags.js";
 import { badArguments } from "../failure.js";
 import type { Session } from "../session/session.js";
 import { ProgressLine, ProgressMeter } from "../terminal/progress-line.js";
 import { writeOut } from "../terminal/streams.js";
 
-const flags = {
-  at: atFlag,
-  auth: boolean("also export users and roles, without passwords"),
-  prefix: text("export only keys with this prefix"),
-  rev: integer("export the keys as of this revision"),
-  times: boolean("also export when and by whom each key was last written; needs litectl 1.0 or later to import"),
-} as const;
-
-export default class ExportCommand extends BaseCommand<typeof flags> {
+export default class ExportCommand extends BaseCommand<typeof ExportCommand> {
   static override summary = "Exports keys and their leases as JSON Lines";
   static override description =
     "Writes all keys, or those with a prefix, to the file or to stdout (-). The keys are read at a single revision.\n" +
     "Each line is a JSON object. The last line is a hash of the other lines, so that 'import' can detect edits.\n" +
     "The file appears only when complete, and only its owner can read it. Output to a pipe is streamed.";
-  static override usage = "export [options] [filename]";
+  static override isDestructive = false;
   static override examples = [
     "litectl export backup.jsonl",
     "litectl export --prefix /config/ | jq -r 'select(.key) | .key'",
   ];
-  static override flags = oclifFlags(flags);
-  protected readonly tables = { own: flags };
+  static override args = { filename: Args.string() };
+  static override flags = {
+    at: atFlag,
+    auth: Flags.boolean({ summary: "also export users and roles, without passwords" }),
+    prefix: Flags.string({ summary: "export only keys with this prefix", default: "" }),
+    rev: integer({ summary: "export the keys as of this revision" }),
+    times: Flags.boolean({
+      summary: "also export when and by whom each key was last written; needs litectl 1.0 or later to import",
+    }),
+  };
 
-  protected async execute({ args, flags: values }: Call<typeof flags>): Promise<void> {
+  protected async execute({ args, flags: values }: Call<typeof ExportCommand>): Promise<void> {
     const [path] = args;
     if (args.length > 1) throw badArguments("'export' takes at most one file name");
     if (values.rev < 0n) throw badArguments("--rev must not be negative");
@@ -55,7 +57,7 @@ export default class ExportCommand extends BaseCommand<typeof flags> {
 /** Writes the export to `sink`, and shows progress on a terminal. */
 async function run(
   session: Session,
-  { auth, prefix, rev, times }: FlagValues<typeof flags>,
+  { auth, prefix, rev, times }: FlagValues<typeof ExportCommand.flags>,
   { sink, onSignal }: { sink: (lines: string) => Promise<void>; onSignal: "dies" | "ends-itself" },
 ): Promise<ExportState> {
   const { Export } = await import("../../admin/transfer/export.js");

@@ -1,24 +1,18 @@
 /** `find`: searches keys by glob pattern and values by regular expression. etcdctl has no such command. */
 
+import * as Args from "@oclif/core/args";
+import * as Flags from "@oclif/core/flags";
 import type { FindPlan, Found, Search } from "../../admin/keys/search.js";
 import { byteTextToBytes, InputError } from "../../base/go-formats.js";
 import { shellQuote } from "../../base/shell-quote.js";
-import { BaseCommand, type Call, oclifFlags, toErrorExitCode } from "../base-command.js";
-import { atFlag, type FlagValues, integer, text } from "../command-line/flags.js";
+import { BaseCommand, type Call, toErrorExitCode } from "../base-command.js";
+import { atFlag, type FlagValues, integer } from "../command-line/flags.js";
 import { badArguments, ExitCode, quietFailure } from "../failure.js";
 import { printNote, type ReportItem } from "../output/report.js";
 import type { Session } from "../session/session.js";
 import { ProgressLine, ProgressMeter } from "../terminal/progress-line.js";
 
-const flags = {
-  at: atFlag,
-  limit: integer("maximum number of keys; 0 is no limit"),
-  rev: integer("search at this revision; 0 is the latest"),
-  separator: text("separator between the levels of a key", { initial: "/" }),
-  value: text("find values that match this regular expression, and show the match"),
-} as const;
-
-export default class Find extends BaseCommand<typeof flags> {
+export default class Find extends BaseCommand<typeof Find> {
   static override summary = "Finds keys by name and by value";
   static override description =
     "Finds keys that match a glob pattern. With a prefix, the pattern applies to the rest of the key.\n" +
@@ -27,14 +21,21 @@ export default class Find extends BaseCommand<typeof flags> {
     "--value takes a JavaScript regular expression, in which ^ and $ match the start and end of a line.\n" +
     "The exit code is 0 if a key matches, 1 if none does, and 2 or more on error.\n\n" +
     "-w json prints {key, revision} per line. --value adds {match, line, line_number}.";
-  static override usage = "find [options] <pattern> [prefix]";
+  static override category = "keyValue";
+  static override isDestructive = false;
   static override examples = [
     "litectl find 'config/*/port'",
     "litectl find '**.json' config/",
     "litectl find '**' --value 'host: *db[0-9]'",
   ];
-  static override flags = oclifFlags(flags);
-  protected readonly tables = { own: flags };
+  static override args = { pattern: Args.string({ required: true }), prefix: Args.string() };
+  static override flags = {
+    at: atFlag,
+    limit: integer({ summary: "maximum number of keys; 0 is no limit" }),
+    rev: integer({ summary: "search at this revision; 0 is the latest" }),
+    separator: Flags.string({ summary: "separator between the levels of a key", default: "/" }),
+    value: Flags.string({ summary: "find values that match this regular expression, and show the match", default: "" }),
+  };
 
   private isMissing = false;
 
@@ -47,7 +48,7 @@ export default class Find extends BaseCommand<typeof flags> {
     if (this.isMissing) throw quietFailure(ExitCode.Error);
   }
 
-  protected async execute({ args, flags: values }: Call<typeof flags>): Promise<void> {
+  protected async execute({ args, flags: values }: Call<typeof Find>): Promise<void> {
     const plan = await parsePlan(args, values);
     const resolveRevision = await this.revisionResolver({ revision: values.rev, at: values.at });
     await using session = await this.connect("report");
@@ -62,7 +63,7 @@ export default class Find extends BaseCommand<typeof flags> {
 
 const matchMsMax = 5_000;
 
-async function parsePlan(args: readonly string[], values: FlagValues<typeof flags>): Promise<FindPlan> {
+async function parsePlan(args: readonly string[], values: FlagValues<typeof Find.flags>): Promise<FindPlan> {
   const [pattern, prefix = ""] = args;
   if (pattern === undefined || args.length > 2) throw badArguments("'find' takes a pattern and an optional prefix");
   if (values.separator === "") throw badArguments("--separator must not be empty: use a separator such as / or .");

@@ -1,42 +1,43 @@
 /** `get`: prints a key or a range of keys. A `get` line in the input of `txn` uses the same flags and arguments. */
+
+import * as Args from "@oclif/core/args";
+import * as Flags from "@oclif/core/flags";
 import type { RangeRequest } from "../../../proto/gen/etcd/rpc.js";
 import { goQuote } from "../../base/go-formats.js";
-import { BaseCommand, type Call, oclifFlags } from "../base-command.js";
+import { BaseCommand, type Call } from "../base-command.js";
 import { keyRange } from "../command-line/argument-checks.js";
-import { atFlag, boolean, type FlagTable, type FlagValues, integer, text } from "../command-line/flags.js";
+import { atFlag, type FlagValues, integer } from "../command-line/flags.js";
 import { badArguments, badFeature } from "../failure.js";
 import { decodeFlags, decodeText, pairView, parseDecoding } from "../output/decode-flag.js";
 
 export const getFlags = {
-  consistency: text("l for linearizable, s for serializable", { initial: "l" }),
-  "count-only": boolean("get only the count; requires -w fields"),
-  "from-key": boolean("get all keys greater than or equal to this key"),
-  "keys-only": boolean("get only the keys"),
-  limit: integer("maximum number of results; 0 is no limit"),
-  "max-create-rev": integer("omit keys created after this revision"),
-  "max-mod-rev": integer("omit keys modified after this revision"),
-  "min-create-rev": integer("omit keys created before this revision"),
-  "min-mod-rev": integer("omit keys modified before this revision"),
-  order: text("ASCEND or DESCEND"),
-  prefix: boolean("get all keys with this prefix"),
-  "print-value-only": boolean("print only the values; requires -w simple"),
-  rev: integer("read at this revision; 0 is the latest"),
-  "sort-by": text("CREATE, KEY, MODIFY, VALUE or VERSION"),
-  stream: boolean("receive the range as a stream"),
-} as const satisfies FlagTable;
+  consistency: Flags.string({ summary: "l for linearizable, s for serializable", default: "l" }),
+  "count-only": Flags.boolean({ summary: "get only the count; requires -w fields" }),
+  "from-key": Flags.boolean({ summary: "get all keys greater than or equal to this key" }),
+  "keys-only": Flags.boolean({ summary: "get only the keys" }),
+  limit: integer({ summary: "maximum number of results; 0 is no limit" }),
+  "max-create-rev": integer({ summary: "omit keys created after this revision" }),
+  "max-mod-rev": integer({ summary: "omit keys modified after this revision" }),
+  "min-create-rev": integer({ summary: "omit keys created before this revision" }),
+  "min-mod-rev": integer({ summary: "omit keys modified before this revision" }),
+  order: Flags.string({ summary: "ASCEND or DESCEND", default: "" }),
+  prefix: Flags.boolean({ summary: "get all keys with this prefix" }),
+  "print-value-only": Flags.boolean({ summary: "print only the values; requires -w simple" }),
+  rev: integer({ summary: "read at this revision; 0 is the latest" }),
+  "sort-by": Flags.string({ summary: "CREATE, KEY, MODIFY, VALUE or VERSION", default: "" }),
+  stream: Flags.boolean({ summary: "receive the range as a stream" }),
+};
 
-/** The flags of the `get` command: `getFlags`, plus the flags that a `txn` line does not accept. */
-const ownFlags = { ...getFlags, at: atFlag, ...decodeFlags } as const;
-
-export default class Get extends BaseCommand<typeof ownFlags> {
+export default class Get extends BaseCommand<typeof Get> {
   static override summary = "Gets the key or a range of keys";
   static override description = `Gets the key or a range of keys.\n\n${decodeText}`;
-  static override usage = "get [options] <key> [range_end]";
+  static override category = "keyValue";
+  static override isDestructive = false;
   static override examples = ["litectl get foo", "litectl get --prefix /config/ -w json", "litectl get a c --limit 10"];
-  static override flags = oclifFlags(ownFlags);
-  protected readonly tables = { own: ownFlags };
+  static override args = { key: Args.string({ required: true }), range_end: Args.string() };
+  static override flags = { ...getFlags, at: atFlag, ...decodeFlags };
 
-  protected async execute({ args, flags }: Call<typeof ownFlags>): Promise<void> {
+  protected async execute({ args, flags }: Call<typeof Get>): Promise<void> {
     const baseRequest = getRequest(args, flags);
     const resolveRevision = await this.revisionResolver({ revision: baseRequest.revision, at: flags.at });
     const decoding = parseDecoding(flags.decode);

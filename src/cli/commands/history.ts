@@ -1,17 +1,13 @@
 /** `history`: prints the revisions of a key that have not been compacted. etcdctl has no such command. */
 
+import * as Args from "@oclif/core/args";
+import * as Flags from "@oclif/core/flags";
 import { byteTextToBytes } from "../../base/go-formats.js";
-import { BaseCommand, type Call, oclifFlags } from "../base-command.js";
-import { boolean } from "../command-line/flags.js";
+import { BaseCommand, type Call } from "../base-command.js";
 import { badArguments, badFeature } from "../failure.js";
 import { decodeFlags, decodeText, pairView, parseDecoding } from "../output/decode-flag.js";
 
-const flags = {
-  ...decodeFlags,
-  diff: boolean("show a line diff between consecutive values"),
-} as const;
-
-export default class History extends BaseCommand<typeof flags> {
+export default class History extends BaseCommand<typeof History> {
   static override summary = "Shows the revision history of a key";
   static override description =
     "Shows every uncompacted revision of a key, oldest first. On a terminal, also shows the time and user of each change\n" +
@@ -20,12 +16,16 @@ export default class History extends BaseCommand<typeof flags> {
     '-w json prints {revision, change} per line. "change" is created, changed, deleted or compacted (older history is gone).\n' +
     'Puts add {version, value, lease}. If known, "time" (UTC) and "user" are included. "expired_lease" is the lease whose\n' +
     'expiry deleted the key. "uncertain" means that the leader\'s clock was wrong.';
-  static override usage = "history [options] <key>";
+  static override category = "keyValue";
+  static override isDestructive = false;
   static override examples = ["litectl history config/colour", "litectl history config/colour --diff"];
-  static override flags = oclifFlags(flags);
-  protected readonly tables = { own: flags };
+  static override args = { key: Args.string({ required: true }) };
+  static override flags = {
+    ...decodeFlags,
+    diff: Flags.boolean({ summary: "show a line diff between consecutive values" }),
+  };
 
-  protected async execute({ args, flags: { decode, diff } }: Call<typeof flags>): Promise<void> {
+  protected async execute({ args, flags: { decode, diff } }: Call<typeof History>): Promise<void> {
     const [key] = args;
     if (key === undefined || args.length > 1) throw badArguments("'history' takes one argument: the key");
     const decoding = parseDecoding(decode);

@@ -1,24 +1,14 @@
 /** `import`: writes the keys of an `export` to a cluster. etcdctl has no such command. */
 
+import * as Args from "@oclif/core/args";
+import * as Flags from "@oclif/core/flags";
 import type { ImportPlan } from "../../admin/transfer/import.js";
-import { BaseCommand, type Call, oclifFlags } from "../base-command.js";
-import { boolean, type FlagValues, integer, text } from "../command-line/flags.js";
+import { BaseCommand, type Call } from "../base-command.js";
+import { type FlagValues, integer } from "../command-line/flags.js";
 import { badArguments, badFeature } from "../failure.js";
 import { moveFlags, parseKeyMove, warnOfUnevenPrefixes } from "../transfer/destination.js";
 
-const flags = {
-  auth: boolean("also import users and roles; new users get a random password"),
-  ...moveFlags,
-  "dry-run": boolean("report what would be written without writing"),
-  existing: text("what to do if a key exists and differs: refuse, skip or overwrite", { initial: "refuse" }),
-  "max-txn-ops": integer("maximum operations per transaction", { initial: 128n, sign: "unsigned" }),
-  "no-leases": boolean("import keys without leases, so that they never expire"),
-  prefix: text("import only keys with this prefix"),
-  "remaining-ttl": boolean("give leases their remaining TTL instead of their full TTL"),
-  "skip-hash-check": boolean("do not warn if the export was filtered or edited"),
-} as const;
-
-export default class Import extends BaseCommand<typeof flags> {
+export default class Import extends BaseCommand<typeof Import> {
   static override summary = "Imports the output of 'export' or 'get -w json'";
   static override description =
     "Reads the file or stdin and writes the keys in transactions. Keys that already exist unchanged count as imported, so you\n" +
@@ -30,15 +20,27 @@ export default class Import extends BaseCommand<typeof flags> {
     "is rejected. Output of 'consul kv export' is accepted if every \"flags\" field is 0.\n\n" +
     '-w json counts keys as "written" (new), "unchanged", "replaced", "kept" (skipped by --existing) or "expired" (lease\n' +
     'expired). It also counts "auth" (users and roles) and "leases". With --dry-run, the counts show what would happen.';
-  static override usage = "import [options] [filename]";
   static override examples = [
     "litectl import --dry-run backup.jsonl",
     "litectl export --endpoints 10.0.0.7:2379 --prefix /config/ | litectl import --dest-prefix /copy/ --prefix /config/",
   ];
-  static override flags = oclifFlags(flags);
-  protected readonly tables = { own: flags };
+  static override args = { filename: Args.string() };
+  static override flags = {
+    auth: Flags.boolean({ summary: "also import users and roles; new users get a random password" }),
+    ...moveFlags,
+    "dry-run": Flags.boolean({ summary: "report what would be written without writing" }),
+    existing: Flags.string({
+      summary: "what to do if a key exists and differs: refuse, skip or overwrite",
+      default: "refuse",
+    }),
+    "max-txn-ops": integer({ summary: "maximum operations per transaction", default: 128n, sign: "unsigned" }),
+    "no-leases": Flags.boolean({ summary: "import keys without leases, so that they never expire" }),
+    prefix: Flags.string({ summary: "import only keys with this prefix", default: "" }),
+    "remaining-ttl": Flags.boolean({ summary: "give leases their remaining TTL instead of their full TTL" }),
+    "skip-hash-check": Flags.boolean({ summary: "do not warn if the export was filtered or edited" }),
+  };
 
-  protected async execute({ args, flags: values }: Call<typeof flags>): Promise<void> {
+  protected async execute({ args, flags: values }: Call<typeof Import>): Promise<void> {
     const [path] = args;
     if (args.length > 1) throw badArguments("'import' takes at most one file name");
     if ((path ?? "-") === "-" && process.stdin.isTTY)
@@ -54,7 +56,7 @@ export default class Import extends BaseCommand<typeof flags> {
 /**
  * Builds the import plan from the flags. Throws Failure with exit code 4 for an unknown `--existing` policy, or 128 for conflicting flags.
  */
-function parsePlan(values: FlagValues<typeof flags>): ImportPlan {
+function parsePlan(values: FlagValues<typeof Import.flags>): ImportPlan {
   const move = parseKeyMove(values);
   const existing = (["refuse", "skip", "overwrite"] as const).find((policy) => policy === values.existing);
   if (existing === undefined) throw badFeature(`unknown --existing policy ${values.existing}`);

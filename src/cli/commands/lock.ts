@@ -1,9 +1,10 @@
 /** `lock`: holds a named lock until interrupted, or while a command runs. */
+import * as Args from "@oclif/core/args";
 import { status } from "../../../proto/status.js";
 import { byteText } from "../../base/go-formats.js";
 import { exactEnvironment } from "../../base/raw-arguments.js";
 import { aborted, abortOnInterrupt, withSignalsIgnored } from "../../base/signals.js";
-import { BaseCommand, type Call, oclifFlags } from "../base-command.js";
+import { BaseCommand, type Call } from "../base-command.js";
 import { integer } from "../command-line/flags.js";
 import { badArguments, ExitCode, Failure } from "../failure.js";
 import { noDeadline } from "../session/each-endpoint.js";
@@ -11,22 +12,22 @@ import type { Session } from "../session/session.js";
 import { QueueEntry, type QueuePosition } from "../tasks/lock-queue.js";
 import { runCommand } from "../terminal/run-command.js";
 
-const flags = { ttl: integer("session TTL in seconds", { initial: 10n, counts: "seconds" }) } as const;
-
 /** Lease TTL in seconds if `--ttl` is not positive. */
 const ttlFallback = 60;
 
-export default class Lock extends BaseCommand<typeof flags> {
+export default class Lock extends BaseCommand<typeof Lock> {
   static override summary = "Acquires a named lock";
   static override description =
     "Acquires a named lock and holds it until the command exits. Without a command, holds it until interrupted.\n" +
     "The command gets ETCD_LOCK_KEY and ETCD_LOCK_REV in its environment.";
   static override usage = "lock <lockname> [exec-command arg1 arg2 ...]";
+  static override category = "concurrency";
+  static override isDestructive = false;
   static override examples = ["litectl lock deploy -- make deploy"];
-  static override flags = oclifFlags(flags);
-  protected readonly tables = { own: flags };
+  static override args = { lockname: Args.string({ required: true }), "exec-command": Args.string() };
+  static override flags = { ttl: integer({ summary: "session TTL in seconds", default: 10n, counts: "seconds" }) };
 
-  protected async execute({ args, flags: { ttl } }: Call<typeof flags>): Promise<void> {
+  protected async execute({ args, flags: { ttl } }: Call<typeof Lock>): Promise<void> {
     const [name, ...command] = args;
     if (name === undefined) throw badArguments("lock takes a lock name argument and an optional command to execute");
     // When `lock` runs a command, it prints nothing itself, so any output format is accepted.

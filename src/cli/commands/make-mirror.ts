@@ -1,10 +1,13 @@
 /** `make-mirror`: copies keys to another cluster and follows their changes. */
+
 import { setTimeout as delay } from "node:timers/promises";
+import * as Args from "@oclif/core/args";
+import * as Flags from "@oclif/core/flags";
 import type { PrefixMapping } from "../../admin/transfer/prefix-mapping.js";
 import { formatCount, humanSize } from "../../base/format-numbers.js";
 import { byteTextToBytes, goQuote } from "../../base/go-formats.js";
-import { BaseCommand, type Call, oclifFlags } from "../base-command.js";
-import { atFlag, boolean, type FlagValues, integer, text } from "../command-line/flags.js";
+import { BaseCommand, type Call } from "../base-command.js";
+import { atFlag, type FlagValues, integer } from "../command-line/flags.js";
 import { badArguments } from "../failure.js";
 import type { Session } from "../session/session.js";
 import { humanSeconds, ProgressLine, showsProgress } from "../terminal/progress-line.js";
@@ -20,20 +23,7 @@ import {
 } from "../transfer/destination.js";
 import type { Mirror, MirrorPlan, MirrorState } from "../transfer/mirror.js";
 
-const flags = {
-  at: atFlag,
-  auth: boolean("copy users and roles (without passwords) at the start, and again before --until exits"),
-  ...destinationFlags,
-  ...moveFlags,
-  "dry-run": boolean("report how many keys would be written and deleted at the destination, and exit"),
-  leases: boolean("copy leases with their IDs, and renew each copy while the original exists"),
-  "max-txn-ops": integer("maximum operations per transaction at the destination", { initial: 128n, sign: "unsigned" }),
-  prefix: text("copy only keys with this prefix"),
-  rev: integer("if above 1, copy only the changes from this revision on"),
-  until: text("exit when this key is put at the source, after copying all earlier changes; the key is not copied"),
-} as const;
-
-export default class MakeMirror extends BaseCommand<typeof flags> {
+export default class MakeMirror extends BaseCommand<typeof MakeMirror> {
   static override summary = "Makes a mirror at the destination etcd cluster";
   static override description =
     "Copies the keys at --endpoints to the destination, then mirrors every change until interrupted. Prints the number of\n" +
@@ -45,15 +35,37 @@ export default class MakeMirror extends BaseCommand<typeof flags> {
     '--dry-run compares both sides; -w json prints {endpoints, written, replaced, unchanged, deleted, dry_run}. "endpoints"\n' +
     'is the destination. "written" includes replaced and unchanged keys. With --rev, "deleted" counts the keys deleted at\n' +
     "the source since that revision.";
-  static override usage = "make-mirror [options] <destination>";
+  static override isDestructive = false;
   static override examples = [
     "litectl make-mirror --prefix /config/ --dest-prefix /copy/ 10.0.0.7:2379",
     "litectl make-mirror --leases --auth --until moved 10.0.0.7:2379",
   ];
-  static override flags = oclifFlags(flags);
-  protected readonly tables = { own: flags };
+  static override args = { destination: Args.string({ required: true }) };
+  static override flags = {
+    at: atFlag,
+    auth: Flags.boolean({
+      summary: "copy users and roles (without passwords) at the start, and again before --until exits",
+    }),
+    ...destinationFlags,
+    ...moveFlags,
+    "dry-run": Flags.boolean({
+      summary: "report how many keys would be written and deleted at the destination, and exit",
+    }),
+    leases: Flags.boolean({ summary: "copy leases with their IDs, and renew each copy while the original exists" }),
+    "max-txn-ops": integer({
+      summary: "maximum operations per transaction at the destination",
+      default: 128n,
+      sign: "unsigned",
+    }),
+    prefix: Flags.string({ summary: "copy only keys with this prefix", default: "" }),
+    rev: integer({ summary: "if above 1, copy only the changes from this revision on" }),
+    until: Flags.string({
+      summary: "exit when this key is put at the source, after copying all earlier changes; the key is not copied",
+      default: "",
+    }),
+  };
 
-  protected async execute({ args, flags: values }: Call<typeof flags>): Promise<void> {
+  protected async execute({ args, flags: values }: Call<typeof MakeMirror>): Promise<void> {
     const missing = "make-mirror takes one destination argument";
     if (args.length > 1) throw badArguments(missing);
     const address = destinationAddress(args[0], values, missing);
@@ -83,7 +95,7 @@ export default class MakeMirror extends BaseCommand<typeof flags> {
 }
 
 /** Throws Failure (exit code 128) for conflicting flags. */
-function checkFlags(values: FlagValues<typeof flags>, { prefix, destPrefix }: PrefixMapping): void {
+function checkFlags(values: FlagValues<typeof MakeMirror.flags>, { prefix, destPrefix }: PrefixMapping): void {
   const { auth, leases, until } = values;
   if (values["dry-run"] && (auth || leases || until !== "")) {
     throw badArguments("--dry-run only compares keys: remove --auth, --leases and --until");
@@ -115,7 +127,7 @@ async function summarize(source: Session, mirror: Mirror): Promise<void> {
   }
 }
 
-function buildPlan(values: FlagValues<typeof flags>, move: PrefixMapping, revision: bigint): MirrorPlan {
+function buildPlan(values: FlagValues<typeof MakeMirror.flags>, move: PrefixMapping, revision: bigint): MirrorPlan {
   // `--rev` is the first revision to copy. With `--at`, the revision at that time counts as already copied, so copying starts one revision
   // later.
   const since = values.at === "" ? revision : revision + 1n;

@@ -1,33 +1,32 @@
 /** `man`: shows or installs the bundled manual pages. etcdctl has no such command. */
+
 import { mkdir, mkdtemp, readdir, readFile, rm, writeFile } from "node:fs/promises";
 import { tmpdir } from "node:os";
 import { extname, join } from "node:path";
+import * as Args from "@oclif/core/args";
+import * as Flags from "@oclif/core/flags";
 import { utf8Path } from "../../base/file-names.js";
 import { packageFolder } from "../../base/package-folder.js";
 import { exactEnvironment } from "../../base/raw-arguments.js";
 import { withSignalsIgnored } from "../../base/signals.js";
 import { openFailure } from "../../base/system-errors.js";
-import { BaseCommand, type Call, oclifFlags } from "../base-command.js";
-import { text } from "../command-line/flags.js";
+import { BaseCommand, type Call } from "../base-command.js";
 import { badArguments, ExitCode, Failure } from "../failure.js";
 import { runCommand } from "../terminal/run-command.js";
 import { writeOut } from "../terminal/streams.js";
 
-const flags = {
-  to: text("install all pages under this man directory"),
-} as const;
-
-export default class Man extends BaseCommand<typeof flags> {
+export default class Man extends BaseCommand<typeof Man> {
   static override summary = "Shows a manual page, or installs all of them";
   static override description =
     "Shows a command's manual page using 'man'. Without a command, shows litectl's page. 'litectl man litecd' shows the\n" +
     "server's page. With --to, installs all pages instead.";
-  static override usage = "man [options] [command]";
   static override examples = ["litectl man snapshot save", "sudo litectl man --to /usr/local/share/man"];
-  static override flags = oclifFlags(flags);
-  protected readonly tables = { own: flags };
+  static override args = { command: Args.string() };
+  static override flags = {
+    to: Flags.string({ summary: "install all pages under this man directory", default: "" }),
+  };
 
-  protected async execute({ args, flags: { to } }: Call<typeof flags>): Promise<void> {
+  protected async execute({ args, flags: { to } }: Call<typeof Man>): Promise<void> {
     const pages = join(packageFolder(), "man");
     if (to === "") return show(pages, args);
     if (args.length > 0)

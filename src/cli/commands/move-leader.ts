@@ -1,21 +1,19 @@
 /** `move-leader`: transfers leadership to another member. */
 
+import * as Args from "@oclif/core/args";
 import { hexId } from "../../base/format-numbers.js";
-import { BaseCommand, type Call, oclifFlags } from "../base-command.js";
+import { BaseCommand, type Call } from "../base-command.js";
 import { transfereeArgument } from "../command-line/argument-checks.js";
 import { badArguments } from "../failure.js";
 import { resolveMemberId } from "../session/member-argument.js";
 import type { Session } from "../session/session.js";
 
-const flags = {} as const;
-
-export default class MoveLeader extends BaseCommand<typeof flags> {
+export default class MoveLeader extends BaseCommand<typeof MoveLeader> {
   static override summary = "Transfers leadership to another etcd cluster member.";
-  static override usage = "move-leader <transferee-member-id>";
-  static override flags = oclifFlags(flags);
-  protected readonly tables = { own: flags };
+  static override category = "cluster";
+  static override args = { "transferee-member-id": Args.string({ required: true }) };
 
-  protected async execute({ args }: Call<typeof flags>): Promise<void> {
+  protected async execute({ args }: Call<typeof MoveLeader>): Promise<void> {
     const [text] = args;
     if (text === undefined || args.length !== 1) throw badArguments("move-leader command needs 1 argument");
     await using session = await this.connect("moveLeader");

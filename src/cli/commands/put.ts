@@ -2,31 +2,26 @@
  * `put`: sets a key. Without a value argument, reads the value from stdin. A `put` line in the input of `txn` uses the same flags and
  * arguments.
  */
+
+import * as Args from "@oclif/core/args";
+import * as Flags from "@oclif/core/flags";
 import type { PutRequest } from "../../../proto/gen/etcd/rpc.js";
 import { leaseId } from "../../base/format-numbers.js";
 import { byteTextToBytes, InputError, parseInteger } from "../../base/go-formats.js";
-import { BaseCommand, type Call, oclifFlags } from "../base-command.js";
-import { boolean, durationWithDays, type FlagTable, type FlagValues, text } from "../command-line/flags.js";
+import { BaseCommand, type Call } from "../base-command.js";
+import { duration, type FlagValues } from "../command-line/flags.js";
 import { badArguments } from "../failure.js";
 import type { Session } from "../session/session.js";
 import { standardInput, writeLog, writeOut } from "../terminal/streams.js";
 
 export const putFlags = {
-  "ignore-lease": boolean("keep the key's current lease"),
-  "ignore-value": boolean("keep the key's current value"),
-  lease: text("lease ID (in hexadecimal) to attach to the key", { initial: "0" }),
-  "prev-kv": boolean("return the previous key-value pair"),
-} as const satisfies FlagTable;
+  "ignore-lease": Flags.boolean({ summary: "keep the key's current lease" }),
+  "ignore-value": Flags.boolean({ summary: "keep the key's current value" }),
+  lease: Flags.string({ summary: "lease ID (in hexadecimal) to attach to the key", default: "0" }),
+  "prev-kv": Flags.boolean({ summary: "return the previous key-value pair" }),
+};
 
-const commandFlags = {
-  ...putFlags,
-  "dry-run": boolean("show what would be replaced without writing"),
-  ttl: durationWithDays("expire the key after this time, using a new lease; 0s means never", 0n, {
-    counts: "seconds",
-  }),
-} as const;
-
-export default class Put extends BaseCommand<typeof commandFlags> {
+export default class Put extends BaseCommand<typeof Put> {
   static override summary = "Puts the given key into the store";
   static override description =
     "Puts the given key into the store.\n\n" +
@@ -34,17 +29,26 @@ export default class Put extends BaseCommand<typeof commandFlags> {
     "Without a value argument, all of stdin is the value, including newlines.\n\n" +
     'With -w json, --dry-run prints {key, outcome: created | replaced, revision, dry_run}. "revision" is the key\'s mod\n' +
     "revision, or the store's revision for a new key.";
-  static override usage = "put [options] <key> <value>\n  litectl put [options] <key> < file";
+  static override usage = ["put [options] <key> <value>", "put [options] <key> < file"];
+  static override category = "keyValue";
   static override examples = [
     "litectl put foo bar",
     "litectl put -- -key -value",
     "litectl put config < config.yaml",
     "litectl put --ttl 30s seen/ada here",
   ];
-  static override flags = oclifFlags(commandFlags);
-  protected readonly tables = { own: commandFlags };
+  static override args = { key: Args.string({ required: true }), value: Args.string({ required: true }) };
+  static override flags = {
+    ...putFlags,
+    "dry-run": Flags.boolean({ summary: "show what would be replaced without writing" }),
+    ttl: duration({
+      summary: "expire the key after this time, using a new lease; 0s means never",
+      days: true,
+      counts: "seconds",
+    }),
+  };
 
-  protected async execute({ args, flags }: Call<typeof commandFlags>): Promise<void> {
+  protected async execute({ args, flags }: Call<typeof Put>): Promise<void> {
     const ttl = parseTtlSeconds(flags);
     const request = await putRequest(args, flags, () => standardInput.rest());
     if (flags["dry-run"]) {
@@ -68,7 +72,7 @@ const second = 1_000_000_000n;
  * Returns `--ttl` in seconds, or 0n for no lease. Throws Failure (exit code 128) for an invalid TTL, or if another flag also sets the
  * lease.
  */
-function parseTtlSeconds({ ttl, lease, "ignore-lease": keepsLease }: FlagValues<typeof commandFlags>): bigint {
+function parseTtlSeconds({ ttl, lease, "ignore-lease": keepsLease }: FlagValues<typeof Put.flags>): bigint {
   if (ttl === 0n) return 0n;
   if (ttl < 0n || ttl % second !== 0n) throw badArguments("--ttl must be a whole number of seconds, such as 30s or 1h");
   if (attachedLease(lease) !== 0n || keepsLease) {

@@ -1,21 +1,14 @@
 /** `revert`: restores a key, or all keys with a prefix, to the values at an earlier revision. etcdctl has no such command. */
 
+import * as Args from "@oclif/core/args";
+import * as Flags from "@oclif/core/flags";
 import { byteTextToBytes, goQuote } from "../../base/go-formats.js";
-import { BaseCommand, type Call, oclifFlags } from "../base-command.js";
-import { atFlag, boolean, integer } from "../command-line/flags.js";
+import { BaseCommand, type Call } from "../base-command.js";
+import { atFlag, integer } from "../command-line/flags.js";
 import { badArguments, ExitCode, Failure } from "../failure.js";
 import type { Session } from "../session/session.js";
 
-const flags = {
-  at: atFlag,
-  "delete-new": boolean("with --prefix, also delete keys created after the target revision"),
-  "dry-run": boolean("show the diff without writing"),
-  "no-leases": boolean("restore keys even if their lease has ended; deleted keys get no lease and never expire"),
-  prefix: boolean("revert all keys with this prefix"),
-  to: integer("revision to revert to"),
-} as const;
-
-export default class Revert extends BaseCommand<typeof flags> {
+export default class Revert extends BaseCommand<typeof Revert> {
   static override summary = "Restores keys to their values at an earlier revision";
   static override description =
     "Restores the key's value at the target revision and shows the diff. If the key did not exist then, it is deleted.\n" +
@@ -30,14 +23,24 @@ export default class Revert extends BaseCommand<typeof flags> {
     '-w json prints {key, outcome, revision, dry_run}. "outcome" is written, deleted or unchanged. With --prefix it can also\n' +
     'be kept, conflict, expired, lock, held or taken. "revision" is the new revision (the key\'s mod revision in a dry run).';
   static override usage = "revert [options] <key> (--to <revision> | --at <time>)";
+  static override category = "keyValue";
   static override examples = [
     "litectl revert config/colour --to 41",
     "litectl revert --prefix config/ --at 14:00 --dry-run",
   ];
-  static override flags = oclifFlags(flags);
-  protected readonly tables = { own: flags };
+  static override args = { key: Args.string({ required: true }) };
+  static override flags = {
+    at: atFlag,
+    "delete-new": Flags.boolean({ summary: "with --prefix, also delete keys created after the target revision" }),
+    "dry-run": Flags.boolean({ summary: "show the diff without writing" }),
+    "no-leases": Flags.boolean({
+      summary: "restore keys even if their lease has ended; deleted keys get no lease and never expire",
+    }),
+    prefix: Flags.boolean({ summary: "revert all keys with this prefix" }),
+    to: integer({ summary: "revision to revert to" }),
+  };
 
-  protected async execute({ args, flags: values }: Call<typeof flags>): Promise<void> {
+  protected async execute({ args, flags: values }: Call<typeof Revert>): Promise<void> {
     const [name] = args;
     const {
       prefix: isPrefix,

@@ -1,25 +1,21 @@
 /** `top`: a live view of a cluster's activity. */
 
 import { setTimeout as delay } from "node:timers/promises";
+import * as Flags from "@oclif/core/flags";
 import type { LoadSampler } from "../../admin/members/load-sampler.js";
 import { OperationError } from "../../admin/operation-error.js";
 import { formatDuration, milliseconds } from "../../base/go-formats.js";
 import { aborted } from "../../base/signals.js";
 import { timerMsMax } from "../../base/timers.js";
-import { BaseCommand, type Call, oclifFlags } from "../base-command.js";
-import { boolean, durationWithDays } from "../command-line/flags.js";
+import { BaseCommand, type Call } from "../base-command.js";
+import { duration, seconds } from "../command-line/flags.js";
 import { badArguments } from "../failure.js";
 import type { Session } from "../session/session.js";
-
-const flags = {
-  interval: durationWithDays("time between samples", 2n),
-  once: boolean("print one sample and exit"),
-} as const;
 
 /** Minimum `--interval`, in nanoseconds. It limits the load, because each sample sends requests to the cluster. */
 const intervalMin = 100_000_000n;
 
-export default class Top extends BaseCommand<typeof flags> {
+export default class Top extends BaseCommand<typeof Top> {
   static override summary = "Shows live cluster activity: members, calls, latency, size and most-written keys";
   static override description =
     `Samples the members every two seconds and redraws the screen until you press q or Ctrl-C. In a pipe or with -w, prints each sample.
@@ -29,12 +25,15 @@ counted with a watch on all keys, so every written value is sent to litectl.
 -w json prints one object per line: {time, seconds, revision, revisions_per_second, members: [{id, name, role, error,
 calls_per_second, read_ms, fsync_ms, size_bytes, in_use_bytes, quota_bytes}], keys: [{prefix, writes_per_second}], keys_error}.
 "role" is leader, follower, learner, silent (no response) or unknown. Unknown values are omitted.`;
-  static override usage = "top [options]";
+  static override category = "cluster";
+  static override isDestructive = false;
   static override examples = ["litectl top", "litectl top --once -w json | jq .revisions_per_second"];
-  static override flags = oclifFlags(flags);
-  protected readonly tables = { own: flags };
+  static override flags = {
+    interval: duration({ summary: "time between samples", default: seconds(2n), days: true }),
+    once: Flags.boolean({ summary: "print one sample and exit" }),
+  };
 
-  protected async execute({ args, flags: { interval, once } }: Call<typeof flags>): Promise<void> {
+  protected async execute({ args, flags: { interval, once } }: Call<typeof Top>): Promise<void> {
     if (args.length > 0) throw badArguments("'top' takes no arguments: select the cluster with --endpoints");
     if (milliseconds(interval) > timerMsMax) throw badArguments("--interval must be at most 596h");
     if (interval < intervalMin) throw badArguments(`--interval must be at least ${formatDuration(intervalMin)}`);

@@ -1,29 +1,22 @@
 /** `tree`: shows the key hierarchy with key counts. etcdctl has no such command. */
 
+import * as Args from "@oclif/core/args";
+import * as Flags from "@oclif/core/flags";
 import { intervalToKeyRange, type KeyReader } from "../../admin/keys/ranges.js";
 import type { Branch, OmittedBranches, Order, Tree, TreePlan } from "../../admin/keys/tree.js";
 import { formatCount, humanSize } from "../../base/format-numbers.js";
 import { byteTextToBytes } from "../../base/go-formats.js";
 import { type KeyText, keyBytes, keyText, prefixInterval } from "../../base/keys.js";
-import { BaseCommand, type Call, oclifFlags } from "../base-command.js";
-import { atFlag, boolean, type FlagValues, integer, text } from "../command-line/flags.js";
+import { BaseCommand, type Call } from "../base-command.js";
+import { atFlag, type FlagValues, integer } from "../command-line/flags.js";
 import { badArguments, badFeature } from "../failure.js";
 import type { ReportItem, TextFormatter } from "../output/report.js";
 import type { Session } from "../session/session.js";
 import { ProgressLine, ProgressMeter } from "../terminal/progress-line.js";
 
-const flags = {
-  at: atFlag,
-  depth: integer("number of levels to show", { initial: 1n }),
-  rev: integer("read at this revision; 0 is the latest"),
-  separator: text("separator between the levels of a key", { initial: "/" }),
-  sizes: boolean("show key and value sizes, and the largest key; reads all values"),
-  sort: text("sort by name, count, size or history; size and history imply --sizes", { initial: "name" }),
-} as const;
-
 const orders: readonly Order[] = ["name", "count", "size", "history"];
 
-export default class TreeCommand extends BaseCommand<typeof flags> {
+export default class TreeCommand extends BaseCommand<typeof TreeCommand> {
   static override summary = "Shows the key hierarchy with key counts";
   static override description =
     "Shows the top level of the keyspace, or the level below a prefix, with the number of keys in each entry. All keys\n" +
@@ -33,12 +26,23 @@ export default class TreeCommand extends BaseCommand<typeof flags> {
     '-w json prints one object per line, with "key" or "prefix", and the count in "keys". --sizes adds {bytes, largest_key,\n' +
     'largest_bytes}. --sort history adds "history_bytes".\n' +
     "A level's omitted entries are totalled in {below, parts, keys, bytes}.";
-  static override usage = "tree [options] [prefix]";
+  static override category = "keyValue";
+  static override isDestructive = false;
   static override examples = ["litectl tree", "litectl tree /registry/ --depth 2", "litectl tree --sort size config/"];
-  static override flags = oclifFlags(flags);
-  protected readonly tables = { own: flags };
+  static override args = { prefix: Args.string() };
+  static override flags = {
+    at: atFlag,
+    depth: integer({ summary: "number of levels to show", default: 1n }),
+    rev: integer({ summary: "read at this revision; 0 is the latest" }),
+    separator: Flags.string({ summary: "separator between the levels of a key", default: "/" }),
+    sizes: Flags.boolean({ summary: "show key and value sizes, and the largest key; reads all values" }),
+    sort: Flags.string({
+      summary: "sort by name, count, size or history; size and history imply --sizes",
+      default: "name",
+    }),
+  };
 
-  protected async execute({ args, flags: values }: Call<typeof flags>): Promise<void> {
+  protected async execute({ args, flags: values }: Call<typeof TreeCommand>): Promise<void> {
     const plan = parsePlan(args, values);
     const resolveRevision = await this.revisionResolver({ revision: values.rev, at: values.at });
     await using session = await this.connect("report");
@@ -56,7 +60,7 @@ export default class TreeCommand extends BaseCommand<typeof flags> {
   }
 }
 
-function parsePlan(args: readonly string[], values: FlagValues<typeof flags>): TreePlan {
+function parsePlan(args: readonly string[], values: FlagValues<typeof TreeCommand.flags>): TreePlan {
   const [prefix = ""] = args;
   if (args.length > 1) throw badArguments("'tree' takes at most one prefix");
   if (values.depth < 1n) throw badArguments("--depth must be at least 1");

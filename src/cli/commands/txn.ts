@@ -1,11 +1,12 @@
 /** `txn`: reads compares and requests from stdin, one per line, and sends them as one transaction. */
+
 import { setTimeout as sleep } from "node:timers/promises";
+import * as Flags from "@oclif/core/flags";
 import type { Compare, RequestOp } from "../../../proto/gen/etcd/rpc.js";
 import { byteTextToBytes, goQuote, InputError, leadingLiteral, parseInteger } from "../../base/go-formats.js";
-import { BaseCommand, type Call, oclifFlags } from "../base-command.js";
-import { boolean, type FlagTable } from "../command-line/flags.js";
-import { type CommandLine, flagValues, parseCommandLine } from "../command-line/parse-flags.js";
-import { type CommandNode, resolveCommand } from "../command-line/resolve-command.js";
+import { BaseCommand, type Call } from "../base-command.js";
+import { type CommandLine, indexOfName, parseCommandLine } from "../command-line/etcdctl-grammar.js";
+import { type FlagTable, flagValues } from "../command-line/flags.js";
 import { splitWords } from "../command-line/split-etcdctl-words.js";
 import { badArguments, ExitCode, Failure } from "../failure.js";
 import { noDeadline } from "../session/each-endpoint.js";
@@ -14,23 +15,20 @@ import { deleteFlags, parseDeletion, rangeDeleteDelayMs } from "./del.js";
 import { getFlags, getRequest } from "./get.js";
 import { putFlags, putRequest } from "./put.js";
 
-const flags = {
-  "dry-run": boolean("show which branch would run and what it would change, without writing"),
-  interactive: boolean("show prompts", { short: "i" }),
-} as const;
-
-export default class Txn extends BaseCommand<typeof flags> {
+export default class Txn extends BaseCommand<typeof Txn> {
   static override summary = "Txn processes all the requests in one transaction";
   static override description =
     "Reads compares, success requests and failure requests from stdin. A blank line ends each section, and is optional after\n" +
     'the last one. Compares look like mod("key") > "0", with the targets create, mod, ver, val and lease. Requests are\n' +
     "put, get and del with their arguments and flags.\n\n" +
     'With -w json, --dry-run prints {endpoints, succeeded, changes, dry_run}. "changes" lists each put and del.';
-  static override usage = "txn [options]";
-  static override flags = oclifFlags(flags);
-  protected readonly tables = { own: flags };
+  static override category = "keyValue";
+  static override flags = {
+    "dry-run": Flags.boolean({ summary: "show which branch would run and what it would change, without writing" }),
+    interactive: Flags.boolean({ summary: "show prompts", char: "i" }),
+  };
 
-  protected async execute({ args, flags: { interactive, "dry-run": isDryRun } }: Call<typeof flags>): Promise<void> {
+  protected async execute({ args, flags: { interactive, "dry-run": isDryRun } }: Call<typeof Txn>): Promise<void> {
     if (args.length > 0) throw badArguments("txn command does not accept argument");
     const prompt = (text: string): Promise<void> => (interactive ? writeOut(`${text}\n`) : Promise.resolve());
     await prompt("compares:");
@@ -169,53 +167,39 @@ interface TxnRequestLine {
 export async function parseRequest(line: string): Promise<TxnRequestLine> {
   const words = splitWords(line);
   if (words.length < 2) throw invalid(`invalid txn compare request: ${line}`);
+  const at = indexOfName(words, {}) ?? words.length;
+  const [, parse] = Object.entries(requests).find(([name]) => name.startsWith(words[at] ?? " ")) ?? [];
   try {
-    const { node, words: rest } = resolveCommand<RequestNode | RootNode>({ children: requests }, words);
-    if ("parse" in node) return await node.parse(rest);
+    if (parse !== undefined) return await parse(words.toSpliced(at, 1));
   } catch (error) {
     if (!(error instanceof InputError)) throw error;
   }
   throw invalid(`invalid txn request: ${line}`);
 }
 
-type RootNode = CommandNode & { readonly children: typeof requests };
-
-interface RequestNode extends CommandNode {
-  readonly flags: FlagTable;
-  readonly parse: (words: readonly string[]) => Promise<TxnRequestLine>;
-}
-
-const requests = {
-  put: {
-    flags: putFlags,
-    parse: async (words) => {
-      const { args, given } = requestLine(words, putFlags);
-      // The rest of stdin belongs to the transaction, so a put cannot read its value from stdin.
-      const value = await putRequest(args, flagValues(putFlags, given), () => Promise.resolve(new Uint8Array()));
-      return { op: { request: { $case: "requestPut", value } }, warning: undefined };
-    },
+/** The parser of each request. As on the command line, a name may be abbreviated. */
+const requests: Readonly<Record<string, (words: readonly string[]) => Promise<TxnRequestLine>>> = {
+  put: async (words) => {
+    const { args, given } = await requestLine(words, putFlags);
+    // The rest of stdin belongs to the transaction, so a put cannot read its value from stdin.
+    const value = await putRequest(args, flagValues(putFlags, given), () => Promise.resolve(new Uint8Array()));
+    return { op: { request: { $case: "requestPut", value } }, warning: undefined };
   },
-  get: {
-    flags: getFlags,
-    parse: async (words) => {
-      const { args, given } = requestLine(words, getFlags);
-      const value = getRequest(args, flagValues(getFlags, given));
-      return { op: { request: { $case: "requestRange", value } }, warning: undefined };
-    },
+  get: async (words) => {
+    const { args, given } = await requestLine(words, getFlags);
+    const value = getRequest(args, flagValues(getFlags, given));
+    return { op: { request: { $case: "requestRange", value } }, warning: undefined };
   },
-  del: {
-    flags: deleteFlags,
-    parse: async (words) => {
-      const { args, given } = requestLine(words, deleteFlags);
-      const { request, warning } = parseDeletion(args, flagValues(deleteFlags, given));
-      return { op: { request: { $case: "requestDeleteRange", value: request } }, warning };
-    },
+  del: async (words) => {
+    const { args, given } = await requestLine(words, deleteFlags);
+    const { request, warning } = parseDeletion(args, flagValues(deleteFlags, given));
+    return { op: { request: { $case: "requestDeleteRange", value: request } }, warning };
   },
-} as const satisfies Record<string, RequestNode>;
+};
 
 /** Parses the flags and arguments of a request line. Rejects `--help` as an unknown flag. */
-function requestLine(words: readonly string[], table: FlagTable): CommandLine {
-  const line = parseCommandLine(words, table);
+async function requestLine(words: readonly string[], table: FlagTable): Promise<CommandLine> {
+  const line = await parseCommandLine(words, table);
   if (line.wantsHelp) throw new InputError("unknown flag: --help");
   return line;
 }

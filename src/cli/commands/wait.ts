@@ -1,22 +1,19 @@
 /** `wait`: blocks until a key exists, is deleted, changes or has a given value. etcdctl has no such command. */
 
+import * as Args from "@oclif/core/args";
+import * as Flags from "@oclif/core/flags";
 import { byteTextToBytes, formatDuration, goQuote, milliseconds } from "../../base/go-formats.js";
 import { after, timerMsMax } from "../../base/timers.js";
 import type { Delta, KeyValue, Snapshot } from "../../client/index.js";
-import { BaseCommand, type Call, oclifFlags } from "../base-command.js";
-import { durationWithDays, text } from "../command-line/flags.js";
+import { BaseCommand, type Call } from "../base-command.js";
+import { duration } from "../command-line/flags.js";
 import { badArguments, ExitCode, Failure } from "../failure.js";
 import { hexBytes } from "../output/etcdctl-text.js";
 import type { Session } from "../session/session.js";
 import { humanSeconds, ProgressLine } from "../terminal/progress-line.js";
 import { keyOnTerminal } from "../terminal/streams.js";
 
-const flags = {
-  for: text("exists, deleted, changed, or value=TEXT"),
-  timeout: durationWithDays("maximum time to wait; 0s waits forever", 0n),
-} as const;
-
-export default class Wait extends BaseCommand<typeof flags> {
+export default class Wait extends BaseCommand<typeof Wait> {
   static override summary = "Waits until a key exists, is deleted, changes or has a given value";
   static override description =
     "Reads the key, then watches it, and exits as soon as the condition holds, even briefly. Prints the key and its value\n" +
@@ -25,14 +22,19 @@ export default class Wait extends BaseCommand<typeof flags> {
     '-w json prints {key, condition, exists, revision, value, lease}. The condition held at "revision". "value" and "lease"\n' +
     'are omitted if absent. Binary data is printed as "key_base64" and "value_base64".';
   static override usage = "wait [options] <key> --for <condition>";
+  static override category = "keyValue";
+  static override isDestructive = false;
   static override examples = [
     "litectl wait service/ready --for exists --timeout 30s && ./start",
     "litectl wait jobs/42 --for value=done",
   ];
-  static override flags = oclifFlags(flags);
-  protected readonly tables = { own: flags };
+  static override args = { key: Args.string({ required: true }) };
+  static override flags = {
+    for: Flags.string({ summary: "exists, deleted, changed, or value=TEXT", default: "" }),
+    timeout: duration({ summary: "maximum time to wait; 0s waits forever", days: true }),
+  };
 
-  protected async execute({ args, flags: { for: condition, timeout } }: Call<typeof flags>): Promise<void> {
+  protected async execute({ args, flags: { for: condition, timeout } }: Call<typeof Wait>): Promise<void> {
     const [key] = args;
     if (key === undefined || key === "" || args.length !== 1) throw badArguments("'wait' takes one argument: the key");
     const wanted = parseCondition(condition);

@@ -1,4 +1,7 @@
 /** `watch`: prints the events on a key or range, and optionally runs a command for each event. */
+
+import * as Args from "@oclif/core/args";
+import * as Flags from "@oclif/core/flags";
 import type { KeyValue } from "../../../proto/gen/etcd/kv.js";
 import type { WatchCreateRequest, WatchResponse } from "../../../proto/gen/etcd/rpc.js";
 import { status } from "../../../proto/status.js";
@@ -6,10 +9,10 @@ import type { Decoding } from "../../admin/values/decode-for-display.js";
 import { byteText, goQuote, InputError } from "../../base/go-formats.js";
 import { exactEnvironment } from "../../base/raw-arguments.js";
 import type { RawWatch } from "../../client/index.js";
-import { BaseCommand, type Call, oclifFlags } from "../base-command.js";
+import { BaseCommand, type Call } from "../base-command.js";
 import { keyRange } from "../command-line/argument-checks.js";
-import { atFlag, boolean, type FlagTable, type FlagValues, integer } from "../command-line/flags.js";
-import { flagValues, parseCommandLine } from "../command-line/parse-flags.js";
+import { parseCommandLine } from "../command-line/etcdctl-grammar.js";
+import { atFlag, type FlagValues, flagValues, integer } from "../command-line/flags.js";
 import { splitWords } from "../command-line/split-etcdctl-words.js";
 import { badArguments, ExitCode, Failure, quietFailure } from "../failure.js";
 import { decodeFlags, decodeText, pairView, parseDecoding } from "../output/decode-flag.js";
@@ -21,19 +24,19 @@ import { standardInput, writeError, writeOut } from "../terminal/streams.js";
 /** The flags allowed in a line of `watch -i`. */
 const watchLineFlags = {
   at: atFlag,
-  "prev-kv": boolean("include the previous key-value pair"),
-  prefix: boolean("watch all keys with this prefix"),
-  "progress-notify": boolean("request periodic progress notifications while idle"),
-  rev: integer("first revision to report; 0 reports only new events"),
-} as const satisfies FlagTable;
+  "prev-kv": Flags.boolean({ summary: "include the previous key-value pair" }),
+  prefix: Flags.boolean({ summary: "watch all keys with this prefix" }),
+  "progress-notify": Flags.boolean({ summary: "request periodic progress notifications while idle" }),
+  rev: integer({ summary: "first revision to report; 0 reports only new events" }),
+};
 
 export const watchFlags = {
-  interactive: boolean("read requests from stdin", { short: "i" }),
+  interactive: Flags.boolean({ summary: "read requests from stdin", char: "i" }),
   ...decodeFlags,
   ...watchLineFlags,
-} as const satisfies FlagTable;
+};
 
-export default class Watch extends BaseCommand<typeof watchFlags> {
+export default class Watch extends BaseCommand<typeof Watch> {
   static override summary = "Watches events stream on keys or prefixes";
   static override description =
     "Watches events stream on keys or prefixes.\n\n" +
@@ -42,15 +45,17 @@ export default class Watch extends BaseCommand<typeof watchFlags> {
     "On a terminal, shows each event's time, revision and change. --prev-kv adds a line diff of the value.\n" +
     `Use -w simple for the same output as in a pipe.\n\n${decodeText}`;
   static override usage = "watch [options] [key] [range_end] [-- command [arguments...]]";
+  static override category = "keyValue";
+  static override isDestructive = false;
   static override examples = [
     "litectl watch foo",
     "litectl watch --prefix /config/ --rev 10",
     "litectl watch foo -- env",
   ];
-  static override flags = oclifFlags(watchFlags);
-  protected readonly tables = { own: watchFlags };
+  static override args = { key: Args.string(), range_end: Args.string() };
+  static override flags = watchFlags;
 
-  protected async execute({ flags, ...line }: Call<typeof watchFlags>): Promise<void> {
+  protected async execute({ flags, ...line }: Call<typeof Watch>): Promise<void> {
     const env = watchEnvironment(exactEnvironment());
     const decoding = parseDecoding(flags.decode);
     if (flags.interactive) return this.interactive(env, decoding, flags);
@@ -102,7 +107,7 @@ async function readLines(
   watches: readonly PrintedWatch[],
 ): Promise<never> {
   for (let text = await standardInput.line(); text !== undefined; text = await standardInput.line()) {
-    const line = parseWatchLine(byteText(text), env);
+    const line = await parseWatchLine(byteText(text), env);
     if (line.kind === "watch") await begin(line.order, line.at ?? "");
     else if (line.kind === "wrong") await writeError(line.message);
     else for (const watch of watches) watch.requestProgress();
@@ -311,7 +316,7 @@ type WatchLine =
   | { readonly kind: "wrong"; readonly message: string };
 
 /** Parses a line of `watch -i`. Throws Failure (exit code 128) for errors that end the command. */
-export function parseWatchLine(line: string, env: WatchEnvironment): WatchLine {
+export async function parseWatchLine(line: string, env: WatchEnvironment): Promise<WatchLine> {
   const [name, ...words] = splitWords(line);
   if (name === undefined) return invalidLine(`Invalid command: ${line} (watch and progress supported)`);
   if (name === "progress") return { kind: "progress" };
@@ -319,7 +324,7 @@ export function parseWatchLine(line: string, env: WatchEnvironment): WatchLine {
   if (words.length === 0 && env.key === "") {
     return invalidLine(`Invalid command ${line} (command type or key is not provided)`);
   }
-  const { flags, ...rest } = watchWords(words);
+  const { flags, ...rest } = await watchWords(words);
   const { keys, command } = keysAndCommand(rest, env);
   if (keys.length === 0) {
     if (command.length === 0) throw badArguments("bad number of arguments");
@@ -334,9 +339,9 @@ function invalidLine(message: string): WatchLine {
   return { kind: "wrong", message };
 }
 
-function watchWords(words: readonly string[]): DashedArguments & { readonly flags: LineFlags } {
+async function watchWords(words: readonly string[]): Promise<DashedArguments & { readonly flags: LineFlags }> {
   try {
-    const { args, argsBeforeDashes, given, wantsHelp } = parseCommandLine(words, watchFlags);
+    const { args, argsBeforeDashes, given, wantsHelp } = await parseCommandLine(words, watchFlags);
     if (wantsHelp) throw new InputError("pflag: help requested");
     return { args, argsBeforeDashes, flags: flagValues(watchFlags, given) };
   } catch (error) {

@@ -18,8 +18,6 @@ export type WordKind =
   | { readonly kind: "cluster"; readonly source: Source }
   | { readonly kind: "files" }
   | { readonly kind: "directories" }
-  /** A command path, such as `lease grant`. */
-  | { readonly kind: "commands" }
   | { readonly kind: "contexts" }
   /** Has no candidates. Used for new names and free text. */
   | { readonly kind: "nothing" };
@@ -39,12 +37,11 @@ function cluster(source: Source): WordKind {
   return { kind: "cluster", source };
 }
 
-/** How to complete each argument, keyed by its name in the usage line. */
+/** How to complete each argument, keyed by its name in `static args`. */
 const argumentKinds: Readonly<Record<string, WordKind>> = {
-  command: { kind: "commands" },
   directory: directories,
   endkey: cluster("keys"),
-  "exec-command arg1 arg2 ...": files,
+  "exec-command": files,
   filename: files,
   from: cluster("keys"),
   key: cluster("keys"),
@@ -62,23 +59,9 @@ const argumentKinds: Readonly<Record<string, WordKind>> = {
   "user name": cluster("users"),
 };
 
-/** Commands whose argument is the name of a new role or user. Completion does not offer existing names for these commands. */
-const creators: readonly string[] = ["role add", "user add"];
-
-/** Returns the kind of the argument at the 0-based `index` of the command at `path`. */
-export function argumentKind(path: readonly string[], usage: string, index: number): WordKind {
-  if (creators.includes(path.join(" "))) return nothing;
-  const name = argumentNames(usage)[index];
-  return name === undefined ? nothing : (argumentKinds[name] ?? nothing);
-}
-
-/** Returns the argument names in a usage line. For `get [options] <key> [range_end]`, returns `key` and `range_end`. */
-export function argumentNames(usage: string): readonly string[] {
-  const [line = ""] = usage.split("\n");
-  const withoutFlags = line.replaceAll(/--[\w-]+[ =]<[^>]*>/gu, "");
-  return Array.from(withoutFlags.matchAll(/[<[]([^<>[\]]+)[>\]]/gu), ([, name = ""]) => name).filter((name) => {
-    return name !== "options" && !name.startsWith("-");
-  });
+/** Returns the kind of the argument with this name. */
+export function argumentKind(name = ""): WordKind {
+  return argumentKinds[name] ?? nothing;
 }
 
 const valueKinds: Readonly<Record<string, WordKind>> = {

@@ -1,13 +1,13 @@
 /**
- * The hidden commands `__complete` and `__completeNoDesc`. The shell completion scripts call them with the words up to the cursor. Both
- * commands have a time limit. On failure they return no candidates, so that an error never disturbs the line being typed.
+ * Computes the completions for the words up to the cursor, within a time limit. A failure gives no candidates, so that an error never
+ * disturbs the line being typed.
  */
+
+import type { Config } from "@oclif/core/config";
 import { parseDuration } from "../../base/go-formats.js";
-import { acceptedFlags, getChildren, type Root, type TreeNode } from "../command-line/command-nodes.js";
-import { type FlagTable, globalFlags } from "../command-line/flags.js";
-import { flagValues, parseCommandLine } from "../command-line/parse-flags.js";
-import { resolveCommand } from "../command-line/resolve-command.js";
-import { helpSummary } from "../output/help.js";
+import { acceptedFlags, parseCommandLine, programName, resolveCommand } from "../command-line/etcdctl-grammar.js";
+import { type FlagTable, flagValues, globalFlags } from "../command-line/flags.js";
+import { subcommands } from "../command-line/subcommands.js";
 import { resolveSettings } from "../session/resolve-settings.js";
 import { argumentKind, type Candidate, type Source, valueKind, type WordKind } from "./argument-kinds.js";
 
@@ -35,13 +35,15 @@ const noCompletions: Completions = { candidates: [], directive: Directive.NoFile
  * Returns the completions at the cursor. The last word of `typed` is the word at the cursor and may be empty. The time limit counts from
  * `startedMs`, which defaults to the start of the process. Never rejects.
  */
-export async function complete(tree: Root, typed: readonly string[], startedMs = 0): Promise<Completions> {
+export async function complete(config: Config, typed: readonly string[], startedMs = 0): Promise<Completions> {
   try {
-    const line = { before: typed.slice(0, -1), partial: typed.at(-1) ?? "" };
-    const found = { ...(await find(tree, line)), startedMs };
-    return await completeAt(tree, found, cursorPosition(found.line, found.table));
+    const { path, words, unknown } = resolveCommand(config, typed.slice(0, -1));
+    if (unknown !== undefined && programName(path) !== undefined) return noCompletions;
+    const line = { before: words, partial: typed.at(-1) ?? "" };
+    const found = { path, line, table: await acceptedFlags(config, path), startedMs };
+    return await completeAt(config, found, cursorPosition(found.line, found.table));
   } catch {
-    return noCompletions; // e.g. an unknown command, an invalid flag value or an unreachable server
+    return noCompletions; // e.g. an invalid flag value or an unreachable server
   }
 }
 
@@ -67,78 +69,49 @@ interface CursorLine {
 
 /** The command resolved from the words before the cursor, and the rest of the line. */
 interface ResolvedLine {
-  readonly node: TreeNode;
   readonly path: readonly string[];
   readonly line: CursorLine;
   /** Every flag that the command accepts. */
   readonly table: FlagTable;
-  readonly usage: string;
   readonly startedMs: number;
 }
 
-async function find(tree: Root, { before, partial }: CursorLine): Promise<Omit<ResolvedLine, "startedMs">> {
-  const { node, path, words: typed } = resolveCommand<TreeNode>(tree, before);
-  const CommandClass = node.kind === "command" ? (await node.load()).default : undefined;
-  const table = acceptedFlags(tree, path, CommandClass);
-  const usage = [CommandClass?.usage ?? ""].flat().join("\n");
-  return { node, path, line: { before: typed, partial }, table, usage };
-}
-
-async function completeAt(tree: Root, found: ResolvedLine, position: CursorPosition): Promise<Completions> {
+async function completeAt(config: Config, found: ResolvedLine, position: CursorPosition): Promise<Completions> {
   switch (position.kind) {
     case "foreign":
       return { candidates: [], directive: Directive.Files };
     case "flag":
       return startingWith(found.line.partial, flagCandidates(found.table));
     case "value": {
-      const kind = valueKind(position.flag, found.table[position.flag]?.kind === "boolean");
+      const kind = valueKind(position.flag, found.table[position.flag]?.type === "boolean");
       const { candidates, ...rest } = await completeWord(kind, found, position.partial);
       return { candidates: candidates.map(({ word, note }) => ({ word: position.lead + word, note })), ...rest };
     }
     case "argument":
-      return completeArgument(tree, found, position.index);
+      return completeArgument(config, found, position.index);
   }
 }
 
-async function completeArgument(tree: Root, found: ResolvedLine, index: number): Promise<Completions> {
-  const { node, path, usage, line } = found;
-  switch (node.kind) {
-    case "command":
-      // The arguments name another command, as in `litectl man snapshot save`.
-      if (argumentKind(path, usage, 0).kind === "commands") return childrenAt(tree, line);
-      return completeWord(argumentKind(path, usage, index), found, line.partial);
-    case "root":
-    case "group":
-      return index === 0 ? children(node, line.partial) : noCompletions;
-    case "help":
-      return childrenAt(tree, line);
-  }
+async function completeArgument(config: Config, found: ResolvedLine, index: number): Promise<Completions> {
+  const { path, line } = found;
+  const command = config.findCommand(path.join(":"));
+  if (command === undefined) return index === 0 ? children(config, path, line.partial) : noCompletions;
+  const names = Object.keys(command.args);
+  if (names[0] !== "command") return completeWord(argumentKind(names[index]), found, line.partial);
+  // The arguments name another command, as in `litectl man snapshot save`.
+  const named = resolveCommand(config, [...path.slice(0, -1), ...line.before]);
+  return named.unknown === undefined ? children(config, named.path, line.partial) : noCompletions;
 }
 
-function childrenAt(tree: Root, { before, partial }: CursorLine): Promise<Completions> {
-  return children(resolveCommand<TreeNode>(tree, before).node, partial);
-}
-
-async function children(node: TreeNode, partial: string): Promise<Completions> {
-  const entries = Object.entries(getChildren(node));
-  const candidates = entries.map(async ([word, child]) => ({ word, note: await getSummary(child) }));
-  return startingWith(partial, await Promise.all(candidates));
-}
-
-async function getSummary(node: TreeNode): Promise<string> {
-  switch (node.kind) {
-    case "command":
-      return (await node.load()).default.summary ?? "";
-    case "group":
-      return node.summary;
-    case "help":
-    case "root":
-      return helpSummary;
-  }
+function children(config: Config, path: readonly string[], partial: string): Completions {
+  return startingWith(
+    partial,
+    subcommands(config, path).map(({ name, summary }) => ({ word: name, note: summary })),
+  );
 }
 
 function flagCandidates(table: FlagTable): Candidate[] {
-  const long = Object.entries(table).map(([name, { summary }]) => ({ word: `--${name}`, note: summary }));
+  const long = Object.entries(table).map(([name, { summary = "" }]) => ({ word: `--${name}`, note: summary }));
   return [...long, { word: "--help", note: "help for the command" }].toSorted((a, b) => (a.word < b.word ? -1 : 1));
 }
 
@@ -170,7 +143,6 @@ async function completeWord(kind: WordKind, found: ResolvedLine, partial: string
         Object.entries(contexts).map(([word, { endpoints }]) => ({ word, note: endpoints.join(" ") })),
       );
     }
-    case "commands":
     case "nothing":
       return noCompletions;
   }
@@ -182,7 +154,7 @@ async function completeFromCluster(
   { line, table, startedMs }: ResolvedLine,
   partial: string,
 ): Promise<Completions> {
-  const { given: onLine } = parseCommandLine(line.before, table);
+  const { given: onLine } = await parseCommandLine(line.before, table);
   const { given } = await resolveSettings(onLine, globalFlags);
   const values = flagValues(globalFlags, given);
   const directive = Directive.NoFiles | Directive.KeepOrder;
@@ -273,7 +245,7 @@ function flagBeforeValue(word: string, table: FlagTable): string | undefined {
   if (!isFlag(word) || word.includes("=")) return undefined;
   if (word.startsWith("--")) {
     const name = word.slice(2);
-    return Object.hasOwn(table, name) && table[name]?.kind !== "boolean" ? name : undefined;
+    return Object.hasOwn(table, name) && table[name]?.type !== "boolean" ? name : undefined;
   }
   return shortFlagBeforeValue(word.slice(1), table);
 }
@@ -284,9 +256,9 @@ function flagBeforeValue(word: string, table: FlagTable): string | undefined {
  */
 function shortFlagBeforeValue(letters: string, table: FlagTable): string | undefined {
   for (const [at, letter] of Array.from(letters).entries()) {
-    const [name, flag] = Object.entries(table).find(([, { short }]) => short === letter) ?? [];
+    const [name, flag] = Object.entries(table).find(([, { char }]) => char === letter) ?? [];
     if (name === undefined || flag === undefined) return undefined;
-    if (flag.kind !== "boolean") return at === letters.length - 1 ? name : undefined;
+    if (flag.type !== "boolean") return at === letters.length - 1 ? name : undefined;
   }
   return undefined;
 }

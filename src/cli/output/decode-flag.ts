@@ -1,15 +1,18 @@
 /** The `--decode` flag. By default, values are printed raw to a pipe, as in etcdctl, and formatted for reading on a terminal. */
 
+import * as Flags from "@oclif/core/flags";
 import type { Decoding } from "../../admin/values/decode-for-display.js";
-import { type FlagTable, text } from "../command-line/flags.js";
 import { badFeature } from "../failure.js";
 import type { OutputSettings } from "./report.js";
 
 export const decodings: readonly Decoding[] = ["json", "k8s", "gzip", "none"];
 
 export const decodeFlags = {
-  decode: text("how to decode values: json, k8s, gzip or none; by default, a pipe gets raw values"),
-} as const satisfies FlagTable;
+  decode: Flags.string({
+    summary: "how to decode values: json, k8s, gzip or none; by default, a pipe gets raw values",
+    default: "",
+  }),
+};
 
 /** The paragraph about `--decode` in command descriptions. */
 export const decodeText =

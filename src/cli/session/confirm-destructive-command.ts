@@ -29,39 +29,26 @@ function requiredConfirmation({ context, given }: Pick<SessionConfig, "context" 
   return virtualProcess()?.ask !== undefined ? { kind: "yes" } : { kind: "none" };
 }
 
-/** Commands that never delete or overwrite existing data. Any command that is not listed here needs confirmation in a protected context. */
-const nonDestructiveCommands: ReadonlySet<string> = new Set(
-  [
-    ["alarm list", "auth status", "diff", "downgrade validate", "elect", "export", "get", "lock", "make-mirror"],
-    ["endpoint hashkv", "endpoint health", "endpoint status", "member list", "snapshot agent", "snapshot save"],
-    ["lease grant", "lease keep-alive", "lease list", "lease timetolive", "watch"],
-    ["console", "doctor", "find", "history", "role get", "role list", "top", "tree", "user get", "user list", "wait"],
-  ].flat(),
-);
-
 /** The parts of a command line that determine the confirmation. */
 interface CommandInvocation {
-  /** The command's usage line, which starts with its name. */
-  readonly usage: string;
+  readonly id: string;
+  /** The command's own declaration, which some flags override. */
+  readonly isDestructive: boolean;
   readonly args: readonly string[];
   readonly given: ReadonlyMap<string, FlagValue>;
 }
 
 /** Whether the command may delete or overwrite data. `console --write` counts as destructive. */
-function isDestructive({ usage, given }: CommandInvocation): boolean {
+function isDestructive({ isDestructive: isDeclared, given }: CommandInvocation): boolean {
   // With `--dest-context`, the command writes to the destination and only reads this cluster.
   if (given.get("dry-run") === true || given.has("dest-context")) return false;
-  return !nonDestructiveCommands.has(commandName(usage)) || given.get("write") === true;
-}
-
-function commandName(usage: string): string {
-  return /^[a-z-]+(?: [a-z-]+)*/.exec(usage)?.[0] ?? "";
+  return isDeclared || given.get("write") === true;
 }
 
 /** Prompts for confirmation if required. Throws Failure if the command must not proceed. */
 export async function confirmChange(line: CommandInvocation, config: SessionConfig): Promise<void> {
   const confirmation = requiredConfirmation(config);
-  const isDeletion = commandName(line.usage) === "del";
+  const isDeletion = line.id === "del";
   if (confirmation.kind === "none" || !isDestructive(line)) return;
   const action = isDeletion ? describeDeletion(line.args, line.given) : "";
   if (confirmation.kind === "name") await promptForName({ name: confirmation.name, action, isNamed: true });
@@ -76,7 +63,7 @@ export async function confirmChangeByAddress(line: CommandInvocation, session: S
   try {
     if (session.isNamed) await recordIdentity(session);
     else if (isDestructive(line)) {
-      const action = commandName(line.usage) === "del" ? describeDeletion(line.args, line.given) : "";
+      const action = line.id === "del" ? describeDeletion(line.args, line.given) : "";
       await confirmIfProtected(session, line.given, action);
     }
     return session;

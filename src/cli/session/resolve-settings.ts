@@ -8,8 +8,8 @@ import { existsSync } from "node:fs";
 import type { NamedContext } from "../../admin/connection/contexts.js";
 import { privateFilePath } from "../../admin/connection/private-files.js";
 import { exactEnvironment } from "../../base/raw-arguments.js";
+import { readEnvironment } from "../command-line/environment.js";
 import { connectionFlags, environmentName, type FlagTable, type FlagValue } from "../command-line/flags.js";
-import { readEnvironment } from "../command-line/parse-flags.js";
 import { ExitCode, Failure } from "../failure.js";
 import { currentShellState } from "./shell-state.js";
 
@@ -37,7 +37,7 @@ const contextVariable = "LITECTL_CONTEXT";
  */
 export async function resolveSettings(onLine: Given, inherited: FlagTable): Promise<Settings> {
   const typed = withShellFlags(onLine);
-  const { values, ...problems } = readEnvironment(exactEnvironment(), inherited, onLine);
+  const { values, ...problems } = await readEnvironment(exactEnvironment(), inherited, onLine);
   const given = new Map([...values, ...typed]);
   const context = problems.conflicts.length > 0 ? undefined : await selectContext(typed, given);
   if (context === undefined) return { given, context, ...problems };

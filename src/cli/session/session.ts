@@ -17,8 +17,13 @@ import {
   type Kv,
   type RawClient,
 } from "../../client/index.js";
-import type { FlagTable, FlagValue, FlagValues, GlobalValues } from "../command-line/flags.js";
-import { flagValues } from "../command-line/parse-flags.js";
+import {
+  type FlagTable,
+  type FlagValue,
+  type FlagValues,
+  flagValues,
+  type GlobalValues,
+} from "../command-line/flags.js";
 import { asFailure, ExitCode, Failure } from "../failure.js";
 import type { ResultPrinter } from "../output/formats.js";
 import type { Result } from "../output/results.js";

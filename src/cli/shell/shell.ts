@@ -1,26 +1,26 @@
 /** `litectl shell`: reads lines from a terminal or a pipe and runs them as commands in this process. */
 
 import { AsyncResource } from "node:async_hooks";
+import type { Config } from "@oclif/core/config";
 import { OperationError } from "../../admin/operation-error.js";
 import { virtualProcess } from "../../base/command-process.js";
 import { InputError } from "../../base/go-formats.js";
 import { exitWithSignal, terminationSignals } from "../../base/signals.js";
-import type { Program } from "../command-line/command-nodes.js";
-import { type FlagValue, globalFlags } from "../command-line/flags.js";
-import { flagValues } from "../command-line/parse-flags.js";
+import { type FlagValue, flagValues, globalFlags } from "../command-line/flags.js";
 import { escapeWord, splitLine, splitShellWords } from "../command-line/split-shell-line.js";
 import { complete } from "../completion/complete.js";
 import { badArguments, ExitCode } from "../failure.js";
+import { runCommandLine } from "../program.js";
 import { resolveSettings } from "../session/resolve-settings.js";
 import { InputReader, standardInput, writeError } from "../terminal/streams.js";
 import { LineEditor } from "./line-editor.js";
 import { Connections, RunningCommand, type ShellContext } from "./running-command.js";
 
 /** Runs commands until the input ends, and resolves with the exit code. `flags` apply to every command. */
-export async function runShell(program: Program, flags: ReadonlyMap<string, FlagValue>): Promise<number> {
+export async function runShell(config: Config, flags: ReadonlyMap<string, FlagValue>): Promise<number> {
   if (virtualProcess() !== undefined)
     throw badArguments("cannot start 'litectl shell' from inside another litectl shell");
-  const shell = new Shell(program, flags);
+  const shell = new Shell(config, flags);
   const isInteractive = process.stdin.isTTY && process.stdout.isTTY && process.env["TERM"] !== "dumb";
   for (const name of terminationSignals) process.on(name, shell.signal);
   try {
@@ -37,14 +37,14 @@ const programNames: readonly string[] = ["litectl", "etcdctl"];
 
 class Shell {
   readonly connections = new Connections();
-  private readonly program: Program;
+  private readonly config: Config;
   private readonly flags: ReadonlyMap<string, FlagValue>;
   private running: RunningCommand | undefined;
   /** Set only in interactive mode. */
   private lineEditor: LineEditor | undefined;
 
-  constructor(program: Program, flags: ReadonlyMap<string, FlagValue>) {
-    this.program = program;
+  constructor(config: Config, flags: ReadonlyMap<string, FlagValue>) {
+    this.config = config;
     this.flags = flags;
   }
 
@@ -84,7 +84,7 @@ class Shell {
   /** Runs the interactive loop. A failed command prints its own error, and the loop continues. */
   async runInteractive(): Promise<number> {
     const { History } = await import("./history.js");
-    const history = await History.open(this.program.tree);
+    const history = await History.open(this.config);
     using lineEditor = new LineEditor(history.lines, async (line) => {
       const { remark, ...completions } = await this.completeLine(line);
       if (remark !== undefined) lineEditor.remark(remark);
@@ -111,7 +111,7 @@ class Shell {
     const running = new RunningCommand(shellContext, this.connections);
     this.running = running;
     try {
-      const exitCode = await running.run(() => this.program.runCommandLine(argv));
+      const exitCode = await running.run(() => runCommandLine(this.config, argv));
       if (this.lineEditor !== undefined && running.isOver) await writeError(""); // line break after the ^C
       return exitCode;
     } finally {
@@ -156,9 +156,7 @@ class Shell {
       const typed = lastStart === line.length ? [...words, ""] : words;
       const skipped = typed.length > 1 && programNames.includes(typed[0] ?? "") ? 1 : 0;
       const startedMs = performance.now();
-      const { candidates, remark } = await this.asCommand(() =>
-        complete(this.program.tree, typed.slice(skipped), startedMs),
-      );
+      const { candidates, remark } = await this.asCommand(() => complete(this.config, typed.slice(skipped), startedMs));
       const quoted = candidates.map(({ word }) => escapeWord(word));
       const [only = ""] = quoted;
       const isFinished = quoted.length === 1 && !/[/=]$/.test(only);

@@ -3,16 +3,20 @@
  * a check runs.
  */
 
-import { boolean, type FlagValues, text } from "../command-line/flags.js";
+import * as Flags from "@oclif/core/flags";
+import type { FlagValues } from "../command-line/flags.js";
 import { badFeature } from "../failure.js";
 
 /** Returns the flags of a check. `name` is part of the default key prefix. */
 export function checkFlags(name: "perf" | "datascale") {
   return {
-    "auto-compact": boolean("compact the history up to the check's last write"),
-    "auto-defrag": boolean("defragment the endpoints after the check"),
-    load: text("workload size: s (small), m (medium), l (large) or xl (xLarge)", { initial: "s" }),
-    prefix: text("prefix of the keys that the check writes and deletes", { initial: `/etcdctl-check-${name}/` }),
+    "auto-compact": Flags.boolean({ summary: "compact the history up to the check's last write" }),
+    "auto-defrag": Flags.boolean({ summary: "defragment the endpoints after the check" }),
+    load: Flags.string({ summary: "workload size: s (small), m (medium), l (large) or xl (xLarge)", default: "s" }),
+    prefix: Flags.string({
+      summary: "prefix of the keys that the check writes and deletes",
+      default: `/etcdctl-check-${name}/`,
+    }),
   } as const;
 }
 

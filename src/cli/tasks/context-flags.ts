@@ -2,16 +2,17 @@
  * Builds a context (a saved connection) from the flags of `context add` and `context set`. For a protected context, also records the
  * cluster's identity. This lets litectl recognize the protected cluster even when a command uses `--endpoints` instead of the context.
  */
+
 import { resolve } from "node:path";
+import * as Flags from "@oclif/core/flags";
 import type { Context } from "../../admin/connection/contexts.js";
 import { InputError } from "../../base/go-formats.js";
-import { boolean, type FlagValue, globalFlags, text } from "../command-line/flags.js";
-import { flagValues } from "../command-line/parse-flags.js";
+import { type FlagValue, flagValues, globalFlags } from "../command-line/flags.js";
 import { badArguments } from "../failure.js";
 
 export const contextOwnFlags = {
-  "password-command": text("command that prints the password of --user"),
-  protected: boolean("require typing the context's name before deleting or overwriting data"),
+  "password-command": Flags.string({ summary: "command that prints the password of --user", default: "" }),
+  protected: Flags.boolean({ summary: "require typing the context's name before deleting or overwriting data" }),
 } as const;
 
 /** The flags that a context stores. */

@@ -3,20 +3,21 @@
  * source prefixes to destination prefixes.
  */
 
+import * as Flags from "@oclif/core/flags";
 import { areAnyProtected } from "../../admin/connection/private-files.js";
 import type { Comparison } from "../../admin/keys/compare-keys.js";
 import type { KeyReader } from "../../admin/keys/ranges.js";
 import { destinationKey, type PrefixMapping } from "../../admin/transfer/prefix-mapping.js";
 import { byteText, byteTextToBytes, goQuote } from "../../base/go-formats.js";
-import { boolean, type FlagValue, type FlagValues, type GlobalValues, text } from "../command-line/flags.js";
+import type { FlagValue, FlagValues, GlobalValues } from "../command-line/flags.js";
 import { badArguments } from "../failure.js";
 import type { Session, SessionConfig } from "../session/session.js";
 import { promptForPassword } from "../terminal/passwords.js";
 import { writeError } from "../terminal/streams.js";
 
 export const moveFlags = {
-  "dest-prefix": text("prefix that replaces --prefix at the destination"),
-  "no-dest-prefix": boolean("strip the prefix at the destination"),
+  "dest-prefix": Flags.string({ summary: "prefix that replaces --prefix at the destination", default: "" }),
+  "no-dest-prefix": Flags.boolean({ summary: "strip the prefix at the destination" }),
 } as const;
 
 /** Returns the prefix mapping. Throws Failure (exit code 128) if the flags contradict each other. */
@@ -69,23 +70,30 @@ export async function createComparison(
 
 /** Selects the destination by context name. */
 export const destContextFlag = {
-  "dest-context": text("name of the destination's context; replaces the address argument"),
+  "dest-context": Flags.string({
+    summary: "name of the destination's context; replaces the address argument",
+    default: "",
+  }),
 } as const;
 
 /** Connection settings and credentials for the destination. */
 export const destinationFlags = {
-  "dest-cacert": text("verify certificates of the destination with this CA bundle"),
-  "dest-cert": text("TLS client certificate file for the destination"),
+  "dest-cacert": Flags.string({ summary: "verify certificates of the destination with this CA bundle", default: "" }),
+  "dest-cert": Flags.string({ summary: "TLS client certificate file for the destination", default: "" }),
   ...destContextFlag,
-  "dest-insecure-transport": boolean(
-    "disable TLS for the destination, unless its URL or a certificate flag enables TLS",
-    {
-      initial: true,
-    },
-  ),
-  "dest-key": text("TLS client key file for the destination"),
-  "dest-password": text("password for the destination; if set, --dest-user must be only a name"),
-  "dest-user": text("name[:password] for the destination; prompts if the password is omitted"),
+  "dest-insecure-transport": Flags.boolean({
+    summary: "disable TLS for the destination, unless its URL or a certificate flag enables TLS",
+    default: true,
+  }),
+  "dest-key": Flags.string({ summary: "TLS client key file for the destination", default: "" }),
+  "dest-password": Flags.string({
+    summary: "password for the destination; if set, --dest-user must be only a name",
+    default: "",
+  }),
+  "dest-user": Flags.string({
+    summary: "name[:password] for the destination; prompts if the password is omitted",
+    default: "",
+  }),
 } as const;
 
 type DestinationValues = Partial<FlagValues<typeof destinationFlags>>;

@@ -8,11 +8,10 @@ import { join } from "node:path";
 import { afterAll, afterEach, beforeAll, beforeEach, describe, expect, it } from "vitest";
 import { status } from "../../../proto/status.js";
 import { type FailedCommand, findHint, tlsAdvice } from "../../../src/cli/advice/error-hints.js";
-import type { Group, Root } from "../../../src/cli/command-line/command-nodes.js";
-import { commandTree } from "../../../src/cli/command-tree.js";
 import { startTestServer, type TestServer } from "../../../src/server/testing/index.js";
 import { useStallFreeClock, waitedOutMs } from "../../support/timing.js";
 import { type Captured, litectl } from "../captured.js";
+import { commands } from "../oclif-config.js";
 
 let server: TestServer;
 let secure: TestServer;
@@ -385,15 +384,8 @@ describe("without a terminal", () => {
   });
 });
 
-function commands(group: Root | Group = commandTree, path: readonly string[] = []): (readonly string[])[] {
-  return Object.entries(group.children).flatMap(([name, node]) => {
-    if (node.kind === "command") return [[...path, name]];
-    return node.kind === "help" ? [] : commands(node, [...path, name]);
-  });
-}
-
 describe("stdout", () => {
-  it.each(commands().map((path) => [path.join(" "), path] as const))(
+  it.each(commands.map(({ path }) => path).map((path) => [path.join(" "), path] as const))(
     "is empty after a usage error in %s",
     async (_, path) => {
       const { exitCode, stdout, stderr } = await litectl([...path, "--no-such-flag"]);

@@ -10,24 +10,25 @@ import {
   singleMember,
   transfereeArgument,
 } from "../../../src/cli/command-line/argument-checks.js";
-import { flagValues, parseCommandLine } from "../../../src/cli/command-line/parse-flags.js";
+import { parseCommandLine } from "../../../src/cli/command-line/etcdctl-grammar.js";
+import { flagValues } from "../../../src/cli/command-line/flags.js";
 import { deleteFlags, parseDeletion } from "../../../src/cli/commands/del.js";
 import { getFlags, getRequest } from "../../../src/cli/commands/get.js";
 import { putFlags, putRequest } from "../../../src/cli/commands/put.js";
 import { readable } from "../readable.js";
 
-function get(...words: string[]) {
-  const { args, given } = parseCommandLine(words, getFlags);
+async function get(...words: string[]) {
+  const { args, given } = await parseCommandLine(words, getFlags);
   return getRequest(args, flagValues(getFlags, given));
 }
 
-function put(words: readonly string[], stdin = "") {
-  const { args, given } = parseCommandLine(words, putFlags);
+async function put(words: readonly string[], stdin = "") {
+  const { args, given } = await parseCommandLine(words, putFlags);
   return putRequest(args, flagValues(putFlags, given), () => Promise.resolve(Buffer.from(stdin))).then(readable);
 }
 
-function del(...words: string[]) {
-  const { args, given } = parseCommandLine(words, deleteFlags);
+async function del(...words: string[]) {
+  const { args, given } = await parseCommandLine(words, deleteFlags);
   return parseDeletion(args, flagValues(deleteFlags, given));
 }
 
@@ -53,8 +54,8 @@ describe("get", () => {
     [["k", "--keys-only"], { keysOnly: true, countOnly: false }],
     [["k", "--min-mod-rev=2", "--max-mod-rev=4"], { minModRevision: 2n, maxModRevision: 4n }],
     [["k", "--min-create-rev=9"], { minCreateRevision: 9n, maxCreateRevision: 0n }],
-  ])("builds the range request for %j", (words, request) => {
-    expect(readable(get(...words))).toMatchObject(request);
+  ])("builds the range request for %j", async (words, request) => {
+    expect(readable(await get(...words))).toMatchObject(request);
   });
 
   it.each([
@@ -75,8 +76,8 @@ describe("get", () => {
     [["a", "--consistency=S"], 'unknown consistency flag "S"', 4],
     [["a", "--min-mod-rev=9", "--max-mod-rev=3"], "getMinModRev(=9) > getMaxModRev(=3)", 4],
     [["a", "--min-create-rev=9", "--max-create-rev=3"], "getMinCreateRev(=9) > getMaxCreateRev(=3)", 4],
-  ])("rejects %j", (words, message, exitCode) => {
-    expect(() => get(...words)).toThrow(failsWith(message, exitCode));
+  ])("rejects %j", async (words, message, exitCode) => {
+    await expect(get(...words)).rejects.toThrow(failsWith(message, exitCode));
   });
 });
 
@@ -109,11 +110,11 @@ describe("put", () => {
 });
 
 describe("del", () => {
-  it("warns about a range unless --range confirms it", () => {
-    expect(del("k").warning).toBeUndefined();
-    expect(del("k", "--prefix").warning).toBeUndefined();
-    expect(del("a", "c", "--range").warning).toBeUndefined();
-    expect(del("a", 'c"').warning).toBe(
+  it("warns about a range unless --range confirms it", async () => {
+    expect((await del("k")).warning).toBeUndefined();
+    expect((await del("k", "--prefix")).warning).toBeUndefined();
+    expect((await del("a", "c", "--range")).warning).toBeUndefined();
+    expect((await del("a", 'c"')).warning).toBe(
       'Warning: Keys between "a" and "c\\"" will be deleted. Please interrupt the command within next 2 seconds ' +
         "to cancel. You can provide `--range` flag to avoid the delay.",
     );
@@ -124,8 +125,8 @@ describe("del", () => {
     [["a", "b", "c"], "del command needs one argument as key and an optional argument as range_end"],
     [["a", "b", "--from-key"], "too many arguments, only accept one argument when `--prefix` or `--from-key` is set"],
     [["a", "--prefix", "--from-key"], "`--prefix` and `--from-key` cannot be set at the same time, choose one"],
-  ])("rejects %j", (words, message) => {
-    expect(() => del(...words)).toThrow(failsWith(message, 128));
+  ])("rejects %j", async (words, message) => {
+    await expect(del(...words)).rejects.toThrow(failsWith(message, 128));
   });
 });
 

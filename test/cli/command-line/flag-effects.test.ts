@@ -4,8 +4,8 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { afterAll, beforeAll, beforeEach, describe, expect, it } from "vitest";
 import { openConnection } from "../../../src/admin/connection/connection.js";
-import { globalFlags } from "../../../src/cli/command-line/flags.js";
-import { flagValues, parseCommandLine } from "../../../src/cli/command-line/parse-flags.js";
+import { parseCommandLine } from "../../../src/cli/command-line/etcdctl-grammar.js";
+import { flagValues, globalFlags } from "../../../src/cli/command-line/flags.js";
 import { startTestServer, type TestServer } from "../../../src/server/testing/index.js";
 import { litectl as program } from "../../support/member.js";
 import { type Captured, litectl } from "../captured.js";
@@ -34,7 +34,7 @@ const at = (argv: readonly string[], env = {}): Promise<Captured> =>
   litectl([...argv, `--endpoints=${server.endpoint}`], env);
 
 const keepAliveOf = async (...argv: readonly string[]) => {
-  const { given } = parseCommandLine(argv, globalFlags);
+  const { given } = await parseCommandLine(argv, globalFlags);
   return (await openConnection(flagValues(globalFlags, given), given)).options.keepAlive;
 };
 

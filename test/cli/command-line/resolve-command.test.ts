@@ -1,11 +1,12 @@
 /** Tests how a command line is resolved to a command. */
+
 import { describe, expect, it } from "vitest";
-import type { Group, HelpNode, Leaf, Root } from "../../../src/cli/command-line/command-nodes.js";
-import { type CommandNode, resolveCommand } from "../../../src/cli/command-line/resolve-command.js";
-import { commandTree } from "../../../src/cli/command-tree.js";
+import { resolveCommand } from "../../../src/cli/command-line/etcdctl-grammar.js";
+import { litectl } from "../captured.js";
+import { config } from "../oclif-config.js";
 
 function resolved(...argv: string[]) {
-  const { path, words } = resolveCommand<Root | Group | Leaf | HelpNode>(commandTree, argv);
+  const { path, words } = resolveCommand(config, argv);
   return { path: path.join(" "), words };
 }
 
@@ -34,38 +35,34 @@ describe("a command name", () => {
   });
 
   it("is not found after an unknown flag, which is assumed to take a value", () => {
-    expect(() => resolved("--nosuch", "get", "foo")).toThrow('unknown command "foo" for "etcdctl"');
+    expect(resolveCommand(config, ["--nosuch", "get", "foo"])).toMatchObject({ path: [], unknown: "foo" });
   });
 });
 
-it("resolves an ambiguous prefix to the etcdctl command, and does not suggest litectl's own commands", () => {
-  const children: Record<string, CommandNode> = { txn: {}, tree: { isExtension: true }, top: { isExtension: true } };
-  const found = (name: string) => resolveCommand<CommandNode>({ children }, [name]).path;
-  expect(found("t")).toEqual(["txn"]);
-  expect(found("tr")).toEqual(["tree"]);
-  expect(found("top")).toEqual(["top"]);
-  expect(() => found("tre")).not.toThrow();
-  expect(() => found("trea")).toThrow(/^unknown command "trea" for "etcdctl"$/);
+it.each([
+  ["t", "txn"],
+  ["tr", "tree"],
+  ["top", "top"],
+  ["u", "user"],
+  ["utl", "utl"],
+])("resolves %s to %s, because etcdctl's commands take precedence", (typed, name) => {
+  expect(resolved(typed).path).toBe(name);
 });
 
 describe("an unknown command", () => {
-  it("gets similar names as suggestions", () => {
-    expect(() => resolved("gett", "foo")).toThrow(
-      'unknown command "gett" for "etcdctl"\n\nDid you mean this?\n\tget\n',
-    );
-  });
-
-  it("gets all matches as suggestions if it is an ambiguous prefix", () => {
-    expect(() => resolved("l")).toThrow("\n\nDid you mean this?\n\tdel\n\tlease\n\tlock\n");
-  });
-
-  it("never gets utl as a suggestion, and no prefix resolves to utl", () => {
-    expect(() => resolved("utll")).toThrow(/^unknown command "utll" for "etcdctl"$/);
-    expect(resolved("u").path).toBe("user");
-    expect(resolved("utl", "version").path).toBe("utl version");
-  });
-
-  it("gets no suggestion if no name is similar", () => {
-    expect(() => resolved("nosuch")).toThrow(/^unknown command "nosuch" for "etcdctl"$/);
+  it.each([
+    ["gett", ["get"]],
+    ["l", ["del", "lease", "lock"]],
+    ["nosuch", []],
+    // Commands that etcdctl does not have are not suggested.
+    ["trea", []],
+    ["utll", []],
+    // oclif's IDs and hidden commands are not part of the grammar.
+    ["lease:list", []],
+    ["__comp", []],
+  ])("%s gets the suggestions %j", async (word, similar) => {
+    const hint = similar.length === 0 ? "" : `\n\nDid you mean this?\n${similar.map((name) => `\t${name}\n`).join("")}`;
+    const stderr = `Error: unknown command "${word}" for "etcdctl"${hint}\nRun 'etcdctl --help' for usage.\n`;
+    expect(await litectl([word, "foo"])).toEqual({ exitCode: 1, stdout: "", stderr });
   });
 });

@@ -1,7 +1,6 @@
 /** Tests `check perf` and `check datascale` against servers: output, cleanup and interrupts. */
 import { afterAll, beforeAll, describe, expect, it } from "vitest";
-import { globalFlags } from "../../../src/cli/command-line/flags.js";
-import { flagValues } from "../../../src/cli/command-line/parse-flags.js";
+import { flagValues, globalFlags } from "../../../src/cli/command-line/flags.js";
 import { loadPrinter, ResultPrinter } from "../../../src/cli/output/formats.js";
 import { Session as CliSession } from "../../../src/cli/session/session.js";
 import type { CheckValues } from "../../../src/cli/tasks/check-workloads.js";

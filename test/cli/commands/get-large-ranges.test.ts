@@ -179,7 +179,8 @@ describe.each(targets)("on $name", ({ start, streams }) => {
     });
     try {
       const { runCommandLine } = await import("../../../src/cli/program.js");
-      return { exitCode: await runCommandLine(["get", ...args, `--endpoints=${server.endpoint}`]), ...texts };
+      const { config } = await import("../oclif-config.js");
+      return { exitCode: await runCommandLine(config, ["get", ...args, `--endpoints=${server.endpoint}`]), ...texts };
     } finally {
       out.mockRestore();
       err.mockRestore();

@@ -8,10 +8,10 @@ import { promisify } from "node:util";
 import { describe, expect, it } from "vitest";
 import { manPages } from "../../../scripts/man/pages.js";
 import { plain } from "../../../scripts/man/roff.js";
-import { commandTree } from "../../../src/cli/command-tree.js";
 import { flags } from "../../../src/server/config/flags.js";
 import { litectl } from "../../support/member.js";
 import { isInstalled } from "../../support/programs.js";
+import { config } from "../oclif-config.js";
 
 const run = promisify(execFile);
 const root = fileURLToPath(new URL("../../..", import.meta.url));
@@ -27,11 +27,7 @@ describe("the man directory", () => {
 
   it("has a page for the program, every group and every command", () => {
     expect(pages.has("litectl.1")).toBe(true);
-    for (const [name, node] of Object.entries(commandTree.children)) {
-      expect(pages.has(`litectl-${name}.1`)).toBe(true);
-      if (node.kind !== "group") continue;
-      for (const child of Object.keys(node.children)) expect(pages.has(`litectl-${name}-${child}.1`)).toBe(true);
-    }
+    for (const { name } of config.topics) expect(pages.has(`litectl-${name.replaceAll(":", "-")}.1`), name).toBe(true);
   });
 });
 

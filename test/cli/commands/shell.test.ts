@@ -6,7 +6,6 @@ import { join } from "node:path";
 import { promisify } from "node:util";
 import { afterAll, beforeAll, describe, expect, it } from "vitest";
 import { escapeWord, splitLine, splitShellWords } from "../../../src/cli/command-line/split-shell-line.js";
-import { commandTree } from "../../../src/cli/command-tree.js";
 import { isSafeToSave } from "../../../src/cli/shell/history.js";
 import { Connections, RunningCommand } from "../../../src/cli/shell/running-command.js";
 import { promptForPassword } from "../../../src/cli/terminal/passwords.js";
@@ -14,6 +13,7 @@ import { confirm } from "../../../src/cli/terminal/prompts.js";
 import { Member } from "../../support/member.js";
 import { writeStdin } from "../../support/write-stdin.js";
 import { type Bundled, bundledLitectl } from "../bundled.js";
+import { config } from "../oclif-config.js";
 import { onTerminal, type Typing } from "../on-terminal.js";
 import { serverTargets } from "../servers.js";
 
@@ -59,7 +59,7 @@ describe("the history", () => {
   it.each(["get a", "put k v", "user add bob", "lease grant 60", "put a:b c", "get a --endpoints http://a:1"])(
     "saves %j",
     (line) => {
-      expect(isSafeToSave(commandTree, line)).toBe(true);
+      expect(isSafeToSave(config, line)).toBe(true);
     },
   );
 
@@ -70,7 +70,7 @@ describe("the history", () => {
       ["hunter2", " get a", "put 'a", "usr add bob:hunter2", "make-mirror x --dest-user a:hunter2", ""],
     ].flat(),
   )("does not save %j, which may contain a password", (line) => {
-    expect(isSafeToSave(commandTree, line)).toBe(false);
+    expect(isSafeToSave(config, line)).toBe(false);
   });
 });
 

@@ -1,13 +1,14 @@
 /** Tests how `watch` parses arguments, environment variables and interactive lines. */
 import { describe, expect, it } from "vitest";
-import { flagValues, parseCommandLine } from "../../../src/cli/command-line/parse-flags.js";
+import { parseCommandLine } from "../../../src/cli/command-line/etcdctl-grammar.js";
+import { flagValues } from "../../../src/cli/command-line/flags.js";
 import { parseWatchLine, parseWatchSpec, watchEnvironment, watchFlags } from "../../../src/cli/commands/watch.js";
 import { readable } from "../readable.js";
 
 const noEnvironment = { key: "", rangeEnd: "" };
 
-function parseWatch(words: readonly string[], env = noEnvironment) {
-  const line = parseCommandLine(words, watchFlags);
+async function parseWatch(words: readonly string[], env = noEnvironment) {
+  const line = await parseCommandLine(words, watchFlags);
   const { request, command } = parseWatchSpec(line, flagValues(watchFlags, line.given), env);
   const { prevKv, progressNotify } = request;
   const [key, end] = [text(request.key), text(request.rangeEnd)];
@@ -29,17 +30,17 @@ describe("a watch", () => {
     [["k", "--progress-notify"], { prevKv: false, progressNotify: true }],
     [["k", "--", "sh", "-c", "echo"], { key: "k", command: ["sh", "-c", "echo"] }],
     [["a", "b", "--", "env"], { key: "a", end: "b", command: ["env"] }],
-  ])("is parsed from %j", (words, expected) => {
-    expect(parseWatch(words)).toMatchObject(expected);
+  ])("is parsed from %j", async (words, expected) => {
+    expect(await parseWatch(words)).toMatchObject(expected);
   });
 
-  it("uses only the first of three keys, as etcdctl does", () => {
-    expect(parseWatch(["a", "b", "c"])).toMatchObject({ key: "a", end: "" });
+  it("uses only the first of three keys, as etcdctl does", async () => {
+    expect(await parseWatch(["a", "b", "c"])).toMatchObject({ key: "a", end: "" });
   });
 
-  it("takes its keys from the environment", () => {
-    expect(parseWatch([], { key: "k", rangeEnd: "" })).toMatchObject({ key: "k", end: "" });
-    expect(parseWatch(["--", "env"], { key: "k", rangeEnd: "m" })).toMatchObject({
+  it("takes its keys from the environment", async () => {
+    expect(await parseWatch([], { key: "k", rangeEnd: "" })).toMatchObject({ key: "k", end: "" });
+    expect(await parseWatch(["--", "env"], { key: "k", rangeEnd: "m" })).toMatchObject({
       key: "k",
       end: "m",
       command: ["env"],
@@ -52,8 +53,8 @@ describe("a watch", () => {
     [["k", "--"], noEnvironment, "bad number of arguments (found separator --, but no commands)"],
     [["k"], { key: "e", rangeEnd: "" }, "bad number of arguments (found conflicting environment key)"],
     [["a", "b", "--prefix"], noEnvironment, "`range_end` and `--prefix` are mutually exclusive"],
-  ])("is rejected for %j with the environment %j", (words, env, message) => {
-    expect(() => parseWatch(words, env)).toThrow(expect.objectContaining({ message, exitCode: 128 }));
+  ])("is rejected for %j with the environment %j", async (words, env, message) => {
+    await expect(parseWatch(words, env)).rejects.toThrow(expect.objectContaining({ message, exitCode: 128 }));
   });
 
   it("requires ETCDCTL_WATCH_KEY if ETCDCTL_WATCH_RANGE_END is set", () => {
@@ -68,15 +69,15 @@ describe("a watch", () => {
 });
 
 describe("an interactive line", () => {
-  it("starts a watch with its own flags and command", () => {
-    expect(readable(parseWatchLine('watch --rev 3 "a b" --prev-kv -- echo hi', noEnvironment))).toMatchObject({
+  it("starts a watch with its own flags and command", async () => {
+    expect(readable(await parseWatchLine('watch --rev 3 "a b" --prev-kv -- echo hi', noEnvironment))).toMatchObject({
       kind: "watch",
       order: { request: { key: "a b", startRevision: 3n, prevKv: true }, command: ["echo", "hi"] },
     });
   });
 
-  it("may request progress", () => {
-    expect(parseWatchLine(" progress ", noEnvironment)).toEqual({ kind: "progress" });
+  it("may request progress", async () => {
+    expect(await parseWatchLine(" progress ", noEnvironment)).toEqual({ kind: "progress" });
   });
 
   it.each([
@@ -85,8 +86,8 @@ describe("an interactive line", () => {
     ["watch -- echo", "Invalid command watch -- echo (bad number of arguments)"],
     ["watch", "Invalid command watch (command type or key is not provided)"],
     ["watch a b --prefix", "Invalid command watch a b --prefix (`range_end` and `--prefix` are mutually exclusive)"],
-  ])("%j is invalid but not fatal", (line, message) => {
-    expect(parseWatchLine(line, noEnvironment)).toEqual({ kind: "wrong", message });
+  ])("%j is invalid but not fatal", async (line, message) => {
+    expect(await parseWatchLine(line, noEnvironment)).toEqual({ kind: "wrong", message });
   });
 
   it.each([
@@ -94,11 +95,11 @@ describe("an interactive line", () => {
     ["watch --rev=2", noEnvironment, "bad number of arguments"],
     ["watch k --nosuch", noEnvironment, "unknown flag: --nosuch"],
     ["watch k", { key: "e", rangeEnd: "" }, "bad number of arguments (found conflicting environment key)"],
-  ])("%j is fatal", (line, env, message) => {
-    expect(() => parseWatchLine(line, env)).toThrow(expect.objectContaining({ message, exitCode: 128 }));
+  ])("%j is fatal", async (line, env, message) => {
+    await expect(parseWatchLine(line, env)).rejects.toThrow(expect.objectContaining({ message, exitCode: 128 }));
   });
 
-  it("needs no key when the environment has one", () => {
-    expect(parseWatchLine("watch", { key: "e", rangeEnd: "" })).toMatchObject({ kind: "watch" });
+  it("needs no key when the environment has one", async () => {
+    expect(await parseWatchLine("watch", { key: "e", rangeEnd: "" })).toMatchObject({ kind: "watch" });
   });
 });

@@ -1,12 +1,11 @@
 /** Tests the completion candidates that `__complete` prints. */
 import { createServer, type Server } from "node:net";
 import { afterAll, beforeAll, describe, expect, it, vi } from "vitest";
-import type { CommandClass, Group, HelpNode, Leaf, Root } from "../../../src/cli/command-line/command-nodes.js";
-import { commandTree } from "../../../src/cli/command-tree.js";
-import { argumentKind, argumentNames, valueKind } from "../../../src/cli/completion/argument-kinds.js";
+import { argumentKind, valueKind } from "../../../src/cli/completion/argument-kinds.js";
 import { createClient, type EtcdClient } from "../../../src/client/index.js";
 import { startTestServer, type TestServer } from "../../../src/server/testing/index.js";
 import { litectl } from "../captured.js";
+import { config } from "../oclif-config.js";
 
 /** Returns the candidates, with cluster lookups disabled. */
 async function offered(...words: readonly string[]): Promise<string[]> {
@@ -19,7 +18,15 @@ const candidatesOf = (lines: readonly string[]): string[] => lines.map((line) =>
 describe("a command line", () => {
   it("starts with a command, which is offered with its summary", async () => {
     const lines = await offered("");
-    expect(candidatesOf(lines)).toEqual([...Object.keys(commandTree.children), ":4"]);
+    expect(candidatesOf(lines)).toEqual([
+      ...new Set(
+        config.commandIDs
+          .map((id) => id.replace(/:.*/, ""))
+          .filter((name) => !name.startsWith("__"))
+          .toSorted(),
+      ),
+      ":4",
+    ]);
     expect(lines).toContain("get\tGets the key or a range of keys");
     expect(lines.filter((line) => !line.startsWith(":") && !/^\S+\t\S/.test(line))).toEqual([]);
   });
@@ -267,26 +274,16 @@ describe("completion from an unresponsive server", () => {
 });
 
 /** Returns every command, including subcommands, with its class. */
-async function commands(
-  node: Root | Group | Leaf | HelpNode,
-  path: readonly string[] = [],
-): Promise<[path: readonly string[], CommandClass][]> {
-  if (node.kind === "help") return [];
-  if (node.kind === "command") return [[path, (await node.load()).default]];
-  const below = Object.entries(node.children).map(([name, child]) => commands(child, [...path, name]));
-  return (await Promise.all(below)).flat();
-}
-
 /** Argument names that have no candidates: new names, free text, and arguments of other programs. */
 const free = new Set([
   "TARGET_VERSION",
-  "arguments...",
   "destination",
   "election-name",
   "link",
   "lockname",
   "memberName",
   "name",
+  "new role name",
   "proposal",
   "revision",
   "ttl",
@@ -295,19 +292,10 @@ const free = new Set([
 ]);
 
 describe("argument and flag kinds", () => {
-  it("are known for every argument in every usage line", async () => {
-    const all = await commands(commandTree);
-    expect(all.length).toBeGreaterThan(45);
-    const unknown = all.flatMap(([path, { usage }]) =>
-      argumentNames([usage ?? ""].flat().join("\n")).filter((name, index) => {
-        const isAddCommand = path.at(-1) === "add";
-        return (
-          !isAddCommand &&
-          !free.has(name) &&
-          argumentKind(path, [usage ?? ""].flat().join("\n"), index).kind === "nothing"
-        );
-      }),
-    );
+  it("are known for every argument of every command", () => {
+    const names = config.commands.flatMap(({ args }) => ("command" in args ? [] : Object.keys(args)));
+    expect(names.length).toBeGreaterThan(45);
+    const unknown = names.filter((name) => !free.has(name) && argumentKind(name).kind === "nothing");
     expect(unknown).toEqual([]);
   });
 

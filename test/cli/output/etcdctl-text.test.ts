@@ -1,12 +1,14 @@
 /** Tests the formatting of sizes, IDs, JSON strings, permissions, help and errors. */
+
 import { describe, expect, it } from "vitest";
 import { deadlineCause, errorText } from "../../../src/admin/error-text.js";
 import { hexId, humanSize, leaseId } from "../../../src/base/format-numbers.js";
 import { jsonBytes, jsonObject, jsonString } from "../../../src/base/go-formats.js";
 import { globalFlags } from "../../../src/cli/command-line/flags.js";
 import { hexBytes, memberLine, percentNotInUse, revokedText, roleLines } from "../../../src/cli/output/etcdctl-text.js";
-import { commandHelp, flagLines } from "../../../src/cli/output/help.js";
+import { flagLines } from "../../../src/cli/output/help-text.js";
 import { EtcdError } from "../../../src/client/index.js";
+import { litectl } from "../captured.js";
 
 describe("a size", () => {
   it.each([
@@ -144,9 +146,9 @@ describe("an error", () => {
 });
 
 describe("help", () => {
-  it("starts the usage with the 'Usage:' line that scripts look for", () => {
-    const text = commandHelp({ usage: "get <key>", text: "Gets", examples: [], flags: {}, part: "usage" });
-    expect(text.split("\n")[0]).toBe("Usage:");
+  it("starts the usage with the 'Usage:' line that scripts look for", async () => {
+    const { stderr: text } = await litectl(["get", "--nosuch"]);
+    expect(text.split("\n")[1]).toBe("Usage:");
     expect(text).not.toContain("Gets");
   });
 

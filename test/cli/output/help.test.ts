@@ -1,6 +1,7 @@
 /** Tests the wrapping of help text on a terminal. Lines that the source wrapped are joined, then wrapped at word boundaries. */
+import * as Flags from "@oclif/core/flags";
 import { describe, expect, it } from "vitest";
-import { flagLines, wrapParagraphs } from "../../../src/cli/output/help.js";
+import { flagLines, wrapParagraphs } from "../../../src/cli/output/help-text.js";
 
 const long = "word ".repeat(21).trim();
 
@@ -23,7 +24,7 @@ describe("a help text", () => {
   });
 
   it("has a flag's description next to its name, or below it on a narrow terminal", () => {
-    const flags = { wanted: { kind: "boolean", initial: false, summary: long } } as const;
+    const flags = { wanted: Flags.boolean({ summary: long }) };
     expect(flagLines(flags, 60).split("\n")[1]).toMatch(/^ {16}word/);
     expect(flagLines(flags, 40)).toMatch(/^ {6}--wanted\n {10}word/);
   });

@@ -3,8 +3,8 @@ import { mkdtempSync, readdirSync, readFileSync, rmSync, writeFileSync } from "n
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { fileURLToPath } from "node:url";
+import { build } from "esbuild";
 import { afterAll, beforeAll, beforeEach, describe, expect, it, onTestFinished } from "vitest";
-import { bundleQuickStart } from "../../../scripts/bundle/quick-start.mjs";
 import { Connections, RunningCommand } from "../../../src/cli/shell/running-command.js";
 import { requireConfirmation } from "../../../src/cli/terminal/prompts.js";
 import { type EtcdClient, op } from "../../../src/client/index.js";
@@ -110,7 +110,7 @@ describe("a confirmation prompt", () => {
   it("times out and counts as no, so that a script does not hang", async () => {
     const dist = join(folder, "dist");
     const asking = fileURLToPath(new URL("../../../src/cli/terminal/prompts.ts", import.meta.url));
-    await bundleQuickStart(dist, { asking });
+    await build({ entryPoints: [asking], outfile: join(dist, "asking.cjs"), bundle: true, platform: "node" });
     const script = `require(${JSON.stringify(join(dist, "asking.cjs"))})
       .requireConfirmation({ description: "Go on", isConfirmed: false }, 200)
       .catch((error) => { console.log(error.message); process.exitCode = error.exitCode; })`;

@@ -3,7 +3,8 @@
 import { Compare, RequestOp } from "../../../proto/gen/etcd/rpc.js";
 import { byteText, byteTextToBytes, formatDuration, InputError, parseDuration } from "../../../src/base/go-formats.js";
 import { parseList } from "../../../src/base/pflag.js";
-import { flagValues, parseCommandLine } from "../../../src/cli/command-line/parse-flags.js";
+import { parseCommandLine } from "../../../src/cli/command-line/etcdctl-grammar.js";
+import { flagValues } from "../../../src/cli/command-line/flags.js";
 import { splitWords } from "../../../src/cli/command-line/split-etcdctl-words.js";
 import { getFlags, getRequest } from "../../../src/cli/commands/get.js";
 import { parseCompare, parseRequest } from "../../../src/cli/commands/txn.js";
@@ -51,20 +52,20 @@ export const txn: Target = {
     if (compare !== undefined) Compare.encode(compare).finish();
     const request = await tryParseAsync([Failure], () => parseRequest(line));
     if (request !== undefined) RequestOp.encode(request.op).finish();
-    tryParse([Failure], () => parseWatchLine(line, { key: "", rangeEnd: "" }));
-    tryParse([Failure], () => parseWatchLine(line, { key: "a", rangeEnd: "b" }));
+    await tryParseAsync([Failure], () => parseWatchLine(line, { key: "", rangeEnd: "" }));
+    await tryParseAsync([Failure], () => parseWatchLine(line, { key: "a", rangeEnd: "b" }));
     tryParse([InputError], () => parseList(line));
     const words = tryParse([Failure], () => splitWords(line));
-    if (words !== undefined) readFlags(words);
+    if (words !== undefined) await readFlags(words);
     const duration = tryParse([InputError], () => parseDuration(line));
     if (duration !== undefined)
       must(parseDuration(formatDuration(duration)) === duration, "a duration survives a format/parse round trip");
   },
 };
 
-function readFlags(words: readonly string[]): void {
-  tryParse([InputError, Failure], () => {
-    const { args, given } = parseCommandLine(words, getFlags);
+async function readFlags(words: readonly string[]): Promise<void> {
+  await tryParseAsync([InputError, Failure], async () => {
+    const { args, given } = await parseCommandLine(words, getFlags);
     return getRequest(args, flagValues(getFlags, given));
   });
 }

@@ -1,18 +1,14 @@
 /** `alarm disarm`: deactivates every alarm, one by one. */
 import type { AlarmMember } from "../../../../proto/gen/etcd/rpc.js";
-import { BaseCommand, type Call, oclifFlags } from "../../base-command.js";
+import { BaseCommand, type Call } from "../../base-command.js";
 import { badArguments } from "../../failure.js";
 
-const flags = {} as const;
 const actions = { get: 0, deactivate: 2 } as const;
 
-export default class AlarmDisarm extends BaseCommand<typeof flags> {
+export default class AlarmDisarm extends BaseCommand<typeof AlarmDisarm> {
   static override summary = "Disarms all alarms";
-  static override usage = "alarm disarm";
-  static override flags = oclifFlags(flags);
-  protected readonly tables = { own: flags };
 
-  protected async execute({ args }: Call<typeof flags>): Promise<void> {
+  protected async execute({ args }: Call<typeof AlarmDisarm>): Promise<void> {
     if (args.length > 0) throw badArguments("alarm disarm command accepts no arguments");
     await using session = await this.connect("alarm");
     const { maintenance } = session.raw;

@@ -1,17 +1,13 @@
 /** `alarm list`: lists the active alarms. */
 
-import { BaseCommand, type Call, oclifFlags } from "../../base-command.js";
+import { BaseCommand, type Call } from "../../base-command.js";
 import { badArguments } from "../../failure.js";
 
-const flags = {} as const;
-
-export default class AlarmList extends BaseCommand<typeof flags> {
+export default class AlarmList extends BaseCommand<typeof AlarmList> {
   static override summary = "Lists all alarms";
-  static override usage = "alarm list";
-  static override flags = oclifFlags(flags);
-  protected readonly tables = { own: flags };
+  static override isDestructive = false;
 
-  protected async execute({ args }: Call<typeof flags>): Promise<void> {
+  protected async execute({ args }: Call<typeof AlarmList>): Promise<void> {
     if (args.length > 0) throw badArguments("alarm list command accepts no arguments");
     await using session = await this.connect("alarm");
     const response = await session.raw.maintenance.alarm({ action: 0 }, session.deadline());

@@ -1,20 +1,16 @@
 /** `auth enable`: enables authentication. First grants the root role to the root user, if the user lacks that role. */
 
-import { BaseCommand, type Call, oclifFlags } from "../../base-command.js";
+import { BaseCommand, type Call } from "../../base-command.js";
 import { badArguments } from "../../failure.js";
 import type { Session } from "../../session/session.js";
 import { writeOut } from "../../terminal/streams.js";
 
-const flags = {} as const;
 const root = "root";
 
-export default class AuthEnable extends BaseCommand<typeof flags> {
+export default class AuthEnable extends BaseCommand<typeof AuthEnable> {
   static override summary = "Enables authentication";
-  static override usage = "auth enable";
-  static override flags = oclifFlags(flags);
-  protected readonly tables = { own: flags };
 
-  protected async execute({ args }: Call<typeof flags>): Promise<void> {
+  protected async execute({ args }: Call<typeof AuthEnable>): Promise<void> {
     if (args.length > 0) throw badArguments("auth enable command does not accept any arguments");
     await using session = await this.connect();
     await enable(session);

@@ -1,22 +1,20 @@
 /** `check datascale`: measures how much memory a server needs for a data set. */
 
-import { BaseCommand, type Call, oclifFlags } from "../../base-command.js";
+import { BaseCommand, type Call } from "../../base-command.js";
 import { ExitCode, quietFailure } from "../../failure.js";
 import { checkFlags, dataLoad } from "../../tasks/check-workloads.js";
 
 const flags = checkFlags("datascale");
 
-export default class CheckDatascale extends BaseCommand<typeof flags> {
+export default class CheckDatascale extends BaseCommand<typeof CheckDatascale> {
   static override summary =
     "Checks the memory usage of holding data for different workloads on a given server endpoint";
   static override description =
     "Writes the workload's keys, deletes them, and reports how much memory the first endpoint needed.";
-  static override usage = "check datascale [options]";
   static override examples = ["litectl check datascale --load=m --auto-compact"];
-  static override flags = oclifFlags(flags);
-  protected readonly tables = { own: flags };
+  static override flags = flags;
 
-  protected async execute({ flags: values }: Call<typeof flags>): Promise<void> {
+  protected async execute({ flags: values }: Call<typeof CheckDatascale>): Promise<void> {
     const load = dataLoad(values.load);
     await using session = await this.connect();
     const { checkDatascale } = await import("../../tasks/performance-check.js");

@@ -1,21 +1,19 @@
 /** `check perf`: checks whether a cluster sustains a write load. */
 
-import { BaseCommand, type Call, oclifFlags } from "../../base-command.js";
+import { BaseCommand, type Call } from "../../base-command.js";
 import { ExitCode, quietFailure } from "../../failure.js";
 import { checkFlags, perfLoad } from "../../tasks/check-workloads.js";
 
 const flags = checkFlags("perf");
 
-export default class CheckPerf extends BaseCommand<typeof flags> {
+export default class CheckPerf extends BaseCommand<typeof CheckPerf> {
   static override summary = "Checks the performance of the etcd cluster";
   static override description =
     "Writes at the workload's rate for one minute, deletes the keys, and reports whether the cluster kept up.";
-  static override usage = "check perf [options]";
   static override examples = ["litectl check perf --load=m --auto-compact"];
-  static override flags = oclifFlags(flags);
-  protected readonly tables = { own: flags };
+  static override flags = flags;
 
-  protected async execute({ flags: values }: Call<typeof flags>): Promise<void> {
+  protected async execute({ flags: values }: Call<typeof CheckPerf>): Promise<void> {
     const load = perfLoad(values.load);
     await using session = await this.connect();
     const { checkPerf } = await import("../../tasks/performance-check.js");

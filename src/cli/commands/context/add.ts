@@ -1,6 +1,7 @@
 /** `context add`: saves endpoints, certificates and a user under a name. etcdctl has no such command. */
 
-import { BaseCommand, type Call, oclifFlags } from "../../base-command.js";
+import * as Args from "@oclif/core/args";
+import { BaseCommand, type Call } from "../../base-command.js";
 import { badArguments } from "../../failure.js";
 import {
   buildContext,
@@ -11,7 +12,7 @@ import {
 } from "../../tasks/context-flags.js";
 import { isStderrInteractive, writeError, writeOut } from "../../terminal/streams.js";
 
-export default class ContextAdd extends BaseCommand<typeof contextOwnFlags> {
+export default class ContextAdd extends BaseCommand<typeof ContextAdd> {
   static override summary = "Saves connection settings under a name";
   static override description =
     "Saves --endpoints, --cacert, --cert, --key and --user under a name, in a file that only you can read.\n\n" +
@@ -21,15 +22,14 @@ export default class ContextAdd extends BaseCommand<typeof contextOwnFlags> {
     "cluster by address or as a destination, but not through an unprotected context. Scripts pass --confirm-context\n" +
     "instead of typing the name.\n\n" +
     '-w json prints {context, outcome: "added"}.';
-  static override usage = "context add [options] <name>";
   static override examples = [
     "litectl context add staging --endpoints 10.0.0.7:2379",
     "litectl context add prod --endpoints https://10.1.0.7:2379 --cacert ca.crt --user ada --password-command 'pass show etcd' --protected",
   ];
-  static override flags = oclifFlags(contextOwnFlags);
-  protected readonly tables = { own: contextOwnFlags };
+  static override args = { name: Args.string({ required: true }) };
+  static override flags = contextOwnFlags;
 
-  protected async execute({ args }: Call<typeof contextOwnFlags>): Promise<void> {
+  protected async execute({ args }: Call<typeof ContextAdd>): Promise<void> {
     const [name] = args;
     if (name === undefined || args.length !== 1)
       throw badArguments("'context add' takes one argument: the context name");

@@ -2,13 +2,11 @@
 
 import { type Context, readContexts } from "../../../admin/connection/contexts.js";
 import { OperationError } from "../../../admin/operation-error.js";
-import { BaseCommand, type Call, oclifFlags } from "../../base-command.js";
+import { BaseCommand, type Call } from "../../base-command.js";
 import { globalFlags } from "../../command-line/flags.js";
 import { badArguments } from "../../failure.js";
 import { resolveSettings } from "../../session/resolve-settings.js";
 import { isStderrInteractive, writeError, writeOut } from "../../terminal/streams.js";
-
-const flags = {} as const;
 
 /** One entry of the list. */
 interface ContextEntry {
@@ -17,16 +15,13 @@ interface ContextEntry {
   readonly context: Context;
 }
 
-export default class ContextList extends BaseCommand<typeof flags> {
+export default class ContextList extends BaseCommand<typeof ContextList> {
   static override summary = "Lists the contexts";
   static override description =
     "Lists the contexts and marks the active one with *.\n\n" +
     'With -w json: {"contexts":[{"name":…,"used":true|false,"endpoints":[…],"user":…,"protected":true|false}]}.';
-  static override usage = "context list";
-  static override flags = oclifFlags(flags);
-  protected readonly tables = { own: flags };
 
-  protected async execute({ args }: Call<typeof flags>): Promise<void> {
+  protected async execute({ args }: Call<typeof ContextList>): Promise<void> {
     if (args.length > 0) throw badArguments("'context list' takes no arguments");
     const { contexts, current } = readContexts();
     const { used, remark } = await this.activeContext(current);

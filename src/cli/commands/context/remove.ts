@@ -1,20 +1,17 @@
 /** `context remove`: deletes a context. */
 
-import { BaseCommand, type Call, oclifFlags } from "../../base-command.js";
+import * as Args from "@oclif/core/args";
+import { BaseCommand, type Call } from "../../base-command.js";
 import { badArguments } from "../../failure.js";
 import { recordClusterIdentity } from "../../tasks/context-flags.js";
 import { writeOut } from "../../terminal/streams.js";
 
-const flags = {} as const;
-
-export default class ContextRemove extends BaseCommand<typeof flags> {
+export default class ContextRemove extends BaseCommand<typeof ContextRemove> {
   static override summary = "Removes a context";
   static override description = 'Removes a context.\n\n-w json prints {context, outcome: "removed"}.';
-  static override usage = "context remove <context>";
-  static override flags = oclifFlags(flags);
-  protected readonly tables = { own: flags };
+  static override args = { context: Args.string({ required: true }) };
 
-  protected async execute({ args }: Call<typeof flags>): Promise<void> {
+  protected async execute({ args }: Call<typeof ContextRemove>): Promise<void> {
     const [name] = args;
     if (name === undefined || args.length !== 1)
       throw badArguments("'context remove' takes one argument: the context name");

@@ -1,21 +1,18 @@
 /** `context rename`: renames a context. etcdctl has no such command. */
 
-import { BaseCommand, type Call, oclifFlags } from "../../base-command.js";
+import * as Args from "@oclif/core/args";
+import { BaseCommand, type Call } from "../../base-command.js";
 import { badArguments } from "../../failure.js";
 import { checkContextName } from "../../tasks/context-flags.js";
 import { writeOut } from "../../terminal/streams.js";
 
-const flags = {} as const;
-
-export default class ContextRename extends BaseCommand<typeof flags> {
+export default class ContextRename extends BaseCommand<typeof ContextRename> {
   static override summary = "Renames a context";
   static override description =
     'Renames a context. If it was the default, it stays the default.\n\n-w json prints {context, outcome: "renamed"}.';
-  static override usage = "context rename <context> <name>";
-  static override flags = oclifFlags(flags);
-  protected readonly tables = { own: flags };
+  static override args = { context: Args.string({ required: true }), name: Args.string({ required: true }) };
 
-  protected async execute({ args }: Call<typeof flags>): Promise<void> {
+  protected async execute({ args }: Call<typeof ContextRename>): Promise<void> {
     const [from, to] = args;
     if (from === undefined || to === undefined || args.length !== 2) {
       throw badArguments("'context rename' takes two arguments: the old name and the new name");

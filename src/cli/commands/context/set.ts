@@ -1,25 +1,25 @@
 /** `context set`: changes the settings of a context. etcdctl has no such command. */
 
-import { BaseCommand, type Call, oclifFlags } from "../../base-command.js";
+import * as Args from "@oclif/core/args";
+import { BaseCommand, type Call } from "../../base-command.js";
 import { badArguments } from "../../failure.js";
 import { buildContext, contextOwnFlags, recordClusterIdentity, unreachableNotice } from "../../tasks/context-flags.js";
 import { isStderrInteractive, writeError, writeOut } from "../../terminal/streams.js";
 
-export default class ContextSet extends BaseCommand<typeof contextOwnFlags> {
+export default class ContextSet extends BaseCommand<typeof ContextSet> {
   static override summary = "Changes the settings of a context";
   static override description =
     "Takes the flags of 'context add' and changes only the given settings. An empty value clears a setting. Setting\n" +
     "--user clears the previous --password-command.\n\n" +
     '-w json prints {context, outcome: "set"}.';
-  static override usage = "context set [options] <context>";
   static override examples = [
     "litectl context set prod --endpoints https://10.1.0.7:2379,https://10.1.0.8:2379",
     "litectl context set staging --protected=false --cacert ''",
   ];
-  static override flags = oclifFlags(contextOwnFlags);
-  protected readonly tables = { own: contextOwnFlags };
+  static override args = { context: Args.string({ required: true }) };
+  static override flags = contextOwnFlags;
 
-  protected async execute({ args }: Call<typeof contextOwnFlags>): Promise<void> {
+  protected async execute({ args }: Call<typeof ContextSet>): Promise<void> {
     const [name] = args;
     if (name === undefined || args.length !== 1)
       throw badArguments("'context set' takes one argument: the context name");

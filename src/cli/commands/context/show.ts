@@ -1,24 +1,21 @@
 /** `context show`: prints the settings of a context. etcdctl has no such command. */
+import * as Args from "@oclif/core/args";
 import type { Context } from "../../../admin/connection/contexts.js";
-import { BaseCommand, type Call, oclifFlags } from "../../base-command.js";
+import { BaseCommand, type Call } from "../../base-command.js";
 import { globalFlags } from "../../command-line/flags.js";
 import { badArguments, ExitCode, Failure } from "../../failure.js";
 import { resolveSettings } from "../../session/resolve-settings.js";
 import { writeOut } from "../../terminal/streams.js";
 
-const flags = {} as const;
-
-export default class ContextShow extends BaseCommand<typeof flags> {
+export default class ContextShow extends BaseCommand<typeof ContextShow> {
   static override summary = "Shows the settings of a context";
   static override description =
     "Shows the given context, or the active one. The exit code is 1 if no context is active.\n\n" +
     "-w json prints {name, endpoints, cacert, cert, key, user, password_command, protected}; unset fields are omitted.";
-  static override usage = "context show [context]";
   static override examples = ["litectl context show", "litectl context show prod -w json"];
-  static override flags = oclifFlags(flags);
-  protected readonly tables = { own: flags };
+  static override args = { context: Args.string() };
 
-  protected async execute({ args }: Call<typeof flags>): Promise<void> {
+  protected async execute({ args }: Call<typeof ContextShow>): Promise<void> {
     if (args.length > 1) throw badArguments("'context show' takes at most one argument: the context name");
     const printer = await this.reportPrinter();
     const { name, ...context } = await this.selectContext(args[0]);

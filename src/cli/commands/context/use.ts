@@ -1,25 +1,22 @@
 /** `context use`: sets the default context. */
 
-import { BaseCommand, type Call, oclifFlags } from "../../base-command.js";
+import * as Args from "@oclif/core/args";
+import { BaseCommand, type Call } from "../../base-command.js";
 import { globalFlags } from "../../command-line/flags.js";
 import { badArguments } from "../../failure.js";
 import { resolveSettings } from "../../session/resolve-settings.js";
 import { isStderrInteractive, writeError, writeOut } from "../../terminal/streams.js";
 
-const flags = {} as const;
-
-export default class ContextUse extends BaseCommand<typeof flags> {
+export default class ContextUse extends BaseCommand<typeof ContextUse> {
   static override summary = "Sets the default context";
   static override description =
     "Later commands use this context, unless --endpoints, --context, ETCDCTL_ENDPOINTS or LITECTL_CONTEXT selects\n" +
     "another cluster. An empty name clears the default.\n\n" +
     '-w json prints {context, outcome: "used"}.';
-  static override usage = "context use <context>";
   static override examples = ["litectl context use prod", "litectl context use ''"];
-  static override flags = oclifFlags(flags);
-  protected readonly tables = { own: flags };
+  static override args = { context: Args.string({ required: true }) };
 
-  protected async execute({ args }: Call<typeof flags>): Promise<void> {
+  protected async execute({ args }: Call<typeof ContextUse>): Promise<void> {
     const [name] = args;
     if (name === undefined || args.length !== 1)
       throw badArguments("'context use' takes one argument: the context name");

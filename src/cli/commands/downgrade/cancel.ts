@@ -1,13 +1,8 @@
 /** `downgrade cancel`: stops a downgrade; arguments are ignored. */
-import { BaseCommand, oclifFlags } from "../../base-command.js";
+import { BaseCommand } from "../../base-command.js";
 
-const flags = {} as const;
-
-export default class DowngradeCancel extends BaseCommand<typeof flags> {
+export default class DowngradeCancel extends BaseCommand<typeof DowngradeCancel> {
   static override summary = "Cancel the ongoing downgrade action to cluster";
-  static override usage = "downgrade cancel";
-  static override flags = oclifFlags(flags);
-  protected readonly tables = { own: flags };
 
   protected async execute(): Promise<void> {
     await using session = await this.connect("downgrade");

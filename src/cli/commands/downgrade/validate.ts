@@ -1,16 +1,14 @@
 /** `downgrade validate`: checks whether a downgrade is possible. */
-import { BaseCommand, type Call, oclifFlags } from "../../base-command.js";
+import * as Args from "@oclif/core/args";
+import { BaseCommand, type Call } from "../../base-command.js";
 import { downgradeTarget } from "../../command-line/argument-checks.js";
 
-const flags = {} as const;
-
-export default class DowngradeValidate extends BaseCommand<typeof flags> {
+export default class DowngradeValidate extends BaseCommand<typeof DowngradeValidate> {
   static override summary = "Validate downgrade capability before starting downgrade";
-  static override usage = "downgrade validate <TARGET_VERSION>";
-  static override flags = oclifFlags(flags);
-  protected readonly tables = { own: flags };
+  static override isDestructive = false;
+  static override args = { TARGET_VERSION: Args.string({ required: true }) };
 
-  protected async execute({ args }: Call<typeof flags>): Promise<void> {
+  protected async execute({ args }: Call<typeof DowngradeValidate>): Promise<void> {
     const version = downgradeTarget(args);
     await using session = await this.connect("downgrade");
     const response = await session.raw.maintenance.downgrade({ action: 0, version }, session.deadline());

@@ -1,24 +1,25 @@
 /** `endpoint hashkv`: prints a hash of each member's key history. */
 
-import { BaseCommand, type Call, oclifFlags } from "../../base-command.js";
-import { atFlag, endpointGroupFlags, integer } from "../../command-line/flags.js";
+import { BaseCommand, type Call } from "../../base-command.js";
+import { atFlag, endpointFlags, integer } from "../../command-line/flags.js";
 import { ExitCode, type Failure } from "../../failure.js";
 import type { EndpointHash } from "../../output/results.js";
 import { chosenEndpoints } from "../../session/each-endpoint.js";
 import { writeError } from "../../terminal/streams.js";
 
-const flags = { at: atFlag, rev: integer("hash the history up to this revision; 0 is the latest") } as const;
-
-export default class EndpointHashKv extends BaseCommand<typeof flags> {
+export default class EndpointHashKv extends BaseCommand<typeof EndpointHashKv> {
   static override summary = "Prints the KV history hash for each endpoint in --endpoints";
-  static override usage = "endpoint hashkv [--cluster] [options]";
-  static override flags = oclifFlags({ ...endpointGroupFlags, ...flags });
-  protected readonly tables = { own: flags, group: endpointGroupFlags };
+  static override isDestructive = false;
+  static override flags = {
+    ...endpointFlags,
+    at: atFlag,
+    rev: integer({ summary: "hash the history up to this revision; 0 is the latest" }),
+  };
 
-  protected async execute({ flags: { rev, at } }: Call<typeof flags>): Promise<void> {
+  protected async execute({ flags: { rev, at } }: Call<typeof EndpointHashKv>): Promise<void> {
     const resolveRevision = await this.revisionResolver({ revision: rev, at });
     await using session = await this.connect("endpointHash");
-    const { cluster } = session.inherited(endpointGroupFlags);
+    const { cluster } = session.inherited(endpointFlags);
     const revision = await resolveRevision(session);
     const endpoints: EndpointHash[] = [];
     let failed: Failure | undefined;

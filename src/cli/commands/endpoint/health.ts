@@ -1,7 +1,7 @@
 /** `endpoint health`: checks that each endpoint can commit a proposal and has no active alarm. */
 
-import { BaseCommand, oclifFlags } from "../../base-command.js";
-import { endpointGroupFlags } from "../../command-line/flags.js";
+import { BaseCommand } from "../../base-command.js";
+import { endpointFlags } from "../../command-line/flags.js";
 import { ExitCode, Failure } from "../../failure.js";
 import { alarmName } from "../../output/etcdctl-text.js";
 import type { EndpointHealth } from "../../output/results.js";
@@ -9,17 +9,14 @@ import { chosenEndpoints, elapsedNs } from "../../session/each-endpoint.js";
 import type { Session } from "../../session/session.js";
 import { writeError } from "../../terminal/streams.js";
 
-const flags = {} as const;
-
-export default class EndpointHealthCheck extends BaseCommand<typeof flags> {
+export default class EndpointHealthCheck extends BaseCommand<typeof EndpointHealthCheck> {
   static override summary = "Checks the healthiness of endpoints specified in `--endpoints` flag";
-  static override usage = "endpoint health [--cluster]";
-  static override flags = oclifFlags(endpointGroupFlags);
-  protected readonly tables = { own: flags, group: endpointGroupFlags };
+  static override isDestructive = false;
+  static override flags = endpointFlags;
 
   protected async execute(): Promise<void> {
     await using session = await this.connect("endpointHealth");
-    const { cluster } = session.inherited(endpointGroupFlags);
+    const { cluster } = session.inherited(endpointFlags);
     const endpoints: EndpointHealth[] = [];
     const checks = (await chosenEndpoints(session, cluster)).map(async (endpoint) => {
       endpoints.push(await check(session, endpoint)); // in the order of completion

@@ -1,28 +1,27 @@
 /** `endpoint status`: prints the version, size, leader and Raft state of each endpoint. */
 
-import { BaseCommand, type Call, oclifFlags } from "../../base-command.js";
-import { boolean, endpointGroupFlags } from "../../command-line/flags.js";
+import * as Flags from "@oclif/core/flags";
+import { BaseCommand, type Call } from "../../base-command.js";
+import { endpointFlags } from "../../command-line/flags.js";
 import { ExitCode, quietFailure } from "../../failure.js";
 import type { EndpointStatus } from "../../output/results.js";
 import { chosenEndpoints } from "../../session/each-endpoint.js";
 import type { Session } from "../../session/session.js";
 import { isAtTerminal, writeError } from "../../terminal/streams.js";
 
-const flags = {
-  "litecd-version": boolean(
-    'also show each member\'s litecd version ("none" for etcd); the VERSION column is the API version',
-  ),
-} as const;
-
-export default class EndpointStatusList extends BaseCommand<typeof flags> {
+export default class EndpointStatusList extends BaseCommand<typeof EndpointStatusList> {
   static override summary = "Prints out the status of endpoints specified in `--endpoints` flag";
-  static override usage = "endpoint status [--cluster] [--litecd-version]";
-  static override flags = oclifFlags({ ...endpointGroupFlags, ...flags });
-  protected readonly tables = { own: flags, group: endpointGroupFlags };
+  static override isDestructive = false;
+  static override flags = {
+    ...endpointFlags,
+    "litecd-version": Flags.boolean({
+      summary: 'also show each member\'s litecd version ("none" for etcd); the VERSION column is the API version',
+    }),
+  };
 
-  protected async execute({ flags: given }: Call<typeof flags>): Promise<void> {
+  protected async execute({ flags: given }: Call<typeof EndpointStatusList>): Promise<void> {
     await using session = await this.connect("endpointStatus");
-    const { cluster } = session.inherited(endpointGroupFlags);
+    const { cluster } = session.inherited(endpointFlags);
     const endpoints: EndpointStatus[] = [];
     let isFailed = false;
     for (const endpoint of await chosenEndpoints(session, cluster)) {

@@ -1,19 +1,17 @@
 /** `lease grant`: creates a lease. */
 
+import * as Args from "@oclif/core/args";
 import { InputError, parseInteger } from "../../../base/go-formats.js";
-import { BaseCommand, type Call, oclifFlags } from "../../base-command.js";
+import { BaseCommand, type Call } from "../../base-command.js";
 import { badArguments, ExitCode } from "../../failure.js";
 
-const flags = {} as const;
-
-export default class LeaseGrant extends BaseCommand<typeof flags> {
+export default class LeaseGrant extends BaseCommand<typeof LeaseGrant> {
   static override summary = "Creates leases";
-  static override usage = "lease grant <ttl>";
+  static override isDestructive = false;
   static override examples = ["litectl lease grant 60"];
-  static override flags = oclifFlags(flags);
-  protected readonly tables = { own: flags };
+  static override args = { ttl: Args.string({ required: true }) };
 
-  protected async execute({ args }: Call<typeof flags>): Promise<void> {
+  protected async execute({ args }: Call<typeof LeaseGrant>): Promise<void> {
     const TTL = seconds(args);
     await using session = await this.connect("leaseGrant");
     try {

@@ -1,23 +1,23 @@
 /** `lease keep-alive`: keeps renewing a lease until it expires or is revoked. With `--once`, renews it a single time. */
+
+import * as Args from "@oclif/core/args";
+import * as Flags from "@oclif/core/flags";
 import { status } from "../../../../proto/status.js";
 import { leaseId } from "../../../base/format-numbers.js";
-import { BaseCommand, type Call, oclifFlags } from "../../base-command.js";
+import { BaseCommand, type Call } from "../../base-command.js";
 import { leaseIdArgument } from "../../command-line/argument-checks.js";
-import { boolean } from "../../command-line/flags.js";
 import { badArguments, ExitCode, Failure } from "../../failure.js";
 import { noDeadline } from "../../session/each-endpoint.js";
 import type { Session } from "../../session/session.js";
 import { writeOut } from "../../terminal/streams.js";
 
-const flags = { once: boolean("renew the lease once and exit") } as const;
-
-export default class LeaseKeepAlive extends BaseCommand<typeof flags> {
+export default class LeaseKeepAlive extends BaseCommand<typeof LeaseKeepAlive> {
   static override summary = "Keeps leases alive (renew)";
-  static override usage = "lease keep-alive [options] <leaseID>";
-  static override flags = oclifFlags(flags);
-  protected readonly tables = { own: flags };
+  static override isDestructive = false;
+  static override args = { leaseID: Args.string({ required: true }) };
+  static override flags = { once: Flags.boolean({ summary: "renew the lease once and exit" }) };
 
-  protected async execute({ args, flags: { once } }: Call<typeof flags>): Promise<void> {
+  protected async execute({ args, flags: { once } }: Call<typeof LeaseKeepAlive>): Promise<void> {
     const [text] = args;
     if (text === undefined || args.length !== 1) {
       throw badArguments("lease keep-alive command needs lease ID as argument");

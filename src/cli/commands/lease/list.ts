@@ -1,16 +1,12 @@
 /** `lease list`: lists the IDs of all leases. */
 
-import { BaseCommand, oclifFlags } from "../../base-command.js";
+import { BaseCommand } from "../../base-command.js";
 import { ExitCode } from "../../failure.js";
 import { noDeadline } from "../../session/each-endpoint.js";
 
-const flags = {} as const;
-
-export default class LeaseList extends BaseCommand<typeof flags> {
+export default class LeaseList extends BaseCommand<typeof LeaseList> {
   static override summary = "List all active leases";
-  static override usage = "lease list";
-  static override flags = oclifFlags(flags);
-  protected readonly tables = { own: flags };
+  static override isDestructive = false;
 
   protected async execute(): Promise<void> {
     await using session = await this.connect("leaseList");

@@ -1,23 +1,23 @@
 /** `lease revoke`: revokes a lease, which deletes its keys. */
 
+import * as Args from "@oclif/core/args";
+import * as Flags from "@oclif/core/flags";
 import { leaseId } from "../../../base/format-numbers.js";
-import { BaseCommand, type Call, oclifFlags } from "../../base-command.js";
+import { BaseCommand, type Call } from "../../base-command.js";
 import { leaseIdArgument } from "../../command-line/argument-checks.js";
-import { boolean } from "../../command-line/flags.js";
 import { badArguments, ExitCode } from "../../failure.js";
 
-const flags = { "dry-run": boolean("list the keys that would be deleted, but keep the lease") } as const;
-
-export default class LeaseRevoke extends BaseCommand<typeof flags> {
+export default class LeaseRevoke extends BaseCommand<typeof LeaseRevoke> {
   static override summary = "Revokes leases";
   static override description =
     "Revokes a lease and deletes the keys attached to it.\n\n" +
     "--dry-run -w json prints {endpoints, lease, deleted, first_keys: [{key}, ...], dry_run}.";
-  static override usage = "lease revoke [options] <leaseID>";
-  static override flags = oclifFlags(flags);
-  protected readonly tables = { own: flags };
+  static override args = { leaseID: Args.string({ required: true }) };
+  static override flags = {
+    "dry-run": Flags.boolean({ summary: "list the keys that would be deleted, but keep the lease" }),
+  };
 
-  protected async execute({ args, flags: { "dry-run": isDryRun } }: Call<typeof flags>): Promise<void> {
+  protected async execute({ args, flags: { "dry-run": isDryRun } }: Call<typeof LeaseRevoke>): Promise<void> {
     const [text] = args;
     if (text === undefined || args.length !== 1) throw badArguments("lease revoke command needs 1 argument");
     const ID = leaseIdArgument(text);

@@ -1,20 +1,19 @@
 /** `lease timetolive`: prints a lease's remaining TTL and the keys attached to it. */
 
-import { BaseCommand, type Call, oclifFlags } from "../../base-command.js";
+import * as Args from "@oclif/core/args";
+import * as Flags from "@oclif/core/flags";
+import { BaseCommand, type Call } from "../../base-command.js";
 import { leaseIdArgument } from "../../command-line/argument-checks.js";
-import { boolean } from "../../command-line/flags.js";
 import { badArguments, ExitCode } from "../../failure.js";
 import { noDeadline } from "../../session/each-endpoint.js";
 
-const flags = { keys: boolean("get the keys attached to this lease") } as const;
-
-export default class LeaseTimeToLive extends BaseCommand<typeof flags> {
+export default class LeaseTimeToLive extends BaseCommand<typeof LeaseTimeToLive> {
   static override summary = "Get lease information";
-  static override usage = "lease timetolive <leaseID> [options]";
-  static override flags = oclifFlags(flags);
-  protected readonly tables = { own: flags };
+  static override isDestructive = false;
+  static override args = { leaseID: Args.string({ required: true }) };
+  static override flags = { keys: Flags.boolean({ summary: "get the keys attached to this lease" }) };
 
-  protected async execute({ args, flags: { keys } }: Call<typeof flags>): Promise<void> {
+  protected async execute({ args, flags: { keys } }: Call<typeof LeaseTimeToLive>): Promise<void> {
     const [text] = args;
     if (text === undefined || args.length !== 1) {
       throw badArguments("lease timetolive command needs lease ID as argument");

@@ -1,23 +1,21 @@
 /** `member add`: adds a member to the cluster, before that member is started. */
 
-import { BaseCommand, type Call, oclifFlags } from "../../base-command.js";
+import * as Args from "@oclif/core/args";
+import * as Flags from "@oclif/core/flags";
+import { BaseCommand, type Call } from "../../base-command.js";
 import { peerUrls } from "../../command-line/argument-checks.js";
-import { boolean, text } from "../../command-line/flags.js";
 import { badArguments } from "../../failure.js";
 
-const flags = {
-  learner: boolean("add the member as a non-voting learner"),
-  "peer-urls": text("comma separated peer URLs for the new member"),
-} as const;
-
-export default class MemberAdd extends BaseCommand<typeof flags> {
+export default class MemberAdd extends BaseCommand<typeof MemberAdd> {
   static override summary = "Adds a member into the cluster";
-  static override usage = "member add <memberName> [options]";
   static override examples = ["litectl member add m4 --peer-urls=http://10.0.0.4:2380 --learner"];
-  static override flags = oclifFlags(flags);
-  protected readonly tables = { own: flags };
+  static override args = { memberName: Args.string({ required: true }) };
+  static override flags = {
+    learner: Flags.boolean({ summary: "add the member as a non-voting learner" }),
+    "peer-urls": Flags.string({ summary: "comma separated peer URLs for the new member", default: "" }),
+  };
 
-  protected async execute({ args, flags: given }: Call<typeof flags>): Promise<void> {
+  protected async execute({ args, flags: given }: Call<typeof MemberAdd>): Promise<void> {
     const [name] = args;
     if (name === undefined) throw badArguments("member name not provided");
     if (args.length > 1) throw badArguments(tooManyArgumentsMessage(args));

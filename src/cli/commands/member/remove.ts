@@ -1,18 +1,15 @@
 /** `member remove`: removes a member from the cluster. */
-import { BaseCommand, type Call, oclifFlags } from "../../base-command.js";
+import * as Args from "@oclif/core/args";
+import { BaseCommand, type Call } from "../../base-command.js";
 import { memberIdArgument, singleMember } from "../../command-line/argument-checks.js";
 import { memberLine } from "../../output/etcdctl-text.js";
 import { resolveMemberId } from "../../session/member-argument.js";
 
-const flags = {} as const;
-
-export default class MemberRemove extends BaseCommand<typeof flags> {
+export default class MemberRemove extends BaseCommand<typeof MemberRemove> {
   static override summary = "Removes a member from the cluster";
-  static override usage = "member remove <memberID>";
-  static override flags = oclifFlags(flags);
-  protected readonly tables = { own: flags };
+  static override args = { memberID: Args.string({ required: true }) };
 
-  protected async execute({ args }: Call<typeof flags>): Promise<void> {
+  protected async execute({ args }: Call<typeof MemberRemove>): Promise<void> {
     const member = singleMember(args);
     await using session = await this.connect("memberChange");
     const ID = await resolveMemberId(session, member, memberIdArgument);

@@ -1,19 +1,20 @@
 /** `member update`: changes a member's peer URLs. */
-import { BaseCommand, type Call, oclifFlags } from "../../base-command.js";
+
+import * as Args from "@oclif/core/args";
+import * as Flags from "@oclif/core/flags";
+import { BaseCommand, type Call } from "../../base-command.js";
 import { memberIdArgument, peerUrls, singleMember } from "../../command-line/argument-checks.js";
-import { text } from "../../command-line/flags.js";
 import { memberLine } from "../../output/etcdctl-text.js";
 import { resolveMemberId } from "../../session/member-argument.js";
 
-const flags = { "peer-urls": text("comma separated peer URLs for the updated member") } as const;
-
-export default class MemberUpdate extends BaseCommand<typeof flags> {
+export default class MemberUpdate extends BaseCommand<typeof MemberUpdate> {
   static override summary = "Updates a member in the cluster";
-  static override usage = "member update <memberID> [options]";
-  static override flags = oclifFlags(flags);
-  protected readonly tables = { own: flags };
+  static override args = { memberID: Args.string({ required: true }) };
+  static override flags = {
+    "peer-urls": Flags.string({ summary: "comma separated peer URLs for the updated member", default: "" }),
+  };
 
-  protected async execute({ args, flags: given }: Call<typeof flags>): Promise<void> {
+  protected async execute({ args, flags: given }: Call<typeof MemberUpdate>): Promise<void> {
     const member = singleMember(args);
     const peerURLs = peerUrls(given["peer-urls"]);
     await using session = await this.connect("memberChange");

@@ -1,18 +1,15 @@
 /** `role add`: creates a role. */
 
-import { BaseCommand, type Call, oclifFlags } from "../../base-command.js";
+import * as Args from "@oclif/core/args";
+import { BaseCommand, type Call } from "../../base-command.js";
 import { badArguments } from "../../failure.js";
 import { noDeadline } from "../../session/each-endpoint.js";
 
-const flags = {} as const;
-
-export default class RoleAdd extends BaseCommand<typeof flags> {
+export default class RoleAdd extends BaseCommand<typeof RoleAdd> {
   static override summary = "Adds a new role";
-  static override usage = "role add <role name>";
-  static override flags = oclifFlags(flags);
-  protected readonly tables = { own: flags };
+  static override args = { "new role name": Args.string({ required: true }) };
 
-  protected async execute({ args }: Call<typeof flags>): Promise<void> {
+  protected async execute({ args }: Call<typeof RoleAdd>): Promise<void> {
     const [name] = args;
     if (name === undefined || args.length !== 1)
       throw badArguments("role add command requires role name as its argument");

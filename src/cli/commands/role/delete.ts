@@ -1,18 +1,15 @@
 /** `role delete`: removes a role. */
 
-import { BaseCommand, type Call, oclifFlags } from "../../base-command.js";
+import * as Args from "@oclif/core/args";
+import { BaseCommand, type Call } from "../../base-command.js";
 import { badArguments } from "../../failure.js";
 import { noDeadline } from "../../session/each-endpoint.js";
 
-const flags = {} as const;
-
-export default class RoleDelete extends BaseCommand<typeof flags> {
+export default class RoleDelete extends BaseCommand<typeof RoleDelete> {
   static override summary = "Deletes a role";
-  static override usage = "role delete <role name>";
-  static override flags = oclifFlags(flags);
-  protected readonly tables = { own: flags };
+  static override args = { "role name": Args.string({ required: true }) };
 
-  protected async execute({ args }: Call<typeof flags>): Promise<void> {
+  protected async execute({ args }: Call<typeof RoleDelete>): Promise<void> {
     const [role] = args;
     if (role === undefined || args.length !== 1)
       throw badArguments("role delete command requires role name as its argument");

@@ -1,18 +1,16 @@
 /** `role get`: prints the permissions of a role. */
 
-import { BaseCommand, type Call, oclifFlags } from "../../base-command.js";
+import * as Args from "@oclif/core/args";
+import { BaseCommand, type Call } from "../../base-command.js";
 import { badArguments } from "../../failure.js";
 import { noDeadline } from "../../session/each-endpoint.js";
 
-const flags = {} as const;
-
-export default class RoleGet extends BaseCommand<typeof flags> {
+export default class RoleGet extends BaseCommand<typeof RoleGet> {
   static override summary = "Gets detailed information of a role";
-  static override usage = "role get <role name>";
-  static override flags = oclifFlags(flags);
-  protected readonly tables = { own: flags };
+  static override isDestructive = false;
+  static override args = { "role name": Args.string({ required: true }) };
 
-  protected async execute({ args }: Call<typeof flags>): Promise<void> {
+  protected async execute({ args }: Call<typeof RoleGet>): Promise<void> {
     const [role] = args;
     if (role === undefined || args.length !== 1)
       throw badArguments("role get command requires role name as its argument");

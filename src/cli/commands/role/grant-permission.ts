@@ -1,6 +1,7 @@
 /** `role grant-permission`: lets a role read or write keys. */
+import * as Args from "@oclif/core/args";
 import type { Permission } from "../../../../proto/gen/etcd/auth.js";
-import { BaseCommand, type Call, oclifFlags } from "../../base-command.js";
+import { BaseCommand, type Call } from "../../base-command.js";
 import { permissionFlags, permissionRange } from "../../command-line/argument-checks.js";
 import { badArguments } from "../../failure.js";
 import { noDeadline } from "../../session/each-endpoint.js";
@@ -12,14 +13,18 @@ const types: ReadonlyMap<string, Permission["permType"]> = new Map([
   ["READWRITE", 2],
 ]);
 
-export default class RoleGrantPermission extends BaseCommand<typeof permissionFlags> {
+export default class RoleGrantPermission extends BaseCommand<typeof RoleGrantPermission> {
   static override summary = "Grants a key to a role";
-  static override usage = "role grant-permission [options] <role name> <permission type> <key> [endkey]";
   static override examples = ["litectl role grant-permission app readwrite /app/ --prefix"];
-  static override flags = oclifFlags(permissionFlags);
-  protected readonly tables = { own: permissionFlags };
+  static override args = {
+    "role name": Args.string({ required: true }),
+    "permission type": Args.string({ required: true }),
+    key: Args.string({ required: true }),
+    endkey: Args.string(),
+  };
+  static override flags = permissionFlags;
 
-  protected async execute({ args, flags }: Call<typeof permissionFlags>): Promise<void> {
+  protected async execute({ args, flags }: Call<typeof RoleGrantPermission>): Promise<void> {
     const [role, typeName, firstKey] = args;
     if (role === undefined || typeName === undefined || firstKey === undefined) {
       throw badArguments("role grant command requires role name, permission type, and key [endkey] as its argument");

@@ -1,18 +1,14 @@
 /** `role list`: lists the names of all roles. */
 
-import { BaseCommand, type Call, oclifFlags } from "../../base-command.js";
+import { BaseCommand, type Call } from "../../base-command.js";
 import { badArguments } from "../../failure.js";
 import { noDeadline } from "../../session/each-endpoint.js";
 
-const flags = {} as const;
-
-export default class RoleList extends BaseCommand<typeof flags> {
+export default class RoleList extends BaseCommand<typeof RoleList> {
   static override summary = "Lists all roles";
-  static override usage = "role list";
-  static override flags = oclifFlags(flags);
-  protected readonly tables = { own: flags };
+  static override isDestructive = false;
 
-  protected async execute({ args }: Call<typeof flags>): Promise<void> {
+  protected async execute({ args }: Call<typeof RoleList>): Promise<void> {
     if (args.length > 0) throw badArguments("role list command requires no arguments");
     await using session = await this.connect("roleList");
     const response = await session.raw.auth.roleList({}, noDeadline);

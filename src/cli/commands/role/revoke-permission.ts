@@ -1,18 +1,22 @@
 /** `role revoke-permission`: removes a permission from a role. */
 
-import { BaseCommand, type Call, oclifFlags } from "../../base-command.js";
+import * as Args from "@oclif/core/args";
+import { BaseCommand, type Call } from "../../base-command.js";
 import { permissionFlags, permissionRange } from "../../command-line/argument-checks.js";
 import { badArguments } from "../../failure.js";
 import { revokedText } from "../../output/etcdctl-text.js";
 import { noDeadline } from "../../session/each-endpoint.js";
 
-export default class RoleRevokePermission extends BaseCommand<typeof permissionFlags> {
+export default class RoleRevokePermission extends BaseCommand<typeof RoleRevokePermission> {
   static override summary = "Revokes a key from a role";
-  static override usage = "role revoke-permission [options] <role name> <key> [endkey]";
-  static override flags = oclifFlags(permissionFlags);
-  protected readonly tables = { own: permissionFlags };
+  static override args = {
+    "role name": Args.string({ required: true }),
+    key: Args.string({ required: true }),
+    endkey: Args.string(),
+  };
+  static override flags = permissionFlags;
 
-  protected async execute({ args, flags }: Call<typeof permissionFlags>): Promise<void> {
+  protected async execute({ args, flags }: Call<typeof RoleRevokePermission>): Promise<void> {
     const [role, key] = args;
     if (role === undefined || key === undefined) {
       throw badArguments("role revoke-permission command requires role name and key [endkey] as its argument");

@@ -1,22 +1,15 @@
 /** `snapshot agent`: takes and verifies snapshots on a schedule and removes old ones. etcdctl has no such command. */
 
+import * as Args from "@oclif/core/args";
+import * as Flags from "@oclif/core/flags";
 import { milliseconds } from "../../../base/go-formats.js";
-import { BaseCommand, type Call, oclifFlags } from "../../base-command.js";
-import { boolean, durationWithDays, integer, text } from "../../command-line/flags.js";
+import { BaseCommand, type Call } from "../../base-command.js";
+import { duration, integer, seconds } from "../../command-line/flags.js";
 import { badArguments } from "../../failure.js";
 
-const flags = {
-  "after-save": text("shell command to run for each new snapshot; $1 is the file"),
-  "after-save-timeout": durationWithDays("timeout for --after-save", 600n),
-  interval: durationWithDays("time between snapshots", 3600n),
-  keep: integer("snapshots to keep; 0 is no limit", { initial: 24n, sign: "unsigned" }),
-  "keep-for": durationWithDays("remove snapshots older than this, regardless of --keep; 0 is no limit", 0n),
-  once: boolean("take one snapshot and exit, for cron"),
-} as const;
-
-export default class SnapshotAgentCommand extends BaseCommand<typeof flags> {
+export default class SnapshotAgentCommand extends BaseCommand<typeof SnapshotAgentCommand> {
   static override summary = "Takes snapshots on a schedule, verifies them and removes old ones";
-  static override usage = "snapshot agent [options] <directory>";
+  static override isDestructive = false;
   static override description =
     "Saves a snapshot from the first endpoint that responds, verifies it, and then removes snapshots beyond --keep or\n" +
     "older than --keep-for. The newest is always kept. A failed snapshot is retried without waiting for --interval.\n" +
@@ -29,10 +22,20 @@ export default class SnapshotAgentCommand extends BaseCommand<typeof flags> {
     "litectl snapshot agent --after-save 'aws s3 cp \"$1\" s3://backups/etcd/' /var/backups/etcd",
     "litectl snapshot agent --once --keep-for 30d /var/backups/etcd",
   ];
-  static override flags = oclifFlags(flags);
-  protected readonly tables = { own: flags };
+  static override args = { directory: Args.string({ required: true }) };
+  static override flags = {
+    "after-save": Flags.string({ summary: "shell command to run for each new snapshot; $1 is the file", default: "" }),
+    "after-save-timeout": duration({ summary: "timeout for --after-save", default: seconds(600n), days: true }),
+    interval: duration({ summary: "time between snapshots", default: seconds(3600n), days: true }),
+    keep: integer({ summary: "snapshots to keep; 0 is no limit", default: 24n, sign: "unsigned" }),
+    "keep-for": duration({
+      summary: "remove snapshots older than this, regardless of --keep; 0 is no limit",
+      days: true,
+    }),
+    once: Flags.boolean({ summary: "take one snapshot and exit, for cron" }),
+  };
 
-  protected async execute({ args, flags: values }: Call<typeof flags>): Promise<void> {
+  protected async execute({ args, flags: values }: Call<typeof SnapshotAgentCommand>): Promise<void> {
     const [directory] = args;
     if (directory === undefined || args.length !== 1)
       throw badArguments("snapshot agent expects one argument <directory>");

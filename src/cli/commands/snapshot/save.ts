@@ -1,7 +1,8 @@
 /** `snapshot save`: saves the data of one member to a file. */
 
+import * as Args from "@oclif/core/args";
 import { isStandardOutput } from "../../../base/file-names.js";
-import { BaseCommand, type Call, oclifFlags } from "../../base-command.js";
+import { BaseCommand, type Call } from "../../base-command.js";
 import { badArguments } from "../../failure.js";
 import { noDeadline } from "../../session/each-endpoint.js";
 import type { Session } from "../../session/session.js";
@@ -9,11 +10,9 @@ import { saveSnapshot, selectSource, snapshotFailure, staleSource } from "../../
 import { type Amount, byteMeter, ProgressLine } from "../../terminal/progress-line.js";
 import { writeError, writeOut } from "../../terminal/streams.js";
 
-const flags = {} as const;
-
-export default class SnapshotSave extends BaseCommand<typeof flags> {
+export default class SnapshotSave extends BaseCommand<typeof SnapshotSave> {
   static override summary = "Stores an etcd node backend snapshot to a given file";
-  static override usage = "snapshot save <filename>";
+  static override isDestructive = false;
   static override description =
     "Saves the data of one member. With a context, uses the first member that responds, unless you pass --member.\n" +
     "The file appears only when complete, and only its owner can read it. Output to a pipe or device is streamed. Use - for\n" +
@@ -22,10 +21,9 @@ export default class SnapshotSave extends BaseCommand<typeof flags> {
     "litectl snapshot save backup.db",
     "litectl snapshot save - | ssh backup.example.com 'cat > backup.db'",
   ];
-  static override flags = oclifFlags(flags);
-  protected readonly tables = { own: flags };
+  static override args = { filename: Args.string({ required: true }) };
 
-  protected async execute({ args }: Call<typeof flags>): Promise<void> {
+  protected async execute({ args }: Call<typeof SnapshotSave>): Promise<void> {
     const [path] = args;
     if (path === undefined || args.length !== 1) throw badArguments("snapshot save expects one argument <filename>");
     await using session = await this.connect();

@@ -1,23 +1,20 @@
 /** `snapshot verify`: checks the integrity of a snapshot. etcdctl has no such command. */
+
 import { stat } from "node:fs/promises";
 import { join } from "node:path";
+import * as Args from "@oclif/core/args";
 import { utf8Path } from "../../../base/file-names.js";
 import { formatDuration } from "../../../base/go-formats.js";
-import { type Call, oclifFlags } from "../../base-command.js";
-import { durationWithDays, type FlagTable, globalFlags } from "../../command-line/flags.js";
+import { BaseCommand, type Call } from "../../base-command.js";
+import { duration, type FlagTable } from "../../command-line/flags.js";
 import { badArguments, ExitCode, Failure } from "../../failure.js";
 import { withOfflineTools } from "../../tasks/offline-tools.js";
 import { newestSnapshot, type SnapshotFile } from "../../tasks/snapshot-retention.js";
 import { writeOut } from "../../terminal/streams.js";
 import { UtlCommand } from "../../utl-command.js";
 
-const flags = {
-  "max-age": durationWithDays("fail if the snapshot is older than this; 0 is no limit", 0n),
-} as const;
-
-export default class SnapshotVerify extends UtlCommand<typeof flags> {
+export default class SnapshotVerify extends UtlCommand<typeof SnapshotVerify> {
   static override summary = "Verifies the integrity of a snapshot";
-  static override usage = "snapshot verify [options] <filename>";
   static override description =
     "Checks a litecd or etcd snapshot: its digest, database structure, checksums and table consistency. The output is the\n" +
     "same as for 'snapshot status', which does not check the digest.\n\n" +
@@ -27,11 +24,13 @@ export default class SnapshotVerify extends UtlCommand<typeof flags> {
     "litectl snapshot verify backup.db",
     "litectl snapshot verify --max-age 2h /var/backups/etcd",
   ];
-  static override flags = oclifFlags(flags);
-  protected override readonly globals: FlagTable = globalFlags;
-  protected readonly tables = { own: flags };
+  static override args = { filename: Args.string({ required: true }) };
+  static override flags = {
+    "max-age": duration({ summary: "fail if the snapshot is older than this; 0 is no limit", days: true }),
+  };
+  static override baseFlags: FlagTable = BaseCommand.baseFlags;
 
-  protected async execute({ args, flags: { "max-age": ageNsMax } }: Call<typeof flags>): Promise<void> {
+  protected async execute({ args, flags: { "max-age": ageNsMax } }: Call<typeof SnapshotVerify>): Promise<void> {
     const [given] = args;
     if (given === undefined || args.length !== 1) throw badArguments("snapshot verify expects one argument <filename>");
     const printer = await this.printer("snapshotStatus");

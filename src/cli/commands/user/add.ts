@@ -1,27 +1,26 @@
 /** `user add`: creates a user, with or without a password. */
 
-import { BaseCommand, type Call, oclifFlags } from "../../base-command.js";
-import { boolean, type FlagValues, text } from "../../command-line/flags.js";
+import * as Args from "@oclif/core/args";
+import * as Flags from "@oclif/core/flags";
+import { BaseCommand, type Call } from "../../base-command.js";
+import type { FlagValues } from "../../command-line/flags.js";
 import { badArguments } from "../../failure.js";
 import { noDeadline } from "../../session/each-endpoint.js";
 import { assertValidUtf8, promptForNewPassword, readPassword } from "../../terminal/passwords.js";
 
-const flags = {
-  interactive: boolean("prompt for the password; if false, read it from stdin", { initial: true }),
-  "new-user-password": text("password of the new user"),
-  "no-password": boolean("create a user without a password (certificate login only)"),
-} as const;
-
-export default class UserAdd extends BaseCommand<typeof flags> {
+export default class UserAdd extends BaseCommand<typeof UserAdd> {
   static override summary = "Adds a new user";
   static override description =
     "Adds a new user.\n\n" +
     "With --interactive=false, the password is the whole first line of stdin. Unlike in etcdctl, it may contain spaces.";
-  static override usage = "user add <user name or user:password> [options]";
-  static override flags = oclifFlags(flags);
-  protected readonly tables = { own: flags };
+  static override args = { "user name or user:password": Args.string({ required: true }) };
+  static override flags = {
+    interactive: Flags.boolean({ summary: "prompt for the password; if false, read it from stdin", default: true }),
+    "new-user-password": Flags.string({ summary: "password of the new user", default: "" }),
+    "no-password": Flags.boolean({ summary: "create a user without a password (certificate login only)" }),
+  };
 
-  protected async execute({ args, flags: given }: Call<typeof flags>): Promise<void> {
+  protected async execute({ args, flags: given }: Call<typeof UserAdd>): Promise<void> {
     const [argument] = args;
     if (argument === undefined || args.length !== 1) {
       throw badArguments("user add command requires user name as its argument");
@@ -35,7 +34,7 @@ export default class UserAdd extends BaseCommand<typeof flags> {
   }
 }
 
-async function newUser(argument: string, given: FlagValues<typeof flags>) {
+async function newUser(argument: string, given: FlagValues<typeof UserAdd.flags>) {
   if (given["no-password"]) return { name: argument, password: "" };
   if (given["new-user-password"] !== "") return { name: argument, password: given["new-user-password"] };
   const colon = argument.indexOf(":");

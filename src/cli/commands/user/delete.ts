@@ -1,18 +1,15 @@
 /** `user delete`: removes a user. */
 
-import { BaseCommand, type Call, oclifFlags } from "../../base-command.js";
+import * as Args from "@oclif/core/args";
+import { BaseCommand, type Call } from "../../base-command.js";
 import { badArguments } from "../../failure.js";
 import { noDeadline } from "../../session/each-endpoint.js";
 
-const flags = {} as const;
-
-export default class UserDelete extends BaseCommand<typeof flags> {
+export default class UserDelete extends BaseCommand<typeof UserDelete> {
   static override summary = "Deletes a user";
-  static override usage = "user delete <user name>";
-  static override flags = oclifFlags(flags);
-  protected readonly tables = { own: flags };
+  static override args = { "user name": Args.string({ required: true }) };
 
-  protected async execute({ args }: Call<typeof flags>): Promise<void> {
+  protected async execute({ args }: Call<typeof UserDelete>): Promise<void> {
     const [name] = args;
     if (name === undefined || args.length !== 1)
       throw badArguments("user delete command requires user name as its argument");

@@ -1,20 +1,21 @@
 /** `user get`: prints a user's roles and, with `--detail`, their permissions. */
 
-import { BaseCommand, type Call, oclifFlags } from "../../base-command.js";
-import { boolean } from "../../command-line/flags.js";
+import * as Args from "@oclif/core/args";
+import * as Flags from "@oclif/core/flags";
+import { BaseCommand, type Call } from "../../base-command.js";
 import { badArguments } from "../../failure.js";
 import { noDeadline } from "../../session/each-endpoint.js";
 import { oneLineOnTerminal, writeOut } from "../../terminal/streams.js";
 
-const flags = { detail: boolean("show the permissions of the roles granted to the user") } as const;
-
-export default class UserGet extends BaseCommand<typeof flags> {
+export default class UserGet extends BaseCommand<typeof UserGet> {
   static override summary = "Gets detailed information of a user";
-  static override usage = "user get <user name> [options]";
-  static override flags = oclifFlags(flags);
-  protected readonly tables = { own: flags };
+  static override isDestructive = false;
+  static override args = { "user name": Args.string({ required: true }) };
+  static override flags = {
+    detail: Flags.boolean({ summary: "show the permissions of the roles granted to the user" }),
+  };
 
-  protected async execute({ args, flags: { detail } }: Call<typeof flags>): Promise<void> {
+  protected async execute({ args, flags: { detail } }: Call<typeof UserGet>): Promise<void> {
     const [user] = args;
     if (user === undefined || args.length !== 1) {
       throw badArguments("user get command requires user name as its argument");

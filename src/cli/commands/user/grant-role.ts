@@ -1,18 +1,15 @@
 /** `user grant-role`: grants a role to a user. */
 
-import { BaseCommand, type Call, oclifFlags } from "../../base-command.js";
+import * as Args from "@oclif/core/args";
+import { BaseCommand, type Call } from "../../base-command.js";
 import { badArguments } from "../../failure.js";
 import { noDeadline } from "../../session/each-endpoint.js";
 
-const flags = {} as const;
-
-export default class UserGrantRole extends BaseCommand<typeof flags> {
+export default class UserGrantRole extends BaseCommand<typeof UserGrantRole> {
   static override summary = "Grants a role to a user";
-  static override usage = "user grant-role <user name> <role name>";
-  static override flags = oclifFlags(flags);
-  protected readonly tables = { own: flags };
+  static override args = { "user name": Args.string({ required: true }), "role name": Args.string({ required: true }) };
 
-  protected async execute({ args }: Call<typeof flags>): Promise<void> {
+  protected async execute({ args }: Call<typeof UserGrantRole>): Promise<void> {
     const [user, role] = args;
     if (user === undefined || role === undefined || args.length !== 2) {
       throw badArguments("user grant command requires user name and role name as its argument");

@@ -1,18 +1,14 @@
 /** `user list`: lists the names of all users. */
 
-import { BaseCommand, type Call, oclifFlags } from "../../base-command.js";
+import { BaseCommand, type Call } from "../../base-command.js";
 import { badArguments } from "../../failure.js";
 import { noDeadline } from "../../session/each-endpoint.js";
 
-const flags = {} as const;
-
-export default class UserList extends BaseCommand<typeof flags> {
+export default class UserList extends BaseCommand<typeof UserList> {
   static override summary = "Lists all users";
-  static override usage = "user list";
-  static override flags = oclifFlags(flags);
-  protected readonly tables = { own: flags };
+  static override isDestructive = false;
 
-  protected async execute({ args }: Call<typeof flags>): Promise<void> {
+  protected async execute({ args }: Call<typeof UserList>): Promise<void> {
     if (args.length > 0) throw badArguments("user list command requires no arguments");
     await using session = await this.connect("userList");
     const response = await session.raw.auth.userList({}, noDeadline);

@@ -1,25 +1,23 @@
 /** `user passwd`: changes a user's password. */
 
-import { BaseCommand, type Call, oclifFlags } from "../../base-command.js";
-import { boolean } from "../../command-line/flags.js";
+import * as Args from "@oclif/core/args";
+import * as Flags from "@oclif/core/flags";
+import { BaseCommand, type Call } from "../../base-command.js";
 import { badArguments } from "../../failure.js";
 import { noDeadline } from "../../session/each-endpoint.js";
 import { assertValidUtf8, promptForNewPassword, readPassword } from "../../terminal/passwords.js";
 
-const flags = {
-  interactive: boolean("prompt for the password; if false, read it from stdin", { initial: true }),
-} as const;
-
-export default class UserPasswd extends BaseCommand<typeof flags> {
+export default class UserPasswd extends BaseCommand<typeof UserPasswd> {
   static override summary = "Changes password of user";
   static override description =
     "Changes a user's password.\n\n" +
     "With --interactive=false, the password is the whole first line of stdin. Unlike in etcdctl, it may contain spaces.";
-  static override usage = "user passwd <user name> [options]";
-  static override flags = oclifFlags(flags);
-  protected readonly tables = { own: flags };
+  static override args = { "user name": Args.string({ required: true }) };
+  static override flags = {
+    interactive: Flags.boolean({ summary: "prompt for the password; if false, read it from stdin", default: true }),
+  };
 
-  protected async execute({ args, flags: { interactive } }: Call<typeof flags>): Promise<void> {
+  protected async execute({ args, flags: { interactive } }: Call<typeof UserPasswd>): Promise<void> {
     const [name] = args;
     if (name === undefined || args.length !== 1) {
       throw badArguments("user passwd command requires user name as its argument");

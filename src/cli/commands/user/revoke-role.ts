@@ -1,18 +1,15 @@
 /** `user revoke-role`: revokes a role from a user. */
 
-import { BaseCommand, type Call, oclifFlags } from "../../base-command.js";
+import * as Args from "@oclif/core/args";
+import { BaseCommand, type Call } from "../../base-command.js";
 import { badArguments } from "../../failure.js";
 import { noDeadline } from "../../session/each-endpoint.js";
 
-const flags = {} as const;
-
-export default class UserRevokeRole extends BaseCommand<typeof flags> {
+export default class UserRevokeRole extends BaseCommand<typeof UserRevokeRole> {
   static override summary = "Revokes a role from a user";
-  static override usage = "user revoke-role <user name> <role name>";
-  static override flags = oclifFlags(flags);
-  protected readonly tables = { own: flags };
+  static override args = { "user name": Args.string({ required: true }), "role name": Args.string({ required: true }) };
 
-  protected async execute({ args }: Call<typeof flags>): Promise<void> {
+  protected async execute({ args }: Call<typeof UserRevokeRole>): Promise<void> {
     const [user, role] = args;
     if (user === undefined || role === undefined || args.length !== 2) {
       throw badArguments("user revoke-role requires user name and role name as its argument");

@@ -1,23 +1,21 @@
 /** `utl hashkv`: prints a hash of the key history in a file or in a stopped member's data directory. */
+import * as Args from "@oclif/core/args";
 import { utf8Path } from "../../../base/file-names.js";
-import { type Call, oclifFlags } from "../../base-command.js";
+import type { Call } from "../../base-command.js";
 import { integer } from "../../command-line/flags.js";
 import { withOfflineTools } from "../../tasks/offline-tools.js";
 import { writeOut } from "../../terminal/streams.js";
-import { UtlCommand, utlGlobalFlags } from "../../utl-command.js";
+import { UtlCommand } from "../../utl-command.js";
 
-const flags = { rev: integer("hash the history up to this revision; 0 is the latest") } as const;
-
-export default class UtlHashKv extends UtlCommand<typeof flags> {
+export default class UtlHashKv extends UtlCommand<typeof UtlHashKv> {
   static override summary = "Prints the KV history hash of a given file";
-  static override usage = "utl hashkv <filename>";
   static override description =
     "Like 'litectl endpoint hashkv', but reads a snapshot, a state file or a stopped member's data directory, from litecd\n" +
     "or etcd. Hashing an etcd file needs temporary disk space of about the file's size.";
-  static override flags = oclifFlags({ ...utlGlobalFlags, ...flags });
-  protected readonly tables = { own: flags };
+  static override args = { filename: Args.string({ required: true }) };
+  static override flags = { rev: integer({ summary: "hash the history up to this revision; 0 is the latest" }) };
 
-  protected async execute({ args, flags: { rev } }: Call<typeof flags>): Promise<void> {
+  protected async execute({ args, flags: { rev } }: Call<typeof UtlHashKv>): Promise<void> {
     const [path] = args;
     if (path === undefined || args.length !== 1)
       throw await this.usageError(`accepts 1 arg(s), received ${args.length}`);

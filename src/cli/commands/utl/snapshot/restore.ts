@@ -1,46 +1,54 @@
 /** `utl snapshot restore`: creates a data directory for a new cluster from a snapshot. */
 
+import * as Args from "@oclif/core/args";
+import * as Flags from "@oclif/core/flags";
 import { utf8Path } from "../../../../base/file-names.js";
 import { hexId } from "../../../../base/format-numbers.js";
 import { goQuote } from "../../../../base/go-formats.js";
 import { abortOnInterrupt, reraiseSignal } from "../../../../base/signals.js";
-import { type Call, oclifFlags } from "../../../base-command.js";
+import type { Call } from "../../../base-command.js";
 import { peerUrlProblem } from "../../../command-line/argument-checks.js";
-import { boolean, type FlagValues, integer, text } from "../../../command-line/flags.js";
+import { type FlagValues, integer } from "../../../command-line/flags.js";
 import { badArguments, ExitCode, Failure } from "../../../failure.js";
 import { type OfflineTools, withOfflineTools } from "../../../tasks/offline-tools.js";
 import { type Amount, byteMeter, ProgressLine } from "../../../terminal/progress-line.js";
 import { writeLog } from "../../../terminal/streams.js";
-import { UtlCommand, utlGlobalFlags } from "../../../utl-command.js";
+import { UtlCommand } from "../../../utl-command.js";
 
 export const restoreFlags = {
-  "bump-revision": integer("amount to add to the latest revision", { sign: "unsigned" }),
-  "data-dir": text("directory to write; <name>.etcd by default"),
-  "initial-advertise-peer-urls": text("peer URLs of this member", { initial: "http://localhost:2380" }),
-  "initial-cluster": text("members of the new cluster", { initial: "default=http://localhost:2380" }),
-  "initial-cluster-token": text("token from which the new cluster's IDs are derived", { initial: "etcd-cluster" }),
-  "initial-memory-map-size": integer("ignored; accepted for compatibility with etcdutl", {
-    initial: 10_737_418_240n,
+  "bump-revision": integer({ summary: "amount to add to the latest revision", sign: "unsigned" }),
+  "data-dir": Flags.string({ summary: "directory to write; <name>.etcd by default", default: "" }),
+  "initial-advertise-peer-urls": Flags.string({
+    summary: "peer URLs of this member",
+    default: "http://localhost:2380",
+  }),
+  "initial-cluster": Flags.string({ summary: "members of the new cluster", default: "default=http://localhost:2380" }),
+  "initial-cluster-token": Flags.string({
+    summary: "token from which the new cluster's IDs are derived",
+    default: "etcd-cluster",
+  }),
+  "initial-memory-map-size": integer({
+    summary: "ignored; accepted for compatibility with etcdutl",
+    default: 10_737_418_240n,
     sign: "unsigned",
   }),
-  "mark-compacted": boolean("mark the bumped revision as compacted (required with --bump-revision)"),
-  name: text("name of this member", { initial: "default" }),
-  "skip-hash-check": boolean("skip the digest check (for a file copied from a data directory)"),
-  "wal-dir": text("WAL directory to create; by default inside the data directory"),
+  "mark-compacted": Flags.boolean({ summary: "mark the bumped revision as compacted (required with --bump-revision)" }),
+  name: Flags.string({ summary: "name of this member", default: "default" }),
+  "skip-hash-check": Flags.boolean({ summary: "skip the digest check (for a file copied from a data directory)" }),
+  "wal-dir": Flags.string({ summary: "WAL directory to create; by default inside the data directory", default: "" }),
 } as const;
 type RestoreFlags = typeof restoreFlags;
 
-export default class UtlSnapshotRestore extends UtlCommand<RestoreFlags> {
+export default class UtlSnapshotRestore extends UtlCommand<typeof UtlSnapshotRestore> {
   static override summary = "Restores an etcd member snapshot to an etcd directory";
-  static override usage = "utl snapshot restore <filename> [options]";
   static override description =
     "Creates a litecd data directory for a member of a new cluster. Keys, leases and users are restored, but alarms are not.\n" +
     "The cluster and member IDs are new. Restore every member from the same snapshot with the same --initial-cluster.\n" +
     "Also accepts etcd snapshots and, with --skip-hash-check, the member/snap/db file of a stopped etcd.";
-  static override flags = oclifFlags({ ...utlGlobalFlags, ...restoreFlags });
-  protected readonly tables = { own: restoreFlags };
+  static override args = { filename: Args.string({ required: true }) };
+  static override flags = restoreFlags;
 
-  protected async execute({ args, flags: values }: Call<RestoreFlags>): Promise<void> {
+  protected async execute({ args, flags: values }: Call<typeof UtlSnapshotRestore>): Promise<void> {
     const [snapshot] = args;
     if (snapshot === undefined || args.length !== 1) {
       throw badArguments("snapshot restore requires exactly one argument");

@@ -1,24 +1,21 @@
 /** `utl snapshot status`: prints the hash, revision, size and version of a snapshot. */
 
+import * as Args from "@oclif/core/args";
 import { utf8Path } from "../../../../base/file-names.js";
-import { type Call, oclifFlags } from "../../../base-command.js";
+import type { Call } from "../../../base-command.js";
 import { badArguments } from "../../../failure.js";
 import { withOfflineTools } from "../../../tasks/offline-tools.js";
 import { writeOut } from "../../../terminal/streams.js";
-import { UtlCommand, utlGlobalFlags } from "../../../utl-command.js";
+import { UtlCommand } from "../../../utl-command.js";
 
-const flags = {} as const;
-
-export default class UtlSnapshotStatus extends UtlCommand<typeof flags> {
+export default class UtlSnapshotStatus extends UtlCommand<typeof UtlSnapshotStatus> {
   static override summary = "Gets backend snapshot status of a given file";
-  static override usage = "utl snapshot status <filename>";
   static override description =
     "Checks a snapshot and prints its hash, revision, key count, size and storage version. The hash depends only on the\n" +
     "data, not on the file layout. For an etcd snapshot, the output matches etcdutl's.";
-  static override flags = oclifFlags({ ...utlGlobalFlags, ...flags });
-  protected readonly tables = { own: flags };
+  static override args = { filename: Args.string({ required: true }) };
 
-  protected async execute({ args }: Call<typeof flags>): Promise<void> {
+  protected async execute({ args }: Call<typeof UtlSnapshotStatus>): Promise<void> {
     const [path] = args;
     if (path === undefined || args.length !== 1) {
       throw badArguments("snapshot status requires exactly one argument");

@@ -1,38 +1,46 @@
-/** Tests the command tree, its files, and which modules litectl loads at startup. */
+/** Tests the oclif definitions of the commands, and which modules litectl loads at startup. */
 import { existsSync, readdirSync, readFileSync } from "node:fs";
 import { dirname, join, relative } from "node:path";
 import { fileURLToPath } from "node:url";
 import { describe, expect, it } from "vitest";
-import type { Group, Leaf, Root } from "../../src/cli/command-line/command-nodes.js";
-import { commandTree } from "../../src/cli/command-tree.js";
+import { categories, subcommands } from "../../src/cli/command-line/subcommands.js";
+import { usageLines } from "../../src/cli/output/help-text.js";
+import { commands, config } from "./oclif-config.js";
 
 const cli = fileURLToPath(new URL("../../src/cli/", import.meta.url));
 
-function leaves(group: Root | Group = commandTree, prefix = ""): (readonly [path: string, leaf: Leaf])[] {
-  return Object.entries(group.children).flatMap(([name, node]) => {
-    if (node.kind === "command") return [[`${prefix}${name}`, node] as const];
-    return node.kind === "help" ? [] : leaves(node, `${prefix}${name}/`);
-  });
-}
+/** The properties of oclif's flags that etcdctl-grammar.ts and the base command implement, and the options of the custom flags. */
+const flagProperties =
+  "allowNo char counts days default defaultHelp env helpGroup helpValue input multiple parse required sign summary type";
 
-describe("the command tree", () => {
-  it("has one file per command, at the command's path", () => {
+describe("the definitions", () => {
+  it("come from a manifest that lists each file in commands/", () => {
     const files = readdirSync(join(cli, "commands"), { recursive: true, withFileTypes: true })
       .filter((entry) => entry.isFile())
       .map((entry) => relative(join(cli, "commands"), join(entry.parentPath, entry.name)).replace(/\.ts$/, ""));
-    expect(files.toSorted()).toEqual(
-      leaves()
-        .map(([path]) => path)
-        .toSorted(),
-    );
+    expect(config.getPluginsList().map(({ hasManifest }) => hasManifest)).toEqual([true]);
+    expect(config.commandIDs.map((id) => id.replaceAll(":", "/")).toSorted()).toEqual(files.toSorted());
   });
 
-  it.each(leaves())("describes %s for help and the manifest", async (path, leaf) => {
-    const { default: Command } = (await leaf.load()) as unknown as { default: typeof import("@oclif/core").Command };
-    expect(Command.summary).toMatch(/\S/);
-    expect(String(Command.usage).split(" ").slice(0, path.split("/").length).join("/")).toBe(path);
-    expect(Command.strict).toBe(false);
-    for (const flag of Object.values(Command.flags)) expect(flag.summary).toMatch(/\S/);
+  it("put every command and topic under a heading of the root help", () => {
+    expect(subcommands(config, []).filter(({ category }) => !(category in categories))).toEqual([]);
+  });
+
+  it("describe every topic in package.json", () => {
+    const topics = config.topics.map(({ name }) => name).filter((name) => config.findCommand(name) === undefined);
+    expect(topics.toSorted()).toEqual(Object.keys(config.pjson.oclif.topics ?? {}).toSorted());
+  });
+
+  it.each(commands)("describe $path, using only features that the parser implements", async ({ path, load }) => {
+    const command = await load();
+    expect(command.summary).toMatch(/\S/);
+    expect(usageLines(command)[0]?.split(" ").slice(0, path.length)).toEqual(path);
+    for (const flag of Object.values({ ...command.baseFlags, ...command.flags })) {
+      expect(flag.summary).toMatch(/\S/);
+      expect(flagProperties.split(" ")).toEqual(expect.arrayContaining(Object.keys(flag)));
+      expect(flag).toMatchObject(flag.type === "boolean" ? { allowNo: false } : { multiple: false });
+      expect(typeof flag.default).not.toBe("function");
+    }
   });
 });
 
@@ -59,7 +67,7 @@ describe("startup", () => {
     expect(importedPackages("main.ts")).toEqual([]);
   });
 
-  it.each(["program.ts", ...leaves().map(([path]) => `commands/${path}.ts`)])(
+  it.each(["program.ts", ...commands.map(({ path }) => `commands/${path.join("/")}.ts`)])(
     "loads no package except oclif, and neither the client nor the server, for %s",
     (file) => {
       const outside = importedPackages(file).filter((name) => !name.startsWith("@oclif/core/"));

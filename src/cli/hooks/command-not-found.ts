@@ -1,0 +1,46 @@
+/** oclif's `command_not_found` hook: reports an unknown subcommand and suggests similar ones. */
+import type { Config, Hook } from "@oclif/core/interfaces";
+import { suggestions } from "../../base/did-you-mean.js";
+import { goQuote } from "../../base/go-formats.js";
+import { isPrimary, programName } from "../command-line/etcdctl-grammar.js";
+import { subcommands } from "../command-line/subcommands.js";
+import { isStderrInteractive, writeError } from "../terminal/streams.js";
+
+/** `id` is the topic, which is empty at the top level, and `argv` holds the unknown word. */
+export const hook: Hook<"command_not_found"> = async ({ config, id, argv: [word = ""] = [] }) => {
+  const path = id === "" ? [] : id.split(":");
+  const program = programName(path);
+  if (program === undefined) return hintUnknownCommand(config, { path, parent: path, word });
+  // Scripts get etcdctl's exact text.
+  const familiar = isStderrInteractive() && id === "" ? familiarNames.get(word) : undefined;
+  const known = subcommands(config, path).flatMap(({ name }) => (isPrimary(path, name) ? [name] : []));
+  const similar = familiar === undefined ? suggestions(word, known) : [familiar];
+  const hint = similar.length === 0 ? "" : `\n\nDid you mean this?\n${similar.map((name) => `\t${name}\n`).join("")}`;
+  const typedName = isStderrInteractive() ? ["litectl", ...path].join(" ") : program;
+  await writeError(
+    `Error: unknown command ${goQuote(word)} for "${program}"${hint}\nRun '${typedName} --help' for usage.`,
+  );
+};
+
+/** On a terminal, names the subcommand of `path` that is closest to `word`. `parent` holds the words typed before it. */
+export async function hintUnknownCommand(
+  config: Config,
+  { path, parent, word }: { path: readonly string[]; parent: readonly string[]; word: string },
+): Promise<void> {
+  if (!isStderrInteractive()) return;
+  const { unknownCommandHint } = await import("../advice/error-hints.js");
+  const known = subcommands(config, path).map(({ name }) => name);
+  await writeError(unknownCommandHint(word, ["litectl", ...parent].join(" "), known));
+}
+
+/** Maps command names from shells and other stores to the litectl command to suggest. */
+const familiarNames: ReadonlyMap<string, string> = new Map([
+  ["cat", "get"],
+  ["cp", "copy"],
+  ["ctx", "context"],
+  ["delete", "del"],
+  ["ls", "tree"],
+  ["mv", "move"],
+  ["rm", "del"],
+  ["set", "put"],
+]);
