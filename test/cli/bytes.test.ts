@@ -5,7 +5,7 @@ import { mkdtempSync, readdirSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { promisify } from "node:util";
-import { afterAll, beforeAll, beforeEach, describe, expect, it } from "vitest";
+import { afterAll, beforeAll, beforeEach, describe, expect, it, onTestFinished } from "vitest";
 import { byteText, byteTextToBytes } from "../../src/base/go-formats.js";
 import { exactEnvironment } from "../../src/base/raw-arguments.js";
 import { createClient, type EtcdClient } from "../../src/client/index.js";
@@ -63,6 +63,19 @@ describe.each(targets)("non-UTF-8 names", (target) => {
       await expect.poll(() => Buffer.concat(seen)).toEqual(Buffer.concat([cafe, Buffer.from("/1\nleader\n")]));
       watching.kill("SIGTERM");
       await once(watching, "close");
+    });
+
+    it("are preserved in a proposal, for the leader and for an observer", async () => {
+      for (const args of [typed, "-l"]) {
+        const line = `exec '${bundled.litectl}' --endpoints ${server.endpoint} elect proposal ${args}`;
+        const child = spawn("sh", ["-c", line]);
+        onTestFinished(async () => {
+          if (child.kill("SIGTERM")) await once(child, "close");
+        });
+        let output = "";
+        child.stdout.on("data", (data: Buffer) => (output += data.toString("latin1")));
+        await expect.poll(() => output).toMatch(/^proposal\/[0-9a-f]+\ncaf\xe9\n$/);
+      }
     });
 
     it("are preserved in ETCDCTL_WATCH_KEY", async () => {

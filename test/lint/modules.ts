@@ -73,6 +73,7 @@ const modules: readonly Module[] = [
       ...session,
       ...cli("tasks", "transfer", "completion", "shell", "hooks"),
       ...["base-command", "utl-command", "program", "version"].map((file) => `src/cli/${file}.ts`),
+      "src/client/concurrency/",
       "src/console/host/",
     ],
   },

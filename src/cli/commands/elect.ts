@@ -2,13 +2,15 @@
 
 import * as Args from "@oclif/core/args";
 import * as Flags from "@oclif/core/flags";
-import { byteTextToBytes } from "../../base/go-formats.js";
+import { byteText, byteTextToBytes } from "../../base/go-formats.js";
 import { aborted, abortOnInterrupt } from "../../base/signals.js";
+import { isKeyDeleted } from "../../client/concurrency/claim.js";
+import { campaignIn, observeLeaderIn } from "../../client/concurrency/election.js";
+import type { Codec } from "../../client/index.js";
 import { BaseCommand, type Call } from "../base-command.js";
 import { badArguments, ExitCode, Failure } from "../failure.js";
 import { noDeadline } from "../session/each-endpoint.js";
 import type { Session } from "../session/session.js";
-import { leaders, QueueEntry } from "../tasks/lock-queue.js";
 
 export default class Elect extends BaseCommand<typeof Elect> {
   static override summary = "Observes and participates in leader election";
@@ -26,35 +28,46 @@ export default class Elect extends BaseCommand<typeof Elect> {
     if (listen && proposal !== undefined) throw badArguments("proposal given but -l is set");
     if (!listen && proposal === undefined) throw badArguments("no proposal argument but -l not set");
     await using session = await this.connect("range");
-    await (proposal === undefined ? observe(session, name) : campaign(session, name, byteTextToBytes(proposal)));
+    const election = byteTextToBytes(name);
+    await (proposal === undefined
+      ? observe(session, election)
+      : campaign(session, election, byteTextToBytes(proposal)));
   }
 }
 
 /** Lease TTL in seconds. A leader that stops renewing its lease loses leadership after this time. */
 const sessionTtl = 60;
 
-async function campaign(session: Session, name: string, proposal: Uint8Array): Promise<void> {
+async function campaign(session: Session, name: Uint8Array, proposal: Uint8Array): Promise<void> {
   await using lease = await session.client.leases.grant(sessionTtl, noDeadline);
   const signal = abortOnInterrupt();
-  const queue = new QueueEntry(session.raw, name, lease);
-  const { key } = await queue.reachFront(proposal, signal).catch((error: unknown) => {
-    throw lease.signal.aborted ? sessionExpired() : error;
+  const held = await campaignIn(session.client, name, proposal, { lease, signal }).catch((error: unknown) => {
+    throw lease.signal.aborted || isKeyDeleted(error) ? sessionExpired() : error;
   });
-  await session.print({ kind: "range", response: await session.raw.kv.range({ key }, noDeadline) });
+  await session.print({ kind: "range", response: await session.raw.kv.range({ key: held.keyBytes }, noDeadline) });
   const end = await Promise.race([aborted(signal), lease.lost]);
   if (end !== "interrupted") throw sessionExpired();
-  await queue.leave();
+  await held.release(noDeadline);
 }
 
 function sessionExpired(): Failure {
   return new Failure(ExitCode.Error, "elect: session expired");
 }
 
-async function observe(session: Session, name: string): Promise<void> {
+/** Preserves proposals that are not valid UTF-8. */
+const exactText: Codec<string> = { encode: byteTextToBytes, decode: byteText };
+
+async function observe(session: Session, name: Uint8Array): Promise<void> {
   const signal = abortOnInterrupt();
+  const options = { ...noDeadline, signal };
   try {
-    for await (const { header, leader } of leaders(session.raw, name, signal)) {
-      await session.print({ kind: "range", response: { header, kvs: [leader], more: false, count: 0n } });
+    for await (const leader of observeLeaderIn(session.client.as(exactText), name, options)) {
+      if (leader === undefined) continue;
+      const { keyBytes: key, value, createRevision, modRevision, version, lease = 0n } = leader;
+      const kv = { key, value: byteTextToBytes(value), createRevision, modRevision, version: BigInt(version), lease };
+      // The output includes a response header, which the SDK's watch events do not have.
+      const { header } = await session.raw.kv.range({ key, countOnly: true }, options);
+      await session.print({ kind: "range", response: { header, kvs: [kv], more: false, count: 0n } });
     }
   } catch (error) {
     if (!signal.aborted) throw session.failure(error, ExitCode.Error, () => "elect: observer lost");

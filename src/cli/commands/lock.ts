@@ -1,15 +1,16 @@
 /** `lock`: holds a named lock until interrupted, or while a command runs. */
 import * as Args from "@oclif/core/args";
 import { status } from "../../../proto/status.js";
-import { byteText } from "../../base/go-formats.js";
+import { byteText, byteTextToBytes } from "../../base/go-formats.js";
 import { exactEnvironment } from "../../base/raw-arguments.js";
 import { aborted, abortOnInterrupt, withSignalsIgnored } from "../../base/signals.js";
+import { type Claim, isKeyDeleted } from "../../client/concurrency/claim.js";
+import { claimLock } from "../../client/concurrency/lock.js";
 import { BaseCommand, type Call } from "../base-command.js";
 import { integer } from "../command-line/flags.js";
 import { badArguments, ExitCode, Failure } from "../failure.js";
 import { noDeadline } from "../session/each-endpoint.js";
 import type { Session } from "../session/session.js";
-import { QueueEntry, type QueuePosition } from "../tasks/lock-queue.js";
 import { runCommand } from "../terminal/run-command.js";
 
 /** Lease TTL in seconds if `--ttl` is not positive. */
@@ -35,19 +36,20 @@ export default class Lock extends BaseCommand<typeof Lock> {
     // Disposing of the lease revokes it, which also deletes the lock's key.
     await using lease = await session.client.leases.grant(ttl > 0n ? Number(ttl) : ttlFallback, noDeadline);
     const signal = abortOnInterrupt();
-    const queue = new QueueEntry(session.raw, name, lease);
-    const position = await queue.reachFront(new Uint8Array(), signal).catch((error: unknown) => {
-      throw lease.signal.aborted ? new Failure(ExitCode.Error, status.MutexSessionExpired.message) : error;
+    const held = await claimLock(session.client, byteTextToBytes(name), { lease, signal }).catch((error: unknown) => {
+      throw lease.signal.aborted || isKeyDeleted(error)
+        ? new Failure(ExitCode.Error, status.MutexSessionExpired.message)
+        : error;
     });
-    if (command.length > 0) return await runWithLock(queue, position, command);
-    await show(session, position);
+    if (command.length > 0) return await runWithLock(held, command);
+    await show(session, held.keyBytes);
     const end = await Promise.race([aborted(signal), lease.lost]);
     if (end !== "interrupted") throw new Failure(ExitCode.Error, "session expired");
-    await queue.leave();
+    await held.release(noDeadline);
   }
 }
 
-async function show(session: Session, { key }: QueuePosition): Promise<void> {
+async function show(session: Session, key: Uint8Array): Promise<void> {
   const response = await session.raw.kv.range({ key }, noDeadline);
   if (response.kvs.length === 0) throw new Failure(ExitCode.Error, "lock lost on init");
   await session.print({ kind: "range", response });
@@ -57,10 +59,10 @@ async function show(session: Session, { key }: QueuePosition): Promise<void> {
  * Runs the command and releases the lock. As in etcdctl, ETCD_LOCK_KEY and ETCD_LOCK_REV keep their values if they are already set. If the
  * command fails, throws Failure with the command's exit code.
  */
-async function runWithLock(queue: QueueEntry, position: QueuePosition, command: readonly string[]): Promise<void> {
-  const variables = { ETCD_LOCK_KEY: byteText(position.key), ETCD_LOCK_REV: `${position.revision}` };
+async function runWithLock(held: Claim, command: readonly string[]): Promise<void> {
+  const variables = { ETCD_LOCK_KEY: byteText(held.keyBytes), ETCD_LOCK_REV: `${held.acquiredRevision}` };
   const ending = await withSignalsIgnored(() => runCommand(command, { ...variables, ...exactEnvironment() }));
-  await queue.leave();
+  await held.release(noDeadline);
   switch (ending.kind) {
     case "success":
       return;

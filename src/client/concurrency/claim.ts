@@ -38,7 +38,7 @@ import { checkLockOptions, keyToString, WaitScope } from "./wait-scope.js";
 export interface ClaimSpec<C extends Claim> {
   /** Prefix of error messages. */
   readonly what: string;
-  readonly value: string;
+  readonly value: string | Bytes;
   /**
    * How keys are assigned.
    *
@@ -140,9 +140,11 @@ async function withdraw(claim: Claim, originalError: unknown): Promise<void> {
   try {
     await claim.withdraw();
   } catch (error) {
-    const { message, code, grpcStatus } = isEtcdError(originalError) ? originalError : fallbackErrorFields;
+    const { message, code, grpcStatus, serverMessage } = isEtcdError(originalError)
+      ? originalError
+      : fallbackErrorFields;
     const text = `${message}; failed to delete the key from the wait queue, so it remains until its lease expires: ${String(error)}`;
-    const combined = new EtcdError(text, { code, grpcStatus, outcome: "unknown", cause: originalError });
+    const combined = new EtcdError(text, { code, grpcStatus, serverMessage, outcome: "unknown", cause: originalError });
     // Copy the properties that are specific to the error code, such as a lease id.
     const extraProperties = isEtcdError(originalError)
       ? Object.entries(originalError).filter(([name]) => !(name in combined))
@@ -151,7 +153,7 @@ async function withdraw(claim: Claim, originalError: unknown): Promise<void> {
   }
 }
 
-const fallbackErrorFields = { message: "not acquired", code: "Other", grpcStatus: 0 } as const;
+const fallbackErrorFields = { message: "not acquired", code: "Other", grpcStatus: 0, serverMessage: "" } as const;
 
 /** Timeout for deleting the key after the caller has stopped waiting. */
 const withdrawMs = 3_000;
@@ -168,6 +170,8 @@ export class Claim implements Held {
   readonly keyBytes: Bytes;
   /** The key's create revision, or 0n until the key exists. */
   fencingToken = 0n;
+  /** The revision at which the claim was found to be held: the key's create revision if no wait was needed. Go's Mutex reports the same. */
+  acquiredRevision = 0n;
   protected readonly parts: ClaimParts;
   private readonly controller = new AbortController();
   private readonly watchStop = new AbortController();
@@ -208,7 +212,11 @@ export class Claim implements Held {
    * Creates the key if the conditions hold. The key may already exist under this lease, after a lost response or a failed release. In that
    * case the key is reused. Returns the key's value, or undefined if a condition failed.
    */
-  async enter(value: string, scope: WaitScope, conditions: readonly Compare[] = []): Promise<string | undefined> {
+  async enter(
+    value: string | Bytes,
+    scope: WaitScope,
+    conditions: readonly Compare[] = [],
+  ): Promise<string | Bytes | undefined> {
     const { client, key } = this.parts;
     const transaction = {
       if: [cmp.absent(key), ...conditions],
@@ -281,7 +289,7 @@ export class Claim implements Held {
   }
 
   /** Records that the key was created at `createRevision` and still existed at `revision`. Starts watching the key. */
-  private recordEntry(createRevision: bigint, revision: bigint, value: string): string {
+  private recordEntry<V>(createRevision: bigint, revision: bigint, value: V): V {
     this.fencingToken = createRevision;
     this.unlink = onAbort(this.lease.signal, () => this.lose("lease", this.lease.signal.reason));
     this.watching = this.watch(revision + 1n);
@@ -394,6 +402,11 @@ export class LockLostError extends EtcdError {
     this.fencingToken = held.fencingToken;
     this.reason = reason;
   }
+}
+
+/** Whether the error reports that a claim's key was deleted, by another client or because its lease ended. */
+export function isKeyDeleted(error: unknown): boolean {
+  return error instanceof LockLostError && error.reason === "deleted";
 }
 
 declare module "../errors.js" {

@@ -5,6 +5,7 @@
 // oxlint-disable unicorn/no-thenable -- `then` is the name of a transaction's branch
 import { throwIfAborted } from "../../base/stack-traces.js";
 import {
+  type Bytes,
   type CallOptions,
   cmp,
   formatId,
@@ -30,7 +31,11 @@ export function campaign(
   value: string,
   options: LockOptions = {},
 ): Promise<Leadership> {
-  const kv = textView(client);
+  return campaignIn(textView(client), election, value, options);
+}
+
+/** Like `campaign`, but also accepts a value that is not UTF-8, for `litectl elect`. */
+export function campaignIn(kv: Kv, election: Name, value: string | Bytes, options: LockOptions): Promise<Leadership> {
   return acquire<LeadershipClaim>(
     kv,
     {
@@ -65,13 +70,13 @@ class LeadershipClaim extends Claim implements Leadership {
    * Changes the leader's value. Updates run one at a time. Each update compares the key's mod revision, so that a delayed request cannot
    * restore an old value.
    */
-  proclaim(value: string, options: CallOptions = {}): Promise<void> {
+  proclaim(value: string | Bytes, options: CallOptions = {}): Promise<void> {
     const done = this.lastUpdate.then(() => this.proclaimOnce(value, options));
     this.lastUpdate = done.catch(() => undefined);
     return done;
   }
 
-  private async proclaimOnce(value: string, options: CallOptions): Promise<void> {
+  private async proclaimOnce(value: string | Bytes, options: CallOptions): Promise<void> {
     const { client, key } = this.parts;
     for (;;) {
       throwIfAborted(this.signal);
@@ -104,7 +109,15 @@ export async function* observeLeader(
     readonly signal?: AbortSignal | undefined;
   } = {},
 ): AsyncGenerator<KeyValue<string> | undefined> {
-  const view = textView(client);
+  yield* observeLeaderIn(textView(client), election, options);
+}
+
+/** Like `observeLeader`, but decodes values with the view's codec, for `litectl elect`. */
+export async function* observeLeaderIn(
+  view: Kv,
+  election: Name,
+  options: Pick<CallOptions, "signal" | "timeoutMs">,
+): AsyncGenerator<KeyValue<string> | undefined> {
   let seen: KeyValue<string> | "nothing yet" | undefined = "nothing yet";
   for (;;) {
     const { kvs, header } = await view.list(allUnder(election), options);

@@ -27,7 +27,11 @@ import {
 
 /** Waits until the lock is acquired. Waiters are served in FIFO order, across processes and client languages. */
 export function lock(client: Kv<unknown>, name: Name, options: LockOptions = {}): Promise<Held> {
-  const kv = textView(client);
+  return claimLock(textView(client), name, options);
+}
+
+/** Like `lock`, but returns the claim, from which `litectl lock` reads `acquiredRevision`. */
+export function claimLock(kv: Kv, name: Name, options: LockOptions): Promise<Claim> {
   return acquire(kv, lockSpec(kv, name), options);
 }
 

@@ -21,10 +21,13 @@ export interface WaitQueue {
  * claim is lost.
  */
 export async function waitInQueue(client: Kv, claim: Claim, queue: WaitQueue, scope: WaitScope): Promise<void> {
-  for (;;) {
+  for (let hasWaited = false; ; hasWaited = true) {
     const { older, revision } = await readQueue(client, claim, queue, scope);
     throwIfAborted(scope.signal);
-    if (older.length < queue.permits) return;
+    if (older.length < queue.permits) {
+      claim.acquiredRevision = hasWaited ? revision : claim.fencingToken;
+      return;
+    }
     await waitForDeletes(client, { older, permits: queue.permits, from: revision + 1n, ahead: queue.ahead }, scope);
   }
 }
