@@ -67,6 +67,15 @@ const quickOnLitecd = [
   ),
 ].flat();
 
+const sdk = take("client");
+
+/** The SDK tests that run again on the grpc-js transport: all scenarios, and the other tests that depend most on the transport. */
+const sdkOnGrpcJs = [...quickOnBoth, ...sdk].filter((path) =>
+  /^test\/client\/(?:scenarios\/.+|kv|txn|watch|auth|lease|raw|calls|close|close-races|connecting|snapshot|tls|security)\.test/.test(
+    path,
+  ),
+);
+
 /** Tests that need large downloads, or root and systemd. Only the nightly run includes them. */
 export const nightlyOnly: Suite = {
   name: "toolchains",
@@ -97,7 +106,13 @@ export const suites: readonly Suite[] = [
   { name: "cli", stage: "busy", files: take("cli admin") },
   { name: "interop", stage: "busy", files: take("conformance interop network-faults") },
   { name: "browser", stage: "busy", files: take("console") },
-  { name: "sdk", stage: "waiting", files: take("client") },
+  { name: "sdk", stage: "waiting", files: sdk },
+  {
+    name: "sdk-on-grpc-js",
+    stage: "waiting",
+    files: sdkOnGrpcJs,
+    env: { LITECD_TEST_GRPC_JS: "1", LITECD_TEST_SERVER: onlyServer ?? "litecd" },
+  },
   { name: "proxy", stage: "waiting", files: take("proxy") },
   { name: "docs", stage: "waiting", files: take("docs examples") },
   { name: "packaging", stage: "waiting", files: take("package release deploy ci bench") },

@@ -25,6 +25,7 @@ jobs:
           - interop
           - browser
           - sdk
+          - sdk-on-grpc-js
           - proxy
           - docs
           - packaging

@@ -5,6 +5,7 @@ import { createClient } from "../../src/client/index.js";
 import { startTcpProxy } from "../../src/server/testing/proxy.js";
 import { startGrpcStub } from "../support/grpc-stub.js";
 import type { RealEtcd } from "../support/real-etcd.js";
+import { usesGrpcJs } from "../support/settings.js";
 import { onTargets, withServer } from "./on-targets.js";
 
 const sockets: Socket[] = [];
@@ -17,6 +18,13 @@ beforeAll(async () => {
 afterAll(async () => {
   for (const socket of sockets) socket.destroy();
   await new Promise((resolve) => unresponsiveServer.close(resolve));
+});
+
+it("uses the transport that this test run selects", async () => {
+  await using stub = await startGrpcStub();
+  await using client = createClient({ endpoints: stub.endpoint });
+  await client.get("x");
+  expect(stub.headers.at(-1)?.["user-agent"]).toMatch(usesGrpcJs ? /^grpc-node-js\// : /^litecd\//);
 });
 
 /** These timeouts exceed the test timeout, so a call that waits for the unresponsive endpoint fails the test. */

@@ -3,10 +3,10 @@ import { randomUUID } from "node:crypto";
 import { rmSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
-import { afterAll, beforeAll, expect } from "vitest";
+import { afterAll, beforeAll, expect, vi } from "vitest";
 import { allowRetries, quarantine } from "../quarantine.js";
 import { isolate } from "./isolation.js";
-import { isNightly } from "./settings.js";
+import { isNightly, usesGrpcJs } from "./settings.js";
 import { killIfBlocked } from "./watchdog.js";
 
 // The nightly property tests compute for many minutes without yielding.
@@ -15,6 +15,12 @@ killIfBlocked(expect.getState().testPath ?? "a test", isNightly ? 3600 : 300);
 const userFiles = join(tmpdir(), `litecd-user-${randomUUID()}`);
 isolate(process.env, userFiles);
 afterAll(() => rmSync(userFiles, { recursive: true, force: true }));
+
+if (usesGrpcJs) {
+  vi.doMock("../../src/client/transport/grpc.js", async () => ({
+    connectGrpc: (await import("../../src/client/transport/grpc-js.js")).connectGrpcJs,
+  }));
+}
 
 // oxlint-disable-next-line no-empty-pattern -- vitest requires a destructured context
 beforeAll(({}, file) => allowRetries(file, quarantine));

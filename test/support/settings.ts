@@ -14,6 +14,9 @@ export const isNightly: boolean = isOn("LITECD_NIGHTLY");
 /** Whether `litecd grpc-proxy` runs in front of every litecd or etcd server that a test starts as a process. */
 export const isProxied: boolean = isOn("LITECD_TEST_PROXY");
 
+/** Whether the SDK's default transport is replaced by grpc-js in the test's own process. */
+export const usesGrpcJs: boolean = isOn("LITECD_TEST_GRPC_JS");
+
 /** The folder of a standalone binary to test instead of the package's programs. */
 export const programsDirectory: string | undefined = directoryWith("LITECD_TEST_PROGRAMS", "litecd");
 
@@ -61,7 +64,9 @@ export function underTest<T extends { readonly name: string }>(servers: readonly
 
 /** The command that runs a test file again with the settings of this run. */
 export function repeatCommand(file: string): string {
-  const names = ["NIGHTLY", "TEST_SEED", "TEST_SERVER", "TEST_PROXY", "TEST_PROGRAMS"].map((name) => `LITECD_${name}`);
+  const names = ["NIGHTLY", "TEST_SEED", "TEST_SERVER", "TEST_PROXY", "TEST_GRPC_JS", "TEST_PROGRAMS"].map(
+    (name) => `LITECD_${name}`,
+  );
   const settings = names.filter((name) => env[name]).map((name) => `${name}=${env[name]}`);
   return [...settings, "npm run test:all --", file].join(" ");
 }

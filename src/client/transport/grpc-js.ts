@@ -135,7 +135,7 @@ class GrpcJsConnection implements Connection {
     this.emit({
       type: "failed",
       durationMs,
-      cause: notSent(`connection timed out after ${Math.round(durationMs)} ms`),
+      cause: notSent(`connection timed out after ${Math.round(this.settings.connectTimeoutMs)} ms`),
     });
     const stuck = this.client;
     this.client = this.dial();
@@ -403,12 +403,12 @@ class GrpcJsDuplex<Req, Res> implements Duplex<Req, Res> {
 }
 
 /**
- * Limits the stream's buffer to two messages, which is enough to keep the reader busy. By default, grpc-js buffers sixteen messages, which
- * can be 32 MiB for a watch. grpc-js has no option for this limit.
+ * Makes the stream read a message only on demand. The flow-control window is enough to keep the reader busy. By default, grpc-js buffers
+ * sixteen messages, which can be 64 MiB for a watch, and has no option for this limit.
  */
 function limitBuffering(stream: object): void {
   const { _readableState: state } = stream as { _readableState?: { highWaterMark: number } };
-  if (state !== undefined) state.highWaterMark = 2;
+  if (state !== undefined) state.highWaterMark = 0;
 }
 
 function isStatus(error: unknown): error is Error & Status {
@@ -430,7 +430,9 @@ function wasNotSent(code: number, details: string): boolean {
 }
 
 function transportError({ code, details }: Pick<Status, "code" | "details">, cause?: Error): TransportError {
-  return new TransportError(details, { grpcStatus: code, sent: !wasNotSent(code, details), cause });
+  // Report a failed connection attempt with the system's message, as the built-in transport does.
+  const message = /^No connection established\. Last error: (?:Error: )?(.+?)\. Resolution note:/.exec(details)?.[1];
+  return new TransportError(message ?? details, { grpcStatus: code, sent: !wasNotSent(code, details), cause });
 }
 
 /**
