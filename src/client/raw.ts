@@ -16,7 +16,8 @@ import {
 } from "./calls/rpc-table.js";
 import type { Calls } from "./calls/send-rpc.js";
 import { withJson } from "./json-form.js";
-import { keepAliveOnce, keepAliveResponses, type Renewals } from "./lease/renewals.js";
+import { keepAliveOnce, keepAliveResponses } from "./lease/keep-alive-calls.js";
+import { type Renewals } from "./lease/renewals.js";
 import { known } from "./option-names.js";
 import type { RawClient, RawWatch } from "./raw-types.js";
 import type { Method } from "./transport/transport.js";

@@ -1,5 +1,6 @@
 /** The client's status events and the connection state derived from them. */
 import { onAbort } from "../base/abort.js";
+import { AsyncQueue } from "../base/async-queue.js";
 import type { Endpoint, EndpointsListener } from "./transport/endpoint-balancer.js";
 import { type ConnectionEvent, type LogEntry, TransportError } from "./transport/transport.js";
 
@@ -52,7 +53,7 @@ export type StatusEvent =
 const bufferedEventsMax = 256;
 
 export class StatusPublisher {
-  private readonly listeners = new Set<StatusFeed>();
+  private readonly listeners = new Set<AsyncQueue<StatusEvent>>();
   private closed = false;
 
   publish(event: StatusEvent): void {
@@ -61,64 +62,21 @@ export class StatusPublisher {
 
   /** Yields all later events. Ends after "closed" or when the signal aborts. */
   subscribe(signal: AbortSignal | undefined): AsyncIterableIterator<StatusEvent> {
-    const feed = new StatusFeed((gone) => this.listeners.delete(gone), signal);
-    if (this.closed) feed.finish({ type: "closed" });
-    else if (signal?.aborted !== true) this.listeners.add(feed);
-    return feed;
+    let unlisten: (() => void) | undefined;
+    const events = new AsyncQueue<StatusEvent>(bufferedEventsMax, () => {
+      unlisten?.();
+      this.listeners.delete(events);
+    });
+    this.listeners.add(events);
+    if (signal !== undefined) unlisten = onAbort(signal, () => events.end());
+    if (this.closed) this.close();
+    return events;
   }
 
   close(): void {
     this.closed = true;
-    for (const listener of this.listeners) listener.finish({ type: "closed" });
-    this.listeners.clear();
-  }
-}
-
-class StatusFeed implements AsyncIterableIterator<StatusEvent> {
-  private readonly buffered: StatusEvent[] = [];
-  private readonly onEnd: (feed: StatusFeed) => void;
-  private readonly unlisten: (() => void) | undefined;
-  private readers: ((result: IteratorResult<StatusEvent>) => void)[] = [];
-  private ended = false;
-
-  constructor(onEnd: (feed: StatusFeed) => void, signal: AbortSignal | undefined) {
-    this.onEnd = onEnd;
-    if (signal !== undefined) this.unlisten = onAbort(signal, () => this.finish());
-  }
-
-  push(event: StatusEvent): void {
-    if (this.ended) return;
-    const reader = this.readers.shift();
-    if (reader !== undefined) return reader({ done: false, value: event });
-    if (this.buffered.length === bufferedEventsMax) this.buffered.shift();
-    this.buffered.push(event);
-  }
-
-  /** Ends the iteration. Buffered events can still be read. */
-  finish(last?: StatusEvent): void {
-    if (last !== undefined) this.push(last);
-    if (this.ended) return;
-    this.ended = true;
-    this.unlisten?.();
-    this.onEnd(this);
-    for (const reader of this.readers.splice(0)) reader({ done: true, value: undefined });
-  }
-
-  next(): Promise<IteratorResult<StatusEvent>> {
-    const value = this.buffered.shift();
-    if (value !== undefined) return Promise.resolve({ done: false, value });
-    if (this.ended) return Promise.resolve({ done: true, value: undefined });
-    return new Promise((resolve) => this.readers.push(resolve));
-  }
-
-  return(): Promise<IteratorResult<StatusEvent>> {
-    this.buffered.length = 0;
-    this.finish();
-    return Promise.resolve({ done: true, value: undefined });
-  }
-
-  [Symbol.asyncIterator](): this {
-    return this;
+    this.publish({ type: "closed" });
+    for (const listener of this.listeners) listener.end();
   }
 }
 

@@ -1,5 +1,5 @@
 /**
- * Unit tests of small SDK parts: key ranges, codecs, endpoint parsing, errors, inboxes, abort listeners, leader tracking and snapshot
+ * Unit tests of small SDK parts: key ranges, codecs, endpoint parsing, errors, abort listeners, leader tracking and snapshot
  * digests.
  */
 import { createHash } from "node:crypto";
@@ -9,7 +9,6 @@ import { onAbort } from "../../src/base/abort.js";
 import { LeaderTracker } from "../../src/client/calls/topology.js";
 import { toRevision, toSafeNumber } from "../../src/client/convert.js";
 import { bytes, CompactedError, EtcdError, formatId, isEtcdError, json, utf8 } from "../../src/client/index.js";
-import { Inbox } from "../../src/client/lease/renewals.js";
 import { verifiedSnapshot } from "../../src/client/maintenance.js";
 import { endpointList } from "../../src/client/options.js";
 import { wireRange } from "../../src/client/ranges.js";
@@ -107,45 +106,6 @@ describe("an error", () => {
     const foreign = Object.assign(new Error("x"), { [Symbol.for("litecd.EtcdError")]: true, code: "NoSpace" });
     expect(foreign instanceof EtcdError).toBe(true);
     expect(isEtcdError(foreign, "NoSpace")).toBe(true);
-  });
-});
-
-async function all<T>(inbox: Inbox<T>): Promise<T[]> {
-  const items: T[] = [];
-  for await (const item of inbox) items.push(item);
-  return items;
-}
-
-describe("an inbox", () => {
-  it("delivers items to a waiting reader until it is ended", async () => {
-    const inbox = new Inbox<number>(9);
-    const reading = all(inbox);
-    for (const item of [1, 2]) {
-      inbox.push(item);
-      await Promise.resolve();
-    }
-    inbox.push(3);
-    inbox.end();
-    inbox.push(4);
-    expect(await reading).toEqual([1, 2, 3]);
-  });
-
-  it("delivers buffered items and then the first failure, ignoring anything later", async () => {
-    const inbox = new Inbox<number>(9);
-    inbox.push(1);
-    inbox.fail(new Error("first"));
-    inbox.fail(new Error("second"));
-    inbox.end();
-    const iterator = inbox[Symbol.asyncIterator]();
-    expect(await iterator.next()).toEqual({ done: false, value: 1 });
-    await expect(iterator.next()).rejects.toThrow("first");
-  });
-
-  it("drops the oldest items when it is full", async () => {
-    const inbox = new Inbox<number>(3);
-    for (let item = 1; item <= 5; item++) inbox.push(item);
-    inbox.end();
-    expect(await all(inbox)).toEqual([3, 4, 5]);
   });
 });
 

@@ -1,5 +1,6 @@
 /** An in-memory cache of a key range. Serves reads locally, at the consistency level that the caller chooses. */
 import { onAbort } from "../../base/abort.js";
+import { AsyncQueue } from "../../base/async-queue.js";
 import { toError } from "../../base/error-values.js";
 import { refuseRangeOptions } from "../../base/key-range.js";
 import { contains, type Interval, isEmpty, type KeyText } from "../../base/keys.js";
@@ -308,11 +309,9 @@ const highWaterMarkDefault = 65_536;
 class Subscription<V> {
   private readonly interval: Interval;
   private readonly eventsMax: number;
-  private readonly queue: CacheBatch<V>[] = [];
+  private readonly queue = new AsyncQueue<CacheBatch<V>>(Number.POSITIVE_INFINITY);
   /** The number of queued events. */
   private queuedEvents = 0;
-  private ending: { readonly error: unknown } | "end" | undefined;
-  private wake: () => void = () => {};
 
   constructor(range: KeyRange, options: CacheWatchOptions) {
     this.interval = rangeInterval(range);
@@ -327,7 +326,6 @@ class Subscription<V> {
 
   /** Queues the events that are in range. A subscriber that is too far behind gets a `SlowConsumerError` instead. */
   push(batch: CacheBatch<V>): void {
-    if (this.ending !== undefined) return;
     const events = batch.events.filter((event) => contains(this.interval, toKeyText(eventKey(event))));
     if (events.length === 0) return;
     // An empty queue accepts a batch of any size.
@@ -337,29 +335,20 @@ class Subscription<V> {
     }
     this.queuedEvents += events.length;
     this.queue.push({ ...batch, events });
-    this.wake();
   }
 
   /** Ends the subscription. Batches that are already queued are still delivered. */
   end(ending: { readonly error: unknown } | "end"): void {
-    this.ending ??= ending;
-    this.wake();
+    if (ending === "end") this.queue.end();
+    else this.queue.fail(ending.error);
   }
 
   /** Yields the batches to a single consumer, and calls `unsubscribe` when iteration ends. */
   async *batches(unsubscribe: () => void): AsyncGenerator<CacheBatch<V>, undefined> {
     try {
-      for (;;) {
-        const next = this.queue.shift();
-        if (next !== undefined) {
-          this.queuedEvents -= next.events.length;
-          yield withJson(next);
-        } else if (this.ending === undefined) {
-          await new Promise<void>((resolve) => {
-            this.wake = resolve;
-          });
-        } else if (this.ending === "end") return undefined;
-        else throw withCurrentStack(this.ending.error);
+      for await (const batch of this.queue) {
+        this.queuedEvents -= batch.events.length;
+        yield withJson(batch);
       }
     } finally {
       unsubscribe();

@@ -21,9 +21,10 @@ import { copyBytes, toSafeNumber } from "../convert.js";
 import { publishLeaseLost } from "../diagnostics.js";
 import { EtcdError, isEtcdError, LeaseLostError, type LeaseLostReason } from "../errors.js";
 import { withJson } from "../json-form.js";
+import { keepAliveOnce } from "./keep-alive-calls.js";
 import { onLeaseNotFound } from "./leased-writes.js";
 import { randomLeaseId } from "./put-with-ttl.js";
-import { keepAliveOnce, type RenewalHandle, type Renewals } from "./renewals.js";
+import { type RenewalHandle, type Renewals } from "./renewals.js";
 import type { Lease, LeaseInfo, LeaseState, Leases } from "./types.js";
 
 export class ClientLeases implements Leases {

@@ -8,18 +8,13 @@
  */
 import type { LeaseKeepAliveRequest, LeaseKeepAliveResponse } from "../../../proto/gen/etcd/rpc.js";
 import { Code } from "../../../proto/status.js";
-import { linkSignals, onAbort } from "../../base/abort.js";
-import { withCurrentStack } from "../../base/stack-traces.js";
 import { timerMsMax } from "../../base/timers.js";
 import { CallScope } from "../calls/call-deadline.js";
 import { Attempts } from "../calls/failover.js";
-import type { CallOptions } from "../calls/options.js";
 import { streamMethods } from "../calls/rpc-table.js";
 import type { Calls } from "../calls/send-rpc.js";
 import { toSafeNumber } from "../convert.js";
-import { EtcdError, isEtcdError, LeaseLostError } from "../errors.js";
-import { known } from "../option-names.js";
-import type { MonotonicClock } from "../options.js";
+import { EtcdError } from "../errors.js";
 import type { Endpoint } from "../transport/endpoint-balancer.js";
 import { type Duplex, TransportError } from "../transport/transport.js";
 
@@ -299,166 +294,4 @@ function transientError({ name }: Endpoint, cause: TransportError): EtcdError {
     retryable: true,
     cause,
   });
-}
-
-export interface Renewed {
-  readonly response: LeaseKeepAliveResponse;
-  readonly sentAtMs: number;
-}
-
-/**
- * Maximum number of responses buffered for a slow consumer. Dropping older responses is harmless: they arrive a third of a TTL apart, and
- * only the latest matters.
- */
-const bufferedResponsesMax = 1_024;
-
-/** Renews any lease once, whether or not this client holds it. A response with TTL 0 means that the lease does not exist. */
-export async function keepAliveOnce(
-  calls: Calls,
-  renewals: Renewals,
-  id: bigint,
-  options: CallOptions,
-): Promise<Renewed> {
-  known.call.check(options);
-  for await (const renewed of renewing({ calls, renewals }, id, options)) return renewed;
-  throw new EtcdError("the client is closed", { code: "ClientClosed", grpcStatus: Code.CANCELLED, outcome: "unknown" });
-}
-
-/** Keeps renewing a lease and yields each response, until the lease is revoked or expires. `timeoutMs` applies to the first response. */
-export async function* keepAliveResponses(
-  calls: Calls,
-  renewals: Renewals,
-  id: bigint,
-  options: CallOptions,
-): AsyncGenerator<LeaseKeepAliveResponse> {
-  for await (const { response } of renewing({ calls, renewals }, id, options)) {
-    yield response;
-    if (response.TTL <= 0n) return;
-  }
-}
-
-async function* renewing(
-  { calls, renewals }: { readonly calls: Calls; readonly renewals: Renewals },
-  id: bigint,
-  options: CallOptions,
-): AsyncGenerator<Renewed> {
-  const { settings, closing } = calls.context;
-  const inbox = new Inbox<Renewed>(bufferedResponsesMax);
-  const timeoutMs = options.timeoutMs ?? settings.timeoutMs;
-  let lastFailure: unknown;
-  const firstResponse = new Deadline(settings.clock, () => inbox.fail(renewalTimedOut(timeoutMs, lastFailure)));
-  firstResponse.set(settings.clock.now() + timeoutMs);
-  const expiry = new Deadline(settings.clock, () => inbox.fail(new LeaseLostError(id, "unreachable", lastFailure)));
-  const listener: RenewalListener = {
-    onResponse: (response, sentAtMs) => {
-      firstResponse.clear();
-      expiry.set(sentAtMs + toSafeNumber(response.TTL) * 1000);
-      inbox.push({ response, sentAtMs });
-    },
-    onFailure: (error) => {
-      lastFailure = error;
-      // A non-retryable error ends this iteration. In contrast, a `Lease` object keeps retrying, because its keys still exist.
-      if (isEtcdError(error) && !error.retryable) inbox.fail(error);
-    },
-  };
-  const link = linkSignals(closing, options.signal);
-  const stop = (): void => (closing.aborted ? inbox.end() : inbox.fail(aborted(link.signal.reason)));
-  const unsubscribe = onAbort(link.signal, stop);
-  const handle = renewals.add(id, listener);
-  try {
-    yield* inbox;
-  } finally {
-    handle.stop();
-    firstResponse.clear();
-    expiry.clear();
-    unsubscribe();
-    link.dispose();
-  }
-}
-
-/** A timer that fires at an absolute time on a clock. Unlike `setTimeout`, it supports delays above `timerMsMax`. */
-class Deadline {
-  private readonly clock: MonotonicClock;
-  private readonly callback: () => void;
-  private timer: NodeJS.Timeout | undefined;
-
-  constructor(clock: MonotonicClock, callback: () => void) {
-    this.clock = clock;
-    this.callback = callback;
-  }
-
-  set(atMs: number): void {
-    this.clear();
-    const leftMs = atMs - this.clock.now();
-    const onTimer = leftMs > timerMsMax ? (): void => this.set(atMs) : this.callback;
-    this.timer = setTimeout(onTimer, Math.min(Math.max(0, leftMs), timerMsMax));
-  }
-
-  clear(): void {
-    clearTimeout(this.timer);
-  }
-}
-
-function renewalTimedOut(timeoutMs: number, cause: unknown): EtcdError {
-  return new EtcdError(`lease renewal timed out after ${timeoutMs} ms`, {
-    code: "TimedOut",
-    grpcStatus: Code.DEADLINE_EXCEEDED,
-    outcome: "unknown",
-    retryable: true,
-    cause,
-  });
-}
-
-function aborted(reason: unknown): EtcdError {
-  return new EtcdError("lease renewal: aborted by the caller", {
-    code: "Aborted",
-    grpcStatus: Code.CANCELLED,
-    outcome: "unknown",
-    cause: reason,
-  });
-}
-
-/** A bounded queue for a single consumer. When it is full, the oldest item is dropped. */
-export class Inbox<T> implements AsyncIterable<T> {
-  private readonly items: T[] = [];
-  private readonly itemsMax: number;
-  private ending: { readonly error: unknown } | "end" | undefined;
-  private wake: (() => void) | undefined;
-
-  constructor(itemsMax: number) {
-    this.itemsMax = itemsMax;
-  }
-
-  push(item: T): void {
-    if (this.ending !== undefined) return;
-    if (this.items.length === this.itemsMax) this.items.shift();
-    this.items.push(item);
-    this.wake?.();
-  }
-
-  /** Ends the iteration after the queued items. */
-  end(): void {
-    this.ending ??= "end";
-    this.wake?.();
-  }
-
-  /** Throws `error` to the consumer after the queued items. */
-  fail(error: unknown): void {
-    this.ending ??= { error };
-    this.wake?.();
-  }
-
-  async *[Symbol.asyncIterator](): AsyncGenerator<T> {
-    for (;;) {
-      const next = this.items.shift();
-      if (next !== undefined) yield next;
-      else if (this.ending === "end") return;
-      else if (this.ending !== undefined) throw withCurrentStack(this.ending.error);
-      else {
-        await new Promise<void>((resolve) => {
-          this.wake = resolve;
-        });
-      }
-    }
-  }
 }

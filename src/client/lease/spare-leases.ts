@@ -17,7 +17,8 @@ import type { CallOptions } from "../calls/options.js";
 import { leaseMethods } from "../calls/rpc-table.js";
 import { Calls } from "../calls/send-rpc.js";
 import { isEtcdError } from "../errors.js";
-import { keepAliveOnce, type Renewals } from "./renewals.js";
+import { keepAliveOnce } from "./keep-alive-calls.js";
+import { type Renewals } from "./renewals.js";
 
 /** Maximum number of leases tracked per client. Leases of the least recently written keys are evicted first. */
 const leasesMax = 20_000;
