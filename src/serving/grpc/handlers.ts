@@ -2,7 +2,7 @@
 import { Code, WireError } from "../../../proto/status.js";
 import { type Codec, decodeMessage, decodeProblem, okStatus } from "../../grpc/frames.js";
 import { Encoded } from "./handler-types.js";
-import { Inbox } from "./request-queue.js";
+import { RequestQueue } from "./request-queue.js";
 import type { Call, Receiver } from "./server-call.js";
 import type { DuplexMethod, Method, ServerStreamMethod, UnaryMethod } from "./types.js";
 
@@ -24,7 +24,7 @@ export function serve(method: Method, call: Call, admit: Admit): void {
       call.receive(receiver);
       admitStream(call, admit);
       if (!call.finished)
-        void sendResponses(method.response, call, () => (method.encoded ?? method.handler)(receiver.inbox, call));
+        void sendResponses(method.response, call, () => (method.encoded ?? method.handler)(receiver.requests, call));
     }
   }
 }
@@ -119,27 +119,27 @@ class ServerStreamReceiver implements Receiver {
 }
 
 class DuplexReceiver implements Receiver {
-  readonly inbox: Inbox<unknown>;
+  readonly requests: RequestQueue<unknown>;
   private readonly method: DuplexMethod;
   private readonly call: Call;
 
   constructor(method: DuplexMethod, call: Call) {
     this.method = method;
     this.call = call;
-    this.inbox = new Inbox(call);
+    this.requests = new RequestQueue(call);
   }
 
   message(bytes: Uint8Array): void {
-    this.inbox.push(decode(this.method.request, bytes, "grpc: failed to unmarshal the received message"));
+    this.requests.push(decode(this.method.request, bytes, "grpc: failed to unmarshal the received message"));
   }
 
   end(where: "between messages" | "within a message"): void {
     if (where === "within a message") return this.call.abort({ code: Code.INTERNAL, message: "unexpected EOF" });
-    this.inbox.end();
+    this.requests.end();
   }
 
   abort(reason: WireError): void {
-    this.inbox.fail(reason);
+    this.requests.fail(reason);
   }
 }
 

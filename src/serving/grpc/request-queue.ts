@@ -20,7 +20,7 @@ interface Waiter<Request> {
  * An async iterator over a stream's requests. After the client half-closes, iteration ends with the last request. If the call is aborted,
  * the iterator throws the abort reason immediately.
  */
-export class Inbox<Request> implements AsyncIterableIterator<Request, undefined> {
+export class RequestQueue<Request> implements AsyncIterableIterator<Request, undefined> {
   private readonly flowControl: FlowControl;
   private buffered: Request[] = [];
   private waiter: Waiter<Request> | undefined;

@@ -15,7 +15,7 @@ import {
 } from "../../../src/grpc/frames.js";
 import { methodTable } from "../../../src/server/grpc-methods.js";
 import { PingGuard } from "../../../src/serving/grpc/connection.js";
-import { Inbox } from "../../../src/serving/grpc/request-queue.js";
+import { RequestQueue } from "../../../src/serving/grpc/request-queue.js";
 import { splitPath } from "../../../src/serving/grpc/types.js";
 import { frame } from "./harness.js";
 
@@ -199,7 +199,7 @@ describe("the ping guard", () => {
 function inbox() {
   const calls: string[] = [];
   const flowControl = { pause: () => void calls.push("pause"), resume: () => void calls.push("resume") };
-  return { box: new Inbox<number>(flowControl), calls };
+  return { box: new RequestQueue<number>(flowControl), calls };
 }
 
 describe("the inbox", () => {
