@@ -53,7 +53,13 @@ import type { Op, TxnResult, TxnSpec } from "./txn-types.js";
 import type { UpdateQueues } from "./update-queue.js";
 import { startFollow } from "./watch/follow.js";
 import { startHistory } from "./watch/key-history.js";
-import { rememberCount, rememberGet, rememberKeys, rememberPut, rememberTxn } from "./watch/restore-detection.js";
+import {
+  rememberCount,
+  rememberGet,
+  rememberKeys,
+  rememberPut,
+  rememberTxn,
+} from "./watch/stream/restore-detection.js";
 import { startWatch } from "./watch/typed-watch.js";
 import type {
   Change,

@@ -21,7 +21,7 @@ import { type Renewals } from "./lease/renewals.js";
 import { known } from "./option-names.js";
 import type { RawClient, RawWatch } from "./raw-types.js";
 import type { Method } from "./transport/transport.js";
-import { WatchSession } from "./watch/resumable-session.js";
+import { WatchSession } from "./watch/session/resumable-session.js";
 
 export function rawClient(calls: Calls, renewals: Renewals): RawClient {
   const kv = unaries(calls, "kv", kvMethods);
@@ -145,7 +145,7 @@ class SessionWatch implements RawWatch {
   }
 
   [Symbol.asyncIterator](): AsyncIterator<WatchResponse> {
-    return withJsonEach(this.session.inbox);
+    return withJsonEach(this.session.buffer);
   }
 
   requestProgress(): void {

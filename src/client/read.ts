@@ -18,8 +18,8 @@ import type { KeyValue } from "./key-value.js";
 import { isBelowEnd, type KeyRange, keyAfter, wireRange } from "./ranges.js";
 import type { ReadOptions, Scan, ScanOptions, ScanPage } from "./read-write-types.js";
 import { resolveAtOption } from "./revision-times.js";
-import { rememberCount, rememberKeys } from "./watch/restore-detection.js";
-import { WatchSession } from "./watch/resumable-session.js";
+import { WatchSession } from "./watch/session/resumable-session.js";
+import { rememberCount, rememberKeys } from "./watch/stream/restore-detection.js";
 
 /** Reads a range in a single response. Rejects with a CompactedError if the revision has been compacted, or with another EtcdError. */
 export async function readRange(
@@ -81,9 +81,9 @@ async function compactRevisionAt(
     stream: "own",
     deliver: "everything",
   });
-  const timer = setTimeout(() => session.inbox.end(), compactRevisionMsMax);
+  const timer = setTimeout(() => session.buffer.end(), compactRevisionMsMax);
   try {
-    for await (const response of session.inbox) {
+    for await (const response of session.buffer) {
       if (response.canceled) return response.compactRevision;
       if (!response.created) return 0n;
     }

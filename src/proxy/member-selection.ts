@@ -17,7 +17,7 @@ import { proveSeparate, separateStoresMessage } from "../base/separate-stores.js
 import { authMethods, kvMethods, maintenanceMethods, streamMethods } from "../client/calls/rpc-table.js";
 import { withoutSecrets } from "../client/transport/endpoint-urls.js";
 import { type ConnectionSettings, type Duplex, type Method, TransportError } from "../client/transport/transport.js";
-import { CheckedProgress, statusMsMax } from "../client/watch/progress-verification.js";
+import { CheckedProgress, statusMsMax } from "../client/watch/stream/progress-verification.js";
 import type { Logger } from "../runtime/logger.js";
 import { type Caller, isFromLearner, type Metadata, toWireError } from "./caller-metadata.js";
 import { isLoop, viaThisProxy } from "./grpc-proxy-loop-detection.js";

@@ -1,6 +1,6 @@
 /**
  * Detects that the cluster behind the proxy was restored from a backup. The SDK checks for a restore whenever its watch stream breaks
- * (client/watch/restore-detection.ts). Clients of the proxy do not notice when an upstream watch breaks and resumes, so the proxy must run
+ * (client/watch/stream/restore-detection.ts). Clients of the proxy do not notice when an upstream watch breaks and resumes, so the proxy must run
  * the same check for them. If the proxy cannot rule out a restore, it ends the client's stream.
  *
  * A feed is one upstream watch on a member. Its `Lineage` holds samples of the history that the feed has seen, such as a key's value at a
@@ -11,8 +11,8 @@ import { RangeRequest, type RangeResponse, type WatchResponse } from "../../prot
 import { WireError } from "../../proto/status.js";
 import { kvMethods } from "../client/calls/rpc-table.js";
 import { EtcdError, statusName } from "../client/errors.js";
-import { isHistoryReplaced, ObservedHistory } from "../client/watch/restore-detection.js";
-import type { ReadRange } from "../client/watch/watcher-interface.js";
+import { isHistoryReplaced, ObservedHistory } from "../client/watch/stream/restore-detection.js";
+import type { ReadRange } from "../client/watch/stream/watcher-interface.js";
 import { type Caller, isFromLearner } from "./caller-metadata.js";
 import type { ForwardOptions, Members } from "./member-selection.js";
 

@@ -158,7 +158,7 @@ class ClientStream {
     if (response.canceled) return this.send(response);
     if (request.startRevision < -1n) {
       // Old etcd versions accept a start revision below -1. The SDK creates such watches to verify progress notifications (see
-      // client/watch/progress-verification.ts). Reject the watch, so that the SDK skips this verification for the proxy.
+      // client/watch/stream/progress-verification.ts). Reject the watch, so that the SDK skips this verification for the proxy.
       return this.refuse(status.Compacted.message);
     }
     const revision = Number(header?.revision ?? 0n);

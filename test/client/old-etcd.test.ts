@@ -5,7 +5,7 @@ import { join } from "node:path";
 import { afterAll, beforeAll, describe, expect, it } from "vitest";
 import { createCache } from "../../src/client/cache/index.js";
 import { createClient, type EtcdClient } from "../../src/client/index.js";
-import { reportsProgressEarly } from "../../src/client/watch/progress-verification.js";
+import { reportsProgressEarly } from "../../src/client/watch/stream/progress-verification.js";
 import { etcdIn } from "../support/member.js";
 import { ProxyProcess } from "../support/proxy-process.js";
 import { type RealEtcd, startRealEtcd } from "../support/real-etcd.js";

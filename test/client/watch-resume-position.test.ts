@@ -2,8 +2,9 @@
 import { describe, expect, it } from "vitest";
 import { Event } from "../../proto/gen/etcd/kv.js";
 import { WatchResponse } from "../../proto/gen/etcd/rpc.js";
-import { cancellationError, cancelText, refusedForToken } from "../../src/client/watch/resumable-session.js";
-import { FragmentAssembler, ResumePosition } from "../../src/client/watch/resume-position.js";
+import { cancellationError, cancelText, refusedForToken } from "../../src/client/watch/session/resumable-session.js";
+import { ResumePosition } from "../../src/client/watch/session/resume-position.js";
+import { FragmentAssembler } from "../../src/client/watch/stream/responses.js";
 
 const event = (modRevision: bigint) => Event.fromPartial({ kv: { modRevision } });
 const message = (header: bigint, revisions: readonly bigint[], more: { watchId?: bigint; fragment?: boolean } = {}) =>

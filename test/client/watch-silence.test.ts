@@ -4,9 +4,9 @@ import { ResponseHeader, WatchCreateRequest } from "../../proto/gen/etcd/rpc.js"
 import { Code } from "../../proto/status.js";
 import type { Calls } from "../../src/client/calls/send-rpc.js";
 import { createClient, type EtcdClient, EtcdError } from "../../src/client/index.js";
-import { WatchStream, watchTimings } from "../../src/client/watch/reconnecting-stream.js";
-import { ObservedHistory } from "../../src/client/watch/restore-detection.js";
-import type { Watcher } from "../../src/client/watch/watcher-interface.js";
+import { WatchStream, watchTimings } from "../../src/client/watch/stream/reconnecting-stream.js";
+import { ObservedHistory } from "../../src/client/watch/stream/restore-detection.js";
+import type { Watcher } from "../../src/client/watch/stream/watcher-interface.js";
 import { WatchTransport } from "../support/watch-transport.js";
 
 const { tickMs, confirmMs, idleProgressMs, staleMs } = watchTimings;

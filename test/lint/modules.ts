@@ -12,6 +12,14 @@ export interface Module {
 const base = "src/base/";
 const runtime = "src/runtime/";
 const sdk = "src/client/index.ts";
+const watch = "src/client/watch/";
+const belowWatch = [
+  base,
+  "proto/",
+  ...["calls/", "transport/", "bytes.ts", "diagnostics.ts", "errors.ts", "options.ts", "ranges.ts"].map(
+    (part) => `src/client/${part}`,
+  ),
+];
 const admin = "src/admin/";
 
 const failure = "src/cli/failure.ts";
@@ -44,6 +52,9 @@ const modules: readonly Module[] = [
     prefix: "src/client/",
     mayImport: [base, "src/certificates/", "src/http2/", "src/grpc/", "proto/"],
   },
+  // The layers of a watch: stream/, then session/, then the public API.
+  { prefix: `${watch}stream/`, mayImport: belowWatch },
+  { prefix: `${watch}session/`, mayImport: [...belowWatch, `${watch}stream/`, `${watch}types.ts`] },
   // Libraries built on the SDK use only its public API.
   ...["cache", "concurrency", "discovery", "mirror", "otel"].map((name) => ({
     prefix: `src/client/${name}/`,

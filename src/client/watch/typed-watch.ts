@@ -1,22 +1,25 @@
 /**
  * Implements the public `Watch` with decoded events. This comment also gives an overview of the client's watch code.
  *
- * Sessions and streams. Each watch has one `WatchSession` (resumable-session.ts) for its whole lifetime. The session is one of the watchers
- * on a `WatchStream` (reconnecting-stream.ts). When the gRPC stream breaks or its server stops responding, the `WatchStream` reconnects, to
- * another endpoint if necessary. A `WatchPool` (stream-pool.ts) puts up to 128 watchers with the same target and metadata on one stream.
+ * Layers. Each layer imports only the layers below it:
+ *
+ * 1. This folder is the public API: `watch`, `follow` and `history`, with decoded events.
+ * 2. session/ has the state of one watch. A `WatchSession` lasts for the watch's whole lifetime, and is one of the watchers on a stream.
+ * 3. stream/ has the gRPC streams. A `WatchPool` puts up to 128 watchers with the same target and metadata on one `WatchStream`. When its
+ *    gRPC stream breaks or its server stops responding, the `WatchStream` reconnects, to another endpoint if necessary.
  *
  * Backpressure. A shared stream never waits for a reader, because waiting would block its other watchers. A watcher moves to a dedicated
  * stream if its reader is too slow, or if it prevents the server from sending progress to other watchers. A dedicated stream is read at the
  * reader's pace, and HTTP/2 flow control applies backpressure to the server. Unread events are buffered in the session's bounded
- * `WatchInbox` (event-buffer.ts).
+ * `EventBuffer`.
  *
- * Position. A `ResumePosition` (resume-position.ts) holds the next revision that the watch needs, across reconnects. The position advances
+ * Position. A `ResumePosition` holds the next revision that the watch needs, across reconnects. The position advances
  * past every delivered event, and past every progress message that certainly applies to this watcher. The position never moves backward. A
  * watch without a start revision first reads the store's revision, so that its start is fixed before any stream can break. Old versions of
- * etcd report progress ahead of events, so `CheckedProgress` (progress-verification.ts) delays their progress messages.
+ * etcd report progress ahead of events, so `CheckedProgress` delays their progress messages.
  *
  * Restores. A position becomes invalid if the store is restored from a backup. Before watchers resume after an outage, their stream
- * verifies that the store still has the history that they saw (`ObservedHistory`, restore-detection.ts). If the history differs, the
+ * verifies that the store still has the history that they saw (`ObservedHistory`). If the history differs, the
  * watchers end with a HistoryReplacedError.
  *
  * Guarantees:
@@ -38,7 +41,7 @@ import { copyBytes, toKeyValue, toRevision } from "../convert.js";
 import { EtcdError } from "../errors.js";
 import { withJson } from "../json-form.js";
 import { type KeyRange, wireRange } from "../ranges.js";
-import { WatchSession } from "./resumable-session.js";
+import { WatchSession } from "./session/resumable-session.js";
 import type { Watch, WatchBatch, WatchEvent, WatchOptions, WatchState } from "./types.js";
 
 /** How long to wait for a progress response before repeating the request. */
@@ -93,7 +96,7 @@ class TypedWatch<V> implements Watch<V> {
   }
 
   /**
-   * Iterates over single events. An iterator takes a whole batch from the inbox at once. If a loop exits in the middle of a batch, a later
+   * Iterates over single events. An iterator takes a whole batch from the buffer at once. If a loop exits in the middle of a batch, a later
    * loop skips the rest of that batch.
    */
   events(): AsyncIterable<WatchEvent<V>> {
@@ -143,11 +146,11 @@ class TypedWatch<V> implements Watch<V> {
 
   /** Returns the next batch, or undefined if none is buffered. */
   private read(): WatchBatch<V> | undefined {
-    const response = this.session.inbox.peek();
+    const response = this.session.buffer.peek();
     if (response === undefined) return undefined;
     // Decode before removing the message, so that the message stays unread if the codec throws.
     const batch = this.batch(response);
-    this.session.inbox.shift();
+    this.session.buffer.shift();
     return batch;
   }
 
@@ -181,7 +184,7 @@ class TypedWatch<V> implements Watch<V> {
   }
 }
 
-/** Iterates over the items that `read` takes from the session's inbox. A generator would add two microtask ticks for each buffered item. */
+/** Iterates over the items that `read` takes from the session's buffer. A generator would add two microtask ticks for each buffered item. */
 class Reader<T> implements AsyncIterator<T> {
   private readonly read: () => T | undefined;
   private readonly session: WatchSession;
@@ -197,14 +200,14 @@ class Reader<T> implements AsyncIterator<T> {
       if (this.hasStopped) return { value: undefined, done: true };
       const value = this.read();
       if (value !== undefined) return { value, done: false };
-      if (!(await this.session.inbox.ready(() => this.hasStopped))) return { value: undefined, done: true };
+      if (!(await this.session.buffer.ready(() => this.hasStopped))) return { value: undefined, done: true };
     }
   }
 
   /** Breaking out of a loop leaves the watch open. */
   return(): Promise<IteratorResult<T>> {
     this.hasStopped = true;
-    this.session.inbox.wakeReaders();
+    this.session.buffer.wakeReaders();
     return Promise.resolve({ value: undefined, done: true });
   }
 }

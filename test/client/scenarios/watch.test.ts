@@ -119,7 +119,7 @@ onTargets("a watch under stress", (target) => {
   });
 
   it("bounds its buffer for a stalled reader, loses nothing, and does not block another watch", async () => {
-    // With its default limits, the server sends missed events in messages of 2 MiB.
+    // With its default limits, the server sends missed events in messages of up to 4 MiB.
     await using stalled = client.watch({ prefix: "flood/" });
     await using active = client.watch({ prefix: "flood/" });
     const first = await stalled.started;
@@ -134,8 +134,8 @@ onTargets("a watch under stress", (target) => {
     const before = proxy.repliedBytes;
     const events: WatchEvent<string>[] = await take(stalled.events(), 200 * 100);
     expect(events.map(eventRevision)).toEqual(revisions(first, 200).flatMap((each) => Array<bigint>(100).fill(each)));
-    // The stalled watch can hold 12 MiB: 4 MiB in its inbox, plus four messages of 2 MiB (the one that overflowed the inbox, two buffered
-    // in its stream and one in flight). Each message can exceed 2 MiB by its last revision. The server had not sent the rest yet.
+    // The stalled watch can hold 4 MiB in its buffer, the message that overflowed the buffer, and a flow-control window of 1 MiB. The server
+    // had not sent the rest yet.
     const heldBytes = floodBytes - (proxy.repliedBytes - before);
     expect(heldBytes).toBeLessThan((floodBytes * 2) / 3);
   });

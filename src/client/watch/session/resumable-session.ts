@@ -1,17 +1,17 @@
 /**
  * `WatchSession` holds the state of one watch, which survives reconnecting and moving to another stream. For a watch without a start
  * revision, the session first reads the store's current revision. After a reconnect, the session resumes after the last delivered event.
- * See typed-watch.ts for an overview.
+ * See ../typed-watch.ts for an overview.
  */
-import type * as rpc from "../../../proto/gen/etcd/rpc.js";
-import type { WatchResponse } from "../../../proto/gen/etcd/rpc.js";
-import { Code, type StatusName, status } from "../../../proto/status.js";
-import { onAbort } from "../../base/abort.js";
-import { errorMessage } from "../../base/error-values.js";
-import { after, type Timer } from "../../base/timers.js";
-import type { CallOptions } from "../calls/options.js";
-import type { Calls } from "../calls/send-rpc.js";
-import { Outage } from "../diagnostics.js";
+import type * as rpc from "../../../../proto/gen/etcd/rpc.js";
+import type { WatchResponse } from "../../../../proto/gen/etcd/rpc.js";
+import { Code, type StatusName, status } from "../../../../proto/status.js";
+import { onAbort } from "../../../base/abort.js";
+import { errorMessage } from "../../../base/error-values.js";
+import { after, type Timer } from "../../../base/timers.js";
+import type { CallOptions } from "../../calls/options.js";
+import type { Calls } from "../../calls/send-rpc.js";
+import { Outage } from "../../diagnostics.js";
 import {
   CompactedError,
   EtcdError,
@@ -19,14 +19,15 @@ import {
   isEtcdError,
   type SlowConsumerError,
   statusName,
-} from "../errors.js";
-import { WatchInbox } from "./event-buffer.js";
-import type { WatchStream } from "./reconnecting-stream.js";
-import { historyBefore, type ObservedHistory } from "./restore-detection.js";
-import { broadcastId, type Coverage, progressMessage, ResumePosition } from "./resume-position.js";
-import { getWatchPool, type WatchPool } from "./stream-pool.js";
-import type { WatchState } from "./types.js";
-import type { ReadRange, StreamOptions, Watcher } from "./watcher-interface.js";
+} from "../../errors.js";
+import type { WatchStream } from "../stream/reconnecting-stream.js";
+import { broadcastId, type Coverage } from "../stream/responses.js";
+import { historyBefore, type ObservedHistory } from "../stream/restore-detection.js";
+import { getWatchPool, type WatchPool } from "../stream/stream-pool.js";
+import type { ReadRange, StreamOptions, Watcher } from "../stream/watcher-interface.js";
+import type { WatchState } from "../types.js";
+import { EventBuffer } from "./event-buffer.js";
+import { progressMessage, ResumePosition } from "./resume-position.js";
 
 export interface SessionOptions extends CallOptions {
   readonly maxDisconnectedMs?: number | undefined;
@@ -48,11 +49,11 @@ export interface SessionOptions extends CallOptions {
 
 /** Default limit on the number of buffered events. */
 const highWaterMarkDefault = 4_096;
-const inboxBytesMax = 4 * 1024 * 1024;
+const bufferBytesMax = 4 * 1024 * 1024;
 
 export class WatchSession implements Watcher {
   /** Buffers the server's messages until the application reads them. A revision is never split across messages. */
-  readonly inbox: WatchInbox;
+  readonly buffer: EventBuffer;
   /** Resolves with the watch's first revision once a server has confirmed the watch. */
   readonly started: Promise<bigint>;
   state: WatchState = "starting";
@@ -89,11 +90,14 @@ export class WatchSession implements Watcher {
     this.streamOptions = toStreamOptions(options);
     this.kind = options.stream ?? "shared";
     this.observed = historyBefore(calls, create.startRevision);
-    this.inbox = new WatchInbox({ eventsMax: options.highWaterMark ?? highWaterMarkDefault, bytesMax: inboxBytesMax });
+    this.buffer = new EventBuffer({
+      eventsMax: options.highWaterMark ?? highWaterMarkDefault,
+      bytesMax: bufferBytesMax,
+    });
     this.started = new Promise((resolve, reject) => {
       this.settleStarted = { resolve, reject };
     });
-    // The inbox also reports failures, so callers need not await `started`.
+    // The buffer also reports failures, so callers need not await `started`.
     this.started.catch(() => {});
     this.disconnectTimer.begin(options.timeoutMs ?? options.maxDisconnectedMs);
     const { signal } = options;
@@ -109,7 +113,7 @@ export class WatchSession implements Watcher {
 
   /** The first revision that the reader has not read. A new watch that starts at this revision misses no events. */
   get unreadRevision(): bigint {
-    return this.inbox.oldestRevision ?? this.droppedRevision ?? this.position?.resume ?? this.create.startRevision;
+    return this.buffer.oldestRevision ?? this.droppedRevision ?? this.position?.resume ?? this.create.startRevision;
   }
 
   get range(): ReadRange {
@@ -166,7 +170,7 @@ export class WatchSession implements Watcher {
     if (!this.confirmedOnce) {
       this.confirmedOnce = true;
       this.settleStarted.resolve(position.first);
-      if (this.options.deliver === "everything") this.inbox.push(response);
+      if (this.options.deliver === "everything") this.buffer.push(response);
     }
     // While any watcher on a stream waits for a future start revision, the server sends no progress on that stream. Move this watcher to a
     // dedicated stream, so that the other watchers still get progress.
@@ -175,17 +179,17 @@ export class WatchSession implements Watcher {
   }
 
   receive(response: rpc.WatchResponse, coverage: Coverage): void {
-    const { position, inbox } = this;
+    const { position, buffer } = this;
     if (position === undefined) return;
     const newEvents = position.accept(response, coverage);
     if (response.events.length === 0) return this.onProgress(response, coverage);
     if (this.state !== "live" && position.caughtUpWith(response)) this.state = "live";
     if (newEvents === undefined) return;
-    if (inbox.full && this.options.overflow === "error") return this.drop(position.slowConsumerError(newEvents));
-    // A full inbox means that the reader is slow. Move the watch to a dedicated stream, where backpressure does not block other watchers.
-    if (inbox.full) this.moveToDedicatedStream();
+    if (buffer.full && this.options.overflow === "error") return this.drop(position.slowConsumerError(newEvents));
+    // A full buffer means that the reader is slow. Move the watch to a dedicated stream, where backpressure does not block other watchers.
+    if (buffer.full) this.moveToDedicatedStream();
     this.calls.mapWatchResponse(newEvents);
-    inbox.push(newEvents);
+    buffer.push(newEvents);
   }
 
   canceled(response: rpc.WatchResponse): void {
@@ -202,7 +206,7 @@ export class WatchSession implements Watcher {
     const resume = this.position?.resume ?? this.create.startRevision;
     const error = cancellationError(response, resume, stream?.endpoint);
     if (this.options.deliver === "events") return this.finish(error);
-    this.inbox.push(response);
+    this.buffer.push(response);
     this.finish(undefined, error);
   }
 
@@ -231,7 +235,7 @@ export class WatchSession implements Watcher {
   }
 
   waitForCapacity(): Promise<void> | undefined {
-    return this.inbox.full && this.options.overflow !== "error" ? this.inbox.waitForCapacity() : undefined;
+    return this.buffer.full && this.options.overflow !== "error" ? this.buffer.waitForCapacity() : undefined;
   }
 
   observeRevision(revision: bigint): void {
@@ -309,8 +313,8 @@ export class WatchSession implements Watcher {
     const wanted =
       reportsProgress === true || (deliver === "everything" && (wasRequested || response.watchId !== broadcastId));
     if (!wanted) return;
-    if (deliver === "everything") this.inbox.push(response);
-    else this.inbox.pushProgress(response);
+    if (deliver === "everything") this.buffer.push(response);
+    else this.buffer.pushProgress(response);
   }
 
   /**
@@ -338,8 +342,8 @@ export class WatchSession implements Watcher {
     this.stream = undefined;
     this.settleStarted.reject(reason);
     this.progressWaiters.close();
-    if (failure === undefined) this.inbox.end();
-    else this.inbox.fail(failure);
+    if (failure === undefined) this.buffer.end();
+    else this.buffer.fail(failure);
   }
 }
 

@@ -24,13 +24,13 @@ import {
   WatchCreateRequest_FilterType,
   type WatchRequest,
   type WatchResponse,
-} from "../../../proto/gen/etcd/rpc.js";
-import { Code, type StatusName, status } from "../../../proto/status.js";
-import { isError } from "../../base/error-values.js";
-import { after, type Timer } from "../../base/timers.js";
-import { statusName } from "../errors.js";
-import { type Duplex, TransportError } from "../transport/transport.js";
-import { broadcastId } from "./resume-position.js";
+} from "../../../../proto/gen/etcd/rpc.js";
+import { Code, type StatusName, status } from "../../../../proto/status.js";
+import { isError } from "../../../base/error-values.js";
+import { after, type Timer } from "../../../base/timers.js";
+import { statusName } from "../../errors.js";
+import { type Duplex, TransportError } from "../../transport/transport.js";
+import { broadcastId } from "./responses.js";
 
 type WatchDuplex = Duplex<WatchRequest, WatchResponse>;
 

@@ -5,8 +5,8 @@
  * servers, such as etcd's grpc-proxy, assign their own ids. Their responses cannot be matched to requests by id, so create requests are
  * sent one at a time.
  */
-import { WatchCreateRequest, type WatchRequest, type WatchResponse } from "../../../proto/gen/etcd/rpc.js";
-import { broadcastId, type Coverage, FragmentAssembler } from "./resume-position.js";
+import { WatchCreateRequest, type WatchRequest, type WatchResponse } from "../../../../proto/gen/etcd/rpc.js";
+import { broadcastId, type Coverage, FragmentAssembler } from "./responses.js";
 import type { Watcher } from "./watcher-interface.js";
 
 /** A watcher whose create request was sent on the current gRPC stream. */

@@ -1,8 +1,8 @@
 /** The interface between a watch stream and its watchers, and the options of a stream. */
-import type * as rpc from "../../../proto/gen/etcd/rpc.js";
-import type { CallOptions } from "../calls/options.js";
+import type * as rpc from "../../../../proto/gen/etcd/rpc.js";
+import type { CallOptions } from "../../calls/options.js";
+import type { Coverage } from "./responses.js";
 import type { ObservedHistory } from "./restore-detection.js";
-import type { Coverage } from "./resume-position.js";
 
 /** The callbacks and state that a stream needs from a watcher. No method throws. */
 export interface Watcher {

@@ -1,18 +1,18 @@
 /**
  * A gRPC watch stream that reconnects whenever it breaks. After a reconnect, each watcher resumes from the next revision that it needs. See
- * typed-watch.ts for how watchers share streams.
+ * ../typed-watch.ts for how watchers share streams.
  */
-import type { ResponseHeader, StatusResponse, WatchRequest, WatchResponse } from "../../../proto/gen/etcd/rpc.js";
-import { Code } from "../../../proto/status.js";
-import { linkSignals } from "../../base/abort.js";
-import { CallScope } from "../calls/call-deadline.js";
-import { Attempts } from "../calls/failover.js";
-import { maintenanceMethods, streamMethods } from "../calls/rpc-table.js";
-import type { Calls } from "../calls/send-rpc.js";
-import { isEtcdError, statusName } from "../errors.js";
-import type { MonotonicClock } from "../options.js";
-import type { Endpoint } from "../transport/endpoint-balancer.js";
-import { type Duplex, TransportError } from "../transport/transport.js";
+import type { ResponseHeader, StatusResponse, WatchRequest, WatchResponse } from "../../../../proto/gen/etcd/rpc.js";
+import { Code } from "../../../../proto/status.js";
+import { linkSignals } from "../../../base/abort.js";
+import { CallScope } from "../../calls/call-deadline.js";
+import { Attempts } from "../../calls/failover.js";
+import { maintenanceMethods, streamMethods } from "../../calls/rpc-table.js";
+import type { Calls } from "../../calls/send-rpc.js";
+import { isEtcdError, statusName } from "../../errors.js";
+import type { MonotonicClock } from "../../options.js";
+import type { Endpoint } from "../../transport/endpoint-balancer.js";
+import { type Duplex, TransportError } from "../../transport/transport.js";
 import { WatcherMultiplexer } from "./multiplexer.js";
 import { CheckedProgress, statusMsMax } from "./progress-verification.js";
 import { ObservedHistory } from "./restore-detection.js";

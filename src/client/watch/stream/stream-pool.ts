@@ -2,12 +2,12 @@
  * The pool of a client's watch streams. Watchers share streams, up to a limit per stream. A watcher gets a dedicated stream on request, or
  * if the watcher would block other watchers on a shared stream.
  */
-import type { ResponseHeader } from "../../../proto/gen/etcd/rpc.js";
-import { onAbort } from "../../base/abort.js";
-import type { ClientContext } from "../calls/client-context.js";
-import { kvMethods } from "../calls/rpc-table.js";
-import { Calls } from "../calls/send-rpc.js";
-import { isEtcdError } from "../errors.js";
+import type { ResponseHeader } from "../../../../proto/gen/etcd/rpc.js";
+import { onAbort } from "../../../base/abort.js";
+import type { ClientContext } from "../../calls/client-context.js";
+import { kvMethods } from "../../calls/rpc-table.js";
+import { Calls } from "../../calls/send-rpc.js";
+import { isEtcdError } from "../../errors.js";
 import { WatchStream, type WatchStreamParts, type WatchTimings, watchTimings } from "./reconnecting-stream.js";
 import { isHistoryReplaced } from "./restore-detection.js";
 import type { ReadRange, StreamOptions, Watcher } from "./watcher-interface.js";

@@ -11,7 +11,7 @@
  * member has a lower revision, and a member that just started may have a lower term.
  */
 import { createHash } from "node:crypto";
-import { Event_EventType, type KeyValue } from "../../../proto/gen/etcd/kv.js";
+import { Event_EventType, type KeyValue } from "../../../../proto/gen/etcd/kv.js";
 import {
   type PutRequest,
   type RangeRequest,
@@ -20,12 +20,12 @@ import {
   type TxnResponse,
   WatchCreateRequest,
   type WatchResponse,
-} from "../../../proto/gen/etcd/rpc.js";
-import type { Bytes } from "../bytes.js";
-import type { ClientContext } from "../calls/client-context.js";
-import type { Calls } from "../calls/send-rpc.js";
-import { isEtcdError } from "../errors.js";
-import type { WireRange } from "../ranges.js";
+} from "../../../../proto/gen/etcd/rpc.js";
+import type { Bytes } from "../../bytes.js";
+import type { ClientContext } from "../../calls/client-context.js";
+import type { Calls } from "../../calls/send-rpc.js";
+import { isEtcdError } from "../../errors.js";
+import type { WireRange } from "../../ranges.js";
 
 /** Records that the key was set to the value at this revision. */
 interface PutMark {

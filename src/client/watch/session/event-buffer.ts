@@ -1,12 +1,12 @@
 /**
- * An inbox is the buffer of a watch's unread messages. The inbox is full when it reaches a limit on events or bytes. The writer can then
+ * The buffer of a watch's unread messages. The buffer is full when it reaches a limit on events or bytes. The writer can then
  * apply backpressure, so that memory use stays bounded.
  */
-import type { WatchResponse } from "../../../proto/gen/etcd/rpc.js";
-import { withCurrentStack } from "../../base/stack-traces.js";
+import type { WatchResponse } from "../../../../proto/gen/etcd/rpc.js";
+import { withCurrentStack } from "../../../base/stack-traces.js";
 
-/** The limits at which an inbox is full. A message is never split, so the last message can exceed a limit. */
-interface InboxLimits {
+/** The limits at which a buffer is full. A message is never split, so the last message can exceed a limit. */
+interface BufferLimits {
   readonly eventsMax: number;
   readonly bytesMax: number;
 }
@@ -24,8 +24,8 @@ interface Entry {
 /** Consumed entries are removed from the front of the array once there are this many. */
 const readEntriesMax = 64;
 
-export class WatchInbox implements AsyncIterable<WatchResponse> {
-  private readonly limits: InboxLimits;
+export class EventBuffer implements AsyncIterable<WatchResponse> {
+  private readonly limits: BufferLimits;
   private entries: Entry[] = [];
   /** Index of the first unread entry. */
   private start = 0;
@@ -36,7 +36,7 @@ export class WatchInbox implements AsyncIterable<WatchResponse> {
   private readers: (() => void)[] = [];
   private writers: (() => void)[] = [];
 
-  constructor(limits: InboxLimits) {
+  constructor(limits: BufferLimits) {
     this.limits = limits;
   }
 
@@ -48,7 +48,7 @@ export class WatchInbox implements AsyncIterable<WatchResponse> {
     return this.start === this.entries.length;
   }
 
-  /** Accepts the message even if the inbox is full. For backpressure, await `waitForCapacity()` first. */
+  /** Accepts the message even if the buffer is full. For backpressure, await `waitForCapacity()` first. */
   push(response: WatchResponse): void {
     if (this.ending !== undefined) return;
     const weight = measure(response);
@@ -68,19 +68,19 @@ export class WatchInbox implements AsyncIterable<WatchResponse> {
     this.push(response);
   }
 
-  /** Resolves when the inbox is no longer full, or has ended. */
+  /** Resolves when the buffer is no longer full, or has ended. */
   async waitForCapacity(): Promise<void> {
     while (this.full && this.ending === undefined) await waitForWake(this.writers);
   }
 
-  /** Ends the inbox. The reader's loop ends after the buffered messages. */
+  /** Ends the buffer. The reader's loop ends after the buffered messages. */
   end(): void {
     this.ending ??= "end";
     wake(this.readers);
     wake(this.writers);
   }
 
-  /** Ends the inbox with an error. The reader first gets the buffered messages, and then gets the error once. */
+  /** Ends the buffer with an error. The reader first gets the buffered messages, and then gets the error once. */
   fail(error: unknown): void {
     this.ending ??= { error };
     wake(this.readers);
@@ -123,8 +123,8 @@ export class WatchInbox implements AsyncIterable<WatchResponse> {
   }
 
   /**
-   * Resolves with true when a message is available. Resolves with false when the inbox has ended, or when `hasStopped` returns true. If the
-   * inbox failed, rejects once with the error.
+   * Resolves with true when a message is available. Resolves with false when the buffer has ended, or when `hasStopped` returns true. If the
+   * buffer failed, rejects once with the error.
    */
   async ready(hasStopped: () => boolean = () => false): Promise<boolean> {
     for (;;) {
