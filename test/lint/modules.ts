@@ -131,7 +131,7 @@ const modules: readonly Module[] = [
       "proto/",
     ],
   },
-  { prefix: "src/server/watch/", mayImport: [base, watchEvents, "src/server/state/", "proto/"] },
+  { prefix: "src/server/watch/", mayImport: [base, watchEvents, "src/server/state/types.ts", "proto/"] },
   {
     prefix: "src/server/api/",
     mayImport: [
@@ -139,7 +139,7 @@ const modules: readonly Module[] = [
       runtime,
       handlerTypes,
       watchEvents,
-      "src/server/replica/",
+      "src/server/replica/types.ts",
       "src/server/state/",
       "src/server/watch/",
       "proto/",

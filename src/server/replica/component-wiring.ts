@@ -1,11 +1,12 @@
 /** Creates the components of a replica, in dependency order. Each component receives exactly the dependencies that are named here. */
+
+import { Mutex } from "../../base/mutex.js";
 import type { MembershipChange, RaftEvent } from "../raft/types.js";
 import type { CommandBody, HashResult } from "../state/types.js";
 import { AppliedWait } from "./applied-wait.js";
 import { AutoCompactor } from "./auto-compaction.js";
 import { Defragmentation } from "./defragmentation.js";
 import { DivergenceChecker } from "./divergence-check.js";
-import { FileLock } from "./file-lock.js";
 import { HeartbeatMonitor } from "./heartbeat-monitor.js";
 import { LeaderCalls } from "./leader-calls.js";
 import { LeadershipTransfer } from "./leadership-transfer.js";
@@ -78,7 +79,8 @@ export function createComponents(options: ReplicaOptions, hooks: ReplicaHooks) {
   const lowDisk = new LowDisk({ core, limits, logger, reads, appliedWait, step, onPaused });
 
   // Snapshots, defragmentation and compaction.
-  const lock = new FileLock();
+  // Receiving a snapshot and defragmenting both write the next state file under the same name, so they must not run at the same time.
+  const lock = new Mutex();
   const callbacks = new RunnerCallbacks();
   const source = new SnapshotSource({ core, state, dataDir, files, diskSpace, callbacks, clock, logger, observer });
   const sender = new SnapshotSender({ memberId, core, source, peers, step, clock, logger, retryMs: electionMs });

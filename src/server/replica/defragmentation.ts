@@ -9,6 +9,7 @@
  */
 import { join } from "node:path";
 import { Code, status, WireError } from "../../../proto/status.js";
+import type { Mutex } from "../../base/mutex.js";
 import type { Clock } from "../../runtime/clock.js";
 import type { Logger } from "../../runtime/logger.js";
 import type { RaftCore } from "../raft/core.js";
@@ -16,7 +17,6 @@ import { nextStateFile } from "../sqlite/data-directory-files.js";
 import { ExportFailed } from "../sqlite/storage-errors.js";
 import type { LogRunner, StateRunner, StateSummary } from "../workers/runner-interfaces.js";
 import { workBytes } from "./ballast.js";
-import type { FileLock } from "./file-lock.js";
 import type { ReplicaObserver, ReplicaOptions } from "./options.js";
 import type { RunnerCallbacks } from "./runner-callbacks.js";
 import type { SnapshotFiles } from "./types.js";
@@ -31,7 +31,7 @@ export interface DefragmentationOptions {
   readonly files: Pick<SnapshotFiles, "remove">;
   readonly diskSpace?: ReplicaOptions["diskSpace"];
   /** Held for the whole defragmentation, so that no snapshot is installed in the meantime. */
-  readonly lock: FileLock;
+  readonly lock: Mutex;
   readonly callbacks: RunnerCallbacks;
   /** Pauses the applying of entries. Once no apply is in flight, resolves to a function that resumes applying. */
   readonly pauseApplying: () => Promise<() => void>;

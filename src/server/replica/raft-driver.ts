@@ -191,7 +191,7 @@ export class RaftDriver {
   private applied(entries: readonly Entry[], batch: readonly Applied[]): void {
     this.step({ kind: "applied", index: entries.at(-1)?.index ?? 0 });
     if (!this.stopped) this.guard(() => this.options.onApplied(batch, entries.some(isChange)));
-    // Wake the callers of `pauseApplying` even if the member is stopping. Otherwise they would never release the `FileLock` that they hold.
+    // Wake the callers of `pauseApplying` even if the member is stopping. Otherwise they would never release the mutex that they hold.
     this.applying -= entries.length;
     if (this.applying > 0) return;
     const waiting = this.whenIdle;

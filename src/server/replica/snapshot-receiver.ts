@@ -5,6 +5,7 @@
 import { join } from "node:path";
 import type { DiskShortage } from "../../base/disk-shortage.js";
 import { isError } from "../../base/error-values.js";
+import type { Mutex } from "../../base/mutex.js";
 import type { Clock } from "../../runtime/clock.js";
 import type { Logger } from "../../runtime/logger.js";
 import type { RaftCore } from "../raft/core.js";
@@ -13,7 +14,6 @@ import { nextStateFile } from "../sqlite/data-directory-files.js";
 import type { StateFileCheck } from "../state/inspect-state-file.js";
 import type { StateRunner } from "../workers/runner-interfaces.js";
 import { workBytes } from "./ballast.js";
-import type { FileLock } from "./file-lock.js";
 import type { ReplicaObserver, ReplicaOptions } from "./options.js";
 import type { FileWriter, SnapshotFiles, SnapshotHead, SnapshotSink } from "./types.js";
 
@@ -34,7 +34,7 @@ interface SnapshotReceiverOptions {
   readonly diskSpace?: ReplicaOptions["diskSpace"];
   /** Called after the disk space check for each snapshot. `shortage` is undefined if the snapshot fits on the disk. */
   readonly onSpaceChecked: (shortage: DiskShortage | undefined) => void;
-  readonly lock: FileLock;
+  readonly lock: Mutex;
   readonly step: (event: RaftEvent) => void;
   readonly observer?: Pick<ReplicaObserver, "snapshotStored"> | undefined;
   readonly clock: Pick<Clock, "monotonicMs">;

@@ -2,11 +2,11 @@
 import { readdirSync } from "node:fs";
 import { afterEach, beforeEach, describe, expect, it } from "vitest";
 import { Code, status } from "../../../proto/status.js";
+import { Mutex } from "../../../src/base/mutex.js";
 import { systemClock } from "../../../src/runtime/clock.js";
 import { silentLogger } from "../../../src/runtime/logger.js";
 import type { Entry } from "../../../src/server/raft/types.js";
 import { Defragmentation, type DefragmentationOptions } from "../../../src/server/replica/defragmentation.js";
-import { FileLock } from "../../../src/server/replica/file-lock.js";
 import { RunnerCallbacks } from "../../../src/server/replica/runner-callbacks.js";
 import { snapshotFilesIn } from "../../../src/server/replica/snapshot-files.js";
 import { ExportFailed } from "../../../src/server/sqlite/storage-errors.js";
@@ -61,7 +61,7 @@ function createDefragmentation(durable: Durable, more: Partial<DefragmentationOp
     logger: silentLogger,
     dataDir: directory.dir,
     files: snapshotFilesIn(directory.dir, silentLogger),
-    lock: new FileLock(),
+    lock: new Mutex(),
     callbacks: new RunnerCallbacks(),
     pauseApplying: async () => {
       pauses += 1;
@@ -209,7 +209,7 @@ describe("defragmentation", () => {
 
   it("waits for the state file lock, and fails if the member stops in the meantime", async () => {
     const durable = await start("inline");
-    const [lock, callbacks] = [new FileLock(), new RunnerCallbacks()];
+    const [lock, callbacks] = [new Mutex(), new RunnerCallbacks()];
     const release = lock.tryTake();
     const running = createDefragmentation(durable, { lock, callbacks }).run();
     callbacks.close();

@@ -4,11 +4,11 @@ import { join } from "node:path";
 import BetterSqlite3 from "better-sqlite3";
 import { afterEach, beforeEach, describe, expect, it, vi } from "vitest";
 import { Code, status, WireError } from "../../../proto/status.js";
+import { Mutex } from "../../../src/base/mutex.js";
 import { systemClock } from "../../../src/runtime/clock.js";
 import { silentLogger } from "../../../src/runtime/logger.js";
 import { openLogStore } from "../../../src/server/raft-log/log-store.js";
 import { Defragmentation, type DefragmentationOptions } from "../../../src/server/replica/defragmentation.js";
-import { FileLock } from "../../../src/server/replica/file-lock.js";
 import { Maintenance, type MaintenanceOptions } from "../../../src/server/replica/maintenance.js";
 import { RunnerCallbacks } from "../../../src/server/replica/runner-callbacks.js";
 import { snapshotFilesIn } from "../../../src/server/replica/snapshot-files.js";
@@ -63,7 +63,7 @@ function createMaintenance(durable: Durable, more: Partial<Options> = {}): Maint
     dataDir: directory.dir,
     files: snapshotFilesIn(directory.dir, silentLogger),
     limits: { compactionRowsMax: 1000, compactionSleepMs: 1 },
-    lock: new FileLock(),
+    lock: new Mutex(),
     callbacks: new RunnerCallbacks(),
     pauseApplying: async () => {
       pauses.push("pause");

@@ -5,9 +5,9 @@ import { join } from "node:path";
 import { setImmediate } from "node:timers/promises";
 import { describe, expect, it, onTestFinished, vi } from "vitest";
 import { status } from "../../../proto/status.js";
+import { Mutex } from "../../../src/base/mutex.js";
 import { silentLogger } from "../../../src/runtime/logger.js";
 import { workBytes } from "../../../src/server/replica/ballast.js";
-import { FileLock } from "../../../src/server/replica/file-lock.js";
 import { RunnerCallbacks } from "../../../src/server/replica/runner-callbacks.js";
 import { snapshotFilesIn } from "../../../src/server/replica/snapshot-files.js";
 import { SnapshotReceiver } from "../../../src/server/replica/snapshot-receiver.js";
@@ -35,7 +35,7 @@ function createMocks() {
 }
 
 function createReceiver() {
-  const parts = { ...createMocks(), lock: new FileLock(), onSpaceChecked: vi.fn() };
+  const parts = { ...createMocks(), lock: new Mutex(), onSpaceChecked: vi.fn() };
   const receiver = new SnapshotReceiver({
     ...parts,
     clusterId: 1n,
