@@ -1,8 +1,11 @@
 /** litectl's oclif configuration, changed to load commands from src/ so that tests share their modules. Needs the build's manifest. */
 import type { Command } from "@oclif/core/command";
+import { loadHelpClass } from "@oclif/core/help";
 import { loadConfig } from "../../src/cli/program.js";
 
 export const config = await loadConfig();
+// The help class and the hooks come from dist/. Its copy of oclif reads the terminal size on import, so load it before a test fakes a terminal.
+await loadHelpClass(config);
 
 for (const command of config.commands) {
   command.load = async () => {
