@@ -39,7 +39,7 @@ try {
   packForNpm();
   mkdirSync(join(out, "container"));
   for (const file of ["deploy/Dockerfile", "LICENSE"]) copyFileSync(file, join(out, "container", basename(file)));
-  // Build one platform at a time while earlier ones are packaged. "npm run standalone" would also install test dependencies.
+  // Build one platform at a time while earlier ones are packaged.
   let built = Promise.resolve();
   // The user's compiler flags would make the build unreproducible.
   const env = { ...process.env, CFLAGS: undefined };

@@ -1,78 +1,44 @@
 #!/usr/bin/env node
 /**
- * Prepares a clone for the npm scripts, skipping steps that are already done. Always installs the build dependencies.
- *
- * - tools: also installs the packages for tests, checks and benchmarks (test/package.json), which `npm ci` omits
- * - build: also builds dist/ if the sources have changed, and compiles SQLite if this Node cannot load it
- * - etcd: also installs the etcd versions that tests compare against
+ * Prepares a clone: installs missing packages, compiles SQLite if this Node cannot load it, and builds dist/ if it is out of date. With the
+ * argument `tools`, also installs the packages of test/package.json, which `npm ci` omits.
  */
 import { spawnSync } from "node:child_process";
 import { existsSync, lstatSync, mkdirSync, readdirSync, readFileSync, statSync, writeFileSync } from "node:fs";
-import { fileURLToPath } from "node:url";
 
-process.chdir(fileURLToPath(new URL("..", import.meta.url)));
-const steps = process.argv.slice(2);
-const unknown = steps.find((step) => !["tools", "build", "etcd"].includes(step));
-if (unknown !== undefined) {
-  console.error(`unknown step "${unknown}": use tools, build or etcd`);
-  process.exit(2);
-}
-const withTools = steps.includes("tools");
-if (hasMissingPackages()) install();
-if (steps.includes("build")) {
-  buildSqlite();
-  build();
-}
-if (steps.includes("etcd")) await import("./etcd.mjs");
-
-function install() {
-  console.error(`Installing packages${hasSqlite() ? "" : "; SQLite takes a minute or two if it has to be compiled"}`);
+const withTools = process.argv.includes("tools");
+if (hasMissingPackages()) {
+  console.error("Installing packages");
   const scope = withTools ? ["--workspaces", "--include-workspace-root"] : [];
-  npm("install", "--no-save", "--no-progress", "--include=dev", ...scope);
+  npm("install", "--no-save", "--no-progress", "--include=dev", "--ignore-scripts", ...scope);
   // If two packages provide the same binary, such as `tsc`, npm links the last one installed. Relinking picks the same one as `npm ci`.
   npm("rebuild", "--ignore-scripts", "--silent", ...scope);
 }
+if (!canLoadSqlite()) {
+  console.error("Compiling SQLite, which takes a minute or two and needs a C++ compiler, make and Python");
+  npm("rebuild", "better-sqlite3");
+}
+build();
 
-/** Whether a locked package is missing or has the wrong version. Ignores optional packages, which may be for other platforms. */
+/** Whether a locked package is missing or has the wrong version. Optional packages other than SQLite may be for other platforms. */
 function hasMissingPackages() {
   const locked = packagesIn("package-lock.json");
   const installed = packagesIn("node_modules/.package-lock.json");
   const direct = Object.keys({ ...locked[""].dependencies, ...locked[""].devDependencies });
   const paths = withTools ? Object.keys(locked) : direct.map((name) => `node_modules/${name}`);
-  return paths.some((path) => {
-    const { version, optional, devOptional, resolved = "" } = locked[path];
-    if (!path.startsWith("node_modules/") || optional || devOptional || version === undefined) return false;
-    return !resolved.startsWith("file:") && installed[path]?.version !== version;
-  });
+  const isMissing = (path) => {
+    const { version, optional, devOptional } = locked[path];
+    return path.startsWith("node_modules/") && !optional && !devOptional && installed[path]?.version !== version;
+  };
+  return !existsSync("node_modules/better-sqlite3") || paths.some(isMissing);
 }
 
 function packagesIn(lockFile) {
   return existsSync(lockFile) ? JSON.parse(readFileSync(lockFile, "utf8")).packages : {};
 }
 
-function hasSqlite() {
-  return existsSync("node_modules/better-sqlite3/package.json");
-}
-
 function canLoadSqlite() {
   return spawnSync(process.execPath, ["-e", 'new (require("better-sqlite3"))(":memory:")']).status === 0;
-}
-
-/**
- * Ensures that SQLite loads. npm omits an optional package that fails to compile, and an installed copy may be uncompiled or compiled for
- * another Node version.
- */
-function buildSqlite() {
-  if (canLoadSqlite()) return;
-  if (hasSqlite()) {
-    console.error("Compiling SQLite, which takes a minute or two");
-    npm("rebuild", "better-sqlite3");
-  } else install();
-  if (canLoadSqlite()) return;
-  console.error(
-    "SQLite could not be compiled. It needs a C++ compiler, make and Python; `npm ci --foreground-scripts` shows the cause.",
-  );
-  process.exit(1);
 }
 
 /**

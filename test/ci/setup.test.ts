@@ -11,7 +11,6 @@ const sqlite = "node_modules/better-sqlite3";
 const fakeNpm = `#!/bin/sh
 shift
 echo "$*" | sed 's/ --[a-z=-]*//g' >>calls
-compile() { [ -e no-compiler ] || echo 'module.exports = class {}' >${sqlite}/index.js; }
 case "$*" in
   install*)
     if [ -e slow ]; then
@@ -19,8 +18,8 @@ case "$*" in
       touch installing
       while :; do sleep 0.05; done
     fi
-    [ -e no-compiler ] || { mkdir -p ${sqlite}; echo {} >${sqlite}/package.json; compile; } ;;
-  *better-sqlite3) compile ;;
+    mkdir -p ${sqlite} ;;
+  *better-sqlite3) [ ! -e no-compiler ] && echo 'module.exports = class {}' >${sqlite}/index.js ;;
   run*) mkdir -p dist/server; touch dist/server/main.js ;;
 esac
 `;
@@ -36,7 +35,7 @@ function write(path: string, text = "") {
 
 function setUp() {
   write("calls");
-  const { status, stderr } = spawnSync(process.execPath, ["scripts/setup.mjs", "build"], options());
+  const { status, stderr } = spawnSync(process.execPath, ["scripts/setup.mjs"], options());
   return { status, stderr: String(stderr), calls: readFileSync(at("calls"), "utf8").split("\n").slice(0, -1) };
 }
 
@@ -46,7 +45,7 @@ beforeEach(() => {
   write("bin/npm", fakeNpm);
   write("package-lock.json", '{"packages":{"":{}}}');
   for (const path of ["package.json", "tsconfig.json", "src/main.ts", "proto/kv.proto"]) write(path, "{}");
-  expect(setUp()).toMatchObject({ status: 0, calls: ["install", "rebuild", "run build"] });
+  expect(setUp()).toMatchObject({ status: 0, calls: ["install", "rebuild", "rebuild better-sqlite3", "run build"] });
 });
 afterEach(() => rmSync(clone, { recursive: true }));
 
@@ -60,18 +59,18 @@ it.each([
   expect(setUp()).toMatchObject({ status: 0, calls });
 });
 
-it("lists the prerequisites if SQLite does not compile, and installs it on the next run", () => {
+it("lists the prerequisites if SQLite does not compile, and compiles it on the next run", () => {
   rmSync(at(sqlite), { recursive: true });
   write("no-compiler");
   expect(setUp()).toMatchObject({ status: 1, stderr: expect.stringContaining("needs a C++ compiler") });
   rmSync(at("no-compiler"));
-  expect(setUp()).toMatchObject({ status: 0, calls: ["install", "rebuild"] });
+  expect(setUp()).toMatchObject({ status: 0, calls: ["rebuild better-sqlite3"] });
 });
 
 it("exits after Ctrl-C only when npm has rolled back", async () => {
   rmSync(at(sqlite), { recursive: true });
   write("slow");
-  const setup = spawn(process.execPath, ["scripts/setup.mjs", "build"], { ...options(), detached: true });
+  const setup = spawn(process.execPath, ["scripts/setup.mjs"], { ...options(), detached: true });
   const exited = once(setup, "exit");
   try {
     await expect.poll(() => existsSync(at("installing"))).toBe(true);

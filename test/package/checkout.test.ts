@@ -2,11 +2,9 @@
  * How npm handles a clone. To install the package from git, npm makes a temporary clone, fetches the root folder's dependencies from the
  * lock file, runs install scripts and packs.
  */
-import { spawnSync } from "node:child_process";
-import { mkdtempSync, readFileSync, realpathSync, rmSync, writeFileSync } from "node:fs";
-import { tmpdir } from "node:os";
+import { readFileSync, realpathSync } from "node:fs";
 import { join } from "node:path";
-import { afterAll, beforeAll, describe, expect, it } from "vitest";
+import { describe, expect, it } from "vitest";
 import { root } from "./installed.js";
 
 interface Locked {
@@ -51,10 +49,6 @@ describe("the dependencies needed to build the package", () => {
   });
 });
 
-it("the lock file has the node-gyp wrapper as a copy, as .npmrc requires, so that npm install does not change it", () => {
-  expect(packages["node_modules/litecd-node-gyp"]).toMatchObject({ resolved: "file:scripts/node-gyp" });
-});
-
 describe("an executable that two packages provide", () => {
   /** The packages that provide each executable. */
   const locations = new Map<string, readonly string[]>();
@@ -70,32 +64,5 @@ describe("an executable that two packages provide", () => {
       const [first] = packagesWithIt.toSorted();
       expect(realpathSync(join(root, "node_modules/.bin", name))).toContain(join(root, `${first}/`));
     }
-  });
-});
-
-function compile(env: Readonly<Record<string, string>>): { status: number | null; stdout: string } {
-  const shim = join(root, "scripts/node-gyp/node-gyp.cjs");
-  const clean = { ...process.env, _PACOTE_NO_PREPARE_: "", ...env };
-  return spawnSync(process.execPath, [shim, "rebuild", "--release"], { encoding: "utf8", env: clean });
-}
-
-describe("the node-gyp wrapper", () => {
-  let directory: string;
-  let real: string;
-  beforeAll(() => {
-    directory = mkdtempSync(join(tmpdir(), "litecd-node-gyp-"));
-    real = join(directory, "real.cjs");
-    writeFileSync(real, "console.log(`compiled with ${process.argv.slice(2)}`); process.exitCode = 7;");
-  });
-  afterAll(() => rmSync(directory, { recursive: true, force: true }));
-
-  it("runs npm's node-gyp and returns its exit code", () => {
-    const { status, stdout } = compile({ npm_config_node_gyp: real });
-    expect({ status, stdout }).toEqual({ status: 7, stdout: "compiled with rebuild,--release\n" });
-  });
-
-  it("compiles nothing in npm's temporary clone", () => {
-    const { status, stdout } = compile({ npm_config_node_gyp: real, _PACOTE_NO_PREPARE_: "git+file:///litecd" });
-    expect({ status, stdout }).toEqual({ status: 0, stdout: "Skipping native compilation in npm's temporary clone\n" });
   });
 });
