@@ -9,6 +9,7 @@ import { mkdtemp, rm, stat } from "node:fs/promises";
 import { createServer } from "node:net";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
+import { setTimeout as sleep } from "node:timers/promises";
 import { fileURLToPath } from "node:url";
 import { createClient } from "../dist/lib/index.js";
 
@@ -328,7 +329,7 @@ async function until(condition, { what, gone = new Promise(() => undefined), con
   const deadline = performance.now() + waitMsMax;
   while (!condition()) {
     if (ended || performance.now() > deadline) throw new Error(`gave up waiting for ${what}:\n${context()}`);
-    await new Promise((resolve) => setTimeout(resolve, 5));
+    await sleep(5);
   }
 }
 

@@ -1,5 +1,7 @@
 /** Formats RPC errors as the text that etcdctl prints after "Error: ". */
+
 import { Code, status } from "../../proto/status.js";
+import { errorMessage } from "../base/error-values.js";
 import { isEtcdError } from "../client/index.js";
 
 export const deadlineText = "context deadline exceeded";
@@ -10,7 +12,7 @@ export const canceledText = "context canceled";
  * use gRPC's format, which includes the status code. Timeouts and cancellations use Go's text.
  */
 export function errorText(error: unknown): string {
-  if (!isEtcdError(error)) return error instanceof Error ? error.message : String(error);
+  if (!isEtcdError(error)) return errorMessage(error);
   if (error.code === "Aborted" || error.code === "ClientClosed") return canceledText;
   if (recognizedMessages.has(error.serverMessage)) return error.serverMessage;
   if (error.grpcStatus === Code.DEADLINE_EXCEEDED || error.code === "TimedOut" || error.code === "ConnectFailed") {

@@ -6,7 +6,7 @@ import { constants } from "node:fs";
 import { type FileHandle, lstat, open, readlink, rename, rm, stat } from "node:fs/promises";
 import { dirname, isAbsolute } from "node:path";
 import { syncHandle } from "./disk-sync.js";
-import { isError } from "./error-values.js";
+import { errorCode } from "./error-values.js";
 
 /**
  * Calls `work` to write the temporary file `name` + `suffix`, and then renames that file to `name`. On failure, removes the temporary file,
@@ -123,8 +123,4 @@ async function syncFolder(name: Buffer): Promise<void> {
 }
 
 /** Errors to ignore: the directory is writable but not readable, or the file system cannot sync directories. */
-const ignoredSyncErrors: readonly unknown[] = ["EACCES", "EPERM", "EINVAL", "ENOTSUP", "EISDIR"];
-
-function errorCode(error: unknown): unknown {
-  return isError(error) && "code" in error ? error.code : undefined;
-}
+const ignoredSyncErrors: readonly string[] = ["EACCES", "EPERM", "EINVAL", "ENOTSUP", "EISDIR"];

@@ -23,16 +23,22 @@ export function closestMatch(typed: string, known: readonly string[]): string | 
   return prefixMatches.length === 1 ? prefixMatches[0] : undefined;
 }
 
-/** Returns the Levenshtein distance: the number of insertions, deletions and substitutions between two words. */
-function editDistance(from: string, to: string): number {
+/**
+ * Returns the number of insertions, deletions and substitutions between two words. Swapping adjacent letters counts as `swapCost` edits.
+ * With the default, the result is the Levenshtein distance, which etcdctl uses.
+ */
+export function editDistance(from: string, to: string, swapCost = 2): number {
+  const letters = Array.from(from);
+  let rowBefore: number[] = [];
   let row = Array.from({ length: to.length + 1 }, (_, index) => index);
-  for (const [i, letter] of Array.from(from).entries()) {
+  for (const [i, letter] of letters.entries()) {
     const next = [i + 1];
     for (let j = 0; j < to.length; j++) {
       const replaced = (row[j] ?? 0) + (letter === to[j] ? 0 : 1);
-      next.push(Math.min(replaced, (row[j + 1] ?? 0) + 1, (next[j] ?? 0) + 1));
+      const swapped = letter === to[j - 1] && letters[i - 1] === to[j] ? (rowBefore[j - 1] ?? 0) + swapCost : replaced;
+      next.push(Math.min(replaced, swapped, (row[j + 1] ?? 0) + 1, (next[j] ?? 0) + 1));
     }
-    row = next;
+    [rowBefore, row] = [row, next];
   }
   return row.at(-1) ?? 0;
 }

@@ -1,7 +1,7 @@
 /** DNS lookups of SRV records and host addresses, with the error messages of Go's resolver. */
 import { promises as dns, type LookupAddress } from "node:dns";
 import { isIP } from "node:net";
-import { isError } from "./error-values.js";
+import { errorCode } from "./error-values.js";
 import { srvRecords } from "./srv-records.js";
 
 export interface HostPort {
@@ -65,6 +65,6 @@ const goResolverMessages: Readonly<Record<string, string>> = {
 };
 
 function goErrorMessage(error: unknown): string {
-  const code = isError(error) && "code" in error ? String(error.code) : "";
+  const code = errorCode(error);
   return goResolverMessages[code] ?? "no such host";
 }

@@ -12,6 +12,11 @@ export function errorMessage(value: unknown): string {
   return isError(value) ? value.message : String(value);
 }
 
+/** Returns the `code` of a Node or SQLite error, such as "ENOENT", or "" if there is none. */
+export function errorCode(value: unknown): string {
+  return isError(value) && "code" in value ? String(value.code) : "";
+}
+
 export function toError(value: unknown): Error {
   return isError(value) ? value : new Error(String(value));
 }

@@ -29,8 +29,8 @@ function halfToEven(value: number): string {
 }
 
 /** Formats a count with a singular or plural noun: "1 key", "2 keys". */
-export function formatCount(count: number, thing: string): string {
-  return `${count} ${thing}${count === 1 ? "" : "s"}`;
+export function formatCount(count: number, thing: string, formatNumber: (count: number) => string = String): string {
+  return `${formatNumber(count)} ${thing}${count === 1 ? "" : "s"}`;
 }
 
 /** Formats a time as RFC 3339 in UTC, without fractional seconds. */

@@ -4,6 +4,7 @@
  * causes one warning, because applications often pass whole configuration objects.
  */
 
+import { editDistance } from "./did-you-mean.js";
 import { adviceForOption, refuseStrayArguments, type WriteAdvice } from "./foreign-write-options.js";
 import { refuseRangeOption } from "./key-range.js";
 
@@ -153,17 +154,9 @@ function isSimilarName(name: string, known: string): boolean {
   if (one === other || `${one}ms` === other) return true;
   // Short words often resemble unrelated words, and the first letter is rarely mistyped: `port` is not `sort`, and `lock` is not `clock`.
   if (one[0] !== other[0] || Math.min(one.length, other.length) < 4) return false;
-  return isOneTypo(one, other);
+  return editDistance(one, other, 1) <= 1;
 }
 
 function normalizeName(name: string): string {
   return name.replace(/[-_]/g, "").toLowerCase();
-}
-
-function isOneTypo(one: string, other: string): boolean {
-  let start = 0;
-  while (start < one.length && one[start] === other[start]) start++;
-  const [left, right] = [one.slice(start), other.slice(start)];
-  const swapped = `${left[1]}${left[0]}${left.slice(2)}`;
-  return left.slice(1) === right || left === right.slice(1) || left.slice(1) === right.slice(1) || swapped === right;
 }

@@ -1,4 +1,5 @@
 /** Converts Node's system errors, such as ENOENT, to the messages that Go prints for them. */
+import { errorCode, errorMessage } from "./error-values.js";
 
 /** Node's error for a failed system call. */
 interface SystemError extends NodeJS.ErrnoException {
@@ -13,9 +14,7 @@ export function isSystemError(error: unknown): error is SystemError {
 
 /** Returns Go's message for a system error, or the error's own message if the code is unknown. */
 export function systemErrorMessage(error: unknown): string {
-  if (!(error instanceof Error)) return String(error);
-  const text = "code" in error ? texts[String(error.code)] : undefined;
-  return text ?? error.message;
+  return texts[errorCode(error)] ?? errorMessage(error);
 }
 
 const texts: Readonly<Record<string, string>> = {

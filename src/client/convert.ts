@@ -1,6 +1,8 @@
 /** Converts SDK arguments to etcd requests, and etcd responses to SDK results. */
+
 import type * as wire from "../../proto/gen/etcd/kv.js";
 import * as rpc from "../../proto/gen/etcd/rpc.js";
+import { hexId } from "../base/format-numbers.js";
 import { type Bytes, describeType, type Key, keyBytes, valueBytes } from "./bytes.js";
 import { type Codec, utf8 } from "./codecs.js";
 import { DecodeError } from "./errors.js";
@@ -200,7 +202,7 @@ export function toSafeNumber(value: bigint): number {
 
 /** Formats an ID in hexadecimal without padding. This matches etcdctl, except that etcdctl pads lease IDs with zeros to 16 digits. */
 export function formatId(id: bigint): string {
-  return BigInt.asUintN(64, id).toString(16);
+  return hexId(id);
 }
 
 /** Copies the bytes. A decoded bytes field is a view of the whole received frame, and would keep that frame in memory. */

@@ -2,9 +2,11 @@
  * Proxy registration for `--resolver-prefix`. Each proxy writes a key with a lease under the prefix. In response to MemberList, a proxy
  * returns all registered proxies instead of the cluster's members.
  */
+
 import { hostname } from "node:os";
 import { Member } from "../../proto/gen/etcd/rpc.js";
 import { sleep } from "../base/abort.js";
+import { errorMessage } from "../base/error-values.js";
 import { endpoints, register, type ServiceEndpoint, type ServiceRegistration } from "../client/discovery/index.js";
 import { type ClientOptions, createClient, type EtcdClient } from "../client/index.js";
 import type { Logger } from "../runtime/logger.js";
@@ -79,7 +81,7 @@ export class ProxyRegistry {
       try {
         return await work();
       } catch (error) {
-        const text = error instanceof Error ? error.message : String(error);
+        const text = errorMessage(error);
         if (!signal.aborted && text !== lastLogged) this.options.logger.warn(failureMessage, { error: text });
         lastLogged = text;
       }

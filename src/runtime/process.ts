@@ -73,13 +73,6 @@ export function shutdownSignal(world: World, unread: AbortSignal, logger?: Logge
   return controller.signal;
 }
 
-export function aborted(signal: AbortSignal): Promise<"aborted"> {
-  return new Promise((resolve) => {
-    if (signal.aborted) resolve("aborted");
-    else signal.addEventListener("abort", () => resolve("aborted"), { once: true });
-  });
-}
-
 /**
  * Returns the message of an expected error, or the stack trace of an unexpected one. An error is expected if it has a `code` or `reason`
  * property.

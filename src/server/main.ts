@@ -1,12 +1,13 @@
 /** The server program: prints the help or version, or runs a member or a development cluster until shutdown. */
+
 import { readFileSync } from "node:fs";
 import { InvariantError } from "../base/invariant.js";
+import { aborted } from "../base/signals.js";
 import { decodeText } from "../base/text-encoding.js";
 import { litecdVersion } from "../base/versions.js";
 import { createLogger, type Logger } from "../runtime/logger.js";
 import { defaultHost, notifySystemd } from "../runtime/os-integration.js";
 import {
-  aborted,
   exitBrokenPipe,
   exitFailed,
   exitFatal,

@@ -98,6 +98,7 @@ const modules: readonly Module[] = [
     prefix: "src/console/page/",
     // The page edits and merges values with the same code as litectl.
     mayImport: [
+      "src/base/format-numbers.ts",
       "src/base/key-parts.ts",
       "src/console/messages.ts",
       "src/admin/values/merge.ts",

@@ -1,6 +1,8 @@
 /** Diagnoses an unresponsive endpoint with a connection attempt and plaintext HTTP requests. */
+
 import { get as httpGet, type RequestOptions } from "node:http";
 import { connect, type NetConnectOpts, type Socket } from "node:net";
+import { errorCode } from "../../base/error-values.js";
 import { type PlaintextResponse, probePlaintext } from "../../base/plaintext-probe.js";
 import { after } from "../../base/timers.js";
 import { EndpointError, type EndpointUrl, parseEndpoint } from "../../client/transport/endpoint-urls.js";
@@ -87,10 +89,6 @@ function describeConnectError(error: unknown, host: string): string {
   const code = errorCode(error);
   if (code === "ENOTFOUND" || code === "EAI_AGAIN") return `cannot resolve host ${host}`;
   return connectErrorTexts[code] ?? `connection timed out after ${timeoutMs / 1_000} s`;
-}
-
-function errorCode(error: unknown): string {
-  return error instanceof Error && "code" in error ? String(error.code) : "";
 }
 
 const timeoutCode = "ETIMEDOUT";

@@ -1,4 +1,5 @@
 /** Detects whether a value is JSON or YAML, and checks the syntax of an edited value. */
+import { errorMessage } from "../../base/error-values.js";
 
 export type Syntax = "JSON" | "YAML";
 
@@ -34,7 +35,7 @@ function jsonProblem(text: string): string | undefined {
     JSON.parse(text);
     return undefined;
   } catch (error) {
-    const message = error instanceof Error ? error.message : String(error);
+    const message = errorMessage(error);
     const position = / (?:in JSON )?at position (\d+).*$/s.exec(message);
     if (position === null) return message;
     const line = text.slice(0, Number(position[1])).split("\n").length;

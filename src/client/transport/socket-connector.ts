@@ -6,7 +6,7 @@ import type { X509Certificate } from "node:crypto";
 import type { Socket } from "node:net";
 import { connect as connectTls } from "node:tls";
 import { Code } from "../../../proto/status.js";
-import { errorMessage, isError, toError } from "../../base/error-values.js";
+import { errorCode, errorMessage, toError } from "../../base/error-values.js";
 import { withoutZone } from "../../base/ipv6-zones.js";
 import { probePlaintext } from "../../base/plaintext-probe.js";
 import { silent } from "../options.js";
@@ -210,10 +210,6 @@ interface Address {
 /** Returns the remote address, or undefined for a Unix socket or a closed socket. */
 function getRemoteAddress({ remoteAddress: host, remotePort: port }: Socket): Address | undefined {
   return host === undefined || port === undefined ? undefined : { host, port };
-}
-
-function errorCode(error: unknown): string {
-  return isError(error) && "code" in error ? String(error.code) : "";
 }
 
 /**

@@ -1,4 +1,5 @@
 /** Formats keys, sizes, numbers and times for display. */
+import { formatCount, humanSize } from "../../base/format-numbers.js";
 
 // Control characters, bytes that are not valid UTF-8, and bidirectional text controls.
 // oxlint-disable-next-line no-control-regex -- control characters are what is looked for
@@ -22,14 +23,9 @@ export function nameText(name: string, separator: string): string {
   return levels.join(printable(separator));
 }
 
-const units = ["B", "kB", "MB", "GB", "TB"];
-
 /** Formats bytes in units of 1000: "20 kB", "2.1 MB". Returns "–" if unknown. */
 export function size(bytes: number | undefined): string {
-  if (bytes === undefined) return "–";
-  const power = bytes < 1 ? 0 : Math.min(units.length - 1, Math.floor(Math.log10(bytes) / 3));
-  const value = bytes / 1000 ** power;
-  return `${value < 10 && power > 0 ? value.toFixed(1) : Math.round(value)} ${units[power]}`;
+  return bytes === undefined ? "–" : humanSize(BigInt(Math.round(bytes)));
 }
 
 const numbers = new Intl.NumberFormat("en", { maximumFractionDigits: 1 });
@@ -41,7 +37,7 @@ export function number(value: number | undefined): string {
 
 /** Formats a count with its noun: "1 key", "2,000 keys". */
 export function counted(count: number, noun: string): string {
-  return `${number(count)} ${noun}${count === 1 ? "" : "s"}`;
+  return formatCount(count, noun, number);
 }
 
 /** Formats a duration with its two largest units: "23 h 59 min", "45 s". */

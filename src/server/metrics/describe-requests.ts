@@ -2,6 +2,7 @@
  * Formats requests for the log as etcd does: keys and sizes, but never values. Only allowlisted fields are written, so passwords and tokens
  * cannot leak.
  */
+
 import {
   AlarmRequest_AlarmAction,
   AlarmType,
@@ -14,6 +15,7 @@ import {
   type TxnRequest,
 } from "../../../proto/gen/etcd/rpc.js";
 import type { Auth } from "../../../proto/gen/internal/command.js";
+import { hexId } from "../../base/format-numbers.js";
 import { decodeCommand } from "../state/command-codec.js";
 import type { CommandBody } from "../state/types.js";
 
@@ -39,22 +41,22 @@ function describeCommand(body: CommandBody): string {
     case "compact":
       return `compaction:<revision:${body.value.revision} >`;
     case "leaseGrant":
-      return `lease_grant:<ttl:${body.value.ttlSeconds}-second id:${hex(body.value.id)}>`;
+      return `lease_grant:<ttl:${body.value.ttlSeconds}-second id:${hexId(body.value.id)}>`;
     case "leaseRevoke":
-      return `lease_revoke:<id:${hex(body.value.id)}>`;
+      return `lease_revoke:<id:${hexId(body.value.id)}>`;
     case "leaseCheckpoint":
       return `lease_checkpoint:<leases:${body.value.leases.length} >`;
     case "alarm": {
       const { action, alarm, memberID } = body.value;
       const [actionName, type] = [enumName(AlarmRequest_AlarmAction, action), enumName(AlarmType, alarm)];
-      return `alarm:<action:${actionName} memberID:${hex(memberID)} alarm:${type} >`;
+      return `alarm:<action:${actionName} memberID:${hexId(memberID)} alarm:${type} >`;
     }
     case "clusterVersionSet":
       return `cluster_version_set:<ver:${quoted(body.value.version)} >`;
     case "timeMark":
       return `time_mark:<seconds:${body.value.seconds} >`;
     case "memberPublish":
-      return `cluster_member_attr_set:<member_ID:${hex(body.value.id)} name:${quoted(body.value.name)} >`;
+      return `cluster_member_attr_set:<member_ID:${hexId(body.value.id)} name:${quoted(body.value.name)} >`;
     case "auth":
       return body.value.op === undefined ? "auth:<>" : describeAuth(body.value.op);
     case "downgrade":
@@ -164,10 +166,6 @@ function octal(character: string): string {
 
 function truncate(text: string): string {
   return text.length > textLengthMax ? `${text.slice(0, textLengthMax)}...` : text;
-}
-
-function hex(id: bigint): string {
-  return BigInt.asUintN(64, id).toString(16);
 }
 
 function snakeCase(name: string): string {

@@ -4,7 +4,7 @@
  */
 
 import type BetterSqlite3 from "better-sqlite3";
-import { errorMessage, isError } from "../../base/error-values.js";
+import { errorCode, errorMessage, isError } from "../../base/error-values.js";
 import { requirePackage } from "../../base/lazy-packages.js";
 import { asFailure, StorageRefused } from "./storage-errors.js";
 
@@ -70,7 +70,7 @@ export function lockShared(path: string): (() => void) | undefined {
     // a read-only descriptor. The shared lock stays held, so this error counts as success.
     if (errorCode(error) !== "SQLITE_IOERR_LOCK") {
       connection?.close();
-      if (String(errorCode(error)).startsWith("SQLITE_BUSY")) return undefined;
+      if (errorCode(error).startsWith("SQLITE_BUSY")) return undefined;
       throw asFailure(error, path);
     }
   }
@@ -121,10 +121,6 @@ function missingDriverError(cause: unknown): StorageRefused {
   }
   if (text.startsWith(notBuilt)) return new StorageRefused("missingDriver", buildAdvice, { cause });
   return new StorageRefused("missingDriver", `${advice} (${text.split("\n")[0]})`, { cause });
-}
-
-function errorCode(error: unknown): unknown {
-  return isError(error) && "code" in error ? error.code : undefined;
 }
 
 function isLoadError(error: unknown): boolean {
