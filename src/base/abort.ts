@@ -51,7 +51,7 @@ export function linkSignals(first: AbortSignal, second: AbortSignal | undefined)
 }
 
 /** Resolves after `ms` or when the signal aborts, whichever is first. */
-export function sleep(ms: number, signal: AbortSignal): Promise<void> {
+export function sleep(ms: number, signal: AbortSignal | undefined): Promise<void> {
   return new Promise((resolve) => {
     let unsubscribe: (() => void) | undefined;
     const done = (): void => {
@@ -60,6 +60,6 @@ export function sleep(ms: number, signal: AbortSignal): Promise<void> {
       resolve();
     };
     const timer = setTimeout(done, ms);
-    unsubscribe = onAbort(signal, done);
+    unsubscribe = signal && onAbort(signal, done);
   });
 }

@@ -5,7 +5,7 @@
  */
 import { Code } from "../../proto/status.js";
 import { after } from "../base/timers.js";
-import { CallScope, type CallTime } from "./calls/call-deadline.js";
+import { CallScope } from "./calls/call-deadline.js";
 import type { ClientContext } from "./calls/client-context.js";
 import type { CallOptions } from "./calls/options.js";
 import { EtcdError, type EtcdErrorFacts } from "./errors.js";
@@ -66,7 +66,7 @@ export class UpdateQueues {
       const details = { code: "TooManyRequests", grpcStatus: Code.RESOURCE_EXHAUSTED, retryable: true } as const;
       throw notStarted(`${this.waitersMax} updates of this key are already queued; start fewer at once`, details);
     }
-    const scope = this.scope(signal, { timeoutMs });
+    const scope = new CallScope(this.context, { timeoutMs }, signal);
     let slot: UpdateSlot | undefined;
     let wake: (() => void) | undefined;
     const waiter: Waiter = {
@@ -91,16 +91,10 @@ export class UpdateQueues {
    */
   async awaitCallback<T>(result: T | Promise<T>, { signal, timeoutMs }: TimedOptions, startedMs: number): Promise<T> {
     if (!(result instanceof Promise)) return result;
-    const scope = this.scope(signal, { timeoutMs, startedMs });
+    const scope = new CallScope(this.context, { timeoutMs, startedMs }, signal);
     const done = await scope.within(result.then((value: T) => ({ value }))).finally(() => scope.dispose());
     if (done === undefined) throw waitFailure("for the callback", this.context.closing, { signal, timeoutMs });
     return done.value;
-  }
-
-  private scope(signal: AbortSignal | undefined, time: Omit<CallTime, "endless">): CallScope {
-    const { closing, settings } = this.context;
-    const signals = signal === undefined ? { closing } : { closing, caller: signal };
-    return new CallScope(settings.clock, { ...time, endless: false }, signals);
   }
 
   private slot(key: string, queue: Set<Waiter>): UpdateSlot {

@@ -1,5 +1,4 @@
 /** Entry point of `litecd gateway` and `litecd grpc-proxy`: parses the command line, and prints help or runs until a shutdown signal. */
-
 import { InputError } from "../base/go-formats.js";
 import { type FlagSyntax, type ParsedWords, parsePflags } from "../base/pflag.js";
 import { aborted } from "../base/signals.js";

@@ -1,5 +1,4 @@
 /** The server program: prints the help or version, or runs a member or a development cluster until shutdown. */
-
 import { readFileSync } from "node:fs";
 import { InvariantError } from "../base/invariant.js";
 import { aborted } from "../base/signals.js";

@@ -6,9 +6,15 @@ import type { MonotonicClock } from "../options.js";
 /** The time limit of a call. If `endless` is true, the call may make any number of attempts and may wait indefinitely for a leader. */
 export interface CallTime {
   readonly timeoutMs: number;
-  readonly endless: boolean;
+  readonly endless?: boolean;
   /** The call's start time on the client's clock. Defaults to the current time. */
-  readonly startedMs?: number;
+  readonly startedMs?: number | undefined;
+}
+
+/** The parts of a `ClientContext` that a scope needs. */
+interface ScopeContext {
+  readonly settings: { readonly clock: MonotonicClock };
+  readonly closing: AbortSignal;
 }
 
 export class CallScope {
@@ -20,12 +26,12 @@ export class CallScope {
   private readonly startedMs: number;
   private readonly link: LinkedSignal;
 
-  constructor(clock: MonotonicClock, time: CallTime, signals: { closing: AbortSignal; caller?: AbortSignal }) {
+  constructor({ settings: { clock }, closing }: ScopeContext, time: CallTime, caller: AbortSignal | undefined) {
     this.clock = clock;
     this.timeoutMs = time.timeoutMs;
-    this.endless = time.endless;
+    this.endless = time.endless ?? false;
     this.startedMs = time.startedMs ?? clock.now();
-    this.link = linkSignals(signals.closing, signals.caller);
+    this.link = linkSignals(closing, caller);
     this.signal = this.link.signal;
   }
 

@@ -118,7 +118,11 @@ export function clientClosed({ called }: RequestDescription, details: CallFacts,
 }
 
 /** `reason` is the abort reason of the caller's signal. */
-export function abortedByCaller({ called }: RequestDescription, details: CallFacts, reason: unknown): EtcdError {
+export function abortedByCaller(
+  called: string,
+  reason: unknown,
+  details: CallFacts = { outcome: "not-applied" },
+): EtcdError {
   const text = `${called}: aborted by the caller`;
   return new EtcdError(text, { ...details, code: "Aborted", grpcStatus: Code.CANCELLED, cause: reason });
 }

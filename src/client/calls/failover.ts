@@ -439,7 +439,7 @@ export class Attempts {
     if (context.closing.aborted) throw clientClosed(request, this.callDetails(endpoint), error);
     if (scope.signal.aborted) {
       if (isTimeout(scope.signal.reason)) this.renewAfterTimeout();
-      throw abortedByCaller(request, this.callDetails(endpoint), scope.signal.reason);
+      throw abortedByCaller(request.called, scope.signal.reason, this.callDetails(endpoint));
     }
     // If `sendWhile` has aborted, throw its abort reason, but only if the request was definitely not applied.
     const { sendWhile } = this.options;

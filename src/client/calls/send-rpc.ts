@@ -356,11 +356,7 @@ export class Calls {
   /** Creates the call's deadline and cancellation scope. Streams have no deadline unless the caller sets one. */
   private scope(options: CallOptions, deadline: "default" | "none", startedMs?: number): CallScope {
     const fallback = deadline === "default" ? this.context.settings.timeoutMs : Number.POSITIVE_INFINITY;
-    const { closing } = this.context;
-    const signals = options.signal === undefined ? { closing } : { closing, caller: options.signal };
-    const start = startedMs === undefined ? {} : { startedMs };
-    const time = { timeoutMs: options.timeoutMs ?? fallback, endless: false, ...start };
-    return new CallScope(this.context.settings.clock, time, signals);
+    return new CallScope(this.context, { timeoutMs: options.timeoutMs ?? fallback, startedMs }, options.signal);
   }
 }
 

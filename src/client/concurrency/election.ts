@@ -3,6 +3,7 @@
  * the candidate's value. Candidates that use `etcdctl elect` or the server's Election service take part in the same election.
  */
 // oxlint-disable unicorn/no-thenable -- `then` is the name of a transaction's branch
+import { eventRevision } from "../../base/event-revision.js";
 import { throwIfAborted } from "../../base/stack-traces.js";
 import {
   type Bytes,
@@ -159,10 +160,6 @@ function* leadersAfterEachRevision(
     const next = events[position + 1];
     if (next === undefined || eventRevision(next) !== eventRevision(event)) yield oldestCandidate(candidates);
   }
-}
-
-function eventRevision(event: WatchBatch<string>["events"][number]): bigint {
-  return event.type === "put" ? event.kv.modRevision : event.modRevision;
 }
 
 function oldestCandidate(candidates: ReadonlyMap<string, KeyValue<string>>): KeyValue<string> | undefined {

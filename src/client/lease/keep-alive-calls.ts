@@ -1,9 +1,11 @@
 /** The keep-alive calls of the public API, which renew any lease by ID through the client's shared `Renewals`. */
+
 import type { LeaseKeepAliveResponse } from "../../../proto/gen/etcd/rpc.js";
 import { Code } from "../../../proto/status.js";
 import { linkSignals, onAbort } from "../../base/abort.js";
 import { AsyncQueue } from "../../base/async-queue.js";
 import { timerMsMax } from "../../base/timers.js";
+import { abortedByCaller } from "../calls/call-errors.js";
 import type { CallOptions } from "../calls/options.js";
 import type { Calls } from "../calls/send-rpc.js";
 import { toSafeNumber } from "../convert.js";
@@ -73,7 +75,10 @@ async function* renewing(
     },
   };
   const link = linkSignals(closing, options.signal);
-  const stop = (): void => (closing.aborted ? responses.end() : responses.fail(aborted(link.signal.reason)));
+  const stop = (): void =>
+    closing.aborted
+      ? responses.end()
+      : responses.fail(abortedByCaller("lease renewal", link.signal.reason, { outcome: "unknown" }));
   const unsubscribe = onAbort(link.signal, stop);
   const handle = renewals.add(id, listener);
   try {
@@ -117,14 +122,5 @@ function renewalTimedOut(timeoutMs: number, cause: unknown): EtcdError {
     outcome: "unknown",
     retryable: true,
     cause,
-  });
-}
-
-function aborted(reason: unknown): EtcdError {
-  return new EtcdError("lease renewal: aborted by the caller", {
-    code: "Aborted",
-    grpcStatus: Code.CANCELLED,
-    outcome: "unknown",
-    cause: reason,
   });
 }

@@ -2,11 +2,12 @@
  * `keepRegistered`: keeps a key in the store for the lifetime of the process, and puts it again under a new lease if its lease is lost. A
  * single task performs all writes, so an old value never overwrites a newer one.
  */
-import { Code } from "../../../proto/status.js";
+
 import { onAbort, sleep } from "../../base/abort.js";
 import { getViewInternals } from "../../base/client-internals.js";
 import { optionNames } from "../../base/option-names.js";
 import { type Bytes, type Key, keyBytes, valueBytes } from "../bytes.js";
+import { abortedByCaller } from "../calls/call-errors.js";
 import type { CallOptions } from "../calls/options.js";
 import type { Kv } from "../client-types.js";
 import { bytes } from "../codecs.js";
@@ -114,7 +115,7 @@ class KeyRegistration implements Registration {
 
   async begin(): Promise<void> {
     const { signal } = this.options;
-    if (signal?.aborted === true) throw abortedError(signal.reason);
+    if (signal?.aborted === true) throw abortedByCaller("registration", signal.reason);
     const unlink = signal === undefined ? (): void => {} : onAbort(signal, () => this.stop(signal.reason));
     try {
       await this.register();
@@ -215,11 +216,6 @@ class KeyRegistration implements Registration {
     if (isEtcdError(cause)) return cause;
     return new EtcdError("the registration has ended", { code: "Aborted", grpcStatus: 0, outcome: "unknown", cause });
   }
-}
-
-function abortedError(cause: unknown): EtcdError {
-  const details = { code: "Aborted", grpcStatus: Code.CANCELLED, outcome: "not-applied", cause } as const;
-  return new EtcdError("registration: aborted by the caller", details);
 }
 
 /** Whether a retry may succeed. False after a permanent rejection or once the client is closed. */

@@ -121,9 +121,7 @@ export class Renewals {
   }
 
   private async run(idle: AbortSignal): Promise<void> {
-    const { closing, settings } = this.calls.context;
-    const time = { timeoutMs: Number.POSITIVE_INFINITY, endless: true };
-    const scope = new CallScope(settings.clock, time, { closing, caller: idle });
+    const scope = new CallScope(this.calls.context, { timeoutMs: Number.POSITIVE_INFINITY, endless: true }, idle);
     try {
       while (!scope.signal.aborted) {
         try {

@@ -3,8 +3,9 @@
  * The checkpoint is an optional key at the destination that records the mirror's progress. With a checkpoint, each write is applied exactly
  * once.
  */
+
 import { createHash, randomUUID } from "node:crypto";
-import { setTimeout as delay } from "node:timers/promises";
+import { sleep } from "../../base/abort.js";
 import { prefixEnd } from "../../base/keys.js";
 import {
   type Bytes,
@@ -113,7 +114,8 @@ export class Destination {
         // A write with an unknown outcome is safe to retry, because the retry's compare fails if the write was applied.
         if (!error.retryable && error.outcome === "not-applied") throw error;
         if (performance.now() - startMs >= maxDisconnectedMs) throw error;
-        await pause(signal);
+        // If the signal aborts during the wait, the next attempt rejects with the client's abort error.
+        await sleep(retryMs, signal);
       }
     }
   }
@@ -122,11 +124,6 @@ export class Destination {
     const { signal } = this.options;
     return signal === undefined ? {} : { signal };
   }
-}
-
-/** Waits before a retry. Returns early if the signal aborts, and the next attempt then rejects with the client's abort error. */
-async function pause(signal: AbortSignal | undefined): Promise<void> {
-  await delay(retryMs, undefined, signal === undefined ? {} : { signal }).catch(() => {});
 }
 
 /**

@@ -1,4 +1,5 @@
 /** Replicates a key range to a destination: performs an initial copy and then applies each later revision in order. */
+import { eventRevision } from "../../base/event-revision.js";
 import { optionNames } from "../../base/option-names.js";
 import {
   type Bytes,
@@ -343,10 +344,6 @@ function byteLength(key: Key): number {
 /** Returns the position only if its initial copy is incomplete. */
 function unfinished(position: Position | undefined): Position | undefined {
   return position?.after === undefined ? undefined : position;
-}
-
-function eventRevision(event: WatchEvent<Bytes>): bigint {
-  return event.type === "put" ? event.kv.modRevision : event.modRevision;
 }
 
 function groupRevision(events: readonly WatchEvent<Bytes>[]): bigint {

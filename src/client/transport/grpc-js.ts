@@ -25,6 +25,7 @@ import {
   type ConnectionSettings,
   type Duplex,
   type Method,
+  notSent,
   TransportError,
   type WireCall,
 } from "./transport.js";
@@ -173,7 +174,13 @@ class GrpcJsConnection implements Connection {
       this.metadata.get(call.metadata),
       deadlineOption(call),
     );
-    return new GrpcJsDuplex(stream, call.signal);
+    const responses = messages(stream, call.signal);
+    return {
+      write: (request) => void stream.write(request),
+      end: () => void stream.end(),
+      cancel: () => stream.cancel(),
+      [Symbol.asyncIterator]: () => responses,
+    };
   }
 
   close(): void {
@@ -246,12 +253,8 @@ class GrpcJsConnection implements Connection {
     const body = method.encode(request);
     if (body.length <= this.settings.requestBytesMax) return body;
     const text = `trying to send message larger than max (${body.length} vs. ${this.settings.requestBytesMax})`;
-    throw new TransportError(text, { grpcStatus: Code.RESOURCE_EXHAUSTED, sent: false });
+    throw notSent(text, Code.RESOURCE_EXHAUSTED);
   }
-}
-
-function notSent(message: string): TransportError {
-  return new TransportError(message, { grpcStatus: Code.UNAVAILABLE, sent: false });
 }
 
 type Listener = Parameters<ReturnType<Channel["createCall"]>["start"]>[1];
@@ -373,32 +376,6 @@ async function* readAll<Res>(
     throw isStatus(error) ? transportError(error, error) : error;
   } finally {
     done();
-  }
-}
-
-class GrpcJsDuplex<Req, Res> implements Duplex<Req, Res> {
-  private readonly stream: ClientDuplexStream<Req, Res>;
-  private readonly iterable: AsyncGenerator<Res>;
-
-  constructor(stream: ClientDuplexStream<Req, Res>, signal: AbortSignal | undefined) {
-    this.stream = stream;
-    this.iterable = messages(stream, signal);
-  }
-
-  write(request: Req): void {
-    this.stream.write(request);
-  }
-
-  end(): void {
-    this.stream.end();
-  }
-
-  cancel(): void {
-    this.stream.cancel();
-  }
-
-  [Symbol.asyncIterator](): AsyncIterator<Res> {
-    return this.iterable;
   }
 }
 

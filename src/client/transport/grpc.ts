@@ -21,6 +21,7 @@ import {
   type ConnectionEvent,
   type ConnectionSettings,
   type Method,
+  notSent,
   TransportError,
   type WireCall,
 } from "./transport.js";
@@ -196,10 +197,6 @@ class GrpcConnection implements Connection {
 interface StartedCall<Res> {
   readonly stream: Stream;
   readonly settings: CallSettings<Res>;
-}
-
-function notSent(message: string, grpcStatus: Code = Code.UNAVAILABLE): TransportError {
-  return new TransportError(message, { grpcStatus, sent: false });
 }
 
 function closedError(): TransportError {

@@ -9,6 +9,7 @@ import {
   type ConnectionSettings,
   type Duplex,
   type Method,
+  notSent,
   type Transport,
   TransportError,
   type WireCall,
@@ -101,5 +102,5 @@ class LazyConnection implements Connection {
 }
 
 function closedError(): TransportError {
-  return new TransportError("the connection is not open", { grpcStatus: Code.UNAVAILABLE, sent: false });
+  return notSent("the connection is not open");
 }

@@ -2,7 +2,9 @@
  * The transport interface, through which the client uses a connection to one endpoint. `grpc.ts` is the built-in implementation. An
  * application can pass a custom transport to `createClient`.
  */
+
 import type { DeepPartial } from "../../../proto/gen/etcd/rpc.js";
+import { Code } from "../../../proto/status.js";
 import type { Bytes } from "../bytes.js";
 
 /** The properties of an RPC that determine routing and retries. */
@@ -216,3 +218,8 @@ export interface Transport {
  * differ slightly.
  */
 export const deadlineEarlyMsMax = 5;
+
+/** Returns the error for a request that did not reach the server, and is therefore safe to retry. */
+export function notSent(message: string, grpcStatus: number = Code.UNAVAILABLE): TransportError {
+  return new TransportError(message, { grpcStatus, sent: false });
+}

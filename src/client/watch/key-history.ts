@@ -1,5 +1,7 @@
 /** Implements `history`: the changes of one key, read with a watch that starts in the past and ends at the current revision. */
+
 import { sleep } from "../../base/abort.js";
+import { eventRevision } from "../../base/event-revision.js";
 import type { Key } from "../bytes.js";
 import type { Kv } from "../client-types.js";
 import { CompactedError, isEtcdError } from "../errors.js";
@@ -114,10 +116,6 @@ async function closeAt(watch: Watch<unknown>, revision: bigint, signal: AbortSig
   } finally {
     await watch.close();
   }
-}
-
-function eventRevision(event: WatchEvent<unknown>): bigint {
-  return event.type === "put" ? event.kv.modRevision : event.modRevision;
 }
 
 function asEvent<V>(kv: KeyValue<V>): WatchEvent<V> {

@@ -119,9 +119,11 @@ class TypedWatch<V> implements Watch<V> {
 
   async requestProgress(options: CallOptions = {}): Promise<bigint> {
     const { settings, closing } = this.calls.context;
-    const signals = options.signal === undefined ? { closing } : { closing, caller: options.signal };
-    const time = { timeoutMs: options.timeoutMs ?? settings.timeoutMs, endless: false };
-    const scope = new CallScope(settings.clock, time, signals);
+    const scope = new CallScope(
+      this.calls.context,
+      { timeoutMs: options.timeoutMs ?? settings.timeoutMs },
+      options.signal,
+    );
     try {
       // A server that is still catching up drops progress requests, so repeat the request.
       while (scope.remainingMs() > 0 && !scope.signal.aborted && this.session.state !== "closed") {

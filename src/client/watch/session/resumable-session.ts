@@ -3,12 +3,14 @@
  * revision, the session first reads the store's current revision. After a reconnect, the session resumes after the last delivered event.
  * See ../typed-watch.ts for an overview.
  */
+
 import type * as rpc from "../../../../proto/gen/etcd/rpc.js";
 import type { WatchResponse } from "../../../../proto/gen/etcd/rpc.js";
 import { Code, type StatusName, status } from "../../../../proto/status.js";
 import { onAbort } from "../../../base/abort.js";
 import { errorMessage } from "../../../base/error-values.js";
 import { after, type Timer } from "../../../base/timers.js";
+import { abortedByCaller } from "../../calls/call-errors.js";
 import type { CallOptions } from "../../calls/options.js";
 import type { Calls } from "../../calls/send-rpc.js";
 import { Outage } from "../../diagnostics.js";
@@ -101,7 +103,7 @@ export class WatchSession implements Watcher {
     this.started.catch(() => {});
     this.disconnectTimer.begin(options.timeoutMs ?? options.maxDisconnectedMs);
     const { signal } = options;
-    if (signal !== undefined) this.endWith(signal, () => this.finish(abortedError(signal.reason)));
+    if (signal !== undefined) this.endWith(signal, () => this.finish(abortedByCaller("watch", signal.reason)));
     this.endWith(calls.context.closing, () => this.finish(undefined));
     this.running = this.start();
   }
@@ -355,15 +357,6 @@ function toStreamOptions({ target, requireLeader, metadata }: CallOptions): Stre
     ...(requireLeader === undefined ? {} : { requireLeader }),
     ...(metadata === undefined ? {} : { metadata }),
   };
-}
-
-function abortedError(cause: unknown): EtcdError {
-  return new EtcdError("watch: aborted by the caller", {
-    code: "Aborted",
-    grpcStatus: Code.CANCELLED,
-    outcome: "not-applied",
-    cause,
-  });
 }
 
 /** A failed attempt to reach a server. */

@@ -162,9 +162,8 @@ export class WatchStream {
 
   private async run(): Promise<void> {
     const { calls, timings } = this.parts;
-    const { closing, settings } = calls.context;
     const time = { timeoutMs: Number.POSITIVE_INFINITY, endless: true };
-    const scope = new CallScope(settings.clock, time, { closing, caller: this.closer.signal });
+    const scope = new CallScope(calls.context, time, this.closer.signal);
     const timer = setInterval(() => this.tick(), timings.tickMs);
     timer.unref();
     try {
