@@ -17,7 +17,7 @@ import { Counter } from "../serving/metrics/instruments.js";
 import type { Admission } from "../serving/tls/acceptor.js";
 import { getCommonName } from "../serving/tls/certificate-names.js";
 import { clientTlsFromFlags, tlsProtocol } from "../serving/tls/flags.js";
-import { clientListenerTls, openTlsFor } from "../serving/tls/listener-setup.js";
+import { clientListenerTls, openTlsFor } from "../serving/tls/setup.js";
 import { listenFailure, parseAddress, readNamedFile, resolveTargets } from "./addresses.js";
 import { withCallLog } from "./call-log.js";
 import { type GrpcProxyValues, StartRefused } from "./flags.js";

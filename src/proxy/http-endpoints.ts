@@ -4,15 +4,8 @@ import { readPage } from "../admin/members/http-pages.js";
 import { parseEndpoint } from "../client/transport/endpoint-urls.js";
 import { type SharedTlsOptions, sharedIdentity } from "../client/transport/tls.js";
 import type { Logger } from "../runtime/logger.js";
-import {
-  type Endpoint,
-  errorReply,
-  onlyGet,
-  profileEndpoints,
-  type Reply,
-  serveEndpoints,
-  textReply,
-} from "../serving/http/handler.js";
+import { type Endpoint, onlyGet, profileEndpoints, serveEndpoints } from "../serving/http/handler.js";
+import { errorReply, type Reply, textReply } from "../serving/http/reply.js";
 import type { Metric, Metrics } from "../serving/metrics/definitions.js";
 import type { Members } from "./member-selection.js";
 import { Coalescer } from "./request-coalescer.js";

@@ -11,7 +11,7 @@ import { clientRequests, openListeners } from "../serving/listen/listen.js";
 import type { Metrics } from "../serving/metrics/definitions.js";
 import type { Admission } from "../serving/tls/acceptor.js";
 import { getClientCommonName } from "../serving/tls/certificate-names.js";
-import { clientListenerTls } from "../serving/tls/listener-setup.js";
+import { clientListenerTls } from "../serving/tls/setup.js";
 import type { Services } from "./api/types.js";
 import type { ServerConfig } from "./config/config.js";
 import { methodTable } from "./grpc-methods.js";

@@ -2,7 +2,8 @@
 import { afterAll, beforeAll, beforeEach, expect, it } from "vitest";
 import { type Cache, type CacheBatch, createCache } from "../../src/client/cache/index.js";
 import { CompactedError, createClient, type EtcdClient, json, type KeyValue } from "../../src/client/index.js";
-import { startTcpProxy, type TcpProxy } from "../../src/server/testing/proxy.js";
+import { startTcpProxy } from "../../src/server/testing/proxy.js";
+import type { TcpProxy } from "../../src/server/testing/types.js";
 import type { RealEtcd } from "../support/real-etcd.js";
 import { onTargets } from "./on-targets.js";
 

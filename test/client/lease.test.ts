@@ -1,7 +1,8 @@
 /** Leases against real servers: IDs, disposal, attaching and closing. scenarios/lease.test.ts covers renewal and expiry. */
 import { afterAll, beforeAll, beforeEach, expect, it } from "vitest";
 import { createClient, type EtcdClient, formatId } from "../../src/client/index.js";
-import { startTcpProxy, type TcpProxy } from "../../src/server/testing/proxy.js";
+import { startTcpProxy } from "../../src/server/testing/proxy.js";
+import type { TcpProxy } from "../../src/server/testing/types.js";
 import type { RealEtcd } from "../support/real-etcd.js";
 import { onlyServer } from "../support/settings.js";
 import { onTargets } from "./on-targets.js";

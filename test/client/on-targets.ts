@@ -1,7 +1,8 @@
 /** Runs blocks of SDK tests against each target server, and provides server, client and proxy fixtures. */
 import { afterAll, beforeAll, beforeEach, describe } from "vitest";
 import { type ClientOptions, createClient, type EtcdClient } from "../../src/client/index.js";
-import { startTcpProxy, type TcpProxy } from "../../src/server/testing/proxy.js";
+import { startTcpProxy } from "../../src/server/testing/proxy.js";
+import type { TcpProxy } from "../../src/server/testing/types.js";
 import type { RealEtcd } from "../support/real-etcd.js";
 import { type SdkTarget, type TargetOptions, targets } from "./targets.js";
 

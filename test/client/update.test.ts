@@ -2,7 +2,7 @@
 import { expect, it, vi } from "vitest";
 import { ConflictError, createClient, type EtcdClient, json, observe } from "../../src/client/index.js";
 import { UpdateQueues } from "../../src/client/update-queue.js";
-import type { TcpProxy } from "../../src/server/testing/proxy.js";
+import type { TcpProxy } from "../../src/server/testing/types.js";
 import type { RealEtcd } from "../support/real-etcd.js";
 import { hourMs, useStallFreeClock } from "../support/timing.js";
 import { afterResponse } from "./after-response.js";

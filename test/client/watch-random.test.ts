@@ -15,7 +15,8 @@ import {
   type WatchEvent,
   type WatchOptions,
 } from "../../src/client/index.js";
-import { startTcpProxy, type TcpProxy } from "../../src/server/testing/proxy.js";
+import { startTcpProxy } from "../../src/server/testing/proxy.js";
+import type { TcpProxy } from "../../src/server/testing/types.js";
 import type { RealEtcd } from "../support/real-etcd.js";
 import { isNightly, seedOr } from "../support/settings.js";
 import { onTargets, withServer } from "./on-targets.js";

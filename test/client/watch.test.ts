@@ -1,7 +1,7 @@
 /** Watches against one server: events, progress, reconnecting and closing. Some cases follow those of etcd's Go client. */
 import { beforeEach, expect, it } from "vitest";
 import { createClient, type EtcdClient, SlowConsumerError, type WatchEvent } from "../../src/client/index.js";
-import type { TcpProxy } from "../../src/server/testing/proxy.js";
+import type { TcpProxy } from "../../src/server/testing/types.js";
 import type { RealEtcd } from "../support/real-etcd.js";
 import { onTargets, withProxy, withServer } from "./on-targets.js";
 import { eventKey, eventRevision, putMany, revisions, take, watcherCount } from "./watch-events.js";

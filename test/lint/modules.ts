@@ -303,6 +303,12 @@ export const acyclicModules: readonly string[] = [
   "src/console/",
   "src/client/",
   "src/http2/",
+  runtime,
+  "src/serving/",
+  "src/proxy/",
+  ...["config", "dev", "discovery", "json-gateway", "member", "metrics", "peer", "testing"].map(
+    (name) => `src/server/${name}/`,
+  ),
   ...["api", "offline", "sqlite", "state", "watch"].map((name) => `src/server/${name}/`),
 ];
 

@@ -20,7 +20,7 @@ import { splitEndpoints } from "../../client/transport/endpoint-urls.js";
 import type { Clock } from "../../runtime/clock.js";
 import type { Logger } from "../../runtime/logger.js";
 import type { DiscoveryService } from "../config/config.js";
-import { DiscoveryFailed } from "./initial-members.js";
+import { DiscoveryFailed } from "./discovery-failed.js";
 
 const retryFirstMs = 1000;
 const retryMaxMs = 30_000;

@@ -2,12 +2,14 @@
  * Finds a cluster's initial members when the data directory is empty: from the flags, from DNS, or from a discovery service. Error messages
  * use the wording of etcd and of Go's resolver.
  */
+
 import { type HostPort, LookupFailed, type NameService, systemNameService } from "../../base/dns-lookup.js";
 import type { Logger } from "../../runtime/logger.js";
 import { parseHost } from "../../serving/listen/urls.js";
 import { computeMemberId } from "../config/bootstrap-checks.js";
 import { parseInitialCluster } from "../config/build-and-validate.js";
 import type { InitialMember, ServerConfig } from "../config/config.js";
+import { DiscoveryFailed } from "./discovery-failed.js";
 import type { ServiceDependencies } from "./discovery-service.js";
 
 export interface DiscoveryDependencies extends ServiceDependencies {
@@ -201,10 +203,4 @@ function withNames(found: readonly Found[], ownName: string): readonly InitialMe
     ...(self.length > 0 ? [{ name: ownName, peerUrls: self }] : []),
     ...others.map(({ url }, at) => ({ name: String(at), peerUrls: [url] })),
   ];
-}
-
-/** Thrown if the initial members cannot be discovered. The message is one line, and uses etcd's text if etcd has the same error. */
-export class DiscoveryFailed extends Error {
-  override readonly name = "DiscoveryFailed";
-  readonly reason = "discovery";
 }

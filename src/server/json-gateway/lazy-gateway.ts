@@ -3,7 +3,8 @@ import { type IncomingMessage, type ServerResponse, STATUS_CODES } from "node:ht
 import type { Socket } from "node:net";
 import { isError } from "../../base/error-values.js";
 import type { Logger } from "../../runtime/logger.js";
-import { type AccessRules, checkWebSocketAccess, errorReply, type Reply, send } from "../../serving/http/handler.js";
+import { type AccessRules, checkWebSocketAccess } from "../../serving/http/handler.js";
+import { errorReply, type Reply, send } from "../../serving/http/reply.js";
 import type { Upgrades } from "../../serving/http/server.js";
 import type { Gateway, GatewayOptions } from "./gateway.js";
 

@@ -7,8 +7,9 @@ import type { CountedCall } from "../api/dependencies.js";
 import { quotaBytes } from "../api/quota.js";
 import type { ServerConfig } from "../config/config.js";
 import type { PeerObserver } from "../peer/types.js";
+import type { LocalReplica } from "../replica/replica.js";
 import type { Applied, StateReader } from "../state/types.js";
-import type { Member } from "./member.js";
+import type { WatchHub } from "../watch/hub.js";
 
 /** Returns an observer that records peer traffic and connection state. */
 export function observePeers(metrics: Metrics, memberId: bigint): PeerObserver {
@@ -88,8 +89,11 @@ function toGaugeValue(on: boolean): number {
 }
 
 /** Registers the gauges that are read at scrape time. */
-export function readMetricsFrom(metrics: Metrics, member: Member, config: ServerConfig): void {
-  const { replica, hub } = member;
+export function readMetricsFrom(
+  metrics: Metrics,
+  { replica, hub }: { readonly replica: LocalReplica; readonly hub: WatchHub },
+  config: ServerConfig,
+): void {
   const { state } = replica;
   metrics.serverHasLeader.readFrom(() => toGaugeValue(replica.status().leader !== undefined));
   metrics.serverIsLeader.readFrom(() => toGaugeValue(replica.status().role === "leader"));
@@ -152,17 +156,17 @@ function presenceGauges<Name extends string>(
   };
 }
 
-function alarmLabels({ state }: Member["replica"]) {
+function alarmLabels({ state }: LocalReplica) {
   return state.alarms().map(({ memberId, type }) => ({ server_id: memberId.toString(16), alarm_type: type }));
 }
 
-function peerLabels(replica: Member["replica"]) {
+function peerLabels(replica: LocalReplica) {
   const Local = replica.status().memberId.toString(16);
   return replica.state.members().map(({ id }) => ({ Local, Remote: id.toString(16) }));
 }
 
 /** Returns no labels until the cluster has a version. */
-function versionLabels({ state }: Member["replica"]) {
+function versionLabels({ state }: LocalReplica) {
   const version = parseMinor(versionForClients(state.clusterVersion()) ?? "");
   return version === undefined ? [] : [{ cluster_version: `${version.major}.${version.minor}` }];
 }

@@ -2,9 +2,8 @@
 import type { Logger } from "../../runtime/logger.js";
 import { isSecureUrl } from "../../serving/listen/urls.js";
 import type { Admission } from "../../serving/tls/acceptor.js";
-import { defaultDialer } from "../../serving/tls/certificate-reload.js";
 import type { TlsDialer } from "../../serving/tls/dialer.js";
-import { openTlsFor } from "../../serving/tls/listener-setup.js";
+import { defaultDialer, openTlsFor } from "../../serving/tls/setup.js";
 import type { ServerConfig } from "../config/config.js";
 
 export interface Security {

@@ -10,11 +10,10 @@ import { Code, WireError } from "../../../proto/status.js";
 import { decodeUrlHost, withoutZone } from "../../base/ipv6-zones.js";
 import { encodeFrame } from "../../grpc/frames.js";
 import { ClientConnection } from "../../http2/client.js";
-import type { Stream } from "../../http2/stream.js";
 import { type Clock, systemClock } from "../../runtime/clock.js";
 import type { PeerProtocol, TlsDialer } from "../../serving/tls/dialer.js";
 import { probeEtcdVersion } from "./etcd-probe.js";
-import { OutgoingCall } from "./grpc-call.js";
+import { type Connection, OutgoingCall } from "./grpc-call.js";
 import { helloHeaders } from "./handshake.js";
 
 export const methods = methodsOf(PeerDefinition);
@@ -23,14 +22,6 @@ export const methods = methodsOf(PeerDefinition);
 export const flowControlWindowBytes = 4 * 1024 * 1024;
 /** Maximum total size of a call's headers. The longest header is the list of peer URLs. */
 export const headerListBytesMax = 64 * 1024;
-
-/** A connection that is open or still connecting. The code that opened it must close it. */
-export interface Connection {
-  /** Starts a call. Writes are buffered until the connection is open. Throws if the connection is closed. */
-  call(path: string, headers: Readonly<Record<string, string>>): Stream;
-  /** Closes the connection and aborts all calls. */
-  close(): void;
-}
 
 export function openConnection(endpoint: PeerEndpoint, dialer: TlsDialer): Connection {
   const connection = new ClientConnection(dial(endpoint, dialer, "h2"), {

@@ -5,7 +5,6 @@ import { type Codec, encodeFrame, MessageReader, okStatus, responseFields, statu
 import type { FieldMap, ParsedHeaders } from "../../http2/headers.js";
 import { errorCode } from "../../http2/protocol.js";
 import type { Stream } from "../../http2/stream.js";
-import type { Connection } from "./client-connection.js";
 import { type CallEnd, parseCallEnd, type Refusal, refusalFields } from "./handshake.js";
 
 /**
@@ -133,6 +132,14 @@ export class IncomingCall {
     if (this.hasResponded) this.stream.end(fields);
     else this.stream.respond([...responseFields, ...fields], "end of stream");
   }
+}
+
+/** A connection that is open or still connecting. The code that opened it must close it. */
+export interface Connection {
+  /** Starts a call. Writes are buffered until the connection is open. Throws if the connection is closed. */
+  call(path: string, headers: Readonly<Record<string, string>>): Stream;
+  /** Closes the connection and aborts all calls. */
+  close(): void;
 }
 
 export interface OutgoingCallOptions {

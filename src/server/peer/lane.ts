@@ -12,8 +12,8 @@ import { frameHeaderBytes, writeFrameHeader } from "../../grpc/frames.js";
 import type { Clock, Random } from "../../runtime/clock.js";
 import type { TlsDialer } from "../../serving/tls/dialer.js";
 import type { MemberId, Message } from "../raft/types.js";
-import { type Connection, methods, openConnection, type PeerEndpoint } from "./client-connection.js";
-import { OutgoingCall } from "./grpc-call.js";
+import { methods, openConnection, type PeerEndpoint } from "./client-connection.js";
+import { type Connection, OutgoingCall } from "./grpc-call.js";
 import type { CallEnd, Refusal } from "./handshake.js";
 import { dataBytes, encodeFrameChunks } from "./raft-message-codec.js";
 

@@ -12,8 +12,8 @@ import { framePayloadBytes } from "../../http2/protocol.js";
 import type { Clock } from "../../runtime/clock.js";
 import type { MemberId } from "../raft/types.js";
 import type { OutgoingSnapshot, SnapshotContent, SnapshotHead, SnapshotSink } from "../replica/types.js";
-import { type Connection, methods } from "./client-connection.js";
-import { OutgoingCall } from "./grpc-call.js";
+import { methods } from "./client-connection.js";
+import { type Connection, OutgoingCall } from "./grpc-call.js";
 
 /** Thrown when a snapshot transfer fails or the peer refuses the snapshot. */
 export class SnapshotSendError extends Error {

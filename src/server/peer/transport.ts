@@ -28,7 +28,7 @@ import type { Answer, Question } from "../../../proto/gen/internal/peer.js";
 import { invariant } from "../../base/invariant.js";
 import { type Admit, boundUrl, listenAt, socketOptions, withReusePort } from "../../serving/listen/multiplexed-port.js";
 import { type Admission, RefusalLog, TlsAcceptor } from "../../serving/tls/acceptor.js";
-import { defaultDialer } from "../../serving/tls/certificate-reload.js";
+import { defaultDialer } from "../../serving/tls/setup.js";
 import type { MemberId, Message } from "../raft/types.js";
 import type { OutgoingSnapshot, PeerAddress, PeerListener } from "../replica/types.js";
 import { PeerUrlError, parsePeerUrl, peerUnreachable } from "./client-connection.js";

@@ -11,8 +11,8 @@ import { type LocalServer, startLocalServer, wipe, wipePrefix } from "./local-se
 import { noFaults, ProxyFaults } from "./proxy.js";
 import type { TestServer, TestServerOptions } from "./types.js";
 
-export { type Flow, startTcpProxy, type TcpProxy } from "./proxy.js";
-export type { Faults, TestCertificates, TestMember, TestServer, TestServerOptions } from "./types.js";
+export { startTcpProxy } from "./proxy.js";
+export type { Faults, Flow, TcpProxy, TestCertificates, TestMember, TestServer, TestServerOptions } from "./types.js";
 
 /** Credentials of the root user. The password does not need to be secret in a test. */
 const rootLogin = { username: "root", password: "root" };

@@ -14,8 +14,8 @@ import type { InitialMember, ServerConfig } from "../config/config.js";
 import { defaultConfig } from "../config/parse.js";
 import { choosePorts } from "../dev/directories-and-ports.js";
 import { type RunningServer, startServerWith } from "../server.js";
-import { ProxyFaults, type TcpProxy } from "./proxy.js";
-import type { TestCertificates, TestMember, TestServerOptions } from "./types.js";
+import { ProxyFaults } from "./proxy.js";
+import type { TcpProxy, TestCertificates, TestMember, TestServerOptions } from "./types.js";
 
 export interface LocalServer {
   readonly members: readonly LocalMember[];

@@ -1,40 +1,6 @@
 /** A TCP proxy for fault injection. Also implements the test server's `Faults` interface by putting one proxy in front of each member. */
 import { connect, createServer, type Socket } from "node:net";
-import type { Faults } from "./types.js";
-
-/** How the proxy treats data: "pass" forwards it, "hold" buffers it, and "swallow" drops it silently, like a network partition. */
-export type Flow = "pass" | "hold" | "swallow";
-
-/** A TCP proxy that sits between clients and a server and injects network faults on demand. */
-export interface TcpProxy extends AsyncDisposable {
-  /** URL of the proxy: `http://127.0.0.1:port`. */
-  readonly endpoint: string;
-  /** Number of open connections. */
-  readonly connectionCount: number;
-  /** Whether data is being dropped in either direction, or new connections get no response. */
-  readonly swallows: boolean;
-  /** Total bytes forwarded from the server to clients, over all connections. */
-  readonly repliedBytes: number;
-  /** Sets the target for new connections: a URL with a host and a port. */
-  forwardTo(target: string): void;
-  /** Resets all open connections. */
-  cut(): void;
-  /** Sets whether new connections are forwarded ("all"), reset ("refuse"), or accepted without any response ("silent"). */
-  admit(mode: "all" | "refuse" | "silent"): void;
-  /** Sets how data is treated on current and future connections. Switching to "pass" delivers any held data. */
-  flow(direction: {
-    /** Data from clients to the server. Unchanged if omitted. */
-    readonly requests?: Flow | undefined;
-    /** Data from the server to clients. Unchanged if omitted. */
-    readonly replies?: Flow | undefined;
-  }): void;
-  /** Sets the latency added in each direction, in ms. */
-  delay(ms: number): void;
-  /** Resets all connections after another `bytes` bytes have been forwarded to clients. Resolves once the connections are reset. */
-  cutAfterReplies(bytes: number): Promise<void>;
-  /** Resets all connections and stops listening. */
-  stop(): Promise<void>;
-}
+import type { Faults, Flow, TcpProxy } from "./types.js";
 
 interface Pair {
   readonly client: Socket;

@@ -10,12 +10,11 @@ import type { Stream } from "../../http2/stream.js";
 import type { Clock } from "../../runtime/clock.js";
 import type { Logger } from "../../runtime/logger.js";
 import { ConnectionLoad, type LoadLimits } from "./connection-memory-limits.js";
+import type { LeaderWatch } from "./degraded-member.js";
 import { pausedListener } from "./hold-calls-during-election.js";
 import type { CallMetrics } from "./metrics.js";
-import type { LeaderWatch } from "./server.js";
-import type { Call } from "./server-call.js";
+import type { Call, CallHost } from "./server-call.js";
 import { StallDetector } from "./stall-detector.js";
-import type { CallHost } from "./types.js";
 
 export interface KeepaliveLimits {
   /** Minimum interval between client pings, in ms. A client that pings more often is disconnected. */

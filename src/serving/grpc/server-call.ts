@@ -18,9 +18,12 @@ import {
 } from "../../grpc/frames.js";
 import type { ParsedHeaders } from "../../http2/headers.js";
 import type { Stream, StreamListener } from "../../http2/stream.js";
+import type { Clock } from "../../runtime/clock.js";
+import type { Logger } from "../../runtime/logger.js";
+import type { ConnectionLoad } from "./connection-memory-limits.js";
 import type { CallContext } from "./handler-types.js";
-import type { MethodCounts } from "./metrics.js";
-import type { CallHost, Method } from "./types.js";
+import type { CallMetrics, MethodCounts } from "./metrics.js";
+import type { Method } from "./types.js";
 
 /**
  * The stream operations that a call uses. For a gRPC call, an HTTP/2 stream implements them. The JSON gateway supplies its own
@@ -370,4 +373,21 @@ function unknownStatus(error: unknown): WireStatus {
 
 function describe(error: unknown): string {
   return isError(error) ? (error.stack ?? error.message) : String(error);
+}
+
+/** The parts of the server and the connection that a call depends on. */
+export interface CallHost {
+  readonly clock: Clock;
+  readonly logger: Logger;
+  readonly metrics: CallMetrics;
+  /** Maximum size of a request message. */
+  readonly messageBytesMax: number;
+  readonly remote: string;
+  readonly certificateName: string | undefined;
+  /** Memory accounting for the connection's calls. */
+  readonly load: ConnectionLoad;
+  callStarted(call: Call): void;
+  callEnded(call: Call): void;
+  /** Called when an invariant is violated. The process must exit. */
+  onFatal(error: unknown): void;
 }

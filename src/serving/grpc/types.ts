@@ -1,11 +1,6 @@
 /** gRPC method descriptors: a path, request and response codecs, a handler and a streaming mode. */
 import type { Codec } from "../../grpc/frames.js";
-import type { Clock } from "../../runtime/clock.js";
-import type { Logger } from "../../runtime/logger.js";
-import type { ConnectionLoad } from "./connection-memory-limits.js";
 import type { Duplex, Encoded, ServerStream, Unary } from "./handler-types.js";
-import type { CallMetrics } from "./metrics.js";
-import type { Call } from "./server-call.js";
 
 interface MethodBase<Request, Response> {
   /** `/package.Service/Method`. */
@@ -80,21 +75,4 @@ export function splitPath(path: string): { readonly service: string; readonly na
   const slash = path.lastIndexOf("/");
   if (!path.startsWith("/") || slash < 1) return undefined;
   return { service: path.slice(1, slash), name: path.slice(slash + 1) };
-}
-
-/** The parts of the server and the connection that a call depends on. */
-export interface CallHost {
-  readonly clock: Clock;
-  readonly logger: Logger;
-  readonly metrics: CallMetrics;
-  /** Maximum size of a request message. */
-  readonly messageBytesMax: number;
-  readonly remote: string;
-  readonly certificateName: string | undefined;
-  /** Memory accounting for the connection's calls. */
-  readonly load: ConnectionLoad;
-  callStarted(call: Call): void;
-  callEnded(call: Call): void;
-  /** Called when an invariant is violated. The process must exit. */
-  onFatal(error: unknown): void;
 }

@@ -4,7 +4,7 @@
  */
 import { Session } from "node:inspector/promises";
 import { sleep } from "../../base/abort.js";
-import { errorReply, type Reply, textReply } from "./handler.js";
+import { errorReply, type Reply, textReply } from "./reply.js";
 
 export interface ProfileRequest {
   readonly query: URLSearchParams;

@@ -1,6 +1,5 @@
 /**
- * Loads and reloads TLS certificates, keys and CA bundles. Also turns a server's TLS settings into a policy for accepting clients and a
- * dialer for connecting to peers.
+ * Loads and reloads TLS certificates, keys and CA bundles.
  *
  * All files, including the CA bundle, are reloaded for every handshake so that they can be rotated at runtime. If the new files are
  * incomplete, unreadable or mismatched, the previous credentials stay in use and the reason is logged. At startup, unusable files cause an
@@ -10,83 +9,16 @@ import { constants, type X509Certificate } from "node:crypto";
 import { createSecureContext, type SecureContext, type SecureContextOptions } from "node:tls";
 import { decodeText } from "../../base/text-encoding.js";
 import type { Logger } from "../../runtime/logger.js";
-import type { Admission } from "./acceptor.js";
-import { systemNames } from "./address-check.js";
 import {
   checkPair,
   errorReason,
-  type KeyPairFiles,
   type NamedFile,
   type NamedKeyPair,
-  namedCa,
-  namedCrl,
-  namedPair,
   parseCertificates,
   readNamed,
-  type TlsConfig,
-  type TlsIdentity,
   type TlsProtocol,
   TlsRefused,
 } from "./config-and-pem-parsing.js";
-import { TlsDialer } from "./dialer.js";
-import { RevocationList } from "./revocation.js";
-import { selfSignedPair } from "./self-signed.js";
-
-export interface OpenTlsOptions {
-  /** Directory for the generated self-signed certificate. */
-  readonly directory: string;
-  /** Host names and addresses at which the server is reachable. */
-  readonly hosts: readonly string[];
-  readonly logger: Logger;
-}
-
-export interface OpenedTls {
-  /** Undefined if there is no server certificate. */
-  readonly admission: Admission | undefined;
-  readonly dialer: TlsDialer;
-}
-
-/** Loads all TLS files, generating a self-signed certificate if configured. Rejects with TlsRefused. */
-export async function openTls(config: TlsConfig, options: OpenTlsOptions): Promise<OpenedTls> {
-  const { side, identity, callerIdentity, nameRule: rule, protocol } = config;
-  const { logger } = options;
-  const files = identity === undefined ? undefined : await resolveKeyPair(identity, options);
-  const crl = namedCrl(config);
-  const revocation = crl === undefined ? undefined : new RevocationList(crl, logger);
-  const ca = namedCa(config);
-  const pair = files === undefined ? undefined : namedPair(side, files);
-  const credentials = new Credentials({ pair, ca, protocol }, logger);
-  const dialerCredentials =
-    callerIdentity === undefined
-      ? credentials
-      : new Credentials({ pair: namedPair("caller", callerIdentity), ca, protocol }, logger);
-  const verify = identity?.kind === "selfSigned" ? "none" : "ca";
-  const names = side === "peer" && !config.skipAddressCheck ? systemNames : undefined;
-  const { requireCertificate } = config;
-  return {
-    admission: files === undefined ? undefined : { credentials, requireCertificate, rule, revocation, names },
-    dialer: new TlsDialer({ credentials: () => dialerCredentials, verify, rule, revocation }),
-  };
-}
-
-const defaultProtocol: TlsProtocol = { minVersion: "TLSv1.2", maxVersion: "TLSv1.3", ciphers: [] };
-
-/** Returns the dialer for members without TLS settings. This dialer verifies peers against Node's built-in root certificates. */
-export function defaultDialer(logger: Logger): TlsDialer {
-  let loaded: Credentials | undefined;
-  const credentials = (): Credentials =>
-    (loaded ??= new Credentials({ pair: undefined, ca: undefined, protocol: defaultProtocol }, logger));
-  return new TlsDialer({ credentials, verify: "ca", rule: { kind: "any" }, revocation: undefined });
-}
-
-async function resolveKeyPair(identity: TlsIdentity, options: OpenTlsOptions): Promise<KeyPairFiles> {
-  switch (identity.kind) {
-    case "files":
-      return identity;
-    case "selfSigned":
-      return selfSignedPair({ ...options, validityYears: identity.validityYears });
-  }
-}
 
 export interface CredentialSources {
   readonly pair: NamedKeyPair | undefined;

@@ -5,7 +5,8 @@
 import { setTimeout as delay } from "node:timers/promises";
 import { describe, it, vi } from "vitest";
 import { createClient, type EtcdClient, type Lease, LeaseLostError } from "../../../src/client/index.js";
-import { startTcpProxy, type TcpProxy } from "../../../src/server/testing/proxy.js";
+import { startTcpProxy } from "../../../src/server/testing/proxy.js";
+import type { TcpProxy } from "../../../src/server/testing/types.js";
 import type { RealEtcd } from "../../support/real-etcd.js";
 import { onTargets, withServer } from "../on-targets.js";
 

@@ -9,7 +9,7 @@ import { promisify } from "node:util";
 import { build } from "esbuild";
 import { beforeEach, expect, it } from "vitest";
 import { CompactedError, createClient, type EtcdClient, type WatchEvent } from "../../../src/client/index.js";
-import type { TcpProxy } from "../../../src/server/testing/proxy.js";
+import type { TcpProxy } from "../../../src/server/testing/types.js";
 import type { RealEtcd } from "../../support/real-etcd.js";
 import { onTargets, withProxy, withServer } from "../on-targets.js";
 import { eventRevision, follow, putMany, revisions, take, watcherCount } from "../watch-events.js";

@@ -2,7 +2,8 @@
 /* oxlint-disable unicorn/no-thenable -- `then` is the name of a transaction's branch */
 import { beforeEach, describe, expect, it } from "vitest";
 import { cmp, createClient, type EtcdClient, op } from "../../../src/client/index.js";
-import { startTcpProxy, type TcpProxy } from "../../../src/server/testing/proxy.js";
+import { startTcpProxy } from "../../../src/server/testing/proxy.js";
+import type { TcpProxy } from "../../../src/server/testing/types.js";
 import type { RealEtcd } from "../../support/real-etcd.js";
 import { onTargets, withProxy, withServer } from "../on-targets.js";
 

@@ -4,7 +4,7 @@ import type { Answer, Question } from "../../../proto/gen/internal/peer.js";
 import { silentLogger } from "../../../src/runtime/logger.js";
 import { createPeerUrlRequester } from "../../../src/server/peer/client-connection.js";
 import { startTcpProxy } from "../../../src/server/testing/proxy.js";
-import { defaultDialer } from "../../../src/serving/tls/certificate-reload.js";
+import { defaultDialer } from "../../../src/serving/tls/setup.js";
 import { createEndlessWebServer, listenDuringTest } from "../../support/foreign-servers.js";
 import { freePort } from "../../support/free-ports.js";
 import { hourMs } from "../../support/timing.js";

@@ -1,7 +1,7 @@
 /** Certificates and TLS settings for tests that do not start a whole server. */
 import { createLogger, type Logger } from "../../../src/runtime/logger.js";
-import { openTls } from "../../../src/serving/tls/certificate-reload.js";
 import type { TlsConfig } from "../../../src/serving/tls/config-and-pem-parsing.js";
+import { openTls } from "../../../src/serving/tls/setup.js";
 import type { CertificateOptions, IssuedCertificate, TestCa } from "../../support/certificates.js";
 
 /** A TLS configuration that neither requires nor presents a certificate. */
