@@ -19,11 +19,11 @@ export function withCallLog(methods: ReadonlyMap<string, Method>, logger: Logger
 function withLogging(method: Method, log: CallLog): Method {
   switch (method.kind) {
     case "unary":
-      return { ...method, encoded: log.unary(method.encoded ?? method.handler) };
+      return { ...method, handler: log.unary(method.handler) };
     case "serverStream":
       return { ...method, handler: log.stream(method.handler) };
     case "duplex":
-      return { ...method, encoded: log.stream(method.encoded ?? method.handler) };
+      return { ...method, handler: log.stream(method.handler) };
   }
 }
 

@@ -63,9 +63,7 @@ export function proxyMethods(parts: ProxyParts): ReadonlyMap<string, Method> {
   const { watch, renewals, listed, members } = parts;
   const forwarder = new Forwarder(parts);
   const own = [
-    // `watch` is passed twice: as the regular handler, and as the handler that yields already encoded responses. It always encodes its
-    // events itself.
-    duplex(watchMethod, watch as never, watch),
+    duplex(watchMethod, watch),
     duplex(lease.leaseKeepAlive, (requests, context) => renewals.serve(requests, context)),
     ...(listed === undefined
       ? []
@@ -102,9 +100,10 @@ class Forwarder {
     const raw = { path, requestType: verbatim, responseType: verbatim };
     const route = { ...definition, member: rawMethod(path) };
     if (definition.responseStream) return serverStream(raw, (bytes, context) => this.stream(route, bytes, context));
-    const handler = async (bytes: Uint8Array, context: CallContext): Promise<Uint8Array> =>
-      (await this.unary(route, this.addNamespace(route, bytes), context)).bytes;
-    return unary(raw, handler, async (bytes, context) => new Encoded([await handler(bytes, context)]));
+    return unary(raw, async (bytes, context) => {
+      const response = await this.unary(route, this.addNamespace(route, bytes), context);
+      return new Encoded([response.bytes]);
+    });
   }
 
   private async unary(route: Route, bytes: Uint8Array, context: CallContext): Promise<EncodedResponse> {

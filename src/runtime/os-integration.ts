@@ -1,4 +1,4 @@
-/** Process and OS integration: systemd notification, the open file limit, the default address, stdio, and the working directory. */
+/** Process and OS integration: systemd notification, the open file limit, the default address and the working directory. */
 import { spawn } from "node:child_process";
 import { existsSync, readFileSync, realpathSync } from "node:fs";
 import { networkInterfaces } from "node:os";
@@ -73,29 +73,6 @@ function defaultInterface(): string | undefined {
  * types do not depend on the database code.
  */
 export type DurableMode = "threads" | "inline";
-
-/** `process.stdout`, `process.stderr`, or a test double. */
-export interface StandardOutput {
-  readonly isTTY?: boolean;
-  write(text: string): unknown;
-  on?(event: "error", listener: (error: NodeJS.ErrnoException) => void): unknown;
-}
-
-/**
- * Returns an AbortSignal that aborts on a broken pipe (`litecd 2>&1 | head`). Other programs are killed by SIGPIPE in that case, but Node
- * ignores SIGPIPE.
- *
- * Also suppresses all other write errors, such as a full disk with `2>log`. The output is then lost, but the process does not crash.
- */
-export function brokenPipeSignal(outputs: readonly StandardOutput[]): AbortSignal {
-  const controller = new AbortController();
-  for (const output of outputs) {
-    output.on?.("error", ({ code }) => {
-      if (code === "EPIPE") controller.abort();
-    });
-  }
-  return controller.signal;
-}
 
 /**
  * Changes to the root directory if the working directory has been deleted, for example by an upgrade. Node cannot start threads without a

@@ -1,7 +1,6 @@
 /** The lifecycle of a litecd process, whether it runs a member or a proxy: signals, uncaught errors and exit codes. */
 import { InvariantError } from "../base/invariant.js";
 import type { Logger } from "./logger.js";
-import { brokenPipeSignal, type StandardOutput } from "./os-integration.js";
 
 /** The parts of `process` that litecd uses. */
 export interface World {
@@ -19,6 +18,13 @@ export interface World {
   send?(message: string): unknown;
 }
 
+/** `process.stdout`, `process.stderr`, or a test double. */
+export interface StandardOutput {
+  readonly isTTY?: boolean;
+  write(text: string): unknown;
+  on?(event: "error", listener: (error: NodeJS.ErrnoException) => void): unknown;
+}
+
 type WorldEvent = "SIGTERM" | "SIGINT" | "SIGUSR2" | "disconnect" | "uncaughtException" | "unhandledRejection";
 
 /** Exit code when the member's memory or disk state can no longer be trusted. */
@@ -27,11 +33,22 @@ export const exitFailed = 1;
 /** Exit code when stdout or stderr is closed. Shells report SIGPIPE with this code. */
 export const exitBrokenPipe = 141;
 
-/** Returns an AbortSignal that aborts when stdout or stderr is closed. The exit code is then set to `exitBrokenPipe`. */
+/**
+ * Returns an AbortSignal that aborts on a broken pipe (`litecd 2>&1 | head`), and sets the exit code in that case. Other programs are
+ * killed by SIGPIPE, but Node ignores SIGPIPE.
+ *
+ * Also suppresses all other write errors, such as a full disk with `2>log`. The output is then lost, but the process does not crash.
+ */
 export function watchOutputs(world: World): AbortSignal {
-  const unread = brokenPipeSignal([world.stdout, world.stderr]);
-  unread.addEventListener("abort", () => (world.exitCode = exitBrokenPipe), { once: true });
-  return unread;
+  const controller = new AbortController();
+  for (const output of [world.stdout, world.stderr]) {
+    output.on?.("error", ({ code }) => {
+      if (code !== "EPIPE") return;
+      world.exitCode = exitBrokenPipe;
+      controller.abort();
+    });
+  }
+  return controller.signal;
 }
 
 /**

@@ -23,8 +23,7 @@ export function serve(method: Method, call: Call, admit: Admit): void {
       const receiver = new DuplexReceiver(method, call);
       call.receive(receiver);
       admitStream(call, admit);
-      if (!call.finished)
-        void sendResponses(method.response, call, () => (method.encoded ?? method.handler)(receiver.requests, call));
+      if (!call.finished) void sendResponses(method.response, call, () => method.handler(receiver.requests, call));
     }
   }
 }
@@ -79,7 +78,7 @@ async function runUnary(method: UnaryMethod, call: Call, { request, bytes }: Rec
   try {
     if (call.mustWait) await call.waitForCapacity(bytes);
     if (call.finished) return;
-    const response = await (method.encoded ?? method.handler)(request, call);
+    const response = await method.handler(request, call);
     if (response instanceof Encoded) call.finishWithEncoded(response.chunks);
     else call.finishWith(method.response, response);
   } catch (error) {

@@ -11,9 +11,8 @@ interface MethodBase<Request, Response> {
 
 export interface UnaryMethod<Request = unknown, Response = unknown> extends MethodBase<Request, Response> {
   readonly kind: "unary";
-  readonly handler: Unary<Request, Response>;
-  /** Variant of `handler` that may return an already encoded response, for large responses. */
-  readonly encoded?: Unary<Request, Response | Encoded>;
+  /** A large response may be returned already encoded. */
+  readonly handler: Unary<Request, Response | Encoded>;
 }
 
 export interface ServerStreamMethod<Request = unknown, Response = unknown> extends MethodBase<Request, Response> {
@@ -23,9 +22,8 @@ export interface ServerStreamMethod<Request = unknown, Response = unknown> exten
 
 export interface DuplexMethod<Request = unknown, Response = unknown> extends MethodBase<Request, Response> {
   readonly kind: "duplex";
-  readonly handler: Duplex<Request, Response>;
-  /** Variant of `handler` that may yield already encoded responses, so that several clients can share one encoding. */
-  readonly encoded?: Duplex<Request, Response | Encoded>;
+  /** May yield already encoded responses, so that several clients can share one encoding. */
+  readonly handler: Duplex<Request, Response | Encoded>;
 }
 
 export type Method = UnaryMethod | ServerStreamMethod | DuplexMethod;
@@ -44,11 +42,10 @@ interface Definition<Request, Response> {
  */
 export function unary<Req, Res>(
   { path, requestType: request, responseType: response }: Definition<Req, Res>,
-  handler: Unary<Req, Res>,
-  encoded?: Unary<Req, Res | Encoded>,
+  handler: Unary<Req, Res | Encoded>,
 ): Method {
   const method: UnaryMethod<Req, Res> = { kind: "unary", path, request, response, handler };
-  return (encoded === undefined ? method : { ...method, encoded }) as unknown as UnaryMethod;
+  return method as unknown as UnaryMethod;
 }
 
 /** Creates a server-streaming method. */
@@ -63,11 +60,10 @@ export function serverStream<Req, Res>(
 /** Creates a bidirectional streaming method. */
 export function duplex<Req, Res>(
   { path, requestType: request, responseType: response }: Definition<Req, Res>,
-  handler: Duplex<Req, Res>,
-  encoded?: Duplex<Req, Res | Encoded>,
+  handler: Duplex<Req, Res | Encoded>,
 ): Method {
   const method: DuplexMethod<Req, Res> = { kind: "duplex", path, request, response, handler };
-  return (encoded === undefined ? method : { ...method, encoded }) as unknown as DuplexMethod;
+  return method as unknown as DuplexMethod;
 }
 
 /** Splits `/etcdserverpb.KV/Put` into service `etcdserverpb.KV` and method `Put`. Returns undefined for a malformed path. */
