@@ -48,10 +48,8 @@ const quickOnBoth = [
 
 const quickOnLitecd = [
   take("end-to-end sim/smoke http2 lint"),
-  take(
-    "raft raft-log sqlite watch grpc/calls grpc/parts grpc/slow-readers peer/codec peer/peer-server peer/send-queue",
-    "test/server",
-  ),
+  take("calls parts slow-readers", "test/serving/grpc"),
+  take("raft raft-log sqlite watch peer/codec peer/peer-server peer/send-queue", "test/server"),
   take(
     "auth-store compaction-step consistency durability hash key-value-codec lease state-machine membership-commands power-loss range restore-and-import txn put-and-delete",
     "test/server/state",
@@ -102,7 +100,7 @@ export const suites: readonly Suite[] = [
     files: onlyServer === undefined ? quickOnBoth : [],
     env: { LITECD_TEST_SERVER: "etcd" },
   },
-  { name: "server", stage: "busy", files: take("server base certificates checkers") },
+  { name: "server", stage: "busy", files: take("server serving runtime base certificates checkers") },
   { name: "cli", stage: "busy", files: take("cli admin") },
   { name: "interop", stage: "busy", files: take("conformance interop network-faults") },
   { name: "browser", stage: "busy", files: take("console") },

@@ -7,7 +7,7 @@ import { decodeText } from "../../src/base/text-encoding.js";
 import { TlsIdentity } from "../../src/client/transport/tls.js";
 import { Credentials } from "../../src/serving/tls/certificate-reload.js";
 import { RevocationList } from "../../src/serving/tls/revocation.js";
-import { logTo, plainTls } from "../server/tls/tls-fixtures.js";
+import { logTo, plainTls } from "../serving/tls/tls-fixtures.js";
 import { type IssuedCertificate, TestCa } from "../support/certificates.js";
 import { markedEncodings } from "../support/text-encodings.js";
 

@@ -12,7 +12,7 @@ import { createClient } from "../../src/client/index.js";
 import { RefusalLog, type Secured, TlsAcceptor } from "../../src/serving/tls/acceptor.js";
 import type { Captured } from "../cli/captured.js";
 import { etcdctl } from "../cli/etcdctl.js";
-import { identityFromFiles, logTo, openTestTls, plainTls } from "../server/tls/tls-fixtures.js";
+import { identityFromFiles, logTo, openTestTls, plainTls } from "../serving/tls/tls-fixtures.js";
 import {
   type CaConstraints,
   type CertificateOptions,

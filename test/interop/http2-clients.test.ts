@@ -10,7 +10,7 @@ import { fileURLToPath } from "node:url";
 import { afterAll, beforeAll, describe, expect, it } from "vitest";
 import * as rpc from "../../proto/gen/etcd/rpc.js";
 import { Code } from "../../proto/status.js";
-import { callOn, frame, putPath, statusOf } from "../server/grpc/harness.js";
+import { callOn, frame, putPath, statusOf } from "../serving/grpc/harness.js";
 import { TestCa } from "../support/certificates.js";
 import { Member, residentLitecd } from "../support/member.js";
 import { isInstalled } from "../support/programs.js";

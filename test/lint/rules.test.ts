@@ -97,7 +97,7 @@ describe("layering", () => {
     ["src/proxy/main.ts", 'import "../cli/main.js";'],
     ["src/server/main.ts", 'const proxy = await import("../proxy/main.js");'],
     ["src/serving/http/health.ts", 'const replica = await import("../../server/replica/replica.js");'],
-    ["src/server/listen/multiplexed-port.ts", 'import { Logger } from "../runtime/logger.js";'],
+    ["src/serving/listen/multiplexed-port.ts", 'import { Logger } from "../../runtime/logger.js";'],
     ["src/client/kv.ts", 'import { startServer } from "../server/index.js";'],
     ["src/cli/commands/get.ts", 'import { kv } from "../../client/kv.js";'],
     ["src/cli/main.ts", 'import { startServer } from "../server/index.js";'],

@@ -5,7 +5,7 @@ import { afterAll, beforeAll, describe, expect, it } from "vitest";
 import { DeleteRangeResponse, PutResponse, RangeResponse } from "../../../proto/gen/etcd/rpc.js";
 import { systemClock } from "../../../src/runtime/clock.js";
 import type { RpcServerOptions } from "../../../src/serving/grpc/server.js";
-import { callOn, frame as grpcFrame, type Harness, putPath, startRpc, statusOf } from "../grpc/harness.js";
+import { callOn, frame as grpcFrame, type Harness, putPath, startRpc, statusOf } from "../../serving/grpc/harness.js";
 import { block, flag, frame, grpcFields, headers, RawConnection, settings, type, u32 } from "./frames.js";
 
 const polling = { timeout: 15_000, interval: 5 };

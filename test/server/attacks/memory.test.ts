@@ -4,7 +4,7 @@ import { runInNewContext } from "node:vm";
 import { expect, it } from "vitest";
 import { PutResponse, RangeResponse } from "../../../proto/gen/etcd/rpc.js";
 import type { CallContext } from "../../../src/serving/grpc/handler-types.js";
-import { type PartialServices, putPath, startRpc } from "../grpc/harness.js";
+import { type PartialServices, putPath, startRpc } from "../../serving/grpc/harness.js";
 import { flag, frame, grpcFields, headers, RawConnection, type } from "./frames.js";
 
 /** Measured: 690 MB, which comes from the limits in src/serving/grpc/connection-memory-limits.ts and those of the HTTP/2 layer. */

@@ -5,7 +5,7 @@ import { LazyGateway } from "../../../src/server/json-gateway/lazy-gateway.js";
 import type { RpcServerOptions } from "../../../src/serving/grpc/server.js";
 import { createHttpHandler } from "../../../src/serving/http/handler.js";
 import { createHttpServer, type HttpServer } from "../../../src/serving/http/server.js";
-import { type Harness, type PartialServices, startRpc } from "../grpc/harness.js";
+import { type Harness, type PartialServices, startRpc } from "../../serving/grpc/harness.js";
 
 export interface GatewayLimits {
   readonly requestMsMax?: number;

@@ -9,7 +9,7 @@ import { gatewayPaths } from "../../../src/server/json-gateway/http-mapping.js";
 import { parseJson } from "../../../src/server/json-gateway/json-parser.js";
 import { decodeToJson, encodeJson } from "../../../src/server/json-gateway/protobuf-json.js";
 import { startTestServer, type TestServer } from "../../../src/server/testing/index.js";
-import { callOn, frame } from "../grpc/harness.js";
+import { callOn, frame } from "../../serving/grpc/harness.js";
 import { b64, post } from "./requests.js";
 
 /** The request for each path. `who` keeps the requests of different users from colliding. */

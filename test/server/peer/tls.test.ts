@@ -7,10 +7,10 @@ import { silentLogger } from "../../../src/runtime/logger.js";
 import { requestAsNonMember } from "../../../src/server/peer/client-connection.js";
 import type { TlsConfig } from "../../../src/serving/tls/config-and-pem-parsing.js";
 import { openTls } from "../../../src/serving/tls/setup.js";
+import { ManualClock } from "../../serving/grpc/harness.js";
+import { identityFromFiles, mutualTls, openTestTls, plainTls } from "../../serving/tls/tls-fixtures.js";
 import { TestCa } from "../../support/certificates.js";
 import { hourMs } from "../../support/timing.js";
-import { ManualClock } from "../grpc/harness.js";
-import { identityFromFiles, mutualTls, openTestTls, plainTls } from "../tls/tls-fixtures.js";
 import { heartbeat, linkAll, startTestPeer, type TestPeer } from "./harness.js";
 
 const polling = { timeout: 10_000, interval: 5 };

@@ -6,8 +6,8 @@ import { describe, expect, it } from "vitest";
 import { type Clock, systemClock } from "../../../src/runtime/clock.js";
 import type { Message } from "../../../src/server/raft/types.js";
 import { startTcpProxy } from "../../../src/server/testing/proxy.js";
+import { ManualClock } from "../../serving/grpc/harness.js";
 import { freePort } from "../../support/free-ports.js";
-import { ManualClock } from "../grpc/harness.js";
 import { append, clusterId, heartbeat, linkAll, proposal, startTestPeer, type TestPeer } from "./harness.js";
 import { startThrottle } from "./throttle.js";
 

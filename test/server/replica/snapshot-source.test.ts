@@ -6,7 +6,7 @@ import { silentLogger } from "../../../src/runtime/logger.js";
 import { RunnerCallbacks } from "../../../src/server/replica/runner-callbacks.js";
 import { longWalBytes, SnapshotSource, stallMs } from "../../../src/server/replica/snapshot-source.js";
 import type { StateReader } from "../../../src/server/state/types.js";
-import { ManualClock } from "../grpc/harness.js";
+import { ManualClock } from "../../serving/grpc/harness.js";
 
 const mebibyte = 1024 * 1024;
 

@@ -5,9 +5,9 @@ import { mkdtempSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { afterEach, beforeEach, describe, expect, it } from "vitest";
-import { type Logger, silentLogger } from "../../../src/runtime/logger.js";
-import { notifySystemd } from "../../../src/runtime/os-integration.js";
-import { isInstalled } from "../../support/programs.js";
+import { type Logger, silentLogger } from "../../src/runtime/logger.js";
+import { notifySystemd } from "../../src/runtime/os-integration.js";
+import { isInstalled } from "../support/programs.js";
 
 let directory: string;
 beforeEach(() => {

@@ -2,8 +2,8 @@
 import { connect } from "node:http2";
 import { describe, expect, it } from "vitest";
 import { LeaseKeepAliveResponse, PutResponse, SnapshotResponse } from "../../../proto/gen/etcd/rpc.js";
-import { startGateway } from "../json-gateway/harness.js";
-import { post } from "../json-gateway/requests.js";
+import { startGateway } from "../../server/json-gateway/harness.js";
+import { post } from "../../server/json-gateway/requests.js";
 import { callOn, callOnce, frame, ManualClock, type PartialServices, putPath, statusOf } from "./harness.js";
 
 const noLeader = "14 etcdserver: no leader";

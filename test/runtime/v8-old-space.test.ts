@@ -1,7 +1,7 @@
 /** The heap limit that triggers the next full garbage collection when buffers use more memory than the heap. */
 import { setFlagsFromString } from "node:v8";
 import { expect, it, vi } from "vitest";
-import { growOldSpaceWithBuffers, growthPercent } from "../../../src/runtime/v8-old-space.js";
+import { growOldSpaceWithBuffers, growthPercent } from "../../src/runtime/v8-old-space.js";
 
 const mebibyte = 2 ** 20;
 const statistics = vi.hoisted(() => ({ used_heap_size: 0, external_memory: 0 }));

@@ -2,7 +2,7 @@
 import { connect, type Socket } from "node:net";
 import { expect, it } from "vitest";
 import { RangeResponse } from "../../../proto/gen/etcd/rpc.js";
-import { flag, frame, grpcFields, headers, parseFrames, settings, type, u32 } from "../attacks/frames.js";
+import { flag, frame, grpcFields, headers, parseFrames, settings, type, u32 } from "../../server/attacks/frames.js";
 import { ManualClock, startRpc } from "./harness.js";
 
 const polling = { timeout: 15_000, interval: 1 };

@@ -1,7 +1,7 @@
 /** The size of V8's new space. Node 20 limits it by default; newer versions must be configured to. */
 import { setImmediate as nextTurn } from "node:timers/promises";
 import { expect, it } from "vitest";
-import { boundNewSpace, newSpaceBytes } from "../../../src/runtime/v8-new-space.js";
+import { boundNewSpace, newSpaceBytes } from "../../src/runtime/v8-new-space.js";
 
 it("keeps the new space small while many objects survive several collections", async () => {
   boundNewSpace();

@@ -4,7 +4,7 @@
  */
 import { afterEach, describe, expect, it } from "vitest";
 import { PutResponse, RangeResponse } from "../../../proto/gen/etcd/rpc.js";
-import { flag, frame, grpcFields, headers, RawConnection, type, u32 } from "../attacks/frames.js";
+import { flag, frame, grpcFields, headers, RawConnection, type, u32 } from "../../server/attacks/frames.js";
 import { type Harness, startRpc } from "./harness.js";
 
 const polling = { timeout: 30_000, interval: 10 };

@@ -4,8 +4,8 @@ import { afterAll, beforeAll, describe, expect, it } from "vitest";
 import { PutResponse, SnapshotResponse } from "../../../proto/gen/etcd/rpc.js";
 import { status, WireError } from "../../../proto/status.js";
 import { InvariantError } from "../../../src/base/invariant.js";
+import { flag, grpcFields, headers, frame as http2Frame, RawConnection, type } from "../../server/attacks/frames.js";
 import { startEtcd } from "../../support/real-etcd.js";
-import { flag, grpcFields, headers, frame as http2Frame, RawConnection, type } from "../attacks/frames.js";
 import {
   callOnce,
   decodePutResponse,

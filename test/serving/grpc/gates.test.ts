@@ -22,7 +22,7 @@ import {
   headers as headersFrame,
   RawConnection,
   frame as rawFrame,
-} from "../attacks/frames.js";
+} from "../../server/attacks/frames.js";
 import {
   callOn,
   callOnce,
