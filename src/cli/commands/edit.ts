@@ -12,7 +12,6 @@ import type { ConflictError } from "../../client/index.js";
 import { BaseCommand, type Call } from "../base-command.js";
 import { badArguments, badFeature, ExitCode, Failure } from "../failure.js";
 import type { Session } from "../session/session.js";
-import { changeLines, readKeyState, reportChange } from "../tasks/key-change-report.js";
 import { chosenEditor, Draft } from "../terminal/editor.js";
 import { canPrompt, confirm, confirmRetry } from "../terminal/prompts.js";
 import { writeError } from "../terminal/streams.js";
@@ -67,6 +66,7 @@ interface EditOptions {
  * key, the error message includes the draft's path.
  */
 export async function editKey(session: Session, key: Uint8Array, options: EditOptions): Promise<void> {
+  const { readKeyState } = await import("../tasks/key-change-report.js");
   const before = await readKeyState(session, key);
   const text = readableText(before?.value ?? new Uint8Array());
   if (text === undefined) throw badFeature(`the value of ${goQuote(key)} is not text. ${binaryValueHint}`);
@@ -148,6 +148,7 @@ async function writeChange(
   change: KeyChange,
   task: EditTask & Pick<EditOptions, "mode">,
 ): Promise<void> {
+  const { reportChange } = await import("../tasks/key-change-report.js");
   const { before, after } = change;
   const modRevision = before?.modRevision ?? 0n;
   if (isSameValue(before?.value, after)) return reportChange(session, change, { revision: modRevision, mode: "done" });
@@ -187,6 +188,7 @@ async function mergeConcurrentChange(
   }
   const { mergeTexts } = await import("../../admin/values/merge.js");
   const { syntaxProblem } = await import("../../admin/values/syntax.js");
+  const { changeLines } = await import("../tasks/key-change-report.js");
   const { form, syntax, draft } = task;
   const names = { ours: "yours", theirs: `theirs, revision ${theirs.modRevision}` };
   const merged = mergeTexts(base ?? "", ours, others, names);
@@ -209,6 +211,7 @@ async function mergeConcurrentChange(
 
 /** Prints the concurrent change and the user's change. */
 async function showBothChanges({ before, after }: KeyChange, theirs: State): Promise<void> {
+  const { changeLines } = await import("../tasks/key-change-report.js");
   const others =
     theirs === undefined
       ? "Another client deleted the key:"

@@ -74,6 +74,10 @@ describe("a diff", () => {
     expect([removed.includes("789old012"), added.includes("789new012")]).toEqual([true, true]);
   });
 
+  it("shows a changed line ending", () => {
+    expect(diffLines("a\r\nb\r\n", "a\r\nb\n")).toEqual(["@@ -1,2 +1,2 @@", " a\r", "-b\r", "+b"]);
+  });
+
   it("is minimal", () => {
     const shown = diffLines("a\nb\nc\na\nb\nb\na", "c\nb\na\nb\na\nc");
     expect(shown.filter((line) => /^[-+]/.test(line)).length).toBe(5);

@@ -26,6 +26,17 @@ it("marks both versions of conflicting lines", () => {
   expect(mergeTexts("a", "a\nmine", "a\nother", names).conflicts).toBe(1);
 });
 
+it("merges texts with 500,000 identical lines", () => {
+  const lines = Array.from({ length: 500_000 }, () => "a");
+  const [ours, theirs] = [lines.with(400_000, "x"), lines.with(450_000, "y")];
+  const { text, conflicts } = mergeTexts(lines.join("\n"), ours.join("\n"), theirs.join("\n"), names);
+  expect([conflicts, text === ours.with(450_000, "y").join("\n")]).toEqual([0, true]);
+});
+
+it("keeps CRLF line endings", () => {
+  expect(mergeTexts("a\r\nb\r\n", "A\r\nb\r\n", "a\r\nB\r\n", names).text).toBe("A\r\nB\r\n");
+});
+
 it("keeps one-sided and identical changes, and is symmetric", () => {
   const lines = fc.array(fc.constantFrom("a", "b", "c", "d", ""), { maxLength: 8 }).map((all) => all.join("\n"));
   const changed = fc.tuple(lines, lines, lines);
