@@ -82,6 +82,6 @@ describe("startup", () => {
     expect(
       [...staticImports(join(cli, "session/session.ts"))].some((path) => path.endsWith("/src/client/index.ts")),
     ).toBe(true);
-    expect(importedPackages("output/table.ts")).toEqual(["cli-table3"]);
+    expect(importedPackages("output/table.ts").toSorted()).toEqual(["cli-table3", "string-width"]);
   });
 });

@@ -49,9 +49,6 @@ export const tablePrinter: Printer = {
   },
 };
 
-/** Maximum number of rows to render with the table library. The library takes quadratic time, so larger tables use {@link boxTable}. */
-export const libraryRowsMax = 1_000;
-
 /**
  * Renders a table. Each row lists its cells in the order of `columns`. On a terminal, control characters are escaped before widths are
  * measured.
@@ -60,12 +57,7 @@ export function table(columns: readonly string[], rows: readonly (readonly strin
   const cells = process.stdout.isTTY
     ? rows.map((row) => row.map((cell) => escapeToOneLine(byteTextToBytes(cell))))
     : rows;
-  // In a pipe, control characters are printed raw, as in etcdctl. The library would alter them, so a table that contains any uses
-  // `boxTable`.
-  const isPlain = cells.every((row) => row.every((text) => !/\p{Cc}/u.test(text)));
-  return isPlain && rows.length <= libraryRowsMax
-    ? libraryTable(columns, cells)
-    : [...boxTable(columns, cells)].join("");
+  return draw(columns, cells);
 }
 
 /** Renders a table that fits the terminal, unless the terminal is very narrow. Long cells are wrapped. */
@@ -87,12 +79,10 @@ function narrowTable(columns: readonly NarrowColumn[], rows: readonly (readonly 
     if (width <= cellWidthMin) break;
     widths[widest] = Math.max(cellWidthMin, width - surplus());
   }
-  return [
-    ...boxTable(
-      shown.map((at) => columns[at]?.heading ?? ""),
-      cells.map((row) => shown.map((at) => wrapped(row[at] ?? "", widths[at] ?? 0))),
-    ),
-  ].join("");
+  return draw(
+    shown.map((at) => columns[at]?.heading ?? ""),
+    cells.map((row) => shown.map((at) => wrapped(row[at] ?? "", widths[at] ?? 0))),
+  );
 }
 
 /** Minimum width to which a column is shrunk. The longest heading fits in this width. */
@@ -111,56 +101,40 @@ function wrapped(text: string, columnsMax: number): string {
   return lines.join("\n");
 }
 
-function libraryTable(columns: readonly string[], rows: readonly (readonly string[])[]): string {
-  const library = new Table({
-    head: columns.map((content) => ({ content, hAlign: "center" as const })) as unknown as string[],
-    colAligns: columns.map(() => "right" as const),
-    style: { head: [], border: [], compact: true },
-  });
-  library.push(...rows.map((row) => [...row]));
-  return `${library.toString()}\n`;
-}
-
-/** Renders the same table as the library, in linear time. Yields lines, each with its line feed. */
-export function* boxTable(columns: readonly string[], rows: readonly (readonly string[])[]): Generator<string> {
-  const widths = columns.map((column, at) => {
-    return rows.reduce((widest, row) => Math.max(widest, ...cellLines(row[at]).map(cellWidth)), cellWidth(column));
-  });
-  const rule = ([left, middle, right]: readonly [string, string, string]): string => {
-    return `${left}${widths.map((width) => "─".repeat(width + 2)).join(middle)}${right}\n`;
+/**
+ * Draws a table. cli-table3 lays out the frame and each distinct combination of cell widths once, with placeholders that the text then
+ * replaces. Given the real rows, it would take quadratic time, add escape sequences to cells, and count some combining marks as columns.
+ */
+function draw(columns: readonly string[], rows: readonly (readonly string[])[]): string {
+  const lines = rows.flatMap((row) => splitRow(columns.map((_, at) => row[at] ?? "")));
+  const colWidths = columns.map(
+    (heading, at) => 2 + lines.reduce((widest, line) => Math.max(widest, cellWidth(line[at] ?? "")), heading.length),
+  );
+  const layOut = (head: readonly Table.Cell[], body: string[][]): string[] => {
+    const colAligns = columns.map(() => "right" as const);
+    const library = new Table({ head: head as string[], colWidths, colAligns, style: { head: [], border: [] } });
+    library.push(...body);
+    return library.toString().split("\n");
   };
-  yield rule(["┌", "┬", "┐"]);
-  yield line(columns.map((column, at) => centred(column, widths[at] ?? 0)));
-  if (rows.length > 0) yield rule(["├", "┼", "┤"]);
-  for (const row of rows) {
-    const cells = widths.map((_, at) => cellLines(row[at]));
-    const height = Math.max(...cells.map((lines) => lines.length));
-    for (let at = 0; at < height; at++) {
-      yield line(cells.map((lines, column) => rightAligned(lines[at] ?? "", widths[column] ?? 0)));
-    }
-  }
-  yield rule(["└", "┴", "┘"]);
+  const layouts = new Map<string, string>();
+  const drawn = lines.map((cells) => {
+    const widths = cells.map(cellWidth);
+    const shape = widths.join();
+    // NUL is the placeholder of a cell without width.
+    const layout = layouts.get(shape) ?? layOut([], [widths.map((width) => "x".repeat(width) || "\0")])[1] ?? "";
+    layouts.set(shape, layout);
+    let at = 0;
+    return layout.replace(/x+|\0/g, () => cells[at++] ?? "");
+  });
+  const head = columns.map((content) => ({ content, hAlign: "center" as const }));
+  if (lines.length === 0) return `${layOut(head, []).join("\n")}\n`;
+  const [top, heading, rule, , bottom] = layOut(head, [columns.map(() => "")]);
+  return `${[top, heading, rule, ...drawn, bottom].join("\n")}\n`;
 }
 
-function line(cells: readonly string[]): string {
-  return `│${cells.map((cell) => ` ${cell} `).join("│")}│\n`;
-}
-
-/** etcdctl's table library expands a tab to 8 spaces. */
-const tab = " ".repeat(8);
-
-/** Splits a cell into one or more lines. A trailing line feed does not start another line. */
-function cellLines(cell = ""): readonly string[] {
-  return cell.replaceAll("\t", tab).replace(/\n$/, "").split("\n");
-}
-
-function rightAligned(text: string, width: number): string {
-  return " ".repeat(width - cellWidth(text)) + text;
-}
-
-/** Centres the text. If the padding is odd, the extra space goes on the right. */
-function centred(text: string, width: number): string {
-  const padding = width - cellWidth(text);
-  const left = Math.floor(padding / 2);
-  return " ".repeat(left) + text + " ".repeat(padding - left);
+/** Splits a row into one row per line. As in etcdctl, a tab becomes 8 spaces, and a trailing line feed does not start another line. */
+function splitRow(row: readonly string[]): (readonly string[])[] {
+  const cells = row.map((cell) => cell.replaceAll("\t", " ".repeat(8)).replace(/\n$/, "").split("\n"));
+  const height = Math.max(...cells.map((lines) => lines.length));
+  return Array.from({ length: height }, (_, at) => cells.map((lines) => lines[at] ?? ""));
 }

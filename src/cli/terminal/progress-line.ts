@@ -2,7 +2,6 @@
 import { humanSize } from "../../base/format-numbers.js";
 import { onFatalSignal } from "../../base/signals.js";
 import { escapeControls } from "./control-characters.js";
-import { cutToWidth } from "./display-width.js";
 import { beforeTerminalWrite } from "./streams.js";
 
 const redrawMs = 1_000;
@@ -24,6 +23,8 @@ export class ProgressLine implements Disposable {
   private readonly text: () => string;
   private readonly stop: () => void;
   private isDrawn = false;
+  /** Loaded only when the line is shown, because loading is slow. */
+  private cutToWidth: ((text: string, columnsMax: number) => string) | undefined;
 
   /** `text` returns the line to draw, and is called once a second. */
   constructor(text: () => string, onSignal: OnSignal = "dies") {
@@ -53,6 +54,7 @@ export class ProgressLine implements Disposable {
   }
 
   private start(onSignal: OnSignal): () => void {
+    void import("./display-width.js").then(({ cutToWidth }) => (this.cutToWidth = cutToWidth));
     const timer = setInterval(() => this.draw(), redrawMs);
     const resized = (): void => {
       if (this.isDrawn) this.draw();
@@ -70,10 +72,11 @@ export class ProgressLine implements Disposable {
   }
 
   private draw(): void {
+    if (this.cutToWidth === undefined) return;
     const text = escapeControls(Buffer.from(this.text()));
     // Some terminals report a width of 0.
     const width = process.stderr.columns || 80;
-    process.stderr.write(`${eraseSequence}${cutToWidth(text, width - 1)}\r`);
+    process.stderr.write(`${eraseSequence}${this.cutToWidth(text, width - 1)}\r`);
     this.isDrawn = true;
   }
 }

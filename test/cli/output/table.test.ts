@@ -1,41 +1,37 @@
 /** Tests table rendering at any size, and the display width of text. */
 import { describe, expect, it } from "vitest";
-import { boxTable, libraryRowsMax, table } from "../../../src/cli/output/table.js";
+import { table } from "../../../src/cli/output/table.js";
 import { cellWidth, cutToWidth } from "../../../src/cli/terminal/display-width.js";
 
-const withoutLibrary = (columns: readonly string[], rows: readonly (readonly string[])[]) =>
-  [...boxTable(columns, rows)].join("");
-
 describe("a table", () => {
+  it("with no rows has only its heading", () => {
+    expect(table(["ID", "ODD"], [])).toBe("┌────┬─────┐\n│ ID │ ODD │\n└────┴─────┘\n");
+  });
+
+  // The widths are those of etcdctl 3.5.30.
   it.each([
-    ["no rows", []],
-    ["one row", [["a", "b"]]],
-    [
-      "cells of different lengths",
-      [
-        ["", "wider than its header"],
-        ["x".repeat(300), ""],
-        ["mid", "dle"],
-      ],
-    ],
-    [
-      "wide and zero-width characters",
-      [
-        ["日本語", "한국"],
-        ["e\u0301", "ﾊﾝ"],
-        ["🎉", "ж"],
-        ["ＦＵＬＬ", "—"],
-      ],
-    ],
-  ])("with %s is rendered the same with and without the library", (_, rows) => {
-    expect(withoutLibrary(["ID", "ODD"], rows)).toBe(table(["ID", "ODD"], rows));
+    ["", 0],
+    ["日本語", 6],
+    ["한국", 4],
+    ["e\u0301\u200b", 1],
+    ["ﾊﾟ", 2],
+    ["🫠", 2],
+    ["שָׁלוֹם", 4],
+    ["\u200b", 0],
+    ["x\0$&", 3],
+  ])("aligns %j as %i columns", (text, width) => {
+    const cell = " ".repeat(8 - width) + text;
+    expect(table(["12345678", "ABCDEFGH"], [[text, text]]).split("\n")[3]).toBe(`│ ${cell} │ ${cell} │`);
+  });
+
+  it("renders a long cell of wide characters", () => {
+    const text = "日".repeat(200_000);
+    expect(table(["A"], [[text]]).split("\n")[3]).toBe(`│ ${text} │`);
   });
 
   it("matches etcdctl's byte for byte", () => {
     // Recorded from etcdctl 3.5.30 with a member of this name.
-    expect(
-      withoutLibrary(["ID", "NAME", "IS LEARNER"], [["628170c800dbcee", "a\tb\u0007c\u001b[31md\ufffd", "false"]]),
-    ).toBe(
+    expect(table(["ID", "NAME", "IS LEARNER"], [["628170c800dbcee", "a\tb\u0007c\u001b[31md\ufffd", "false"]])).toBe(
       [
         "┌─────────────────┬───────────────┬────────────┐",
         "│       ID        │     NAME      │ IS LEARNER │",
@@ -48,13 +44,12 @@ describe("a table", () => {
   });
 
   it("has a line for every line of a cell", () => {
-    const lines = withoutLibrary(["A", "B"], [["one\ntwo\n", "x"]]).split("\n");
+    const lines = table(["A", "B"], [["one\ntwo\n", "x"]]).split("\n");
     expect(lines.slice(3, 5)).toEqual(["│ one │ x │", "│ two │   │"]);
   });
 
   it("with 10,000 rows is rendered quickly and stays aligned", () => {
     const rows = Array.from({ length: 10_000 }, (_, at) => [`row ${at}`, "x".repeat(at % 7)]);
-    expect(rows.length).toBeGreaterThan(libraryRowsMax);
     const lines = table(["A", "B"], rows).split("\n");
     expect(lines).toHaveLength(rows.length + 5);
     expect(new Set(lines.slice(0, -1).map(cellWidth))).toEqual(new Set([lines[0]?.length]));

@@ -33,6 +33,7 @@ function during(seconds: number, text = "step"): Promise<void> {
   return ProgressLine.during(
     () => `${text} ${++count} \u001b[31m`,
     async () => {
+      await vi.dynamicImportSettled();
       await vi.advanceTimersByTimeAsync(seconds * 1_000);
     },
   );
