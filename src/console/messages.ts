@@ -170,9 +170,7 @@ export interface Updates {
 }
 
 export interface Health {
-  /** Short descriptions of the current problems. Empty if the cluster is healthy. */
-  readonly problems: readonly string[];
-  /** The problems in `problems`, as alerts that include the impact and a remedy. The most severe alert comes first. */
+  /** The current problems, most severe first. Empty if the cluster is healthy. */
   readonly troubles: readonly Alert[];
   readonly members: number;
   /** Name of the leader. Empty if there is none. */
@@ -333,7 +331,6 @@ export interface ClusterSample {
 export interface ClusterResponse {
   readonly members: readonly MemberView[];
   readonly moments: readonly ClusterSample[];
-  readonly alarms: readonly string[];
 }
 
 export interface LeaseView {

@@ -13,6 +13,7 @@ import {
   type Outcome,
   unknown,
 } from "./facts-and-findings.js";
+import { assessQuotaUsage } from "./rules.js";
 
 /** A `doctor` check. It is a pure function of the facts, which are the data that `doctor` has collected from the cluster beforehand. */
 export interface Check {
@@ -99,15 +100,13 @@ export function freeSpaceAdvice(facts: Facts): string {
 /** The advice to show when a fix needs a quorum but the cluster has lost its quorum. */
 export const restoreQuorumAdvice = "Fixing this requires a quorum, so restart the missing members first.";
 
-const quotaShareMax = 0.8;
-
 /** Returns the fraction of its quota that a member uses. The value is undefined if usage is below the warning threshold. */
 export function highQuotaUsage({ status, metrics }: MemberFacts): Fetched<number | undefined> {
   const quota = getQuota({ status, metrics });
   if (status.kind === "unknown") return status;
   if (quota.kind === "unknown") return quota;
   const share = Number(status.value.dbSize) / quota.value;
-  return known(share < quotaShareMax ? undefined : share);
+  return known(assessQuotaUsage(share) === "normal" ? undefined : share);
 }
 
 /** Returns a member's quota in bytes. Servers before 3.6 report the quota only in their metrics. */

@@ -5,6 +5,7 @@ import { getDiskShortage, isPaused } from "../members/disk-shortage.js";
 import { diagnoseConnection } from "../members/endpoint-probe.js";
 import { describeLostQuorum, type EndpointMetrics, hasLeader, metricsAt } from "../members/leader-from-metrics.js";
 import { type Finding, unknown } from "./facts-and-findings.js";
+import { forceNewClusterAdvice } from "./rules.js";
 
 type NamedFinding = Finding & { readonly name: string };
 
@@ -46,10 +47,7 @@ function noQuorum(what: string): NamedFinding {
     level: "critical",
     what,
     meaning: "Writes, linearizable reads and logins fail until a majority of the members is connected.",
-    help:
-      "Start the missing members and check the network between the members. If a majority is permanently lost, restart " +
-      "one surviving member with --force-new-cluster to make it a single-member cluster. Remove that flag before the " +
-      "next restart.",
+    help: `Start the missing members and check the network between the members. If a majority is permanently lost, ${forceNewClusterAdvice}`,
   };
 }
 

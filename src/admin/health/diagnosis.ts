@@ -4,7 +4,7 @@ import { findWithoutLogin } from "./diagnosis-without-login.js";
 import { resourceChecks } from "./disk-network-clock-certificate-checks.js";
 import type { Facts, Finding, SkippedCheck } from "./facts-and-findings.js";
 import { gather } from "./gather-facts.js";
-import { clusterChecks, hasQuorum } from "./quorum-membership-consistency-checks.js";
+import { clusterChecks, getQuorum } from "./quorum-membership-consistency-checks.js";
 
 // Re-exported so that callers need only one dynamic import. Each dynamic import adds to the code that every command loads at startup.
 export { separateStoresProblem } from "./separate-stores.js";
@@ -39,7 +39,7 @@ export async function examineWithoutLogin(cluster: ConnectedCluster): Promise<Di
 
 export function diagnose(facts: Facts): Diagnosis {
   const outcomes = checks.map(({ name, needs, run }) => ({ name, needs, ...run(facts) }));
-  const lacksQuorum = !hasQuorum(facts);
+  const lacksQuorum = getQuorum(facts).state === "lost";
   const findings = outcomes.flatMap(({ name, findings: found }) => {
     return found.map(({ helpWithoutQuorum, ...finding }) => {
       return {

@@ -38,8 +38,7 @@ import {
   type SkippedCheck,
   unknown,
 } from "./facts-and-findings.js";
-
-const quotaShareCritical = 0.95;
+import { assessQuotaUsage } from "./rules.js";
 
 function spaceLow(facts: Facts): Outcome {
   return checkEachMember(facts, highQuotaUsage, (share, member) => {
@@ -48,7 +47,7 @@ function spaceLow(facts: Facts): Outcome {
     const { dbSize, dbSizeInUse } = member.status.value;
     const url = shellQuote(member.endpoint ?? "");
     return {
-      level: share < quotaShareCritical ? "warning" : "critical",
+      level: assessQuotaUsage(share) === "critical" ? "critical" : "warning",
       member: memberName(member),
       what: `${memberName(member)} uses ${percent(share)} of its quota: ${humanSize(dbSize)} of ${humanSize(BigInt(quota.value))}`,
       meaning: `At 100 % the whole cluster refuses writes.${describeLargestPrefixes(facts)}`,

@@ -20,48 +20,35 @@ import {
   withStatus,
 } from "./check-support.js";
 import type { Facts, Finding, MemberFacts, Outcome } from "./facts-and-findings.js";
+import { assessQuorum, forceNewClusterAdvice, type Quorum } from "./rules.js";
 
-/** Whether the cluster has a quorum: a linearizable read succeeded, or enough voters respond. */
-export function hasQuorum(facts: Facts): boolean {
-  const { there: responding, quorum, isReadable } = countVoters(facts);
-  return isReadable || responding >= quorum;
-}
-
-/**
- * Returns the number of voters, the number of available voters and the quorum size. A voter is available if it responds and is not paused
- * for lack of disk space.
- */
-function countVoters({ members }: Facts) {
-  const voters = members.filter(({ isLearner }) => !isLearner);
-  const responding = voters.filter((voter) => isResponding(voter) && !isPaused(voter)).length;
-  const quorum = Math.floor(voters.length / 2) + 1;
-  return {
-    voters: voters.length,
-    there: responding,
-    quorum,
-    isReadable: voters.some(({ read }) => read.kind === "known"),
-  };
+/** Applies the quorum rules. A member that is paused for lack of disk space is not available. */
+export function getQuorum({ members }: Facts): Quorum {
+  return assessQuorum(
+    members.map((member) => ({
+      isLearner: member.isLearner,
+      isAvailable: isResponding(member) && !isPaused(member),
+      isReadable: member.read.kind === "known",
+    })),
+  );
 }
 
 function noQuorum(facts: Facts): Outcome {
-  if (hasQuorum(facts)) return noFindings;
-  const { voters, there: responding, quorum } = countVoters(facts);
+  const { state, voters, available, needed } = getQuorum(facts);
+  if (state !== "lost") return noFindings;
   const paused = facts.members.filter((member) => !member.isLearner && isPaused(member)).map(memberName);
   const without = paused.length === 0 ? "" : `, not counting ${paused.join(", ")} (paused for lack of disk space)`;
   const free = paused.length === 0 ? "" : "Free disk space on a paused member. ";
   return found({
     level: "critical",
-    what: `${responding} of ${voters} voters ${responding === 1 ? "is" : "are"} responding${without}; a quorum needs ${quorum}`,
+    what: `${available} of ${voters} voters ${available === 1 ? "is" : "are"} responding${without}; a quorum needs ${needed}`,
     meaning: "All writes and linearizable reads fail. Only serializable reads, which may be stale, still work.",
-    help:
-      `${free}Restart the missing members. If they are permanently lost, restart one surviving member with ` +
-      "--force-new-cluster to make it a single-member cluster. Remove that flag before the next restart.",
+    help: `${free}Restart the missing members. If they are permanently lost, ${forceNewClusterAdvice}`,
   });
 }
 
 function noLeader(facts: Facts): Outcome {
-  const { there: responding, quorum, isReadable } = countVoters(facts);
-  if (responding < quorum && !isReadable) return noFindings; // reported by noQuorum
+  if (getQuorum(facts).state === "lost") return noFindings; // reported by noQuorum
   const partitioned = facts.members.flatMap((member): Finding[] => {
     if (!isResponding(member) || member.isLearner || member.read.kind === "known" || isPaused(member)) return [];
     return [
@@ -144,19 +131,19 @@ function memberSilent(facts: Facts): Outcome {
 
 /** Returns the severity and impact of losing this member. */
 function impactOfLosing(facts: Facts, { isLearner }: MemberFacts): Pick<Finding, "level" | "meaning"> {
-  const { there: responding, quorum, isReadable } = countVoters(facts);
+  const { state, spare } = getQuorum(facts);
   if (isLearner) return { level: "warning", meaning: "The member is a learner, so the cluster works without it." };
-  if (!isReadable) return { level: "critical", meaning: "The cluster needs this member for a quorum." };
-  if (responding < quorum)
+  if (state !== "working") return { level: "critical", meaning: "The cluster needs this member for a quorum." };
+  if (spare < 0)
     return {
       level: "warning",
       meaning: "The cluster still has a quorum, which shows that the other members can reach this member.",
     };
-  return responding === quorum
+  return spare === 0
     ? { level: "critical", meaning: "The cluster is available, but loses its quorum if one more member fails." }
     : {
         level: "warning",
-        meaning: `The cluster is available and can tolerate the loss of ${responding - quorum} more of its members.`,
+        meaning: `The cluster is available and can tolerate the loss of ${spare} more of its members.`,
       };
 }
 
@@ -203,7 +190,7 @@ function urlUnreachable({ members }: Facts): Outcome {
 }
 
 function twoVoters(facts: Facts): Outcome {
-  if (countVoters(facts).voters !== 2) return noFindings;
+  if (getQuorum(facts).voters !== 2) return noFindings;
   return found({
     level: "warning",
     what: "The cluster has two voters",

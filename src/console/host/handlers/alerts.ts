@@ -3,7 +3,8 @@
  */
 
 import type { ConnectedCluster } from "../../../admin/connected-cluster.js";
-import { listed } from "../../../admin/health/check-support.js";
+import { listed, percent } from "../../../admin/health/check-support.js";
+import { assessQuorum, assessQuotaUsage, forceNewClusterAdvice, type Quorum } from "../../../admin/health/rules.js";
 import type { Measurement, MemberLoad } from "../../../admin/members/load-sampler.js";
 import { memberName } from "../../../admin/members/member-name.js";
 import { hexId } from "../../../base/format-numbers.js";
@@ -12,9 +13,6 @@ import type { Alert } from "../../messages.js";
 
 /** The active alarms, or the error message if they could not be listed. */
 export type Alarms = readonly { readonly alarm: string; readonly member: string }[] | string;
-
-/** Fraction of the quota above which a warning is shown. */
-export const quotaWarningUsage = 0.8;
 
 type ClusterTarget = Pick<ConnectedCluster, "name" | "endpoints">;
 
@@ -59,39 +57,42 @@ export function buildAlerts(
   alarms: Alarms,
   target: ClusterTarget,
 ): readonly Alert[] {
-  const outage = quorumAlert(members, target);
-  if (outage !== undefined) return [outage];
+  const quorum = assessQuorum(
+    members.map(({ isLearner, role, readMs }) => ({
+      isLearner,
+      isAvailable: role !== "silent",
+      isReadable: readMs !== undefined,
+    })),
+  );
+  if (quorum.state !== "working") return [outageAlert(quorum, members, target)];
   const reclaimCommands = ["tree --sort history", `compaction ${revision ?? "REVISION"}`, "defrag --cluster"];
   const raised = typeof alarms === "string" ? [] : alarms;
   const isFull = raised.some(({ alarm }) => alarm === "NOSPACE");
   return [
     ...alarmAlerts(raised, reclaimCommands, target),
-    ...unreachableMemberAlerts(members, target),
+    ...unreachableMemberAlerts(quorum, members, target),
     ...(isFull ? [] : quotaAlerts(members, commandsFor(target, ...reclaimCommands))),
     ...(typeof alarms === "string" ? [unknownAlarmsAlert(alarms, target)] : []),
   ];
 }
 
-function quorumAlert(members: readonly MemberLoad[], target: ClusterTarget): Alert | undefined {
-  // A successful linearizable read proves that there is a quorum. Members that do not respond may be unreachable only from the console, for
-  // example if the console connects through a tunnel.
-  if (members.some(({ readMs }) => readMs !== undefined)) return undefined;
-  const voters = members.filter(({ isLearner }) => !isLearner);
-  const missing = voters.filter(({ role }) => role === "silent");
-  const [reachable, needed] = [voters.length - missing.length, Math.floor(voters.length / 2) + 1];
+function outageAlert(
+  { state, voters, available, needed }: Quorum,
+  members: readonly MemberLoad[],
+  target: ClusterTarget,
+): Alert {
+  const missing = members.filter(({ isLearner, role }) => !isLearner && role === "silent");
   const commands = commandsFor(target, "doctor", "endpoint status --cluster");
-  if (reachable === 0) return unreachableAlert(target);
-  if (reachable >= needed) {
+  if (available === 0) return unreachableAlert(target);
+  if (state === "no-leader") {
     const remedy =
       "An election normally takes a few seconds. If this persists, check the members' logs and the network between them.";
     return { level: "critical", what: "The cluster has no leader: writes are unavailable", remedy, commands };
   }
   return {
     level: "critical",
-    what: `Only ${reachable} of ${voters.length} members ${reachable === 1 ? "is" : "are"} reachable, but a quorum needs ${needed}: writes are unavailable`,
-    remedy:
-      `Restart ${listed(missing.map(memberName))}. If a majority is permanently lost, restart one surviving member with ` +
-      "--force-new-cluster to make it a single-member cluster. Remove that flag before the next restart.",
+    what: `Only ${available} of ${voters} members ${available === 1 ? "is" : "are"} reachable, but a quorum needs ${needed}: writes are unavailable`,
+    remedy: `Restart ${listed(missing.map(memberName))}. If a majority is permanently lost, ${forceNewClusterAdvice}`,
     commands,
   };
 }
@@ -120,12 +121,14 @@ function alarmAlerts(
   });
 }
 
-function unreachableMemberAlerts(members: readonly MemberLoad[], target: ClusterTarget): readonly Alert[] {
+function unreachableMemberAlerts(
+  { spare }: Quorum,
+  members: readonly MemberLoad[],
+  target: ClusterTarget,
+): readonly Alert[] {
   const silent = members.filter(({ role }) => role === "silent");
   const [first] = silent;
   if (first === undefined) return [];
-  const voters = members.filter(({ isLearner }) => !isLearner);
-  const spare = voters.filter(({ role }) => role !== "silent").length - (Math.floor(voters.length / 2) + 1);
   const who = `${listed(silent.map(memberName))} ${silent.length === 1 ? "is" : "are"} unreachable`;
   if (spare < 0) {
     const remedy =
@@ -150,22 +153,16 @@ function unreachableMemberAlerts(members: readonly MemberLoad[], target: Cluster
 }
 
 /** Returns the fraction of its quota that a member uses, or 0 if unknown. */
-export function quotaUsage({ sizeBytes, quotaBytes }: MemberLoad): number {
+function quotaUsage({ sizeBytes, quotaBytes }: MemberLoad): number {
   return Number(sizeBytes ?? 0n) / Number(quotaBytes ?? Infinity);
 }
 
 function quotaAlerts(members: readonly MemberLoad[], commands: readonly string[]): readonly Alert[] {
   const [fullest] = members.toSorted((one, other) => quotaUsage(other) - quotaUsage(one));
-  if (fullest === undefined || quotaUsage(fullest) <= quotaWarningUsage) return [];
-  const what = `${memberName(fullest)} uses ${Math.round(quotaUsage(fullest) * 100)} % of its quota: writes fail at 100 %`;
-  return [
-    {
-      level: "warning",
-      what,
-      remedy: "Find what uses the space, compact the history, and defragment.",
-      commands,
-    },
-  ];
+  if (fullest === undefined || assessQuotaUsage(quotaUsage(fullest)) === "normal") return [];
+  const what = `${memberName(fullest)} uses ${percent(quotaUsage(fullest))} of its quota: writes fail at 100 %`;
+  const remedy = "Find what uses the space, compact the history, and defragment.";
+  return [{ level: "warning", what, remedy, commands }];
 }
 
 function unknownAlarmsAlert(why: string, target: ClusterTarget): Alert {

@@ -11,7 +11,7 @@ import { memberName } from "../../../admin/members/member-name.js";
 import { hexId } from "../../../base/format-numbers.js";
 import type { ClusterResponse, ClusterSample, Health, Load, MemberView } from "../../messages.js";
 import { describeError } from "../request-context.js";
-import { type Alarms, buildAlerts, lockedOutAlert, quotaUsage, quotaWarningUsage, unreachableAlert } from "./alerts.js";
+import { type Alarms, buildAlerts, lockedOutAlert, unreachableAlert } from "./alerts.js";
 
 const intervalMs = 2_000;
 /** Maximum number of samples retained for the charts: one hour's worth. */
@@ -43,14 +43,13 @@ export class ClusterMonitor implements Disposable {
 
   get health(): Health | undefined {
     this.start();
-    if (this.latest === undefined) return this.problem === undefined ? undefined : this.unreachableHealth(this.problem);
+    if (this.latest === undefined) return this.problem === undefined ? undefined : this.unreachableHealth();
     const { measurement, alarms } = this.latest;
     const { members, revision } = measurement;
-    if (this.problem !== undefined) return { ...this.unreachableHealth(this.problem), members: members.length };
+    if (this.problem !== undefined) return { ...this.unreachableHealth(), members: members.length };
     const leader = members.find(({ role }) => role === "leader");
     const largest = members.toSorted((one, other) => Number((other.sizeBytes ?? 0n) - (one.sizeBytes ?? 0n)))[0];
     return {
-      problems: [...describeProblems(members), ...alarmTexts(alarms)],
       troubles: buildAlerts(measurement, alarms, this.cluster),
       members: members.length,
       leader: leader === undefined ? "" : memberName(leader),
@@ -68,7 +67,7 @@ export class ClusterMonitor implements Disposable {
 
   since(timeMs: number): ClusterResponse {
     this.start();
-    const { measurement, alarms = [] } = this.latest ?? {};
+    const measurement = this.latest?.measurement;
     const highestApplied = Math.max(
       0,
       ...(measurement?.members ?? []).map(({ appliedIndex }) => Number(appliedIndex ?? 0n)),
@@ -81,7 +80,6 @@ export class ClusterMonitor implements Disposable {
           ? members
           : members.map((member) => ({ ...unreachableView(member, this.problem), role })),
       moments: this.samples.filter((sample) => sample.timeMs > timeMs),
-      alarms: alarmTexts(alarms),
     };
   }
 
@@ -144,11 +142,11 @@ export class ClusterMonitor implements Disposable {
     });
   }
 
-  private unreachableHealth(problem: string): Health {
+  private unreachableHealth(): Health {
     const unknown = { revision: undefined, sizeBytes: undefined, quotaBytes: undefined };
     const alert =
       this.lostQuorum === undefined ? unreachableAlert(this.cluster) : lockedOutAlert(this.lostQuorum, this.cluster);
-    return { problems: [problem], troubles: [alert], members: 0, leader: "", ...unknown };
+    return { troubles: [alert], members: 0, leader: "", ...unknown };
   }
 
   private record(measurement: Measurement, alarms: Alarms): void {
@@ -182,26 +180,8 @@ function withoutUndefined<T>(values: readonly (T | undefined)[]): T[] {
   return values.filter((value) => value !== undefined);
 }
 
-function alarmTexts(alarms: Alarms): readonly string[] {
-  if (typeof alarms === "string") return [`Failed to list alarms: ${alarms}`];
-  return alarms.map(({ alarm, member }) => `Alarm ${alarm} on ${member}`);
-}
-
 function toLoad({ callsPerSecond, readMs, fsyncMs }: Load): Load {
   return { callsPerSecond, readMs, fsyncMs };
-}
-
-function describeProblems(members: readonly MemberLoad[]): readonly string[] {
-  const areKnown = members.some(({ role }) => role !== "silent" && role !== "unknown");
-  const hasLeader = members.some(({ role }) => role === "leader");
-  return [
-    ...members.flatMap((member) => (member.role === "silent" ? [`${memberName(member)} is unreachable`] : [])),
-    ...(areKnown && !hasLeader ? ["No leader"] : []),
-    ...members.flatMap((member) => {
-      const usage = quotaUsage(member);
-      return usage > quotaWarningUsage ? [`${memberName(member)} uses ${Math.round(usage * 100)} % of its quota`] : [];
-    }),
-  ];
 }
 
 function toMemberView(member: MemberLoad, highestApplied: number): MemberView {
