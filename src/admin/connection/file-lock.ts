@@ -1,5 +1,9 @@
 /**
  * A cross-process write lock on a file. The process that creates `<file>.lock` holds the lock, and releases it by removing `<file>.lock`.
+ *
+ * `proper-lockfile` is not used, for two reasons. A holder that was paused until its lock became stale does not notice the loss in time,
+ * and then removes the new holder's lock. Also, its lock is a directory, while released versions of litectl create a file: those versions
+ * fail with EISDIR on the directory, and the library fails with ENOTDIR on their stale file.
  */
 import { randomUUID } from "node:crypto";
 import { readFileSync, rmSync, writeFileSync } from "node:fs";
