@@ -7,10 +7,8 @@ import type { EventEmitter } from "node:events";
 export interface CommandProcess {
   /** Emits the command's SIGINT and SIGTERM. */
   readonly signals: EventEmitter;
-  /** The command's stdin, or undefined to use the real stdin. */
+  /** The command's stdin in an interactive shell. Undefined if the shell runs a script: the command then uses the real stdin. */
   readonly input: CommandInput | undefined;
-  /** Prompts the user for a line, and resolves with "" at the end of input. Undefined if the shell is not interactive. */
-  readonly ask: ((prompt: string) => Promise<string>) | undefined;
   /** True once the command has been terminated. Some of its code may still be running, but that code can neither connect nor print. */
   readonly isOver: boolean;
   /** Terminates the command, as `signal` would terminate a real process. */

@@ -3,7 +3,6 @@
  * changing data in a protected cluster, the user must type the context's name. For an unprotected cluster, the only prompt is the yes/no
  * prompt of `del` in `litectl shell`.
  */
-import { setTimeout as delay } from "node:timers/promises";
 import { virtualProcess } from "../../base/command-process.js";
 import type { EtcdClient } from "../../client/index.js";
 import type { FlagValue } from "../command-line/flags.js";
@@ -26,7 +25,8 @@ function requiredConfirmation({ context, given }: Pick<SessionConfig, "context" 
   if (context?.protected === true) {
     return given.get("confirm-context") === context.name ? { kind: "none" } : { kind: "name", name: context.name };
   }
-  return virtualProcess()?.ask !== undefined ? { kind: "yes" } : { kind: "none" };
+  const isInteractiveShell = virtualProcess()?.input !== undefined;
+  return isInteractiveShell ? { kind: "yes" } : { kind: "none" };
 }
 
 /** The parts of a command line that determine the confirmation. */
@@ -141,9 +141,7 @@ async function promptForName({ name, action, isNamed: wasNamed }: NamePrompt): P
     throw new Failure(ExitCode.Error, `${what}: pass --confirm-context ${name} to allow the change`);
   }
   const what = wasNamed ? `Context ${name} is protected.` : `This cluster belongs to the protected context ${name}.`;
-  const typed = await withPromptTimeout(
-    promptForLine(`${action === "" ? "" : `${action}? `}${what} Type its name to continue: `),
-  );
+  const typed = await promptForLine(`${action === "" ? "" : `${action}? `}${what} Type its name to continue:`);
   if (typed === name) return;
   if (typed === undefined) {
     const hint = `use --confirm-context ${name} to skip the prompt`;
@@ -151,17 +149,6 @@ async function promptForName({ name, action, isNamed: wasNamed }: NamePrompt): P
   }
   await writeError("That is not the context's name. Nothing was changed.");
   throw quietFailure(ExitCode.Error);
-}
-
-/**
- * Timeout of the prompt for the context's name. Without a timeout, an unattended script on a terminal would wait forever. The timeout does
- * not apply in `litectl shell`.
- */
-const promptTimeoutMs = 60_000;
-
-function withPromptTimeout(input: Promise<string>): Promise<string | undefined> {
-  if (virtualProcess() !== undefined) return input;
-  return Promise.race([input, delay(promptTimeoutMs, undefined)]);
 }
 
 function describeDeletion([key = "", end]: readonly string[], given: CommandInvocation["given"]): string {

@@ -1,6 +1,6 @@
 /**
  * Reads interactive input with Node's readline. Between lines, the terminal leaves raw mode. Input that was typed ahead stays in stdin for
- * the next reader, such as a password prompt.
+ * the next reader, such as a password prompt. inquirer is not used here because it has no history or tab completion.
  */
 import { createInterface, type Interface } from "node:readline";
 import { Readable } from "node:stream";

@@ -16,7 +16,6 @@ import type { InputReader } from "../terminal/streams.js";
 /** The context that the shell passes to every command. */
 export interface ShellContext {
   readonly flags: ReadonlyMap<string, FlagValue>;
-  readonly ask: CommandProcess["ask"];
   readonly input: InputReader | undefined;
 }
 
@@ -61,7 +60,6 @@ export class Connections {
 export class RunningCommand implements CommandProcess, ShellState {
   readonly signals = new EventEmitter();
   readonly flags: ShellState["flags"];
-  readonly ask: CommandProcess["ask"];
   readonly input: InputReader | undefined;
   private readonly connections: Connections;
   private endedBy: NodeJS.Signals | undefined;
@@ -72,9 +70,8 @@ export class RunningCommand implements CommandProcess, ShellState {
   /** Resolves when the command has finished or was terminated by a signal. */
   ended: Promise<unknown> = this.wasEnded;
 
-  constructor({ flags, ask, input }: ShellContext, connections: Connections) {
+  constructor({ flags, input }: ShellContext, connections: Connections) {
     this.flags = flags;
-    this.ask = ask && this.abortable(ask);
     this.input = input;
     this.connections = connections;
   }
@@ -125,15 +122,6 @@ export class RunningCommand implements CommandProcess, ShellState {
     this.throwIfEnded();
     return this.connections.client(connection, create);
   };
-
-  private abortable(ask: (prompt: string) => Promise<string>): CommandProcess["ask"] {
-    return async (prompt) => {
-      this.throwIfEnded();
-      const reply = await ask(prompt);
-      this.throwIfEnded();
-      return reply;
-    };
-  }
 
   /** Throws if the command was terminated, so that it sends no further requests. */
   private throwIfEnded(): void {

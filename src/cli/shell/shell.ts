@@ -69,7 +69,7 @@ class Shell {
 
   /** Runs lines from a pipe or a file. A command that reads stdin consumes the lines that follow it. */
   async runScript(): Promise<number> {
-    const shellContext = { flags: this.flags, ask: undefined, input: undefined };
+    const shellContext = { flags: this.flags, input: undefined };
     let lineNumber = 0;
     for (let line = await standardInput.textLine(); line !== undefined; line = await standardInput.textLine()) {
       lineNumber++;
@@ -92,13 +92,12 @@ class Shell {
     });
     this.lineEditor = lineEditor;
     const input = (): InputReader => new InputReader(() => this.inputFrom(lineEditor));
-    const ask = (promptText: string): Promise<string> => this.readReply(lineEditor, promptText);
     for (;;) {
       const typed = await lineEditor.line({ prompt: await this.prompt(), purpose: "command" });
       if (typed.kind === "interrupt") continue;
       if (typed.kind === "end" || exitCommands.includes(typed.text.trim())) return ExitCode.Success;
       await history.add(typed.text);
-      await this.run(typed.text, { flags: this.flags, ask, input: input() });
+      await this.run(typed.text, { flags: this.flags, input: input() });
       lineEditor.release();
     }
   }
@@ -117,12 +116,6 @@ class Shell {
     } finally {
       this.running = undefined;
     }
-  }
-
-  private async readReply(lineEditor: LineEditor, promptText: string): Promise<string> {
-    const typed = await lineEditor.line({ prompt: promptText, purpose: "input" });
-    if (typed.kind === "interrupt") this.running?.signal("SIGINT");
-    return typed.kind === "line" ? typed.text : "";
   }
 
   /** Yields typed lines as the command's stdin, until Ctrl-D. */
@@ -169,7 +162,7 @@ class Shell {
 
   /** Runs internal work, such as tab completion, with the same flags and connection as a command. */
   private asCommand<T>(work: () => Promise<T>): Promise<T> {
-    const shellContext = { flags: this.flags, ask: undefined, input: undefined };
+    const shellContext = { flags: this.flags, input: undefined };
     return new RunningCommand(shellContext, this.connections).runInContext(work);
   }
 }

@@ -1,4 +1,10 @@
-/** Password input: from a terminal with echo disabled, or from a pipe. */
+/**
+ * Password input: from a terminal with echo disabled, or from a pipe.
+ *
+ * These prompts are etcdctl's, and scripts drive them through pseudo-terminals, so they must print and read etcdctl's exact bytes. inquirer
+ * cannot do that. It prints the prompt again after every key, loses the second of two lines that arrive together, and silently replaces
+ * bytes that are not valid UTF-8.
+ */
 
 import { byteText } from "../../base/go-formats.js";
 import { signalSource, terminationSignals } from "../../base/signals.js";

@@ -1,8 +1,10 @@
 /** Interactive prompts for a line of text or a yes/no confirmation, mainly before irreversible actions. New kinds of prompt belong here. */
 
 import { virtualProcess } from "../../base/command-process.js";
-import { exitWithSignal, onFatalSignal } from "../../base/signals.js";
+import { byteTextToBytes } from "../../base/go-formats.js";
+import { aborted, exitWithSignal, onFatalSignal } from "../../base/signals.js";
 import { ExitCode, Failure, quietFailure } from "../failure.js";
+import { escapeControls } from "./control-characters.js";
 import { standardInput, writeError } from "./streams.js";
 
 const endedCode = 130;
@@ -15,47 +17,83 @@ export function throwIfCommandEnded(): void {
   if (virtualProcess()?.isOver === true) throw quietFailure(endedCode);
 }
 
-/** Shows a prompt on stderr and reads a line. Returns the trimmed line, or an empty string at the end of input. */
-export async function promptForLine(prompt: string): Promise<string> {
-  const ask = virtualProcess()?.ask;
-  if (ask !== undefined) return (await ask(prompt)).trim();
-  await writeError(prompt, "");
-  return ((await standardInput.textLine()) ?? "").trim();
+/** Default timeout of a prompt. One minute gives a user time to think, but does not block an unattended script for long. */
+const defaultTimeoutMs = 60_000;
+
+/**
+ * Shows a prompt on stderr and reads a line from the terminal. Resolves with the trimmed line, with an empty string at the end of input, or
+ * with undefined after one minute. There is no timeout in `litectl shell`.
+ */
+export async function promptForLine(message: string): Promise<string | undefined> {
+  const timeout = virtualProcess() === undefined ? AbortSignal.timeout(defaultTimeoutMs) : new AbortController().signal;
+  if (standardInput.isOpen) {
+    // inquirer would receive no input, because stdin already has a reader.
+    await writeError(message, " ");
+    const line = standardInput.textLine().then((text = "") => text.trim());
+    return Promise.race([line, aborted(timeout).then(() => undefined)]);
+  }
+  // `expect` scripts match the message and the space after it. The message is therefore not styled, and an invisible reset sequence keeps
+  // inquirer from trimming the space.
+  const theme = { style: { message: (text: string) => text } };
+  const transformer = (typed: string): string => `${typed}\u001b[0m`;
+  return (await ask({ type: "input", message, theme, transformer }, "", timeout))?.trim();
 }
 
 /** Options of `confirm`. */
 interface ConfirmOptions {
   /** The choice made by pressing only Enter. Default: no. */
   readonly initial?: boolean;
-  /**
-   * How long to wait for a reply. The default of one minute gives a user time to think, but does not block an unattended script for long.
-   */
+  /** How long to wait for a reply. Default: one minute. */
   readonly timeoutMs?: number;
 }
 
-/** Shows a yes/no prompt on stderr. Resolves with undefined on timeout. A signal restores the terminal and ends the process. */
-export async function confirm(
-  prompt: string,
-  { initial = false, timeoutMs = 60_000 }: ConfirmOptions = {},
+/** Shows a yes/no prompt on stderr. Resolves with false at the end of input, and with undefined on timeout. */
+export function confirm(
+  message: string,
+  { initial = false, timeoutMs = defaultTimeoutMs }: ConfirmOptions = {},
 ): Promise<boolean | undefined> {
+  return ask({ type: "confirm", message, default: initial }, false, AbortSignal.timeout(timeoutMs));
+}
+
+interface Question {
+  readonly type: "input" | "confirm";
+  readonly message: string;
+  readonly default?: boolean;
+  readonly theme?: object;
+  readonly transformer?: (typed: string) => string;
+}
+
+/**
+ * Shows a prompt with inquirer. Resolves with `atEnd` on Ctrl-D, and with undefined when `timeout` aborts. A signal restores the terminal
+ * and ends the command.
+ */
+async function ask<T>(question: Question, atEnd: T, timeout: AbortSignal): Promise<T | undefined> {
   const { default: inquirer } = await import("inquirer");
   throwIfCommandEnded();
-  const timeout = AbortSignal.timeout(timeoutMs);
-  const ask = inquirer.createPromptModule({ output: process.stderr, signal: timeout });
+  const closed = new AbortController();
+  const close = (): void => closed.abort();
+  // inquirer itself never settles after Ctrl-D.
+  const closeOnCtrlD = (text: string | undefined): void => {
+    if (text === "\u0004") close();
+  };
+  process.stdin.on("keypress", closeOnCtrlD).on("end", close);
+  timeout.addEventListener("abort", close);
   const unregister = onFatalSignal(() => {
     process.stdin.setRawMode(false);
     process.stderr.write(`${showCursor}\n`);
+    close();
   });
   try {
-    const { answer } = await ask<{ answer: boolean }>([
-      { type: "confirm", name: "answer", message: prompt, default: initial },
-    ]);
-    return answer;
+    const prompt = inquirer.createPromptModule({ output: process.stderr, signal: closed.signal });
+    const message = escapeControls(byteTextToBytes(question.message));
+    return (await prompt<{ answer: unknown }>([{ ...question, message, name: "answer" }])).answer as T;
   } catch (error) {
-    if (timeout.aborted) return undefined;
     if (error instanceof Error && error.name === "ExitPromptError") exitWithSignal("SIGINT");
-    throw error;
+    throwIfCommandEnded();
+    if (!closed.signal.aborted) throw error;
+    return timeout.aborted ? undefined : atEnd;
   } finally {
+    process.stdin.off("keypress", closeOnCtrlD).off("end", close);
     unregister();
   }
 }
@@ -81,11 +119,11 @@ export function canPrompt(): boolean {
  */
 export async function requireConfirmation(
   { description, isConfirmed }: PendingAction,
-  timeoutMs?: number,
+  timeoutMs = defaultTimeoutMs,
 ): Promise<void> {
   throwIfCommandEnded();
   if (isConfirmed || !canPrompt()) return;
-  const answer = await confirm(`${description}?`, timeoutMs === undefined ? {} : { timeoutMs });
+  const answer = await confirm(`${description}?`, { timeoutMs });
   if (answer === undefined)
     throw new Failure(
       ExitCode.Error,

@@ -101,6 +101,11 @@ export class InputReader {
     this.source = source;
   }
 
+  /** Whether reading has started. From then on, no other reader receives data from the source. */
+  get isOpen(): boolean {
+    return this.iterator !== undefined;
+  }
+
   /** The input that `litectl shell` provides for the current command in place of stdin, if any. */
   private get shellInput(): CommandInput | undefined {
     const input = virtualProcess()?.input;

@@ -76,7 +76,7 @@ describe("the history", () => {
 
 describe("an interrupted command", () => {
   it("cannot prompt, even if its code is still running", async () => {
-    const running = new RunningCommand({ flags: new Map(), ask: undefined, input: undefined }, new Connections());
+    const running = new RunningCommand({ flags: new Map(), input: undefined }, new Connections());
     running.end("SIGINT");
     for (const ask of [() => confirm("Delete it?", { timeoutMs: 1 }), () => promptForPassword("Password: ")]) {
       await expect(running.runInContext<unknown>(ask)).rejects.toMatchObject({ exitCode: 130 });

@@ -3,7 +3,7 @@ import { execFile } from "node:child_process";
 import { chmod, mkdtemp, readdir, readFile, rm, stat, writeFile } from "node:fs/promises";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
-import { promisify } from "node:util";
+import { promisify, stripVTControlCharacters } from "node:util";
 import { afterAll, beforeAll, beforeEach, describe, expect, it } from "vitest";
 import { parseContexts } from "../../../src/admin/connection/contexts.js";
 import { passwordFrom } from "../../../src/admin/connection/password-command.js";
@@ -11,7 +11,7 @@ import { createClient } from "../../../src/client/index.js";
 import { startTestServer, type TestServer } from "../../../src/server/testing/index.js";
 import { type Bundled, bundledLitectl } from "../bundled.js";
 import { litectl as run } from "../captured.js";
-import { onTerminal } from "../on-terminal.js";
+import { onTerminal, type Typing } from "../on-terminal.js";
 
 const execute = promisify(execFile);
 
@@ -186,11 +186,13 @@ describe("a password command", () => {
   });
 });
 
-const deleteAndType = (typed: string, ...args: string[]) =>
-  onTerminal([bundled.litectl, "del", ...args, "--context", "there"], {
+async function deleteAndType(typed: string, ...args: string[]) {
+  const ended = await onTerminal([bundled.litectl, "del", ...args, "--context", "there"], {
     env: { XDG_CONFIG_HOME: directory },
     typings: [["Type its name to continue: ", typed]],
   });
+  return { ...ended, output: stripVTControlCharacters(ended.output) };
+}
 
 const shown = async (...argv: string[]) =>
   JSON.parse((await litectl(["context", "show", ...argv, "-w", "json"])).stdout) as object;
@@ -250,10 +252,45 @@ describe("a protected context", () => {
     });
   });
 
+  it("treats Ctrl-D at the prompt as a wrong name", async () => {
+    expect(await deleteAndType("\u0004", "new")).toMatchObject({
+      exitCode: 1,
+      isSane: true,
+      output: expect.stringContaining("Nothing was changed"),
+    });
+  });
+
+  it("prompts for its name in the shell, which continues after Ctrl-C and Ctrl-D", async () => {
+    const [ready, prompt] = ["(protected)> ", "Type its name to continue: "];
+    const typings = ["\u0003", "\u0004", "there\r"].flatMap((typed, at): Typing[] => [
+      [ready, `put shell/${at} v\r`],
+      [prompt, typed],
+    ]);
+    const ended = await onTerminal([bundled.litectl, "shell", "--context", "there"], {
+      env: { XDG_CONFIG_HOME: directory, HOME: directory },
+      typings: [...typings, [ready, "\u0004"]],
+    });
+    expect(ended).toMatchObject({ exitCode: 0, isSane: true });
+    expect(await there.client().count({ prefix: "shell/" })).toBe(1);
+  });
+
+  it("prompts for its name after the command has read from the terminal", async () => {
+    const argv = [bundled.litectl, "shell", "--context", "there"];
+    const ended = await onTerminal(["sh", "-c", 'echo start; "$@" | cat', "sh", ...argv], {
+      env: { XDG_CONFIG_HOME: directory },
+      typings: [
+        ["start", "put script v\r"],
+        ["Type its name to continue: ", "there\r"],
+        ["OK", "\u0004"],
+      ],
+    });
+    expect(ended.output).toMatch(/\nOK\n$/);
+  });
+
   it("prompts only once before deleting all keys", async () => {
     const { exitCode, output } = await deleteAndType("there\r", "", "--prefix");
     expect([exitCode, await there.client().count({ all: true })]).toEqual([0, 0]);
-    expect(output.match(/\?/g)).toEqual(["?"]);
+    expect(output.split("\n").filter((line) => line.includes("?"))).toHaveLength(1);
     expect(output).toContain("Delete all keys? Context there is protected. Type its name to continue: ");
     await there.client().put("place", "there");
   });

@@ -99,7 +99,7 @@ describe("copy", () => {
 
 describe("a confirmation prompt", () => {
   it("is not shown for a command that the shell has already interrupted", async () => {
-    const ended = new RunningCommand({ flags: new Map(), ask: undefined, input: undefined }, new Connections());
+    const ended = new RunningCommand({ flags: new Map(), input: undefined }, new Connections());
     ended.end("SIGINT");
     const asking = ended.runInContext(() =>
       requireConfirmation({ description: "Delete all keys", isConfirmed: false }),
@@ -150,6 +150,7 @@ describe("edit", () => {
     for (const [typed, exitCode, value] of [
       ["y\r", 0, theirs.replace("info", "debug")],
       ["\r", 1, theirs],
+      ["\u0004", 1, theirs],
     ] as const) {
       await client.put("app", stored);
       const env = { EDITOR: racingEditor(theirs) };
