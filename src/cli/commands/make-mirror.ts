@@ -10,7 +10,7 @@ import { BaseCommand, type Call } from "../base-command.js";
 import { atFlag, type FlagValues, integer } from "../command-line/flags.js";
 import { badArguments } from "../failure.js";
 import type { Session } from "../session/session.js";
-import { humanSeconds, ProgressLine, showsProgress } from "../terminal/progress-line.js";
+import { humanSeconds, ProgressLine } from "../terminal/progress-line.js";
 import { isStderrInteractive, writeError, writeOut } from "../terminal/streams.js";
 import {
   destinationAddress,
@@ -146,7 +146,7 @@ function buildPlan(values: FlagValues<typeof MakeMirror.flags>, move: PrefixMapp
  * etcdctl does.
  */
 async function runWithProgress(mirror: Mirror, { until }: MirrorPlan): Promise<void> {
-  if (showsProgress()) await mirror.measure();
+  if (isStderrInteractive()) await mirror.measure();
   using progress = new ProgressLine(progressText(mirror));
   if (until !== undefined) return await mirror.run();
   const ending = new AbortController();

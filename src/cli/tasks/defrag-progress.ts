@@ -3,7 +3,8 @@
 import { humanSize } from "../../base/format-numbers.js";
 import { milliseconds } from "../../base/go-formats.js";
 import type { Session } from "../session/session.js";
-import { humanSeconds, ProgressLine, showsProgress } from "../terminal/progress-line.js";
+import { humanSeconds, ProgressLine } from "../terminal/progress-line.js";
+import { isStderrInteractive } from "../terminal/streams.js";
 
 /** The progress line of `defrag`. Members do not report progress, so the time left is estimated from their database sizes. */
 export class DefragProgress implements Disposable {
@@ -24,7 +25,7 @@ export class DefragProgress implements Disposable {
 
   /** Fetches the database sizes, unless there is no terminal to show progress on. */
   static async begin(session: Session, endpoints: readonly string[]): Promise<DefragProgress> {
-    if (!showsProgress()) return new DefragProgress(endpoints, []);
+    if (!isStderrInteractive()) return new DefragProgress(endpoints, []);
     const options = { timeoutMs: milliseconds(session.values["dial-timeout"]) };
     const results = await Promise.allSettled(
       endpoints.map((endpoint) => session.raw.maintenance.status({}, session.at(endpoint, options))),

@@ -2,7 +2,7 @@
 import { humanSize } from "../../base/format-numbers.js";
 import { onFatalSignal } from "../../base/signals.js";
 import { escapeControls } from "./control-characters.js";
-import { beforeTerminalWrite } from "./streams.js";
+import { beforeTerminalWrite, isStderrInteractive } from "./streams.js";
 
 const redrawMs = 1_000;
 
@@ -18,7 +18,7 @@ const eraseSequence = "\r\u001b[J";
  */
 type OnSignal = "dies" | "ends-itself";
 
-/** A progress line, drawn only if {@link showsProgress} is true. The caller must dispose of the line to erase it. */
+/** A progress line, drawn only if {@link isStderrInteractive} is true. The caller must dispose of the line to erase it. */
 export class ProgressLine implements Disposable {
   private readonly text: () => string;
   private readonly stop: () => void;
@@ -29,7 +29,7 @@ export class ProgressLine implements Disposable {
   /** `text` returns the line to draw, and is called once a second. */
   constructor(text: () => string, onSignal: OnSignal = "dies") {
     this.text = text;
-    this.stop = showsProgress() ? this.start(onSignal) : () => {};
+    this.stop = isStderrInteractive() ? this.start(onSignal) : () => {};
   }
 
   /** Shows the line while `work` runs. */
@@ -79,14 +79,6 @@ export class ProgressLine implements Disposable {
     process.stderr.write(`${eraseSequence}${this.cutToWidth(text, width - 1)}\r`);
     this.isDrawn = true;
   }
-}
-
-/**
- * Whether stderr is a terminal that can erase a line. TERM=dumb is excluded: such a terminal cannot erase, and its reader is often a
- * program that expects etcdctl's output.
- */
-export function showsProgress(): boolean {
-  return process.stderr.isTTY && process.env["TERM"] !== "dumb";
 }
 
 /** The progress of an operation. */
