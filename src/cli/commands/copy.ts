@@ -14,7 +14,7 @@ export const relocationFlags = {
   "no-leases": Flags.boolean({ summary: "drop the keys' leases, so that they never expire" }),
   overwrite: Flags.boolean({ summary: "replace destination keys that differ" }),
   prefix: Flags.boolean({ summary: "treat <from> and <to> as prefixes; <to> gets a final / if <from> has one" }),
-} as const;
+};
 
 export default class Copy extends BaseCommand<typeof Copy> {
   static override summary = "Copies a key or a prefix to another name or cluster";

@@ -13,7 +13,7 @@ import { badArguments } from "../failure.js";
 export const contextOwnFlags = {
   "password-command": Flags.string({ summary: "command that prints the password of --user", default: "" }),
   protected: Flags.boolean({ summary: "require typing the context's name before deleting or overwriting data" }),
-} as const;
+};
 
 /** The flags that a context stores. */
 const storedFlags: readonly string[] = ["endpoints", "cacert", "cert", "key", "user", ...Object.keys(contextOwnFlags)];

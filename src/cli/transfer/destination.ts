@@ -18,7 +18,7 @@ import { writeError } from "../terminal/streams.js";
 export const moveFlags = {
   "dest-prefix": Flags.string({ summary: "prefix that replaces --prefix at the destination", default: "" }),
   "no-dest-prefix": Flags.boolean({ summary: "strip the prefix at the destination" }),
-} as const;
+};
 
 /** Returns the prefix mapping. Throws Failure (exit code 128) if the flags contradict each other. */
 export function parseKeyMove(values: FlagValues<typeof moveFlags> & { readonly prefix: string }): PrefixMapping {

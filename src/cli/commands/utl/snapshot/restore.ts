@@ -36,7 +36,7 @@ export const restoreFlags = {
   name: Flags.string({ summary: "name of this member", default: "default" }),
   "skip-hash-check": Flags.boolean({ summary: "skip the digest check (for a file copied from a data directory)" }),
   "wal-dir": Flags.string({ summary: "WAL directory to create; by default inside the data directory", default: "" }),
-} as const;
+};
 type RestoreFlags = typeof restoreFlags;
 
 export default class UtlSnapshotRestore extends UtlCommand<typeof UtlSnapshotRestore> {
