@@ -11,7 +11,10 @@ export async function writeManifest() {
   settings.enableAutoTranspile = false;
   const plugin = new Plugin({ root: process.cwd(), isRoot: true, ignoreManifest: true, errorOnManifestCreate: true });
   await plugin.load();
-  // Every run parses the manifest. Repeating the global flags for each command would make it six times as large.
-  const withoutGlobalFlags = (_, value) => (value?.helpGroup === "GLOBAL" ? undefined : value);
   await writeFile("oclif.manifest.json", JSON.stringify(plugin.manifest, withoutGlobalFlags));
+}
+
+/** Every run parses the manifest. Repeating the global flags for each command would make it several times as large. */
+function withoutGlobalFlags(_, value) {
+  return value?.helpGroup === "GLOBAL" ? undefined : value;
 }

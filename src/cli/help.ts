@@ -10,7 +10,8 @@ export class LitectlHelp extends Help {
   /** With the option `sendToStderr`, prints the short help that follows an error, without the description and examples. */
   override async showCommandHelp(command: Command.Loadable): Promise<void> {
     const definition = await command.load();
-    const { id, summary, description, examples = [] } = definition;
+    const { id, summary, description } = definition;
+    const examples = (definition.examples as readonly string[] | undefined) ?? [];
     const isShort = this.opts.sendToStderr === true;
     const columns = maxLineWidth(isShort ? "stderr" : "stdout");
     const usage = usageLines(definition).map((line) => `${wrapParagraphs(`  litectl ${line}`, columns, 6)}\n`);
@@ -18,7 +19,7 @@ export class LitectlHelp extends Help {
     const sections = [
       isShort ? "" : `${wrapParagraphs(description ?? summary ?? "", columns)}\n`,
       `Usage:\n${usage.join("")}`,
-      isShort || examples.length === 0 ? "" : `Examples:\n${examples.map((line) => `  ${line as string}\n`).join("")}`,
+      isShort || examples.length === 0 ? "" : `Examples:\n${examples.map((line) => `  ${line}\n`).join("")}`,
       flags === "" ? "" : `Flags:\n${flags}`,
       id.startsWith("utl:") ? "" : "Use 'litectl options' for the flags that every command accepts.\n",
     ];

@@ -17,6 +17,6 @@ for (const command of config.commands) {
 
 /** The visible commands except `help`, in the order of their words. */
 export const commands = config.commands
-  .filter(({ id, hidden }) => hidden !== true && !/^(?:utl:)?help$/.test(id))
-  .map(({ id, load }) => ({ path: id.split(":"), load }))
+  .filter(({ id, hidden }) => !hidden && !/^(?:utl:)?help$/.test(id))
+  .map((command) => ({ path: command.id.split(":"), load: () => command.load() }))
   .toSorted((left, right) => (left.path.join(" ") < right.path.join(" ") ? -1 : 1));

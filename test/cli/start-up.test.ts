@@ -81,14 +81,14 @@ describe("starting litectl", () => {
   });
 });
 
-describe("oclif", () => {
-  const litectlWith = (env: Record<string, string>, args: readonly string[], uid?: number) =>
-    run(process.execPath, [join(root, "bin/litectl.js"), ...args], {
-      env: { PATH: process.env["PATH"], ...env },
-      uid,
-      cwd: root,
-    });
+const litectlWith = (env: Record<string, string>, args: readonly string[], uid?: number) =>
+  run(process.execPath, [join(root, "bin/litectl.js"), ...args], {
+    env: { PATH: process.env["PATH"], ...env },
+    uid,
+    cwd: root,
+  });
 
+describe("oclif", () => {
   it.each([{ DEBUG: "*" }, { NODE_ENV: "development" }, { NODE_ENV: "test" }])(
     "prints nothing with %j",
     async (env) => {

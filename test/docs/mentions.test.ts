@@ -24,8 +24,8 @@ function findMentions(text: string): string[] {
 /** Returns the problem with a command line, or undefined if its command and flags exist. */
 async function checkMention(line: string): Promise<string | undefined> {
   const words = line.split(/ -- /)[0]?.split(/\s+/) ?? [];
-  const { path, unknown: word } = resolveCommand(config, words);
-  if (word !== undefined && programName(path) !== undefined) return `unknown command "${word}"`;
+  const { path, unknown: typo } = resolveCommand(config, words);
+  if (typo !== undefined && programName(path) !== undefined) return `unknown command "${typo}"`;
   if (path[0] !== words[0]) return `${words[0]} is abbreviated or is not a command`;
   const table = await acceptedFlags(config, path);
   const unknown = words.flatMap((word) => /^--([a-z-]+)/.exec(word)?.[1] ?? []).filter((name) => !(name in table));
