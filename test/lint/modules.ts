@@ -309,7 +309,9 @@ export const acyclicModules: readonly string[] = [
   ...["config", "dev", "discovery", "json-gateway", "member", "metrics", "peer", "testing"].map(
     (name) => `src/server/${name}/`,
   ),
-  ...["api", "offline", "sqlite", "state", "watch"].map((name) => `src/server/${name}/`),
+  ...["api", "offline", "raft", "raft-log", "replica", "sqlite", "state", "watch", "workers"].map(
+    (name) => `src/server/${name}/`,
+  ),
 ];
 
 /** The only CLI files that may write to stdout and stderr. */

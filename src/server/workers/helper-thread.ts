@@ -28,21 +28,6 @@ interface PackedCopyStep extends Omit<CopyStep, "entries"> {
   readonly entries: ArrayBuffer;
 }
 
-export interface HelperWork {
-  /** Switches to a state file that the store thread has opened. */
-  readonly open: { readonly request: { readonly dir: string; readonly file: string }; readonly response: undefined };
-  readonly checkpoint: { readonly request: undefined; readonly response: undefined };
-  readonly check: { readonly request: number; readonly response: TimedCheck };
-  readonly exportTo: { readonly request: string; readonly response: ExportOutcome };
-  readonly applyToCopy: { readonly request: PackedCopyStep; readonly response: string | undefined };
-  readonly syncCopy: { readonly request: undefined; readonly response: string | undefined };
-  readonly leaveCopy: { readonly request: undefined; readonly response: undefined };
-  readonly hashKv: { readonly request: number; readonly response: HashOutcome };
-  readonly hashCompaction: { readonly request: Compaction; readonly response: HashResult | undefined };
-  readonly hashAll: { readonly request: undefined; readonly response: number };
-  readonly receive: { readonly request: string; readonly response: StateFileCheck };
-}
-
 let store: StateStore | undefined;
 let selfCheck: SelfCheck | undefined;
 let copyOptions: CopyOptions | undefined;
@@ -68,45 +53,39 @@ function atOneCommit<T>(work: (source: StateSource, readable: ReadableRevisions)
   });
 }
 
-serve<HelperWork>(
-  {
-    open: ({ dir, file }) => {
-      const next = new StateStore({ dir, file, mode: "secondary" });
-      store?.close();
-      store = next;
-      selfCheck = new SelfCheck(next);
-      copyUpdater.closeCopy();
-      return { response: undefined };
-    },
-    checkpoint: () => {
-      opened(store).checkpoint("most");
-      return { response: undefined };
-    },
-    check: (rowsMax) => {
-      const check = (): CheckStep => opened(store).readSnapshot(() => opened(selfCheck).step(rowsMax));
-      return { response: timedCheck(() => performance.now(), check) };
-    },
-    exportTo: (path) => ({ response: exportTo(path) }),
-    applyToCopy: ({ copy, entries, ...step }) => {
-      copyOptions = copy;
-      return { response: copyUpdater.apply({ ...step, entries: unpackEntries(entries) })?.message };
-    },
-    syncCopy: () => ({ response: copyUpdater.sync()?.message }),
-    leaveCopy: () => {
-      copyUpdater.closeCopy();
-      return { response: undefined };
-    },
-    hashKv: (revision) => ({
-      response: hashOutcome(() => atOneCommit((source, readable) => hashKv(source, readable, revision))),
-    }),
-    hashCompaction: (compaction) => ({
-      response: atOneCommit((source, readable) => hashCompaction(source, readable, compaction)),
-    }),
-    hashAll: () => ({ response: atOneCommit(hashAll) }),
-    receive: (path) => ({ response: receiveStateFile(path) }),
-  },
-  () => {
-    copyUpdater.closeCopy();
+const handlers = {
+  /** Switches to a state file that the store thread has opened. */
+  open: ({ dir, file }: { readonly dir: string; readonly file: string }): void => {
+    const next = new StateStore({ dir, file, mode: "secondary" });
     store?.close();
+    store = next;
+    selfCheck = new SelfCheck(next);
+    copyUpdater.closeCopy();
   },
-);
+  checkpoint: (): void => opened(store).checkpoint("most"),
+  check: (rowsMax: number): TimedCheck => {
+    const check = (): CheckStep => opened(store).readSnapshot(() => opened(selfCheck).step(rowsMax));
+    return timedCheck(() => performance.now(), check);
+  },
+  exportTo,
+  /** Returns the message of the failure, if any. So does `syncCopy`. */
+  applyToCopy: ({ copy, entries, ...step }: PackedCopyStep): string | undefined => {
+    copyOptions = copy;
+    return copyUpdater.apply({ ...step, entries: unpackEntries(entries) })?.message;
+  },
+  syncCopy: (): string | undefined => copyUpdater.sync()?.message,
+  leaveCopy: (): void => copyUpdater.closeCopy(),
+  hashKv: (revision: number): HashOutcome =>
+    hashOutcome(() => atOneCommit((source, readable) => hashKv(source, readable, revision))),
+  hashCompaction: (compaction: Compaction): HashResult | undefined =>
+    atOneCommit((source, readable) => hashCompaction(source, readable, compaction)),
+  hashAll: (): number => atOneCommit(hashAll),
+  receive: (path: string): StateFileCheck => receiveStateFile(path),
+};
+
+export type HelperWork = typeof handlers;
+
+serve(handlers, () => {
+  copyUpdater.closeCopy();
+  store?.close();
+});

@@ -10,20 +10,7 @@ import { ChunkCursor, encodePairs } from "../state/range-chunks.js";
 import { openStateReader, type StateReaderHandle } from "../state/reader.js";
 import type { ChunkPosition, ReadOutcome, WholeRead, WorkerRangeResult } from "../state/types.js";
 import { encodeRead } from "./encoded-responses.js";
-import { type HandlerResult, opened, serve } from "./thread-link.js";
-
-export interface RangeWork {
-  /** Opens the state file, or switches to its replacement. */
-  readonly open: { readonly request: { readonly dir: string; readonly file: string }; readonly response: undefined };
-  readonly read: {
-    readonly request: { readonly request: RangeRequest; readonly continuation: ChunkPosition };
-    readonly response: WorkerRangeResult;
-  };
-  readonly readWhole: {
-    readonly request: { readonly read: WholeRead; readonly caller: Caller };
-    readonly response: ReadOutcome;
-  };
-}
+import { opened, serve, Transferred } from "./thread-link.js";
 
 /**
  * Maximum duration and response size of one time slice. The duration is limited because other reads are waiting, and the size because the
@@ -34,11 +21,25 @@ const sliceBytes = 4 * 1024 * 1024;
 
 let handle: StateReaderHandle | undefined;
 
+/** Opens the state file, or switches to its replacement. */
+function open({ dir, file }: { readonly dir: string; readonly file: string }): void {
+  // Because `afterIteration` does nothing, a read transaction stays open until `invalidate` is called.
+  if (handle === undefined) handle = openStateReader({ dir, file, afterIteration: () => undefined });
+  else handle.switchFile(file);
+  handle.invalidate("no auth");
+}
+
+interface SliceRequest {
+  readonly request: RangeRequest;
+  readonly continuation: ChunkPosition;
+}
+
 /**
  * Reads as much of a range as fits in one time slice, as of the latest SQLite commit. The result includes every commit that the main thread
  * had seen when it sent the request.
  */
-function read(state: StateReaderHandle, { request, continuation }: RangeWork["read"]["request"]): WorkerRangeResult {
+function read({ request, continuation }: SliceRequest): Transferred<WorkerRangeResult> {
+  const state = opened(handle);
   const endMs = performance.now() + sliceMs;
   state.invalidate("no auth");
   const { reader } = state;
@@ -59,17 +60,21 @@ function read(state: StateReaderHandle, { request, continuation }: RangeWork["re
   // End the read transaction, because an open read transaction prevents the WAL from being reset.
   state.invalidate("no auth");
   const { taken, more } = cursor;
-  return { restarted, revision, pairs: concatenate(parts, bytes), taken, more, last: last?.slice() };
+  const pairs = concatenate(parts, bytes);
+  return new Transferred({ restarted, revision, pairs, taken, more, last: last?.slice() }, [pairs.buffer]);
 }
 
-function readWhole(state: StateReaderHandle, whole: RangeWork["readWhole"]["request"]): HandlerResult<ReadOutcome> {
+function readWhole(whole: {
+  readonly read: WholeRead;
+  readonly caller: Caller;
+}): ReadOutcome | Transferred<ReadOutcome> {
+  const state = opened(handle);
   state.invalidate("no auth");
   try {
     const result = encodeRead(state.reader, whole.read, whole.caller);
-    return { response: { kind: "read", result }, transfer: [result.list.buffer] };
+    return new Transferred({ kind: "read", result }, [result.list.buffer]);
   } catch (error) {
-    if (error instanceof WireError)
-      return { response: { kind: "refused", status: { code: error.code, message: error.message } } };
+    if (error instanceof WireError) return { kind: "refused", status: { code: error.code, message: error.message } };
     throw error;
   } finally {
     state.invalidate("no auth");
@@ -87,20 +92,8 @@ function concatenate(parts: readonly Uint8Array[], bytes: number): Uint8Array<Ar
   return result;
 }
 
-serve<RangeWork>(
-  {
-    open: ({ dir, file }) => {
-      // Because `afterIteration` does nothing, a read transaction stays open until `invalidate` is called.
-      if (handle === undefined) handle = openStateReader({ dir, file, afterIteration: () => undefined });
-      else handle.switchFile(file);
-      handle.invalidate("no auth");
-      return { response: undefined };
-    },
-    read: (request): HandlerResult<WorkerRangeResult> => {
-      const response = read(opened(handle), request);
-      return { response, transfer: [response.pairs.buffer] };
-    },
-    readWhole: (request) => readWhole(opened(handle), request),
-  },
-  () => handle?.close(),
-);
+const handlers = { open, read, readWhole };
+
+export type RangeWork = typeof handlers;
+
+serve(handlers, () => handle?.close());

@@ -8,10 +8,21 @@ import { InvariantError, invariant } from "../../base/invariant.js";
 import { ensureWorkingDirectory } from "../../runtime/os-integration.js";
 import { type FailureReason, type RefusalReason, StorageFailure, StorageRefused } from "../sqlite/storage-errors.js";
 
-/** The request and response types of each operation that a thread supports. */
-type WorkTable<Work> = {
-  readonly [Kind in keyof Work]: { readonly request: unknown; readonly response: unknown };
-};
+/** The operations that a thread supports. A handler returns its response, a {@link Transferred} response, or a promise of either. */
+type Handlers = Readonly<Record<string, (request: never) => unknown>>;
+
+type ResponseIn<Result> = Result extends Transferred<infer Response> ? Response : Result;
+
+/** A response whose `buffers` are transferred to the main thread instead of being copied. */
+export class Transferred<Response> {
+  readonly response: Response;
+  readonly buffers: readonly ArrayBuffer[];
+
+  constructor(response: Response, buffers: readonly ArrayBuffer[]) {
+    this.response = response;
+    this.buffers = buffers;
+  }
+}
 
 /** A message to a thread. */
 interface Request<Kind extends string = string> {
@@ -63,7 +74,7 @@ interface LinkOptions {
 type ResponseCallback = (response: unknown) => void;
 
 /** Owns a worker thread. The thread keeps the process alive until {@link ThreadLink.close} is called. */
-export class ThreadLink<Work extends WorkTable<Work>> {
+export class ThreadLink<Work extends Handlers> {
   private readonly name: string;
   private readonly latch: FailureLatch;
   private readonly entry: URL;
@@ -98,13 +109,13 @@ export class ThreadLink<Work extends WorkTable<Work>> {
   /** Sends a request to the thread. `transfer` lists the buffers in `request` to transfer instead of copying. */
   call<Kind extends keyof Work & string>(
     kind: Kind,
-    request: Work[Kind]["request"],
-    done: (response: Work[Kind]["response"]) => void,
+    request: Parameters<Work[Kind]>[0],
+    done: (response: ResponseIn<Awaited<ReturnType<Work[Kind]>>>) => void,
     transfer: readonly Transferable[] = [],
   ): void {
     invariant(!this.closing, "a request must not be sent to a closed thread", { thread: this.name, kind });
     if (this.latch.failed) return;
-    this.waiting.push(done);
+    this.waiting.push(done as ResponseCallback);
     this.start().postMessage({ kind, request } satisfies Request, transfer);
   }
 
@@ -218,23 +229,11 @@ function serializeDetails({ details }: InvariantError): string {
   return JSON.stringify(details, (_key, value: unknown) => (typeof value === "bigint" ? value.toString() : value));
 }
 
-/** A response, and the buffers in it to transfer. */
-export interface HandlerResult<Result> {
-  readonly response: Result;
-  readonly transfer?: readonly ArrayBuffer[];
-}
-
-type Handlers<Work extends WorkTable<Work>> = {
-  readonly [Kind in keyof Work]: (
-    request: Work[Kind]["request"],
-  ) => HandlerResult<Work[Kind]["response"]> | Promise<HandlerResult<Work[Kind]["response"]>>;
-};
-
 /**
  * Runs inside a worker thread, and responds to requests in order until the thread is closed or fails. If a handler returns a promise, later
  * requests start without waiting for that promise. The `close` callback releases the thread's resources, and is not called after a failure.
  */
-export function serve<Work extends WorkTable<Work>>(handlers: Handlers<Work>, close: () => void): void {
+export function serve(handlers: Handlers, close: () => void): void {
   const port = parentPort;
   invariant(port !== null, "this module must run in a worker thread");
   let failed = false;
@@ -244,13 +243,13 @@ export function serve<Work extends WorkTable<Work>>(handlers: Handlers<Work>, cl
     failed = true;
   };
   /** Requests whose responses have not been sent yet, in order. A finished response waits here until all earlier responses are sent. */
-  const pending: { served?: HandlerResult<unknown> }[] = [];
-  const respond = (pendingRequest: (typeof pending)[number], served: HandlerResult<unknown>): void => {
+  const pending: { served?: Transferred<unknown> }[] = [];
+  const respond = (pendingRequest: (typeof pending)[number], served: unknown): void => {
     if (failed) return;
-    pendingRequest.served = served;
+    pendingRequest.served = served instanceof Transferred ? served : new Transferred(served, []);
     for (let first = pending[0]?.served; first !== undefined; first = pending[0]?.served) {
       pending.shift();
-      post({ kind: "response", response: first.response }, first.transfer);
+      post({ kind: "response", response: first.response }, first.buffers);
     }
   };
   port.on("message", ({ kind, request }: Request) => {
@@ -262,10 +261,11 @@ export function serve<Work extends WorkTable<Work>>(handlers: Handlers<Work>, cl
         port.close();
         return;
       }
-      invariant(kind in handlers, "a worker thread must have a handler for each kind of request", { kind });
+      const handler = handlers[kind];
+      invariant(handler !== undefined, "a worker thread must have a handler for each kind of request", { kind });
       const pendingRequest = {};
       pending.push(pendingRequest);
-      const served = handlers[kind as keyof Work](request);
+      const served = handler(request as never);
       if (served instanceof Promise) served.then((later) => respond(pendingRequest, later)).catch(fail);
       else respond(pendingRequest, served);
     } catch (error) {
