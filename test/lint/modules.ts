@@ -124,8 +124,9 @@ const modules: readonly Module[] = [
     mayImport: [
       base,
       runtime,
-      "src/server/raft/",
-      sqlite,
+      // The replica uses the Raft core and the storage only through their interfaces.
+      ...["core", "membership", "types"].map((file) => `src/server/raft/${file}.ts`),
+      ...["data-directory-files", "storage-errors"].map((file) => `${sqlite}${file}.ts`),
       "src/server/raft-log/types.ts",
       "src/server/state/",
       "src/server/workers/runner-interfaces.ts",
