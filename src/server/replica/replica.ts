@@ -248,7 +248,7 @@ export class LocalReplica implements Replica {
         this.components.reads.applied(core.appliedIndex);
       },
       onRejected: (rejected) => this.rejected(rejected),
-      onNeedSnapshot: (peers) => this.components.sender.send(peers),
+      onNeedSnapshot: (ids) => this.components.sender.send(ids),
       onInstalled: (snapshot) => this.installed(snapshot),
       onFatal: (error) => this.fatal(error),
     });
