@@ -86,10 +86,11 @@ export class Maintenance implements ReplicaMaintenance {
     this.compactStep();
   }
 
-  async compactionFinished(): Promise<void> {
+  async compactionFinished(options?: WaitOptions): Promise<void> {
     if (this.options.callbacks.closed) throw new WireError(status.Stopped);
     if (!this.compacting) return;
-    await this.options.callbacks.wait<void>((done) => this.awaitingCompaction.add(() => done()));
+    const finished = this.options.callbacks.wait<void>((done) => this.awaitingCompaction.add(() => done()));
+    await orAborted(finished, options?.signal);
   }
 
   async defragment(): Promise<void> {

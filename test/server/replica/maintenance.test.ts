@@ -99,6 +99,18 @@ function changesLeft({ state }: Durable): number {
 }
 
 describe.each(modes)("maintenance of a state %s", (mode) => {
+  it("stops waiting for a compaction when the call is cancelled, but finishes the compaction", async () => {
+    const durable = await start(mode);
+    const maintenance = createMaintenance(durable);
+    maintenance.compactionStarted(await overwrite(durable, 2, 2500));
+    await expect(maintenance.compactionFinished({ signal: AbortSignal.abort() })).rejects.toMatchObject(
+      status.Canceled,
+    );
+    await maintenance.compactionFinished();
+    expect(changesLeft(durable)).toBe(1);
+    maintenance.close();
+  });
+
   it("deletes compacted revisions in steps, and reports when it has finished", async () => {
     const durable = await start(mode);
     const maintenance = createMaintenance(durable);
