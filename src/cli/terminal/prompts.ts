@@ -35,8 +35,8 @@ export async function promptForLine(message: string): Promise<string | undefined
   // `expect` scripts match the message and the space after it. The message is therefore not styled, and an invisible reset sequence keeps
   // inquirer from trimming the space.
   const theme = { style: { message: (text: string) => text } };
-  const transformer = (typed: string): string => `${typed}\u001b[0m`;
-  return (await ask({ type: "input", message, theme, transformer }, "", timeout))?.trim();
+  const question: Question = { type: "input", message, theme, transformer: (typed) => `${typed}\u001b[0m` };
+  return (await ask(question, "", timeout))?.trim();
 }
 
 /** Options of `confirm`. */
