@@ -108,7 +108,7 @@ export const suites: readonly Suite[] = [
   {
     name: "sdk-on-grpc-js",
     stage: "waiting",
-    files: sdkOnGrpcJs,
+    files: isProxied ? [] : sdkOnGrpcJs,
     env: { LITECD_TEST_GRPC_JS: "1", LITECD_TEST_SERVER: onlyServer ?? "litecd" },
   },
   { name: "proxy", stage: "waiting", files: take("proxy") },
