@@ -84,12 +84,9 @@ await Promise.all([
     plugins: [separateResolver],
   }).then(() => bundleCommonJs(exported, { ...defaults, ...library })),
 ]);
-await build({
-  ...defaults,
-  stdin: { contents: 'require("./bin/node-version.js").assertSupportedNode();', resolveDir: "." },
-  format: "esm",
-  outfile: "dist/lib/node-version.js",
-});
+// The export marks the output as an ES module for tools that inspect the package.
+const contents = 'import { assertSupportedNode } from "./bin/node-version.js"; export default assertSupportedNode();';
+await build({ ...defaults, stdin: { contents, resolveDir: "." }, format: "esm", outfile: "dist/lib/node-version.js" });
 
 async function bundle(outdir, entryPoints, options) {
   await rm(outdir, { recursive: true, force: true });

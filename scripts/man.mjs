@@ -1,7 +1,7 @@
 #!/usr/bin/env node
 /**
  * Generates man/, the reference pages in docs/reference/ and the sample config file from the tables of commands, flags and metrics. Also
- * lists the man pages in package.json, because npm links only the pages listed there.
+ * lists the man pages in package.json, because npm links only the pages listed there: it ignores `directories.man` when installing.
  */
 import { mkdir, readdir, readFile, rm, writeFile } from "node:fs/promises";
 import { resolve } from "node:path";

@@ -1,8 +1,8 @@
 /** Inspects thrown values, which need not be errors. */
 
 /**
- * Use this instead of `instanceof Error` in code that is part of the library. Jest gives each test file its own `Error` class, so the errors
- * that Node throws fail `instanceof` there.
+ * Use this instead of `instanceof Error` in code that is part of the library. Jest gives each test file its own `Error` class, so the
+ * errors that Node throws fail `instanceof` there.
  */
 export function isError(value: unknown): value is Error {
   return value instanceof Error || Object.prototype.toString.call(value) === "[object Error]";

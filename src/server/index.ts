@@ -4,9 +4,10 @@
  * @module litecd/server
  */
 
-export { createLogger, type Logger, silentLogger } from "../runtime/logger.js";
 // TypeScript 6 and later load Node's types only when they are referenced explicitly.
 /// <reference types="node" preserve="true" />
+
+export { createLogger, type Logger, silentLogger } from "../runtime/logger.js";
 export type { ServerConfig } from "./config/config.js";
 export { defaultConfig, parseConfig } from "./config/parse.js";
 export { type RunningServer, type StartOptions, startServer } from "./server.js";

@@ -116,12 +116,14 @@ describe("the tarball", () => {
       .trim()
       .split("\n")
       .map((file) => file.replace(/^package\//, ""));
-    const started = /^(?:bin\/(?:litecd|litectl|compile-cache|node-version|start-litecd)\.js|bin\/package\.json)$/;
+    const started =
+      /^(?:bin\/(?:litecd|litectl|compile-cache|node-version|start-litec(?:d|tl))\.js|bin\/package\.json)$/;
     const built =
-      /^dist\/(?:(?:cli|common)\/[\w-]+\.cjs|(?:lib|server)\/[\w-]+\.js|console\/[\w-]+\.(?:css|html|js|woff2)|lib\/\w+(?:\.d)?\.c[jt]s|types\/(?:proto|src\/(?:base|client|runtime|server|serving))\/.*\.d\.ts)$/;
+      /^dist\/(?:cli\/[\w/-]+\.js|common\/\w+\.cjs|(?:lib|server)\/[\w-]+\.js|console\/[\w-]+\.(?:css|html|js|woff2)|lib\/\w+(?:\.d)?\.c[jt]s|types\/(?:proto|src\/(?:base|client|runtime|server|serving))\/.*\.d\.ts)$/;
     const read =
       /^(?:docs\/(?:api\/.*|(?:guides|reference)\/[\w-]+|README|performance)\.md|docs\/console\.png|man\/.*\.[18]|[A-Z]+\.md|LICENSE)$/;
-    const copied = /^(?:deploy\/.*|examples\/.*(?:README\.md|\.(?:m?js|ts))|proto\/.*\.proto|package\.json)$/;
+    const copied =
+      /^(?:deploy\/.*|examples\/.*(?:README\.md|\.(?:m?js|ts))|proto\/.*\.proto|(?:package|oclif\.manifest)\.json)$/;
     const expected = [started, built, read, copied];
     expect(files.filter((file) => !expected.some((pattern) => pattern.test(file)))).toEqual([]);
     for (const needed of [
