@@ -1,5 +1,6 @@
 /** Interactive prompts for a line of text or a yes/no confirmation, mainly before irreversible actions. New kinds of prompt belong here. */
 
+import { setImmediate } from "node:timers/promises";
 import { virtualProcess } from "../../base/command-process.js";
 import { byteTextToBytes } from "../../base/go-formats.js";
 import { aborted, exitWithSignal, onFatalSignal } from "../../base/signals.js";
@@ -26,17 +27,27 @@ const defaultTimeoutMs = 60_000;
  */
 export async function promptForLine(message: string): Promise<string | undefined> {
   const timeout = virtualProcess() === undefined ? AbortSignal.timeout(defaultTimeoutMs) : new AbortController().signal;
-  if (standardInput.isOpen) {
-    // inquirer would receive no input, because stdin already has a reader.
+  if (standardInput.isOpen || (await hasTypedAhead())) {
+    // inquirer would receive no input if stdin already has a reader, and it discards input that was typed before the prompt.
     await writeError(message, " ");
     const line = standardInput.textLine().then((text = "") => text.trim());
     return Promise.race([line, aborted(timeout).then(() => undefined)]);
   }
   // `expect` scripts match the message and the space after it. The message is therefore not styled, and an invisible reset sequence keeps
   // inquirer from trimming the space.
-  const theme = { style: { message: (text: string) => text } };
+  const theme = { style: { message: String } };
   const question: Question = { type: "input", message, theme, transformer: (typed) => `${typed}\u001b[0m` };
   return (await ask(question, "", timeout))?.trim();
+}
+
+/** Whether a line is waiting at the terminal, as when a script sends its reply without waiting for the prompt. */
+async function hasTypedAhead(): Promise<boolean> {
+  if (virtualProcess() !== undefined) return false;
+  process.stdin.read(0); // starts reading without consuming anything
+  // The event loop polls for input between two immediates.
+  await setImmediate();
+  await setImmediate();
+  return process.stdin.readableLength > 0;
 }
 
 /** Options of `confirm`. */

@@ -274,6 +274,16 @@ describe("a protected context", () => {
     expect(await there.client().count({ prefix: "shell/" })).toBe(1);
   });
 
+  it("accepts its name from a script that types it before the prompt appears", async () => {
+    const argv = [bundled.litectl, "put", "ahead", "v", "--context", "there"];
+    // Both lines are typed at once, so the name is waiting when litectl starts.
+    const ended = await onTerminal(["sh", "-c", 'echo start; read -r first; exec "$@"', "sh", ...argv], {
+      env: { XDG_CONFIG_HOME: directory },
+      typings: [["start", "first\rthere\r"]],
+    });
+    expect(ended).toMatchObject({ exitCode: 0, isSane: true, output: expect.stringMatching(/OK\n$/) });
+  });
+
   it("prompts for its name after the command has read from the terminal", async () => {
     const argv = [bundled.litectl, "shell", "--context", "there"];
     const ended = await onTerminal(["sh", "-c", 'echo start; "$@" | cat', "sh", ...argv], {
