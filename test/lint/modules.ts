@@ -296,25 +296,6 @@ export const synchronousModules: readonly string[] = [
   "src/server/watch/",
 ];
 
-/** Modules that must have no import cycles even when type-only and lazy imports are counted. */
-export const acyclicModules: readonly string[] = [
-  base,
-  admin,
-  "src/cli/",
-  "src/console/",
-  "src/client/",
-  "src/http2/",
-  runtime,
-  "src/serving/",
-  "src/proxy/",
-  ...["config", "dev", "discovery", "json-gateway", "member", "metrics", "peer", "testing"].map(
-    (name) => `src/server/${name}/`,
-  ),
-  ...["api", "offline", "raft", "raft-log", "replica", "sqlite", "state", "watch", "workers"].map(
-    (name) => `src/server/${name}/`,
-  ),
-];
-
 /** The only CLI files that may write to stdout and stderr. */
 export const outputFiles: readonly string[] = [
   "src/cli/main.ts",

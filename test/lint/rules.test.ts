@@ -4,7 +4,7 @@ import { join, relative, sep } from "node:path";
 import { fileURLToPath } from "node:url";
 import { beforeAll, describe, expect, it } from "vitest";
 import { findCycles } from "./cycles.js";
-import { acyclicModules, findModule, isUnder } from "./modules.js";
+import { findModule } from "./modules.js";
 import { checkSource, checkText, isSource, linesMax, type Rule, type Violation } from "./rules.js";
 import { type Import, parseSource, type Source, type TextFile } from "./source.js";
 
@@ -65,13 +65,8 @@ describe("the repository", () => {
     expect([...sources.flatMap(checkSource), ...files.flatMap(checkText)]).toEqual([]);
   });
 
-  it("has no cycle of static imports", () => {
-    expect(findCycles(sources, ["static"])).toEqual([]);
-  });
-
-  it("has no cycle of any imports in the modules listed as acyclic", () => {
-    const acyclic = sources.filter(({ path }) => isUnder(path, acyclicModules));
-    expect(findCycles(acyclic, allKinds)).toEqual([]);
+  it("has no import cycle, counting type-only and lazy imports", () => {
+    expect(findCycles(sources, allKinds)).toEqual([]);
   });
 
   it("is read completely", () => {
