@@ -54,7 +54,9 @@ export class UpdateQueues {
     return this.queues.size;
   }
 
-  /** Waits for the key's slot, which the caller must release. Rejects with code "TimedOut", "Aborted", "ClientClosed" or "TooManyRequests". */
+  /**
+   * Waits for the key's slot, which the caller must release. Rejects with code "TimedOut", "Aborted", "ClientClosed" or "TooManyRequests".
+   */
   async enter(key: string, { signal, timeoutMs }: TimedOptions): Promise<UpdateSlot> {
     const queue = this.queues.get(key);
     if (queue === undefined) {

@@ -1,7 +1,7 @@
 /**
  * Detects that the cluster behind the proxy was restored from a backup. The SDK checks for a restore whenever its watch stream breaks
- * (client/watch/stream/restore-detection.ts). Clients of the proxy do not notice when an upstream watch breaks and resumes, so the proxy must run
- * the same check for them. If the proxy cannot rule out a restore, it ends the client's stream.
+ * (client/watch/stream/restore-detection.ts). Clients of the proxy do not notice when an upstream watch breaks and resumes, so the proxy
+ * must run the same check for them. If the proxy cannot rule out a restore, it ends the client's stream.
  *
  * A feed is one upstream watch on a member. Its `Lineage` holds samples of the history that the feed has seen, such as a key's value at a
  * revision. If the cluster no longer matches a sample, the cluster was restored.

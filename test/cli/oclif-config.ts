@@ -4,7 +4,8 @@ import { loadHelpClass } from "@oclif/core/help";
 import { loadConfig } from "../../src/cli/program.js";
 
 export const config = await loadConfig();
-// The help class and the hooks come from dist/. Its copy of oclif reads the terminal size on import, so load it before a test fakes a terminal.
+// The help class and the hooks come from dist/. Its copy of oclif reads the terminal size on import, so load it before a test fakes a
+// terminal.
 await loadHelpClass(config);
 
 for (const command of config.commands) {

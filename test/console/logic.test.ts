@@ -126,6 +126,10 @@ describe("alerts", () => {
       [stuck, { ...stuck, isLearner: true }, silent],
       ["Only 1 of 2 members is reachable, but a quorum needs 2: writes are unavailable"],
     ],
+    [
+      [stuck, { ...stuck, isPaused: true }, silent],
+      ["The cluster has no quorum, and m2 paused for lack of disk space: writes are unavailable"],
+    ],
     [[stuck, stuck, stuck], ["The cluster has no leader: writes are unavailable"]],
     [[{}, { sizeBytes: 90n }], ["m2 uses 90 % of its quota: writes fail at 100 %"]],
   ])("state the problem and its consequence: %#", (members, expected) => {

@@ -11,7 +11,7 @@ import type { ConnectionFlags } from "./endpoints.js";
 
 type FileFlags = Pick<ConnectionFlags, "cacert" | "cert" | "key">;
 
-/** The `cause` of an OperationError about a certificate file. The message is the hint for the user, and says which file or flag is wrong. */
+/** The `cause` of an OperationError about a certificate file. Its message is a hint that names the wrong file or flag. */
 export class CertificateFileProblem extends Error {
   override readonly name = "CertificateFileProblem";
 }

@@ -22,12 +22,12 @@ import {
 import type { Facts, Finding, MemberFacts, Outcome } from "./facts-and-findings.js";
 import { assessQuorum, forceNewClusterAdvice, type Quorum } from "./rules.js";
 
-/** Applies the quorum rules. A member that is paused for lack of disk space is not available. */
 export function getQuorum({ members }: Facts): Quorum {
   return assessQuorum(
     members.map((member) => ({
       isLearner: member.isLearner,
-      isAvailable: isResponding(member) && !isPaused(member),
+      isResponding: isResponding(member),
+      isPaused: isPaused(member),
       isReadable: member.read.kind === "known",
     })),
   );

@@ -3,8 +3,9 @@
 /** The state of a member that the quorum rules depend on. */
 interface MemberState {
   readonly isLearner: boolean;
-  /** Whether the member responds and can take part in a quorum. */
-  readonly isAvailable: boolean;
+  readonly isResponding: boolean;
+  /** Whether the member is paused for lack of disk space. It then takes no part in a quorum. */
+  readonly isPaused: boolean;
   /** Whether a linearizable read on the member succeeded. */
   readonly isReadable: boolean;
 }
@@ -13,7 +14,7 @@ export interface Quorum {
   /** "working" if a linearizable read succeeded. Otherwise "no-leader" if enough voters are available, and "lost" if not. */
   readonly state: "working" | "no-leader" | "lost";
   readonly voters: number;
-  /** The number of available voters. */
+  /** The number of voters that respond and are not paused. */
   readonly available: number;
   /** The number of voters that form a quorum. */
   readonly needed: number;
@@ -26,7 +27,7 @@ export interface Quorum {
 
 export function assessQuorum(members: readonly MemberState[]): Quorum {
   const voters = members.filter(({ isLearner }) => !isLearner);
-  const available = voters.filter(({ isAvailable }) => isAvailable).length;
+  const available = voters.filter(({ isResponding, isPaused }) => isResponding && !isPaused).length;
   const needed = Math.floor(voters.length / 2) + 1;
   const failure = available < needed ? "lost" : "no-leader";
   const state = voters.some(({ isReadable }) => isReadable) ? "working" : failure;

@@ -2,6 +2,7 @@
 import type { StatusResponse } from "../../../proto/gen/etcd/rpc.js";
 import type { ConnectedCluster } from "../connected-cluster.js";
 import type { PrefixWrites, WriteCounter } from "../keys/write-counter.js";
+import { isPaused } from "./disk-shortage.js";
 import { readPage } from "./http-pages.js";
 import { type Probe, type SurveyedMember, surveyMembers, timeRead, tryFetch } from "./member-reachability.js";
 import { Metrics } from "./parse-metrics.js";
@@ -25,6 +26,8 @@ export interface MemberLoad {
   readonly role: "leader" | "follower" | "learner" | "silent" | "unknown";
   /** The reason why the role is "silent" or "unknown". */
   readonly problem: string | undefined;
+  /** Whether the member is paused for lack of disk space. */
+  readonly isPaused: boolean;
   readonly version: string | undefined;
   /** The index of the last applied Raft log entry. */
   readonly appliedIndex: bigint | undefined;
@@ -147,6 +150,10 @@ function toMemberLoad(now: MemberSample, before: MemberSample | undefined): Memb
     peerUrls: member.peerURLs,
     role: getRole(now.surveyed, known),
     problem: status.kind === "unknown" ? status.why : undefined,
+    isPaused: isPaused({
+      status,
+      metrics: now.metrics ? { kind: "known", value: now.metrics } : { kind: "unknown", why: "" },
+    }),
     version: known?.version,
     appliedIndex: known?.raftAppliedIndex,
     callsPerSecond: callsPerSecond(now, before),

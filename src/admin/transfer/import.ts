@@ -41,8 +41,8 @@ const unknownLease = "refers to a lease that no earlier line defines (use --no-l
 type Records = AsyncIterable<readonly Numbered<ContentRecord>[]>;
 
 /**
- * Validates all records without contacting the cluster, and returns the number of keys. Throws OperationError for a record that `Import` would
- * reject.
+ * Validates all records without contacting the cluster, and returns the number of keys. Throws OperationError for a record that `Import`
+ * would reject.
  */
 export async function checkRecords({ move, leaseTime }: ImportPlan, input: Records): Promise<number> {
   const leases = new Set([0n]);
@@ -61,8 +61,8 @@ export async function checkRecords({ move, leaseTime }: ImportPlan, input: Recor
 }
 
 /**
- * Throws OperationError if a key appears with two different values. Keeps every key in memory. Input that is in strictly ascending key order does
- * not need this check.
+ * Throws OperationError if a key appears with two different values. Keeps every key in memory. Input that is in strictly ascending key
+ * order does not need this check.
  */
 export async function rejectConflictingDuplicates({ move }: ImportPlan, input: Records, advice: string): Promise<void> {
   const seen = new Map<string, { readonly line: number; readonly content: string }>();

@@ -130,7 +130,9 @@ export function isPrimary(path: readonly string[], name: string): boolean {
   return path.length > 0 || primaryCommands.has(name);
 }
 
-/** etcdctl's commands, and `diff`, `export` and `import`. The list is closed, so that a new command cannot make an abbreviation ambiguous. */
+/**
+ * etcdctl's commands, and `diff`, `export` and `import`. The list is closed, so that a new command cannot make an abbreviation ambiguous.
+ */
 const primaryCommands: ReadonlySet<string> = new Set(
   [
     "alarm auth check compaction completion defrag del diff downgrade elect endpoint export get help import lease lock make-mirror",

@@ -65,8 +65,9 @@ async function observe(session: Session, name: Uint8Array): Promise<void> {
       if (leader === undefined) continue;
       const { keyBytes: key, value, createRevision, modRevision, version, lease = 0n } = leader;
       const kv = { key, value: byteTextToBytes(value), createRevision, modRevision, version: BigInt(version), lease };
-      // The output includes a response header, which the SDK's watch events do not have.
-      const { header } = await session.raw.kv.range({ key, countOnly: true }, options);
+      // The other formats include a response header, which the SDK's watch events do not have.
+      const isSimple = session.printer.format === "simple";
+      const header = isSimple ? undefined : (await session.raw.kv.range({ key, countOnly: true }, options)).header;
       await session.print({ kind: "range", response: { header, kvs: [kv], more: false, count: 0n } });
     }
   } catch (error) {

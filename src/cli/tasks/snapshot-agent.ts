@@ -12,6 +12,7 @@ import type { StatusResponse } from "../../../proto/gen/etcd/rpc.js";
 import { lacksPassword } from "../../admin/connection/endpoints.js";
 import { deadlineCause, errorText } from "../../admin/error-text.js";
 import { OperationError } from "../../admin/operation-error.js";
+import { toError } from "../../base/error-values.js";
 import { humanSize } from "../../base/format-numbers.js";
 import { freeBytesIn } from "../../base/free-space.js";
 import { abortOnInterrupt, reraiseSignal } from "../../base/signals.js";
@@ -148,7 +149,7 @@ class SnapshotAgent {
         this.#waiting.shift();
       } catch (error) {
         if (!signal.aborted) await report("warn", "after-save failed", { file, error: failureReason(error) });
-        return error instanceof Error ? error : new Error(String(error));
+        return toError(error);
       }
     }
     return undefined;
@@ -178,7 +179,7 @@ class SnapshotAgent {
     } catch (error) {
       // Possible causes are unreachable servers, a full disk or a failed verification. Old snapshots are kept, and the caller reports the
       // error.
-      return error instanceof Error ? error : new Error(String(error));
+      return toError(error);
     }
   }
 

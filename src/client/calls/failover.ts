@@ -22,7 +22,8 @@
  * the first cluster that responds. A write is sent only on a connection whose cluster is known, which costs one Status request per
  * reconnect. A response from another cluster is discarded unless the caller targeted that endpoint.
  *
- * **Store check.** Unrelated clusters can have the same cluster ID. `separate-stores-check.ts` detects endpoints that lead to such separate stores.
+ * **Store check.** Unrelated clusters can have the same cluster ID. `separate-stores-check.ts` detects endpoints that lead to such separate
+ * stores.
  */
 import type { ResponseHeader } from "../../../proto/gen/etcd/rpc.js";
 import { Code } from "../../../proto/status.js";

@@ -220,8 +220,8 @@ export class Calls {
   }
 
   /**
-   * Holds back a read response while the client checks that its endpoints share one store (see `separate-stores-check.ts`). Throws an EtcdError if
-   * the endpoints are separate stores.
+   * Holds back a read response while the client checks that its endpoints share one store (see `separate-stores-check.ts`). Throws an
+   * EtcdError if the endpoints are separate stores.
    */
   private async confirmStore<Req, Res>({ facts, options }: Request<Req, Res>, sentAtMs: number): Promise<void> {
     const scope = this.scope(options, "default", sentAtMs);

@@ -186,7 +186,9 @@ class TypedWatch<V> implements Watch<V> {
   }
 }
 
-/** Iterates over the items that `read` takes from the session's buffer. A generator would add two microtask ticks for each buffered item. */
+/**
+ * Iterates over the items that `read` takes from the session's buffer. A generator would add two microtask ticks for each buffered item.
+ */
 class Reader<T> implements AsyncIterator<T> {
   private readonly read: () => T | undefined;
   private readonly session: WatchSession;

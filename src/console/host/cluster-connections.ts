@@ -41,8 +41,8 @@ export class Clusters implements AsyncDisposable {
   }
 
   /**
-   * Returns the request handlers for a context, connecting if necessary. Rejects with InputError for an unknown context, and with OperationError
-   * if its cluster does not respond. After a failure, the next call tries again.
+   * Returns the request handlers for a context, connecting if necessary. Rejects with InputError for an unknown context, and with
+   * OperationError if its cluster does not respond. After a failure, the next call tries again.
    */
   async handlersFor(context: string): Promise<Handlers> {
     const name = context === this.options.cluster.name ? "" : context;

@@ -165,7 +165,7 @@ export interface ApplyTimes {
   readonly durationsMs: Float64Array;
   /**
    * One code per entry. The code is twice the command's index in `operations`, plus 1 if the command failed. An entry without a command has
-   * the code 255.
+   * the code `noCommand` (stopwatch.ts).
    */
   readonly codes: Uint8Array;
   /** The kinds of commands in the batch. */

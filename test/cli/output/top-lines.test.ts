@@ -7,6 +7,7 @@ import { measurementLines, measurementReport } from "../../../src/cli/output/top
 
 const unknownLoad = {
   problem: undefined,
+  isPaused: false,
   version: undefined,
   appliedIndex: undefined,
   callsPerSecond: undefined,

@@ -20,8 +20,8 @@ const faults = ["none", "none", "cut", "silent", "refused", "revoked", "robbed"]
 type Fault = (typeof faults)[number];
 
 /**
- * An interval in which a contender considered itself the holder. `isRemovedExternally` is true if another client deleted the key or revoked the lease,
- * which a holder cannot detect in time.
+ * An interval in which a contender considered itself the holder. `isRemovedExternally` is true if another client deleted the key or revoked
+ * the lease, which a holder cannot detect in time.
  */
 interface HoldInterval {
   readonly fromMs: number;

@@ -134,8 +134,8 @@ onTargets("a watch under stress", (target) => {
     const before = proxy.repliedBytes;
     const events: WatchEvent<string>[] = await take(stalled.events(), 200 * 100);
     expect(events.map(eventRevision)).toEqual(revisions(first, 200).flatMap((each) => Array<bigint>(100).fill(each)));
-    // The stalled watch can hold 4 MiB in its buffer, the message that overflowed the buffer, and a flow-control window of 1 MiB. The server
-    // had not sent the rest yet.
+    // The stalled watch can hold 4 MiB in its buffer, the message that overflowed the buffer, and a flow-control window of 1 MiB. The
+    // server had not sent the rest yet.
     const heldBytes = floodBytes - (proxy.repliedBytes - before);
     expect(heldBytes).toBeLessThan((floodBytes * 2) / 3);
   });

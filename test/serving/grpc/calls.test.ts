@@ -264,7 +264,7 @@ describe("a bidirectional stream", () => {
     const count = 300;
     for (let sent = 0; sent < count; sent += 1) stream.write(frame(padded));
     stream.end();
-    // 18 MB do not fit in the flow-control windows and the inbox, so most of the data stays buffered in the caller.
+    // 18 MB do not fit in the flow-control windows and the request queue, so most of the data stays buffered in the caller.
     await expect.poll(() => stream.writableLength).toBeGreaterThan(10_000_000);
     await new Promise((resolve) => setImmediate(resolve));
     expect(stream.writableLength).toBeGreaterThan(5_000_000);

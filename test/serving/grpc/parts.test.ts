@@ -1,4 +1,4 @@
-/** Unit tests for the gRPC server's functions and small classes: framing, headers, the method table, the ping guard and the inbox. */
+/** Unit tests for the small parts of the gRPC server: framing, headers, the method table, the ping guard and the request queue. */
 import { describe, expect, it } from "vitest";
 import { PutRequest, RangeResponse } from "../../../proto/gen/etcd/rpc.js";
 import { percentEncode } from "../../../proto/percent-encoding.js";
@@ -196,15 +196,15 @@ describe("the ping guard", () => {
   });
 });
 
-function inbox() {
+function requestQueue() {
   const calls: string[] = [];
   const flowControl = { pause: () => void calls.push("pause"), resume: () => void calls.push("resume") };
   return { box: new RequestQueue<number>(flowControl), calls };
 }
 
-describe("the inbox", () => {
+describe("the request queue", () => {
   it("delivers requests that were pushed before and after next() was called", async () => {
-    const { box } = inbox();
+    const { box } = requestQueue();
     box.push(1);
     const [first, second] = [box.next(), box.next()];
     box.push(2);
@@ -215,7 +215,7 @@ describe("the inbox", () => {
   });
 
   it("ends after delivering its buffered requests", async () => {
-    const { box } = inbox();
+    const { box } = requestQueue();
     box.push(1);
     box.end();
     const got: number[] = [];
@@ -224,7 +224,7 @@ describe("the inbox", () => {
   });
 
   it("fails immediately when the call is aborted, and drops buffered requests", async () => {
-    const { box } = inbox();
+    const { box } = requestQueue();
     box.push(1);
     box.fail(new Error("gone"));
     await expect(box.next()).rejects.toThrow("gone");
@@ -233,7 +233,7 @@ describe("the inbox", () => {
   });
 
   it("pauses at 64 and resumes when empty", async () => {
-    const { box, calls } = inbox();
+    const { box, calls } = requestQueue();
     for (let request = 0; request < 63; request += 1) box.push(request);
     expect(calls).toEqual([]);
     box.push(63);
@@ -246,7 +246,7 @@ describe("the inbox", () => {
   });
 
   it("discards the remaining requests when the reader stops", async () => {
-    const { box, calls } = inbox();
+    const { box, calls } = requestQueue();
     for (let request = 0; request < 64; request += 1) box.push(request);
     for await (const request of box) if (request === 0) break;
     box.push(99);

@@ -123,8 +123,8 @@ export class EventBuffer implements AsyncIterable<WatchResponse> {
   }
 
   /**
-   * Resolves with true when a message is available. Resolves with false when the buffer has ended, or when `hasStopped` returns true. If the
-   * buffer failed, rejects once with the error.
+   * Resolves with true when a message is available. Resolves with false when the buffer has ended, or when `hasStopped` returns true. If
+   * the buffer failed, rejects once with the error.
    */
   async ready(hasStopped: () => boolean = () => false): Promise<boolean> {
     for (;;) {

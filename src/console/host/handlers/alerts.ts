@@ -58,9 +58,10 @@ export function buildAlerts(
   target: ClusterTarget,
 ): readonly Alert[] {
   const quorum = assessQuorum(
-    members.map(({ isLearner, role, readMs }) => ({
+    members.map(({ isLearner, isPaused, role, readMs }) => ({
       isLearner,
-      isAvailable: role !== "silent",
+      isPaused,
+      isResponding: role !== "silent",
       isReadable: readMs !== undefined,
     })),
   );
@@ -83,6 +84,16 @@ function outageAlert(
 ): Alert {
   const missing = members.filter(({ isLearner, role }) => !isLearner && role === "silent");
   const commands = commandsFor(target, "doctor", "endpoint status --cluster");
+  const paused = members.filter(({ isLearner, isPaused }) => !isLearner && isPaused).map(memberName);
+  if (state === "lost" && paused.length > 0) {
+    const what = `The cluster has no quorum, and ${listed(paused)} paused for lack of disk space: writes are unavailable`;
+    return {
+      level: "critical",
+      what,
+      remedy: "Free disk space on a paused member, and restart any stopped ones.",
+      commands,
+    };
+  }
   if (available === 0) return unreachableAlert(target);
   if (state === "no-leader") {
     const remedy =

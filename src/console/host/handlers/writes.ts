@@ -114,7 +114,10 @@ function toKeyRange({ kind, name }: KeyPart): KeyRange {
   return kind === "key" ? byteTextToBytes(name) : scanRange(byteTextToBytes(name));
 }
 
-/** Restores the keys under a prefix to their values at a revision. Rejects with an OperationError if a concurrent change prevented the write. */
+/**
+ * Restores the keys under a prefix to their values at a revision. Rejects with an OperationError if a concurrent change prevented the
+ * write.
+ */
 export function revert(
   context: RequestContext,
   { prefix, revision, deletesNew }: ApiRequest<"revert">,
