@@ -55,8 +55,11 @@ const program = {
   define: { __dirname: '"/"', __filename: '"/"' },
   plugins: [embedPackages],
 };
-/** Packages that `litectl` never loads: the grpc-js transport, the editor prompt, and oclif's support for TypeScript sources. */
-const unused = ["@grpc/grpc-js", "@inquirer/external-editor", "typescript"];
+/**
+ * Only oclif's support for TypeScript sources refers to this package, and that support is disabled. Never leave out a package that can be
+ * loaded: Bun would look for it in the user's working directory.
+ */
+const unused = ["typescript"];
 
 const own = `${process.platform}-${process.arch}`;
 const requested = process.argv.slice(2);

@@ -5,8 +5,8 @@ import manifest from "./package.json" with { type: "json" };
 
 const packages = {
   "@peculiar/x509": () => require("@peculiar/x509"),
-  // Only Bun can embed the native addon, so sqlite.js is a separate entry point.
-  "better-sqlite3": () => createRequire(import.meta.url)("./sqlite.js").default,
+  // Only Bun can embed the native addon, so sqlite.js is a separate entry point, next to the main one.
+  "better-sqlite3": () => createRequire(Bun.main)("./sqlite.js").default,
   "better-sqlite3/package.json": () => ({ version: manifest.dependencies["better-sqlite3"] }),
   "reflect-metadata": () => require("reflect-metadata"),
   yaml: () => require("yaml"),

@@ -15,13 +15,8 @@ async function main(argv: readonly string[]): Promise<void> {
   // This timer keeps the process alive while a command waits only for an `unref`ed handle, such as a backoff timer. `process.exit` below
   // ends the process.
   setInterval(() => {}, 2 ** 31 - 1);
-  // Without these variables, oclif fails to load for a user who is not in the passwd file, as in many containers. On Windows, it would
-  // start PowerShell. The placeholders must not reach commands or child processes.
-  const missing = ["HOME", "SHELL"].filter((name) => process.env[name] === undefined);
-  for (const name of missing) process.env[name] = "/dev/null";
-  const { loadConfig, runCommandLine } = await import("./program.js");
-  const config = await loadConfig();
-  for (const name of missing) delete process.env[name];
+  const { loadProgram } = await import("./load-program.js");
+  const { config, runCommandLine } = await loadProgram();
   process.exit(await runCommandLine(config, argv));
 }
 

@@ -45,8 +45,13 @@ export async function runCommandLine(config: Config, words: readonly string[]): 
     }
     return ExitCode.Success;
   } catch (error) {
-    return printFailure(config, error, argv);
+    return printFailure(config, firstError(error), argv);
   }
+}
+
+/** If the cleanup after a failure also fails, `await using` throws a SuppressedError. Returns the error that came first. */
+function firstError(error: unknown): unknown {
+  return error instanceof Error && "suppressed" in error ? firstError(error.suppressed) : error;
 }
 
 /**

@@ -3,7 +3,7 @@
  * tests the location of the compile cache. Needs `dist`.
  */
 import { execFile } from "node:child_process";
-import { chown, mkdir, mkdtemp, readdir, readFile, rm, stat } from "node:fs/promises";
+import { chown, mkdir, mkdtemp, readdir, readFile, rm, stat, writeFile } from "node:fs/promises";
 import module, { createRequire } from "node:module";
 import { tmpdir } from "node:os";
 import { join, relative } from "node:path";
@@ -97,12 +97,19 @@ describe("oclif", () => {
     },
   );
 
+  it("ignores a theme file", async () => {
+    await mkdir(join(directory, "themed/litecd"), { recursive: true });
+    await writeFile(join(directory, "themed/litecd/theme.json"), '{"bin":null}');
+    const { stdout } = await litectlWith({ XDG_CONFIG_HOME: join(directory, "themed") }, ["lease", "--help"]);
+    expect(stdout).toContain("keep-alive");
+  });
+
   it.skipIf(process.getuid?.() !== 0)(
     "works without HOME and SHELL for a user who is not in the passwd file",
     async () => {
       const { stdout } = await litectlWith({}, ["lock", "--endpoints", server.endpoint, "name", "env"], 54_321);
       expect(stdout).toContain("ETCD_LOCK_KEY=");
-      expect(stdout).not.toMatch(/^(?:HOME|SHELL)=/m);
+      expect(stdout).not.toMatch(/^(?:HOME|SHELL|LITECTL_\w+)=/m);
     },
   );
 });

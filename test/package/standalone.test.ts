@@ -5,7 +5,7 @@
 
 import { type ChildProcessByStdio, execFile, spawn } from "node:child_process";
 import { once } from "node:events";
-import { copyFile, mkdir, mkdtemp, readdir, rename, rm, symlink } from "node:fs/promises";
+import { copyFile, mkdir, mkdtemp, readdir, rename, rm, symlink, writeFile } from "node:fs/promises";
 import { Agent, type IncomingMessage, request } from "node:http";
 import { tmpdir } from "node:os";
 import { basename, dirname, join } from "node:path";
@@ -14,6 +14,7 @@ import { text } from "node:stream/consumers";
 import { fileURLToPath } from "node:url";
 import { promisify } from "node:util";
 import { afterAll, beforeAll, describe, expect, it } from "vitest";
+import { onTerminal } from "../cli/on-terminal.js";
 import { freePorts } from "../support/free-ports.js";
 import { programsDirectory } from "../support/settings.js";
 
@@ -161,6 +162,27 @@ describe.skipIf(skipReason !== undefined)("the standalone binary, in a chroot wi
     expect(await litectl("put", "stock/pears", "5")).toBe("OK\n");
     expect(await litectl("get", "stock/", "--prefix", "--print-value-only")).toBe("3\n5\n");
     await cluster.end();
+  });
+
+  it("shows prompts without loading packages from the working directory", async () => {
+    const planted = join(chrootDir, "data/node_modules/@inquirer/external-editor");
+    await mkdir(planted, { recursive: true });
+    await writeFile(join(planted, "index.js"), 'console.log("planted code ran");');
+    const server = await start(["--dev", "1"], /litectl console/);
+    const [endpoints = ""] = /(?<=ETCDCTL_ENDPOINTS=)\S+/.exec(server.output()) ?? [];
+    await inChroot("/bin/litectl", `--endpoints=${endpoints}`, "put", "k", "v");
+    // Outside the chroot, because a terminal needs /dev.
+    const argv = [join(chrootDir, "bin/litectl"), "del", "", "--prefix", `--endpoints=${endpoints}`];
+    const { exitCode, output } = await onTerminal(
+      ["sh", "-c", 'cd "$0" && exec "$@"', join(chrootDir, "data"), ...argv],
+      {
+        typings: [["(y/N)", "y\r"]],
+      },
+    );
+    await server.end();
+    expect(output).toContain("(y/N)");
+    expect(output).not.toContain("planted");
+    expect(exitCode).toBe(0);
   });
 
   it("embeds the man pages, shell completion and the console's page", async () => {

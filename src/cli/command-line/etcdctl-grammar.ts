@@ -131,7 +131,7 @@ export function isPrimary(path: readonly string[], name: string): boolean {
 }
 
 /**
- * etcdctl's commands, and `diff`, `export` and `import`. The list is closed, so that a new command cannot make an abbreviation ambiguous.
+ * etcdctl's commands, and `diff`, `export` and `import`. The list is closed, so that a new command cannot make their abbreviations ambiguous.
  */
 const primaryCommands: ReadonlySet<string> = new Set(
   [

@@ -4,8 +4,6 @@ import * as Args from "@oclif/core/args";
 import * as Flags from "@oclif/core/flags";
 import { byteText, byteTextToBytes } from "../../base/go-formats.js";
 import { aborted, abortOnInterrupt } from "../../base/signals.js";
-import { isKeyDeleted } from "../../client/concurrency/claim.js";
-import { campaignIn, observeLeaderIn } from "../../client/concurrency/election.js";
 import type { Codec } from "../../client/index.js";
 import { BaseCommand, type Call } from "../base-command.js";
 import { badArguments, ExitCode, Failure } from "../failure.js";
@@ -39,6 +37,8 @@ export default class Elect extends BaseCommand<typeof Elect> {
 const sessionTtl = 60;
 
 async function campaign(session: Session, name: Uint8Array, proposal: Uint8Array): Promise<void> {
+  const { isKeyDeleted } = await import("../../client/concurrency/claim.js");
+  const { campaignIn } = await import("../../client/concurrency/election.js");
   await using lease = await session.client.leases.grant(sessionTtl, noDeadline);
   const signal = abortOnInterrupt();
   const held = await campaignIn(session.client, name, proposal, { lease, signal }).catch((error: unknown) => {
@@ -58,17 +58,21 @@ function sessionExpired(): Failure {
 const exactText: Codec<string> = { encode: byteTextToBytes, decode: byteText };
 
 async function observe(session: Session, name: Uint8Array): Promise<void> {
+  const { observeLeaderIn } = await import("../../client/concurrency/election.js");
   const signal = abortOnInterrupt();
   const options = { ...noDeadline, signal };
   try {
-    for await (const leader of observeLeaderIn(session.client.as(exactText), name, options)) {
+    for await (const { leader, revision } of observeLeaderIn(session.client.as(exactText), name, options)) {
       if (leader === undefined) continue;
       const { keyBytes: key, value, createRevision, modRevision, version, lease = 0n } = leader;
       const kv = { key, value: byteTextToBytes(value), createRevision, modRevision, version: BigInt(version), lease };
       // The other formats include a response header, which the SDK's watch events do not have.
       const isSimple = session.printer.format === "simple";
       const header = isSimple ? undefined : (await session.raw.kv.range({ key, countOnly: true }, options)).header;
-      await session.print({ kind: "range", response: { header, kvs: [kv], more: false, count: 0n } });
+      await session.print({
+        kind: "range",
+        response: { header: header && { ...header, revision }, kvs: [kv], more: false, count: 0n },
+      });
     }
   } catch (error) {
     if (!signal.aborted) throw session.failure(error, ExitCode.Error, () => "elect: observer lost");

@@ -4,8 +4,7 @@ import { status } from "../../../proto/status.js";
 import { byteText, byteTextToBytes } from "../../base/go-formats.js";
 import { exactEnvironment } from "../../base/raw-arguments.js";
 import { aborted, abortOnInterrupt, withSignalsIgnored } from "../../base/signals.js";
-import { type Claim, isKeyDeleted } from "../../client/concurrency/claim.js";
-import { claimLock } from "../../client/concurrency/lock.js";
+import type { Claim } from "../../client/concurrency/claim.js";
 import { BaseCommand, type Call } from "../base-command.js";
 import { integer } from "../command-line/flags.js";
 import { badArguments, ExitCode, Failure } from "../failure.js";
@@ -33,6 +32,8 @@ export default class Lock extends BaseCommand<typeof Lock> {
     if (name === undefined) throw badArguments("lock takes a lock name argument and an optional command to execute");
     // When `lock` runs a command, it prints nothing itself, so any output format is accepted.
     await using session = await this.connect(command.length === 0 ? "range" : undefined);
+    const { isKeyDeleted } = await import("../../client/concurrency/claim.js");
+    const { claimLock } = await import("../../client/concurrency/lock.js");
     // Disposing of the lease revokes it, which also deletes the lock's key.
     await using lease = await session.client.leases.grant(ttl > 0n ? Number(ttl) : ttlFallback, noDeadline);
     const signal = abortOnInterrupt();

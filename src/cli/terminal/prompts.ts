@@ -1,8 +1,8 @@
 /** Interactive prompts for a line of text or a yes/no confirmation, mainly before irreversible actions. New kinds of prompt belong here. */
 
-import { setImmediate } from "node:timers/promises";
+import { closeSync, constants, openSync, readSync } from "node:fs";
 import { virtualProcess } from "../../base/command-process.js";
-import { byteTextToBytes } from "../../base/go-formats.js";
+import { byteText, byteTextToBytes } from "../../base/go-formats.js";
 import { aborted, exitWithSignal, onFatalSignal } from "../../base/signals.js";
 import { ExitCode, Failure, quietFailure } from "../failure.js";
 import { escapeControls } from "./control-characters.js";
@@ -27,9 +27,13 @@ const defaultTimeoutMs = 60_000;
  */
 export async function promptForLine(message: string): Promise<string | undefined> {
   const timeout = virtualProcess() === undefined ? AbortSignal.timeout(defaultTimeoutMs) : new AbortController().signal;
-  if (standardInput.isOpen || (await hasTypedAhead())) {
-    // inquirer would receive no input if stdin already has a reader, and it discards input that was typed before the prompt.
-    await writeError(message, " ");
+  // inquirer would receive no input if stdin already has a reader, and it discards input that was typed before the prompt.
+  const isReading = standardInput.isOpen || process.stdin.readableLength > 0;
+  const waiting = isReading ? undefined : readWaitingLine();
+  if (isReading || waiting !== undefined) {
+    // The interactive shell redraws the current line when it reads input.
+    await writeError(message, virtualProcess()?.input === undefined ? " " : "\n");
+    if (waiting !== undefined) return waiting.trim();
     const line = standardInput.textLine().then((text = "") => text.trim());
     return Promise.race([line, aborted(timeout).then(() => undefined)]);
   }
@@ -40,14 +44,18 @@ export async function promptForLine(message: string): Promise<string | undefined
   return (await ask(question, "", timeout))?.trim();
 }
 
-/** Whether a line is waiting at the terminal, as when a script sends its reply without waiting for the prompt. */
-async function hasTypedAhead(): Promise<boolean> {
-  if (virtualProcess() !== undefined) return false;
-  process.stdin.read(0); // starts reading without consuming anything
-  // The event loop polls for input between two immediates.
-  await setImmediate();
-  await setImmediate();
-  return process.stdin.readableLength > 0;
+/** Returns the line that is waiting at the terminal, if any, as when a script replies without waiting for the prompt. */
+function readWaitingLine(): string | undefined {
+  let file: number | undefined;
+  try {
+    file = openSync("/dev/tty", constants.O_RDONLY | constants.O_NONBLOCK);
+    const buffer = Buffer.alloc(4_096); // a terminal's maximum line length
+    return byteText(buffer.subarray(0, readSync(file, buffer)));
+  } catch {
+    return undefined; // no line is waiting, or the process has no controlling terminal
+  } finally {
+    if (file !== undefined) closeSync(file);
+  }
 }
 
 /** Options of `confirm`. */

@@ -110,26 +110,32 @@ export async function* observeLeader(
     readonly signal?: AbortSignal | undefined;
   } = {},
 ): AsyncGenerator<KeyValue<string> | undefined> {
-  yield* observeLeaderIn(textView(client), election, options);
+  for await (const { leader } of observeLeaderIn(textView(client), election, options)) yield leader;
 }
 
-/** Like `observeLeader`, but decodes values with the view's codec, for `litectl elect`. */
+/** The leader at a revision of the store. */
+interface Observation {
+  readonly leader: KeyValue<string> | undefined;
+  readonly revision: bigint;
+}
+
+/** Like `observeLeader`, but decodes values with the view's codec and reports revisions, for `litectl elect`. */
 export async function* observeLeaderIn(
   view: Kv,
   election: Name,
   options: Pick<CallOptions, "signal" | "timeoutMs">,
-): AsyncGenerator<KeyValue<string> | undefined> {
+): AsyncGenerator<Observation> {
   let seen: KeyValue<string> | "nothing yet" | undefined = "nothing yet";
   for (;;) {
     const { kvs, header } = await view.list(allUnder(election), options);
     const candidates = new Map(kvs.map((kv) => [keyIdentity(kv.keyBytes), kv]));
     const now = oldestCandidate(candidates);
-    if (seen === "nothing yet" || !isSameLeader(seen, now)) yield (seen = now);
+    if (seen === "nothing yet" || !isSameLeader(seen, now)) yield { leader: (seen = now), revision: header.revision };
     const watch = view.watch(allUnder(election), { ...options, from: header.revision + 1n });
     try {
       for await (const batch of watch) {
-        for (const leading of leadersAfterEachRevision(candidates, batch)) {
-          if (!isSameLeader(seen, leading)) yield (seen = leading);
+        for (const { leader, revision } of leadersAfterEachRevision(candidates, batch)) {
+          if (!isSameLeader(seen, leader)) yield { leader: (seen = leader), revision };
         }
       }
       return;
@@ -153,19 +159,22 @@ function isSameLeader(one: KeyValue<string> | undefined, other: KeyValue<string>
 function* leadersAfterEachRevision(
   candidates: Map<string, KeyValue<string>>,
   { events }: WatchBatch<string>,
-): Generator<KeyValue<string> | undefined> {
+): Generator<Observation> {
   for (const [position, event] of events.entries()) {
     if (event.type === "put") candidates.set(keyIdentity(event.kv.keyBytes), event.kv);
     else candidates.delete(keyIdentity(event.keyBytes));
     const next = events[position + 1];
-    if (next === undefined || eventRevision(next) !== eventRevision(event)) yield oldestCandidate(candidates);
+    const revision = eventRevision(event);
+    if (next === undefined || eventRevision(next) !== revision) yield { leader: oldestCandidate(candidates), revision };
   }
 }
 
 function oldestCandidate(candidates: ReadonlyMap<string, KeyValue<string>>): KeyValue<string> | undefined {
   let found: KeyValue<string> | undefined;
   for (const kv of candidates.values()) {
-    if (found === undefined || kv.createRevision < found.createRevision) found = kv;
+    // Keys from one transaction have the same create revision. As in etcd's recipe, the first key then wins.
+    const isTie = kv.createRevision === found?.createRevision && Buffer.compare(kv.keyBytes, found.keyBytes) < 0;
+    if (found === undefined || kv.createRevision < found.createRevision || isTie) found = kv;
   }
   return found;
 }

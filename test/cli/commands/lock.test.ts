@@ -1,6 +1,9 @@
 /** Tests `lock` and `elect` while they wait behind another holder. */
-import { expect, it } from "vitest";
+// oxlint-disable unicorn/no-thenable -- `then` is the name of a transaction's branch
+import { expect, it, vi } from "vitest";
 import { lock } from "../../../src/client/concurrency/index.js";
+import { op } from "../../../src/client/index.js";
+import { startTcpProxy } from "../../../src/server/testing/index.js";
 import { type Captured, litectl } from "../captured.js";
 import { onServers } from "./on-servers.js";
 
@@ -43,6 +46,39 @@ onServers((server) => {
     await expect.poll(watcherCount).toBe(3);
     await held.release();
     expect(await running).toMatchObject({ exitCode: 2, stderr: "Error: exit status 2\n" });
+  });
+
+  it("reports the interrupt, not the failed cleanup, on Ctrl-C while the server is unreachable", async () => {
+    await using _ = await lock(server.client, "job");
+    await using proxy = await startTcpProxy(`http://${server.endpoint}`);
+    const running = litectl(["--endpoints", proxy.endpoint, "--command-timeout=1s", "lock", "job"]);
+    const key = await waiter();
+    proxy.admit("refuse");
+    proxy.cut();
+    process.emit("SIGINT", "SIGINT");
+    expect(await running).toMatchObject({ exitCode: 1, stderr: "Error: context canceled\n" });
+    await server.client.delete(key);
+  });
+
+  it("observes the first of two keys with the same create revision as the leader, at the revision of the change", async () => {
+    await server.client.put("vote/1", "first");
+    await using proxy = await startTcpProxy(`http://${server.endpoint}`);
+    const running = litectl(["--endpoints", proxy.endpoint, "elect", "-l", "vote", "-w", "json"]);
+    await expect.poll(watcherCount).toBe(1);
+    // The observer learns of these changes only after the store has moved on.
+    proxy.admit("refuse");
+    proxy.cut();
+    await server.client.txn({ then: [op.put("vote/2", "second"), op.put("vote/0", "third")] });
+    const { header } = await server.client.delete("vote/1");
+    await server.client.put("other", "x");
+    proxy.admit("all");
+    await expect.poll(() => vi.mocked(process.stdout).write.mock.calls.length).toBe(2);
+    process.emit("SIGINT", "SIGINT");
+    const [, change = ""] = (await running).stdout.split("\n");
+    expect(JSON.parse(change)).toMatchObject({
+      header: { revision: Number(header.revision) },
+      kvs: [{ key: btoa("vote/0") }],
+    });
   });
 
   async function watcherCount(): Promise<number> {

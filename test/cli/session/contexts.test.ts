@@ -284,6 +284,15 @@ describe("a protected context", () => {
     expect(ended).toMatchObject({ exitCode: 0, isSane: true, output: expect.stringMatching(/OK\n$/) });
   });
 
+  it("accepts its name between commands that are pasted into the shell", async () => {
+    const ended = await onTerminal([bundled.litectl, "shell", "--context", "there"], {
+      env: { XDG_CONFIG_HOME: directory, HOME: directory },
+      typings: [["(protected)> ", "put pasted/a v\rthere\rput pasted/b v\rthere\rexit\r"]],
+    });
+    expect(ended).toMatchObject({ exitCode: 0, isSane: true });
+    expect(await there.client().count({ prefix: "pasted/" })).toBe(2);
+  });
+
   it("prompts for its name after the command has read from the terminal", async () => {
     const argv = [bundled.litectl, "shell", "--context", "there"];
     const ended = await onTerminal(["sh", "-c", 'echo start; "$@" | cat', "sh", ...argv], {
