@@ -106,6 +106,23 @@ describe("a failed handshake names the certificate, the reason and the option", 
     await expect(opening).rejects.toThrow("the server closed the connection during the handshake");
   });
 
+  it("while the next attempt is in progress, but not after it has failed for another reason", async () => {
+    const endpoints = "https://127.0.0.1:1";
+    const settings = resolveSettings({ endpoints, tls: { ca: trustedCa.ca } });
+    const connector = connectorFor(parseEndpoint(endpoints, true), settings);
+    const attempt = connector.attempt();
+    const socket = new Socket();
+    await attempt.begin();
+    const opening = attempt.open(socket);
+    socket.destroy(Object.assign(new Error("read ECONNRESET"), { code: "ECONNRESET" }));
+    const error = await opening.catch((cause: unknown) => cause);
+    await attempt.begin();
+    expect(await connector.diagnosis()).toBe(error);
+    // The second attempt never opened a socket, as when the TCP connection is refused.
+    await attempt.begin();
+    expect(await connector.diagnosis()).toBeUndefined();
+  });
+
   it("when the server uses TLS and the client does not", async () => {
     await using stub = await startGrpcStub({ tls: { cert: server.cert, key: server.key } });
     const { message } = await failure(stub.endpoint.replace("https:", "http:"), undefined);

@@ -69,6 +69,8 @@ function warnInsecure(tls: TlsOptions, { log }: ConnectionSettings): void {
 
 interface AttemptState {
   diagnosis: TransportError | undefined;
+  /** The diagnosis of the previous socket. grpc-js keeps failing calls while it reconnects, and those calls need a cause too. */
+  previous: TransportError | undefined;
   connected: boolean;
 }
 
@@ -86,10 +88,11 @@ class TlsConnector implements SocketConnector {
   }
 
   attempt(): Attempt {
-    const state: AttemptState = { diagnosis: undefined, connected: false };
+    const state: AttemptState = { diagnosis: undefined, previous: undefined, connected: false };
     this.attempts.add(state);
     return {
       begin: async () => {
+        state.previous = state.diagnosis;
         state.diagnosis = undefined;
         state.connected = false;
         await this.identity.material().catch((error: unknown) => {
@@ -104,7 +107,7 @@ class TlsConnector implements SocketConnector {
   }
 
   diagnosis(): Promise<TransportError | undefined> {
-    const [first] = [...this.attempts].flatMap(({ diagnosis }) => (diagnosis === undefined ? [] : [diagnosis]));
+    const [first] = [...this.attempts].flatMap(({ diagnosis, previous }) => diagnosis ?? previous ?? []);
     return Promise.resolve(first);
   }
 
@@ -112,6 +115,7 @@ class TlsConnector implements SocketConnector {
     for (const state of this.attempts) {
       state.connected = true;
       state.diagnosis = undefined;
+      state.previous = undefined;
     }
   }
 
