@@ -30,6 +30,8 @@ export async function startConsole(
     "console",
     "--no-open",
     "--link-port=0",
+    // On a busy machine, a TLS handshake and a password check can take longer than the default of 2 s.
+    "--dial-timeout=30s",
     ...flags,
   ];
   // Isolates the console from the developer's own contexts and favourites.

@@ -9,14 +9,14 @@ import { gzipSync } from "node:zlib";
 import { afterAll, beforeAll, describe, expect, it, vi } from "vitest";
 import { campaign, lock } from "../../src/client/concurrency/index.js";
 import { bytes, createClient, type EtcdClient } from "../../src/client/index.js";
-import { listLevel } from "../../src/console/host/handlers/browse.js";
+import { find, listLevel } from "../../src/console/host/handlers/browse.js";
 import { ChangeFeed } from "../../src/console/host/handlers/change-feed.js";
 import type { RequestContext } from "../../src/console/host/request-context.js";
 import type { KeyView } from "../../src/console/messages.js";
 import { configMap } from "../admin/values/sample-values.js";
 import { onTerminal } from "../cli/on-terminal.js";
 import { litectl, Member, residentLitecd } from "../support/member.js";
-import { type RunningConsole, startConsole } from "./console.js";
+import { putAll, type RunningConsole, startConsole } from "./console.js";
 
 let member: Member;
 let client: EtcdClient;
@@ -187,6 +187,23 @@ it("returns a selected key together with its neighbour, however slow the console
     branches: [{ name: "slow/b" }, { name: "slow/c" }],
     next: "slow/c\0",
   });
+});
+
+it("searches thousands of keys per request, however slow the console is", async () => {
+  await using own = await Member.create(residentLitecd);
+  await own.start();
+  await putAll(
+    own.endpoint,
+    Array.from({ length: 6_000 }, (_, at) => `many/${at}`),
+  );
+  await using ownClient = createClient({ endpoints: own.endpoint, timeoutMs: 3_600_000 });
+  const scope = { readable: [{ start: "\0", end: undefined }], separator: "/" };
+  const context = { scope, client: ownClient, options: {} } as unknown as RequestContext;
+  let ms = performance.now();
+  using _ = vi.spyOn(performance, "now").mockImplementation(() => (ms += 100));
+  const { looked, next } = await find(context, { words: ["absent"], among: "names" });
+  expect(looked).toBeGreaterThanOrEqual(4_000);
+  expect(next).toBeDefined();
 });
 
 it("sends no changes to a user without read permissions", async () => {

@@ -102,6 +102,12 @@ interface Scan {
   readonly revision?: number | undefined;
 }
 
+/**
+ * A scan ignores the time limit until it has read this many keys or bytes. Its first pages are small, so over a slow connection every
+ * response would otherwise cover only a few dozen keys.
+ */
+const scanMin = { keys: 4_000, bytes: 1024 * 1024 };
+
 /** Reads pages until the time limit, or until `take` returns "enough". Resolves with the continuation key, or undefined at the end. */
 async function scan(
   { scope, client, options }: RequestContext,
@@ -110,13 +116,17 @@ async function scan(
 ): Promise<string | undefined> {
   const endMs = performance.now() + limits.ms;
   const intervals: readonly Interval[] = readableBelow(scope, prefix, from);
+  const read = { keys: 0, bytes: 0 };
   for (const interval of intervals) {
     const reading = client
       .as(borrowed)
       .scan(intervalToKeyRange(interval), { ...options, revision, keysOnly: !withValues });
     for await (const page of reading.pages()) {
       const last = page.kvs.at(-1);
-      if ((await take(page)) === "more" && performance.now() < endMs) continue;
+      read.keys += page.kvs.length;
+      for (const { keyBytes, value } of page.kvs) read.bytes += keyBytes.length + value.length;
+      const isTooLittle = read.keys < scanMin.keys && read.bytes < scanMin.bytes;
+      if ((await take(page)) === "more" && (isTooLittle || performance.now() < endMs)) continue;
       if (last !== undefined) return byteText(Buffer.concat([last.keyBytes, Uint8Array.of(0)]));
     }
   }
