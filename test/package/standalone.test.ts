@@ -172,15 +172,22 @@ describe.skipIf(skipReason !== undefined)("the standalone binary, in a chroot wi
     const [endpoints = ""] = /(?<=ETCDCTL_ENDPOINTS=)\S+/.exec(server.output()) ?? [];
     await inChroot("/bin/litectl", `--endpoints=${endpoints}`, "put", "k", "v");
     // Outside the chroot, because a terminal needs /dev.
-    const argv = [join(chrootDir, "bin/litectl"), "del", "", "--prefix", `--endpoints=${endpoints}`];
+    const argv = [join(chrootDir, "bin/litectl"), "shell", `--endpoints=${endpoints}`];
     const { exitCode, output } = await onTerminal(
       ["sh", "-c", 'cd "$0" && exec "$@"', join(chrootDir, "data"), ...argv],
       {
-        typings: [["(y/N)", "y\r"]],
+        env: { HOME: join(chrootDir, "data") },
+        typings: [
+          ["> ", "del k\r"],
+          ["(y/N)", "y\r"],
+          ["> ", "exit\r"],
+        ],
       },
     );
+    const left = await inChroot("/bin/litectl", `--endpoints=${endpoints}`, "get", "k");
     await server.end();
     expect(output).toContain("(y/N)");
+    expect(left).toBe("");
     expect(output).not.toContain("planted");
     expect(exitCode).toBe(0);
   });

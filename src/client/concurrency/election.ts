@@ -110,7 +110,7 @@ export async function* observeLeader(
     readonly signal?: AbortSignal | undefined;
   } = {},
 ): AsyncGenerator<KeyValue<string> | undefined> {
-  for await (const { leader } of observeLeaderIn(textView(client), election, options)) yield leader;
+  for await (const observation of observeLeaderIn(textView(client), election, options)) yield observation.leader;
 }
 
 /** The leader at a revision of the store. */
@@ -134,8 +134,10 @@ export async function* observeLeaderIn(
     const watch = view.watch(allUnder(election), { ...options, from: header.revision + 1n });
     try {
       for await (const batch of watch) {
-        for (const { leader, revision } of leadersAfterEachRevision(candidates, batch)) {
-          if (!isSameLeader(seen, leader)) yield { leader: (seen = leader), revision };
+        for (const observation of leadersAfterEachRevision(candidates, batch)) {
+          if (isSameLeader(seen, observation.leader)) continue;
+          seen = observation.leader;
+          yield observation;
         }
       }
       return;
