@@ -1,18 +1,24 @@
-/** Node version check. It must run on very old versions, so this file and its callers use no syntax newer than ES2019. */
+/** Checks that Node can load litecd. This runs on very old versions, so this file and its callers use no syntax newer than ES2019. */
 
 /**
- * Returns an error message if this Node version cannot run litecd, otherwise undefined. All imported modules exist from 20.15 and 22.2;
- * package.json is stricter, and npm warns about the difference.
+ * Returns an error message if this Node version cannot run litecd, otherwise undefined. The newest API in use,
+ * `process.getBuiltinModule`, exists from 20.16 and 22.3. package.json is stricter, and npm warns about the difference.
  */
 function nodeProblem(version) {
   const [major, minor] = version.split(".").map(Number);
-  const canRun = major > 22 || (major === 22 && minor >= 2) || (major === 20 && minor >= 15);
+  const canRun = major > 22 || (major === 22 && minor >= 3) || (major === 20 && minor >= 16);
   return canRun ? undefined : `litecd requires Node 20.19+ or 22.14+, but this is Node ${version}.`;
 }
 
-/** Exits with a one-line message on an unsupported Node version, before a syntax or import error can occur. */
+/** Returns an error message if Node's ES module loader rejects the package's path, as it does any file name with a backslash. */
+function pathProblem() {
+  if (process.platform === "win32" || !__dirname.includes("\\")) return undefined;
+  return `litecd cannot run from ${__dirname}: Node cannot load ES modules from a path with a backslash. Install litecd in another directory, or use the standalone binary.`;
+}
+
+/** Exits with a one-line message if Node cannot load litecd, before a syntax or import error can occur. */
 function requireSupportedNode() {
-  const problem = nodeProblem(process.versions.node);
+  const problem = nodeProblem(process.versions.node) || pathProblem();
   if (problem === undefined) return;
   process.stderr.write(`${problem}\n`);
   process.exit(1);

@@ -18,8 +18,8 @@ const threads = {
   "range-thread": `${threadsDirectory}/range-thread.ts`,
 };
 const program = {
-  // Only the trace exporter loads this large package.
-  external: ["@grpc/grpc-js"],
+  // Only the trace exporter and the first request for metrics load these large packages.
+  external: ["@grpc/grpc-js", "prom-client"],
   // CommonJS packages load Node's built-in modules with `require`, which ES modules lack.
   banner: {
     js: 'import { createRequire as nodeRequire } from "node:module"; const require = nodeRequire(import.meta.url);',
@@ -30,8 +30,8 @@ const program = {
 const cli = {
   ...program,
   minify: true,
-  // Few commands load these packages.
-  external: ["better-sqlite3", "@grpc/grpc-js", "inquirer", "typescript", "yaml"],
+  // Few commands load inquirer or yaml. None loads grpc-js, or the TypeScript compiler that oclif refers to.
+  external: ["@grpc/grpc-js", "inquirer", "typescript", "yaml"],
 };
 // Dependencies stay external so that the user's package manager can deduplicate them. The exception is protobuf: only two small files are
 // used, and resolving them takes longer than reading them.

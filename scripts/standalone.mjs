@@ -28,17 +28,19 @@ const systems = {
 
 const quiet = { bundle: true, metafile: true, logLevel: "warning" };
 const threads = ["store-thread", "helper-thread", "range-thread"];
-const entryPoints = {
-  litecd: "src/standalone/main.ts",
-  bcryptjs: "bcryptjs",
-  ...Object.fromEntries(threads.map((name) => [name, `src/server/workers/${name}.ts`])),
+/**
+ * The modules that the binary needs besides a copy of the sources, by path. Bun compiles the server from TypeScript rather than from a
+ * bundle, because its compiler uses the types to generate faster code.
+ */
+const entries = {
+  "litecd.ts": "./src/standalone/main.js",
+  ...Object.fromEntries(threads.map((name) => [`${name}.ts`, `./src/server/workers/${name}.js`])),
 };
 
-/** Bundles the lazily loaded packages too. `litectl` is bundled separately. */
+/** Bundles the lazily loaded packages too. */
 const embedPackages = {
   name: "embed-packages",
   setup({ onResolve }) {
-    onResolve({ filter: /^\.\.\/cli\/main\.js$/ }, () => ({ path: "./dist/cli/main.js", external: true }));
     onResolve({ filter: /\/lazy-packages\.js$/ }, () => ({ path: resolve(folder, "lazy-packages.mjs") }));
   },
 };
@@ -60,6 +62,8 @@ const program = {
  * loaded: Bun would look for it in the user's working directory.
  */
 const unused = ["typescript"];
+/** oclif imports these at every start, but calls them only for plugins, for commands without a manifest, and for its own help layout. */
+const uncalled = ["minimatch", "tinyglobby", "ejs"];
 
 const own = `${process.platform}-${process.arch}`;
 const requested = process.argv.slice(2);
@@ -84,11 +88,14 @@ async function make(system) {
     entryPoints: ["src/cli/main.ts", ...oclifEntryPoints],
     outdir: join(code, "dist/cli"),
     external: unused,
+    alias: Object.fromEntries(uncalled.map((name) => [name, `./${folder}/empty.cjs`])),
   });
   const oclifFiles = Object.entries(client.outputs).flatMap(([path, { entryPoint }]) =>
     /^src.cli.(commands|hooks|help)/.test(entryPoint) ? `./${relative(code, path)}` : [],
   );
-  const { metafile } = await build({ ...program, entryPoints, outdir: code });
+  const lazy = { bcryptjs: "bcryptjs", "lazy-packages": join(folder, "lazy-packages.mjs") };
+  await build({ ...program, entryPoints: lazy, outdir: code });
+  await copySources(code);
   await writeFile(join(code, "sqlite.js"), sqliteEntry(system, modules));
   const assets = ["package.json", "oclif.manifest.json", "dist/console", "man"];
   for (const asset of assets) await cp(asset, join(code, asset), { recursive: true });
@@ -99,14 +106,17 @@ async function make(system) {
     resolve(builder),
     [
       ...["build", "--compile", `--target=bun-${systems[system].runtime}`, "--format=esm", "--trim", "--splitting"],
+      // Fewer, larger chunks load faster.
+      "--min-chunk-size=16384",
       // Ahead-of-time machine code starts and runs faster, but can only be generated for the current platform.
       system === own ? "--aot" : "--bytecode",
       // The binary must not load .env or bunfig.toml from the user's working directory.
       ...["--no-compile-autoload-dotenv", "--no-compile-autoload-bunfig"],
+      ...Object.entries(program.define).flatMap(([name, value]) => ["--define", `${name}=${value}`]),
       ...unused.flatMap((name) => ["--external", name]),
       ...["--compile-executable-path", bun, "--outfile", outfile],
       ...assets.flatMap((asset) => ["--asset", asset]),
-      ...[...Object.keys(entryPoints), "sqlite"].map((name) => `./${name}.js`),
+      ...[...Object.keys(entries), "bcryptjs.js", "sqlite.js"].map((name) => `./${name}`),
       ...oclifFiles,
     ],
     // Paths relative to `cwd` become the paths inside the binary. Warnings are hidden because they concern unused code.
@@ -122,11 +132,32 @@ async function make(system) {
     platform: "browser",
     write: false,
   });
-  const files = [client, metafile, page.metafile].flatMap(({ inputs }) => Object.keys(inputs));
+  const server = await build({
+    ...program,
+    entryPoints: ["src/litecd/main.ts", "bcryptjs"],
+    outdir: code,
+    write: false,
+  });
+  const files = [client, server.metafile, page.metafile].flatMap(({ inputs }) => Object.keys(inputs));
   const inside = new Set(files.flatMap((file) => /^(?:.*\/)?node_modules\/(?:@[^/]+\/)?[^/]+/.exec(file) ?? []));
   const native = ["better-sqlite3", "node-addon-api", "node-api-headers", `@oven/bun-${systems[system].runtime}`];
   for (const name of native) inside.add(join(modules, name));
   await writeFile(join(directory, "packages.json"), `${JSON.stringify([...inside].toSorted(), undefined, 2)}\n`);
+}
+
+function isServerSource(path) {
+  return path !== join("src", "cli");
+}
+
+async function copySources(code) {
+  for (const path of ["src", "proto", "tsconfig.json"])
+    await cp(path, join(code, path), { recursive: true, filter: isServerSource });
+  await mkdir(join(code, "src/cli"));
+  for (const [path, target] of Object.entries(entries)) await writeFile(join(code, path), `import "${target}";`);
+  // These two lead to bundles, which have no type declarations.
+  const forward = (path, source) => writeFile(join(code, path), `// @ts-nocheck\n${source}`);
+  await forward("src/cli/main.ts", 'export * from "../../dist/cli/main.js";');
+  await forward("src/base/lazy-packages.ts", 'export { requirePackage, resolveBcrypt } from "../../lazy-packages.js";');
 }
 
 /** Returns the source of the module that loads SQLite. Only Bun can embed native addons, and it only follows static imports. */

@@ -1,7 +1,7 @@
 /**
  * Supports `require("litecd")`. Each entry point has a wrapper that checks the Node version and requires "#lib/NAME". package.json resolves
  * that name to the ES module, so that an application loads the library only once. Loaders that cannot require an ES module, such as Jest,
- * get the CommonJS copy in dist/common instead.
+ * get the CommonJS copy in dist/common instead. package.json lists each name, because Node misreads a pattern if the path contains `*`.
  */
 import { rm, writeFile } from "node:fs/promises";
 import { build } from "esbuild";

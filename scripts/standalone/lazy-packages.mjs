@@ -1,12 +1,14 @@
 /** The standalone binary's version of src/base/lazy-packages.ts. The bundler embeds the packages that these `require` calls name. */
 import { createRequire } from "node:module";
+import { join } from "node:path";
 import { fileURLToPath } from "node:url";
+import { packageFolder } from "../../src/base/package-folder.ts";
 import manifest from "./package.json" with { type: "json" };
 
 const packages = {
   "@peculiar/x509": () => require("@peculiar/x509"),
-  // Only Bun can embed the native addon, so sqlite.js is a separate entry point, next to the main one.
-  "better-sqlite3": () => createRequire(Bun.main)("./sqlite.js").default,
+  // Only Bun can embed the native addon, so sqlite.js is a separate entry point, next to package.json.
+  "better-sqlite3": () => createRequire(join(packageFolder(), "package.json"))("./sqlite.js").default,
   "better-sqlite3/package.json": () => ({ version: manifest.dependencies["better-sqlite3"] }),
   "reflect-metadata": () => require("reflect-metadata"),
   yaml: () => require("yaml"),

@@ -24,7 +24,7 @@ export async function writeAtomically<T>(
   const tempPath = Buffer.concat([destination, Buffer.from(suffix)]);
   const file = await openTemporaryFile(tempPath);
   try {
-    const result = await work(toPendingFile(file, tempPath));
+    const result = await work(toPendingFile(file, tempPath, () => file.datasync()));
     await syncHandle(file);
     await file.close();
     await rename(tempPath, destination);
@@ -46,6 +46,9 @@ export interface PendingFile {
   readonly sync: () => Promise<void>;
 }
 
+/** Bytes written between fsyncs. One large fsync at the end could block the Raft log writes of a member on the same disk for seconds. */
+const syncBytes = 2 * 1024 * 1024;
+
 /** File mode that allows access only to the owner, because the files contain keys, values and possibly secrets. */
 const ownerOnly = 0o600;
 
@@ -64,8 +67,7 @@ async function writeDirectly<T>(name: Buffer, work: (pendingFile: PendingFile) =
   const file = await open(name, constants.O_WRONLY);
   try {
     const hasDisk = (await file.stat()).isBlockDevice();
-    const pendingFile = toPendingFile(file, undefined);
-    const result = await work(hasDisk ? pendingFile : { ...pendingFile, sync: () => Promise.resolve() });
+    const result = await work(toPendingFile(file, undefined, () => (hasDisk ? file.datasync() : Promise.resolve())));
     if (hasDisk) await syncHandle(file);
     return result;
   } finally {
@@ -73,9 +75,17 @@ async function writeDirectly<T>(name: Buffer, work: (pendingFile: PendingFile) =
   }
 }
 
-function toPendingFile(file: FileHandle, tempPath: Buffer | undefined): PendingFile {
-  // `FileHandle.writeFile` writes at the current position, so it appends.
-  return { tempPath, write: (data) => file.writeFile(data), sync: () => file.datasync() };
+function toPendingFile(file: FileHandle, tempPath: Buffer | undefined, sync: PendingFile["sync"]): PendingFile {
+  let unsyncedBytes = 0;
+  const write: PendingFile["write"] = async (data) => {
+    // `FileHandle.writeFile` writes at the current position, so it appends.
+    await file.writeFile(data);
+    unsyncedBytes += data.length;
+    if (unsyncedBytes < syncBytes) return;
+    unsyncedBytes = 0;
+    await sync();
+  };
+  return { tempPath, write, sync };
 }
 
 /** Whether the path exists and is neither a regular file nor a directory. */

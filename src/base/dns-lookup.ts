@@ -1,7 +1,8 @@
 /** DNS lookups of SRV records and host addresses, with the error messages of Go's resolver. */
-import { promises as dns, type LookupAddress } from "node:dns";
+import type { LookupAddress } from "node:dns";
 import { isIP } from "node:net";
 import { errorCode } from "./error-values.js";
+import { nodeDns } from "./lazy-builtins.js";
 import { srvRecords } from "./srv-records.js";
 
 export interface HostPort {
@@ -34,7 +35,7 @@ export const systemNameService: NameService = {
   },
   address: async (host) => {
     try {
-      const found: readonly LookupAddress[] = await dns.lookup(host, { all: true });
+      const found: readonly LookupAddress[] = await nodeDns().lookup(host, { all: true });
       const [first] = found.toSorted((a, b) => a.family - b.family);
       if (first !== undefined) return first.address;
     } catch (error) {
@@ -45,7 +46,7 @@ export const systemNameService: NameService = {
 };
 
 function nameServerSuffix(): string {
-  const [first] = dns.getServers();
+  const [first] = nodeDns().getServers();
   if (first === undefined) return "";
   switch (isIP(first)) {
     case 4:

@@ -1,7 +1,8 @@
 /** SRV lookup that applies the system's search domains to short names, as Go's resolver does. */
-import { promises as dns, type SrvRecord } from "node:dns";
+import type { SrvRecord } from "node:dns";
 import { readFile } from "node:fs/promises";
 import { hostname } from "node:os";
+import { nodeDns } from "./lazy-builtins.js";
 
 /**
  * Looks up the name as given and with each search domain appended, and returns the first records found. If every lookup fails, rejects with
@@ -11,7 +12,7 @@ export async function srvRecords(name: string): Promise<readonly SrvRecord[]> {
   const failures = new Map<string, unknown>();
   for (const candidate of candidateNames(name, await resolverConfig())) {
     try {
-      return await dns.resolveSrv(candidate);
+      return await nodeDns().resolveSrv(candidate);
     } catch (error) {
       failures.set(candidate, error);
     }

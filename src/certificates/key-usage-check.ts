@@ -3,8 +3,9 @@
  * of "any" for every purpose, and ignores the basic key usage. OpenSSL reports only its last error, so INVALID_PURPOSE may hide other
  * errors. This module therefore repeats all other chain checks, and rejects any chain that it cannot verify.
  */
-import { X509Certificate } from "node:crypto";
-import * as tls from "node:tls";
+
+import type { X509Certificate } from "node:crypto";
+import { nodeCrypto, nodeTls } from "../base/lazy-builtins.js";
 import { type CertificateFields, parseCertificateFields } from "./der-parser.js";
 
 /** Whether a certificate authenticates a server or a client. */
@@ -55,7 +56,7 @@ export function checkPurpose(
 ): "fit" | "unknown" | "unfit" {
   const [first = [], ...rest] = chain
     .slice(0, chainLengthMax)
-    .map((der) => tryParseCertificate(() => new X509Certificate(der)));
+    .map((der) => tryParseCertificate(() => new (nodeCrypto().X509Certificate)(der)));
   // The handshake proves that the peer owns only the first certificate, so no other may take its place.
   const [leaf] = first;
   if (leaf === undefined) return "unknown";
@@ -114,16 +115,17 @@ function isSame(one: ChainCertificate, other: ChainCertificate): boolean {
 
 /** Parses the trusted CAs. Skips "TRUSTED CERTIFICATE" blocks, because they may mark a CA as untrusted for some purposes. */
 function parseTrustedCas(ca: string | Uint8Array | undefined): readonly ChainCertificate[] {
-  if (ca === undefined) return nodeRoots().flatMap((pem) => tryParseCertificate(() => new X509Certificate(pem)));
+  if (ca === undefined)
+    return nodeRoots().flatMap((pem) => tryParseCertificate(() => new (nodeCrypto().X509Certificate)(pem)));
   const text = typeof ca === "string" ? ca : Buffer.from(ca).toString("latin1");
   const blocks = text.match(/-----BEGIN CERTIFICATE-----[^-]*-----END CERTIFICATE-----/g) ?? [];
-  return blocks.flatMap((pem) => tryParseCertificate(() => new X509Certificate(pem)));
+  return blocks.flatMap((pem) => tryParseCertificate(() => new (nodeCrypto().X509Certificate)(pem)));
 }
 
 /** Returns Node's default root CAs. Includes CAs added through environment variables, if this version of Node can list them. */
 function nodeRoots(): readonly string[] {
-  const { getCACertificates } = tls as { getCACertificates?: (type: "default") => readonly string[] };
-  return getCACertificates?.("default") ?? tls.rootCertificates;
+  const { getCACertificates } = nodeTls() as { getCACertificates?: (type: "default") => readonly string[] };
+  return getCACertificates?.("default") ?? nodeTls().rootCertificates;
 }
 
 /** Returns the parsed certificate as a one-element array, or an empty array if it cannot be parsed. */

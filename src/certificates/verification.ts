@@ -2,7 +2,9 @@
  * Verifies the peer's certificate after a TLS handshake. Node offers no way to override a single check of its built-in verification.
  * Sockets are therefore created with verification disabled, and are verified here before any data is sent or read.
  */
-import { checkServerIdentity, type DetailedPeerCertificate, type TLSSocket } from "node:tls";
+
+import type { DetailedPeerCertificate, TLSSocket } from "node:tls";
+import { nodeTls } from "../base/lazy-builtins.js";
 import { checkPurpose, type PresentedChain, type Purpose } from "./key-usage-check.js";
 
 /** A certificate verification failure, with the OpenSSL or Node error code. */
@@ -59,7 +61,9 @@ export function verifyServer(socket: TLSSocket, { host, ca }: ExpectedServer): E
   // Go requires a subject alternative name (SAN), whereas Node also accepts the common name. If the chain passed only under Go's key usage
   // rules, require a SAN as Go does.
   const isNamed = verdict === undefined || certificate.subjectaltname !== undefined;
-  return isNamed ? checkServerIdentity(host, certificate) : new VerificationError("ERR_TLS_CERT_ALTNAME_INVALID");
+  return isNamed
+    ? nodeTls().checkServerIdentity(host, certificate)
+    : new VerificationError("ERR_TLS_CERT_ALTNAME_INVALID");
 }
 
 /**

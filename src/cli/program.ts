@@ -1,8 +1,10 @@
 /** Runs a command line: resolves the command, lets oclif run it, reports errors and returns the exit code. */
 
+import { readFileSync } from "node:fs";
+import { join } from "node:path";
 import { Config } from "@oclif/core/config";
 import { loadHelpClass } from "@oclif/core/help";
-import type { Logger } from "@oclif/core/interfaces";
+import type { Logger, PJSON } from "@oclif/core/interfaces";
 import { settings } from "@oclif/core/settings";
 import { InputError } from "../base/go-formats.js";
 import { packageFolder } from "../base/package-folder.js";
@@ -29,7 +31,10 @@ const silent: Logger = {
 export function loadConfig(): Promise<Config> {
   // Otherwise NODE_ENV=test in the user's environment would make oclif look for TypeScript sources.
   settings.enableAutoTranspile = false;
-  return Config.load({ root: packageFolder(), userPlugins: false, devPlugins: false, logger: silent });
+  const root = packageFolder();
+  // With `pjson`, oclif skips its own, slower search for the file.
+  const pjson = JSON.parse(readFileSync(join(root, "package.json"), "utf8")) as PJSON;
+  return Config.load({ root, pjson, userPlugins: false, devPlugins: false, logger: silent });
 }
 
 /** Runs a command line, prints any error, and returns the exit code. */

@@ -3,7 +3,7 @@
  * Objects that have a key also get an inspect method that prints them on one line. Both methods are non-enumerable, so results can be
  * compared, spread and cloned like plain objects.
  */
-import { type InspectOptions, inspect } from "node:util";
+import util, { type InspectOptions } from "node:util";
 import { isError } from "../base/error-values.js";
 
 // These descriptors are shared by all results, since a list may hold thousands of entries.
@@ -16,7 +16,7 @@ const asLine: PropertyDescriptor = { value: inspectOneLine, writable: true, conf
  * spread syntax does not inherit these methods.
  */
 export function withJson<T extends object>(result: T): T {
-  if ("keyBytes" in result) Object.defineProperty(result, inspect.custom, asLine);
+  if ("keyBytes" in result) Object.defineProperty(result, Symbol.for("nodejs.util.inspect.custom"), asLine);
   return Object.defineProperty(result, "toJSON", asJson);
 }
 
@@ -59,7 +59,7 @@ function inspectOneLine(
   if (depth < 0) return options.stylize("[Object]", "special");
   const fields = shownFields(this).map((name) => [name, Object.getOwnPropertyDescriptor(this, name)]);
   const shown: object = Object.defineProperties({}, Object.fromEntries(fields));
-  return inspect(shown, { ...options, depth, compact: true, breakLength: Number.POSITIVE_INFINITY });
+  return util.inspect(shown, { ...options, depth, compact: true, breakLength: Number.POSITIVE_INFINITY });
 }
 
 /** Returns the names of the fields to output. Omits `keyBytes` if `key` represents the same bytes exactly. */

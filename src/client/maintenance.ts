@@ -1,9 +1,10 @@
 /** Implements `client.maintenance`: status, hashes, alarms, defragmentation, snapshots, leadership transfer and downgrades. */
-import { createHash, randomUUID } from "node:crypto";
-import { ReadableStream } from "node:stream/web";
+
+import type { ReadableStream } from "node:stream/web";
 import * as rpc from "../../proto/gen/etcd/rpc.js";
 import { Code } from "../../proto/status.js";
 import { writeAtomically } from "../base/atomic-write.js";
+import { nodeCrypto, nodeWebStreams } from "../base/lazy-builtins.js";
 import type {
   Alarm,
   Downgrade,
@@ -146,7 +147,7 @@ class Download implements SnapshotDownload {
 
   stream(): ReadableStream<Bytes> {
     const parts = this[Symbol.asyncIterator]();
-    return new ReadableStream<Bytes>({
+    return new (nodeWebStreams().ReadableStream)<Bytes>({
       pull: async (controller) => {
         const next = (await parts.next()) as IteratorResult<Bytes, undefined>;
         if (next.done === true) controller.close();
@@ -161,7 +162,7 @@ class Download implements SnapshotDownload {
   async save(file: string): Promise<SavedSnapshot> {
     const details: SnapshotMetadata = { sizeBytes: 0, sha256: "", version: "" };
     // Temporary files have unique names, so that concurrent downloads can save to the same path. The last to finish wins.
-    await writeAtomically(file, `.${randomUUID()}.part`, async (pendingFile) => {
+    await writeAtomically(file, `.${nodeCrypto().randomUUID()}.part`, async (pendingFile) => {
       for await (const part of this.run(details)) await pendingFile.write(part);
     });
     return { file, ...details };
@@ -182,7 +183,7 @@ export async function* verifiedSnapshot(
   details: SnapshotMetadata = { sizeBytes: 0, sha256: "", version: "" },
   onProgress?: SnapshotOptions["onProgress"],
 ): AsyncGenerator<Bytes> {
-  const hash = createHash("sha256");
+  const hash = nodeCrypto().createHash("sha256");
   /** The last 32 bytes received. They may be the digest, so they are not hashed until more data arrives. */
   let tail = Buffer.alloc(0);
   try {

@@ -3,12 +3,12 @@
  * 1-byte compressed flag, a 4-byte length, and the message itself. Outgoing messages are copied once, and incoming messages are not copied.
  */
 import { isUtf8 } from "node:buffer";
-import { gunzipSync } from "node:zlib";
 import { BinaryReader, type BinaryWriter } from "@bufbuild/protobuf/wire";
 import { encoded } from "../../proto/encoded.js";
 import { percentDecode, percentEncode } from "../../proto/percent-encoding.js";
 import { Code, WireError, type WireStatus } from "../../proto/status.js";
 import { errorMessage } from "../base/error-values.js";
+import { nodeZlib } from "../base/lazy-builtins.js";
 import type { FieldMap } from "../http2/headers.js";
 import { ReceiveBuffer } from "../http2/receive-buffer.js";
 
@@ -78,7 +78,7 @@ function inflate(flag: number, bytes: Uint8Array, { encoding, bytesMax }: Messag
     throw new WireError({ code: Code.INTERNAL, message });
   }
   try {
-    return gunzipSync(bytes, { maxOutputLength: Math.max(bytesMax, 1) });
+    return nodeZlib().gunzipSync(bytes, { maxOutputLength: Math.max(bytesMax, 1) });
   } catch (cause) {
     throw new WireError(inflateFailure(cause, bytesMax), { cause });
   }
@@ -119,7 +119,8 @@ const frameHeader = new Uint8Array(frameHeaderBytes);
 /** Encodes a message with its frame header. */
 export function encodeFrame<Message>(codec: Codec<Message>, message: Message): Uint8Array {
   const frame = encoded((writer) => codec.encode(message, writer.raw(frameHeader)));
-  new DataView(frame.buffer, frame.byteOffset).setUint32(1, frame.length - frameHeader.length);
+  // A DataView would need `frame.buffer`, which the runtime has to allocate for a small array.
+  for (let at = 4, length = frame.length - frameHeaderBytes; length > 0; at--, length >>>= 8) frame[at] = length;
   return frame;
 }
 

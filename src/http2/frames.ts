@@ -201,7 +201,7 @@ export class FrameWriter {
       const isLast = remaining.length <= framePayloadBytes;
       this.frame(
         { type, flags: isLast ? frameFlags | flag.endHeaders : frameFlags, streamId },
-        remaining.subarray(0, framePayloadBytes),
+        isLast ? remaining : remaining.subarray(0, framePayloadBytes),
       );
       if (isLast) return;
       remaining = remaining.subarray(framePayloadBytes);

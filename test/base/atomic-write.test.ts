@@ -13,10 +13,11 @@ import {
   symlinkSync,
   writeFileSync,
 } from "node:fs";
+import { type FileHandle, open } from "node:fs/promises";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { promisify } from "node:util";
-import { beforeEach, describe, expect, it } from "vitest";
+import { beforeEach, describe, expect, it, vi } from "vitest";
 import { type PendingFile, writeAtomically } from "../../src/base/atomic-write.js";
 
 const run = promisify(execFile);
@@ -46,6 +47,19 @@ describe("a file", () => {
     });
     expect([result, readFileSync(at("db"), "utf8"), statSync(at("db")).mode & 0o777]).toEqual([7, "new", 0o600]);
     expect(readdirSync(folder)).toEqual(["db"]);
+  });
+
+  it("is synced every 2 MiB while it is written", async () => {
+    await using handle = await open(folder, "r");
+    using synced = vi.spyOn(Object.getPrototypeOf(handle) as Pick<FileHandle, "datasync">, "datasync");
+    const counts: number[] = [];
+    await writeAtomically(at("db"), ".part", async ({ write }) => {
+      for (let part = 0; part < 5; part += 1) {
+        await write(new Uint8Array(1024 * 1024));
+        counts.push(synced.mock.calls.length);
+      }
+    });
+    expect(counts).toEqual([0, 1, 1, 2, 2]);
   });
 
   it("is unchanged when the write fails, and no temporary file is left", async () => {

@@ -5,7 +5,7 @@ import { writeStdin } from "../support/write-stdin.js";
 
 const run = promisify(execFile);
 
-/** Text to wait for in the output, and the text to type then. A signal name sends that signal instead. */
+/** Text to wait for in the output, and the text to type then. A signal name sends that signal, and "HANGUP" closes the terminal. */
 export type Typing = readonly [shown: string, typed: string];
 
 export interface TerminalRun {
@@ -34,7 +34,9 @@ while time.time() < end:
     elif status is not None: break
     if typings and typings[0][0].encode() in output[seen:]:
         seen = len(output); typed = typings.pop(0)[1]
-        if typed in ("SIGINT", "SIGTERM"): os.kill(pid, getattr(signal, typed))
+        if typed in ("SIGINT", "SIGTERM", "SIGHUP"): os.kill(pid, getattr(signal, typed))
+        elif typed == "HANGUP":
+            os.close(master); status = os.waitpid(pid, 0)[1]; master, slave = pty.openpty()
         else: os.write(master, typed.encode())
     if status is None:
         done, code = os.waitpid(pid, os.WNOHANG)

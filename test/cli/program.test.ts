@@ -1,6 +1,7 @@
 /** Tests command lines that finish without a server: usage errors, help, version, formats and connection settings. */
 import { describe, expect, it } from "vitest";
 import { litectl } from "./captured.js";
+import { config } from "./oclif-config.js";
 
 describe("a usage error", () => {
   it("is printed once on stderr, followed by the usage, and exits with 1", async () => {
@@ -47,6 +48,19 @@ describe("help", () => {
     const { exitCode, stdout } = await litectl(argv);
     expect(exitCode).toBe(0);
     expect(stdout).toContain(word);
+  });
+
+  it("is the same for `help COMMAND` and `COMMAND --help`, for every command", async () => {
+    // `help --help` lists the commands.
+    const paths = config.commands
+      .filter(({ id, hidden }) => !hidden && !id.endsWith("help"))
+      .map(({ id }) => id.split(":"));
+    expect(paths.length).toBeGreaterThan(80);
+    for (const path of paths) {
+      const viaCommand = await litectl(path[0] === "utl" ? ["utl", "help", ...path.slice(1)] : ["help", ...path]);
+      expect([path, viaCommand.exitCode]).toEqual([path, 0]);
+      expect(viaCommand).toEqual(await litectl([...path, "--help"]));
+    }
   });
 
   it("reports an unknown topic on stderr, as etcdctl does, and lists all commands", async () => {

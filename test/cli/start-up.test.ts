@@ -69,7 +69,7 @@ describe("starting litectl", () => {
     expect(files.length).toBeLessThanOrEqual(80);
     expect(kibibytes).toBeLessThan(1_050);
     expect(builtins).toContain("net");
-    expect(builtins.filter((name) => ["http", "http2", "https"].includes(name))).toEqual([]);
+    expect(builtins.filter((name) => ["crypto", "http", "http2", "https", "tls"].includes(name))).toEqual([]);
   });
 
   it("lists the commands from the manifest, without loading them or the client", async () => {

@@ -108,6 +108,25 @@ describe.skipIf(!hasBrowser).each(servers)("the page of $name", (program) => {
     await page.unrouteAll({ behavior: "ignoreErrors" });
   });
 
+  it("shows a notice for its full time, even if the previous notice expires while the page is stalled", async () => {
+    await fixture.put({ a: "1" });
+    const page = await fixture.open("/keys/a");
+    await fixture.textbox("Value", "1").waitFor();
+    await page.clock.install();
+    await page.clock.pauseAt(Date.now() + 60_000);
+    const notices = page.getByRole("contentinfo");
+    await fixture.button("Copy value").click();
+    await notices.getByText("The value was copied.").waitFor();
+    await page.clock.runFor(2_900);
+    await fixture.button("Copy name").click();
+    await notices.getByText("The name was copied.").waitFor();
+    await page.clock.fastForward(500);
+    await page.clock.runFor(2_400);
+    expect(await notices.textContent()).toBe("The name was copied.");
+    await page.clock.runFor(200);
+    expect(await notices.textContent()).toBe("");
+  });
+
   it("automatically loads what could not be read during an outage", async () => {
     await fixture.put({ "a/x": "the value" });
     await using running = await startConsole(fixture.member.endpoint, ["--command-timeout=1s"]);

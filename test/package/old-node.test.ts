@@ -48,8 +48,8 @@ const versionError = (version: string): string => `litecd requires Node 20.19+ o
 describe("an old Node", () => {
   it("is rejected if it lacks an imported API, and the message matches the engines in package.json", () => {
     const [old, good] = [
-      ["0.10.48", "12.22.12", "18.20.8", "20.14.0", "21.7.3", "22.1.0"],
-      ["20.15.0", "20.19.0", "22.2.0", "22.14.0", "24.0.0", "26.1.0", process.versions.node],
+      ["0.10.48", "12.22.12", "18.20.8", "20.15.1", "21.7.3", "22.2.0"],
+      ["20.16.0", "20.19.0", "22.3.0", "22.14.0", "24.0.0", "26.1.0", process.versions.node],
     ];
     expect(old.map(nodeProblem)).toEqual(old.map(versionError));
     expect(good.map(nodeProblem)).toEqual(good.map(() => undefined));
@@ -64,7 +64,7 @@ describe("an old Node", () => {
       stderr: `${versionError("12.22.12")}\n`,
     });
     expect((await run("22.1.0", file, "--version")).stderr).toBe(`${versionError("22.1.0")}\n`);
-    for (const version of ["20.15.0", "20.19.0", "24.0.0"]) {
+    for (const version of ["20.16.0", "20.19.0", "24.0.0"]) {
       expect(await run(version, file, "--help")).toMatchObject({ code: 0, stderr: "" });
     }
   });
@@ -108,10 +108,10 @@ describe("the code that runs before the version check", () => {
   it("can be parsed and linked by Node 18 when imported", () => {
     const files = readdirSync(join(root, "dist/lib")).filter((name) => name.endsWith(".js"));
     expect(files.flatMap((name) => tooNew(`dist/lib/${name}`, "node18"))).toEqual([]);
-    const named = files.flatMap((name) => [
-      ...readFileSync(join(root, "dist/lib", name), "utf8").matchAll(/^import \{([^}]*)\} from "node:zlib";$/gm),
+    const imports = files.flatMap((name) => [
+      ...readFileSync(join(root, "dist/lib", name), "utf8").matchAll(/^import (.*) from "node:zlib";$/gm),
     ]);
-    expect(named.length).toBeGreaterThan(0);
-    expect(named.filter(([, names]) => names?.includes("crc32"))).toEqual([]);
+    expect(imports.length).toBeGreaterThan(0);
+    expect(imports.filter(([, names]) => names?.includes("crc32"))).toEqual([]);
   });
 });

@@ -1,9 +1,11 @@
 /**
  * Validates the files of --cacert, --cert and --key before connecting. Errors use etcdctl's text and carry a hint for interactive users.
  */
-import { createPrivateKey, type KeyObject, X509Certificate } from "node:crypto";
+
+import type { KeyObject, X509Certificate } from "node:crypto";
 import { readFileSync } from "node:fs";
 import { fileName } from "../../base/file-names.js";
+import { nodeCrypto } from "../../base/lazy-builtins.js";
 import { openFailure, systemErrorMessage } from "../../base/system-errors.js";
 import { decodeText } from "../../base/text-encoding.js";
 import { OperationError } from "../operation-error.js";
@@ -121,7 +123,7 @@ function skipped(blocks: readonly Block[]): string {
 
 function parseCertificate(der: Buffer): X509Certificate | undefined {
   try {
-    return new X509Certificate(der);
+    return new (nodeCrypto().X509Certificate)(der);
   } catch {
     return undefined;
   }
@@ -130,7 +132,7 @@ function parseCertificate(der: Buffer): X509Certificate | undefined {
 function parsePrivateKey(der: Buffer): KeyObject | undefined {
   for (const type of ["pkcs8", "pkcs1", "sec1"] as const) {
     try {
-      return createPrivateKey({ key: der, format: "der", type });
+      return nodeCrypto().createPrivateKey({ key: der, format: "der", type });
     } catch {
       // Try the next encoding, as Go does.
     }

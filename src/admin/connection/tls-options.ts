@@ -1,9 +1,9 @@
 /** Builds the TLS options of a connection from the certificate flags and the system's trusted CAs. */
-import { X509Certificate } from "node:crypto";
+
 import { readdirSync, readFileSync } from "node:fs";
 import { delimiter, join } from "node:path";
-
 import { fileName } from "../../base/file-names.js";
+import { nodeCrypto } from "../../base/lazy-builtins.js";
 import type { Pem, TlsOptions } from "../../client/index.js";
 import { type ConnectionFlags, serverName } from "./endpoints.js";
 
@@ -74,7 +74,7 @@ function readFirstFile(paths: readonly string[]): string | undefined {
 /** Returns the valid certificates in a text. Malformed certificates are skipped, as in Go. */
 function certificates(text: string): readonly string[] {
   const blocks = text.match(/-----BEGIN CERTIFICATE-----[^-]*-----END CERTIFICATE-----/g) ?? [];
-  return blocks.filter((block) => ignoringErrors(() => new X509Certificate(block)) !== undefined);
+  return blocks.filter((block) => ignoringErrors(() => new (nodeCrypto().X509Certificate)(block)) !== undefined);
 }
 
 function ignoringErrors<T>(work: () => T): T | undefined {

@@ -102,33 +102,26 @@ function wrapped(text: string, columnsMax: number): string {
 }
 
 /**
- * Draws a table. cli-table3 lays out the frame and each distinct combination of cell widths once, with placeholders that the text then
- * replaces. Given the real rows, it would take quadratic time, add escape sequences to cells, and count some combining marks as columns.
+ * Draws a table. cli-table3 lays out the frame, the headings and one blank row, and each line of text is written over a copy of that row.
+ * Given the real rows, the library would take quadratic time, add escape sequences to cells, and count some combining marks as columns.
  */
 function draw(columns: readonly string[], rows: readonly (readonly string[])[]): string {
   const lines = rows.flatMap((row) => splitRow(columns.map((_, at) => row[at] ?? "")));
-  const colWidths = columns.map(
-    (heading, at) => 2 + lines.reduce((widest, line) => Math.max(widest, cellWidth(line[at] ?? "")), heading.length),
-  );
-  const layOut = (head: readonly Table.Cell[], body: string[][]): string[] => {
-    const colAligns = columns.map(() => "right" as const);
-    const library = new Table({ head: head as string[], colWidths, colAligns, style: { head: [], border: [] } });
-    library.push(...body);
-    return library.toString().split("\n");
-  };
-  const layouts = new Map<string, string>();
-  const drawn = lines.map((cells) => {
-    const widths = cells.map(cellWidth);
-    const shape = widths.join();
-    // NUL is the placeholder of a cell without width.
-    const layout = layouts.get(shape) ?? layOut([], [widths.map((width) => "x".repeat(width) || "\0")])[1] ?? "";
-    layouts.set(shape, layout);
-    let at = 0;
-    return layout.replace(/x+|\0/g, () => cells[at++] ?? "");
+  const widths = columns.map((_, at) => lines.map((line) => cellWidth(line[at] ?? "")));
+  const library = new Table({
+    head: columns.map((content) => ({ content, hAlign: "center" })) as unknown as string[],
+    colWidths: columns.map(({ length }, at) => 2 + (widths[at] ?? []).reduce((a, b) => Math.max(a, b), length)),
+    colAligns: columns.map(() => "right"),
+    style: { head: [], border: [] },
   });
-  const head = columns.map((content) => ({ content, hAlign: "center" as const }));
-  if (lines.length === 0) return `${layOut(head, []).join("\n")}\n`;
-  const [top, heading, rule, , bottom] = layOut(head, [columns.map(() => "")]);
+  if (lines.length === 0) return `${library.toString()}\n`;
+  // NUL has no width, and marks where the text of each cell ends.
+  library.push(columns.map(() => "\0"));
+  const [top, heading, rule, blank = "", bottom] = library.toString().split("\n");
+  const parts = blank.split("\0");
+  const drawn = lines.map((cells, line) =>
+    parts.map((part, at) => part.slice(0, part.length - (widths[at]?.[line] ?? 0)) + (cells[at] ?? "")).join(""),
+  );
   return `${[top, heading, rule, ...drawn, bottom].join("\n")}\n`;
 }
 

@@ -63,9 +63,9 @@ function toEtcdctlError(error: unknown): unknown {
 }
 
 /** The destination of the snapshot's bytes. */
-type Sink = Pick<PendingFile, "write" | "sync">;
+type Sink = Pick<PendingFile, "write">;
 
-const standardOutput: Sink = { write: (data) => writeBytes(data as Uint8Array), sync: () => Promise.resolve() };
+const standardOutput: Sink = { write: (data) => writeBytes(data as Uint8Array) };
 
 const digestBytes = 32;
 /**
@@ -73,8 +73,6 @@ const digestBytes = 32;
  * `digestBytes`.
  */
 const pageBytesMin = 512;
-/** Bytes written between fsyncs. One large fsync at the end could block the Raft log writes of a member on the same disk for seconds. */
-const syncBytes = 8 * 1024 * 1024;
 
 /** Streams the snapshot into the sink and checks its digest. */
 async function receive(
@@ -86,14 +84,9 @@ async function receive(
   let held: Uint8Array = Buffer.alloc(0);
   let sizeBytes = 0;
   let version = "";
-  let syncedBytes = 0;
   for await (const response of session.raw.maintenance.snapshot({}, call)) {
     await sink.write(response.blob);
     sizeBytes += response.blob.length;
-    if (sizeBytes - syncedBytes >= syncBytes) {
-      await sink.sync();
-      syncedBytes = sizeBytes;
-    }
     onProgress({ done: sizeBytes, total: sizeBytes + Number(response.remainingBytes) });
     version = response.version === "" ? version : response.version;
     // The stream ends with the digest of the preceding bytes. The last `digestBytes` bytes may be that digest, so hash them only when more

@@ -2,15 +2,14 @@
  * Password input: from a terminal with echo disabled, or from a pipe.
  *
  * These prompts are etcdctl's, and scripts drive them through pseudo-terminals, so they must print and read etcdctl's exact bytes. inquirer
- * cannot do that. It prints the prompt again after every key, loses the second of two lines that arrive together, and silently replaces
- * bytes that are not valid UTF-8.
+ * cannot do that. It prints the prompt again after every key, and silently replaces bytes that are not valid UTF-8.
  */
 
 import { byteText } from "../../base/go-formats.js";
 import { signalSource, terminationSignals } from "../../base/signals.js";
 import { badArguments, quietFailure } from "../failure.js";
 import { throwIfCommandEnded } from "./prompts.js";
-import { standardInput, writeOut } from "./streams.js";
+import { reopenTerminal, standardInput, writeOut } from "./streams.js";
 
 /** Prompts on stdout. On a terminal, echo is disabled. From a pipe, reads one line, including its spaces. */
 export async function promptForPassword(prompt: string): Promise<string> {
@@ -49,6 +48,7 @@ async function pipedLine(prompt: string): Promise<string> {
 
 /** Reads a line without echo. Echo is disabled before the prompt is shown, so that an immediate reply is never visible. */
 async function hiddenLine(prompt: string): Promise<Buffer> {
+  reopenTerminal();
   process.stdin.setRawMode(true);
   try {
     // `typedLine` comes first, so that its signal handlers are installed before the prompt appears.
@@ -68,9 +68,15 @@ const interruptedPrompt = 255;
 function typedLine(): Promise<Buffer> {
   const typed: number[] = [];
   const signals = signalSource();
+  let isSettled = false;
+  const pull = (): void => {
+    if (!isSettled && process.stdin.read() !== null) pull();
+  };
   return new Promise((resolve, reject) => {
     const settle = (act: () => void, rest: Buffer = Buffer.alloc(0)): void => {
+      isSettled = true;
       process.stdin.off("data", read);
+      if (standardInput.isOpen) process.stdin.off("readable", pull);
       for (const name of terminationSignals) signals.off(name, interrupted);
       process.stdin.pause();
       if (rest.length > 0) process.stdin.unshift(rest);
@@ -87,6 +93,11 @@ function typedLine(): Promise<Buffer> {
     process.stdin.on("data", read);
     for (const name of terminationSignals) signals.on(name, interrupted);
     process.stdin.resume(); // an earlier prompt may have paused stdin
+    if (!standardInput.isOpen) return;
+    // Once a command such as `txn` has read lines, stdin no longer flows, and emits "data" only when it is read.
+    process.stdin.on("readable", pull);
+    read(standardInput.takeBuffered());
+    pull();
   });
 }
 

@@ -6,7 +6,8 @@ import { byteText, byteTextToBytes } from "../../base/go-formats.js";
 import { aborted, exitWithSignal, onFatalSignal } from "../../base/signals.js";
 import { ExitCode, Failure, quietFailure } from "../failure.js";
 import { escapeControls } from "./control-characters.js";
-import { standardInput, writeError } from "./streams.js";
+import { PromptInput } from "./prompt-input.js";
+import { reopenTerminal, standardInput, writeError } from "./streams.js";
 
 const endedCode = 130;
 
@@ -26,11 +27,13 @@ const defaultTimeoutMs = 60_000;
  * with undefined after one minute. There is no timeout in `litectl shell`.
  */
 export async function promptForLine(message: string): Promise<string | undefined> {
+  throwIfCommandEnded();
+  reopenTerminal();
   const timeout = virtualProcess() === undefined ? AbortSignal.timeout(defaultTimeoutMs) : new AbortController().signal;
-  // inquirer would receive no input if stdin already has a reader, and it discards input that was typed before the prompt.
-  const isReading = standardInput.isOpen || process.stdin.readableLength > 0;
-  const waiting = isReading ? undefined : readWaitingLine();
-  if (isReading || waiting !== undefined) {
+  // inquirer would receive no input if stdin already has a reader. A reply that is already waiting is read without raw mode, so that the
+  // lines after it stay in the terminal.
+  const waiting = standardInput.isOpen || process.stdin.readableLength > 0 ? undefined : readWaitingLine();
+  if (standardInput.isOpen || waiting !== undefined) {
     // The interactive shell redraws the current line when it reads input.
     await writeError(message, virtualProcess()?.input === undefined ? " " : "\n");
     if (waiting !== undefined) return waiting.trim();
@@ -91,29 +94,28 @@ async function ask<T>(question: Question, atEnd: T, timeout: AbortSignal): Promi
   throwIfCommandEnded();
   const closed = new AbortController();
   const close = (): void => closed.abort();
-  // inquirer itself never settles after Ctrl-D.
-  const closeOnCtrlD = (text: string | undefined): void => {
-    if (text === "\u0004") close();
-  };
-  process.stdin.on("keypress", closeOnCtrlD).on("end", close);
+  const input = new PromptInput(close);
   timeout.addEventListener("abort", close);
   const unregister = onFatalSignal(() => {
-    process.stdin.setRawMode(false);
+    input.release();
     process.stderr.write(`${showCursor}\n`);
     close();
   });
   try {
-    const prompt = inquirer.createPromptModule({ output: process.stderr, signal: closed.signal });
+    const prompt = inquirer.createPromptModule({ input, output: process.stderr, signal: closed.signal });
     const message = escapeControls(byteTextToBytes(question.message));
-    return (await prompt<{ answer: unknown }>([{ ...question, message, name: "answer" }])).answer as T;
+    const { answer } = await prompt<{ answer: unknown }>([{ ...question, message, name: "answer" }]);
+    if (input.release() === "interrupted") exitWithSignal("SIGINT");
+    throwIfCommandEnded();
+    return answer as T;
   } catch (error) {
     if (error instanceof Error && error.name === "ExitPromptError") exitWithSignal("SIGINT");
     throwIfCommandEnded();
     if (!closed.signal.aborted) throw error;
     return timeout.aborted ? undefined : atEnd;
   } finally {
-    process.stdin.off("keypress", closeOnCtrlD).off("end", close);
     unregister();
+    input.release();
   }
 }
 

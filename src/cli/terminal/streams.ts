@@ -3,6 +3,7 @@
  * by line or in full.
  */
 
+import { ReadStream } from "node:tty";
 import { type CommandInput, virtualProcess } from "../../base/command-process.js";
 import { byteText, byteTextToBytes, jsonObject, jsonString } from "../../base/go-formats.js";
 import { utf8Chunks } from "../../base/text-encoding.js";
@@ -101,7 +102,7 @@ export class InputReader {
     this.source = source;
   }
 
-  /** Whether reading has started. From then on, no other reader receives data from the source. */
+  /** Whether reading has started. From then on, the source no longer flows to other readers. */
   get isOpen(): boolean {
     return this.iterator !== undefined;
   }
@@ -141,17 +142,26 @@ export class InputReader {
   async rest(): Promise<Buffer> {
     if (this.shellInput !== undefined) return this.shellInput.rest();
     while (await this.readChunk());
-    const rest = this.buffered;
+    return this.takeBuffered();
+  }
+
+  /** Makes the next read open the source again. */
+  restart(): void {
+    this.iterator = undefined;
+  }
+
+  /** Removes and returns the input that was read ahead from the source. */
+  takeBuffered(): Buffer {
+    const { buffered } = this;
     this.buffered = Buffer.alloc(0);
-    return rest;
+    return buffered;
   }
 
   /** Yields all remaining input in chunks, as they arrive. */
   async *chunks(): AsyncGenerator<Buffer> {
     if (this.shellInput !== undefined) return yield* this.shellInput.chunks();
     do {
-      const chunk = this.buffered;
-      this.buffered = Buffer.alloc(0);
+      const chunk = this.takeBuffered();
       if (chunk.length > 0) yield chunk;
     } while (await this.readChunk());
   }
@@ -167,3 +177,10 @@ export class InputReader {
 
 /** The only reader of stdin in this process. */
 export const standardInput = new InputReader(() => process.stdin as AsyncIterable<Buffer>);
+
+/** Ctrl-D ends the stream of a terminal, but not the terminal. A prompt calls this first, in case the command has read a value up to there. */
+export function reopenTerminal(): void {
+  if (!process.stdin.isTTY || !process.stdin.readableEnded) return;
+  Object.defineProperty(process, "stdin", { value: new ReadStream(0), configurable: true });
+  standardInput.restart();
+}

@@ -10,7 +10,7 @@
  * Another client may attach a key to the spare lease between the check and the renewal. That key then expires up to one `ttl` late, but
  * never early.
  */
-import { createHash } from "node:crypto";
+import { nodeCrypto } from "../../base/lazy-builtins.js";
 import type { Bytes } from "../bytes.js";
 import type { ClientContext } from "../calls/client-context.js";
 import type { CallOptions } from "../calls/options.js";
@@ -30,7 +30,7 @@ const reuseMsMax = 1_000;
  * must include the namespace prefix.
  */
 export function leaseGroup(ttl: number, keys: readonly Bytes[]): string {
-  const hash = createHash("sha256").update(`${ttl}`);
+  const hash = nodeCrypto().createHash("sha256").update(`${ttl}`);
   for (const key of keys.toSorted((one, other) => Buffer.compare(one, other))) {
     hash.update(` ${key.length} `).update(key);
   }

@@ -2,12 +2,13 @@
  * Opens an HTTP/2 connection to an endpoint, with or without TLS. If the host has several addresses, tries them in parallel with staggered
  * starts, and uses the first connection that completes the handshake.
  */
-import { promises as dns } from "node:dns";
+
 import { once } from "node:events";
 import { connect, isIP, type Socket } from "node:net";
 import { Code } from "../../../proto/status.js";
 import { linkSignals, onAbort, sleep } from "../../base/abort.js";
 import { errorMessage } from "../../base/error-values.js";
+import { nodeDns } from "../../base/lazy-builtins.js";
 import { tlsAlertRecordType } from "../../base/plaintext-probe.js";
 import { ClientConnection } from "../../http2/client.js";
 import type { EndpointUrl } from "./endpoint-urls.js";
@@ -88,7 +89,7 @@ async function resolveAddresses({ target, host }: EndpointUrl): Promise<readonly
   const path = /^unix:(.*)$/s.exec(target)?.[1];
   if (path !== undefined) return [{ path }];
   const port = Number(/:(\d+)$/.exec(target)?.[1] ?? portDefault);
-  const addresses = isIP(host) === 0 ? await dns.lookup(host, { all: true }) : [{ address: host }];
+  const addresses = isIP(host) === 0 ? await nodeDns().lookup(host, { all: true }) : [{ address: host }];
   return addresses.map(({ address }) => ({ host: address, port }));
 }
 

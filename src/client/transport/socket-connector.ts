@@ -2,12 +2,13 @@
  * Prepares a connected socket for HTTP/2, with or without TLS. If the TLS handshake fails, the error names the certificate, the reason and
  * the option to check. gRPC libraries report only a generic error in that case.
  */
+
 import type { X509Certificate } from "node:crypto";
 import type { Socket } from "node:net";
-import { connect as connectTls } from "node:tls";
 import { Code } from "../../../proto/status.js";
 import { errorCode, errorMessage, toError } from "../../base/error-values.js";
 import { withoutZone } from "../../base/ipv6-zones.js";
+import { nodeTls } from "../../base/lazy-builtins.js";
 import { probePlaintext } from "../../base/plaintext-probe.js";
 import { silent } from "../options.js";
 import type { EndpointUrl } from "./endpoint-urls.js";
@@ -227,7 +228,7 @@ function looksLikeAlert(socket: Socket): boolean {
 /** Whether the server uses TLS. Also true if the server rejects this client with a TLS alert. Sends no application data. */
 function acceptsTls(address: Address): Promise<boolean> {
   return new Promise((resolve) => {
-    const socket = connectTls({ ...address, ALPNProtocols: ["h2"], rejectUnauthorized: false });
+    const socket = nodeTls().connect({ ...address, ALPNProtocols: ["h2"], rejectUnauthorized: false });
     const settle = (result: boolean): void => {
       resolve(result);
       socket.destroy();

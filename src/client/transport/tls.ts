@@ -3,18 +3,13 @@
  * each new connection, so rotated certificates take effect without a restart. If the files are inconsistent, as in the middle of a
  * rotation, the previous certificates remain in use.
  */
-import { createPrivateKey, X509Certificate } from "node:crypto";
+
+import type { KeyObject, X509Certificate } from "node:crypto";
 import { readFile, stat } from "node:fs/promises";
 import { isIP, type Socket } from "node:net";
-import {
-  type ConnectionOptions,
-  connect,
-  createSecureContext,
-  type DetailedPeerCertificate,
-  type SecureContext,
-  type TLSSocket,
-} from "node:tls";
+import type { ConnectionOptions, DetailedPeerCertificate, SecureContext, TLSSocket } from "node:tls";
 import { errorMessage } from "../../base/error-values.js";
+import { nodeCrypto, nodeTls } from "../../base/lazy-builtins.js";
 import { decodeText } from "../../base/text-encoding.js";
 import { manualVerification, verifyServer } from "../../certificates/verification.js";
 import type { LogEntry, Pem, TlsOptions } from "./transport.js";
@@ -163,7 +158,7 @@ function buildMaterial(tls: TlsOptions, pems: PemBytes): TlsMaterial {
   }
   if (ca !== undefined) parseCertificates(tls, "ca", ca);
   const clientCert = cert !== undefined && key !== undefined ? checkKeyPair(tls, cert, key) : undefined;
-  const context = createSecureContext({
+  const context = nodeTls().createSecureContext({
     ...(ca === undefined ? {} : { ca }),
     ...(cert === undefined ? {} : { cert }),
     ...(key === undefined ? {} : { key }),
@@ -177,9 +172,9 @@ function buildMaterial(tls: TlsOptions, pems: PemBytes): TlsMaterial {
 function checkKeyPair(tls: TlsOptions, cert: Buffer, key: Buffer): X509Certificate {
   const [clientCert] = parseCertificates(tls, "cert", cert);
   const label = pemLabel(tls, "key");
-  let privateKey: ReturnType<typeof createPrivateKey>;
+  let privateKey: KeyObject;
   try {
-    privateKey = createPrivateKey(key);
+    privateKey = nodeCrypto().createPrivateKey(key);
   } catch (cause) {
     // The cause is safe to include: OpenSSL's error contains no key material.
     throw new Error(`${label} holds no private key in a supported format (encrypted keys are not supported)`, {
@@ -206,7 +201,7 @@ function parseCertificates(tls: TlsOptions, name: PemName, pem: Buffer): X509Cer
   if (hasIncompleteBlock) throw new Error(`${pemLabel(tls, name)} contains an incomplete PEM block`);
   return blocks.map((block, index) => {
     try {
-      return new X509Certificate(block);
+      return new (nodeCrypto().X509Certificate)(block);
     } catch (cause) {
       throw new Error(`${pemLabel(tls, name)}: certificate ${index + 1} cannot be read`, { cause });
     }
@@ -236,7 +231,7 @@ export function startTls(
   return new Promise((resolve, reject) => {
     let certificate: DetailedPeerCertificate | undefined;
     const refused = (error: Error): void => reject(new HandshakeError(error, certificate));
-    const secured = connect({ ...handshakeOptions(tls, material.context, host), socket }, () => {
+    const secured = nodeTls().connect({ ...handshakeOptions(tls, material.context, host), socket }, () => {
       // Bun runs this callback before the "secure" listener below.
       certificate ??= secured.getPeerCertificate(true);
       const expected = { host: tls.serverName ?? host, ca: material.ca };

@@ -1,5 +1,6 @@
 /** Tests table rendering at any size, and the display width of text. */
-import { describe, expect, it } from "vitest";
+import Table from "cli-table3";
+import { describe, expect, it, onTestFinished, vi } from "vitest";
 import { table } from "../../../src/cli/output/table.js";
 import { cellWidth, cutToWidth } from "../../../src/cli/terminal/display-width.js";
 
@@ -53,6 +54,16 @@ describe("a table", () => {
     const lines = table(["A", "B"], rows).split("\n");
     expect(lines).toHaveLength(rows.length + 5);
     expect(new Set(lines.slice(0, -1).map(cellWidth))).toEqual(new Set([lines[0]?.length]));
+  });
+
+  it("is laid out once, even if all rows differ in shape", () => {
+    const layOut = vi.spyOn(Table.prototype, "toString");
+    onTestFinished(() => layOut.mockRestore());
+    const rows = Array.from({ length: 100 }, (_, at) => ["a".repeat(at % 10), "b".repeat(Math.floor(at / 10))]);
+    expect(table(["A", "B"], rows).split("\n").slice(3, -2)).toEqual(
+      rows.map(([a = "", b = ""]) => `│ ${a.padStart(9)} │ ${b.padStart(9)} │`),
+    );
+    expect(layOut).toHaveBeenCalledOnce();
   });
 });
 

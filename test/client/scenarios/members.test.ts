@@ -13,7 +13,7 @@ async function servedCount({ endpoint }: Member): Promise<number> {
   return [...text.matchAll(pattern)].reduce((sum, match) => sum + Number(match[1]), 0);
 }
 
-onTargets("membership changes", ({ program }) => {
+onTargets("membership changes", ({ name: targetName, program }) => {
   let cluster: Cluster;
   let outsider: Member;
   beforeAll(async () => {
@@ -60,6 +60,9 @@ onTargets("membership changes", ({ program }) => {
     expect(await servedCount(second)).toBeGreaterThan(secondBefore);
     expect(await servedCount(outsider)).toBe(outsiderBefore);
 
+    // A removed etcd leader can exit before the only other voter learns that the removal is committed, and that voter then never gets a
+    // quorum. A removed litecd leader waits for that voter.
+    if (targetName === "etcd") await makeLeader(client, second);
     await remove(client, first);
     await first.gone();
     await settled({ members: [second] });
@@ -96,6 +99,12 @@ async function traffic(client: EtcdClient, count: number): Promise<void> {
     await client.put("traffic", String(index));
     expect((await client.get("traffic"))?.value).toBe(String(index));
   }
+}
+
+async function makeLeader(client: EtcdClient, member: Member): Promise<void> {
+  const { header } = await client.maintenance.status({ target: { endpoint: member.endpoint } });
+  await expect.poll(() => client.maintenance.moveLeader(header.memberId).then(() => "moved", errorCode)).toBe("moved");
+  await settled({ members: [member] });
 }
 
 async function remove(client: EtcdClient, member: Member): Promise<void> {

@@ -10,7 +10,7 @@
  * revision than an earlier response, and data at a past revision never changes. A member's local state would prove nothing: a lagging
  * member has a lower revision, and a member that just started may have a lower term.
  */
-import { createHash } from "node:crypto";
+
 import { Event_EventType, type KeyValue } from "../../../../proto/gen/etcd/kv.js";
 import {
   type PutRequest,
@@ -21,6 +21,7 @@ import {
   WatchCreateRequest,
   type WatchResponse,
 } from "../../../../proto/gen/etcd/rpc.js";
+import { nodeCrypto } from "../../../base/lazy-builtins.js";
 import type { Bytes } from "../../bytes.js";
 import type { ClientContext } from "../../calls/client-context.js";
 import type { Calls } from "../../calls/send-rpc.js";
@@ -135,7 +136,7 @@ function copyIfPinning(bytes: Bytes, { messageBytesMax }: Retention = defaultRet
 
 function digest(value: Bytes): string {
   const beginning = value.subarray(0, digestedBytesMax);
-  return `${value.length} ${createHash("sha256").update(beginning).digest("base64")}`;
+  return `${value.length} ${nodeCrypto().createHash("sha256").update(beginning).digest("base64")}`;
 }
 
 /** Makes a linearizable read. Rejects with an EtcdError. */

@@ -1,6 +1,6 @@
 /** Notifications (toasts) at the bottom of the page, with an optional Undo button, and copying to the clipboard. */
 import type { JSX } from "preact";
-import { useEffect, useState } from "preact/hooks";
+import { useRef, useState } from "preact/hooks";
 import type { RevertResponse, Step } from "../../messages.js";
 import { callApi, errorMessage } from "../api-client.js";
 import { counted, number, printable } from "../format.js";
@@ -80,14 +80,14 @@ const briefMs = 3_000;
 export function Notices(): JSX.Element {
   const [brief, setBrief] = useState<Notice>();
   const [lasting, setLasting] = useState<Notice & { readonly id: number }>();
+  const timer = useRef<ReturnType<typeof setTimeout>>(undefined);
   useChannel(notices, (notice) => {
-    if (notice.undo === undefined && notice.stays !== true) setBrief(notice);
-    else setLasting({ ...notice, id: performance.now() });
+    if (notice.undo !== undefined || notice.stays === true) return setLasting({ ...notice, id: performance.now() });
+    // Restart the timer here. An effect runs after the next paint, and the previous timer could remove the new notice before then.
+    clearTimeout(timer.current);
+    timer.current = setTimeout(() => setBrief(undefined), briefMs);
+    setBrief(notice);
   });
-  useEffect(() => {
-    const timer = setTimeout(() => setBrief(undefined), briefMs);
-    return () => clearTimeout(timer);
-  }, [brief]);
   const undo = (): void => {
     setLasting(undefined);
     lasting?.undo?.();

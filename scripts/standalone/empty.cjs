@@ -1,0 +1,2 @@
+/** Replaces packages that the standalone binary imports but never calls. */
+module.exports = {};

@@ -1,0 +1,26 @@
+/**
+ * Frees the disk space of a deleted file in small steps. Otherwise the last close frees all of it at once. A file system that discards
+ * freed blocks then keeps the disk busy for about a second per gigabyte, and the Raft log's fsync has to wait.
+ */
+import { fstatSync, ftruncate } from "node:fs";
+import { setTimeout as delay } from "node:timers/promises";
+
+/** Bytes that one step frees. */
+export const freeStepBytes = 4 * 1024 * 1024;
+/** Pause between two steps, which leaves the disk to other writes. */
+export const freePauseMs = 4;
+
+/**
+ * Truncates the file until at most one step is left, or until `signal` is aborted. The caller must then close the descriptor. A file that
+ * still has a name, such as a hard link, is not changed. Nothing in this process may still be reading the file. Rejects with a system error.
+ */
+export async function freeInSteps(descriptor: number, signal: AbortSignal): Promise<void> {
+  const { nlink, size } = fstatSync(descriptor);
+  if (nlink > 0) return;
+  for (let left = size - freeStepBytes; left > 0 && !signal.aborted; left -= freeStepBytes) {
+    await new Promise<void>((resolve, reject) => {
+      ftruncate(descriptor, left, (error) => (error === null ? resolve() : reject(error)));
+    });
+    await delay(freePauseMs);
+  }
+}
