@@ -31,6 +31,7 @@ function addSchemaStep(name: string, table: string): Patch {
     replace: "const before: Schema =",
     append: `
       export const ${name}: Schema = {
+        ...before,
         create: before.create + "; ${forward}",
         steps: [...before.steps, {
           forward: (database) => database.exec("${forward}"),

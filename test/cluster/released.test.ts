@@ -12,7 +12,7 @@ import { litecd, type Member, type Program } from "../support/member.js";
 import { isNightly } from "../support/settings.js";
 import { timeBetweenWrites } from "../support/time-between-writes.js";
 import { buildReleasedVersion, hasReleasedCommits, releasedCommits, wholeSecondsCommit } from "./released-version.js";
-import { Load, polling, replace, shortLog, start, writePastLogRetention } from "./rolling-upgrade.js";
+import { Load, polling, replace, shortLog, snapshotCopies, start, writePastLogRetention } from "./rolling-upgrade.js";
 
 const area = "Members of a released version and the current version";
 const flags = ["--unsafe-no-fsync", ...shortLog];
@@ -74,13 +74,13 @@ async function makeLeader({ client }: UpgradeFixture, member: Member): Promise<v
 async function restartFromSnapshot({ members, load }: UpgradeFixture, member: Member, program: Program): Promise<void> {
   const isOlder = member.program === litecd && program !== litecd;
   await member.end(isOlder ? "SIGTERM" : "SIGKILL");
-  await writePastLogRetention(
-    members.filter((other) => other !== member),
-    load,
-  );
+  const others = members.filter((other) => other !== member);
+  await writePastLogRetention(others, load);
   member.program = program;
   await start(member);
   await vi.waitFor(() => expect(member.log).toContain("installed a snapshot"), polling);
+  // `writePastLogRetention` relies on finding the copy that a released sender retains.
+  if (others.every((other) => other.program !== litecd)) expect(others.flatMap(snapshotCopies)).not.toEqual([]);
 }
 
 /**

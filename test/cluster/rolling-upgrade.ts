@@ -1,5 +1,6 @@
 /** Support for rolling-upgrade tests: a continuous write and watch load, and functions that replace members. */
 import { readdirSync } from "node:fs";
+import { join } from "node:path";
 import { setTimeout as pause } from "node:timers/promises";
 import { expect, vi } from "vitest";
 import { type CallOptions, type ClientOptions, createClient, type EtcdClient } from "../../src/client/index.js";
@@ -120,6 +121,7 @@ export async function writePastLogRetention(members: readonly Member[], load: Lo
   await load.burst(retainedEntriesMax + 100);
 }
 
-function snapshotCopies({ dataDir }: Member): readonly string[] {
-  return readdirSync(dataDir).filter((name) => name.startsWith("outgoing-"));
+/** Returns the copies that a released member has made of its state in order to send snapshots. */
+export function snapshotCopies({ dataDir }: Member): readonly string[] {
+  return readdirSync(join(dataDir, "member")).filter((name) => name.startsWith("outgoing-"));
 }

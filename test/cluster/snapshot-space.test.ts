@@ -47,11 +47,15 @@ async function startWithLowSpace(): Promise<{ cluster: Cluster; member: Member; 
   return { cluster, member, client, disk };
 }
 
-/** Runs `work` concurrently with puts, which must all succeed. Resolves to the last revision written. */
+/** Runs `work` concurrently with writes, which must all succeed. Resolves to the last revision written. */
 async function whileWriting(client: EtcdClient, work: () => Promise<void>): Promise<bigint> {
   const run = { isOver: false, revision: 0n };
   const write = async () => {
-    while (!run.isOver) run.revision = (await client.put("small", "v")).header.revision;
+    while (!run.isOver) {
+      run.revision = (await client.put("small", "v")).header.revision;
+      // Puts share a commit, but each lease change has its own. The WAL therefore grows much faster than the store.
+      await client.leases.revoke((await client.leases.grant(600, { keepAlive: false })).id);
+    }
   };
   await Promise.all([write(), work().finally(() => (run.isOver = true))]);
   return run.revision;

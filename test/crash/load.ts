@@ -19,15 +19,16 @@ export interface Workload {
   /** True once the kill has been initiated. Failures are expected after that. */
   dying: boolean;
   /** Called after each acknowledged write. */
-  acknowledged(): void;
+  acknowledged(revision: number): void;
 }
 
 /** Writes sequentially until a call fails. Rejects if a call fails although the member was not killed. */
 export async function keepWriting(writer: Writer, workload: Workload): Promise<void> {
   for (;;) {
     const write = writer.next((key) => workload.keys.has(key));
+    let revision: number;
     try {
-      const revision = await send(workload.client, write);
+      revision = await send(workload.client, write);
       workload.ledger.acknowledged(revision, write);
     } catch (error) {
       workload.ledger.indeterminate(write);
@@ -38,7 +39,7 @@ export async function keepWriting(writer: Writer, workload: Workload): Promise<v
       if (change.kind === "put") workload.keys.add(change.key);
       else workload.keys.delete(change.key);
     }
-    workload.acknowledged();
+    workload.acknowledged(revision);
   }
 }
 
@@ -106,7 +107,7 @@ export async function readKeys(client: RawClient): Promise<{ revision: number; k
 }
 
 /** Sends a write as a put or as a transaction and resolves to the revision that the member acknowledged. */
-async function send(client: RawClient, write: Write): Promise<number> {
+export async function send(client: RawClient, write: Write): Promise<number> {
   const [only, ...others] = write.changes;
   const response =
     only?.kind === "put" && others.length === 0

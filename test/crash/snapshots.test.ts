@@ -35,12 +35,11 @@ function expectConsistent(file: string, acknowledged: number): void {
     expect(one("PRAGMA integrity_check")).toBe("ok");
     const revision = Number(one("SELECT v FROM meta WHERE k = 'revision'"));
     const compacted = Number(one("SELECT v FROM meta WHERE k = 'compact_revision'") ?? 1);
-    const current = "(SELECT * FROM cur UNION ALL SELECT * FROM young)";
     expect(revision).toBeGreaterThanOrEqual(acknowledged);
     expect({
-      versions: one(`SELECT total(ver) FROM ${current}`),
+      versions: one("SELECT total(ver) FROM cur"),
       changes: one(`SELECT count(*) FROM rev WHERE id >> 20 > ${compacted}`),
-      dangling: one(`SELECT count(*) FROM ${current} WHERE id NOT IN (SELECT id FROM rev)`),
+      dangling: one("SELECT count(*) FROM cur WHERE id NOT IN (SELECT id FROM rev)"),
     }).toEqual({ versions: revision - 1, changes: revision - compacted, dangling: 0 });
   } finally {
     database.close();

@@ -44,7 +44,7 @@ const modules: readonly Module[] = [
   { prefix: base, mayImport: [] },
   { prefix: "src/base/cancellation.ts", mayImport: [base, "proto/status.ts"] },
   { prefix: "src/http2/", mayImport: [] },
-  { prefix: "src/certificates/", mayImport: [] },
+  { prefix: "src/certificates/", mayImport: [base] },
   // gRPC framing, shared by the client, the server and peer connections.
   { prefix: "src/grpc/", mayImport: [base, "src/http2/", "proto/"] },
 

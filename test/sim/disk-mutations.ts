@@ -4,7 +4,7 @@ import type { Mutation } from "./mutations.js";
 /** Removes the fsync before the state file pointer is switched, which would otherwise hide an unsynced export. */
 const noFinalSync = {
   file: "src/server/workers/storage-work.ts",
-  find: "this.copy?.makeDurable()",
+  find: "this.copy?.makeDurable(pace)",
   replace: "undefined",
 };
 
@@ -29,7 +29,7 @@ export const diskMutations: readonly Mutation[] = [
     name: "name-not-synced",
     finds: ["failure"],
     seeds: 15,
-    finder: 12,
+    finder: 2,
     minutes: 2,
     bug: "the state file pointer refers to a file whose directory entry was never synced",
     only: ["defrag", "power", "cutWrite"],
@@ -57,6 +57,22 @@ export const diskMutations: readonly Mutation[] = [
         replace: "",
       },
       noFinalSync,
+    ],
+  },
+  {
+    name: "change-commit-not-stored",
+    finds: ["changes"],
+    seeds: 40,
+    finder: 11,
+    minutes: 2,
+    bug: "a write of entries omits the commit index although a membership change was committed since the index was stored",
+    only: ["learner", "replace", "crash"],
+    patches: [
+      {
+        file: "src/server/raft/core.ts",
+        find: "voteChanged || this.#state.changeIndex > this.#savedCommit;",
+        replace: "voteChanged || (this.#state.changeIndex > this.#savedCommit && !log.dirty);",
+      },
     ],
   },
   {

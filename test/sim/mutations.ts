@@ -4,6 +4,7 @@
  */
 import type { FaultKind } from "./cluster/nemesis.js";
 import { diskMutations } from "./disk-mutations.js";
+import { stateMutations } from "./state-mutations.js";
 
 export interface Patch {
   /** Path relative to the package root. */
@@ -48,7 +49,7 @@ export const mutations: readonly Mutation[] = [
     name: "times-of-another-term",
     finds: ["state hash"],
     seeds: 40,
-    finder: 38,
+    finder: 5,
     minutes: 2,
     bug: "a restarted member forgets which revisions are still waiting for a timestamp from their term",
     patches: [
@@ -68,8 +69,8 @@ export const mutations: readonly Mutation[] = [
     patches: [
       {
         file: "src/server/state/counters.ts",
-        find: 'meta.putNumber("applied_index", this.appliedIndex);',
-        replace: 'if (this.appliedIndex % 3 === 0) meta.putNumber("applied_index", this.appliedIndex);',
+        find: 'meta.putNumber("applied_index", appliedIndex);',
+        replace: 'if (appliedIndex % 3 === 0) meta.putNumber("applied_index", appliedIndex);',
       },
     ],
   },
@@ -77,7 +78,7 @@ export const mutations: readonly Mutation[] = [
     name: "read-answer-for-another",
     finds: ["stale read"],
     seeds: 40,
-    finder: 19,
+    finder: 9,
     minutes: 3,
     bug: "the response to an earlier ReadIndex request is used for a later one (etcd 20418)",
     only: ["pause", "split", "reorder"],
@@ -110,7 +111,7 @@ export const mutations: readonly Mutation[] = [
     name: "read-before-first-commit",
     finds: ["stale read"],
     seeds: 10,
-    finder: 2,
+    finder: 4,
     minutes: 3,
     bug: "a new leader serves reads before it has committed an entry in its term (etcd 14258)",
     only: ["delay", "crashAll", "bridge", "reorder"],
@@ -206,8 +207,8 @@ export const mutations: readonly Mutation[] = [
     patches: [
       {
         file: "src/server/state/counters.ts",
-        find: "if (this.revision !== before.revision) meta",
-        replace: "if (this.revision !== before.revision && this.revision % 4 !== 0) meta",
+        find: "if (revision !== this.#saved.revision) meta",
+        replace: "if (revision !== this.#saved.revision && revision % 4 !== 0) meta",
       },
     ],
   },
@@ -238,9 +239,10 @@ export const mutations: readonly Mutation[] = [
     name: "defragment-while-applying",
     finds: ["invariant", "state machine"],
     seeds: 30,
-    finder: 26,
-    minutes: 3,
+    finder: 2,
+    minutes: 2,
     bug: "entries applied during defragmentation are lost, or the revision differs afterwards (etcd 14685)",
+    only: ["defrag"],
     patches: [
       {
         file: "src/server/replica/defragmentation.ts",
@@ -334,6 +336,7 @@ export const mutations: readonly Mutation[] = [
     name: "two-changes",
     finds: ["changes", "invariant", "quorum durability", "state machine"],
     seeds: 60,
+    finder: 37,
     minutes: 3,
     bug: "a membership change is proposed while another one is pending (Ongaro 2015)",
     only: ["learner", "replace", "delay"],
@@ -433,7 +436,7 @@ export const mutations: readonly Mutation[] = [
     name: "rot-unnoticed",
     finds: ["read", "state hash", "state machine", "write answer", "watch reliable", "crash"],
     seeds: 15,
-    finder: 2,
+    finder: 4,
     minutes: 3,
     bug: "a revision with a wrong checksum is served",
     only: ["stateRot", "pause", "crash"],
@@ -445,21 +448,6 @@ export const mutations: readonly Mutation[] = [
       },
     ],
   },
-  {
-    name: "young-key-lost",
-    finds: ["state machine"],
-    seeds: 3,
-    minutes: 2,
-    bug: "a new key of a large store is dropped instead of being moved out of the staging table",
-    patches: [{ file: "src/server/state/key-index.ts", find: "this.#move.run(this.#moved, last);", replace: "" }],
-  },
-  {
-    name: "gap-not-filled",
-    finds: ["failure"],
-    seeds: 3,
-    minutes: 2,
-    bug: "a new key is still cached as missing at the next write",
-    patches: [{ file: "src/server/state/key-index.ts", find: "this.#gaps.fill(keyText(key));", replace: "" }],
-  },
+  ...stateMutations,
   ...diskMutations,
 ];

@@ -292,6 +292,7 @@ class Run {
     if (parts === undefined) return;
     const { state } = parts.replica;
     try {
+      parts.state.commit();
       const hash = state.hashAll();
       this.world.note("state", hash);
       this.history.hashed(id, -1 - state.appliedIndex(), hash);

@@ -30,6 +30,10 @@ it(`the simulator finds no violation in seeds ${chosen[0]} to ${chosen.at(-1)}`,
     "guarded writes",
     "paused for space",
     "no quorum with space",
+    "lost transactions",
+    "starts with a lagging index",
+    "starts with a partly merged index",
+    "memtable overflows",
   ];
   for (const what of rare) expect(tally(what), what).toBeGreaterThan(0);
 });

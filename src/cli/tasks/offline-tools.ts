@@ -1,7 +1,9 @@
 /** Loads the offline tools for data directories and snapshots, and converts their errors to CLI failures. */
 
+import { utf8Path } from "../../base/file-names.js";
 import { systemErrorMessage } from "../../base/system-errors.js";
 import { ExitCode, Failure } from "../failure.js";
+import { writeLog } from "../terminal/streams.js";
 
 /** The module of offline tools. */
 export type OfflineTools = typeof import("../../server/offline/index.js");
@@ -20,6 +22,15 @@ export async function withOfflineTools<T>(
   } catch (error) {
     throw offlineFailure(tools, error, operation);
   }
+}
+
+/** Call after reading the state in `path`, which is a file or a data directory. */
+export async function warnIfKilled(path: string): Promise<void> {
+  if (!(await withOfflineTools((tools) => tools.wasKilled(utf8Path(path))))) return;
+  await writeLog("warn", "the member did not shut down, so its state file may lack the last writes", {
+    path,
+    hint: "To include them, start the member and stop it with SIGTERM. If its cluster is lost, start it with --force-new-cluster.",
+  });
 }
 
 /** Converts an error to a Failure. Strips the "etcdserver: " prefix, which etcdutl's messages do not have. */

@@ -33,6 +33,7 @@ async function revisionAt(
   }
   await replica.linearizableRead(context);
   await guard.user(context);
+  await replica.maintenance.commitState();
   const match = replica.state.revisionAt(Number(seconds), milliseconds);
   const isKnown = match.revision > 0;
   return {
@@ -60,6 +61,7 @@ async function moments(
   await replica.linearizableRead(context);
   const caller = await guard.caller(context);
   const header = headerAt(replica, replica.state.revision());
+  await replica.maintenance.commitState();
   const found: times.Moment[] = [];
   for (const [at, revision] of request.revisions.entries()) {
     if (at > 0 && at % revisionsPerSlice === 0) await yieldToEventLoop(clock);

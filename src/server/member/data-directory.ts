@@ -91,5 +91,6 @@ function stateOptions({ dir, unsafeNoFsync }: DurableOptions, initial: InitialSt
     clusterId: initial.identity.clusterId,
     bootstrap: stateBootstrapFromLog(initial),
     unsafeNoFsync,
+    groupCommit: true,
   };
 }

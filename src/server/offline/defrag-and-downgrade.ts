@@ -17,6 +17,7 @@ import { readStateSummary } from "../state/inspect-state-file.js";
 import { dropNewerCommands } from "../state/offline-raft-log-rewrite.js";
 import { defragState, openState, stateBootstrapFromLog } from "../state/open-state.js";
 import { stateSchema } from "../state/schema.js";
+import { mergeStateFile } from "../state/state-file-connection.js";
 import { currentStateFile } from "./directory-lock.js";
 import { memberDirectory, OfflineRefused } from "./snapshot-files.js";
 import { readState } from "./snapshot-status.js";
@@ -44,7 +45,8 @@ function downgradeUnderLock(release: string, dir: string, check: (stateFile: str
     const state = currentStateFile(database, dir);
     check(state);
     log = openLogStore({ dir }, database);
-    dropNewerCommands(log, readStateSummary(state)?.appliedIndex ?? 0);
+    if (compareVersions(release, memberVersion) < 0) dropNewerCommands(log, readStateSummary(state)?.appliedIndex ?? 0);
+    mergeStateFile(state);
     downgradeFile(release, state, stateSchema);
     database.downgradeTo(release);
   } finally {
@@ -71,8 +73,8 @@ export function migrateDirectory(dataDir: string, release: string): string {
     const known = `storage versions ${versionForClients(firstRelease)} to ${serverVersion}`;
     throw new OfflineRefused("unsupported", `cannot migrate to ${release}: litecd's SQLite store supports ${known}`);
   }
-  if (compareVersions(target, memberVersion) < 0)
-    downgradeUnderLock(target, dir, (state) => assertClusterNotNewer(state, target, release));
+  // The files of a killed member need converting even for the current version, because its earlier releases cannot read a lagging index.
+  downgradeUnderLock(target, dir, (state) => assertClusterNotNewer(state, target, release));
   return storageVersionFor(target);
 }
 

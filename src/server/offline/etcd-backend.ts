@@ -11,7 +11,7 @@ import { Lease as LeaseMessage } from "../../../proto/gen/etcd/lease.js";
 import { createScratchDirectory, firstStateFile } from "../sqlite/data-directory-files.js";
 import { permissionTypes } from "../state/auth-store.js";
 import { crc32c } from "../state/hash.js";
-import { openStateReader } from "../state/reader.js";
+import { openStateReader } from "../state/open-reader.js";
 import { fitsInRowId, type LoadedAuth, type LoadedChange, StateLoader } from "../state/restore-and-import.js";
 import type { Lease, StateReader } from "../state/types.js";
 import { BboltDamaged, BboltDatabase, type Bucket, type ByteSource, fileByteSource, type Item } from "./bbolt.js";

@@ -6,7 +6,7 @@ import { RangeRequest } from "../../../proto/gen/etcd/rpc.js";
 import { storageVersionFor } from "../../base/versions.js";
 import { readOffline } from "../sqlite/read-offline.js";
 import { checkStateFile } from "../state/inspect-state-file.js";
-import { openStateReader } from "../state/reader.js";
+import { openStateReader } from "../state/open-reader.js";
 import { stateSchema } from "../state/schema.js";
 import type { HashResult, StateReader } from "../state/types.js";
 import { lockContainingDirectory, ReadLock } from "./directory-lock.js";

@@ -18,6 +18,7 @@ import {
 } from "../../../proto/gen/internal/raft.js";
 import { invariant } from "../../base/invariant.js";
 import type { CommittedEntry, Entry, EntryKind, MemberId, Message, QuorumSpace, RejectReason } from "../raft/types.js";
+import { decodeReplicationFrame, encodeReplicationFrame, writeVarint } from "./replication-frames.js";
 
 export interface FrameContent {
   readonly to: MemberId;
@@ -95,13 +96,19 @@ export function encodeFrameChunks(
   { to, messages, pingMs }: FrameContent,
   headroomBytes: number,
 ): readonly [Buffer] | readonly [Buffer, Uint8Array] {
-  const wire = messages.map((message) => ({ term: BigInt(message.term), kind: messageKindToWire(message) }));
-  const head = Frame.encode({ to, messages: wire, pingMs, data: [] }).finish();
-  const elements = messages.flatMap(getPayloads);
+  const only = messages.length === 1 && pingMs === 0 ? messages[0] : undefined;
+  const head = (only && encodeReplicationFrame(to, only)) ?? encodeHead({ to, messages, pingMs });
+  const elements = only === undefined ? messages.flatMap(getPayloads) : getPayloads(only);
   const last = elements.at(-1) ?? emptyBytes;
   const omitsLast = last.length >= largeBytes;
   const first = appendBytesField(head, { number: dataField, elements, omitsLast }, headroomBytes);
   return omitsLast ? [first, last] : [first];
+}
+
+/** Encodes a frame without its payloads. */
+function encodeHead({ to, messages, pingMs }: FrameContent): Uint8Array {
+  const wire = messages.map((message) => ({ term: BigInt(message.term), kind: messageKindToWire(message) }));
+  return Frame.encode({ to, messages: wire, pingMs, data: [] }).finish();
 }
 
 /**
@@ -109,12 +116,18 @@ export function encodeFrameChunks(
  * Throws {@link FrameError}.
  */
 export function decodeFrame(bytes: Uint8Array, from: MemberId): FrameContent {
+  const only = decodeReplicationFrame(bytes, from, retainPayloads);
+  if (only !== undefined) return { to: only.to, messages: [only], pingMs: 0 };
   const { to, messages, pingMs, data } = parse(bytes);
   if (!Number.isFinite(pingMs)) throw new FrameError("the ping time is not a finite number");
   const reader = new PayloadReader(data);
   const decoded = messages.map((message) => messageFromWire(message, { from, to }, reader));
   if (reader.remainingCount > 0) throw new FrameError("the frame has payloads that belong to no message");
   return { to, messages: decoded, pingMs };
+}
+
+function retainPayloads(payloads: readonly Uint8Array[]): readonly Uint8Array[] {
+  return new PayloadReader(payloads).take(payloads.length);
 }
 
 /** Returns the payloads of a message, which go at the end of the frame. */
@@ -444,16 +457,4 @@ export function varintBytes(value: number): number {
   let count = 1;
   for (let remaining = value; remaining >= 0x80; remaining = Math.floor(remaining / 0x80)) count += 1;
   return count;
-}
-
-/** Writes a protobuf varint and returns the offset after it. */
-export function writeVarint(bytes: Uint8Array, start: number, value: number): number {
-  let position = start;
-  let remaining = value;
-  for (; remaining >= 0x80; remaining = Math.floor(remaining / 0x80)) {
-    bytes[position] = (remaining % 0x80) | 0x80;
-    position += 1;
-  }
-  bytes[position] = remaining;
-  return position + 1;
 }

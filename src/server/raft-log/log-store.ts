@@ -4,6 +4,9 @@
  *
  * The sentinel is a small extra file that records the last durable log position. It reveals whether entries were lost from the end of the
  * log (see sentinel.ts).
+ *
+ * SQLite writes whole pages, so a running member uses small pages to keep the write for one entry small. Earlier releases refuse such a
+ * file. Closing the store therefore restores the standard page size.
  */
 import { join } from "node:path";
 import { invariant } from "../../base/invariant.js";
@@ -15,15 +18,13 @@ import {
   firstStateFile,
   syncDirectory,
 } from "../sqlite/data-directory-files.js";
-import { type CheckStep, Database, type Statement } from "../sqlite/database.js";
-import { StorageFailure, StorageRefused } from "../sqlite/storage-errors.js";
+import { type CheckStep, Database } from "../sqlite/database.js";
+import { standardPageBytes } from "../sqlite/page-size.js";
+import { isDiskFull, StorageFailure, StorageRefused } from "../sqlite/storage-errors.js";
 import {
   assertIdentity,
-  type BaseRow,
   decodeInitialMembers,
   encodeInitialMembers,
-  type HardRow,
-  type IdentityRow,
   identityChecksum,
   type LogBase,
   logSchema,
@@ -33,6 +34,7 @@ import {
   toHardRow,
 } from "./schema.js";
 import { type Ballot, type LogPosition, Sentinel, type SentinelRecord } from "./sentinel.js";
+import { prepareStatements, type Statements } from "./statements.js";
 import type { Bootstrap, InitialState, LogBatch, PipelinedLogStore } from "./types.js";
 
 /** File name of the log in the data directory. */
@@ -40,6 +42,13 @@ export const logFile = "raft.db";
 export const sentinelFile = "raft.sentinel";
 const kindCodes: Readonly<Record<EntryKind, number>> = { noop: 0, command: 1, change: 2 };
 const kinds: readonly EntryKind[] = ["noop", "command", "change"];
+
+/** Pages of 1 KiB would write 15% fewer bytes for a single entry, but take almost twice the CPU time for large entries. */
+const smallPageBytes = 2048;
+/** A log with more data than this keeps its page size at startup, because the conversion would delay the start. */
+const convertedBytesMax = 16 * 1024 * 1024;
+/** WAL size at which a commit runs a checkpoint. */
+const checkpointBytes = 16 * 1024 * 1024;
 
 export interface LogStoreOptions {
   /** The member's data directory; created if it is missing. */
@@ -50,6 +59,8 @@ export interface LogStoreOptions {
    * If true, `write` does not fsync, and the caller must call {@link PipelinedLogStore.sync} or `syncAsync`. Otherwise every write fsyncs.
    */
   readonly defersSync?: boolean | undefined;
+  /** If true, raft.db has small pages until the store is closed. Worthwhile only for a running member. */
+  readonly smallPages?: boolean | undefined;
   /** Disables fsync, so a power failure can lose acknowledged writes. For tests. */
   readonly unsafeNoFsync?: boolean | undefined;
 }
@@ -74,14 +85,15 @@ export function openLogStore(
  * Opens raft.db and thereby locks the directory. Use this function to work on the database before calling {@link openLogStore}. Then pass
  * the database to `openLogStore`, which takes ownership of it.
  */
-export function openLogDatabase({ dir, defersSync, unsafeNoFsync }: LogStoreOptions): Database {
+export function openLogDatabase({ dir, defersSync, smallPages, unsafeNoFsync }: LogStoreOptions): Database {
   createDirectory(dir);
   try {
     return new Database({
       path: join(dir, logFile),
       synchronous: unsafeNoFsync === true ? "OFF" : defersSync === true ? "NORMAL" : "FULL",
       lockingMode: "exclusive",
-      walAutocheckpointPages: 4000,
+      newPageBytes: smallPages === true ? smallPageBytes : standardPageBytes,
+      walAutocheckpointPages: checkpointBytes / standardPageBytes,
       closesLast: true,
       journalSizeLimitBytes: 64 * 1024 * 1024,
       cacheSizeKib: 8 * 1024,
@@ -122,7 +134,7 @@ class SqliteLogStore implements PipelinedLogStore {
 
   constructor(database: Database, options: LogStoreOptions) {
     this.#database = database;
-    this.#statements = prepare(database);
+    this.#statements = prepareStatements(database);
     this.#bootstrap(options);
     // Checkpoint the SQLite WAL left by the previous run, so that everything loaded below is durable.
     database.checkpoint("TRUNCATE");
@@ -136,6 +148,7 @@ class SqliteLogStore implements PipelinedLogStore {
     try {
       this.#assertComplete(this.#sentinel.read());
       this.#sentinel.write(this.#last, this.#ballot);
+      if (options.smallPages === true) useSmallPages(database);
       database.writeDurably(() => this.#countBoot());
     } catch (error) {
       this.#sentinel.close();
@@ -212,6 +225,13 @@ class SqliteLogStore implements PipelinedLogStore {
 
   close(): void {
     this.#sentinel.close();
+    try {
+      this.#database.changePageSize(standardPageBytes);
+    } catch (error) {
+      if (!isDiskFull(error)) throw error;
+      // The disk filled up while the file was outside WAL mode. The file is intact, and the next start returns it to WAL mode.
+      this.#database.abandon();
+    }
     this.#database.close();
   }
 
@@ -262,17 +282,13 @@ class SqliteLogStore implements PipelinedLogStore {
 
   #insert(entries: readonly Entry[], start: LogPosition): LogPosition {
     let last = start;
+    const values: (number | Uint8Array)[] = [];
     for (const { index, term, kind, data } of entries) {
       assertFollows({ index, term }, last);
-      this.#statements.insert.run(
-        index,
-        term,
-        kindCodes[kind],
-        entryChecksum(index, term, kindCodes[kind], data),
-        data,
-      );
+      values.push(index, term, kindCodes[kind], entryChecksum(index, term, kindCodes[kind], data), data);
       last = { index, term };
     }
+    this.#statements.insert.run(values);
     return last;
   }
 
@@ -415,6 +431,12 @@ class SqliteLogStore implements PipelinedLogStore {
   }
 }
 
+function useSmallPages(database: Database): void {
+  const usedBytes = (database.pragma("page_count") - database.pragma("freelist_count")) * database.pragma("page_size");
+  if (usedBytes <= convertedBytesMax) database.changePageSize(smallPageBytes);
+  database.setAutocheckpoint(checkpointBytes / database.pragma("page_size"));
+}
+
 /** Tables with a single row each. A member cannot start without these rows. */
 const singleRowTables = ["ident", "hard", "base"];
 
@@ -427,48 +449,4 @@ function lastPosition({ entries, firstIndex, previousTerm }: InitialState): LogP
 function assertFollows(next: LogPosition, last: LogPosition): void {
   invariant(next.index === last.index + 1, "log indexes must be contiguous", { next, last });
   invariant(next.term >= last.term, "log terms must not decrease", { next, last });
-}
-
-interface Statements {
-  readonly insert: Statement<[index: number, term: number, kind: number, crc: number, data: Uint8Array]>;
-  readonly clear: Statement<[]>;
-  readonly truncate: Statement<[from: number]>;
-  readonly dropUpTo: Statement<[index: number]>;
-  readonly entry: Statement<[index: number], EntryRow>;
-  readonly entries: Statement<[], EntryRow>;
-  readonly after: Statement<[index: number, rowsMax: number], EntryRow>;
-  readonly hard: Statement<[], HardRow>;
-  readonly putHard: Statement<[HardRow]>;
-  readonly base: Statement<[], BaseRow>;
-  readonly putBase: Statement<[BaseRow]>;
-  readonly identity: Statement<[], IdentityRow>;
-  readonly putIdentity: Statement<
-    [clusterId: Uint8Array, memberId: Uint8Array, initialMembers: string, createdSeconds: number]
-  >;
-  readonly countBoot: Statement<[boot: number, crc: number]>;
-}
-
-function prepare(database: Database): Statements {
-  return {
-    insert: database.statement("INSERT INTO log(idx, term, kind, crc, data) VALUES (?, ?, ?, ?, ?)"),
-    clear: database.statement("DELETE FROM log"),
-    truncate: database.statement("DELETE FROM log WHERE idx >= ?"),
-    dropUpTo: database.statement("DELETE FROM log WHERE idx <= ?"),
-    entry: database.statement("SELECT idx, term, kind, crc, data FROM log WHERE idx = ?"),
-    entries: database.statement("SELECT idx, term, kind, crc, data FROM log ORDER BY idx"),
-    after: database.statement("SELECT idx, term, kind, crc, data FROM log WHERE idx > ? ORDER BY idx LIMIT +?"),
-    hard: database.statement("SELECT term, vote, commit_hint, crc FROM hard"),
-    putHard: database.statement(
-      "REPLACE INTO hard(one, term, vote, commit_hint, crc) VALUES (1, @term, @vote, @commit_hint, @crc)",
-    ),
-    base: database.statement("SELECT first_index, prev_term, members, state_file, crc FROM base"),
-    putBase: database.statement(
-      "REPLACE INTO base(one, first_index, prev_term, members, state_file, crc) VALUES (1, @first_index, @prev_term, @members, @state_file, @crc)",
-    ),
-    identity: database.statement("SELECT cluster_id, member_id, founders, boot, crc FROM ident"),
-    putIdentity: database.statement(
-      "INSERT INTO ident(one, cluster_id, member_id, founders, created, boot) VALUES (1, ?, ?, ?, ?, 0)",
-    ),
-    countBoot: database.statement("UPDATE ident SET boot = ?, crc = ?"),
-  };
 }

@@ -47,7 +47,11 @@ const addIdentityChecksum: SchemaStep = {
   forward: (database) => database.exec("ALTER TABLE ident ADD COLUMN crc INTEGER"),
 };
 
-export const logSchema: Schema = { create: tables, steps: [addInitialMembers, addIdentityChecksum] };
+export const logSchema: Schema = {
+  create: tables,
+  steps: [addInitialMembers, addIdentityChecksum],
+  allowsAnyPageSize: true,
+};
 
 export interface IdentityRow {
   readonly cluster_id: Buffer;

@@ -102,7 +102,7 @@ export class RaftState {
   transfer: Transfer | undefined;
   removal: PendingRemoval | undefined;
 
-  /** Index of the latest membership change that took effect, or 0 if the log has none. */
+  /** Index of the latest committed membership change, or 0 if the log has none. */
   changeIndex = 0;
   /** The highest commit index known to be persisted. */
   durableCommit: number;

@@ -17,10 +17,13 @@
  * - Vote requests, like votes, are sent only after the hard state and log are durable. Otherwise a candidate could crash, campaign again in
  *   the same term with a shorter log, and win with delayed votes.
  * - A membership change takes effect when it is committed, not when it is appended (thesis) or applied (etcd). Overwriting an entry
- *   therefore never requires a rollback. Safety rests on two rules: a leader appends change k+1 only after change k is committed, and
- *   entries are always persisted together with the current commit index. A member whose log contains change k+1 therefore uses
- *   configuration k or later, even after a crash. Consecutive configurations differ by at most one voter, so their majorities overlap. Once
- *   change k+1 is committed, a member with a configuration older than k cannot win an election, because its log lacks change k+1.
+ *   therefore never requires a rollback. Safety rests on two rules. First, a leader appends change k+1 only after change k is committed, so
+ *   the message that carries change k+1 also commits change k. Second, a write includes the commit index unless the stored one already
+ *   covers every committed change. A member whose log contains change k+1 therefore uses configuration k or later, even after a crash.
+ *   Consecutive configurations differ by at most one voter, so their majorities overlap. Once change k+1 is committed, a member with a
+ *   configuration older than k cannot win an election, because its log lacks change k+1.
+ * - A write of ordinary entries omits the hard state, which saves a disk page. The stored commit index can therefore be far behind. A
+ *   restarted member resumes from that index or its applied index, whichever is higher, and gets the current commit index from a leader.
  * - A removed member may stop only once a majority of the remaining voters has persisted a commit index that covers the removal. Until
  *   then, the removed member's vote may be needed.
  * - A rejected proposal was definitely not appended, so the driver may retry it.
@@ -318,12 +321,21 @@ export class RaftCore {
     return role === "leader" && isAlone && log.lastChange <= log.commit ? log.beingWritten(index, config.limits) : [];
   }
 
+  /**
+   * Returns the hard state that the driver writes at a clean stop, after the writes in flight. Returns undefined if the stored commit index
+   * is current. The commit index is capped at the durable entries, because the core starts no further write.
+   */
+  finalHardState(): HardState | undefined {
+    const commit = Math.min(this.commitIndex, this.stableIndex);
+    return commit > this.#savedCommit ? { term: this.#savedTerm, vote: this.#savedVote, commit } : undefined;
+  }
+
   /** Returns the next write. If too many writes are in flight, returns undefined, so that new entries join a later batch. */
   #takeAppend(): Append | undefined {
     const { log, outbox } = this.#state;
     const voteChanged = this.#savedTerm !== this.term || this.#savedVote !== this.#state.vote;
     // A new commit index alone needs no write, because the stored commit index is only a lower bound. However, if a membership change was
-    // committed, the commit index is written so that the new configuration survives a restart.
+    // committed, the commit index is written so that the new configuration survives a restart (see the top of this file).
     const hardStateChanged = voteChanged || this.#state.changeIndex > this.#savedCommit;
     const dirty = hardStateChanged || log.dirty;
     if (!dirty && !outbox.hasPromises) return undefined;
@@ -345,7 +357,8 @@ export class RaftCore {
     const toSelf = promises.filter((message) => message.to === this.#state.id);
     if (toSelf.length > 0) this.#toSelf.set(id, toSelf);
     const sendAfter = toSelf.length > 0 ? promises.filter((message) => message.to !== this.#state.id) : promises;
-    const needsHardState = hardStateChanged || entries.length > 0 || install !== undefined;
+    // Compactions and installs also store the commit index, so that it keeps up with the start of the log.
+    const needsHardState = hardStateChanged || compactTo !== undefined || install !== undefined;
     // A write that installs a snapshot contains no entries, so the commit index that it stores must not exceed the snapshot's index.
     const hardState = needsHardState ? this.#hardState(install?.index ?? this.commitIndex) : undefined;
     this.#commitsInflight.push(this.#savedCommit);
@@ -353,10 +366,7 @@ export class RaftCore {
     return { id, hardState, truncateFrom, entries, compact: compacted, install, sendAfter };
   }
 
-  /**
-   * Returns the hard state for a write. Entries are always persisted together with the current commit index. The safety of membership
-   * changes depends on this rule (see the top of this file).
-   */
+  /** Returns the hard state for a write, and records it as saved. */
   #hardState(commit: number): HardState {
     this.#savedTerm = this.term;
     this.#savedVote = this.#state.vote;

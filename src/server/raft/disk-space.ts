@@ -72,10 +72,11 @@ export function spaceRefusal(state: RaftState, data: Uint8Array): RejectReason |
 
 /**
  * Whether this member has paused replication. A non-leader that is low on space pauses if the quorum does not need it, or if its reserve is
- * used up.
+ * used up. A sole voter never pauses, even before it has elected itself. A paused member may serve reads before it has replayed its log,
+ * and after a crash the state lacks the latest writes.
  */
-export function isPaused({ role, reserveBytes, needed }: RaftState): boolean {
-  return reserveBytes !== undefined && role !== "leader" && (needed === false || reserveBytes <= 0);
+export function isPaused({ role, isAlone, reserveBytes, needed }: RaftState): boolean {
+  return reserveBytes !== undefined && role !== "leader" && !isAlone && (needed === false || reserveBytes <= 0);
 }
 
 /**

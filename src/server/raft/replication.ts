@@ -100,7 +100,7 @@ function sendTo(state: RaftState, id: MemberId, peer: Progress): void {
 
 /**
  * Whether a new commit index would let the peer commit more entries. The leader then sends the index immediately, so that the peer's
- * clients do not wait for the next heartbeat.
+ * clients do not wait for the next heartbeat. Under load, the driver may omit the message (replica/commit-updates.ts).
  */
 function needsCommitUpdate(state: RaftState, peer: Progress): boolean {
   return Math.min(state.log.commit, peer.next - 1) > peer.sentCommit;
@@ -254,7 +254,9 @@ export function commitTo(state: RaftState, index: number): boolean {
   if (!log.commitTo(index)) return false;
   for (const entry of log.changes(before, index)) {
     const membership = membershipAfter(state.membership, entry);
-    if (membership !== state.membership) enterMembership(state, membership, entry.index);
+    // An update leaves the configuration as it is, but the stored commit index must cover it like any other change.
+    if (membership === state.membership) state.changeIndex = entry.index;
+    else enterMembership(state, membership, entry.index);
   }
   return true;
 }

@@ -28,6 +28,7 @@ import { SlowLeader } from "./slow-leader.js";
 import { SnapshotReceiver } from "./snapshot-receiver.js";
 import { SnapshotSender } from "./snapshot-send-scheduler.js";
 import { SnapshotSource } from "./snapshot-source.js";
+import { StateUpkeep } from "./state-upkeep.js";
 import { TimeMarks } from "./time-marks.js";
 
 /** Callbacks that the components use to call the replica. */
@@ -82,7 +83,19 @@ export function createComponents(options: ReplicaOptions, hooks: ReplicaHooks) {
   // Receiving a snapshot and defragmenting both write the next state file under the same name, so they must not run at the same time.
   const lock = new Mutex();
   const callbacks = new RunnerCallbacks();
-  const source = new SnapshotSource({ core, state, dataDir, files, diskSpace, callbacks, clock, logger, observer });
+  const upkeep = new StateUpkeep({ state, callbacks });
+  const source = new SnapshotSource({
+    core,
+    state,
+    upkeep,
+    dataDir,
+    files,
+    diskSpace,
+    callbacks,
+    clock,
+    logger,
+    observer,
+  });
   const sender = new SnapshotSender({ memberId, core, source, peers, step, clock, logger, retryMs: electionMs });
   const defragmentation = new Defragmentation({
     core,
@@ -119,6 +132,7 @@ export function createComponents(options: ReplicaOptions, hooks: ReplicaHooks) {
     state,
     limits,
     source,
+    upkeep,
     defragmentation,
     callbacks,
     linearizableRead,
@@ -178,6 +192,7 @@ export function createComponents(options: ReplicaOptions, hooks: ReplicaHooks) {
     calls,
     appliedWait,
     lowDisk,
+    upkeep,
     source,
     sender,
     defragmentation,

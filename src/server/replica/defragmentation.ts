@@ -15,6 +15,7 @@ import type { Logger } from "../../runtime/logger.js";
 import type { RaftCore } from "../raft/core.js";
 import { nextStateFile } from "../sqlite/data-directory-files.js";
 import { ExportFailed } from "../sqlite/storage-errors.js";
+import type { CopyPace } from "../state/types.js";
 import type { LogRunner, StateRunner, StateSummary } from "../workers/runner-interfaces.js";
 import { workBytes } from "./ballast.js";
 import type { ReplicaObserver, ReplicaOptions } from "./options.js";
@@ -48,6 +49,12 @@ const missingEntriesMax = 50;
  * time, the member resumes and the first phase starts again.
  */
 const catchUpMsMax = 40;
+
+/** The member can rebuild the recent changes of this many entries in a few milliseconds when it switches to the copy. */
+const unmergedEntriesMax = 1000;
+
+/** The pin on the log follows the copy in steps of this many entries, because each log compaction syncs the state file. */
+const pinStepEntries = 10_000;
 
 const mebibyte = 1024 * 1024;
 
@@ -149,10 +156,7 @@ export class Defragmentation {
   ): Promise<{ readonly resume: () => void; readonly pausedMs: number }> {
     const { core, clock, pauseApplying, callbacks } = this.options;
     for (let last = from; ; ) {
-      last = await this.narrowGap(file, last);
-      // Sync now, so that little is left to sync during the pause.
-      await this.sync();
-      last = await this.narrowGap(file, last);
+      last = await this.narrowGap(file, await this.mergeAndSync(file, last));
       const pausedMs = clock.monotonicMs();
       const resume = await pauseApplying();
       try {
@@ -161,7 +165,7 @@ export class Defragmentation {
         }
         // Sync the copy before the switch. The log may already have discarded some of the copy's entries, so they could not be replayed
         // after a crash.
-        if (last === core.appliedIndex) await this.sync();
+        if (last === core.appliedIndex) await this.sync("paused");
         if (callbacks.closed) throw new WireError(status.Stopped);
       } catch (error) {
         resume();
@@ -169,6 +173,21 @@ export class Defragmentation {
       }
       if (last === core.appliedIndex) return { resume, pausedMs };
       resume();
+    }
+  }
+
+  /**
+   * Catches up, merges the copy's key index and syncs the copy, so that little work is left for the pause. Repeats that as long as many
+   * entries arrive in the meantime, and each round at least halves their number.
+   */
+  private async mergeAndSync(file: string, from: number): Promise<number> {
+    const { core } = this.options;
+    for (let last = from, missing = Infinity; ; ) {
+      last = await this.narrowGap(file, last);
+      await this.sync("running");
+      const gap = core.appliedIndex - last;
+      if (gap <= unmergedEntriesMax || gap > missing / 2) return last;
+      missing = gap;
     }
   }
 
@@ -196,12 +215,14 @@ export class Defragmentation {
       state.applyToCopy({ file, entries, pace }, done),
     );
     if (failure !== undefined) throw toWireError(failure);
-    return last + entries.length;
+    const reached = last + entries.length;
+    if (reached - (this.neededAfter ?? 0) >= pinStepEntries) this.neededAfter = reached;
+    return reached;
   }
 
-  private async sync(): Promise<void> {
+  private async sync(pace: CopyPace): Promise<void> {
     const { state, callbacks } = this.options;
-    const failure = await callbacks.wait<ExportFailed | undefined>((done) => state.syncCopy(done));
+    const failure = await callbacks.wait<ExportFailed | undefined>((done) => state.syncCopy(pace, done));
     if (failure !== undefined) throw toWireError(failure);
   }
 

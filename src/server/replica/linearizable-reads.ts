@@ -46,6 +46,11 @@ export class LinearizableReads {
     this.options = options;
   }
 
+  /** Whether a round waits for its read index to be confirmed or applied. */
+  get isWaiting(): boolean {
+    return this.rounds.length > 0;
+  }
+
   wait(nowMs: number, options: Partial<WaitOptions> = {}): Promise<void> {
     return new Promise((resolve, reject) => {
       this.nextRoundReaders.push({ deadlineMs: nowMs + this.options.timeoutMs, options, resolve, reject });

@@ -30,6 +30,12 @@ interface LogCompactorOptions {
  */
 const pinnedBytesFactor = 4;
 
+/**
+ * One compaction discards at most this many entries beyond `logSlackEntries`. A long pin can leave hundreds of thousands of entries, and no
+ * entry is appended while they are deleted.
+ */
+const excessEntriesMax = 5000;
+
 export class LogCompactor {
   private readonly options: LogCompactorOptions;
   private inFlight = false;
@@ -47,7 +53,9 @@ export class LogCompactor {
     state.makeDurable((durableIndex) => {
       this.inFlight = false;
       observer?.madeDurable(clock.monotonicMs() - startedMs);
-      const index = Math.min(this.target() ?? 0, durableIndex);
+      const { core, limits } = this.options;
+      const stepEnd = core.firstIndex + limits.logSlackEntries + excessEntriesMax;
+      const index = Math.min(this.target() ?? 0, durableIndex, stepEnd);
       if (index >= this.options.core.firstIndex) this.options.step({ kind: "compact", index });
     });
   }

@@ -18,6 +18,7 @@ import type { Defragmentation } from "./defragmentation.js";
 import type { ReplicaLimits, ReplicaObserver } from "./options.js";
 import type { RunnerCallbacks } from "./runner-callbacks.js";
 import type { SnapshotSource } from "./snapshot-source.js";
+import type { StateUpkeep } from "./state-upkeep.js";
 import type { ReplicaMaintenance, SnapshotStream, WaitOptions } from "./types.js";
 
 export interface MaintenanceOptions {
@@ -26,6 +27,7 @@ export interface MaintenanceOptions {
   readonly logger: Logger;
   readonly core: Pick<RaftCore, "leader">;
   readonly source: Pick<SnapshotSource, "open">;
+  readonly upkeep: Pick<StateUpkeep, "commit">;
   readonly linearizableRead: () => Promise<void>;
   readonly limits: Pick<ReplicaLimits, "compactionRowsMax" | "compactionSleepMs">;
   readonly callbacks: RunnerCallbacks;
@@ -91,6 +93,10 @@ export class Maintenance implements ReplicaMaintenance {
     if (!this.compacting) return;
     const finished = this.options.callbacks.wait<void>((done) => this.awaitingCompaction.add(() => done()));
     await orAborted(finished, options?.signal);
+  }
+
+  commitState(): Promise<void> {
+    return this.options.upkeep.commit();
   }
 
   async defragment(): Promise<void> {

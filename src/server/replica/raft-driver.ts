@@ -3,6 +3,7 @@
  * core's effects and performs them in the required order (see raft/core.ts). The loop runs at most once per event-loop iteration. Handlers
  * of requests and messages only pass events to the core and call {@link RaftDriver.schedule}.
  */
+import type { Clock } from "../../runtime/clock.js";
 import type { RaftCore } from "../raft/core.js";
 import type {
   Append,
@@ -17,14 +18,18 @@ import type {
 } from "../raft/types.js";
 import type { Applied } from "../state/types.js";
 import type { LogRunner, StateRunner } from "../workers/runner-interfaces.js";
+import { CommitUpdates } from "./commit-updates.js";
 import { EarlyApply } from "./early-apply.js";
 
 export interface RaftDriverOptions {
   readonly core: RaftCore;
   readonly log: LogRunner;
   readonly state: StateRunner;
+  readonly clock: Pick<Clock, "after" | "monotonicMs">;
   readonly schedule: (work: () => void) => void;
   readonly send: (messages: readonly Message[]) => void;
+  /** Whether a proposal or a linearizable read of this member is pending. */
+  readonly hasWaitingCalls: () => boolean;
   /** Called at the start of each iteration of the driver's loop. This is the last chance to add work to that iteration. */
   readonly onIteration: () => void;
   /** Called after each applied batch. `changed` is true if the batch contained a membership change. */
@@ -38,6 +43,9 @@ export interface RaftDriverOptions {
   /** Called when the in-memory state may differ from the state on disk. The process must exit. */
   readonly onFatal: (error: unknown) => void;
 }
+
+/** A log write that takes no longer than this delays the applying of entries by a negligible time. */
+const fastWriteMs = 1;
 
 interface Write {
   readonly append: Append;
@@ -55,8 +63,10 @@ export class RaftDriver {
   /** Index of the last entry submitted to the state machine. */
   private submittedIndex: number;
   private readonly early: EarlyApply;
+  private readonly commitUpdates: CommitUpdates;
   /** `apply` effects that are deferred while applying is paused. Undefined if applying is not paused. */
   private deferredApplies: Apply[] | undefined;
+  private lastWriteMs = Number.POSITIVE_INFINITY;
   private whenIdle: (() => void)[] = [];
   private scheduled = false;
   private running = false;
@@ -65,6 +75,7 @@ export class RaftDriver {
   constructor(options: RaftDriverOptions) {
     this.options = options;
     this.submittedIndex = options.core.appliedIndex;
+    this.commitUpdates = new CommitUpdates(options.clock, options.send);
     this.early = new EarlyApply({
       core: options.core,
       submittedIndex: () => this.submittedIndex,
@@ -79,7 +90,10 @@ export class RaftDriver {
   /** Steps the core with one event and schedules an iteration. */
   step(event: RaftEvent): void {
     if (this.stopped) return;
-    this.guard(() => this.options.core.step(event));
+    const { core } = this.options;
+    this.guard(() => core.step(event));
+    if (event.kind === "message" && event.message.kind === "proposeForward")
+      this.commitUpdates.expedite(event.message.from, core.lastIndex);
     this.schedule();
   }
 
@@ -94,6 +108,17 @@ export class RaftDriver {
 
   stop(): void {
     this.stopped = true;
+    this.commitUpdates.discard();
+  }
+
+  /** Stops the driver and stores the final commit index. After a failure or {@link stop}, writes nothing. */
+  close(): void {
+    const hardState = this.stopped ? undefined : this.options.core.finalHardState();
+    this.stop();
+    if (hardState === undefined) return;
+    const batch = { hardState, truncateFrom: undefined, entries: [], compact: undefined, install: undefined };
+    // The log runner finishes this write before it closes.
+    this.options.log.append(batch, () => undefined);
   }
 
   /** Called on every Raft tick. Returns the age of the oldest in-flight write in ticks, or 0 if there is none. */
@@ -128,21 +153,35 @@ export class RaftDriver {
 
   private perform(effects: Effects): void {
     if (effects.role !== undefined) this.options.onRole(effects.role);
-    // Apply first, because clients are waiting for the results. The messages that announce the commit are less urgent.
+    const isAppendFirst = effects.apply !== undefined && this.prefersAppend();
+    if (effects.append !== undefined && isAppendFirst) this.append(effects.append);
+    // Otherwise apply first, because clients are waiting for the results. The messages that announce the commit are less urgent.
     if (effects.apply !== undefined) this.apply(effects.apply);
-    if (effects.send.length > 0) this.options.send(effects.send);
-    if (effects.append !== undefined) this.append(effects.append);
+    if (effects.role !== undefined || effects.membership !== undefined) this.commitUpdates.flush();
+    if (effects.send.length > 0) this.commitUpdates.send(effects.send);
+    if (effects.append !== undefined && !isAppendFirst) this.append(effects.append);
     for (const read of effects.reads) this.options.onRead(read);
     for (const rejected of effects.rejected) this.options.onRejected(rejected);
     if (effects.needSnapshot.length > 0) this.options.onNeedSnapshot(effects.needSnapshot);
   }
 
+  /**
+   * Whether to write new entries before applying older ones. A follower without waiting clients does so if its disk is fast. The leader then
+   * gets its acknowledgement sooner, and the store thread syncs the log itself instead of handing the sync to another thread.
+   */
+  private prefersAppend(): boolean {
+    const { core, hasWaitingCalls } = this.options;
+    return core.role === "follower" && this.lastWriteMs <= fastWriteMs && !hasWaitingCalls();
+  }
+
   private append(append: Append): void {
+    const startedMs = this.options.clock.monotonicMs();
     const write: Write = { append, ticks: 0, done: false };
     this.writes.push(write);
     const { install } = append;
     this.options.log.append(append, () => {
       if (this.stopped) return;
+      this.lastWriteMs = this.options.clock.monotonicMs() - startedMs;
       if (install === undefined) this.finished(write);
       else this.install(install, write);
     });

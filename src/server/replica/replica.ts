@@ -19,6 +19,8 @@ import { getRaftStatus, type RaftStatus } from "./raft-status.js";
 import type { Outcome, PeerListener, ProposeOptions, Replica, ReplicaStatus, WaitOptions } from "./types.js";
 
 const leaseScanIntervalMs = 500;
+/** The key index lags only if the disk has space for a WAL of this size. */
+const lagWalBytesMin = 64 * 1024 * 1024;
 
 export class LocalReplica implements Replica {
   readonly state: StateReader;
@@ -80,6 +82,7 @@ export class LocalReplica implements Replica {
 
   /** Stops the replica. For a graceful shutdown, call {@link handOver} first. */
   async close(): Promise<void> {
+    this.driver.close();
     this.stop();
     this.maintenance.close();
     await Promise.all([this.components.source.close(), this.components.receiver.close()]);
@@ -168,8 +171,9 @@ export class LocalReplica implements Replica {
     };
   }
 
-  /** Truncates the state's WAL if it is larger than `bytesMax`. */
+  /** Truncates the state's WAL if it is larger than `bytesMax`. A low limit also keeps the key index from lagging. */
   limitStateWal(bytesMax: number): void {
+    this.components.upkeep.isDiskTight = bytesMax < lagWalBytesMin;
     if (!this.closed && this.stateWalBytes() > bytesMax) this.options.state.truncateWal();
   }
 
@@ -238,8 +242,10 @@ export class LocalReplica implements Replica {
       core,
       log,
       state,
+      clock,
       schedule,
       send: (messages) => peers.send(messages),
+      hasWaitingCalls: () => this.components.proposals.pendingCount > 0 || this.components.reads.isWaiting,
       onIteration: () => this.components.reads.startRound(clock.monotonicMs()),
       onApplied: (batch, changed) => this.applied(batch, changed),
       onRole: (change) => this.roleChanged(change),
@@ -277,6 +283,7 @@ export class LocalReplica implements Replica {
   private applied(batch: readonly Applied[], changed: boolean): void {
     const { core, onApplied } = this.options;
     const { leases, reads, appliedWait, links, logCompactor } = this.components;
+    this.components.upkeep.applied(batch);
     onApplied(batch);
     if (changed) links.update();
     appliedWait.advance(core.appliedIndex);
@@ -401,6 +408,7 @@ export class LocalReplica implements Replica {
     sender.tick(nowMs);
     removal.tick();
     links.tick(nowMs);
+    this.components.upkeep.tick(nowMs);
     this.options.state.checkpoint();
   }
 

@@ -1,8 +1,9 @@
 /** File I/O for sending and receiving snapshots. */
-import { readdirSync, renameSync } from "node:fs";
+import { lstatSync, readdirSync, renameSync } from "node:fs";
 import { type FileHandle, open, rm } from "node:fs/promises";
 import { join } from "node:path";
 import { syncHandle } from "../../base/disk-sync.js";
+import { freeInSteps, freeStepBytes } from "../../base/free-in-steps.js";
 import type { Logger } from "../../runtime/logger.js";
 import { removeDatabase } from "../sqlite/data-directory-files.js";
 import type { FileReader, FileWriter, SnapshotFiles } from "./types.js";
@@ -16,7 +17,10 @@ const writeBytes = 4 * 1024 * 1024;
 const removedName = /^removed-\d+\.tmp$/;
 
 interface LocalSnapshotFiles extends SnapshotFiles {
-  /** Resolves when all background deletions have finished or failed. Failed deletions are retried at the next start. */
+  /**
+   * Stops pacing the background deletions, and resolves when all of them have finished or failed. Failed deletions are retried at the next
+   * start.
+   */
   settled(): Promise<void>;
 }
 
@@ -52,13 +56,14 @@ function createReader(file: FileHandle): FileReader {
 }
 
 /**
- * Deletes a file in two steps: renames it immediately, then unlinks it in the background. A file system needs about 250 ms to free a
+ * Deletes a file in two steps: renames it immediately, then frees it in the background. A file system needs about 250 ms to free a
  * gigabyte, so a synchronous delete would block heartbeats.
  */
 class Removals {
   private readonly dir: string;
   private readonly logger: Pick<Logger, "warn">;
   private readonly inFlight = new Set<Promise<void>>();
+  private readonly pacing = new AbortController();
   private count = 0;
 
   constructor(dir: string, logger: Pick<Logger, "warn">) {
@@ -77,6 +82,7 @@ class Removals {
   }
 
   async settled(): Promise<void> {
+    this.pacing.abort();
     await Promise.all(this.inFlight);
   }
 
@@ -93,10 +99,17 @@ class Removals {
   }
 
   private deleteInBackground(path: string): void {
-    const work = rm(path, { force: true })
+    const work = this.delete(path)
       .catch((error: unknown) => this.logger.warn("failed to delete a file", { path, error }))
       .finally(() => this.inFlight.delete(work));
     this.inFlight.add(work);
+  }
+
+  private async delete(path: string): Promise<void> {
+    const found = lstatSync(path);
+    await using file = found.isFile() && found.size > freeStepBytes ? await open(path, "r+") : undefined;
+    await rm(path, { force: true });
+    if (file !== undefined) await freeInSteps(file.fd, this.pacing.signal);
   }
 }
 

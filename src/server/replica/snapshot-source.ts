@@ -17,11 +17,13 @@ import type { StateImage, StateRunner, StateSummary } from "../workers/runner-in
 import { type DiskSpace, freeBytesMin } from "./ballast.js";
 import type { ReplicaObserver, ReplicaOptions } from "./options.js";
 import type { RunnerCallbacks } from "./runner-callbacks.js";
+import type { StateUpkeep } from "./state-upkeep.js";
 import type { SnapshotFiles, SnapshotStream, WaitOptions } from "./types.js";
 
 export interface SnapshotSourceOptions {
   readonly core: Pick<RaftCore, "appliedIndex">;
   readonly state: Pick<StateRunner, "reader" | "holdReadPoint" | "exportTo" | "walBytes">;
+  readonly upkeep: Pick<StateUpkeep, "mergeMost">;
   readonly clock: Pick<Clock, "after" | "monotonicMs">;
   readonly logger: Logger;
   readonly dataDir: string;
@@ -114,11 +116,13 @@ export class SnapshotSource {
   }
 
   private async openImage(): Promise<SnapshotStream> {
-    const { state, callbacks, clock, observer } = this.options;
+    const { state, upkeep, callbacks, clock, observer } = this.options;
     const startedMs = clock.monotonicMs();
-    const before = { walBytes: state.walBytes(), stateBytes: state.reader.size().allocatedBytes };
     this.isOpening = true;
     try {
+      // A snapshot has a complete key index. Merging it in steps leaves little for the read point, which blocks writes while it opens.
+      await upkeep.mergeMost();
+      const before = { walBytes: state.walBytes(), stateBytes: state.reader.size().allocatedBytes };
       const live = await callbacks.wait<StateImage | undefined>((done) => state.holdReadPoint(done));
       const image = live ?? (await this.convertedCopy());
       if (callbacks.closed) {

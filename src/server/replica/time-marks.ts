@@ -5,10 +5,12 @@
  *
  * An older litecd exits if it has to apply an entry that it does not recognize. Marks are therefore written only once the cluster version
  * shows that all members support them. Marks are also suspended while a change of the cluster version is proposed but not yet applied.
+ * A new leader knows the cluster version only after it has applied the entries of earlier terms, so commands can precede its first mark.
+ * The span of that mark then begins at the first of those commands.
  */
 import type { RaftEvent } from "../raft/types.js";
 import { encodeTimeMark } from "../state/command-codec.js";
-import { packSpan, type TimeSpan } from "../state/timestamp-milliseconds.js";
+import { extendSpan, packSpan, type TimeSpan } from "../state/timestamp-milliseconds.js";
 import { supportsTimeMarks } from "../state/timestamp-recorder.js";
 import { ClockJumpCheck } from "./clock-jump-check.js";
 import type { ReplicaOptions } from "./options.js";
@@ -21,6 +23,12 @@ export interface TimeMarksOptions extends Pick<ReplicaOptions, "core" | "clock" 
   readonly nextRequestId: () => number;
 }
 
+/** The wall clock at the first command that this leader proposed while marks were disabled. */
+interface FirstUnmarked {
+  readonly term: number;
+  readonly wallMs: number;
+}
+
 export class TimeMarks {
   private readonly options: TimeMarksOptions;
   /** The term in which marks may be written. Undefined while they are disabled. */
@@ -30,7 +38,9 @@ export class TimeMarks {
   /** The monotonic time at which the token bucket will be full again. */
   private fullAtMs = 0;
   private readonly clockCheck = new ClockJumpCheck();
-  private latestMarkRequestId: number | undefined;
+  /** Undefined once a mark covers the command. */
+  private unmarked: FirstUnmarked | undefined;
+  private latestMark: { readonly requestId: number; readonly covers: FirstUnmarked | undefined } | undefined;
   /** The pending change of the cluster version. No mark may follow this change in the log until its result is known. */
   private version: { readonly requestId: number; readonly term: number } | undefined;
 
@@ -53,7 +63,7 @@ export class TimeMarks {
     this.clockCheck.startFrom(state.reader.reliableSeconds());
     // Write a mark now instead of waiting for a command. Any revisions written while marks were suspended get their timestamp from this
     // mark.
-    this.beforeCommand();
+    if (this.term !== undefined) this.beforeCommand();
   }
 
   /**
@@ -62,8 +72,12 @@ export class TimeMarks {
    */
   beforeCommand(data?: Uint8Array): void {
     const { core, clock } = this.options;
-    if (core.role !== "leader" || this.term !== core.term) return;
+    if (core.role !== "leader") return;
     const wallMs = Math.floor(clock.wallMs());
+    if (this.term !== core.term) {
+      if (this.unmarked?.term !== core.term) this.unmarked = { term: core.term, wallMs };
+      return;
+    }
     const { span } = this;
     if (span !== undefined && wallMs >= span.startMs && wallMs < span.startMs + span.spanMs) return;
     if (data === undefined || !core.lacksSpaceFor(data)) this.write(wallMs);
@@ -80,13 +94,12 @@ export class TimeMarks {
     // If the clock has jumped backwards and is suspect, record 0, which the state machine treats as an unknown time.
     const seconds = this.clockCheck.isSuspect({ wallMs, monotonicMs }) ? 0 : Math.floor(wallMs / 1000);
     const sequence = nextRequestId();
-    this.latestMarkRequestId = sequence;
+    const covers = this.unmarked?.term === this.term ? this.unmarked : undefined;
+    this.unmarked = undefined;
+    this.latestMark = { requestId: sequence, covers };
+    const span = packSpan(covers === undefined ? this.span : extendSpan(this.span, covers.wallMs));
     const request = { origin: identity.memberId, boot: bootCount, sequence };
-    step({
-      kind: "propose",
-      requestId: sequence,
-      data: encodeTimeMark(request, { seconds, span: packSpan(this.span) }),
-    });
+    step({ kind: "propose", requestId: sequence, data: encodeTimeMark(request, { seconds, span }) });
   }
 
   /** Suspends marks because a change of the cluster version is being proposed. */
@@ -101,7 +114,10 @@ export class TimeMarks {
 
   /** Called when the core has rejected a request. */
   refused(requestId: number): void {
-    if (requestId === this.latestMarkRequestId) this.span = undefined;
+    if (requestId === this.latestMark?.requestId) {
+      this.span = undefined;
+      this.unmarked = this.latestMark.covers ?? this.unmarked;
+    }
     this.applied(requestId);
   }
 }

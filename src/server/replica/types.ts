@@ -152,6 +152,8 @@ export interface LeaseTime {
 }
 
 export interface ReplicaMaintenance {
+  /** Resolves when the revision timestamps of all applied entries can be read. */
+  commitState(): Promise<void>;
   /** Rewrites the state file without free pages and switches to it. */
   defragment(): Promise<void>;
   /** Opens a snapshot. If a quorum is reachable, it includes every write acknowledged before the call. The caller must close it. */

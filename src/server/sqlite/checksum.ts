@@ -79,7 +79,7 @@ export interface KeyRow {
   readonly dead: boolean;
 }
 
-/** Checksum of a row of the key index. The index consists of the main table `cur` and the staging table `young`. */
+/** Checksum of a row of `cur`, the key index. */
 export function keyChecksum(key: Uint8Array, row: KeyRow): number {
   keyFieldsView.setBigInt64(0, row.id, true);
   keyFieldsView.setBigInt64(8, row.createRevision, true);

@@ -1,68 +1,32 @@
 /** A connection to one SQLite file, with verified pragmas, cached prepared statements, WAL checkpoints and fail-stop error handling. */
-import { closeSync, openSync, statfsSync, statSync } from "node:fs";
+import { closeSync, fstatSync, ftruncateSync, openSync, statfsSync, statSync } from "node:fs";
 import { dirname } from "node:path";
 import type BetterSqlite3 from "better-sqlite3";
 import { syncData, syncDataAsync } from "../../base/disk-sync.js";
-import { isError } from "../../base/error-values.js";
 import { freeBytesIn } from "../../base/free-space.js";
 import { invariant } from "../../base/invariant.js";
-import { compareVersions } from "../../base/versions.js";
-import { companionPath, createFile, reserveFreeSpace } from "./data-directory-files.js";
-import { type Access, openSqlite } from "./driver.js";
-import { migrateDown, migrateUp, type Schema } from "./migrations.js";
-import { asFailure, isDiskFull, StorageFailure, StorageRefused } from "./storage-errors.js";
+import { companionPath, reserveFreeSpace } from "./data-directory-files.js";
+import { isMarkedUnmerged, markUnmerged, migrateDown, type Schema } from "./migrations.js";
+import {
+  assertPragma,
+  type DatabaseOptions,
+  openConnection,
+  type Synchronous,
+  synchronousCode,
+} from "./open-connection.js";
+import { rewritePages } from "./page-size.js";
+import { asFailure, isDiskFull, StorageFailure } from "./storage-errors.js";
+
+export { type DatabaseOptions, readOnlyOptions } from "./open-connection.js";
 
 export type Statement<Parameters extends unknown[] = unknown[], Row = unknown> = BetterSqlite3.Statement<
   Parameters,
   Row
 >;
 
-/** Minimum SQLite version. Older versions can lose commits when a checkpoint races with a writer. */
-const sqliteVersionMin = "3.51.3";
-
-export type Synchronous = "OFF" | "NORMAL" | "FULL";
-const synchronousCode: Readonly<Record<Synchronous, number>> = { OFF: 0, NORMAL: 1, FULL: 2 };
-
-export interface DatabaseOptions {
-  readonly path: string;
-  /**
-   * Defaults to `readWrite`. A read-only connection never creates the file or the schema. It never runs a checkpoint either, even if it is
-   * the last connection to close.
-   */
-  readonly access?: Access;
-  readonly synchronous: Synchronous;
-  /** `exclusive` locks out every other connection, which keeps a second server from opening the file. */
-  readonly lockingMode: "exclusive" | "normal";
-  /** A commit runs a checkpoint once the WAL has this many pages. 0 disables automatic checkpoints. */
-  readonly walAutocheckpointPages: number;
-  /** Size to which the WAL is truncated after it has grown. */
-  readonly journalSizeLimitBytes: number;
-  readonly cacheSizeKib: number;
-  readonly busyTimeoutMs: number;
-  /** Whether this connection will be the last to close. SQLite runs a checkpoint when the last connection closes. */
-  readonly closesLast?: boolean;
-  /** The file's schema. A read-write connection creates this schema in a new file, or migrates an older file to this schema. */
-  readonly schema: Schema;
-  /**
-   * How a read-only connection handles a file with an older schema. Defaults to `refused`. Pass `read` only if the connection reads just
-   * those tables that are the same in all schema versions.
-   */
-  readonly older?: "refused" | "read";
-  /**
-   * Called with every {@link StorageFailure} before it is thrown. This lets the member react to a failed read, which would otherwise be
-   * reported only to the client.
-   */
-  readonly onFailure?: ((failure: StorageFailure) => void) | undefined;
-}
-
-/** Options for a read-only connection. */
-export const readOnlyOptions = {
-  access: "readOnly",
-  synchronous: "NORMAL",
-  lockingMode: "normal",
-  walAutocheckpointPages: 0,
-  journalSizeLimitBytes: 0,
-} as const;
+/** Sizes in SQLite's WAL format. */
+export const walHeaderBytes = 32;
+export const frameHeaderBytes = 24;
 
 /**
  * Owns one connection. Every call to SQLite goes through {@link Database.read} or {@link Database.write}, which convert driver errors to
@@ -81,7 +45,8 @@ export class Database {
   readonly #closesLast: boolean;
   readonly #onFailure: ((failure: StorageFailure) => void) | undefined;
   #failed = false;
-  /** Descriptor of the WAL file. It is opened by the first call to `syncWal` or `syncWalAsync`. */
+  #isWriting = false;
+  /** Descriptor of the WAL file. It is opened on first use. */
   #walDescriptor: number | undefined;
   /** Number of asynchronous WAL syncs in flight. If the database is closed during a sync, the last sync to finish closes the descriptor. */
   #walSyncs = 0;
@@ -142,19 +107,10 @@ export class Database {
     }
   }
 
-  /** Runs `work` in one read transaction, and passes it SQLite's data version. The version changes whenever another connection commits. */
-  readSnapshot<T>(work: (version: number) => T): T {
-    return this.read(() => {
-      const version = this.holdSnapshot();
-      try {
-        return work(version);
-      } finally {
-        this.releaseSnapshot();
-      }
-    });
-  }
-
-  /** Begins a read transaction that lasts until {@link Database.releaseSnapshot}. Returns SQLite's data version; see `readSnapshot`. */
+  /**
+   * Begins a read transaction that lasts until {@link Database.releaseSnapshot}. Returns SQLite's data version, which changes whenever
+   * another connection commits.
+   */
   holdSnapshot(): number {
     return this.read(() => {
       this.#beginRead.run();
@@ -167,18 +123,48 @@ export class Database {
     if (this.#connection.open && this.#connection.inTransaction) this.read(() => this.#commit.run());
   }
 
-  /** Runs `work` in one transaction. Any exception makes this database unusable; there is no rollback. */
-  write<T>(work: () => T): T {
+  /**
+   * Runs `work` in the open transaction, or in a new one. With `leave open`, the transaction is not committed, and the next call continues
+   * it. Any exception makes this database unusable; there is no rollback.
+   */
+  write<T>(work: () => T, end: "commit" | "leave open" = "commit"): T {
     this.#assertUsable();
     try {
-      this.#begin.run();
+      if (!this.#isWriting) this.#begin.run();
+      this.#isWriting = end === "leave open";
       const result = work();
-      this.#commit.run();
+      if (end === "commit") this.#commit.run();
       return result;
     } catch (error) {
       this.#failed = true;
       throw this.#failure(error);
     }
+  }
+
+  /** Whether a write transaction was left open. */
+  get isWriting(): boolean {
+    return this.#isWriting;
+  }
+
+  /** False after a failure, and after `close`. */
+  get isUsable(): boolean {
+    return !this.#failed && this.#connection.open;
+  }
+
+  /** Whether the file has changes that are not merged into its index; see `markUnmerged` in migrations.ts. */
+  hasUnmergedChanges(): boolean {
+    return isMarkedUnmerged(this.#connection);
+  }
+
+  markUnmergedChanges(isUnmerged: boolean): void {
+    markUnmerged(this.#connection, isUnmerged);
+  }
+
+  /** Creates a view that only this connection sees. It hides a table of the same name. */
+  createTemporaryView(name: string, select: string): void {
+    this.read(() =>
+      this.#connection.exec(`PRAGMA query_only = OFF; CREATE TEMP VIEW ${name} AS ${select}; PRAGMA query_only = ON`),
+    );
   }
 
   #failure(error: unknown): unknown {
@@ -304,7 +290,7 @@ export class Database {
    * Callers must not assume that a checkpoint makes progress. A reader can prevent it from completing. If the disk is full, the frames stay
    * in the WAL and no error is thrown. A member can therefore start on a full disk, which lets the operator delete data.
    */
-  checkpoint(mode: "PASSIVE" | "TRUNCATE"): void {
+  checkpoint(mode: "PASSIVE" | "RESTART" | "TRUNCATE"): void {
     this.#assertUsable();
     try {
       if (this.#hasSpaceToGrow()) this.#runCheckpoint(mode);
@@ -320,20 +306,62 @@ export class Database {
   #hasSpaceToGrow(): boolean {
     // The file is missing once a defragmentation has replaced it.
     const fileBytes = statSync(this.path, { throwIfNoEntry: false })?.size ?? Infinity;
-    const growthBytes = Number(this.#connection.pragma("page_count", { simple: true })) * 4096 - fileBytes;
-    if (growthBytes <= 0) return true;
-    return freeBytesIn(statfsSync(dirname(this.path))) > growthBytes;
+    const read = (name: string): number => Number(this.#connection.pragma(name, { simple: true }));
+    const growthBytes = read("page_count") * read("page_size") - fileBytes;
+    return growthBytes <= 0 || this.freeBytes() > growthBytes;
+  }
+
+  /** Returns the free space on the file's disk. */
+  freeBytes(): number {
+    return freeBytesIn(statfsSync(dirname(this.path)));
   }
 
   /**
-   * Truncates the WAL. Waits up to `waitMs` for readers to stop using the WAL, and gives up after that. Writers are blocked during the
-   * wait.
+   * Checkpoints the whole WAL, so that the next write starts at its first frame. TRUNCATE also empties the file. Waits up to `waitMs` for
+   * readers to stop using the WAL, and gives up after that. Writers are blocked during the wait.
    */
-  truncateWal(waitMs: number): void {
+  resetWal(mode: "RESTART" | "TRUNCATE", waitMs: number): void {
     const previousMs = this.pragma("busy_timeout");
     this.read(() => assertPragma(this.#connection, "busy_timeout", waitMs, waitMs));
-    this.checkpoint("TRUNCATE");
+    this.checkpoint(mode);
     this.read(() => assertPragma(this.#connection, "busy_timeout", previousMs, previousMs));
+  }
+
+  /**
+   * Cuts up to `bytes` off the unused end of the WAL file. Call this on the only connection that writes, outside a transaction.
+   *
+   * The unused frames date from before the last reset. SQLite syncs the WAL's new header before it writes the first frame, and that header
+   * invalidates them. Until then, a recovery could replay the remaining old frames over newer pages, so an empty WAL is left alone.
+   */
+  shrinkWal(bytes: number): void {
+    invariant(!this.#isWriting, "the WAL must not be shrunk during a transaction");
+    const frames = this.walFrames().all;
+    if (frames === 0) return;
+    const usedBytes = walHeaderBytes + frames * (frameHeaderBytes + this.pragma("page_size"));
+    try {
+      const { size } = fstatSync(this.#openWal());
+      if (size > usedBytes) ftruncateSync(this.#openWal(), Math.max(usedBytes, size - bytes));
+    } catch (error) {
+      if (!isDiskFull(asFailure(error, this.path))) throw this.#syncFailure(error);
+    }
+  }
+
+  /** Changes {@link DatabaseOptions.journalSizeLimitBytes}. -1 means no limit. */
+  setWalSizeLimit(bytes: number): void {
+    this.read(() => assertPragma(this.#connection, "journal_size_limit", bytes, bytes));
+  }
+
+  /** Changes the page size if the disk has space for that (see page-size.ts). Does nothing after a failure or during a sync. */
+  changePageSize(bytes: number): void {
+    if (this.#failed || !this.#connection.open || this.#walSyncs > 0 || this.pragma("page_size") === bytes) return;
+    if (this.#walDescriptor !== undefined) closeSync(this.#walDescriptor);
+    this.#walDescriptor = undefined;
+    try {
+      rewritePages(this.#connection, this.path, bytes);
+    } catch (error) {
+      this.#failed = true;
+      throw this.#failure(error);
+    }
   }
 
   /** Changes {@link DatabaseOptions.walAutocheckpointPages}. */
@@ -341,7 +369,9 @@ export class Database {
     this.read(() => assertPragma(this.#connection, "wal_autocheckpoint", pages, pages));
   }
 
-  #runCheckpoint(mode: "NOOP" | "PASSIVE" | "TRUNCATE"): readonly [busy: number, frames: number, moved: number] {
+  #runCheckpoint(
+    mode: "NOOP" | "PASSIVE" | "RESTART" | "TRUNCATE",
+  ): readonly [busy: number, frames: number, moved: number] {
     const rows = this.#connection.pragma(`wal_checkpoint(${mode})`) as {
       busy: number;
       log: number;
@@ -379,87 +409,6 @@ export class Database {
   #assertUsable(): void {
     if (this.#failed) throw new StorageFailure("other", `${this.path}: the database cannot be used after a failure`);
   }
-}
-
-function openConnection(options: DatabaseOptions): BetterSqlite3.Database {
-  let connection: BetterSqlite3.Database | undefined;
-  try {
-    if (options.access !== "readOnly") createFile(options.path);
-    connection = openSqlite(options.path, options.access);
-    if (options.access === "readOnly") setReaderPragmas(connection, options);
-    else setPragmas(connection, options);
-    assertSqliteVersion(connection);
-    migrateUp(connection, options);
-    return connection;
-  } catch (error) {
-    connection?.close();
-    if (isBusy(error)) {
-      throw new StorageRefused("inUse", `${options.path} is in use by another process`, { cause: error });
-    }
-    throw asFailure(error, options.path);
-  }
-}
-
-function setPragmas(connection: BetterSqlite3.Database, options: DatabaseOptions): void {
-  const set = (name: string, value: string | number, expected: string | number = value): void =>
-    assertPragma(connection, name, value, expected);
-  set("busy_timeout", options.busyTimeoutMs);
-  // The locking mode must be set before the first access to the file. The exclusive lock keeps a second server out of the directory.
-  set("locking_mode", options.lockingMode);
-  set("journal_mode", "wal");
-  set("synchronous", options.synchronous, synchronousCode[options.synchronous]);
-  // On macOS, fsync does not flush the drive's volatile cache. Other systems ignore these two pragmas.
-  const full = options.synchronous === "OFF" ? 0 : 1;
-  set("fullfsync", full);
-  set("checkpoint_fullfsync", full);
-  set("wal_autocheckpoint", options.walAutocheckpointPages);
-  set("journal_size_limit", options.journalSizeLimitBytes);
-  set("cache_size", -options.cacheSizeKib);
-  // Writers do not use mmap, so that a disk problem causes an error instead of killing the process.
-  set("mmap_size", 0);
-  set("foreign_keys", "OFF", 0);
-  set("temp_store", "MEMORY", 2);
-  set("trusted_schema", "OFF", 0);
-  invariant(connection.pragma("page_size", { simple: true }) === 4096, "page_size must be 4096", {
-    path: options.path,
-  });
-}
-
-function setReaderPragmas(connection: BetterSqlite3.Database, options: DatabaseOptions): void {
-  assertPragma(connection, "busy_timeout", options.busyTimeoutMs, options.busyTimeoutMs);
-  assertPragma(connection, "query_only", "ON", 1);
-  assertPragma(connection, "cache_size", -options.cacheSizeKib, -options.cacheSizeKib);
-  assertPragma(connection, "mmap_size", 0, 0);
-  assertPragma(connection, "temp_store", "MEMORY", 2);
-  assertPragma(connection, "trusted_schema", "OFF", 0);
-}
-
-/** Sets a pragma and reads it back, because SQLite silently ignores unknown pragmas and values. */
-function assertPragma(
-  connection: BetterSqlite3.Database,
-  name: string,
-  value: string | number,
-  expected: string | number,
-): void {
-  connection.pragma(`${name} = ${value}`);
-  const actual: unknown = connection.pragma(name, { simple: true });
-  // SQLite built without mmap support returns nothing for mmap_size.
-  const unmapped = name === "mmap_size" && actual === undefined;
-  invariant(actual === expected || unmapped, "a pragma must have the value that was just set", {
-    name,
-    expected,
-    actual,
-  });
-}
-
-function assertSqliteVersion(connection: BetterSqlite3.Database): void {
-  const version = String(connection.prepare("SELECT sqlite_version()").pluck().get());
-  if (compareVersions(version, sqliteVersionMin) >= 0) return;
-  throw new StorageRefused("missingDriver", `SQLite ${version} is too old: at least ${sqliteVersionMin} is needed`);
-}
-
-function isBusy(error: unknown): boolean {
-  return isError(error) && String((error as { code?: unknown }).code).startsWith("SQLITE_BUSY");
 }
 
 /** Progress made by one step of an incremental check of a file. */

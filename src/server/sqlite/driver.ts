@@ -67,8 +67,10 @@ export function lockShared(path: string): (() => void) | undefined {
     connection.pragma("user_version");
   } catch (error) {
     // SQLITE_IOERR_LOCK is expected for a file in WAL mode. Before opening the WAL, SQLite tries to upgrade its shared lock, which fails on
-    // a read-only descriptor. The shared lock stays held, so this error counts as success.
-    if (errorCode(error) !== "SQLITE_IOERR_LOCK") {
+    // a read-only descriptor. SQLITE_READONLY_ROLLBACK is expected after an interrupted change of the page size (page-size.ts). The shared
+    // lock stays held in both cases, so these errors count as success.
+    const isInterrupted = errorCode(error) === "SQLITE_READONLY_ROLLBACK" && process.platform !== "win32";
+    if (errorCode(error) !== "SQLITE_IOERR_LOCK" && !isInterrupted) {
       connection?.close();
       if (errorCode(error).startsWith("SQLITE_BUSY")) return undefined;
       throw asFailure(error, path);

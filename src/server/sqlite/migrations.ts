@@ -25,6 +25,8 @@ export interface Schema {
   /** SQL that creates the latest schema in an empty file. */
   readonly create: string;
   readonly steps: readonly SchemaStep[];
+  /** Whether a file may have another page size than the standard one. */
+  readonly allowsAnyPageSize?: boolean;
 }
 
 /** ASCII "lite". Distinguishes litecd's files from other SQLite databases. */
@@ -105,8 +107,27 @@ function tooNewMessage(path: string, found: number, known: number): string {
   );
 }
 
+/**
+ * Added to `user_version` while a file has changes that are not merged into its index. Releases that would read the stale index refuse such
+ * a file, because its schema appears to be too new. Without the mark, the same file has an ordinary schema version again.
+ */
+const unmergedMark = 1000;
+
 /** Returns the file's schema version. */
 export function storedVersion(connection: BetterSqlite3.Database): number {
+  return userVersion(connection) - (isMarkedUnmerged(connection) ? unmergedMark : 0);
+}
+
+export function isMarkedUnmerged(connection: BetterSqlite3.Database): boolean {
+  return userVersion(connection) > unmergedMark;
+}
+
+/** Sets or clears the mark as part of the current transaction. */
+export function markUnmerged(connection: BetterSqlite3.Database, isUnmerged: boolean): void {
+  connection.pragma(`user_version = ${storedVersion(connection) + (isUnmerged ? unmergedMark : 0)}`);
+}
+
+function userVersion(connection: BetterSqlite3.Database): number {
   return Number(connection.pragma("user_version", { simple: true }));
 }
 
@@ -120,8 +141,9 @@ function isEmpty(connection: BetterSqlite3.Database): boolean {
  */
 function migrate(connection: BetterSqlite3.Database, version: number, work: () => void): void {
   connection.exec("BEGIN IMMEDIATE");
+  const mark = isMarkedUnmerged(connection) ? unmergedMark : 0;
   work();
-  connection.exec(`${setVersionSql(version)}; COMMIT`);
+  connection.exec(`${setVersionSql(version + mark)}; COMMIT`);
 }
 
 /** Returns SQL that sets the file's application ID and schema version. */

@@ -17,6 +17,7 @@ import {
 } from "node:fs";
 import { basename, dirname, join } from "node:path";
 import { companionPath, createScratchDirectory } from "./data-directory-files.js";
+import { isInWalMode } from "./journal-mode.js";
 import { upgradeFile } from "./migrate-file.js";
 import type { Schema } from "./migrations.js";
 import { StorageRefused } from "./storage-errors.js";
@@ -34,10 +35,11 @@ export interface OfflineFile {
 
 /**
  * Calls `read` with the file's path, or with the path of a temporary copy. If the file is in a data directory, the caller must hold that
- * directory's lock. A copy is used in two cases:
+ * directory's lock. A copy is used in three cases:
  *
  * - The file has an older schema and must be upgraded first.
  * - The file is in WAL mode, and its -wal and -shm files cannot be created.
+ * - The file has a rollback journal, because a change of its page size was interrupted. The journal must be rolled back first.
  */
 export function readOffline<T>(file: OfflineFile, read: (path: string) => T): T {
   const { path, descriptor } = file;
@@ -59,6 +61,7 @@ export function readOffline<T>(file: OfflineFile, read: (path: string) => T): T 
     const copy = join(dir, basename(path));
     copyContent(descriptor, copy);
     copyWal(path, copy);
+    copyCompanion(path, copy, "-journal");
     upgradeFile(copy, file.schema);
     return read(copy);
   } finally {
@@ -85,25 +88,28 @@ export function withCompanionCleanup<T>(path: string, read: () => T): T {
 
 /** Whether a database has a non-empty WAL, for example after its process was killed. The WAL then holds the latest commits. */
 export function hasWal(path: string): boolean {
-  return (statSync(companionPath(path, "-wal"), { throwIfNoEntry: false })?.size ?? 0) > 0;
+  return hasCompanion(path, "-wal");
+}
+
+function hasCompanion(path: string, suffix: string): boolean {
+  return (statSync(companionPath(path, suffix), { throwIfNoEntry: false })?.size ?? 0) > 0;
 }
 
 /** Copies the WAL of a database, if it has one, next to a copy of that database. */
 export function copyWal(original: string, copy: string): void {
-  if (!hasWal(original)) return;
-  copyFileSync(companionPath(original, "-wal"), `${copy}-wal`);
-  // The original may be read-only.
-  chmodSync(`${copy}-wal`, 0o600);
+  copyCompanion(original, copy, "-wal");
 }
 
-/** Offset of the "read version" in SQLite's header, and its value in WAL mode. */
-const readVersionAt = 19;
-const walMode = 2;
+function copyCompanion(original: string, copy: string, suffix: string): void {
+  if (!hasCompanion(original, suffix)) return;
+  copyFileSync(companionPath(original, suffix), copy + suffix);
+  // The original may be read-only.
+  chmodSync(copy + suffix, 0o600);
+}
 
 function isReadableInPlace(path: string, descriptor: number): boolean {
-  const version = Buffer.alloc(1);
-  readSync(descriptor, version, 0, 1, readVersionAt);
-  if (version[0] !== walMode) return true;
+  if (hasCompanion(path, "-journal")) return false;
+  if (!isInWalMode(descriptor)) return true;
   const companions = ["-wal", "-shm"].map((suffix) => companionPath(path, suffix));
   return companions.every((companion) => existsSync(companion)) || isWritable(dirname(String(companions[0])));
 }

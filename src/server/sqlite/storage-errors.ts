@@ -59,8 +59,12 @@ export function asFailure(error: unknown, where: string): unknown {
   if (code === undefined) return error;
   const text = errorMessage(error);
   const reason = classifyErrorCode(code);
-  return new StorageFailure(reason, `${where}: ${text} (${code})${advice[reason] ?? ""}`, { cause: error });
+  const remedy = code === "SQLITE_READONLY_ROLLBACK" ? rollbackAdvice : (advice[reason] ?? "");
+  return new StorageFailure(reason, `${where}: ${text} (${code})${remedy}`, { cause: error });
 }
+
+/** A read-only connection cannot roll back an interrupted change of the page size (page-size.ts). */
+const rollbackAdvice = "; the member was interrupted while it converted this file, so start and stop the member first";
 
 const advice: Partial<Record<FailureReason, string>> = {
   corrupt: "; replace this member",

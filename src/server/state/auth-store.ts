@@ -14,7 +14,7 @@ import type {
   User,
 } from "./auth-types.js";
 import { KeySet } from "./permissions.js";
-import type { StateSource } from "./state-file-connection.js";
+import type { StateSource } from "./state-tables.js";
 
 /**
  * The name of both the root user and the root role. The user must exist before authentication is enabled. The role grants all permissions.

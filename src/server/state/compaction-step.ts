@@ -40,32 +40,37 @@ const nothingLeft: CompactedStep = { deleted: 0, more: false };
  */
 export function compactStep(store: StateStore, compactRevision: number, rowsMax: number): CompactedStep {
   const { compactCursor, revisions, timestamps, spans } = store.tables;
-  return store.read(() => compactCursor.get()) === undefined
-    ? nothingLeft
-    : store.write(() => {
-        const first = compactCursor.get() ?? 0n;
-        const end = revisionId(compactRevision + 1, 0);
-        const last = revisions.stepEnd(first, end, rowsMax);
-        if (last === undefined) {
-          compactCursor.remove();
-          return nothingLeft;
-        }
-        const touched = timestamps.touched(first, last);
-        const previous = revisions.dropPrevious(first, last);
-        const tombstones = dropTombstones(store, first, smaller(last + 1n, revisionId(compactRevision, 0)));
-        for (const timestamp of touched) timestamps.removeEmpty(timestamp, compactRevision);
-        spans.removeBefore(revisionOf(last), rowsMax);
-        compactCursor.put(last + 1n);
-        return { deleted: previous + tombstones, more: true };
-      });
+  if (store.read(() => compactCursor.get()) === undefined) return nothingLeft;
+  // Compaction must not pass the watermark of the key index. The index would point to deleted changes, and the changes that it lacks could
+  // not be recovered.
+  if (store.writer.indexedRevision < compactRevision) {
+    store.writer.mergeStep(rowsMax);
+    return { deleted: 0, more: true };
+  }
+  return store.write(() => {
+    const first = compactCursor.get() ?? 0n;
+    const end = revisionId(compactRevision + 1, 0);
+    const last = revisions.stepEnd(first, end, rowsMax);
+    if (last === undefined) {
+      compactCursor.remove();
+      return nothingLeft;
+    }
+    const touched = timestamps.touched(first, last);
+    const previous = revisions.dropPrevious(first, last);
+    const tombstones = dropTombstones(store, first, smaller(last + 1n, revisionId(compactRevision, 0)));
+    for (const timestamp of touched) timestamps.removeEmpty(timestamp, compactRevision);
+    spans.removeBefore(revisionOf(last), rowsMax);
+    compactCursor.put(last + 1n);
+    return { deleted: previous + tombstones, more: true };
+  });
 }
 
 /**
  * Deletes the tombstones in [first, end). The caller excludes the compact revision, because a watcher that starts there needs its
  * tombstones.
  */
-function dropTombstones({ tables: { revisions, keys } }: StateStore, first: bigint, end: bigint): number {
-  for (const { id, kv } of revisions.tombstones(first, end)) keys.removeDeleted(decodePair(kv).key, id);
+function dropTombstones({ tables: { revisions, storedKeys } }: StateStore, first: bigint, end: bigint): number {
+  for (const { id, kv } of revisions.tombstones(first, end)) storedKeys.removeDeleted(decodePair(kv).key, id);
   return revisions.dropTombstones(first, end);
 }
 

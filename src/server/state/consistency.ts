@@ -2,17 +2,24 @@
  * Checks that a state file holds one consistent state. The check detects torn snapshots, which mix pages from different SQLite commits. In
  * a torn snapshot, every page and every row checksum can be valid while the tables contradict each other.
  *
- * The check reads the history table (`rev`) and the key tables once each, in their stored order, and keeps no rows in memory. Every stored
+ * The check reads the history table (`rev`) and the key index once each, in their stored order, and keeps no rows in memory. Every stored
  * change must be referenced exactly once: by the next change of the same key, or by the key's row. Instead of following each reference, the
  * check computes two order-independent hashes and compares them. One hash covers all changes, and the other covers all references.
  */
 import { crc32, type KeyRow } from "../sqlite/checksum.js";
 import type { Database } from "../sqlite/database.js";
-import { type KeyRef, keyColumns, type StoredKeyRow, unionOfKeyTables } from "./key-index.js";
+import { type KeyRef, keyColumns, type StoredKeyRow } from "./key-table.js";
 import { decodePair } from "./key-value-codec.js";
-import { type RevisionRow, revisionColumns, revisionId, revisionOf, type StoredRevision } from "./revision-table.js";
-import { openTables, type StateTables } from "./state-file-connection.js";
-import { contiguousHistoryStart, follows } from "./watch-history.js";
+import {
+  follows,
+  type RevisionRow,
+  revisionColumns,
+  revisionId,
+  revisionOf,
+  type StoredRevision,
+} from "./revision-table.js";
+import { SnapshotTables, type StateTables } from "./state-tables.js";
+import { contiguousHistoryStart } from "./watch-history.js";
 
 /**
  * Thrown when the tables of a state file contradict each other. The message describes the contradiction without including keys or values.
@@ -27,8 +34,9 @@ export function assertConsistent(condition: boolean, problem: () => string): voi
 
 /** Checks the whole file. Throws {@link Inconsistent}, and StorageFailure `corrupt` for a row with a wrong checksum. */
 export function checkConsistency(database: Database): void {
-  const tables = openTables(database);
-  database.readSnapshot(() => {
+  const snapshot = new SnapshotTables(database, undefined);
+  const { tables } = snapshot;
+  snapshot.atLastCommit(() => {
     // Unlike quick_check, this also compares each index with its table.
     const [verdict] = database.rawStatement<[], [string]>("PRAGMA integrity_check(1)").get() ?? [];
     assertConsistent(verdict === "ok", () => "its pages or indexes are corrupt");
@@ -82,6 +90,8 @@ export function checkCounters({ meta, marks, timestamps, revisions }: StateTable
     beyondRevisionMessage("the compact revision is", compactRevision, revision),
   );
   assertConsistent(sweptUntil <= uncompactedFrom, () => "physical compaction has gone past the compact revision");
+  const indexed = meta.number("indexed_revision") ?? revision;
+  assertConsistent(sweptUntil <= revisionId(indexed + 1, 0), () => "physical compaction has gone past the key index");
   const last = revisions.lastId() ?? 0n;
   assertConsistent(revisionOf(last) <= revision, () =>
     beyondRevisionMessage("it contains a change at", revisionOf(last), revision),
@@ -170,15 +180,25 @@ export function mustKeepPrevious(bounds: HistoryBounds, { id, previous, version 
 }
 
 function checkKeys(database: Database, tables: StateTables, bounds: HistoryBounds, balance: ReferenceBalance): void {
-  const merged = `${unionOfKeyTables((table) => `SELECT ${keyColumns} FROM ${table} c`)} ORDER BY key`;
+  const all = database.rawStatement<[], StoredKeyRow>(`SELECT ${keyColumns} FROM cur c ORDER BY key`);
+  // A recent change takes over the reference from the index row that it replaces.
+  for (const { row, replacedId } of tables.recent.all()) {
+    const storedId = tables.storedKeys.get(row.key)?.id;
+    // Compaction may have removed the row of a key that was deleted and then recreated.
+    const isReplaced = storedId === replacedId || (storedId === undefined && !tables.revisions.has(replacedId));
+    assertConsistent(isReplaced, () => "its key index does not match its record of merged changes");
+    if (storedId !== undefined) balance.add(crc32(row.key), storedId, 1);
+    balance.add(crc32(row.key), row.id, -1);
+    checkLease(tables, bounds, row);
+  }
   let preceding: Uint8Array | undefined;
-  for (const stored of database.rawStatement<[], StoredKeyRow>(merged).iterate()) {
-    const row = tables.keys.checked(stored);
+  for (const stored of all.iterate()) {
+    const row = tables.storedKeys.checked(stored);
     const isNext = preceding === undefined || Buffer.compare(preceding, row.key) < 0;
     assertConsistent(isNext, () => "a key is stored twice or out of order");
     preceding = row.key;
     balance.add(crc32(row.key), row.id, -1);
-    checkLease(tables, bounds, row);
+    if (tables.recent.get(row.key) === undefined) checkLease(tables, bounds, row);
     // A valid checksum shows that the row's columns belong to its change id. Rows from schema versions 1 and 2 have no checksum, so compare
     // each of those rows with the change that it points to.
     if (stored.at(-1) === null) checkNewestChange(tables, row);
@@ -219,10 +239,8 @@ function danglingKeyMessage(id: bigint): string {
  * every key is acceptable.
  */
 function describeImbalance(database: Database): string {
-  const dangling = unionOfKeyTables(
-    (table) => `SELECT id FROM ${table} c WHERE NOT EXISTS (SELECT 1 FROM rev WHERE id = c.id)`,
-  );
-  const [id] = database.rawStatement<[], [bigint]>(`${dangling} LIMIT 1`).get() ?? [];
+  const dangling = "SELECT id FROM cur c WHERE NOT EXISTS (SELECT 1 FROM rev WHERE id = c.id) LIMIT 1";
+  const [id] = database.rawStatement<[], [bigint]>(dangling).get() ?? [];
   return id === undefined ? "its keys do not match its history of changes" : danglingKeyMessage(id);
 }
 

@@ -1,10 +1,11 @@
 /**
- * The state's counters: revision, compact revision, applied index and applied term. They are held in memory, and saved in the SQLite
- * transaction that applies each batch of entries.
+ * The state's counters: revision, compact revision, applied index and applied term. They are held in memory, and saved with each SQLite
+ * commit.
  */
 import { invariant } from "../../base/invariant.js";
 import type { ReadableRevisions } from "./range.js";
-import type { StateSource, StateStore } from "./state-file-connection.js";
+import type { StateStore } from "./state-file-connection.js";
+import type { StateSource } from "./state-tables.js";
 
 /** Revision of a store before its first write. */
 const firstRevision = 1;
@@ -21,6 +22,7 @@ export class Counters implements CounterValues {
   compactRevision = neverCompacted;
   appliedIndex = 0;
   appliedTerm = 0;
+  #saved = { revision: firstRevision, appliedIndex: 0, appliedTerm: 0 };
 
   /**
    * Loads the counters from the current state file. After a switch to a new file, asserts that the revision and applied index did not
@@ -33,7 +35,8 @@ export class Counters implements CounterValues {
     this.appliedIndex = meta.number("applied_index") ?? 0;
     this.appliedTerm = meta.number("applied_term") ?? 0;
     // The revision is stored explicitly. It cannot be derived from the history, because compaction may delete the latest change.
-    const { revision, compactRevision, appliedIndex } = this;
+    const { revision, compactRevision, appliedIndex, appliedTerm } = this;
+    this.#saved = { revision, appliedIndex, appliedTerm };
     invariant(revision >= compactRevision, "the revision must not be lower than the compact revision", {
       revision,
       compactRevision,
@@ -50,10 +53,12 @@ export class Counters implements CounterValues {
     );
   }
 
-  /** Saves the counters after a batch has been applied. The compact revision is saved separately, by `compact`. */
-  save({ tables: { meta } }: StateStore, before: { readonly revision: number; readonly appliedTerm: number }): void {
-    meta.putNumber("applied_index", this.appliedIndex);
-    if (this.appliedTerm !== before.appliedTerm) meta.putNumber("applied_term", this.appliedTerm);
-    if (this.revision !== before.revision) meta.putNumber("revision", this.revision);
+  /** Saves the counters that have changed. The compact revision is saved separately, by `compact`. */
+  save({ tables: { meta } }: StateStore): void {
+    const { revision, appliedIndex, appliedTerm } = this;
+    if (appliedIndex !== this.#saved.appliedIndex) meta.putNumber("applied_index", appliedIndex);
+    if (appliedTerm !== this.#saved.appliedTerm) meta.putNumber("applied_term", appliedTerm);
+    if (revision !== this.#saved.revision) meta.putNumber("revision", revision);
+    this.#saved = { revision, appliedIndex, appliedTerm };
   }
 }

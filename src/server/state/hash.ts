@@ -6,9 +6,10 @@ import { status, WireError } from "../../../proto/status.js";
 import { crc32 } from "../sqlite/checksum.js";
 import { keyFieldBytes } from "./key-value-codec.js";
 import type { ReadableRevisions } from "./range.js";
-import type { Interval } from "./range-scan.js";
+import { allKeys } from "./recent/view.js";
 import { positionBits, revisionId, type StoredRevision } from "./revision-table.js";
-import type { StateSource, StateStore } from "./state-file-connection.js";
+import type { StateStore } from "./state-file-connection.js";
+import type { StateSource } from "./state-tables.js";
 import type { Compaction, HashResult, StateMark } from "./types.js";
 
 const positionMask = (1n << positionBits) - 1n;
@@ -58,8 +59,7 @@ export function hashCompaction(
 
 /** Whether the store had no keys just before the change with id `bound`. */
 function hasNoKeysBefore({ tables: { scanner } }: StateSource, bound: bigint): boolean {
-  const interval: Interval = { kind: "from", from: new Uint8Array(0) };
-  return scanner.past({ interval, order: "keyAscending", filter: undefined, rowsMax: 1 }, bound).length === 0;
+  return scanner.past({ interval: allKeys, order: "keyAscending", filter: undefined, rowsMax: 1 }, bound).length === 0;
 }
 
 function hashChange({ id, deleted, kv }: StoredRevision, hash: number): number {
@@ -168,6 +168,7 @@ const markIntervalEntries = 1024;
 export class StateHash {
   readonly #interval: number;
   #value = 0;
+  #saved = 0;
   #index = 0;
 
   /**
@@ -185,6 +186,7 @@ export class StateHash {
   /** Loads the rolling hash from the current state file. */
   load({ tables: { meta } }: StateStore): void {
     this.#value = meta.number("state_hash") ?? 0;
+    this.#saved = this.#value;
   }
 
   /** Starts hashing the log entry at `index`. The index is hashed together with each of the entry's changes. */
@@ -214,8 +216,9 @@ export class StateHash {
     marks.insert({ index: this.#index, hash: this.#value } satisfies StateMark);
   }
 
-  /** Writes the hash to the state file, unless the hash still equals `before`. */
-  save({ tables: { meta } }: StateStore, before: number): void {
-    if (this.#value !== before) meta.putNumber("state_hash", this.#value);
+  /** Writes the hash to the state file, if it has changed. */
+  save({ tables: { meta } }: StateStore): void {
+    if (this.#value !== this.#saved) meta.putNumber("state_hash", this.#value);
+    this.#saved = this.#value;
   }
 }

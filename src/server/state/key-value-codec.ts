@@ -6,6 +6,13 @@ import { KeyValue } from "../../../proto/gen/etcd/kv.js";
 
 export const noBytes = new Uint8Array(0);
 
+const zeroByte = Uint8Array.of(0);
+
+/** Returns the smallest key that is greater than `key`. */
+export function keyAfter(key: Uint8Array): Uint8Array {
+  return Buffer.concat([key, zeroByte]);
+}
+
 /** Upper bound on the encoded size of a pair, excluding its key and value: six tags, two lengths and four numbers. */
 const overheadBytesMax = 64;
 

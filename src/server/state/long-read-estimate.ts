@@ -12,7 +12,7 @@ import {
 import { type ReadableRevisions, toKeyInterval } from "./range.js";
 import type { Interval } from "./range-scan.js";
 import { revisionId } from "./revision-table.js";
-import type { StateSource } from "./state-file-connection.js";
+import type { StateSource } from "./state-tables.js";
 import type { WholeRead } from "./types.js";
 
 /** Number of keys that SQLite can count, filter or sort in a few milliseconds. */

@@ -10,7 +10,8 @@ import type { CommandBody, Member, StateReader } from "./types.js";
 /**
  * Makes this member the only member of its cluster, after the other members have been permanently lost. The necessary membership changes
  * would normally need a quorum, so they are written directly to the log. Entries beyond this member's commit index are kept, because the
- * old leader may have committed them and responded to clients.
+ * old leader may have committed them and responded to clients. After a crash, the stored commit index and the state both lag behind
+ * acknowledged writes.
  *
  * The changes are appended durably, and the whole log is marked as committed. `log` and `state` must be freshly opened and unused. Reopen
  * the log afterwards, because `log.initial` is then stale. The function is idempotent. Returns the IDs of the removed members. Throws
@@ -22,12 +23,13 @@ export function forceNewCluster(
 ): readonly MemberId[] {
   const { initial } = log;
   const self = initial.identity.memberId;
-  if (state.isRemoved(self)) throw refusalError("was removed from its cluster");
+  if (state.isRemoved(self)) throw refusalError(wasRemoved);
   const retained = entriesToKeep(initial, state.appliedIndex());
   const membership = retained.reduce(membershipAfter, initial.membership);
   const isLearner = membership.learners.includes(self);
-  if (!isLearner && !membership.voters.includes(self))
-    throw refusalError("has not received the state of its cluster yet");
+  if (membership.voters.length === 0) throw refusalError("has not received the state of its cluster yet");
+  // After a crash, a committed removal may be in the log but not yet in the state.
+  if (!isLearner && !membership.voters.includes(self)) throw refusalError(wasRemoved);
   const others = [...membership.voters, ...membership.learners].filter((id) => id !== self);
   // If this member is a learner, promote it before removing the others, because a configuration must always have a voter.
   const changes: MembershipChange[] = isLearner ? [{ op: "promote", member: self }] : [];
@@ -35,6 +37,8 @@ export function forceNewCluster(
   log.append(forcedBatch(initial, retained, changes));
   return others;
 }
+
+const wasRemoved = "was removed from its cluster";
 
 function refusalError(why: string): StorageRefused {
   return new StorageRefused("notInitialized", `cannot force a new cluster: this member ${why}`);

@@ -12,6 +12,7 @@ import { compactStep } from "./compaction-step.js";
 import { Counters } from "./counters.js";
 import { StateHash } from "./hash.js";
 import { LocalReader } from "./reader.js";
+import { privateRecentMemory } from "./recent/memory.js";
 import { checkSmallState, SelfCheck } from "./self-check.js";
 import { StateStore, type StateStoreOptions } from "./state-file-connection.js";
 import { CommandMachine } from "./state-machine.js";
@@ -37,6 +38,8 @@ export interface StateOptions extends Omit<StateStoreOptions, "mode"> {
   readonly bootstrap?: StateBootstrap | undefined;
   /** The rolling state hash is stored once per this many applied entries. Defaults to 1024, and must be the same on all members. */
   readonly markIntervalEntries?: number | undefined;
+  /** Whether `apply` may leave its transaction open. The owner must then call {@link State.commit} regularly. */
+  readonly groupCommit?: boolean | undefined;
 }
 
 /**
@@ -66,26 +69,30 @@ export function openState(options: StateOptions): State {
   const { dir, bootstrap } = options;
   if (bootstrap !== undefined) createDirectory(dir);
   const mode = bootstrap === undefined ? "existing" : "create";
-  const store = new StateStore({ ...options, mode });
+  const store = new StateStore({ ...options, mode, recent: options.recent ?? privateRecentMemory() });
   try {
     initialize(store, options);
     checkSmallState(store);
-    return new SqliteState(store, options.markIntervalEntries);
+    return new SqliteState(store, options);
   } catch (error) {
-    store.close();
+    // Do not merge into a file that may be damaged or belong to another cluster.
+    store.abandon();
     throw error;
   }
 }
 
-export type CopyOptions = Pick<
-  StateOptions,
-  "dir" | "file" | "markIntervalEntries" | "stagingLimits" | "unsafeNoFsync"
->;
+export type CopyOptions = Pick<StateOptions, "dir" | "file" | "markIntervalEntries" | "recent" | "unsafeNoFsync">;
 
 /** Opens a copy that {@link State.exportTo} wrote. Storage failures in the copy are thrown, but are not reported to `onFailure`. */
-export function openCopy({ markIntervalEntries, ...options }: CopyOptions): StateCopy {
-  const store = new StateStore({ ...options, mode: "existing" });
-  return new FollowingCopy(store, new SqliteState(store, markIntervalEntries));
+export function openCopy({ dir, file, markIntervalEntries, recent, unsafeNoFsync }: CopyOptions): StateCopy {
+  const store = new StateStore({
+    dir,
+    file,
+    unsafeNoFsync,
+    mode: "existing",
+    recent: privateRecentMemory(recent?.limits),
+  });
+  return new FollowingCopy(store, new SqliteState(store, { markIntervalEntries }));
 }
 
 /** Writes the cluster ID and initial members to a new file, or verifies that an existing file belongs to the cluster. */
@@ -127,7 +134,8 @@ class SqliteState implements State {
   readonly #machine: CommandMachine;
   readonly #selfCheck: SelfCheck;
 
-  constructor(store: StateStore, markIntervalEntries: number | undefined) {
+  constructor(store: StateStore, options: Pick<StateOptions, "markIntervalEntries" | "groupCommit">) {
+    const { markIntervalEntries, groupCommit = false } = options;
     this.#store = store;
     this.#selfCheck = new SelfCheck(store);
     this.#markIntervalEntries = markIntervalEntries;
@@ -136,10 +144,14 @@ class SqliteState implements State {
     const previous = previousReader(store, () => this.#counters.compactRevision);
     this.#hash = new StateHash(markIntervalEntries);
     const [auth, counters, alarms, hash, times] = [this.#auth, this.#counters, this.#alarms, this.#hash, this.#times];
-    this.#machine = new CommandMachine({ store, counters, alarms, auth, previous, hash, times });
+    this.#machine = new CommandMachine({ store, counters, alarms, auth, previous, hash, times, groupCommit });
     // This reader shares the connection that applies entries, so its auth store is always current.
     const source = { known: () => auth, current: () => auth };
-    this.reader = new LocalReader({ store, counters, alarms, auth: source, previous });
+    const committed = (): Counters => {
+      this.commit();
+      return counters;
+    };
+    this.reader = new LocalReader({ store, counters, committed, alarms, auth: source, previous });
     this.#load();
   }
 
@@ -149,6 +161,18 @@ class SqliteState implements State {
 
   apply(entries: readonly Entry[], probe?: StateProbe): readonly Applied[] {
     return this.#machine.apply(entries, probe);
+  }
+
+  commit(): void {
+    this.#store.writer.commit();
+  }
+
+  mergeStep(keysMax: number): number {
+    return this.#store.writer.mergeStep(keysMax);
+  }
+
+  walFrames(): number | undefined {
+    return this.#store.walFrames();
   }
 
   makeDurable(): number {
@@ -166,6 +190,7 @@ class SqliteState implements State {
   }
 
   check(rowsMax: number): CheckStep {
+    this.commit();
     return this.#store.read(() => this.#selfCheck.step(rowsMax));
   }
 
@@ -183,8 +208,7 @@ class SqliteState implements State {
 
   openCopy(file: string): StateCopy {
     const { dir, options } = this.#store;
-    const { stagingLimits, unsafeNoFsync } = options;
-    return openCopy({ dir, file, markIntervalEntries: this.#markIntervalEntries, stagingLimits, unsafeNoFsync });
+    return openCopy({ ...options, dir, file, markIntervalEntries: this.#markIntervalEntries });
   }
 
   switchFile(file: string, commit: () => void): void {
@@ -246,8 +270,13 @@ export class FollowingCopy implements StateCopy {
     });
   }
 
-  makeDurable(): void {
-    this.#write(() => this.#machine.makeDurable());
+  makeDurable(pace: CopyPace): void {
+    this.#write(() => {
+      // The member rebuilds the unmerged changes in memory while it switches to the copy. Merging leaves few of them, but takes several
+      // times as long per change, so the last ones stay unmerged.
+      if (pace === "running") this.#store.mergeInSteps();
+      this.#machine.makeDurable();
+    });
   }
 
   #write(work: () => void): void {

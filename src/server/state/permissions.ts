@@ -15,8 +15,8 @@ import {
   type TxnRequest,
 } from "../../../proto/gen/etcd/rpc.js";
 import type { Access, AccessRequest, AccessType, AuthView, Caller, KeyRange } from "./auth-types.js";
-import { noBytes } from "./key-value-codec.js";
-import type { StateSource } from "./state-file-connection.js";
+import { keyAfter, noBytes } from "./key-value-codec.js";
+import type { StateSource } from "./state-tables.js";
 import type { CommandBody } from "./types.js";
 
 /** The state that permission checks read. */
@@ -78,22 +78,22 @@ export function authorizeLeases(
   leases: readonly { readonly id: bigint }[],
 ): void {
   if (auth.isAdmin(caller)) return;
-  const attached = leases.filter(({ id }) => store.tables.keys.firstOfLease(id, noBytes) !== undefined);
-  if (attached.length === 0) return auth.assertUser(caller);
+  const isCurrent = caller.kind === "user" && caller.authRevision >= auth.revision;
+  if (!isCurrent && !leases.some(({ id }) => store.tables.keys.hasKeysOfLease(id))) return auth.assertUser(caller);
   const access = auth.access(caller);
-  for (const { id } of attached) assertLeaseKeys(store, access, accessType, id);
+  for (const { id } of leases) assertLeaseKeys(store, access, accessType, id);
 }
 
 /**
  * Throws WireError unless the caller has permission for every key of a lease. Looks for a lease key in the gaps between the caller's
  * permitted ranges. This takes at most one index seek per gap, however many keys the lease has.
  */
-function assertLeaseKeys(store: StateSource, access: Access, accessType: AccessType, id: bigint): void {
+function assertLeaseKeys({ tables: { keys } }: StateSource, access: Access, accessType: AccessType, id: bigint): void {
   for (let from = access.firstDenied(accessType, noBytes); from !== undefined; ) {
-    const key = store.tables.keys.firstOfLease(id, from);
+    const key = keys.leaseCandidate(id, from);
     if (key === undefined) return;
-    access.assert(accessType, { key, rangeEnd: noBytes });
-    from = access.firstDenied(accessType, key);
+    if (keys.get(key)?.lease === id) access.assert(accessType, { key, rangeEnd: noBytes });
+    from = access.firstDenied(accessType, keyAfter(key));
   }
 }
 
@@ -197,11 +197,8 @@ export class KeySet {
   }
 }
 
-/** Appending this byte to a key gives the next possible key. */
-const zeroByte = Buffer.alloc(1);
-
 function toSpan({ key, rangeEnd }: KeyRange): Span {
-  if (rangeEnd.length === 0) return { from: key, to: Buffer.concat([key, zeroByte]) };
+  if (rangeEnd.length === 0) return { from: key, to: keyAfter(key) };
   if (rangeEnd.length === 1 && rangeEnd[0] === 0) return { from: key, to: undefined };
   return { from: key, to: rangeEnd };
 }

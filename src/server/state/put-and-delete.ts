@@ -5,11 +5,12 @@ import { status, WireError } from "../../../proto/status.js";
 import { invariant } from "../../base/invariant.js";
 import type { KeyRow } from "../sqlite/checksum.js";
 import type { StateHash } from "./hash.js";
-import type { KeyRef } from "./key-index.js";
+import type { KeyRef } from "./key-table.js";
 import { decodePair, encodePair, type Pair, toKeyValue, tombstonePair } from "./key-value-codec.js";
 import { range, toKeyInterval } from "./range.js";
 import { revisionChangesMax, revisionId } from "./revision-table.js";
-import type { StateSource, StateStore } from "./state-file-connection.js";
+import type { StateStore } from "./state-file-connection.js";
+import type { StateSource } from "./state-tables.js";
 import type { AppliedChanges, Change, ChangeCounts, RangeResult } from "./types.js";
 
 /**
@@ -65,34 +66,29 @@ export class RevisionWriter {
     const createRevision = exists ? Number(current.createRevision) : modRevision;
     const version = exists ? Number(current.version) + 1 : 1;
     const pair: Pair = { key, createRevision, modRevision, version, value, lease };
-    const id = this.#insert(pair, current?.id, "put");
-    const row = { id, createRevision: BigInt(createRevision), version: BigInt(version), lease };
-    if (current === undefined) this.#store.tables.keys.insert(key, row);
-    else this.#store.tables.keys.update(key, row);
+    this.#insert(pair, current?.id ?? 0n, "put");
   }
 
   /** Deletes a live key whose latest change is `id`. */
   remove({ key, id }: KeyRef): void {
-    const deletion = this.#insert(tombstonePair(key, this.#base + 1), id, "delete");
-    this.#store.tables.keys.markDeleted(key, deletion);
+    this.#insert(tombstonePair(key, this.#base + 1), id, "delete");
   }
 
-  #insert(pair: Pair, previous: bigint | undefined, kind: Change["kind"]): bigint {
+  #insert(pair: Pair, previous: bigint, kind: Change["kind"]): void {
     const position = this.#changes.length;
     invariant(position < revisionChangesMax, "a revision must not exceed the maximum number of changes", {
       revision: pair.modRevision,
     });
     const id = revisionId(pair.modRevision, position);
-    invariant(
-      previous === undefined || previous < id,
-      "a change must be newer than the previous change of the same key",
-      { id },
-    );
+    invariant(previous < id, "a change must be newer than the previous change of the same key", { id });
     const deleted = kind === "delete";
-    const checksum = this.#store.tables.revisions.insert({ id, previous, deleted, kv: encodePair(pair) });
-    this.#hash.change(id, deleted, checksum);
-    this.#changes.push(new StoredChange(kind, toKeyValue(pair), id, this.#previous));
-    return id;
+    const fields = toKeyValue(pair);
+    this.#hash.change(
+      id,
+      deleted,
+      this.#store.writer.addChange({ id, previous, deleted, kv: encodePair(pair) }, fields),
+    );
+    this.#changes.push(new StoredChange(kind, fields, id, this.#previous));
   }
 }
 

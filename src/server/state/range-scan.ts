@@ -1,49 +1,26 @@
 /**
- * SQL queries that scan a range of keys at the latest or a past revision. All of their SQL is built here, so that tests can check the query
- * plans.
+ * Scans a range of keys at the latest or a past revision. SQL reads the table `cur`, and skips the rows that are out of date.
+ * The recently changed keys are then merged into the result. A recently overwritten key keeps its place, and only its id is exchanged.
  */
 import type { Database, Statement } from "../sqlite/database.js";
+import { type KeyRef, type KeyTable, type StoredKeyRow, type StoredKeyState } from "./key-table.js";
+import { decodeKey } from "./key-value-codec.js";
+import { allKeys, type Interval, type Overlay, type RecentKey, type RecentView } from "./recent/view.js";
 import {
-  type KeyRef,
-  type KeyTable,
-  type KeyTableSelect,
-  keyColumns,
-  keyStateColumns,
-  type StoredKeyRow,
-  type StoredKeyState,
-  unionOfKeyTables,
-} from "./key-index.js";
-import {
+  idList,
   type MissingRow,
   type PackedRow,
-  packed,
-  packedColumns,
   packedRowsMax,
   type RevisionRow,
   type RevisionTable,
-  revisionColumns,
   revisionOf,
   type StoredRevision,
   unpackChanges,
 } from "./revision-table.js";
+import { comparator, recentKeySelector } from "./scan-order.js";
+import { type Filter, needsSort, type ScanOrder, type ScanShape, scanSql } from "./scan-sql.js";
 
-/** A set of keys: a single key, the range [from, to), or all keys starting at `from`. */
-export type Interval =
-  | { readonly kind: "one"; readonly key: Uint8Array }
-  | { readonly kind: "between"; readonly from: Uint8Array; readonly to: Uint8Array }
-  | { readonly kind: "from"; readonly from: Uint8Array };
-
-export type ScanOrder = "keyAscending" | "keyDescending" | SortedOrder;
-/** The orders that need a sort. Ties are broken by key. */
-export type SortedOrder = `${"create" | "mod" | "version"}${"Ascending" | "Descending"}`;
-
-/** Inclusive bounds on the mod and create revisions. */
-export interface Filter {
-  readonly modMin: bigint;
-  readonly modMax: bigint;
-  readonly createMin: bigint;
-  readonly createMax: bigint;
-}
+export type { Interval };
 
 export interface Scan {
   readonly interval: Interval;
@@ -67,25 +44,39 @@ export interface KeyOnly {
   readonly lease: bigint;
 }
 
-type Parameters = (Uint8Array | bigint | number | { readonly bound: bigint; readonly olderThan?: bigint })[];
+type Parameters = (Uint8Array | bigint | number | Readonly<Record<string, bigint | string>>)[];
 
-/** Reads ranges of keys at the latest or a past revision. */
+type CachedScan = "latestKeys" | `${"latest" | "past"}${"" | "Packed" | "Ids"}`;
+
+const noOverlay: Overlay = { live: [], replaced: [], updates: new Map() };
+/** With more rows to skip than this, checking each row of the index costs more than checking the rows of the result. */
+const skippedRowsMax = 100;
+const extraRows = 32;
+const backwardKeysMax = 10_000;
+const newest = Number.POSITIVE_INFINITY;
+
+/** Reads ranges of keys at the latest or a past revision. A `bound` is the id of the first change after the past revision. */
 export class Scanner {
   readonly #database: Database;
   readonly #revisions: RevisionTable;
   readonly #keys: KeyTable;
-  readonly #latestOne: Statement<[Uint8Array, Uint8Array], [...StoredKeyState, ...(RevisionRow | MissingRow)]>;
+  readonly #recent: RecentView;
+  readonly #latestOne: Statement<[Uint8Array], [...StoredKeyState, ...(RevisionRow | MissingRow)]>;
+  readonly #statements = new Map<string, Statement<Parameters>>();
 
-  constructor(database: Database, revisions: RevisionTable, keys: KeyTable) {
+  constructor(database: Database, revisions: RevisionTable, keys: KeyTable, recent: RecentView) {
     this.#database = database;
     this.#revisions = revisions;
     this.#keys = keys;
+    this.#recent = recent;
     this.#latestOne = database.rawStatement(scanSql.latestOne);
   }
 
   /** Returns the latest change of a key, or undefined if the key does not exist. */
   latestOne(key: Uint8Array): StoredRevision | undefined {
-    const row = this.#latestOne.get(key, key);
+    const recent = this.#recent.get(key);
+    if (recent !== undefined) return recent.dead ? undefined : this.#revisions.get(recent.id);
+    const row = this.#latestOne.get(key);
     if (row === undefined) {
       this.#keys.assertAbsent(key);
       return undefined;
@@ -98,79 +89,171 @@ export class Scanner {
 
   /** Returns the latest change of each live key. */
   latest(scan: Scan): readonly StoredRevision[] {
-    if (needsSort(scan.order)) return this.#sorted(scan);
-    return this.#rows(scanSql.latest, scan, scanParameters(scan));
-  }
-
-  /** Sorts the ids first and then fetches each change separately. SQLite does not guarantee the order of a join over a sorted subquery. */
-  #sorted(scan: Scan): readonly StoredRevision[] {
-    const ids = this.#database.rawStatement<Parameters, [bigint]>(scanSql.latestIds(scan)).all(...scanParameters(scan));
-    return ids.map(([id]) => this.#revisions.get(id));
+    // Sort the keys first, because SQLite does not guarantee the order of a join over a sorted subquery.
+    const readsKeysFirst = needsSort(scan.order) || (scan.filter !== undefined && !this.#recent.isEmpty);
+    if (readsKeysFirst) return this.#revisions.getAll(this.#keyRows(scan).map(({ id }) => id));
+    return this.#changes(scan, undefined);
   }
 
   latestKeys(scan: Scan): readonly KeyOnly[] {
-    const statement = this.#database.rawStatement<Parameters, StoredKeyRow>(scanSql.latestKeys(scan));
-    return statement.all(...scanParameters(scan)).map((row) => {
-      const { key, id, createRevision, version, lease } = this.#keys.checked(row);
+    return this.#keyRows(scan).map(({ key, id, createRevision, version, lease }) => {
       return { key, createRevision, modRevision: BigInt(revisionOf(id)), version, lease };
     });
   }
 
   /** Returns the live keys of an interval in byte order. */
   latestRefs(interval: Interval): readonly KeyRef[] {
-    const statement = this.#database.rawStatement<Parameters, StoredKeyRow>(scanSql.latestRefs(interval));
-    return statement.all(...twice(intervalParameters(interval))).map((row) => this.#keys.checked(row));
+    return this.#keyRows(wholeScan(interval));
   }
 
   countLatest(interval: Interval): number {
-    return this.#count(scanSql.countLatest(interval), twice(intervalParameters(interval)));
+    const stored = this.#count(scanSql.countLatest(interval), intervalParameters(interval));
+    return stored + this.#recent.countDifference(interval, newest);
   }
 
   /**
    * Counts the keys of an interval, including deleted keys. The count is exact if it is below `keysMax`. Otherwise counting stops early.
    */
   countUpTo(interval: Interval, keysMax: number): number {
-    const parameters = twice<Uint8Array | number>([...intervalParameters(interval), keysMax]);
-    return this.#count(scanSql.countUpTo(interval), parameters);
+    const stored = this.#count(scanSql.countUpTo(interval), [...intervalParameters(interval), keysMax]);
+    return stored + this.#recent.countNewKeys(interval, keysMax - stored);
   }
 
-  /**
-   * Returns the total size of an interval's key-value pairs without loading their values. If `bound` is set, the pairs are measured as they
-   * were before that change.
-   */
+  /** Returns the total size of an interval's key-value pairs without loading their values. */
   bytes(interval: Interval, bound: bigint | undefined): number {
-    const parameters = twice(intervalParameters(interval));
-    if (bound === undefined) return this.#count(scanSql.bytesLatest(interval), parameters);
-    return this.#count(scanSql.bytesPast(interval), [...parameters, { bound }]);
+    const scan = wholeScan(interval);
+    const { live, replaced } = this.#overlay(scan, bound);
+    const select = bound === undefined ? scanSql.bytesLatest : scanSql.bytesPast;
+    const stored = this.#count(select(shape(scan, replaced)), [
+      ...intervalParameters(interval),
+      named(replaced, bound),
+    ]);
+    return live.length === 0 ? stored : stored + this.#revisions.pairBytes(live.map(({ id }) => id));
   }
 
-  /** Returns the key-value pairs as they were before the change `bound`, in key order. Ignores the scan's `filter`. */
+  /** Returns the key-value pairs of a past revision in key order. The scan must have no `filter`. */
   past(scan: Scan, bound: bigint): readonly StoredRevision[] {
-    return this.#rows(scanSql.past, scan, [...twice(intervalParameters(scan.interval)), scan.rowsMax, { bound }]);
+    return this.#changes(scan, bound);
   }
 
   countPast(interval: Interval, bound: bigint): number {
-    return this.#count(scanSql.countPast(interval), [...twice(intervalParameters(interval)), { bound }]);
+    const stored = this.#count(scanSql.countPast(interval), [...intervalParameters(interval), { bound }]);
+    return stored + this.#recent.countDifference(interval, revisionOf(bound) - 1);
   }
 
   /**
    * Returns the change that was current for each live key just before the change `bound`. The result is ordered by change id, and omits
-   * changes with id >= `olderThan`.
+   * changes with id >= `olderThan`. The older changes must be committed.
    */
   pastChanges(bound: bigint, olderThan: bigint): IterableIterator<RevisionRow> {
-    return this.#database.rawStatement<Parameters, RevisionRow>(scanSql.pastChanges).iterate({ bound, olderThan });
+    const { live, replaced } = this.#recent.overlay(allKeys, { revision: revisionOf(bound) - 1, keysMax: -1 });
+    const lists = {
+      replaced: idList(replaced),
+      recent: idList(live.map(({ id }) => id).filter((id) => id < olderThan)),
+    };
+    return this.#database
+      .rawStatement<Parameters, RevisionRow>(scanSql.pastChanges)
+      .iterate({ bound, olderThan, ...lists });
   }
 
-  #rows(select: typeof scanSql.latest, scan: Scan, parameters: Parameters): readonly StoredRevision[] {
+  #overlay({ interval, order, filter, rowsMax }: Scan, bound: bigint | undefined, listsUpdates = false): Overlay {
+    if (this.#recent.isEmpty) return noOverlay;
+    // A step backwards costs a search, so it only pays off if the scan ends early.
+    const descends = order === "keyDescending" && rowsMax >= 0 && rowsMax <= backwardKeysMax;
+    const { live, replaced, updates } = this.#recent.overlay(interval, {
+      revision: bound === undefined ? newest : revisionOf(bound) - 1,
+      descends,
+      // In key order, the keys after the first `rowsMax` recent ones cannot be in the result, so it does not matter if they are stale.
+      keysMax: order === "keyAscending" || descends ? rowsMax : -1,
+      listsUpdates,
+      accepts: recentKeySelector({ order, filter, rowsMax }),
+    });
+    return { live: order === "keyDescending" && !descends ? live.toReversed() : live, replaced, updates };
+  }
+
+  #keyRows(scan: Scan): readonly RecentKey[] {
+    const { live, replaced } = this.#overlay(scan, undefined);
+    const stored =
+      (replaced.length > skippedRowsMax ? this.#currentKeyRows(scan) : undefined) ??
+      this.#storedKeyRows(scan, replaced);
+    if (live.length === 0) return stored;
+    return [...stored, ...live].toSorted(comparator(scan.order)).slice(0, scan.rowsMax < 0 ? undefined : scan.rowsMax);
+  }
+
+  #storedKeyRows(scan: Scan, replaced: readonly bigint[]): readonly RecentKey[] {
+    const statement = this.#statement<StoredKeyRow>("latestKeys", shape(scan, replaced));
+    return statement.all(...scanParameters(scan), named(replaced)).map((row) => this.#keys.checked(row));
+  }
+
+  /** Reads some extra rows and drops those that are out of date. Returns undefined if too few are left. */
+  #currentKeyRows(scan: Scan): readonly RecentKey[] | undefined {
+    const rowsMax = scan.rowsMax < 0 ? -1 : 2 * scan.rowsMax + extraRows;
+    const rows = this.#storedKeyRows({ ...scan, rowsMax }, []);
+    const current = rows.filter(({ key, id }) => (this.#recent.get(key)?.id ?? id) === id);
+    if (rowsMax < 0) return current;
+    return rows.length === rowsMax && current.length < scan.rowsMax ? undefined : current.slice(0, scan.rowsMax);
+  }
+
+  /** Runs a scan in key order. While there are recent changes, the scan must have no filter. */
+  #changes(scan: Scan, bound: bigint | undefined): readonly StoredRevision[] {
+    const overlay = this.#overlay(scan, bound, true);
+    const { live, replaced, updates } = overlay;
+    const stored =
+      updates.size === 0 ? this.#storedChanges(scan, replaced, bound) : this.#updatedChanges(scan, overlay, bound);
+    if (live.length === 0) return stored;
+    const merged = interleave(stored, live, scan);
+    const ids = merged.filter((item) => typeof item === "bigint");
+    const recent = this.#revisions.getAll(ids, scan.bytesMax).values();
+    const found: StoredRevision[] = [];
+    // Each of the two lists ends one change after it reaches `bytesMax`, so both are complete up to where their combination does.
+    let bytes = 0;
+    for (const item of merged) {
+      const change = typeof item === "bigint" ? (recent.next().value ?? this.#revisions.missing(item)) : item;
+      found.push(change);
+      if (bytes >= (scan.bytesMax ?? Number.POSITIVE_INFINITY)) break;
+      bytes += change.kv.length;
+    }
+    return found;
+  }
+
+  /** Reads the ids first and the changes second. That costs no more than a join, and does not load the changes that are out of date. */
+  #updatedChanges(scan: Scan, { replaced, updates }: Overlay, bound: bigint | undefined): readonly StoredRevision[] {
+    const statement = this.#statement<[string | null]>(
+      bound === undefined ? "latestIds" : "pastIds",
+      shape(scan, replaced),
+    );
+    const ids = (statement.get(...scanParameters(scan), named(replaced, bound))?.[0]?.split(",") ?? []).map((text) => {
+      // Corruption can change a value's type.
+      const id = /^\d+$/.test(text) ? BigInt(text) : this.#revisions.missing();
+      return updates.get(id) ?? id;
+    });
+    return this.#revisions.getAll(ids, scan.bytesMax);
+  }
+
+  /** Caches a scan's statement under a short name, because building and hashing its SQL takes as long as reading several keys. */
+  #statement<Row>(name: CachedScan, scan: ScanShape): Statement<Parameters, Row> {
+    const key = `${name} ${scan.interval.kind} ${scan.order} ${scan.filter === undefined} ${scan.skips}`;
+    let statement = this.#statements.get(key);
+    if (statement === undefined)
+      this.#statements.set(key, (statement = this.#database.rawStatement(scanSql[name](scan))));
+    return statement as Statement<Parameters, Row>;
+  }
+
+  #storedChanges(scan: Scan, replaced: readonly bigint[], bound: bigint | undefined): readonly StoredRevision[] {
     const { rowsMax, bytesMax } = scan;
+    const parameters = [...scanParameters(scan), named(replaced, bound)];
     if (rowsMax >= 0 && rowsMax <= packedRowsMax) {
-      const row = this.#database
-        .rawStatement<Parameters, PackedRow>(packed(select(scan, packedColumns)))
-        .get(...parameters);
+      const name = bound === undefined ? "latestPacked" : "pastPacked";
+      const row = this.#statement<PackedRow>(name, shape(scan, replaced)).get(...parameters);
       return unpackChanges(this.#revisions, row, { bytesMax });
     }
-    const rows = this.#database.rawStatement<Parameters, RevisionRow | MissingRow>(select(scan)).all(...parameters);
-    return rows.map((row) => (row[0] === null ? this.#revisions.missing() : this.#revisions.checked(row)));
+    const statement = this.#statement<RevisionRow | MissingRow>(
+      bound === undefined ? "latest" : "past",
+      shape(scan, replaced),
+    );
+    return statement
+      .all(...parameters)
+      .map((row) => (row[0] === null ? this.#revisions.missing() : this.#revisions.checked(row)));
   }
 
   #count(sql: string, parameters: Parameters): number {
@@ -178,119 +261,37 @@ export class Scanner {
   }
 }
 
-const orderSql: Readonly<Record<ScanOrder, string>> = {
-  keyAscending: "key",
-  keyDescending: "key DESC",
-  createAscending: "crt, key",
-  createDescending: "crt DESC, key",
-  modAscending: "id >> 20, key",
-  modDescending: "id >> 20 DESC, key",
-  versionAscending: "ver, key",
-  versionDescending: "ver DESC, key",
-};
-
-function needsSort(order: ScanOrder): order is SortedOrder {
-  return order !== "keyAscending" && order !== "keyDescending";
+function wholeScan(interval: Interval): Scan {
+  return { interval, order: "keyAscending", filter: undefined, rowsMax: -1 };
 }
 
-const filterSql = " AND (c.id >> 20) BETWEEN ? AND ? AND c.crt BETWEEN ? AND ?";
-
-/** SQL that follows the `prev` column from a key's latest change back to the key's last change before `@bound`. */
-const idBeforeSql = `CASE WHEN c.id < @bound THEN c.id ELSE (
-    WITH RECURSIVE chain(id) AS (
-      SELECT prev FROM rev WHERE id = c.id
-      UNION ALL
-      SELECT o.prev FROM chain CROSS JOIN rev o ON o.id = chain.id WHERE chain.id >= @bound
-    ) SELECT id FROM chain WHERE id < @bound LIMIT 1) END`;
-
-const pairBytesSql = "coalesce(sum(octet_length(r.kv)), 0)";
-
-const changeColumns = "id, prev, del, crc, kv";
-
-/**
- * The scan statements, exported so that tests can check their query plans.
- *
- * A key counts as deleted only if `dead` is exactly 1. If corruption has changed that column to any other value, the row is returned and
- * then fails its checksum.
- *
- * SQLite's planner looks at parameter values. If a parameter follows LIMIT, or follows `=` in a join, each new value makes SQLite prepare
- * the statement again. Preparing takes longer than reading one key. These parameters are therefore written as `+?`, which hides the value
- * from the planner.
- */
-export const scanSql = {
-  latestOne: unionOfKeyTables(
-    (table) =>
-      `SELECT ${keyStateColumns}, ${revisionColumns} FROM ${table} c LEFT JOIN rev r ON r.id = c.id WHERE c.key = +?`,
-  ),
-  latest: (scan: Scan, columns: string = revisionColumns): string =>
-    inKeyOrder(
-      scan.order,
-      (table) => `SELECT ${columns}, c.key FROM ${table} c LEFT JOIN rev r ON r.id = c.id WHERE ${liveCondition(scan)}`,
-    ),
-  latestIds: (scan: Scan): string => `SELECT id FROM (${liveKeys(scan)}) ORDER BY ${orderSql[scan.order]} LIMIT +?`,
-  latestKeys: (scan: Scan): string => `SELECT * FROM (${liveKeys(scan)}) ORDER BY ${orderSql[scan.order]} LIMIT +?`,
-  latestRefs: (interval: Interval): string => `${liveKeys({ interval, filter: undefined })} ORDER BY key`,
-  countLatest: (interval: Interval): string =>
-    sumOfBoth((table) => `SELECT count(*) FROM ${table} c WHERE ${liveCondition({ interval, filter: undefined })}`),
-  countUpTo: (interval: Interval): string =>
-    sumOfBoth((table) => `SELECT count(*) FROM (SELECT 1 FROM ${table} c WHERE ${intervalSql(interval)} LIMIT +?)`),
-  bytesLatest: (interval: Interval): string =>
-    sumOfBoth(
-      (table) =>
-        `SELECT ${pairBytesSql} FROM ${table} c CROSS JOIN rev r ON r.id = c.id WHERE ${intervalSql(interval)}`,
-    ),
-  bytesPast: (interval: Interval): string =>
-    sumOfBoth((table) => `SELECT ${pairBytesSql} FROM ${pastKeysSql(table)} AND ${intervalSql(interval)}`),
-  past: ({ interval, order }: Scan, columns: string = revisionColumns): string =>
-    inKeyOrder(order, (table) => `SELECT ${columns}, c.key FROM ${pastKeysSql(table)} AND ${intervalSql(interval)}`),
-  countPast: (interval: Interval): string =>
-    sumOfBoth((table) => `SELECT count(*) FROM ${pastKeysSql(table)} AND ${intervalSql(interval)}`),
-  pastChanges: `SELECT ${changeColumns} FROM (${unionOfKeyTables(
-    (table) => `SELECT ${revisionColumns} FROM ${pastKeysSql(table)} AND r.id < @olderThan`,
-  )}) ORDER BY id`,
-} as const;
-
-/**
- * Selects the changes of both key tables in key order. The ORDER BY must be in the subquery. In the outer query, it would make SQLite sort
- * all rows.
- */
-function inKeyOrder(order: ScanOrder, select: KeyTableSelect): string {
-  return `SELECT ${changeColumns} FROM (${unionOfKeyTables(select)} ORDER BY ${orderSql[order]} LIMIT +?)`;
+function shape({ interval, order, filter }: Scan, replaced: readonly bigint[]): ScanShape {
+  return { interval, order, filter, skips: replaced.length > 0 };
 }
 
-function sumOfBoth(count: KeyTableSelect): string {
-  return `SELECT (${count("cur")}) + (${count("young")})`;
+/** Returns a scan's named parameters. The driver ignores those that the SQL does not use. */
+function named(replaced: readonly bigint[], bound = 0n): Parameters[number] {
+  return { replaced: idList(replaced), bound };
 }
 
-function liveKeys(scan: Pick<Scan, "interval" | "filter">): string {
-  return unionOfKeyTables((table) => `SELECT ${keyColumns} FROM ${table} c WHERE ${liveCondition(scan)}`);
-}
-
-function liveCondition({ interval, filter }: Pick<Scan, "interval" | "filter">): string {
-  return `${intervalSql(interval)} AND c.dead IS NOT 1${filter === undefined ? "" : filterSql}`;
-}
-
-/**
- * Returns an SQL fragment that joins each key with its latest change before `@bound`. Keys that did not exist at that point are omitted.
- */
-function pastKeysSql(table: string): string {
-  return `${table} c CROSS JOIN rev r ON r.id = ${idBeforeSql} WHERE r.del IS NOT 1`;
-}
-
-/** Repeats the parameters for a SELECT over both key tables. */
-function twice<Parameter>(parameters: readonly Parameter[]): Parameter[] {
-  return [...parameters, ...parameters];
-}
-
-function intervalSql(interval: Interval): string {
-  switch (interval.kind) {
-    case "one":
-      return "c.key = +?";
-    case "between":
-      return "c.key >= ? AND c.key < ?";
-    case "from":
-      return "c.key >= ?";
+/** Merges the stored changes and the recent keys, up to the scan's limit. A recent key is represented by the id of its change. */
+function interleave(
+  stored: readonly StoredRevision[],
+  recent: readonly RecentKey[],
+  { order, rowsMax }: Scan,
+): readonly (StoredRevision | bigint)[] {
+  const sign = order === "keyAscending" ? 1 : -1;
+  const merged: (StoredRevision | bigint)[] = [];
+  let taken = 0;
+  for (const { key, id } of recent) {
+    for (let next = stored[taken]; next !== undefined && sign * Buffer.compare(decodeKey(next.kv), key) < 0; ) {
+      merged.push(next);
+      next = stored[++taken];
+    }
+    merged.push(id);
+    if (rowsMax >= 0 && merged.length >= rowsMax) break;
   }
+  return merged.concat(stored.slice(taken)).slice(0, rowsMax < 0 ? undefined : rowsMax);
 }
 
 function intervalParameters(interval: Interval): Uint8Array[] {
@@ -306,5 +307,5 @@ function intervalParameters(interval: Interval): Uint8Array[] {
 
 function scanParameters({ interval, filter, rowsMax }: Scan): Parameters {
   const bounds = filter === undefined ? [] : [filter.modMin, filter.modMax, filter.createMin, filter.createMax];
-  return [...twice([...intervalParameters(interval), ...bounds]), rowsMax];
+  return [...intervalParameters(interval), ...bounds, rowsMax];
 }

@@ -5,9 +5,10 @@ import { status, WireError } from "../../../proto/status.js";
 import { StorageFailure } from "../sqlite/storage-errors.js";
 import type { KeyRange } from "./auth-types.js";
 import { decodeKey, decodePair, noBytes } from "./key-value-codec.js";
-import type { Filter, Interval, KeyOnly, Scan, ScanOrder } from "./range-scan.js";
+import type { Interval, KeyOnly, Scan } from "./range-scan.js";
 import { revisionId, type StoredRevision } from "./revision-table.js";
-import type { StateSource } from "./state-file-connection.js";
+import type { Filter, ScanOrder } from "./scan-sql.js";
+import type { StateSource } from "./state-tables.js";
 import type { RangeChunk, RangeResult } from "./types.js";
 
 /** The range of revisions that can be read: from `compactRevision` (-1 if the store was never compacted) to the latest `revision`. */

@@ -5,7 +5,7 @@ import type { User } from "./auth-types.js";
 import { compact } from "./compaction-step.js";
 import { hashAll } from "./hash.js";
 import { openGap } from "./history-gaps.js";
-import { encodePair, type Pair, tombstonePair } from "./key-value-codec.js";
+import { encodePair, type Pair, toKeyValue, tombstonePair } from "./key-value-codec.js";
 import { revisionChangesMax, revisionId } from "./revision-table.js";
 import { StateStore } from "./state-file-connection.js";
 import type { Lease, Member } from "./types.js";
@@ -168,8 +168,8 @@ export class StateLoader {
   }
 
   #insert({ kind, position, pair }: LoadedChange): void {
-    const { keys, revisions } = this.#store.tables;
-    const { key, modRevision, createRevision, version, lease } = pair;
+    const { keys } = this.#store.tables;
+    const { key, modRevision } = pair;
     invariant(
       fitsInRowId(modRevision, position),
       "the revision and position of an imported change must fit in a row id",
@@ -183,11 +183,9 @@ export class StateLoader {
     invariant(current === undefined || current.id < id, "changes must be imported oldest first", { id });
     const deleted = kind === "delete";
     const stored = deleted ? tombstonePair(key, modRevision) : pair;
-    revisions.insert({ id, previous: current?.id, deleted, kv: encodePair(stored) });
-    const row = { id, createRevision: BigInt(createRevision), version: BigInt(version), lease };
-    if (current === undefined) keys.insert(key, row);
-    else if (!deleted) keys.update(key, row);
-    // The key's row may have been inserted just above, because a tombstone can be a key's only change after compaction.
-    if (deleted) keys.markDeleted(key, id);
+    this.#store.writer.addChange(
+      { id, previous: current?.id ?? 0n, deleted, kv: encodePair(stored) },
+      toKeyValue(stored),
+    );
   }
 }

@@ -20,9 +20,20 @@ const packedRunMax = 1024;
 /** A row of `rev` whose checksum has been verified. */
 export interface StoredRevision {
   readonly id: bigint;
+  /** Id of the key's previous change, or 0 if there is none. */
+  readonly previous: bigint;
   readonly deleted: boolean;
   /** The encoded KeyValue. SQLite does not own this memory, so it stays valid after the query. */
   readonly kv: Uint8Array;
+}
+
+/** The rows that follow those in a connection's SQLite snapshot, because the writer has not committed them yet. Oldest first. */
+export interface UncommittedRows {
+  readonly count: number;
+  /** Approximate size of the rows. */
+  readonly sizeBytes: number;
+  id(index: number): bigint;
+  row(index: number): StoredRevision;
 }
 
 export type RevisionRow = [id: bigint, prev: bigint | null, del: bigint, crc: bigint, kv: Buffer];
@@ -44,23 +55,37 @@ export function positionOf(id: bigint): number {
   return Number(BigInt.asUintN(Number(positionBits), id));
 }
 
-/** A row to insert. `previous` is the id of the key's previous change. */
-export interface NewRevision {
-  readonly id: bigint;
-  readonly previous: bigint | undefined;
-  readonly deleted: boolean;
-  readonly kv: Uint8Array;
+/**
+ * Whether change `id` can directly follow change `preceding`. This is true if `id` is the next change of the same revision, or the first
+ * change of the next revision.
+ */
+export function follows(id: bigint, preceding: bigint): boolean {
+  return id === preceding + 1n || id === revisionId(revisionOf(preceding) + 1, 0);
+}
+
+/** Returns the index of the first uncommitted row at or after `id`. */
+function indexFrom(rows: UncommittedRows, id: bigint): number {
+  let [low, high] = [0, rows.count];
+  while (low < high) {
+    const middle = (low + high) >>> 1;
+    if (rows.id(middle) < id) low = middle + 1;
+    else high = middle;
+  }
+  return low;
 }
 
 /** Placeholder for a large pair. The pair itself is read only when the iteration reaches it. */
 const unread = new Uint8Array(0);
 
 function placeholder(id: bigint): StoredRevision {
-  return { id, deleted: false, kv: unread };
+  return { id, previous: 0n, deleted: false, kv: unread };
 }
 
 export class RevisionTable {
   readonly #path: string;
+  readonly #recent: { readonly pending: UncommittedRows | undefined };
+  readonly #listed: Statement<[string], PackedRow>;
+  readonly #listedBytes: Statement<[string], [bigint | null]>;
   readonly #insert: Statement<[bigint, bigint | null, number, number, Uint8Array]>;
   readonly #get: Statement<[bigint], RevisionRow>;
   readonly #packed: Statement<[bigint, bigint, number], PackedRow>;
@@ -71,10 +96,14 @@ export class RevisionTable {
   readonly #run: Statement<[bigint, bigint, number], RevisionRow>;
   readonly #has: Statement<[bigint], [bigint]>;
   readonly #atOffset: Statement<[bigint, number], [bigint]>;
+  readonly #countFrom: Statement<[bigint], [bigint]>;
   readonly #last: Statement<[], [bigint | null]>;
 
-  constructor(database: Database) {
+  constructor(database: Database, recent: { readonly pending: UncommittedRows | undefined }) {
     this.#path = database.path;
+    this.#recent = recent;
+    this.#listed = database.rawStatement(revisionSql.listed);
+    this.#listedBytes = database.rawStatement(revisionSql.listedBytes);
     this.#insert = database.statement("INSERT INTO rev(id, prev, del, crc, kv) VALUES (?, ?, ?, ?, ?)");
     this.#get = database.rawStatement(revisionSql.get);
     this.#packed = database.rawStatement(
@@ -87,14 +116,15 @@ export class RevisionTable {
     this.#run = database.rawStatement(`${revisionSql.since} LIMIT +?`);
     this.#has = database.rawStatement("SELECT 1 FROM rev WHERE id = ?");
     this.#atOffset = database.rawStatement("SELECT 1 FROM rev WHERE id >= ? LIMIT 1 OFFSET +?");
+    this.#countFrom = database.rawStatement("SELECT count(*) FROM rev WHERE id >= ?");
     this.#last = database.rawStatement("SELECT max(id) FROM rev");
   }
 
   /** Inserts a change. Returns the checksum of the pair alone, not the checksum of the whole row. */
-  insert({ id, previous, deleted, kv }: NewRevision): number {
+  insert({ id, previous, deleted, kv }: StoredRevision): number {
     const pair = pairChecksum(kv);
-    const crc = revisionChecksum(id, previous ?? 0n, deleted, pair);
-    this.#insert.run(id, previous ?? null, deleted ? 1 : 0, crc, kv);
+    const crc = revisionChecksum(id, previous, deleted, pair);
+    this.#insert.run(id, previous === 0n ? null : previous, deleted ? 1 : 0, crc, kv);
     return pair;
   }
 
@@ -104,8 +134,47 @@ export class RevisionTable {
   }
 
   find(id: bigint): StoredRevision | undefined {
+    const { pending } = this.#recent;
+    if (pending !== undefined && id >= pending.id(0)) return this.#uncommitted(id, id + 1n).next().value ?? undefined;
     const row = this.#get.get(id);
     return row === undefined ? undefined : this.checked(row);
+  }
+
+  /**
+   * Returns the changes with the given ids, in that order. The result ends early once the pairs exceed `bytesMax`; see {@link UnpackOptions}.
+   * Throws StorageFailure `corrupt` if a change is missing.
+   */
+  getAll(ids: readonly bigint[], bytesMax = Number.POSITIVE_INFINITY): readonly StoredRevision[] {
+    const committedEnd = this.#recent.pending?.id(0) ?? idMax;
+    if (ids.length <= packedRowsMax && ids.every((id) => id < committedEnd)) {
+      return unpackChanges(this, this.#listed.get(idList(ids)), { bytesMax });
+    }
+    const found: StoredRevision[] = [];
+    for (let from = 0; from < ids.length; from += packedRowsMax) {
+      const part = ids.slice(from, from + packedRowsMax);
+      const committedIds = part.filter((id) => id < committedEnd);
+      const row = committedIds.length === 0 ? undefined : this.#listed.get(idList(committedIds));
+      const committed = unpackChanges(this, row, { bytesMax }).values();
+      for (const id of part) {
+        const change = id < committedEnd ? committed.next().value : this.get(id);
+        if (change === undefined) return found;
+        found.push(change);
+      }
+    }
+    return found;
+  }
+
+  /** Returns the total size of the pairs of the given changes. */
+  pairBytes(ids: readonly bigint[]): number {
+    const committedEnd = this.#recent.pending?.id(0) ?? idMax;
+    const committed = Number(this.#listedBytes.get(idList(ids))?.[0] ?? 0n);
+    return ids.reduce((sum, id) => (id < committedEnd ? sum : sum + this.get(id).kv.length), committed);
+  }
+
+  *#uncommitted(from: bigint, to: bigint): Generator<StoredRevision, undefined> {
+    const { pending } = this.#recent;
+    if (pending === undefined) return;
+    for (let at = indexFrom(pending, from); at < pending.count && pending.id(at) < to; at++) yield pending.row(at);
   }
 
   has(id: bigint): boolean {
@@ -114,7 +183,14 @@ export class RevisionTable {
 
   /** Whether more than `count` changes are stored at or after `id`. */
   hasMoreFrom(id: bigint, count: number): boolean {
-    return this.#atOffset.get(id, count) !== undefined;
+    const { pending } = this.#recent;
+    const left = count - (pending === undefined ? 0 : pending.count - indexFrom(pending, id));
+    return left < 0 || this.#atOffset.get(id, left) !== undefined;
+  }
+
+  /** Counts the committed changes at or after `id`. */
+  countFrom(id: bigint): number {
+    return Number(this.#countFrom.get(id)?.[0] ?? 0n);
   }
 
   /** Id of the newest stored change. */
@@ -136,19 +212,11 @@ export class RevisionTable {
    * deleted the key's previous change. Throws StorageFailure `corrupt` if that change is missing.
    */
   before(id: bigint, bound: bigint, contiguousFrom: () => bigint): StoredRevision | undefined {
-    const direct = this.#previousId(id);
+    const direct = this.get(id).previous;
     let previous = direct;
-    while (previous !== null && previous >= bound) previous = this.#previousId(previous);
-    if (previous === null) return undefined;
-    const row = this.#get.get(previous);
-    if (row !== undefined) return this.checked(row);
-    return previous === direct && id >= contiguousFrom() ? this.missing(previous) : undefined;
-  }
-
-  #previousId(id: bigint): bigint | null {
-    const row = this.#get.get(id) ?? this.missing(id);
-    this.checked(row);
-    return row[1];
+    while (previous >= bound) ({ previous } = this.get(previous));
+    if (previous === 0n) return undefined;
+    return this.find(previous) ?? (previous === direct && id >= contiguousFrom() ? this.missing(previous) : undefined);
   }
 
   /** Yields the changes with `from` <= id < `to`, oldest first. */
@@ -158,17 +226,18 @@ export class RevisionTable {
       const rows = unpackChanges(this, this.#packed.get(start, to, rowsMax), { readLong: placeholder });
       for (const row of rows) yield row.kv === unread ? this.get(row.id) : row;
       const last = rows.at(-1);
-      if (last === undefined || rows.length < rowsMax) return;
+      if (last === undefined || rows.length < rowsMax) break;
       start = last.id + 1n;
     }
+    yield* this.#uncommitted(from, to);
   }
 
-  /** Returns the changes after `id`, oldest first, each with the id of its key's previous change. */
-  after(id: bigint, rowsMax: number): readonly (StoredRevision & { readonly previous: bigint | null })[] {
-    return this.#run.all(id + 1n, idMax, rowsMax).map((row) => ({ ...this.checked(row), previous: row[1] }));
+  /** Returns the committed changes after `id`, oldest first. */
+  after(id: bigint, rowsMax: number): readonly StoredRevision[] {
+    return this.#run.all(id + 1n, idMax, rowsMax).map((row) => this.checked(row));
   }
 
-  /** Returns the first `rowsMax` changes with `from` <= id < `to`. */
+  /** Returns the first `rowsMax` committed changes with `from` <= id < `to`. */
   run(from: bigint, to: bigint, rowsMax: number): readonly StoredRevision[] {
     return unpackChanges(this, this.#packed.get(from, to, rowsMax));
   }
@@ -202,12 +271,13 @@ export class RevisionTable {
     // Corruption can change a value's type.
     const readable = kv instanceof Uint8Array && (prev === null || typeof prev === "bigint");
     if (!readable) this.#throwWrongChecksum(id);
-    this.assertChecksum({ id, previous: prev ?? 0n, deleted, kv }, Number(crc));
-    return { id, deleted, kv };
+    const change = { id, previous: prev ?? 0n, deleted, kv };
+    this.assertChecksum(change, Number(crc));
+    return change;
   }
 
-  /** Throws StorageFailure `corrupt` if `crc` does not match the change. `previous` is 0 if the key has no previous change. */
-  assertChecksum({ id, previous, deleted, kv }: StoredRevision & { readonly previous: bigint }, crc: number): void {
+  /** Throws StorageFailure `corrupt` if `crc` does not match the change. */
+  assertChecksum({ id, previous, deleted, kv }: StoredRevision, crc: number): void {
     if (crc !== revisionChecksum(id, previous, deleted, pairChecksum(kv))) this.#throwWrongChecksum(id);
   }
 
@@ -215,16 +285,6 @@ export class RevisionTable {
     throw new StorageFailure("corrupt", `${this.#path}: change ${id} has a wrong checksum; replace this member`);
   }
 }
-
-/** The SQL statements for `rev`, exported so that tests can check their query plans. */
-export const revisionSql = {
-  get: `SELECT ${revisionColumns} FROM rev r WHERE r.id = ?`,
-  since: `SELECT ${revisionColumns} FROM rev r WHERE r.id >= ? AND r.id < ? ORDER BY r.id`,
-  stepEnd: "SELECT max(id) FROM (SELECT id FROM rev WHERE id >= ? AND id < ? ORDER BY id LIMIT +?)",
-  dropPrevious: "DELETE FROM rev WHERE id IN (SELECT prev FROM rev WHERE id BETWEEN ? AND ? AND prev IS NOT NULL)",
-  tombstones: `SELECT ${revisionColumns} FROM rev r WHERE r.id >= ? AND r.id < ? AND r.del = 1 ORDER BY r.id`,
-  dropTombstones: "DELETE FROM rev WHERE id >= ? AND id < ? AND del = 1",
-} as const;
 
 /**
  * Maximum size of a pair that {@link packed} includes in its row. A larger pair is read separately, because the cost of an extra Buffer
@@ -293,7 +353,24 @@ export function unpackChanges(
     start += length;
     const change = { id, previous: view.getBigInt64(at + 12), deleted: view.getUint8(at + 28) !== 0, kv };
     revisions.assertChecksum(change, view.getUint32(at + 20) * 2 ** 32 + view.getUint32(at + 24));
-    found.push({ id, deleted: change.deleted, kv });
+    found.push(change);
   }
   return found;
 }
+
+/** Encodes change ids for SQLite's `json_each`. */
+export function idList(ids: readonly bigint[]): string {
+  return `[${ids.join()}]`;
+}
+
+/** The SQL statements for `rev`, exported so that tests can check their query plans. */
+export const revisionSql = {
+  get: `SELECT ${revisionColumns} FROM rev r WHERE r.id = ?`,
+  listed: packed(`SELECT ${packedColumns} FROM json_each(?) j LEFT JOIN rev r ON r.id = j.value`),
+  listedBytes: "SELECT sum(octet_length(r.kv)) FROM json_each(?) j CROSS JOIN rev r ON r.id = j.value",
+  since: `SELECT ${revisionColumns} FROM rev r WHERE r.id >= ? AND r.id < ? ORDER BY r.id`,
+  stepEnd: "SELECT max(id) FROM (SELECT id FROM rev WHERE id >= ? AND id < ? ORDER BY id LIMIT +?)",
+  dropPrevious: "DELETE FROM rev WHERE id IN (SELECT prev FROM rev WHERE id BETWEEN ? AND ? AND prev IS NOT NULL)",
+  tombstones: `SELECT ${revisionColumns} FROM rev r WHERE r.id >= ? AND r.id < ? AND r.del = 1 ORDER BY r.id`,
+  dropTombstones: "DELETE FROM rev WHERE id >= ? AND id < ? AND del = 1",
+} as const;

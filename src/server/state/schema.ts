@@ -7,16 +7,18 @@ import type { Schema, SchemaStep } from "../sqlite/migrations.js";
  * - `rev` (the MVCC history): one row per change, never updated. `id` is revision * 2^20 + the position within the revision. `prev` is the
  *   id of the key's previous change, which may have been compacted. `del` is 1 for a tombstone. `kv` is the encoded KeyValue. A tombstone's
  *   KeyValue has only key and mod_revision. `crc` is a checksum of all these columns.
- * - `cur` (the main key table) and `young` (the staging table for new keys): each key has a row in exactly one of the two tables. The row
- *   exists until the key's tombstone is compacted. `id` is the key's latest change in `rev`, `crt` is the create revision, and `ver` is the
- *   version. `lease` is the lease ID or 0. `dead` is 1 for a tombstone.
+ * - `cur` (the key index): one row per key, which exists until the key's tombstone is compacted. `id` is the key's latest change in `rev`,
+ *   `crt` is the create revision, and `ver` is the version. `lease` is the lease ID or 0. `dead` is 1 for a tombstone. While a member runs,
+ *   `cur` may lack the changes after `indexed_revision` in `meta`.
+ * - `young`: earlier releases kept some rows of `cur` here. It is emptied when the file is opened for writing, and remains so that those
+ *   releases can still open the file.
  * - `meta`: named values such as applied_index, applied_term, revision, compact_revision, compact_cursor and cluster_id (8 bytes). It also
  *   holds auth_enabled, auth_revision and auth_version. Every auth change increments auth_version.
  * - `moment` (revision timestamps): each row covers the revisions from its `first` up to the next row's `first`. `time` is when those
  *   revisions were written, in Unix seconds (0 if unknown). Their author is either `user` or the expiry of `lease`. `doubt` is 1 if a clock
  *   was wrong or the time is unknown.
  * - `moment_ms` (created by timestamp-milliseconds.ts): millisecond precision for the timestamps. `span` packs a time interval into one
- *   number: 100 * start (Unix ms) + length (ms).
+ *   number: 100 * start (Unix ms) + length (ms). A length of 0 means until the end of the second.
  * - `lease`: `ttl` and `remaining` are in seconds. If `remaining` is 0, the lease has its full TTL.
  * - `member`, `removed` and `alarm`: IDs are 8 bytes, and URLs are JSON arrays. Removed members stay in `removed` permanently.
  * - `mark`: the value of the rolling state hash after entry `idx` was applied. The last few values are retained for comparing members. The

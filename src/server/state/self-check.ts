@@ -23,11 +23,10 @@ import {
   mustKeepPrevious,
   readBounds,
 } from "./consistency.js";
-import type { KeyRef } from "./key-index.js";
+import type { KeyRef } from "./key-table.js";
 import { decodeKey, decodePair } from "./key-value-codec.js";
-import { revisionOf, type StoredRevision } from "./revision-table.js";
+import { follows, revisionOf, type StoredRevision } from "./revision-table.js";
 import type { StateStore } from "./state-file-connection.js";
-import { follows } from "./watch-history.js";
 
 /** Limits of the check at startup. At these limits, checking the pages takes about 40 ms and checking the rows about 20 ms. */
 const checkedAtOpenBytesMax = 64 * 1024 * 1024;
@@ -121,12 +120,12 @@ export class SelfCheck {
   }
 
   #keys(rowsMax: number, bounds: HistoryBounds): Omit<CheckStep, "done"> {
-    const { keys } = this.#source.tables;
-    const rows = keys.after(this.#key, rowsMax);
+    const { storedKeys, recent } = this.#source.tables;
+    const rows = storedKeys.after(this.#key, rowsMax);
     let bytes = 0;
     for (const row of rows) {
       assertIntact(Buffer.compare(row.key, this.#key) > 0, "keys are out of order");
-      checkLease(this.#source.tables, bounds, row);
+      checkLease(this.#source.tables, bounds, recent.get(row.key) ?? row);
       bytes += keyRowBytes + this.#checkLatestChange(row);
       this.#key = row.key;
     }
@@ -134,9 +133,9 @@ export class SelfCheck {
     return { rows: rows.length, bytes };
   }
 
-  /** Verifies that a key points to its own latest change. Returns the size of that change in bytes. */
+  /** Verifies that a key points to its own change. Returns the size of that change in bytes. */
   #checkLatestChange(row: KeyRow & KeyRef): number {
-    const { keys } = this.#source.tables;
+    const { storedKeys: keys } = this.#source.tables;
     assertIntact(keys.get(row.key)?.id === row.id, "a key exists, but a lookup cannot find it");
     const isIndexed = row.lease === 0n || keys.isAttached(row.key, row.lease);
     assertConsistent(isIndexed, () => "a key is missing from the lease index");
@@ -159,10 +158,7 @@ export class SelfCheck {
   }
 
   /** Checks a change against its key's row and against the key's previous change. Returns the size of the previous change in bytes. */
-  #checkLinks(
-    { id, previous, kv }: StoredRevision & { readonly previous: bigint | null },
-    bounds: HistoryBounds,
-  ): number {
+  #checkLinks({ id, previous, kv }: StoredRevision, bounds: HistoryBounds): number {
     const { keys, revisions } = this.#source.tables;
     const { key, version } = decodePair(kv);
     const change = (): string => `a change at revision ${revisionOf(id)}`;
@@ -170,7 +166,7 @@ export class SelfCheck {
       (keys.get(key)?.id ?? 0n) >= id,
       () => `${change()} is newer than the latest change that the key index records for that key`,
     );
-    if (previous === null) return 0;
+    if (previous === 0n) return 0;
     const preceding = revisions.find(previous);
     const isLinked =
       preceding === undefined

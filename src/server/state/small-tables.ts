@@ -34,7 +34,11 @@ export type MetaNumber =
   /** The millisecond timestamp for new revisions, as a packed `TimeSpan`; 0 if there is none. */
   | "time_ms"
   /** The `moment_ms` table is complete up to this revision. */
-  | "time_ms_until";
+  | "time_ms_until"
+  /** These three and `merge_key` exist only while the key index lags; see recent/index-lag.ts. */
+  | "indexed_revision"
+  | "merge_revision"
+  | "lag_checksum";
 
 type MetaText = "cluster_version" | "downgrade_target" | "history_gaps";
 
@@ -88,9 +92,19 @@ export class MetaTable {
     this.#remove.run(key);
   }
 
+  bytes(key: "cluster_id" | "merge_key"): Uint8Array | undefined {
+    const value = this.#value(key);
+    return value instanceof Uint8Array ? value : undefined;
+  }
+
+  putOrRemove(key: MetaNumber | "merge_key", value: number | Uint8Array | undefined): void {
+    if (value === undefined) this.#remove.run(key);
+    else this.#store(key, typeof value === "number" ? BigInt(value) : value);
+  }
+
   clusterId(): bigint | undefined {
-    const value = this.#value("cluster_id");
-    return value instanceof Uint8Array ? decodeId(value) : undefined;
+    const value = this.bytes("cluster_id");
+    return value === undefined ? undefined : decodeId(value);
   }
 
   putClusterId(id: bigint): void {

@@ -1,30 +1,23 @@
 /**
- * The SQLite connection to a state file: transactions, WAL checkpoints, exports and read points. A read point is an open read transaction
+ * The SQLite connection to a state file: WAL checkpoints, file switches, exports and read points. A read point is an open read transaction
  * that pins one SQLite commit, so that the commit's pages can be streamed as a snapshot.
  */
 import { existsSync } from "node:fs";
-import { dirname, join } from "node:path";
+import { basename, dirname, join } from "node:path";
+import { freeStepBytes } from "../../base/free-in-steps.js";
+import { invariant } from "../../base/invariant.js";
 import { createNewFile, removeDatabase, syncDirectory, syncFile } from "../sqlite/data-directory-files.js";
 import { Database, readOnlyOptions } from "../sqlite/database.js";
+import { leaveWalMode } from "../sqlite/journal-mode.js";
 import { downgradeFile } from "../sqlite/migrate-file.js";
 import { latestSchemaVersion, schemaVersionFor } from "../sqlite/migrations.js";
-import { ExportFailed, isDiskFull, type StorageFailure, StorageRefused } from "../sqlite/storage-errors.js";
-import { PermissionTable, RoleTable, UserTable } from "./auth-tables.js";
-import { KeyTable, type StagingLimits } from "./key-index.js";
-import { Scanner } from "./range-scan.js";
-import { RevisionTable } from "./revision-table.js";
+import { hasWal, withCompanionCleanup } from "../sqlite/read-offline.js";
+import { ExportFailed, isDiskFull, StorageFailure, StorageRefused } from "../sqlite/storage-errors.js";
+import { privateRecentMemory, type RecentMemory } from "./recent/memory.js";
+import { WriterSlots } from "./recent/writer-slots.js";
 import { smallTables, stateSchema } from "./schema.js";
-import {
-  AlarmTable,
-  CompactCursor,
-  LeaseTable,
-  MarkTable,
-  MemberTable,
-  MetaTable,
-  RemovedTable,
-} from "./small-tables.js";
-import { SpanTable } from "./timestamp-milliseconds.js";
-import { TimestampTable } from "./timestamp-table.js";
+import { databaseSize, SnapshotTables, type StateSource, type StateTables } from "./state-tables.js";
+import { StateWriter } from "./state-writer.js";
 import type { CheckpointPart, HeldReadPoint, StateSize } from "./types.js";
 
 export interface StateStoreOptions {
@@ -39,8 +32,11 @@ export interface StateStoreOptions {
    * - `secondary` opens an additional connection, for copies and checkpoints. Another connection in this process writes the file.
    */
   readonly mode: "create" | "existing" | "secondary";
-  /** Limits of the staging table for new keys. Only tests set this, since the default is tuned to the cache sizes. */
-  readonly stagingLimits?: StagingLimits | undefined;
+  /**
+   * The memory for the recent changes. A secondary connection takes that of the writing connection. A writing connection without memory
+   * updates the key index with every change.
+   */
+  readonly recent?: RecentMemory | undefined;
   /** Disables fsync. For tests. */
   readonly unsafeNoFsync?: boolean | undefined;
   /** Called with every StorageFailure before it is thrown, because corruption found by a read must also end the process. */
@@ -53,6 +49,10 @@ const checkpointFramesMin = 1000;
 const longWalFrames = 20_000;
 /** A commit checkpoints automatically once the WAL has this many pages, so that the WAL cannot grow without bound. */
 const autoCheckpointPages = 32_000;
+/** SQLite truncates a larger WAL file to this size when it resets the WAL. */
+const walFileBytesMax = 256 * 1024 * 1024;
+/** Keys per step of {@link StateStore.mergeInSteps}. A key changes about one page. */
+const mergeStepKeys = 500;
 
 /** Maximum time that a WAL truncation waits for readers. No entries are applied during the wait. */
 const truncateWaitMs = 50;
@@ -65,40 +65,14 @@ const writerCacheKib = 32 * 1024;
 /** Page cache of a secondary connection. It is small, because checkpoints, copies and hashes visit each page only once. */
 const secondaryCacheKib = 8 * 1024;
 
-/** The tables of the currently open file. These objects become invalid when the store switches to another file. */
-export interface StateTables {
-  readonly revisions: RevisionTable;
-  readonly keys: KeyTable;
-  readonly timestamps: TimestampTable;
-  readonly spans: SpanTable;
-  readonly scanner: Scanner;
-  readonly meta: MetaTable;
-  readonly compactCursor: CompactCursor;
-  readonly leases: LeaseTable;
-  readonly members: MemberTable;
-  readonly removed: RemovedTable;
-  readonly marks: MarkTable;
-  readonly alarms: AlarmTable;
-  readonly users: UserTable;
-  readonly roles: RoleTable;
-  readonly permissions: PermissionTable;
-}
-
-/** Read access to a state file, through the writing connection or any other connection. */
-export interface StateSource {
-  readonly tables: StateTables;
-  /** Runs reads. Nested calls are part of the outer read. */
-  read<T>(work: () => T): T;
-  size(): StateSize;
-}
-
 /** Owns the connection to a member's current state file. */
 export class StateStore implements StateSource {
   readonly dir: string;
   readonly #options: StateStoreOptions;
   #file: string;
   #database: Database;
-  #tables: StateTables;
+  #access: StateWriter | SnapshotTables;
+  readonly #slots: WriterSlots | undefined;
   /** The connections that hold read points in the open file. */
   #readPoints = new Set<Database>();
 
@@ -113,12 +87,29 @@ export class StateStore implements StateSource {
     }
     this.#file = file;
     this.#database = openDatabase(path, options);
-    if (mode !== "secondary" && this.#database.pendingWalFrames() > 0) this.#database.checkpoint("TRUNCATE");
-    this.#tables = openTables(this.#database, options.stagingLimits);
+    const { recent } = options;
+    this.#slots = mode === "secondary" || recent === undefined ? undefined : new WriterSlots(recent);
+    try {
+      if (mode !== "secondary" && this.#database.pendingWalFrames() > 0) this.#database.checkpoint("TRUNCATE");
+      this.#access =
+        mode === "secondary"
+          ? new SnapshotTables(this.#database, recent)
+          : new StateWriter(this.#database, this.#slots);
+    } catch (error) {
+      this.#database.abandon();
+      throw error;
+    }
   }
 
-  get options(): Pick<StateStoreOptions, "stagingLimits" | "unsafeNoFsync"> {
+  get options(): Pick<StateStoreOptions, "recent" | "unsafeNoFsync"> {
     return this.#options;
+  }
+
+  /** The write transactions of the current file. */
+  get writer(): StateWriter {
+    const access = this.#access;
+    invariant(access instanceof StateWriter, "a secondary connection must not write to the state");
+    return access;
   }
 
   /** File name, without the directory. */
@@ -127,7 +118,7 @@ export class StateStore implements StateSource {
   }
 
   get tables(): StateTables {
-    return this.#tables;
+    return this.#access.tables;
   }
 
   /**
@@ -135,14 +126,18 @@ export class StateStore implements StateSource {
    * use until `commit` returns, and is deleted only afterwards.
    */
   switchTo(file: string, commit: () => void): void {
+    const before = this.writer;
+    before.commit();
     // Skip the checkpoint that the constructor runs. The switch must be quick, because no entries are applied until it ends.
     const database = openDatabase(join(this.dir, file), this.#options);
-    const tables = openTables(database, this.#options.stagingLimits);
+    const writer = new StateWriter(database, this.#slots);
+    writer.beforeCommit = before.beforeCommit;
     commit();
+    before.discard();
     const old = this.#database;
     this.#file = file;
     this.#database = database;
-    this.#tables = tables;
+    this.#access = writer;
     this.#readPoints = new Set();
     old.close();
     removeDatabase(old.path);
@@ -152,19 +147,21 @@ export class StateStore implements StateSource {
     return this.#database.read(work);
   }
 
-  /** Runs reads that all see the same SQLite commit, even if another connection writes concurrently. */
+  /** For a secondary connection: runs reads that all see the same SQLite commit, even if another connection writes concurrently. */
   readSnapshot<T>(work: () => T): T {
-    return this.#database.readSnapshot(work);
+    const access = this.#access;
+    invariant(access instanceof SnapshotTables, "only a secondary connection needs a snapshot");
+    return access.atLastCommit(work);
   }
 
   /** Runs one transaction. Any exception makes this store unusable. */
   write<T>(work: () => T): T {
-    return this.#database.write(() => this.tables.keys.write(work));
+    return this.writer.write(work);
   }
 
   /** Runs one transaction. On return, this transaction and all earlier transactions are durable. */
   writeDurably<T>(work: () => T): T {
-    return this.#database.writeDurably(work);
+    return this.writer.writeDurably(work);
   }
 
   /** Returns the database size according to SQLite, excluding the WAL. */
@@ -189,21 +186,55 @@ export class StateStore implements StateSource {
    * - `rest` runs on the writing connection if the WAL is long. It checkpoints the remaining frames, so that SQLite can reset the WAL.
    * - `truncate` also runs on the writing connection, and empties the WAL.
    *
-   * `rest` and `truncate` do nothing while a read point is held.
+   * {@link CheckpointPart} describes the others. Only `most` does anything while a read point is held.
    */
   checkpoint(part: CheckpointPart): void {
     const database = this.#database;
     if (part === "most") {
-      if (database.pendingWalFrames() >= checkpointFramesMin) database.checkpoint("PASSIVE");
+      if (!database.isWriting && database.pendingWalFrames() >= checkpointFramesMin) database.checkpoint("PASSIVE");
       return;
     }
     if (this.#readPoints.size > 0) return;
-    if (part === "rest") {
-      if (database.walFrames().all >= longWalFrames) database.checkpoint("PASSIVE");
-      return;
+    this.writer.commit();
+    switch (part) {
+      case "rest":
+        if (database.walFrames().all >= longWalFrames) database.checkpoint("PASSIVE");
+        return;
+      case "truncate":
+        database.resetWal("TRUNCATE", truncateWaitMs);
+        database.setAutocheckpoint(autoCheckpointPages);
+        return database.setWalSizeLimit(walFileBytesMax);
+      case "restart":
+        return this.#restartWal();
+      case "shrink":
+        return database.shrinkWal(freeStepBytes);
+      case "suspend":
+        return this.#suspendCheckpoints();
     }
-    database.truncateWal(truncateWaitMs);
-    database.setAutocheckpoint(autoCheckpointPages);
+  }
+
+  /** Does nothing on a nearly full disk, where even a write to the start of the WAL can fail if the file system copies on write. */
+  #restartWal(): void {
+    const database = this.#database;
+    if (database.freeBytes() < freeStepBytes) return;
+    database.resetWal("RESTART", truncateWaitMs);
+    if (database.pendingWalFrames() > 0) return;
+    // SQLite restarts the WAL with the next write, so rewrite the file's header without changing it.
+    this.write(() => database.markUnmergedChanges(database.hasUnmergedChanges()));
+  }
+
+  /**
+   * Automatic checkpoints cannot progress past a long read, but each attempt would still sort the whole WAL. After the read, SQLite would
+   * checkpoint and truncate a very large WAL within one commit.
+   */
+  #suspendCheckpoints(): void {
+    this.#database.setAutocheckpoint(0);
+    this.#database.setWalSizeLimit(-1);
+  }
+
+  /** Merges the key index with a checkpoint every few megabytes, so that no fsync has much to write. For a file without other connections. */
+  mergeInSteps(): void {
+    while (this.writer.mergeStep(mergeStepKeys) > 0) this.checkpoint("most");
   }
 
   /**
@@ -211,17 +242,17 @@ export class StateStore implements StateSource {
    * the read transaction and counting the WAL frames. After the last read point is released, the caller must run a `truncate` checkpoint.
    */
   holdReadPoint(): HeldReadPoint | undefined {
-    const { meta } = this.#tables;
+    const { meta } = this.tables;
     const release = this.read(() => meta.text("cluster_version"));
     if (release !== undefined && schemaVersionFor(stateSchema, release) !== latestSchemaVersion(stateSchema))
       return undefined;
+    this.writer.mergeAll();
     const [database, readPoints] = [this.#database, this.#readPoints];
     const limits = { cacheSizeKib: 100, busyTimeoutMs: 5000 };
     const reader = new Database({ path: database.path, ...readOnlyOptions, ...limits, schema: stateSchema });
     reader.holdSnapshot();
     readPoints.add(reader);
-    // Disable automatic checkpoints. They cannot progress past the read point, but each attempt would still sort the whole WAL.
-    database.setAutocheckpoint(0);
+    this.#suspendCheckpoints();
     const { all, moved } = database.walFrames();
     const [index = 0, term = 0] = this.read(() => [meta.number("applied_index"), meta.number("applied_term")]);
     return {
@@ -236,8 +267,8 @@ export class StateStore implements StateSource {
   }
 
   /**
-   * Writes a copy of the state, without free pages, to `path`, which must not exist. The copy is durable on return. Its schema is
-   * downgraded to match the cluster version, so that every member can read the copy.
+   * Writes a copy of the state, without free pages, to `path`, which must not exist. The copy is durable on return, and its key
+   * index is up to date. Its schema is downgraded to match the cluster version, so that every member can read the copy.
    *
    * If the destination causes a failure, throws {@link ExportFailed} and leaves nothing behind. Throws StorageFailure if the state cannot
    * be read.
@@ -250,9 +281,14 @@ export class StateStore implements StateSource {
       throw new ExportFailed(`cannot create ${path}: ${String(error)}`, { cause: error });
     }
     try {
+      if (this.#access instanceof StateWriter) this.#access.commit();
       this.#database.vacuumInto(path);
-      const release = this.read(() => this.#tables.meta.text("cluster_version"));
+      mergeStateFile(path);
+      const release = this.read(() => this.tables.meta.text("cluster_version"));
       if (release !== undefined) downgradeFile(release, path, stateSchema);
+      // Closing a converted copy leaves its WAL behind if there is no space for the checkpoint.
+      if (hasWal(path)) throw new StorageFailure("full", `${path}: the disk is full`);
+      this.#database.writeCopy(() => leaveWalMode(path));
       this.#database.writeCopy(() => syncFile(path));
       this.#database.writeCopy(() => syncDirectory(dirname(path)));
     } catch (error) {
@@ -264,7 +300,14 @@ export class StateStore implements StateSource {
     }
   }
 
+  /** Returns the number of frames in the WAL, or undefined while a transaction is open. */
+  walFrames(): number | undefined {
+    return this.#database.isWriting ? undefined : this.#database.walFrames().all;
+  }
+
+  /** Commits, merges the key index and closes the file. */
   close(): void {
+    if (this.#access instanceof StateWriter && this.#database.isUsable) this.#access.finish();
     this.#database.close();
   }
 
@@ -274,12 +317,28 @@ export class StateStore implements StateSource {
   }
 }
 
-/** Returns the database size according to SQLite, excluding the WAL. */
-export function databaseSize(database: Database): StateSize {
-  const pageBytes = database.pragma("page_size");
-  const pages = database.pragma("page_count");
-  const freePages = database.pragma("freelist_count");
-  return { allocatedBytes: pages * pageBytes, inUseBytes: (pages - freePages) * pageBytes };
+/** Brings the key index of a file up to date. No other connection may have the file open. The change is durable on return. */
+export function mergeStateFile(path: string): void {
+  if (!withCompanionCleanup(path, () => hasUnmergedChanges(path))) return;
+  const recent = privateRecentMemory();
+  const store = new StateStore({ dir: dirname(path), file: basename(path), mode: "existing", recent });
+  try {
+    store.mergeInSteps();
+  } catch (error) {
+    store.abandon();
+    throw error;
+  }
+  store.close();
+}
+
+function hasUnmergedChanges(path: string): boolean {
+  const limits = { cacheSizeKib: 100, busyTimeoutMs: 0 };
+  const database = new Database({ path, ...readOnlyOptions, ...limits, schema: stateSchema, older: "read" });
+  try {
+    return database.read(() => database.hasUnmergedChanges());
+  } finally {
+    database.close();
+  }
 }
 
 function openDatabase(path: string, { mode, unsafeNoFsync, onFailure }: StateStoreOptions): Database {
@@ -289,32 +348,10 @@ function openDatabase(path: string, { mode, unsafeNoFsync, onFailure }: StateSto
     lockingMode: "normal",
     walAutocheckpointPages: autoCheckpointPages,
     closesLast: mode !== "secondary",
-    journalSizeLimitBytes: 256 * 1024 * 1024,
+    journalSizeLimitBytes: walFileBytesMax,
     cacheSizeKib: mode === "secondary" ? secondaryCacheKib : writerCacheKib,
     busyTimeoutMs: 5000,
     schema: stateSchema,
     onFailure,
   });
-}
-
-export function openTables(database: Database, stagingLimits?: StagingLimits): StateTables {
-  const revisions = new RevisionTable(database);
-  const keys = new KeyTable(database, stagingLimits);
-  return {
-    revisions,
-    keys,
-    timestamps: new TimestampTable(database),
-    spans: new SpanTable(database),
-    scanner: new Scanner(database, revisions, keys),
-    meta: new MetaTable(database),
-    compactCursor: new CompactCursor(database),
-    leases: new LeaseTable(database),
-    members: new MemberTable(database),
-    removed: new RemovedTable(database),
-    marks: new MarkTable(database),
-    alarms: new AlarmTable(database),
-    users: new UserTable(database),
-    roles: new RoleTable(database),
-    permissions: new PermissionTable(database),
-  };
 }

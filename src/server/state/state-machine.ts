@@ -1,10 +1,10 @@
 /**
  * The replicated state machine: applies committed Raft entries to the state file.
  *
- * {@link CommandMachine.apply} takes committed entries in log order, and applies each batch in one SQLite transaction. The same transaction
- * stores the index of the last entry (`applied_index` in the `meta` table). A state file therefore always reflects exactly the entries up
- * to that index, and applying resumes at the next entry after a crash. The transaction is not synced. If a power failure loses it, its
- * entries are applied again: the Raft log retains every entry until the entry is durable in the state file.
+ * {@link CommandMachine.apply} takes committed entries in log order. Consecutive batches can share a SQLite transaction (group commit).
+ * Each transaction stores the index of its last entry (`applied_index` in the `meta` table). A state file therefore always reflects exactly
+ * the entries up to that index, and applying resumes at the next entry after a crash. If a crash loses a transaction, its entries are
+ * applied again: the Raft log retains every entry until the entry is durable in the state file.
  *
  * Applying is a pure function of the state and the entries, which keeps members from diverging. Times, random numbers, IDs, password hashes
  * and the caller could differ between members. They are therefore decided before a command is proposed, and carried in the command. This
@@ -18,8 +18,9 @@
  * Contents of a state file (the tables are defined in schema.ts):
  * - `rev`: one row per change of a key, in log order. The row id encodes the revision and the change's position within that revision. The
  *   row holds the encoded KeyValue and the id of the key's previous change. Rows are never updated, and only compaction deletes them.
- * - `cur` and `young` (the key index): one row per key, with the id of the key's latest change. A get needs one lookup in the key index and
- *   one in `rev`, regardless of the number of versions. A historical read follows the chain of previous changes.
+ * - `cur` (the key index): one row per key, with the id of the key's latest change. A get needs one lookup in the key index and one in
+ *   `rev`, regardless of the number of versions. A historical read follows the chain of previous changes. The index lags behind `rev`, and
+ *   the changes that it lacks are indexed in memory; see recent/writer.ts.
  * - `moment`: the timestamp and author of each revision. The leader records its clock in the log; see timestamp-recorder.ts.
  * - Small tables: `meta` (revision and indexes), leases, members, alarms, users, roles and permissions.
  *
@@ -81,6 +82,8 @@ export interface MachineParts {
   readonly previous: PreviousReader;
   readonly hash: StateHash;
   readonly times: TimestampRecorder;
+  /** Whether a batch may stay uncommitted. */
+  readonly groupCommit: boolean;
 }
 
 interface Outcome {
@@ -98,29 +101,41 @@ type Performed = Pick<Applied, "result" | "leases"> & Pick<Outcome, "auth" | "co
 const noLeases: readonly LeaseChange[] = [];
 const emptyOutcome: Outcome = { response: { kind: "none" }, leases: noLeases };
 
+/**
+ * The commands whose commit may be deferred. Other connections read uncommitted key changes from memory, and the readers of timestamps
+ * request a commit first. All other tables are read only through SQLite, so a command that changes them is committed at once.
+ */
+const deferrable: ReadonlySet<CommandBody["$case"]> = new Set(["put", "deleteRange", "txn", "timeMark"]);
+
 export class CommandMachine {
   readonly #parts: MachineParts;
+  /** Whether the current batch has only {@link deferrable} commands. */
+  #mayDeferCommit = false;
 
   constructor(parts: MachineParts) {
     this.#parts = parts;
+    const { store, counters, hash, times } = parts;
+    store.writer.beforeCommit = () => {
+      counters.save(store);
+      hash.save(store);
+      times.save(store);
+    };
   }
 
   apply(entries: readonly Entry[], probe?: StateProbe): readonly Applied[] {
-    const { store, counters, hash, times } = this.#parts;
+    const { store, counters, hash } = this.#parts;
     if (entries.length === 0) return [];
-    const before = { revision: counters.revision, appliedTerm: counters.appliedTerm, hash: hash.value };
-    return store.write(() => {
-      const applied = entries.map((entry) => {
+    this.#mayDeferCommit = this.#parts.groupCommit;
+    const applied = store.writer.writeBatch(counters.appliedIndex, () =>
+      entries.map((entry) => {
         hash.begin(entry.index);
         const done = this.#applyEntry(entry, probe);
         hash.end(store);
         return done;
-      });
-      counters.save(store, before);
-      hash.save(store, before.hash);
-      times.save(store);
-      return applied;
-    });
+      }),
+    );
+    if (!this.#mayDeferCommit || !store.writer.deferCommit(counters)) store.writer.commit();
+    return applied;
   }
 
   #applyEntry(entry: Entry, probe?: StateProbe): Applied {
@@ -138,6 +153,7 @@ export class CommandMachine {
     });
     counters.appliedIndex = index;
     counters.appliedTerm = term;
+    this.#mayDeferCommit &&= entry.kind === "command";
     switch (entry.kind) {
       case "noop":
         return reportApplied(this.#applyNoop(entry), undefined, probe);
@@ -151,12 +167,14 @@ export class CommandMachine {
   #command({ index, term, data }: Entry, probe?: StateProbe): Applied {
     const { store, counters, times } = this.#parts;
     const command = decodeCommand(data);
+    this.#mayDeferCommit &&= deferrable.has(command.body.$case);
     const writer = new RevisionWriter(this.#parts, counters.revision);
     const { result, leases, auth, compaction } = this.#perform(command, { index, term }, writer);
     const changes = writer.changes;
     if (changes !== undefined) times.wrote(store, changes.revision, commandAuthor(command.caller, command.body));
     counters.revision = writer.revision;
     const applied = { index, term, request: command.request, result, changes, leases };
+    if (auth === undefined && compaction === undefined) return reportApplied(applied, command.body, probe);
     const optionalEffects = {
       ...(auth === undefined ? {} : { auth }),
       ...(compaction === undefined ? {} : { compaction }),
@@ -196,8 +214,8 @@ export class CommandMachine {
     const hashBefore = hash.value;
     try {
       authorize(this.#parts, caller, body);
-      const { response, ...effects } = this.#execute(command, at, operations);
-      return { result: { kind: "ok", revision: writer.revision, response }, ...effects };
+      const { response, leases, auth, compaction } = this.#execute(command, at, operations);
+      return { result: { kind: "ok", revision: writer.revision, response }, leases, auth, compaction };
     } catch (error) {
       if (!(error instanceof WireError)) throw error;
       invariant(hash.value === hashBefore, "a failed command must not modify the state", { failure: error.message });

@@ -5,7 +5,7 @@ import { historyGaps } from "./history-gaps.js";
 import { decodeKey } from "./key-value-codec.js";
 import { contains, type ReadableRevisions, range, toKeyInterval } from "./range.js";
 import { revisionId } from "./revision-table.js";
-import type { StateSource } from "./state-file-connection.js";
+import type { StateSource } from "./state-tables.js";
 import { type TimeSpan, unpackSpan } from "./timestamp-milliseconds.js";
 import type { RevisionAtTime, RevisionTimestamp, TimestampRequest, TimestampResult } from "./types.js";
 
@@ -52,7 +52,13 @@ function search(
   if (atOrBefore.seconds < seconds) return { revision: last, orderedRevision: last, isDoubtful };
   const first = Math.max(timestamps.next(seconds - 1)?.first ?? atOrBefore.first, readable.compactRevision);
   if (milliseconds === undefined) return { revision: last, orderedRevision: first - 1, isDoubtful };
-  const runs = revisionRuns(store, { first, last }).map((run) => ({ ...run, ...withinSecond(seconds, run.span) }));
+  // A run without milliseconds was written after the previous run, so the previous run's start is a lower bound for both.
+  let previousFromMs = 0;
+  const runs = revisionRuns(store, { first, last }).map((run) => {
+    const period = withinSecond(seconds, run.span, previousFromMs);
+    previousFromMs = period.fromMs;
+    return { ...run, ...period };
+  });
   const revision = runs.findLast(({ fromMs }) => fromMs <= milliseconds)?.last;
   if (revision === undefined) {
     const before = search(store, readable, { seconds: seconds - 1 });
@@ -63,13 +69,17 @@ function search(
 }
 
 /**
- * Returns the earliest and latest possible write time for `span`, as millisecond offsets from the start of the given second. Returns 0 to
- * 999 if the span is undefined or starts in another second.
+ * Returns the earliest and latest possible write time for `span`, as millisecond offsets from the start of the given second. Returns
+ * `earliestMs` to 999 if the span is undefined or starts in another second.
  */
-function withinSecond(seconds: number, span: TimeSpan | undefined): { readonly fromMs: number; readonly toMs: number } {
-  if (span === undefined || Math.floor(span.startMs / 1000) !== seconds) return { fromMs: 0, toMs: 999 };
+function withinSecond(
+  seconds: number,
+  span: TimeSpan | undefined,
+  earliestMs = 0,
+): { readonly fromMs: number; readonly toMs: number } {
+  if (span === undefined || Math.floor(span.startMs / 1000) !== seconds) return { fromMs: earliestMs, toMs: 999 };
   const fromMs = span.startMs % 1000;
-  return { fromMs, toMs: fromMs + span.spanMs - 1 };
+  return { fromMs, toMs: span.spanMs === 0 ? 999 : fromMs + span.spanMs - 1 };
 }
 
 function revisionSpan(store: StateSource, revision: number): TimeSpan | undefined {

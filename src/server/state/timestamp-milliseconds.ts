@@ -12,12 +12,19 @@
 import { RowCheck, rowChecksum } from "../sqlite/checksum.js";
 import type { Database, Statement } from "../sqlite/database.js";
 
-/** The period in which the commands that follow a time mark were proposed. It covers [startMs, startMs + spanMs) on the leader's clock. */
+/** The period in which the commands of a time mark were proposed. It covers [startMs, startMs + spanMs) on the leader's clock. */
 export interface TimeSpan {
   /** Start of the period, in Unix ms. */
   readonly startMs: number;
-  /** Length of the period, from 1 to 99 ms. */
+  /** Length of the period, from 1 to 99 ms. 0 means that the period lasts until the end of the second. */
   readonly spanMs: number;
+}
+
+/** Extends a span back to `fromMs`, but no further than the start of its second. */
+export function extendSpan(span: TimeSpan, fromMs: number): TimeSpan {
+  const startMs = Math.min(Math.max(fromMs, span.startMs - (span.startMs % 1000)), span.startMs);
+  const spanMs = span.startMs + span.spanMs - startMs;
+  return { startMs, spanMs: spanMs < 100 ? spanMs : 0 };
 }
 
 /** Packs a span into one number for the log and the state file. 0 means no span. */
@@ -106,7 +113,7 @@ const spanSql = {
   create: "CREATE TABLE moment_ms(first INTEGER PRIMARY KEY, span INTEGER NOT NULL, crc INTEGER NOT NULL) STRICT",
   of: "SELECT first, span, crc FROM moment_ms WHERE first <= ? ORDER BY first DESC LIMIT 1",
   after: "SELECT first, span, crc FROM moment_ms WHERE first > ? ORDER BY first LIMIT ?",
-  put: "INSERT INTO moment_ms(first, span, crc) VALUES (?, ?, ?)",
+  put: "INSERT OR REPLACE INTO moment_ms(first, span, crc) VALUES (?, ?, ?)",
   removeBefore: `DELETE FROM moment_ms WHERE first IN (SELECT first FROM moment_ms
     WHERE first < (SELECT max(first) FROM moment_ms WHERE first <= ?) ORDER BY first LIMIT ?)`,
 } as const;

@@ -15,7 +15,8 @@ import { compareVersions } from "../../base/versions.js";
 import type { Caller } from "./auth-types.js";
 import { closeGap, hasOpenGap } from "./history-gaps.js";
 import type { ReadableRevisions } from "./range.js";
-import type { StateSource, StateStore } from "./state-file-connection.js";
+import type { StateStore } from "./state-file-connection.js";
+import type { StateSource } from "./state-tables.js";
 import { unpackSpan } from "./timestamp-milliseconds.js";
 import type { Author, CommandBody, RevisionTimestamp } from "./types.js";
 
@@ -63,7 +64,7 @@ export class TimestampRecorder {
     this.#spans.load(store);
   }
 
-  /** Call at the end of each SQLite transaction that applies entries. */
+  /** Call before each SQLite commit. */
   save(store: StateStore): void {
     this.#spans.save(store);
   }
@@ -94,8 +95,9 @@ export class TimestampRecorder {
       for (const row of waiting) timestamps.put({ ...row, seconds: clockState.seconds, isDoubtful });
       this.#newest = timestamps.newest();
     }
-    this.#set(store, clockState);
     this.#spans.mark(store, revision, span);
+    if (this.#waitingFrom > 0) this.#spans.backfill(store, this.#waitingFrom);
+    this.#set(store, clockState);
     if (this.#hasOpenGap && !isDoubtful) {
       closeGap(store.tables.meta, unpackSpan(span)?.startMs ?? clockSeconds * 1000);
       this.#hasOpenGap = false;
@@ -196,6 +198,11 @@ class SpanRecorder {
     this.#span = span;
   }
 
+  /** Gives the latest mark's span to the revisions from `first` onward, which were written without a span. */
+  backfill(store: StateStore, first: number): void {
+    if (first <= this.#until) this.#record(store, first, this.#span);
+  }
+
   wrote(store: StateStore, revision: number): void {
     this.#skipTo(store, revision - 1);
     this.#record(store, revision, this.#span);
@@ -208,7 +215,7 @@ class SpanRecorder {
     this.#newestRowSpan = 0;
   }
 
-  /** Call at the end of each SQLite transaction that applies entries. */
+  /** Call before each SQLite commit. */
   save({ tables: { meta } }: StateStore): void {
     const [span, until] = [this.#span, this.#until];
     if (span === this.#saved.span && until === this.#saved.until) return;

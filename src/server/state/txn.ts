@@ -30,7 +30,7 @@ import {
 import { assertReadable, contains, type ReadableRevisions, range, toKeyInterval } from "./range.js";
 import type { Interval, KeyOnly } from "./range-scan.js";
 import { revisionOf } from "./revision-table.js";
-import type { StateSource } from "./state-file-connection.js";
+import type { StateSource } from "./state-tables.js";
 import type { RangeResult } from "./types.js";
 
 /** The branches that a transaction and its nested transactions take. All branches are chosen before any operation runs. */

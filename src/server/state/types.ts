@@ -378,13 +378,16 @@ export type TimestampResult =
   | { readonly kind: "more"; readonly position: number };
 
 /**
- * The part of the WAL to checkpoint:
+ * One step of a WAL checkpoint. All but `most` run on the connection that writes.
  *
  * - `most`: checkpoints the frames written so far, while another connection continues to write.
- * - `rest`: checkpoints the remaining frames. Runs on the connection that writes.
+ * - `rest`: checkpoints the remaining frames.
  * - `truncate`: does the same as `rest`, and also truncates the WAL file.
+ * - `restart`: does the same as `rest`, and also starts the WAL again at its first frame. The file keeps its size.
+ * - `shrink`: frees a few megabytes at the end of the WAL file, if they are unused.
+ * - `suspend`: turns automatic checkpoints off until the next `truncate`. Precedes a long read.
  */
-export type CheckpointPart = "most" | "rest" | "truncate";
+export type CheckpointPart = "most" | "rest" | "truncate" | "restart" | "shrink" | "suspend";
 
 /** The information needed to locate the pages of one SQLite commit. */
 export interface CommitPages {
@@ -409,8 +412,17 @@ export interface HeldReadPoint {
 
 /** One member's state: applies entries, serves reads and maintains the state file. */
 export interface State {
-  /** Applies committed entries in order. Each batch is one SQLite transaction, which also stores the applied index. */
+  /**
+   * Applies committed entries in order. With group commit, the SQLite transaction may stay open. Readers on all connections see the result
+   * at once, except for revision timestamps and hashes, which need a {@link State.commit} first.
+   */
   apply(entries: readonly Entry[], probe?: StateProbe): readonly Applied[];
+  /** Commits the open SQLite transaction, if there is one. Does not sync. */
+  commit(): void;
+  /** Merges up to `keysMax` recently changed keys into the key index. Returns the approximate number of keys left, 0 only if there are none. */
+  mergeStep(keysMax: number): number;
+  /** Returns the number of frames in the SQLite WAL, or undefined while a transaction is open. */
+  walFrames(): number | undefined;
   readonly reader: StateReader;
   /** Name of the state file, without the directory. */
   readonly file: string;
@@ -425,7 +437,7 @@ export interface State {
   /** Writes a consistent copy without free pages to `path`, which must not exist. The copy is durable on return. */
   exportTo(path: string): void;
   /**
-   * Opens a read point on the latest SQLite commit. Returns undefined if the cluster version requires an older schema. In that case use
+   * Merges the key index, commits, and opens a read point. Returns undefined if the cluster version requires an older schema. In that case use
    * `exportTo`, which can convert the schema.
    */
   holdReadPoint(): HeldReadPoint | undefined;
@@ -448,8 +460,8 @@ export interface StateCopy {
   readonly file: string;
   /** Applies entries to the copy. If the disk is full, throws ExportFailed, and the copy can no longer be used. */
   apply(entries: readonly Entry[], pace: CopyPace): void;
-  /** Makes everything applied so far durable. Throws ExportFailed if the disk is full. */
-  makeDurable(): void;
+  /** Makes everything applied so far durable. Unless `paused`, first merges the key index. Throws ExportFailed if the disk is full. */
+  makeDurable(pace: CopyPace): void;
   /** Safe to call after a failure. */
   close(): void;
 }

@@ -3,8 +3,8 @@ import { status, WireError } from "../../../proto/status.js";
 import { decodePair } from "./key-value-codec.js";
 import { type PreviousReader, StoredChange } from "./put-and-delete.js";
 import type { ReadableRevisions } from "./range.js";
-import { positionOf, revisionId, revisionOf, type StoredRevision } from "./revision-table.js";
-import type { StateSource } from "./state-file-connection.js";
+import { follows, positionOf, revisionId, revisionOf, type StoredRevision } from "./revision-table.js";
+import type { StateSource } from "./state-tables.js";
 import type { Change, ChangePage, ChangePosition, RevisionChanges } from "./types.js";
 
 /** Returns a function that looks up the prev_kv of a change: the key's value in the revision before the change. */
@@ -89,14 +89,6 @@ export function contiguousHistoryStart(
   compactRevision: number,
 ): bigint {
   return revisionId(Math.max(compactRevision, meta.number("gaps_until") ?? revisionBeforeWrites) + 1, 0);
-}
-
-/**
- * Whether change `id` can directly follow change `preceding`. This is true if `id` is the next change of the same revision, or the first
- * change of the next revision.
- */
-export function follows(id: bigint, preceding: bigint): boolean {
-  return id === preceding + 1n || id === revisionId(revisionOf(preceding) + 1, 0);
 }
 
 function toChange({ id, deleted, kv }: StoredRevision, previous: PreviousReader): Change {

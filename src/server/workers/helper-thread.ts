@@ -9,9 +9,11 @@ import { hashAll, hashCompaction, hashKv } from "../state/hash.js";
 import { receiveStateFile, type StateFileCheck } from "../state/inspect-state-file.js";
 import { type CopyOptions, openCopy } from "../state/open-state.js";
 import type { ReadableRevisions } from "../state/range.js";
+import { addNewTables } from "../state/recent/memory.js";
 import { SelfCheck } from "../state/self-check.js";
-import { type StateSource, StateStore } from "../state/state-file-connection.js";
-import type { Compaction, HashResult } from "../state/types.js";
+import { StateStore, type StateStoreOptions } from "../state/state-file-connection.js";
+import { type StateSource } from "../state/state-tables.js";
+import type { Compaction, CopyPace, HashResult } from "../state/types.js";
 import { unpackEntries } from "./packed-batches.js";
 import type { CopyStep, HashOutcome, StateSummary, TimedCheck } from "./runner-interfaces.js";
 import { CopyUpdater, hashOutcome, summarizeCopy, timedCheck } from "./storage-work.js";
@@ -55,13 +57,14 @@ function atOneCommit<T>(work: (source: StateSource, readable: ReadableRevisions)
 
 const handlers = {
   /** Switches to a state file that the store thread has opened. */
-  open: ({ dir, file }: { readonly dir: string; readonly file: string }): void => {
-    const next = new StateStore({ dir, file, mode: "secondary" });
+  open: (file: Pick<StateStoreOptions, "dir" | "file" | "recent">): void => {
+    const next = new StateStore({ ...file, mode: "secondary" });
     store?.close();
     store = next;
     selfCheck = new SelfCheck(next);
     copyUpdater.closeCopy();
   },
+  addTables: (tables: readonly ArrayBufferLike[]): void => addNewTables(opened(opened(store).options.recent), tables),
   checkpoint: (): void => opened(store).checkpoint("most"),
   check: (rowsMax: number): TimedCheck => {
     const check = (): CheckStep => opened(store).readSnapshot(() => opened(selfCheck).step(rowsMax));
@@ -73,7 +76,7 @@ const handlers = {
     copyOptions = copy;
     return copyUpdater.apply({ ...step, entries: unpackEntries(entries) })?.message;
   },
-  syncCopy: (): string | undefined => copyUpdater.sync()?.message,
+  syncCopy: (pace: CopyPace): string | undefined => copyUpdater.sync(pace)?.message,
   leaveCopy: (): void => copyUpdater.closeCopy(),
   hashKv: (revision: number): HashOutcome =>
     hashOutcome(() => atOneCommit((source, readable) => hashKv(source, readable, revision))),

@@ -28,6 +28,7 @@ import {
   hashOutcome,
   summarizeCopy,
   timedCheck,
+  timedMerge,
   walFileBytes,
 } from "./storage-work.js";
 
@@ -78,6 +79,8 @@ export function inlineState(state: State, options: InlineStateOptions): StateRun
       return state.file;
     },
     apply: (entries, done) => worker.perform(() => applyTimed(state, options, entries), done),
+    commit: (done) => worker.perform(() => state.commit(), done),
+    mergeStep: (keysMax, done) => worker.perform(() => timedMerge(nowMs, state, keysMax), done),
     makeDurable: (done) => worker.perform(() => state.makeDurable(), done),
     check: (rowsMax, done) => worker.perform(() => timedCheck(nowMs, () => state.check(rowsMax)), done),
     compactStep: (step, done) => worker.perform(() => compactTimed(state, step, options), done),
@@ -88,10 +91,15 @@ export function inlineState(state: State, options: InlineStateOptions): StateRun
     holdReadPoint: (done) => done(undefined),
     hashKv: (revision, done) => worker.perform(() => hashOutcome(() => state.reader.hashKv(revision)), done),
     hashCompaction: (compaction, done) => worker.perform(() => state.reader.hashCompaction(compaction), done),
-    hashAll: (done) => worker.perform(() => state.reader.hashAll(), done),
+    hashAll: (done) =>
+      worker.perform(() => {
+        // The hash includes counters that are saved only by a commit.
+        state.commit();
+        return state.reader.hashAll();
+      }, done),
     receive: (path, done) => worker.perform(() => receiveStateFile(path), done),
     applyToCopy: (step, done) => worker.perform(() => copyUpdater.apply(step), done),
-    syncCopy: (done) => worker.perform(() => copyUpdater.sync(), done),
+    syncCopy: (pace, done) => worker.perform(() => copyUpdater.sync(pace), done),
     leaveCopy: (done) => worker.perform(() => copyUpdater.closeCopy(), done),
     open: (file, done) =>
       worker.perform(() => {

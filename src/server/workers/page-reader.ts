@@ -8,6 +8,8 @@
  * the WAL is not reset while this reader uses it. The reader is therefore correct regardless of when checkpoints run or how far they get.
  */
 import { read } from "node:fs";
+import { frameHeaderBytes, walHeaderBytes } from "../sqlite/database.js";
+import { journalModeOffsets } from "../sqlite/journal-mode.js";
 import type { CommitPages } from "../state/types.js";
 
 /**
@@ -20,16 +22,12 @@ export interface DatabaseFiles {
 }
 
 export const pageBytes = 4096;
-const walHeaderBytes = 32;
-const frameHeaderBytes = 24;
 const frameBytes = frameHeaderBytes + pageBytes;
 /** Location of the salt, which is stored in the WAL's header and in every frame. The salt changes when the WAL is reset. */
 const salt = { inWalHeader: 16, inFrame: 8, bytes: 8 } as const;
 const framesPerRead = 256;
 /** SQLite uses the page at 1 GiB for locks and never writes it. */
 const lockBytePage = 2 ** 30 / pageBytes + 1;
-/** Offsets of the write version and the read version in the database header. The value is 1 for a rollback journal and 2 for a WAL. */
-const journalModeOffsets = [18, 19];
 
 interface WalIndex {
   readonly salt: Buffer;

@@ -2,6 +2,7 @@
 import { availableParallelism } from "node:os";
 import type { RangeRequest } from "../../../proto/gen/etcd/rpc.js";
 import type { Caller } from "../state/auth-types.js";
+import type { RecentMemory } from "../state/recent/memory.js";
 import type { ChunkPosition, ReadOutcome, WholeRead, WorkerRangeResult } from "../state/types.js";
 import type { RangeWork } from "./range-thread.js";
 import type { ThreadLink } from "./thread-link.js";
@@ -14,7 +15,8 @@ interface RangeThreadClientOptions {
   readonly dir: string;
   /** The state file. */
   readonly file: string;
-  /** Called before each response is delivered. The response may come from a SQLite commit that the main thread has not seen yet. */
+  readonly recent: RecentMemory;
+  /** Called before each response is delivered. The response may come from a batch that the main thread has not seen yet. */
   readonly onRead: () => void;
 }
 
@@ -65,11 +67,17 @@ export class RangeThreadClient {
 
   /**
    * Switches to another state file. If the thread has the old file open, the thread switches immediately, so that it does not keep a
-   * deleted file open.
+   * deleted file open. Calls `done` when the thread has left the old file, or at once if the thread is closing.
    */
-  switchFile(file: string): void {
+  switchFile(file: string, done: () => void): void {
     this.file = file;
-    if (this.isOpen && !this.closed) this.open();
+    if (this.isOpen && !this.closed) this.open(done);
+    else done();
+  }
+
+  /** Passes on new slots for memtables. */
+  addTables(tables: readonly ArrayBufferLike[]): void {
+    if (this.isOpen && !this.closed) this.options.thread.call("addTables", tables, () => undefined);
   }
 
   close(done: () => void): void {
@@ -82,9 +90,9 @@ export class RangeThreadClient {
     return this.options.thread;
   }
 
-  private open(): void {
-    const { thread, dir } = this.options;
+  private open(done: () => void = () => undefined): void {
+    const { thread, dir, recent } = this.options;
     this.isOpen = true;
-    thread.call("open", { dir, file: this.file }, () => undefined);
+    thread.call("open", { dir, file: this.file, recent }, done);
   }
 }

@@ -6,8 +6,9 @@
 import type { RangeRequest } from "../../../proto/gen/etcd/rpc.js";
 import { WireError } from "../../../proto/status.js";
 import type { Caller } from "../state/auth-types.js";
+import { openStateReader, type StateReaderHandle, type StateReaderOptions } from "../state/open-reader.js";
 import { ChunkCursor, encodePairs } from "../state/range-chunks.js";
-import { openStateReader, type StateReaderHandle } from "../state/reader.js";
+import { addNewTables, type RecentMemory } from "../state/recent/memory.js";
 import type { ChunkPosition, ReadOutcome, WholeRead, WorkerRangeResult } from "../state/types.js";
 import { encodeRead } from "./encoded-responses.js";
 import { opened, serve, Transferred } from "./thread-link.js";
@@ -20,11 +21,13 @@ const sliceMs = 20;
 const sliceBytes = 4 * 1024 * 1024;
 
 let handle: StateReaderHandle | undefined;
+let memory: RecentMemory | undefined;
 
 /** Opens the state file, or switches to its replacement. */
-function open({ dir, file }: { readonly dir: string; readonly file: string }): void {
+function open({ dir, file, recent }: Pick<StateReaderOptions, "dir" | "file" | "recent">): void {
+  memory ??= recent;
   // Because `afterIteration` does nothing, a read transaction stays open until `invalidate` is called.
-  if (handle === undefined) handle = openStateReader({ dir, file, afterIteration: () => undefined });
+  if (handle === undefined) handle = openStateReader({ dir, file, recent, afterIteration: () => undefined });
   else handle.switchFile(file);
   handle.invalidate("no auth");
 }
@@ -35,7 +38,7 @@ interface SliceRequest {
 }
 
 /**
- * Reads as much of a range as fits in one time slice, as of the latest SQLite commit. The result includes every commit that the main thread
+ * Reads as much of a range as fits in one time slice, as of the latest applied batch. The result includes every batch that the main thread
  * had seen when it sent the request.
  */
 function read({ request, continuation }: SliceRequest): Transferred<WorkerRangeResult> {
@@ -92,7 +95,11 @@ function concatenate(parts: readonly Uint8Array[], bytes: number): Uint8Array<Ar
   return result;
 }
 
-const handlers = { open, read, readWhole };
+function addTables(tables: readonly ArrayBufferLike[]): void {
+  addNewTables(opened(memory), tables);
+}
+
+const handlers = { open, addTables, read, readWhole };
 
 export type RangeWork = typeof handlers;
 

@@ -41,6 +41,10 @@ export interface StateRunner {
   readonly file: string;
   /** Calls `done` with one result per entry once all entries are applied. */
   apply(entries: readonly Entry[], done: (applied: readonly Applied[]) => void): void;
+  /** Commits the open SQLite transaction. Revision timestamps are readable only after their commit. Does not sync. */
+  commit(done: () => void): void;
+  /** Merges up to `keysMax` recently changed keys into the key index. */
+  mergeStep(keysMax: number, done: (progress: MergeProgress) => void): void;
   /** Makes everything applied so far durable, and calls `done` with the applied index. */
   makeDurable(done: (appliedIndex: number) => void): void;
   /** Rereads some rows and checks their consistency with the rest of the state. */
@@ -59,7 +63,8 @@ export interface StateRunner {
    */
   exportTo(path: string, done: (result: StateSummary | ExportFailed) => void): void;
   /**
-   * Opens a read point, which pins the latest SQLite commit. The commit can then be read as a snapshot while later entries are applied.
+   * Merges the rest of the key index, and opens a read point, which pins that SQLite commit. The commit can then be read as a snapshot
+   * while later entries are applied.
    *
    * The result is undefined if the cluster version needs an older schema, or if this runner does not support read points. The snapshot must
    * then be written with `exportTo`.
@@ -71,7 +76,7 @@ export interface StateRunner {
    */
   applyToCopy(step: CopyStep, done: (failure: ExportFailed | undefined) => void): void;
   /** Makes the entries applied to the copy durable. `done` receives a failure if the disk is full. */
-  syncCopy(done: (failure: ExportFailed | undefined) => void): void;
+  syncCopy(pace: CopyPace, done: (failure: ExportFailed | undefined) => void): void;
   /** Closes the copy, if one is open, so that it can be deleted. */
   leaveCopy(done: () => void): void;
   /** Computes etcd's HashKV at a revision (0 means the latest). Takes seconds for a large state. */
@@ -111,6 +116,13 @@ export interface CompactionStep {
 export interface CompactionProgress {
   /** False when nothing is left to do. */
   readonly more: boolean;
+  /** Duration of the step. No entries are applied during a step. */
+  readonly durationMs: number;
+}
+
+export interface MergeProgress {
+  /** Approximate number of keys that are not merged yet. */
+  readonly keysLeft: number;
   /** Duration of the step. No entries are applied during a step. */
   readonly durationMs: number;
 }
@@ -155,7 +167,7 @@ export interface CompactedStep {
 
 export interface AppliedBatch {
   readonly entries: readonly Entry[];
-  /** Duration of the whole batch, including the SQLite commit. */
+  /** Duration of the whole batch, including its share of the index merge and any SQLite commit. */
   readonly durationMs: number;
   readonly times: ApplyTimes;
 }

@@ -6,8 +6,15 @@ import type { LogBatch } from "../raft-log/types.js";
 import type { CheckStep } from "../sqlite/database.js";
 import { ExportFailed } from "../sqlite/storage-errors.js";
 import { readStateSummary } from "../state/inspect-state-file.js";
-import type { HashResult, State, StateCopy, StateProbe } from "../state/types.js";
-import type { CompactionStep, CopyStep, HashOutcome, StateSummary, TimedCheck } from "./runner-interfaces.js";
+import type { CopyPace, HashResult, State, StateCopy, StateProbe } from "../state/types.js";
+import type {
+  CompactionStep,
+  CopyStep,
+  HashOutcome,
+  MergeProgress,
+  StateSummary,
+  TimedCheck,
+} from "./runner-interfaces.js";
 
 export function compactUpToKnownRevision(state: State, step: CompactionStep, probe: StateProbe): boolean {
   return state.reader.compactRevision() <= step.compactRevision && state.compactStep(step.rowsMax, probe);
@@ -16,6 +23,11 @@ export function compactUpToKnownRevision(state: State, step: CompactionStep, pro
 export function timedCheck(nowMs: () => number, check: () => CheckStep): TimedCheck {
   const startedMs = nowMs();
   return { ...check(), durationMs: nowMs() - startedMs };
+}
+
+export function timedMerge(nowMs: () => number, state: State, keysMax: number): MergeProgress {
+  const startedMs = nowMs();
+  return { keysLeft: state.mergeStep(keysMax), durationMs: nowMs() - startedMs };
 }
 
 export function catchExportFailure(write: () => void): ExportFailed | undefined {
@@ -75,8 +87,8 @@ export class CopyUpdater {
   }
 
   /** Makes the copy durable. If no entries were applied, there is nothing to do, because the export already synced the copy. */
-  sync(): ExportFailed | undefined {
-    return catchExportFailure(() => this.copy?.makeDurable());
+  sync(pace: CopyPace): ExportFailed | undefined {
+    return catchExportFailure(() => this.copy?.makeDurable(pace));
   }
 
   closeCopy(): void {

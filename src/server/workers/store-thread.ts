@@ -5,9 +5,12 @@
  * The log and the state share one thread, because handing work to a second thread would double the time of a small put. As a result,
  * applying an entry may have to wait for the local log's fsync. This is acceptable, because etcd also waits for that fsync.
  */
+import { toError } from "../../base/error-values.js";
+import type { Entry } from "../raft/types.js";
 import { type LogStoreOptions, openLogStore } from "../raft-log/log-store.js";
 import type { InitialState, LogBatch, PipelinedLogStore } from "../raft-log/types.js";
 import { openState, type StateOptions } from "../state/open-state.js";
+import type { RecentMemory } from "../state/recent/memory.js";
 import type { CheckpointPart, HeldReadPoint, ReadPointInfo, State } from "../state/types.js";
 import {
   type PackedApplied,
@@ -17,9 +20,9 @@ import {
   transferList,
   unpackEntries,
 } from "./packed-batches.js";
-import type { ApplyTimes, CompactedStep, CompactionStep, TimedCheck } from "./runner-interfaces.js";
+import type { ApplyTimes, CompactedStep, CompactionStep, MergeProgress, TimedCheck } from "./runner-interfaces.js";
 import { Stopwatch } from "./stopwatch.js";
-import { compactUpToKnownRevision, timedCheck } from "./storage-work.js";
+import { compactUpToKnownRevision, timedCheck, timedMerge } from "./storage-work.js";
 import { Pipeline } from "./sync-apply-pipeline.js";
 import { opened, serve, Transferred } from "./thread-link.js";
 
@@ -45,6 +48,7 @@ const nowMs = (): number => performance.now();
 let log: PipelinedLogStore | undefined;
 let pipeline: Pipeline | undefined;
 let state: State | undefined;
+let recent: RecentMemory | undefined;
 let caller: RequestOrigin | undefined;
 const readPoints = new Map<number, HeldReadPoint>();
 
@@ -53,49 +57,106 @@ function enqueueStateWork<Result>(work: () => Result, index = 0): Promise<Result
   return new Promise((resolve, reject) => {
     opened(pipeline).perform(index, () => {
       try {
-        resolve(work());
+        resolve(stoppingOnFailure(work));
       } catch (error) {
-        opened(pipeline).stop();
         reject(error);
       }
     });
   });
 }
 
+function stoppingOnFailure<Result>(work: () => Result): Result {
+  try {
+    return work();
+  } catch (error) {
+    opened(pipeline).stop();
+    throw error;
+  }
+}
+
+/** The result of work that may have written to the state file. */
+export interface Written<Result> {
+  readonly result: Result;
+  /** Number of pages added to the SQLite WAL since the last report. Undefined while the transaction is still open. */
+  readonly pages: number | undefined;
+  /** All slots for memtables, if there are new ones. */
+  readonly tables: readonly ArrayBufferLike[] | undefined;
+}
+
+let reportedFrames = 0;
+let reportedTables = 0;
+
+function written<Result>(result: Result): Written<Result> {
+  const slots = opened(recent).tables;
+  const tables = slots.length > reportedTables ? [...slots] : undefined;
+  reportedTables = slots.length;
+  const frames = opened(state).walFrames();
+  if (frames === undefined) return { result, pages: undefined, tables };
+  // The WAL starts again at its first frame after a complete checkpoint.
+  const pages = frames >= reportedFrames ? frames - reportedFrames : frames;
+  reportedFrames = frames;
+  return { result, pages, tables };
+}
+
+/**
+ * A batch up to this size is applied as soon as it arrives. Overlapping it with the next sync of the log would cost more than it saves,
+ * because that sync would have to run on another thread.
+ */
+const quickBytesMax = 2048;
+
+type AppliedReply = Transferred<Written<ApplyResponse>>;
+
+function apply(entries: readonly Entry[]): AppliedReply {
+  const startedMs = nowMs();
+  const stopwatch = new Stopwatch(entries.length, nowMs);
+  const results = opened(state).apply(entries, stopwatch);
+  const durationMs = nowMs() - startedMs;
+  const applied = packApplied(results, caller);
+  return new Transferred(written({ applied, durationMs, times: stopwatch.times }), transferList(applied));
+}
+
+/** Returns the time until the batch is durable, in ms. The result is a promise only if the sync runs in the background. */
+function append(batch: LogBatch): number | Promise<number> {
+  const startedMs = nowMs();
+  let isDurable = false;
+  let settle = (failure?: unknown): void => {
+    if (failure !== undefined) throw toError(failure);
+    isDurable = true;
+  };
+  opened(pipeline).append(batch, (failure) => settle(failure));
+  if (isDurable) return nowMs() - startedMs;
+  return new Promise((resolve, reject) => {
+    settle = (failure) => (failure === undefined ? resolve(nowMs() - startedMs) : reject(failure));
+  });
+}
+
 const handlers = {
   openLog: (options: LogStoreOptions): Transferred<Packed<InitialState>> => {
-    log = openLogStore({ ...options, defersSync: true });
+    log = openLogStore({ ...options, defersSync: true, smallPages: true });
     pipeline = new Pipeline(log);
     const entries = packEntries(log.initial.entries);
     log.releaseEntries();
     return new Transferred({ ...log.initial, entries }, [entries]);
   },
-  append: ({ entries, ...batch }: Packed<LogBatch>): Promise<{ readonly durationMs: number }> => {
-    const startedMs = nowMs();
-    return new Promise((resolve, reject) => {
-      opened(pipeline).append({ ...batch, entries: unpackEntries(entries) }, (failure) => {
-        if (failure === undefined) resolve({ durationMs: nowMs() - startedMs });
-        else reject(failure);
-      });
-    });
-  },
+  append: ({ entries, ...batch }: Packed<LogBatch>): number | Promise<number> =>
+    append({ ...batch, entries: unpackEntries(entries) }),
   switchStateFile: (file: string): void => opened(log).switchStateFile(file),
   checkLog: (rowsMax: number): TimedCheck => timedCheck(nowMs, () => opened(log).check(rowsMax)),
-  openState: (request: OpenState): void => {
+  openState: (request: OpenState): Written<void> => {
     state = openState(request.options);
-    caller = request.caller;
+    ({ caller } = request);
+    ({ recent } = request.options);
+    return written(undefined);
   },
-  apply: (packed: ArrayBuffer): Promise<Transferred<ApplyResponse>> => {
+  apply: (packed: ArrayBuffer): AppliedReply | Promise<AppliedReply> => {
     const entries = unpackEntries(packed);
-    return enqueueStateWork(() => {
-      const startedMs = nowMs();
-      const stopwatch = new Stopwatch(entries.length, nowMs);
-      const results = opened(state).apply(entries, stopwatch);
-      const durationMs = nowMs() - startedMs;
-      const applied = packApplied(results, caller);
-      return new Transferred({ applied, durationMs, times: stopwatch.times }, transferList(applied));
-    }, entries.at(-1)?.index);
+    const index = entries.at(-1)?.index ?? 0;
+    const isQuick = packed.byteLength <= quickBytesMax && opened(pipeline).canRunAtOnce(index);
+    return isQuick ? stoppingOnFailure(() => apply(entries)) : enqueueStateWork(() => apply(entries), index);
   },
+  commit: (): Promise<Written<void>> => enqueueStateWork(() => written(opened(state).commit())),
+  mergeStep: (keysMax: number): Promise<Written<MergeProgress>> =>
+    enqueueStateWork(() => written(timedMerge(nowMs, opened(state), keysMax))),
   makeDurable: (): Promise<number> => enqueueStateWork(() => opened(state).makeDurable()),
   checkpoint: (part: CheckpointPart): Promise<void> => enqueueStateWork(() => opened(state).checkpoint(part)),
   /** Opens a read point, a read transaction that holds one view of the state. */
@@ -109,20 +170,23 @@ const handlers = {
     opened(readPoints.get(id)).release();
     readPoints.delete(id);
   },
-  compactStep: (request: CompactionStep): Promise<{ readonly more: boolean; readonly step: CompactedStep }> =>
+  compactStep: (request: CompactionStep): Promise<Written<{ readonly more: boolean; readonly step: CompactedStep }>> =>
     enqueueStateWork(() => {
       const stopwatch = new Stopwatch(0, nowMs);
       const more = compactUpToKnownRevision(opened(state), request, stopwatch);
-      return { more, step: stopwatch.compacted };
+      return written({ more, step: stopwatch.compacted });
     }),
   // The log already records the new file name, so the commit callback has nothing to do.
-  switchFile: (file: string): Promise<void> => enqueueStateWork(() => opened(state).switchFile(file, () => undefined)),
+  switchFile: (file: string): Promise<Written<void>> =>
+    enqueueStateWork(() => written(opened(state).switchFile(file, () => undefined))),
 };
 
 export type StoreWork = typeof handlers;
 
-serve(handlers, () => {
+function close(): void {
   log?.close();
   for (const held of readPoints.values()) held.release();
   state?.close();
-});
+}
+
+serve(handlers, close, "apply");

@@ -56,6 +56,11 @@ export class Pipeline {
     this.schedule();
   }
 
+  /** Whether work that needs the log up to `index` may run right now, without being queued. */
+  canRunAtOnce(index: number): boolean {
+    return !this.failed && this.queuedWork.length === 0 && index <= this.log.durableIndex;
+  }
+
   /** Prevents all queued work from running. Call after a failure outside this class. */
   stop(): void {
     this.failed = true;

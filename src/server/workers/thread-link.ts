@@ -1,10 +1,12 @@
 /**
  * Both ends of the RPC channel to a worker thread: `ThreadLink` on the main thread and `serve` on the worker. Responses arrive in request
- * order, and only the first failure is reported.
+ * order, and only the first failure is reported. Consecutive requests share a message, and so do responses, because each message can wake a
+ * sleeping thread.
  */
 import { parentPort, type Transferable, Worker } from "node:worker_threads";
 import { isError } from "../../base/error-values.js";
 import { InvariantError, invariant } from "../../base/invariant.js";
+import { limitGarbage } from "../../runtime/bun-garbage.js";
 import { ensureWorkingDirectory } from "../../runtime/os-integration.js";
 import { type FailureReason, type RefusalReason, StorageFailure, StorageRefused } from "../sqlite/storage-errors.js";
 
@@ -24,13 +26,13 @@ export class Transferred<Response> {
   }
 }
 
-/** A message to a thread. */
+/** A message to a thread is a list of these. */
 interface Request<Kind extends string = string> {
   readonly kind: Kind;
   readonly request: unknown;
 }
 
-/** A message from a thread. The thread sends one reply per request, in order, and sends nothing after a failure. */
+/** A message from a thread is a list of these. The thread sends one reply per request, in order, and sends nothing after a failure. */
 type Reply = { readonly kind: "response"; readonly response: unknown } | Failed;
 
 interface Failed {
@@ -71,6 +73,29 @@ interface LinkOptions {
   readonly latch: FailureLatch;
 }
 
+/** Collects the items of the next message. */
+class Outbox<Item> {
+  private items: Item[] = [];
+  private buffers: Transferable[] = [];
+
+  get isEmpty(): boolean {
+    return this.items.length === 0;
+  }
+
+  add(item: Item, transfer: readonly Transferable[] = []): void {
+    this.items.push(item);
+    for (const buffer of transfer) this.buffers.push(buffer);
+  }
+
+  send(port: Pick<Worker, "postMessage">): void {
+    if (this.isEmpty) return;
+    const { items, buffers } = this;
+    this.items = [];
+    this.buffers = [];
+    port.postMessage(items, buffers);
+  }
+}
+
 type ResponseCallback = (response: unknown) => void;
 
 /** Owns a worker thread. The thread keeps the process alive until {@link ThreadLink.close} is called. */
@@ -80,6 +105,7 @@ export class ThreadLink<Work extends Handlers> {
   private readonly entry: URL;
   private worker: Worker | undefined;
   private readonly waiting: ResponseCallback[] = [];
+  private readonly outbox = new Outbox<Request>();
   private readonly whenEnded: (() => void)[] = [];
   private onDrained: () => void = () => undefined;
   private closing = false;
@@ -99,7 +125,10 @@ export class ThreadLink<Work extends Handlers> {
     ensureWorkingDirectory();
     const worker = new Worker(this.entry, { name: `litecd ${this.name}` });
     this.worker = worker;
-    worker.on("message", (reply: Reply) => this.receive(reply));
+    worker.on("message", (replies: readonly Reply[]) => {
+      for (const reply of replies) this.receive(reply);
+      limitGarbage();
+    });
     worker.on("messageerror", (error) => this.latch.fail(error));
     worker.on("error", (error) => this.latch.fail(error));
     worker.on("exit", (code) => this.end(code));
@@ -116,7 +145,9 @@ export class ThreadLink<Work extends Handlers> {
     invariant(!this.closing, "a request must not be sent to a closed thread", { thread: this.name, kind });
     if (this.latch.failed) return;
     this.waiting.push(done as ResponseCallback);
-    this.start().postMessage({ kind, request } satisfies Request, transfer);
+    const worker = this.start();
+    if (this.outbox.isEmpty) queueMicrotask(() => this.guard(() => this.outbox.send(worker)));
+    this.outbox.add({ kind, request }, transfer);
   }
 
   /**
@@ -146,7 +177,7 @@ export class ThreadLink<Work extends Handlers> {
   private release(): void {
     this.released = true;
     this.guard(this.onDrained);
-    this.worker?.postMessage({ kind: "close", request: undefined } satisfies Request, []);
+    this.worker?.postMessage([{ kind: "close", request: undefined } satisfies Request], []);
   }
 
   private receive(reply: Reply): void {
@@ -232,42 +263,53 @@ function serializeDetails({ details }: InvariantError): string {
 /**
  * Runs inside a worker thread, and responds to requests in order until the thread is closed or fails. If a handler returns a promise, later
  * requests start without waiting for that promise. The `close` callback releases the thread's resources, and is not called after a failure.
+ *
+ * A response is sent before the next handler runs, unless that handler is the one named by `quick`, which must never block for long.
  */
-export function serve(handlers: Handlers, close: () => void): void {
+export function serve(handlers: Handlers, close: () => void, quick?: string): void {
   const port = parentPort;
   invariant(port !== null, "this module must run in a worker thread");
   let failed = false;
-  const post = (reply: Reply, transfer: readonly Transferable[] = []): void => port.postMessage(reply, transfer);
+  const outbox = new Outbox<Reply>();
   const fail = (error: unknown): void => {
-    if (!failed) post({ kind: "failed", error: packError(error) });
+    if (!failed) outbox.add({ kind: "failed", error: packError(error) });
     failed = true;
+    outbox.send(port);
   };
-  /** Requests whose responses have not been sent yet, in order. A finished response waits here until all earlier responses are sent. */
-  const pending: { served?: Transferred<unknown> }[] = [];
+  /** Requests whose responses have not been sent yet, in order. A finished response waits here until all earlier responses are ready. */
+  const pending: { served: Transferred<unknown> | undefined }[] = [];
   const respond = (pendingRequest: (typeof pending)[number], served: unknown): void => {
     if (failed) return;
     pendingRequest.served = served instanceof Transferred ? served : new Transferred(served, []);
     for (let first = pending[0]?.served; first !== undefined; first = pending[0]?.served) {
       pending.shift();
-      post({ kind: "response", response: first.response }, first.buffers);
+      outbox.add({ kind: "response", response: first.response }, first.buffers);
     }
   };
-  port.on("message", ({ kind, request }: Request) => {
-    // The outcome of a failed operation is unknown, so no later work may run.
-    if (failed) return;
+  const handle = ({ kind, request }: Request): void => {
+    if (kind !== quick) outbox.send(port);
+    if (kind === "close") {
+      close();
+      return port.close();
+    }
+    const handler = handlers[kind];
+    invariant(handler !== undefined, "a worker thread must have a handler for each kind of request", { kind });
+    const pendingRequest: (typeof pending)[number] = { served: undefined };
+    pending.push(pendingRequest);
+    const served = handler(request as never);
+    if (!(served instanceof Promise)) return respond(pendingRequest, served);
+    const respondLater = (later: unknown): void => {
+      respond(pendingRequest, later);
+      outbox.send(port);
+    };
+    served.then(respondLater).catch(fail);
+  };
+  port.on("message", (requests: readonly Request[]) => {
     try {
-      if (kind === "close") {
-        close();
-        port.close();
-        return;
-      }
-      const handler = handlers[kind];
-      invariant(handler !== undefined, "a worker thread must have a handler for each kind of request", { kind });
-      const pendingRequest = {};
-      pending.push(pendingRequest);
-      const served = handler(request as never);
-      if (served instanceof Promise) served.then((later) => respond(pendingRequest, later)).catch(fail);
-      else respond(pendingRequest, served);
+      // The outcome of a failed operation is unknown, so no later work may run.
+      for (const request of requests) if (!failed) handle(request);
+      outbox.send(port);
+      limitGarbage();
     } catch (error) {
       fail(error);
     }

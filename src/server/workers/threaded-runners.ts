@@ -11,8 +11,9 @@ import type { InitialState } from "../raft-log/types.js";
 import { removeDatabase } from "../sqlite/data-directory-files.js";
 import { asFailure, ExportFailed, StorageFailure } from "../sqlite/storage-errors.js";
 import type { StateFileCheck } from "../state/inspect-state-file.js";
-import { openStateReader, type StateReaderHandle } from "../state/reader.js";
-import type { Applied, Compaction, HashResult, StateReader } from "../state/types.js";
+import { openStateReader, type StateReaderHandle } from "../state/open-reader.js";
+import { addNewTables, type RecentMemory, sharedRecentMemory } from "../state/recent/memory.js";
+import type { Applied, Compaction, CopyPace, HashResult, StateReader } from "../state/types.js";
 import type { ExportOutcome, HelperWork } from "./helper-thread.js";
 import { packEntries, unpackApplied, unpackOwnEntries } from "./packed-batches.js";
 import type { RangeWork } from "./range-thread.js";
@@ -24,6 +25,7 @@ import type {
   CopyStep,
   HashOutcome,
   LogRunner,
+  MergeProgress,
   StateImage,
   StateRunner,
   StateSummary,
@@ -31,7 +33,7 @@ import type {
   WorkObserver,
 } from "./runner-interfaces.js";
 import { batchBytes, walFileBytes } from "./storage-work.js";
-import type { StateThreadOptions, StoreWork } from "./store-thread.js";
+import type { StateThreadOptions, StoreWork, Written } from "./store-thread.js";
 import { FailureLatch, ThreadLink } from "./thread-link.js";
 import { Checkpoints } from "./wal-checkpoints.js";
 import { WriteBack } from "./write-back.js";
@@ -84,20 +86,23 @@ function openState(
   done: (state: StateRunner) => void,
 ): void {
   const { observer } = options;
-  const stateOptions = options.state(initial);
-  const { dir, file } = stateOptions;
+  const stateOptions = { ...options.state(initial), recent: sharedRecentMemory() };
+  const { dir, file, recent } = stateOptions;
   const onFailure = (failure: unknown): void => latch.fail(failure);
   const caller = { origin: initial.identity.memberId, boot: initial.bootCount };
-  store.call("openState", { options: stateOptions, caller }, () => {
+  store.call("openState", { options: stateOptions, caller }, ({ tables }) => {
+    addNewTables(recent, tables ?? []);
     const rangeWorker = new RangeThreadClient({
       thread: ranges,
       dir,
       file,
+      recent,
       onRead: () => reader.invalidate("no auth"),
     });
     const reader = openStateReader({
       dir,
       file,
+      recent,
       onFailure,
       afterIteration: setImmediate,
       rangeOnWorker: (...range) => rangeWorker.read(...range),
@@ -142,7 +147,7 @@ function threadedLog(link: ThreadLink<StoreWork>, observer: WorkObserver | undef
       first = false;
       const { hardState, truncateFrom, compact, install } = batch;
       const entries = packEntries(batch.entries);
-      const onAppended = ({ durationMs }: { readonly durationMs: number }): void => {
+      const onAppended = (durationMs: number): void => {
         observer?.logAppended(durationMs, batchBytes(batch));
         done();
       };
@@ -161,14 +166,11 @@ interface ThreadedStateOptions {
   readonly rangeWorker: RangeThreadClient;
   readonly reader: StateReaderHandle;
   /** The options with which the state was opened. */
-  readonly opened: StateThreadOptions;
+  readonly opened: StateThreadOptions & { readonly recent: RecentMemory };
   readonly observer: WorkObserver | undefined;
   /** Called when an operation on the main thread fails. The process must then exit. */
   readonly onFailure: (failure: unknown) => void;
 }
-
-/** Estimated number of pages that deleting a row modifies: the row's page, its parent, and its two siblings if the page becomes empty. */
-const pagesPerDeletion = 4;
 
 class ThreadedState implements StateRunner {
   readonly reader: StateReader;
@@ -179,7 +181,9 @@ class ThreadedState implements StateRunner {
   private helperFile: string | undefined;
   private checkpoints: Checkpoints;
   private readonly readPoints: ReadPoints;
-  private closing = false;
+  private readonly stopping = new AbortController();
+  /** Whether the store thread's last report had an open transaction. */
+  private hasUncommitted = false;
   /** True while the store thread is opening a new state file and deleting the old file. */
   private switching = false;
   private readonly postponed: (() => void)[] = [];
@@ -199,22 +203,53 @@ class ThreadedState implements StateRunner {
     this.readPoints = new ReadPoints(options.store, () => this.checkpoints);
   }
 
+  private get closing(): boolean {
+    return this.stopping.signal.aborted;
+  }
+
   apply(entries: readonly Entry[], done: (applied: readonly Applied[]) => void): void {
     const packed = packEntries(entries);
-    const bytes = packed.byteLength;
     this.options.store.call(
       "apply",
       packed,
-      ({ applied, durationMs, times }) => {
+      (written) => {
+        const { applied, durationMs, times } = this.wrote(written);
         this.options.observer?.stateApplied({ entries, durationMs, times });
         const { reader } = this.options;
         const batch = unpackApplied(applied, reader);
         reader.invalidate(batch.some(({ auth }) => auth !== undefined) ? "auth" : "no auth");
         done(batch);
-        this.checkpoints.changed({ entries: entries.length, bytes });
       },
       [packed],
     );
+  }
+
+  commit(done: () => void): void {
+    if (!this.hasUncommitted) return done();
+    this.options.store.call("commit", undefined, (written) => {
+      this.wrote(written);
+      done();
+    });
+  }
+
+  mergeStep(keysMax: number, done: (progress: MergeProgress) => void): void {
+    this.options.store.call("mergeStep", keysMax, (written) => done(this.wrote(written)));
+  }
+
+  /** Takes note of what the store thread's work has changed, and returns the work's result. */
+  private wrote<Result>({ result, pages, tables }: Written<Result>): Result {
+    const { opened, rangeWorker, helper } = this.options;
+    this.hasUncommitted = pages === undefined;
+    if (pages !== undefined) {
+      // Any commit makes `commit` return at once, so the next read must not use an earlier snapshot.
+      this.options.reader.invalidate("no auth");
+      this.checkpoints.changed(pages);
+    }
+    if (tables === undefined || this.closing) return result;
+    addNewTables(opened.recent, tables);
+    rangeWorker.addTables(tables);
+    if (this.helperFile !== undefined) helper.call("addTables", tables, () => undefined);
+    return result;
   }
 
   makeDurable(done: (appliedIndex: number) => void): void {
@@ -222,9 +257,9 @@ class ThreadedState implements StateRunner {
   }
 
   compactStep(request: CompactionStep, done: (progress: CompactionProgress) => void): void {
-    this.options.store.call("compactStep", request, ({ more, step }) => {
+    this.options.store.call("compactStep", request, (written) => {
+      const { more, step } = this.wrote(written);
       this.options.observer?.compactedStep(step);
-      this.checkpoints.changed({ pages: step.deletedRevisions * pagesPerDeletion });
       done({ more, durationMs: step.durationMs });
     });
   }
@@ -246,7 +281,7 @@ class ThreadedState implements StateRunner {
   }
 
   exportTo(path: string, done: (result: StateSummary | ExportFailed) => void): void {
-    this.runOnHelper(() => this.export(path, done));
+    this.commitAndRunOnHelper(() => this.export(path, done));
   }
 
   holdReadPoint(done: (image: StateImage | undefined) => void): void {
@@ -256,8 +291,11 @@ class ThreadedState implements StateRunner {
   private export(path: string, done: (result: StateSummary | ExportFailed) => void): void {
     const writeBack = new WriteBack(path);
     this.writeBacks.add(writeBack);
+    // The WAL grows during the copy. An automatic checkpoint would then move all of it at once, on the thread that applies entries.
+    this.options.store.call("checkpoint", "suspend", () => undefined);
     this.options.helper.call("exportTo", path, (outcome) => {
       this.writeBacks.delete(writeBack);
+      this.checkpoints.truncate(() => undefined);
       const report = this.report({ path, writeBack, outcome }, done).finally(() => this.reports.delete(report));
       this.reports.add(report);
     });
@@ -269,8 +307,8 @@ class ThreadedState implements StateRunner {
     this.options.helper.call("applyToCopy", request, (failure) => done(exportFailure(failure)), [packed]);
   }
 
-  syncCopy(done: (failure: ExportFailed | undefined) => void): void {
-    this.options.helper.call("syncCopy", undefined, (failure) => done(exportFailure(failure)));
+  syncCopy(pace: CopyPace, done: (failure: ExportFailed | undefined) => void): void {
+    this.options.helper.call("syncCopy", pace, (failure) => done(exportFailure(failure)));
   }
 
   leaveCopy(done: () => void): void {
@@ -278,7 +316,7 @@ class ThreadedState implements StateRunner {
   }
 
   hashKv(revision: number, done: (outcome: HashOutcome) => void): void {
-    this.runOnHelper(() => this.options.helper.call("hashKv", revision, done));
+    this.commitAndRunOnHelper(() => this.options.helper.call("hashKv", revision, done));
   }
 
   hashCompaction(compaction: Compaction, done: (hash: HashResult | undefined) => void): void {
@@ -286,7 +324,7 @@ class ThreadedState implements StateRunner {
   }
 
   hashAll(done: (hash: number) => void): void {
-    this.runOnHelper(() => this.options.helper.call("hashAll", undefined, done));
+    this.commitAndRunOnHelper(() => this.options.helper.call("hashAll", undefined, done));
   }
 
   receive(path: string, done: (reception: StateFileCheck) => void): void {
@@ -299,14 +337,15 @@ class ThreadedState implements StateRunner {
     this.switching = true;
     const { checkpoints } = this;
     checkpoints.stop();
-    store.call("switchFile", file, () => {
+    store.call("switchFile", file, (written) => {
+      this.wrote(written);
       this.switching = false;
       this.file = file;
       this.checkpoints = this.checkpointsOfFile();
       reader.switchFile(file);
-      rangeWorker.switchFile(file);
-      // Release the old file's descriptors only after the helper thread has switched files. Closing them earlier would drop the helper's
-      // SQLite locks on the old file.
+      // Releasing the old file's descriptors drops its SQLite locks and truncates it, so wait until both threads have switched files.
+      checkpoints.retainDescriptors();
+      rangeWorker.switchFile(file, () => checkpoints.releaseDescriptors());
       if (this.helperFile !== undefined && !this.closing) this.openHelper(() => checkpoints.releaseFiles());
       else checkpoints.releaseFiles();
       done();
@@ -317,7 +356,7 @@ class ThreadedState implements StateRunner {
   /** Closes all SQLite connections. The writing connection is closed last, because otherwise SQLite would not checkpoint the entire WAL. */
   close(done: () => void): void {
     const { helper, rangeWorker } = this.options;
-    this.closing = true;
+    this.stopping.abort();
     this.checkpoints.stop();
     const readsEnded = this.readPoints.stop();
     // Stop the background syncs here. They normally stop when the helper thread responds, but no response arrives after a failure.
@@ -345,6 +384,7 @@ class ThreadedState implements StateRunner {
         helper.call("checkpoint", undefined, done);
       },
       checkpointRest: (part, done) => store.call("checkpoint", part, done),
+      closing: this.stopping.signal,
       onFailure,
     });
   }
@@ -371,11 +411,18 @@ class ThreadedState implements StateRunner {
     work();
   }
 
+  /** Like `runOnHelper`, for work that must see every applied batch. The helper thread reads only committed ones. */
+  private commitAndRunOnHelper(work: () => void): void {
+    this.commit(() => {
+      if (!this.closing) this.runOnHelper(work);
+    });
+  }
+
   /** Makes the helper thread open the current state file, unless it already has that file open. */
   private openHelper(opened: () => void = () => undefined): void {
     if (this.helperFile === this.file) return opened();
     this.helperFile = this.file;
-    this.options.helper.call("open", { dir: this.dir, file: this.file }, opened);
+    this.options.helper.call("open", { dir: this.dir, file: this.file, recent: this.options.opened.recent }, opened);
   }
 }
 

@@ -2,10 +2,12 @@
  * Syncs and checkpoints the state file's WAL in the background. Both are done in small steps, because a large flush stalls every fsync on
  * the machine, including the Raft log's fsync.
  */
-import { close, openSync } from "node:fs";
+import { close, fstatSync, openSync } from "node:fs";
 import { syncDataAsync } from "../../base/disk-sync.js";
+import { freeInSteps, freePauseMs } from "../../base/free-in-steps.js";
 import { asFailure } from "../sqlite/storage-errors.js";
-import { type DatabaseFiles, pageBytes } from "./page-reader.js";
+import type { CheckpointPart } from "../state/types.js";
+import type { DatabaseFiles } from "./page-reader.js";
 
 export interface CheckpointOptions {
   /** The state file. */
@@ -14,60 +16,30 @@ export interface CheckpointOptions {
   readonly syncs: boolean;
   /** Checkpoints the WAL while writes continue. */
   readonly checkpointMost: (done: () => void) => void;
-  /**
-   * Checkpoints the remaining frames while writes are paused. The WAL can be reset only after this kind of checkpoint. With `rest`, the
-   * checkpoint runs only if the WAL is long. With `truncate`, it always runs, and the WAL file is truncated.
-   */
-  readonly checkpointRest: (part: "rest" | "truncate", done: () => void) => void;
+  /** Runs a part of a checkpoint that needs the writing connection, and therefore pauses writes. */
+  readonly checkpointRest: (part: Exclude<CheckpointPart, "most">, done: () => void) => void;
+  /** Aborted when the member stops. A deleted file is then freed at once. */
+  readonly closing: AbortSignal;
   readonly onFailure: (error: unknown) => void;
 }
 
+/** A checkpoint is worthwhile once this many pages have been written to the WAL. */
+const pagesMin = 1000;
 /**
- * A checkpoint is worthwhile once `entriesMin` entries or `bytesMin` bytes have been applied. Entries are counted too, because a put of a
- * few bytes adds several 4 KiB pages to the WAL.
- */
-const entriesMin = 1000;
-const bytesMin = 4 * 1024 * 1024;
-/**
- * Under load, the next checkpoint waits until `intervalMs` has passed or `bytesMax` bytes have been applied. With fewer checkpoints, a
+ * Under load, the next checkpoint waits until `intervalMs` has passed or `pagesMax` pages have been written. With fewer checkpoints, a
  * frequently changed page is copied less often.
  */
 const intervalMs = 1000;
-const bytesMax = 64 * 1024 * 1024;
+const pagesMax = 16_000;
 
-/** The WAL is synced once this many entries or this many bytes have been applied since the last sync. */
-const unsyncedEntries = 200;
-const unsyncedBytes = 1024 * 1024;
+/** The WAL is synced once this many pages have been written since the last sync. */
+const unsyncedPagesMax = 512;
+
+/** A larger WAL file is shrunk in steps before it is truncated. */
+const truncatedBytesMax = 16 * 1024 * 1024;
 
 /** Pause between syncs of the state file during a checkpoint. */
 const syncPauseMs = 2;
-
-/** The size of a SQLite transaction. It is given as applied `entries` and their `bytes`, or as a number of modified `pages`. */
-interface TransactionSize {
-  readonly entries?: number;
-  readonly bytes?: number;
-  readonly pages?: number;
-}
-
-/** Sums the sizes of the transactions since the last sync or checkpoint. */
-class WriteCounter {
-  private entries = 0;
-  bytes = 0;
-
-  add({ entries = 0, bytes = 0, pages = 0 }: TransactionSize): void {
-    this.entries += entries;
-    this.bytes += bytes + pages * pageBytes;
-  }
-
-  hasReached(entries: number, bytes: number): boolean {
-    return this.entries >= entries || this.bytes >= bytes;
-  }
-
-  clear(): void {
-    this.entries = 0;
-    this.bytes = 0;
-  }
-}
 
 /**
  * Schedules the syncs and checkpoints of one state file. Keeps descriptors of the file and its WAL open until
@@ -75,8 +47,8 @@ class WriteCounter {
  */
 export class Checkpoints {
   private readonly options: CheckpointOptions;
-  private readonly uncheckpointed = new WriteCounter();
-  private readonly unsynced = new WriteCounter();
+  private uncheckpointedPages = 0;
+  private unsyncedPages = 0;
   /** When the last checkpoint began. */
   private begunMs = Number.NEGATIVE_INFINITY;
   private inProgress = false;
@@ -90,9 +62,8 @@ export class Checkpoints {
 
   constructor(options: CheckpointOptions) {
     this.options = options;
-    const { path, onFailure } = options;
-    this.database = new SyncedFile(path, onFailure);
-    this.wal = new SyncedFile(`${path}-wal`, onFailure);
+    this.database = new SyncedFile(options.path, options);
+    this.wal = new SyncedFile(`${options.path}-wal`, options);
   }
 
   /**
@@ -122,14 +93,12 @@ export class Checkpoints {
     if (this.truncations.length === 0) this.truncate(() => undefined);
   }
 
-  /** Call after each transaction. */
-  changed(change: TransactionSize): void {
+  /** Call after each commit, with the number of pages that it wrote. */
+  changed(pages: number): void {
     if (this.stopped) return;
-    this.uncheckpointed.add(change);
-    this.unsynced.add(change);
-    if (this.options.syncs && this.unsynced.hasReached(unsyncedEntries, unsyncedBytes) && this.wal.sync()) {
-      this.unsynced.clear();
-    }
+    this.uncheckpointedPages += pages;
+    this.unsyncedPages += pages;
+    if (this.options.syncs && this.unsyncedPages >= unsyncedPagesMax && this.wal.sync()) this.unsyncedPages = 0;
     this.begin();
   }
 
@@ -139,22 +108,46 @@ export class Checkpoints {
     if (this.inProgress || this.stopped || (truncations === 0 && !this.isDue())) return;
     this.begunMs = performance.now();
     this.inProgress = true;
-    this.uncheckpointed.clear();
-    this.checkpointMost(() =>
-      // Run a second pass to leave fewer frames for `checkpointRest`. That final checkpoint blocks the thread that applies entries.
-      this.checkpointMost(() =>
-        this.options.checkpointRest(truncations > 0 ? "truncate" : "rest", () => {
-          this.inProgress = false;
-          for (const done of this.truncations.splice(0, truncations)) done();
-          if (this.truncations.length > 0) this.begin();
-        }),
-      ),
-    );
+    this.uncheckpointedPages = 0;
+    const finish = (): void =>
+      this.options.checkpointRest(truncations > 0 ? "truncate" : "rest", () => {
+        this.inProgress = false;
+        for (const done of this.truncations.splice(0, truncations)) done();
+        if (this.truncations.length > 0) this.begin();
+      });
+    // Run a second pass to leave fewer frames for `checkpointRest`. That final checkpoint blocks the thread that applies entries.
+    this.checkpointMost(() => (truncations > 0 ? this.prepareTruncation(finish) : this.checkpointMost(finish)));
+  }
+
+  /** Leaves few frames to checkpoint and few bytes to free, even if a long read has made the WAL very large. */
+  private prepareTruncation(then: () => void): void {
+    this.catchUp(() => {
+      if (this.wal.sizeBytes() <= truncatedBytesMax) return then();
+      this.options.checkpointRest("restart", () => this.shrink(() => this.catchUp(then)));
+    });
+  }
+
+  /** Repeats checkpoints until few pages are written during one of them, or until that number stops falling. */
+  private catchUp(then: () => void, previousPages = Number.POSITIVE_INFINITY): void {
+    this.uncheckpointedPages = 0;
+    this.checkpointMost(() => {
+      const pages = this.uncheckpointedPages;
+      if (pages >= pagesMin && pages < previousPages) this.catchUp(then, pages);
+      else then();
+    });
+  }
+
+  /** Frees the unused end of the WAL file, one step at a time. */
+  private shrink(then: () => void, previousBytes = Number.POSITIVE_INFINITY): void {
+    if (this.stopped) return;
+    const bytes = this.wal.sizeBytes();
+    if (bytes >= previousBytes) return then();
+    this.options.checkpointRest("shrink", () => setTimeout(() => this.shrink(then, bytes), freePauseMs));
   }
 
   private isDue(): boolean {
-    if (!this.uncheckpointed.hasReached(entriesMin, bytesMin)) return false;
-    return performance.now() - this.begunMs >= intervalMs || this.uncheckpointed.bytes >= bytesMax;
+    if (this.uncheckpointedPages < pagesMin) return false;
+    return performance.now() - this.begunMs >= intervalMs || this.uncheckpointedPages >= pagesMax;
   }
 
   private checkpointMost(then: () => void): void {
@@ -176,8 +169,7 @@ export class Checkpoints {
    * Releases the owner's reference to the descriptors. Close the SQLite connections first. Under POSIX, closing any descriptor of a file
    * releases the process's locks on that file, including SQLite's.
    *
-   * The descriptors are closed on Node's thread pool, because closing can be slow. The last close of a deleted file frees its disk space,
-   * which takes a second per gigabyte.
+   * If the files have been deleted, they are truncated in steps in the background. No connection may therefore still be reading them.
    */
   releaseFiles(): void {
     this.stop();
@@ -188,15 +180,21 @@ export class Checkpoints {
 /** Syncs a file that other threads write. */
 class SyncedFile {
   private readonly path: string;
+  private readonly closing: AbortSignal;
   private readonly onFailure: (error: unknown) => void;
   readonly descriptor: number;
   private syncing = false;
   private closed = false;
 
-  constructor(path: string, onFailure: (error: unknown) => void) {
+  constructor(path: string, { closing, onFailure }: Pick<CheckpointOptions, "closing" | "onFailure">) {
     this.path = path;
+    this.closing = closing;
     this.onFailure = onFailure;
     this.descriptor = openSync(path, "r+");
+  }
+
+  sizeBytes(): number {
+    return fstatSync(this.descriptor).size;
   }
 
   /**
@@ -234,8 +232,12 @@ class SyncedFile {
   }
 
   private release(): void {
-    close(this.descriptor, (error) => {
-      if (error !== null && error !== undefined) this.onFailure(error);
-    });
+    const closeFile = (): void =>
+      close(this.descriptor, (error) => {
+        if (error !== null && error !== undefined) this.onFailure(error);
+      });
+    if (this.closing.aborted) return closeFile();
+    // A failed step loses nothing, because closing frees the rest. A copy-on-write file system can refuse to truncate when it is full.
+    void freeInSteps(this.descriptor, this.closing).then(closeFile, closeFile);
   }
 }

@@ -272,7 +272,8 @@ describe("a data directory", () => {
     expect([exitCode, stderr]).toEqual([1, expect.stringContaining("in use by another litecd process")]);
     await run("put", "big", "x".repeat(1_000_000), "--endpoints", endpoint);
     await run("del", "big", "--endpoints", endpoint);
-    await run("compaction", "9", "--endpoints", endpoint);
+    // Without --physical, the member could stop before it has deleted the large row.
+    await run("compaction", "9", "--physical", "--endpoints", endpoint);
     const [{ HashKV }] = (await runJson(endpoint, "endpoint", "hashkv")) as unknown as [{ HashKV: { hash: number } }];
     await own.member.end("SIGTERM");
     const files = () => readdirSync(join(dataDir, "member")).filter((name) => name.startsWith("state-"));
@@ -313,8 +314,13 @@ describe("a data directory", () => {
     }
   });
 
-  it("is reported as up to date for its own version, and is not migrated to a version that litecd never had", async () => {
-    const { dataDir } = source.member;
+  it("is reported as up to date for its own version unless it is in use, and is not migrated to a version that litecd never had", async () => {
+    expect(await migrate(source.member.dataDir, "3.7")).toMatchObject({
+      exitCode: 1,
+      stderr: expect.stringContaining("in use"),
+    });
+    const dataDir = source.path("up-to-date");
+    await restore(source.snapshot, `--data-dir=${dataDir}`);
     const confirmed = await migrate(dataDir, "3.7");
     expect([confirmed.exitCode, confirmed.stdout]).toEqual([0, ""]);
     expect(JSON.parse(confirmed.stderr)).toMatchObject({ level: "info", msg: "storage version up-to-date" });

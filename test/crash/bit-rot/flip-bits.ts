@@ -100,7 +100,10 @@ class Disks {
     const live = join(dir, "live");
     fill(live, changes);
     const member = new RotMember(live);
-    // The initial data is in the database files; this batch stays in the WAL files.
+    // The key index of the killed member lags, and is partly merged. The state file holds one part of that history, and its WAL the rest.
+    member.perform(followUpCommands(4));
+    member.state.mergeStep(10);
+    member.state.checkpoint("truncate");
     member.perform(followUpCommands(initialDataSeed));
     copyFiles(live, this.#dirs.killed);
     member.close();

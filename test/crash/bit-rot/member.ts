@@ -8,8 +8,9 @@ import { openLogStore } from "../../../src/server/raft-log/log-store.js";
 import type { Bootstrap, LogStore } from "../../../src/server/raft-log/types.js";
 import { serverCaller } from "../../../src/server/state/auth-types.js";
 import { encodeCommand } from "../../../src/server/state/command-codec.js";
+import { openStateReader, type StateReaderHandle } from "../../../src/server/state/open-reader.js";
 import { openState, stateBootstrapFromLog } from "../../../src/server/state/open-state.js";
-import { openStateReader, type StateReaderHandle } from "../../../src/server/state/reader.js";
+import { sharedRecentMemory } from "../../../src/server/state/recent/memory.js";
 import type { Applied, CommandBody, State } from "../../../src/server/state/types.js";
 
 export const memberId = 0x8e9e05c52164694dn;
@@ -21,6 +22,8 @@ const newCluster: Bootstrap = {
   membership: { voters: [memberId], learners: [] },
   initialMembers: [initialMember],
 };
+
+const recentLimits = { changesMax: 1000, pairBytesMax: 2 ** 20, tableBytes: 2 ** 18, pendingBytes: 2 ** 16 };
 
 /** A no-op, because the read or write that caused the failure also throws it. */
 const onFailure = (): void => undefined;
@@ -40,11 +43,19 @@ export class RotMember {
       const file = { dir, file: initial.stateFile };
       const bootstrap = stateBootstrapFromLog(initial);
       const clusterOptions = { clusterId: initial.identity.clusterId, bootstrap, unsafeNoFsync: true };
-      this.state = openState({ ...file, ...clusterOptions, onFailure, markIntervalEntries: 16 });
+      const recent = sharedRecentMemory(recentLimits);
+      this.state = openState({
+        ...file,
+        ...clusterOptions,
+        onFailure,
+        markIntervalEntries: 16,
+        recent,
+        groupCommit: true,
+      });
       try {
         const appliedIndex = this.state.reader.appliedIndex();
         createCore({ initial, appliedIndex, electionMs: 1000, heartbeatMs: 100, preVote: true, seed: 1 });
-        this.view = openStateReader({ ...file, onFailure });
+        this.view = openStateReader({ ...file, onFailure, recent });
         this.#term = initial.hardState.term;
         this.#last = initial.firstIndex + initial.entries.length - 1;
         this.state.apply(initial.entries.filter(({ index }) => index > appliedIndex));

@@ -90,6 +90,7 @@ export class DirectReplica implements Replica {
     },
   };
   readonly maintenance: ReplicaMaintenance = {
+    commitState: async () => this.#state.commit(),
     defragment: async () => {
       this.defragmented += 1;
     },

@@ -389,6 +389,21 @@ describe("thesis 4.2.2, a removed leader", () => {
 });
 
 describe("durability of committed changes", () => {
+  it.each(["remove", "update"] as const)(
+    "a follower writes a change with a commit index that covers the previous %s",
+    (op) => {
+      const core = follower();
+      const entries = [changeEntry(2, 1, op, 3n), changeEntry(3, 1, "addLearner", 4n)];
+      const append = from(2n, "append", { term: 1, previousIndex: 1, previousTerm: 1, entries, commit: 2 });
+      expect(stepAndTake(core, append).append).toMatchObject({ entries, hardState: { commit: 2 } });
+    },
+  );
+
+  it("a member that restarts with an applied change above its stored commit index stores the index first", () => {
+    const core = follower({ entries: [...terms(1), changeEntry(2, 1, "remove", 3n)], applied: 2 });
+    expect(core.take()?.append).toMatchObject({ entries: [], hardState: { commit: 2 } });
+  });
+
   it("a follower persists the commit index of a change before it replies to the heartbeat that committed it", () => {
     const core = follower({ entries: [...terms(1), changeEntry(2, 1, "remove", 3n)] });
     const effects = stepAndTake(core, from(2n, "heartbeat", { term: 1, commit: 2, readRound: 4 }));

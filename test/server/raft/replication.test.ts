@@ -177,13 +177,16 @@ describe("thesis 10.2.1, writing and replicating in parallel", () => {
 });
 
 describe("the commit index", () => {
-  it("is written with every batch of entries on a follower", () => {
+  it("is not written with ordinary entries, and at a clean stop covers only durable entries", () => {
     const core = threeMembers(followerLog);
     const effects = stepAndTake(
       core,
       from(2n, "append", { term: 2, previousIndex: 3, previousTerm: 2, entries: [entry(4, 2)], commit: 4 }),
     );
-    expect(effects.append?.hardState).toEqual({ term: 2, vote: undefined, commit: 4 });
+    expect(effects.append).toMatchObject({ entries: [{ index: 4 }], hardState: undefined });
+    expect(core.finalHardState()).toEqual({ term: 2, vote: undefined, commit: 3 });
+    core.step(durable(effects));
+    expect(core.finalHardState()).toEqual({ term: 2, vote: undefined, commit: 4 });
   });
 
   it("does not trigger a write by itself", () => {

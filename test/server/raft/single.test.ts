@@ -86,13 +86,19 @@ describe("a single voter", () => {
     expect(leader.committedOnceDurable(0)).toEqual([]);
   });
 
-  it("stores the commit index along with every batch of entries", () => {
+  it("writes entries without the hard state, and stores the commit index with a compaction", () => {
     const core = singleVoterLeader();
     const first = stepAndTake(core, { kind: "propose", requestId: 1, data: bytes("a") });
-    expect(first.append?.hardState).toEqual({ term: 1, vote: 1n, commit: 1 });
-    core.step(durable(first));
-    const second = stepAndTake(core, { kind: "propose", requestId: 2, data: bytes("b") });
-    expect(second.append?.hardState).toEqual({ term: 1, vote: 1n, commit: 2 });
+    expect(first.append).toMatchObject({ entries: [{ index: 2 }], hardState: undefined });
+    const compaction = stepAndTake(core, durable(first), { kind: "compact", index: 1 });
+    expect(compaction.append).toMatchObject({ compact: { to: 1 }, hardState: { term: 1, vote: 1n, commit: 2 } });
+    expect(core.finalHardState()).toBeUndefined();
+  });
+
+  it("does not pause on a full disk before its election, so that clients wait for the replay of its log", () => {
+    const core = new RaftCore(config(1n), restored([1n]));
+    core.step({ kind: "diskSpace", reserveBytes: 0 });
+    expect([core.role, core.paused]).toEqual(["follower", false]);
   });
 
   it("holds a read until the term's no-op entry is committed, and confirms later reads immediately", () => {
@@ -127,7 +133,7 @@ describe("a single voter", () => {
     expect(compacted.append).toMatchObject({
       compact: { to: 1, membership: { voters: [1n], learners: [] } },
       entries: [],
-      hardState: undefined,
+      hardState: { commit: 2 },
     });
     expect(core).toMatchObject({ firstIndex: 2, lastIndex: 2, logBytes: 1 });
   });

@@ -236,7 +236,7 @@ describe("a received snapshot", () => {
     const write = stepAndTake(core, durable(install));
     expect(write.append).toMatchObject({
       entries: [{ index: 10 }, { index: 11 }],
-      hardState: { commit: 11 },
+      hardState: undefined,
       sendAfter: [{ index: 11 }],
     });
   });

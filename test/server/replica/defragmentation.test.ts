@@ -189,6 +189,30 @@ describe("defragmentation", () => {
     expect(durable.state.reader.revision()).toBe(611);
   });
 
+  it("merges in rounds while the backlog halves, does not merge during the pause, and unpins what the copy has", async () => {
+    const durable = await start("inline");
+    await write(durable, 10);
+    const arrivals = [10_000, 3000, 2000];
+    const syncs: unknown[] = [];
+    const syncCopy: StateRunner["syncCopy"] = (pace, done) => {
+      syncs.push([pace, defragmentation.pinned()]);
+      const arriving = pace === "running" ? write(durable, arrivals.shift() ?? 1) : Promise.resolve();
+      void arriving.then(() => durable.state.syncCopy(pace, done));
+    };
+    const state = new Proxy(durable.state, {
+      get: (target, name) => (name === "syncCopy" ? syncCopy : (Reflect.get(target, name, target) as unknown)),
+    });
+    const defragmentation = createDefragmentation(durable, { state });
+    await defragmentation.run();
+    expect(syncs).toEqual([
+      ["running", 11],
+      ["running", 10_011],
+      ["running", 10_011],
+      ["paused", 10_011],
+    ]);
+    expect(durable.state.reader.revision()).toBe(15_011);
+  });
+
   it("does not start without disk space for a second file plus a margin", async () => {
     const durable = await start("inline");
     await write(durable, 100);

@@ -13,6 +13,7 @@ import { Maintenance, type MaintenanceOptions } from "../../../src/server/replic
 import { RunnerCallbacks } from "../../../src/server/replica/runner-callbacks.js";
 import { snapshotFilesIn } from "../../../src/server/replica/snapshot-files.js";
 import { SnapshotSource, type SnapshotSourceOptions } from "../../../src/server/replica/snapshot-source.js";
+import { StateUpkeep } from "../../../src/server/replica/state-upkeep.js";
 import type { Compaction, HashResult } from "../../../src/server/state/types.js";
 import type { StateRunner } from "../../../src/server/workers/runner-interfaces.js";
 import type { Durable } from "../../../src/server/workers/threaded-runners.js";
@@ -48,6 +49,7 @@ const neverAborted = { signal: new AbortController().signal };
 /** Creates a `Maintenance`; `more` overrides its options. These tests apply entries directly, so the core's log is empty. */
 function createMaintenance(durable: Durable, more: Partial<Options> = {}): Maintenance {
   const appliedIndex = () => durable.state.reader.appliedIndex();
+  const callbacks = new RunnerCallbacks();
   const shared = {
     ...durable,
     core: {
@@ -64,7 +66,8 @@ function createMaintenance(durable: Durable, more: Partial<Options> = {}): Maint
     files: snapshotFilesIn(directory.dir, silentLogger),
     limits: { compactionRowsMax: 1000, compactionSleepMs: 1 },
     lock: new Mutex(),
-    callbacks: new RunnerCallbacks(),
+    callbacks,
+    upkeep: new StateUpkeep({ state: durable.state, callbacks }),
     pauseApplying: async () => {
       pauses.push("pause");
       return () => pauses.push("resume");

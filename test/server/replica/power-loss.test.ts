@@ -79,6 +79,23 @@ async function expectAll(dataDir: string, writes: readonly Acknowledged[]): Prom
 const logFiles = /^raft\./;
 const stateFiles = /^state-/;
 
+it("stores the commit index at a clean stop, and not with each write", async () => {
+  const [live, killed] = [join(scratch, "live"), join(scratch, "killed")];
+  const member = await startIn(live);
+  await write(member, 0, 10);
+  await write(member, 10, 10);
+  copyFiles(live, killed, /./);
+  const { committedIndex } = member.replica.status();
+  await member.close();
+  const stored: number[] = [];
+  for (const dir of [killed, live]) {
+    const reopened = await startIn(dir);
+    stored.push(reopened.initial.hardState.commit);
+    await reopened.close();
+  }
+  expect(stored).toEqual([1, committedIndex]);
+});
+
 describe("after a power loss", () => {
   it("a state file from any earlier point catches up from the log", async () => {
     const live = join(scratch, "live");

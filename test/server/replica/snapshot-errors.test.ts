@@ -47,16 +47,20 @@ function createReceiver() {
 }
 
 /** Without a live image, the source streams a converted copy. */
-function createSource(kind: "live" | "copy") {
+function createSource(kind: "live" | "copy", afterReadPoint?: () => void) {
   const parts = createMocks();
   const image = { index: 1, term: 1, sizeBytes: 100, read: vi.fn(), close: vi.fn(async () => undefined) };
   const source = new SnapshotSource({
     ...parts,
     core: { appliedIndex: 1 },
+    upkeep: { mergeMost: async () => undefined },
     state: {
       reader: { size: () => ({ allocatedBytes: 100, inUseBytes: 100 }) } as StateReader,
       walBytes: () => 0,
-      holdReadPoint: (done) => done(kind === "live" ? (image satisfies StateImage) : undefined),
+      holdReadPoint: (done) => {
+        done(kind === "live" ? (image satisfies StateImage) : undefined);
+        afterReadPoint?.();
+      },
       exportTo: (_path, done) => done({ appliedIndex: 1, appliedTerm: 1, sizeBytes: 100 } as StateSummary),
     },
     callbacks: new RunnerCallbacks(),
@@ -94,9 +98,8 @@ describe("the snapshot receiver", () => {
 
 describe("the snapshot source", () => {
   it("releases a read point that it obtains while the member stops", async () => {
-    const { source, image } = createSource("live");
-    const opening = source.open();
-    await Promise.all([source.close(), expect(opening).rejects.toMatchObject(status.Stopped)]);
+    const { source, image } = createSource("live", () => void source.close());
+    await expect(source.open()).rejects.toMatchObject(status.Stopped);
     expect(image.close).toHaveBeenCalledOnce();
   });
 

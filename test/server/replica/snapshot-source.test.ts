@@ -18,6 +18,7 @@ function setUp(needsCopy = false) {
   const size = () => ({ allocatedBytes: fake.stateBytes, inUseBytes: fake.stateBytes });
   const source = new SnapshotSource({
     core: fake,
+    upkeep: { mergeMost: async () => undefined },
     state: {
       reader: { size } as StateReader,
       walBytes: () => fake.walBytes,

@@ -48,6 +48,37 @@ describe("a time mark", () => {
     expect(spans).toEqual([5000, 5500, 5501, 9000].map((startMs) => ({ startMs, spanMs: 1 })));
   });
 
+  it.each([
+    [5200, 5230, { startMs: 5200, spanMs: 31 }],
+    [5200, 5299, { startMs: 5200, spanMs: 0 }],
+    [5990, 6010, { startMs: 6000, spanMs: 11 }],
+    [5200, 5100, { startMs: 5100, spanMs: 1 }],
+  ])("covers the commands proposed since %i if it is the term's first mark at %i", (commandMs, markMs, span) => {
+    nowMs = commandMs;
+    marks.beforeCommand();
+    nowMs = markMs;
+    marks.beforeCommand();
+    marks.termBegan();
+    nowMs = 7500;
+    marks.beforeCommand();
+    expect(spans).toEqual([span, { startMs: 7500, spanMs: 1 }]);
+  });
+
+  it("covers the unmarked commands of a rejected mark, but not those of an earlier term", () => {
+    marks.beforeCommand();
+    [core.term, nowMs] = [4, 5010];
+    marks.beforeCommand();
+    nowMs = 5020;
+    marks.termBegan();
+    marks.refused(101);
+    marks.beforeCommand();
+    core.term = 6;
+    marks.beforeCommand();
+    [core.term, nowMs] = [8, 5030];
+    marks.termBegan();
+    expect(spans.map((span) => span?.startMs)).toEqual([5010, 5010, 5030]);
+  });
+
   it("is written about 50 times a second under load, and covers every command", () => {
     marks.termBegan();
     for (; nowMs < 15_000; nowMs++) {

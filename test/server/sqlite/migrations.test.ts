@@ -14,7 +14,7 @@ import { latestSchemaVersion, type MigrationConnection, type Schema } from "../.
 import { receiveStateFile } from "../../../src/server/state/inspect-state-file.js";
 import { openState, stateBootstrapFromLog } from "../../../src/server/state/open-state.js";
 import { stateSchema } from "../../../src/server/state/schema.js";
-import { inspectStateFile, StateFixture } from "../state/state-fixture.js";
+import { inspectStateFile, StateFixture, stageKeys } from "../state/state-fixture.js";
 
 /** Data written by the first litecd: both files at schema version 1, keys `greeting` and `leased`, compacted at revision 3. */
 const firstMember = new URL("first-member/", import.meta.url);
@@ -135,14 +135,15 @@ function keysIn(database: BetterSqlite3.Database): unknown {
 
 describe("keys in the staging table", () => {
   it("are moved to the main table by a downgrade, and are intact after upgrading again", () => {
-    const fixture = new StateFixture({ stagingLimits: { fromPages: 0, keysMax: 5, movedKeys: 2 } });
+    const fixture = new StateFixture();
     const path = join(fixture.dir, "state-1.db");
     fixture.ok({ $case: "clusterVersionSet", value: { version: "3.7.0" } });
     fixture.grant(5n);
     for (let n = 0; n < 20; n += 1) fixture.put(`k${(n * 7) % 20}`, `${n}`, { lease: n % 2 === 0 ? 5n : 0n });
     const before = [fixture.list("k", "l"), fixture.reader.leaseKeys(5n), fixture.reader.hashAll()];
-    expect(fixture.rows("SELECT count(*) FROM young")).toEqual([[4]]);
     fixture.state.close();
+    stageKeys(path, "id % 3 = 0");
+    expect(fixture.rows("SELECT count(*) FROM young")).toEqual([[7]]);
     downgradeFile("3.7", path, stateSchema);
     expect(versionIn(path)).toBe(3);
     expect(inFile(path, keysIn)).toEqual([20, 50, 0]);

@@ -5,7 +5,7 @@ import BetterSqlite3 from "better-sqlite3";
 import { afterEach, beforeEach, describe, expect, it } from "vitest";
 import { status } from "../../../proto/status.js";
 import { anonymousCaller, serverCaller } from "../../../src/server/state/auth-types.js";
-import { openStateReader } from "../../../src/server/state/reader.js";
+import { openStateReader } from "../../../src/server/state/open-reader.js";
 import type { CommandBody } from "../../../src/server/state/types.js";
 import { AuthFixture, root } from "./auth-fixture.js";
 import { bytes, none, op, put, range, txn } from "./state-fixture.js";

@@ -81,6 +81,18 @@ const txn: fc.Arbitrary<TxnRequest> = fc.letrec<{ txn: TxnRequest; step: Request
   ),
 })).txn;
 
+export const readOnlyTxn: fc.Arbitrary<TxnRequest> = fc
+  .record({
+    conditions: fc.array(compare, { maxLength: 2 }),
+    ranges: fc.array(rangeRequest, { minLength: 1, maxLength: 2 }),
+  })
+  .map(({ conditions, ranges }) => {
+    const steps = ranges.map(
+      (request): RequestOp => ({ request: { $case: "requestRange", value: { ...request, revision: 0n } } }),
+    );
+    return { compare: conditions, success: steps, failure: steps.toReversed() };
+  });
+
 export const checkpoint: fc.Arbitrary<CommandBody> = fc
   .array(fc.record({ id: fc.constantFrom(...leaseIds), remainingSeconds: fc.integer({ min: 0, max: 60 }).map(BigInt) }))
   .map((leases): CommandBody => ({ $case: "leaseCheckpoint", value: { leases, onlyInTerm: 0n } }));

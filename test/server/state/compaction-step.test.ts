@@ -119,6 +119,7 @@ describe("a compaction", () => {
     fixture.del("k", "l"); // 11: nine tombstones
     fixture.put("z", "1"); // 12
     fixture.compact(12);
+    fixture.merge();
     let steps = 0;
     while (fixture.state.compactStep(4)) steps += 1;
     expect(steps).toBe(5);

@@ -11,7 +11,7 @@ import { bytes, StateFixture } from "./state-fixture.js";
 
 let fixture: StateFixture;
 beforeEach(() => {
-  fixture = new StateFixture({ stagingLimits: { fromPages: 0, keysMax: 3, movedKeys: 2 }, markIntervalEntries: 4 });
+  fixture = new StateFixture({ markIntervalEntries: 4 });
   fixture.grant(5n);
   for (const key of ["a", "b", "c", "d", "e", "f"]) fixture.put(key, "old", { lease: key === "c" ? 5n : 0n });
   fixture.del("b");
@@ -21,8 +21,9 @@ afterEach(() => fixture.close());
 
 const at = (name: string): string => join(fixture.dir, name);
 
-/** Copies the state file, preserving its page layout. */
+/** Merges the key index and copies the state file, preserving its page layout. */
 function save(name: string): void {
+  fixture.merge();
   const database = new BetterSqlite3(at(fixture.state.file));
   database.pragma("wal_checkpoint(TRUNCATE)");
   database.close();
@@ -58,7 +59,6 @@ function expectConsistent(file: string): void {
 }
 
 const overwrite = (): void => void fixture.put("a", "new");
-const keyTables = ["cur", "young"];
 
 function leaseNewKey(): void {
   fixture.grant(6n);
@@ -89,11 +89,11 @@ describe("a torn file", () => {
       ["rev", "meta"],
       "a key points to a change at revision 10 that is missing from the history",
     ],
-    ["stale keys", overwrite, keyTables, "its keys do not match its history"],
+    ["stale keys", overwrite, ["cur"], "its keys do not match its history"],
     ["stale leases", leaseNewKey, ["lease"], "a key is attached to the missing lease 6"],
-    ["a stale lease index", leaseNewKey, ["cur_lease", "young_lease"], "its pages or indexes are corrupt"],
+    ["a stale lease index", leaseNewKey, ["cur_lease"], "its pages or indexes are corrupt"],
     ["a stale compact revision", compactAll, ["meta"], "its history has a gap"],
-    ["keys from before a compaction", compactAll, keyTables, "that is missing from the history"],
+    ["keys from before a compaction", compactAll, ["cur"], "that is missing from the history"],
     ["a stale applied index", grantSeveral, ["meta"], "but its applied index is only 10"],
   ])("with %s is refused, and detected by the scrubber", (_, write, stale, problem) => {
     tear(write, stale);
@@ -101,10 +101,10 @@ describe("a torn file", () => {
     expect(() => scrub("torn.db")).toThrow(/torn snapshot.*replace this member.*litectl snapshot verify/);
   });
 
-  it("with a key in both key tables is refused", () => {
+  it("with a key in both the key index and the staging table is refused", () => {
     save("torn.db");
     const database = new BetterSqlite3(at("torn.db"));
-    database.exec("INSERT INTO cur SELECT * FROM young LIMIT 1");
+    database.exec("INSERT INTO young SELECT * FROM cur LIMIT 1");
     database.close();
     expect(checkStateFile(at("torn.db"))).toMatchObject({ why: expect.stringContaining("stored twice") });
   });

@@ -8,24 +8,21 @@ import { isDeepStrictEqual } from "node:util";
 import BetterSqlite3 from "better-sqlite3";
 import { afterEach, beforeEach, describe, expect, it } from "vitest";
 import { StorageFailure } from "../../../src/server/sqlite/storage-errors.js";
-import type { StagingLimits } from "../../../src/server/state/key-index.js";
-import { openStateReader } from "../../../src/server/state/reader.js";
+import { openStateReader } from "../../../src/server/state/open-reader.js";
 import { SelfCheck } from "../../../src/server/state/self-check.js";
 import { StateStore } from "../../../src/server/state/state-file-connection.js";
-import { range, StateFixture, toEnd } from "./state-fixture.js";
+import { range, StateFixture, stageKeys, toEnd } from "./state-fixture.js";
 
 let fixture: StateFixture;
-beforeEach(() => populate());
-afterEach(() => fixture.close());
-
-/** Creates and populates a state. With `stagingLimits`, new keys go to the staging table. */
-function populate(stagingLimits?: StagingLimits): void {
-  fixture = new StateFixture({ stagingLimits });
+beforeEach(() => {
+  fixture = new StateFixture();
   fixture.grant(5n);
   fixture.grant(9n);
   for (const key of ["a", "b", "c", "b", "d"]) fixture.put(key, `of ${key}`, { lease: key === "c" ? 5n : 0n });
   fixture.del("d");
-}
+  fixture.merge();
+});
+afterEach(() => fixture.close());
 
 const corrupt = expect.objectContaining({ reason: "corrupt", message: expect.stringContaining("replace this member") });
 
@@ -47,12 +44,20 @@ function check(rowsMax = 2, file = fixture.state.file): void {
   }
 }
 
+/** Runs a range on a read-only connection. Unlike the writer, such a connection leaves staged keys in their table. */
+function readOnlyRange(...args: Parameters<typeof range>): void {
+  const handle = openStateReader({ dir: fixture.dir, file: fixture.state.file });
+  try {
+    handle.reader.range(range(...args));
+  } finally {
+    handle.close();
+  }
+}
+
 describe.each(["cur", "young"])("a corrupt key in table %s", (table) => {
   beforeEach(() => {
-    if (table === "cur") return;
-    fixture.close();
-    populate({ fromPages: 0, keysMax: 4, movedKeys: 2 });
-    expect(fixture.rows("SELECT (SELECT count(*) FROM cur), (SELECT count(*) FROM young)")).toEqual([[0, 4]]);
+    if (table === "young") stageKeys(join(fixture.dir, fixture.state.file));
+    expect(fixture.rows(`SELECT count(*) FROM ${table}`)).toEqual([[4]]);
   });
 
   it.each([
@@ -62,36 +67,38 @@ describe.each(["cur", "young"])("a corrupt key in table %s", (table) => {
     ["is marked as deleted", "SET dead = 1 WHERE key = x'62'"],
   ])("that %s is neither served nor overwritten", (_what, change) => {
     damage(`UPDATE ${table} ${change}`);
-    expect(() => fixture.list("b")).toThrow(corrupt);
-    expect(() => fixture.put("b", "new")).toThrow(corrupt);
+    expect(() => readOnlyRange("b")).toThrow(corrupt);
     expect(() => check()).toThrow(corrupt);
+    expect(() => (fixture.reopen(), fixture.put("b", "new"))).toThrow(corrupt);
   });
 
   it("that points to the change of another key is detected by a range", () => {
     damage(`UPDATE ${table} SET id = 2 << 20 WHERE key = x'62'`);
-    expect(() => fixture.list("a", toEnd)).toThrow(corrupt);
-    expect(() => fixture.list("b", "c")).toThrow(corrupt);
+    expect(() => readOnlyRange("a", toEnd)).toThrow(corrupt);
+    expect(() => readOnlyRange("b", "c")).toThrow(corrupt);
   });
 
   it("that points to a missing change is detected by a range", () => {
     damage(`UPDATE ${table} SET id = 99 << 20 WHERE key = x'62'`);
-    expect(() => fixture.list("a", toEnd)).toThrow(corrupt);
+    expect(() => readOnlyRange("a", toEnd)).toThrow(corrupt);
   });
 
   it("is detected by a keys-only range", () => {
     damage(`UPDATE ${table} SET crt = 2 WHERE key = x'62'`);
-    expect(() => fixture.reader.range(range("a", toEnd, { keysOnly: true }))).toThrow(corrupt);
+    expect(() => readOnlyRange("a", toEnd, { keysOnly: true })).toThrow(corrupt);
   });
 });
 
-it("a corrupt key in the staging table is detected instead of being moved to the main table", () => {
-  fixture.close();
-  populate({ fromPages: 0, keysMax: 4, movedKeys: 2 });
+it("a corrupt key is not overwritten by a writer that already has the file open", () => {
+  damage("UPDATE cur SET key = x'6262' WHERE key = x'62'");
+  expect(() => fixture.put("b", "new")).toThrow(corrupt);
+});
+
+it("a corrupt key in the staging table is detected instead of being moved to the key index", () => {
+  stageKeys(join(fixture.dir, fixture.state.file));
   damage("UPDATE young SET key = x'7a' WHERE key = x'61'");
-  const putMore = (): void => {
-    for (const key of ["~1", "~2", "~3", "~4"]) fixture.put(key, "too many to stay young");
-  };
-  expect(putMore).toThrow(corrupt);
+  expect(() => fixture.reopen()).toThrow(corrupt);
+  expect(fixture.rows("SELECT count(*) FROM cur")).toEqual([[0]]);
 });
 
 describe("a corrupt row", () => {
@@ -112,6 +119,7 @@ describe("a corrupt row", () => {
     fixture.reopen();
     expect(fixture.list("a", toEnd)).toEqual(["a=of a", "b=of b", "c=of c"]);
     fixture.put("b", "new");
+    fixture.merge();
     damage("UPDATE cur SET ver = 1");
     expect(fixture.list("a")).toEqual(["a=of a"]);
     expect(() => fixture.list("b")).toThrow(corrupt);

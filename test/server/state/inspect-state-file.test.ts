@@ -17,7 +17,7 @@ beforeEach(() => {
   dir = mkdtempSync(join(tmpdir(), "litecd-inspect-"));
   store = new StateStore({ dir, file: "state-1.db", mode: "create" });
   store.write(() => {
-    const { meta, members, revisions, keys } = store.tables;
+    const { meta, members, revisions, storedKeys } = store.tables;
     meta.putClusterId(2n ** 64n - 1n);
     meta.putNumber("applied_index", 77);
     meta.putNumber("applied_term", 5);
@@ -28,8 +28,10 @@ beforeEach(() => {
     for (let n = 2; n <= 2001; n++) {
       const [key, value] = [Buffer.from(`key ${n}`), Buffer.from(`pair ${n} ${"x".repeat(100)}`)];
       const kv = encodePair({ key, value, createRevision: n, modRevision: n, version: 1, lease: 0n });
-      keys.insert(key, { id: revisionId(n, 0), createRevision: BigInt(n), version: 1n, lease: 0n });
-      revisions.insert({ id: revisionId(n, 0), previous: undefined, deleted: false, kv });
+      storedKeys.put([
+        { key, row: { id: revisionId(n, 0), createRevision: BigInt(n), version: 1n, lease: 0n, dead: false } },
+      ]);
+      revisions.insert({ id: revisionId(n, 0), previous: 0n, deleted: false, kv });
     }
   });
   copy = join(dir, "copy.db");

@@ -3,12 +3,13 @@ import { readFileSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { afterEach, expect, it, vi } from "vitest";
 import { status } from "../../../proto/status.js";
-import { KeyTable } from "../../../src/server/state/key-index.js";
-import { openStateReader } from "../../../src/server/state/reader.js";
+import { KeyTable } from "../../../src/server/state/key-table.js";
+import { openStateReader } from "../../../src/server/state/open-reader.js";
+import { privateRecentMemory } from "../../../src/server/state/recent/memory.js";
 import type { CommandBody } from "../../../src/server/state/types.js";
 import { fc } from "../../support/fast-check.js";
 import { AuthFixture, root } from "./auth-fixture.js";
-import { op, put, txn } from "./state-fixture.js";
+import { op, put, tinyLimits, txn } from "./state-fixture.js";
 
 let fixture: AuthFixture;
 afterEach(() => {
@@ -24,8 +25,8 @@ function attach(lease: bigint, keys: readonly string[]): void {
   expect(fixture.as(fixture.user("root"), { $case: "txn", value: txn({ success }) })).toBe("ok");
 }
 
-it("allows a put exactly when every key of the lease is permitted, in both key tables", () => {
-  fixture = new AuthFixture({ stagingLimits: { fromPages: 0, keysMax: 6, movedKeys: 2 } });
+it("allows a put exactly when every key of the lease is permitted, whether the keys are merged or recent", () => {
+  fixture = new AuthFixture({ recent: privateRecentMemory(tinyLimits) });
   fixture.enable();
   // The zero byte produces adjacent keys, and the range end that means "no upper bound".
   const key = fc.string({ unit: fc.constantFrom("\0", "a", "b"), minLength: 1, maxLength: 2 });
@@ -57,6 +58,7 @@ it.each(["root", "alice"])("reads a few rows for %s, however many keys the lease
     7n,
     Array.from({ length: 500 }, (_, n) => `b${n}`),
   );
+  fixture.merge();
   const caller = fixture.user(name);
   const lookups = vi.spyOn(KeyTable.prototype, "get");
   expect(fixture.as(caller, putOn(7n, "a"))).toBe("ok");
@@ -69,6 +71,7 @@ it("reports corruption when damage to the index moves a forbidden key into a per
   fixture = new AuthFixture();
   fixture.enable();
   attach(7n, ["a1", "a2", "a3", "x-forbidden"]);
+  fixture.merge();
   const [[page, pageBytes]] = fixture.rows(
     "SELECT rootpage, page_size FROM sqlite_schema, pragma_page_size WHERE name = 'cur_lease'",
   ) as [[number, number]];

@@ -4,12 +4,13 @@ import { describe, expect, it } from "vitest";
 import { WireError } from "../../../proto/status.js";
 import type { MembershipChange } from "../../../src/server/raft/types.js";
 import { checkStateFile } from "../../../src/server/state/inspect-state-file.js";
-import type { Applied, Change, CommandBody, RevisionChanges } from "../../../src/server/state/types.js";
+import { privateRecentMemory } from "../../../src/server/state/recent/memory.js";
+import type { CommandBody } from "../../../src/server/state/types.js";
 import { fc } from "../../support/fast-check.js";
 import { isNightly } from "../../support/settings.js";
 import { checkpoint, command, leaseIds, rangeRequest } from "./command-arbitraries.js";
-import { latin1, Model, type ModelOutcome, show, showRange, showResult } from "./model.js";
-import { failure, memberId, StateFixture } from "./state-fixture.js";
+import { latin1, Model, outcome, showRange, watched } from "./model.js";
+import { memberId, StateFixture, tinyLimits } from "./state-fixture.js";
 
 type Step =
   | { readonly kind: "batch"; readonly commands: readonly Parameters<StateFixture["apply"]>[0][] }
@@ -48,22 +49,6 @@ const step: fc.Arbitrary<Step> = fc.oneof(
   { weight: 2, arbitrary: fc.constant<Step>({ kind: "compactStep" }) },
   { weight: 1, arbitrary: fc.constant<Step>({ kind: "reopen" }) },
 );
-
-function showChange(change: Change): string {
-  const { kind, kv } = change;
-  const what = kind === "put" ? `put ${show(kv)}` : `delete ${latin1(kv.key)} m${kv.modRevision}`;
-  const former = change.previous();
-  return former === undefined ? what : `${what} <- ${show(former)}`;
-}
-
-function outcome(applied: Applied): ModelOutcome {
-  const events = Array.from(applied.changes?.changes ?? [], showChange);
-  return { failure: failure(applied), revision: applied.result.revision, events, result: showResult(applied.result) };
-}
-
-function watched(found: readonly RevisionChanges[]): [number, string[]][] {
-  return found.map(({ revision, changes }) => [revision, changes.map(showChange)]);
-}
 
 function readRange(fixture: StateFixture, request: Parameters<Model["range"]>[0]): ReturnType<Model["range"]> {
   try {
@@ -164,11 +149,11 @@ const runs = isNightly ? 3000 : 150;
 describe("a random history", () => {
   it.each([
     ["in a small store", undefined],
-    ["in a store that uses the staging table", { fromPages: 0, keysMax: 3, movedKeys: 2 }],
-  ])("%s gives the same results as the model", { timeout: 180_000 + runs * 1000 }, (_what, stagingLimits) => {
+    ["in a store that merges its index often", tinyLimits],
+  ])("%s gives the same results as the model", { timeout: 180_000 + runs * 1000 }, (_what, limits) => {
     fc.assert(
       fc.property(fc.array(step, { minLength: 5, maxLength: 80, size: "max" }), (steps) => {
-        const fixture = new StateFixture({ stagingLimits });
+        const fixture = new StateFixture({ recent: limits && privateRecentMemory(limits) });
         const model = new Model();
         model.members.set(memberId, "voter");
         try {
@@ -180,8 +165,9 @@ describe("a random history", () => {
           checkFinalState(fixture, model);
           fixture.sweep();
           checkFinalState(fixture, model);
+          fixture.reopen();
           const [changes, keys] = fixture.rows(
-            "SELECT (SELECT count(*) FROM rev), (SELECT count(*) FROM cur) + (SELECT count(*) FROM young)",
+            "SELECT (SELECT count(*) FROM rev), (SELECT count(*) FROM cur)",
           )[0] as number[];
           expect({ changes, keys }).toEqual(model.rowsLeft());
         } finally {

@@ -10,7 +10,15 @@ import type {
   TxnResponse,
 } from "../../../proto/gen/etcd/rpc.js";
 import { status } from "../../../proto/status.js";
-import type { CommandBody, CommandResult, RangeResult } from "../../../src/server/state/types.js";
+import type {
+  Applied,
+  Change,
+  CommandBody,
+  CommandResult,
+  RangeResult,
+  RevisionChanges,
+} from "../../../src/server/state/types.js";
+import { failure as failureMessage } from "./state-fixture.js";
 
 interface Version {
   readonly revision: number;
@@ -69,6 +77,11 @@ export class Model {
   removed = new Set<bigint>();
   revision = 1;
   compactRevision = -1;
+
+  /** Returns a copy that later commands do not change. */
+  copy(): Model {
+    return Object.assign(new Model(), structuredClone(Object.fromEntries(Object.entries(this))));
+  }
 
   apply(body: CommandBody): ModelOutcome {
     let result: ModelResult = "";
@@ -348,6 +361,29 @@ export function showRange({ kvs, count, more }: Pick<RangeResult, "kvs" | "count
   return { lines: kvs.map(show), count, more };
 }
 
+function showChange(change: Change): string {
+  const { kind, kv } = change;
+  const what = kind === "put" ? `put ${show(kv)}` : `delete ${latin1(kv.key)} m${kv.modRevision}`;
+  const former = change.previous();
+  return former === undefined ? what : `${what} <- ${show(former)}`;
+}
+
+/** Converts an applied entry to the model's format. */
+export function outcome(applied: Applied): ModelOutcome {
+  const events = Array.from(applied.changes?.changes ?? [], showChange);
+  return {
+    failure: failureMessage(applied),
+    revision: applied.result.revision,
+    events,
+    result: showResult(applied.result),
+  };
+}
+
+/** Converts watch history to the model's format. */
+export function watched(found: readonly RevisionChanges[]): [number, string[]][] {
+  return found.map(({ revision, changes }) => [revision, changes.map(showChange)]);
+}
+
 /** Converts a command's result to the model's format. */
 export function showResult(result: CommandResult): ModelResult {
   if (result.kind === "failed") return "";
@@ -357,7 +393,7 @@ export function showResult(result: CommandResult): ModelResult {
   return response.kind === "txn" ? showTxn(response.response) : "";
 }
 
-function showTxn({ succeeded, responses }: TxnResponse): ModelResult {
+export function showTxn({ succeeded, responses }: TxnResponse): ModelResult {
   const results = responses.map(({ response }): ModelResult => {
     switch (response?.$case) {
       case "responsePut":

@@ -145,6 +145,7 @@ describe("a forced new cluster", () => {
     const entries = [change(2, "remove", memberId)];
     append(entries, 2);
     expect(() => forceNewCluster(log, fixture.reader)).toThrow(expect.objectContaining({ name: "StorageRefused" }));
+    expect(() => forceNewCluster(log, fixture.reader)).toThrow("was removed from its cluster");
     fixture.state.apply(entries);
     expect(() => forceNewCluster(log, fixture.reader)).toThrow("was removed from its cluster");
   });

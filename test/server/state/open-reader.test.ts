@@ -4,16 +4,15 @@ import { once } from "node:events";
 import { existsSync, readFileSync, statSync } from "node:fs";
 import { join } from "node:path";
 import { setImmediate } from "node:timers/promises";
-import { pathToFileURL } from "node:url";
-import { Worker } from "node:worker_threads";
 import BetterSqlite3 from "better-sqlite3";
-import { buildSync } from "esbuild";
 import { afterEach, beforeEach, describe, expect, it } from "vitest";
 import { WireError } from "../../../proto/status.js";
 import { InvariantError } from "../../../src/base/invariant.js";
 import type { StorageFailure } from "../../../src/server/sqlite/storage-errors.js";
-import { openStateReader, type StateReaderHandle } from "../../../src/server/state/reader.js";
+import { openStateReader, type StateReaderHandle } from "../../../src/server/state/open-reader.js";
+import { sharedRecentMemory } from "../../../src/server/state/recent/memory.js";
 import { toMembership } from "../../../src/server/state/small-tables.js";
+import { startThread } from "./bundled-thread.js";
 import { clusterId, memberId, op, range, StateFixture, text, toEnd, txn } from "./state-fixture.js";
 import type { WriterData } from "./writer-thread.js";
 
@@ -212,24 +211,6 @@ describe("a reader with its own connection", () => {
   });
 });
 
-/** Bundles the writer's code, so that a worker thread can run it without a build. */
-function startWriter(data: WriterData): Worker {
-  const source = new URL("writer-thread.ts", import.meta.url);
-  const [bundle] = buildSync({
-    entryPoints: [source.pathname],
-    bundle: true,
-    platform: "node",
-    format: "cjs",
-    target: "node20",
-    packages: "external",
-    write: false,
-    // The SQLite driver is resolved relative to this URL.
-    define: { "import.meta.url": JSON.stringify(pathToFileURL(join(process.cwd(), "package.json")).href) },
-  }).outputFiles;
-  if (bundle === undefined) throw new Error("nothing was bundled");
-  return new Worker(bundle.text, { eval: true, workerData: data });
-}
-
 const rows = 10;
 
 /** Summarizes one range read. All of its values must come from one commit. */
@@ -266,8 +247,17 @@ function toNumber(value: bigint | undefined): number | undefined {
 describe("with a concurrent thread that writes, checkpoints and compacts", () => {
   it("every read sees a single commit, and counters never decrease", async () => {
     fixture.state.close();
+    handle.close();
+    const recent = sharedRecentMemory();
+    handle = openStateReader({ dir: fixture.dir, file: "state-1.db", recent });
     const stop = new Int32Array(new SharedArrayBuffer(4));
-    const writer = startWriter({ dir: fixture.dir, clusterId, rows, stop });
+    const writer = startThread("writer-thread.ts", {
+      dir: fixture.dir,
+      clusterId,
+      rows,
+      recent,
+      stop,
+    } satisfies WriterData);
     const ended = once(writer, "message");
     const { reader } = handle;
     let before = [0, 0, -1];

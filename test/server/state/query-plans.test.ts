@@ -4,9 +4,10 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import BetterSqlite3 from "better-sqlite3";
 import { afterAll, beforeAll, describe, expect, it } from "vitest";
-import { keySql } from "../../../src/server/state/key-index.js";
-import { type Interval, type Scan, type ScanOrder, scanSql } from "../../../src/server/state/range-scan.js";
-import { packed, revisionSql } from "../../../src/server/state/revision-table.js";
+import { keySql } from "../../../src/server/state/key-table.js";
+import type { Interval } from "../../../src/server/state/range-scan.js";
+import { revisionSql } from "../../../src/server/state/revision-table.js";
+import { type ScanOrder, type ScanShape, scanSql } from "../../../src/server/state/scan-sql.js";
 import { stateSchema } from "../../../src/server/state/schema.js";
 import { timestampSql } from "../../../src/server/state/timestamp-table.js";
 
@@ -36,8 +37,8 @@ const between: Interval = { kind: "between", from: key, to: key };
 const from: Interval = { kind: "from", from: key };
 const filter = { modMin: 1n, modMax: 2n, createMin: 3n, createMax: 4n };
 
-function scan(interval: Interval, order: ScanOrder = "keyAscending", filtered = false): Scan {
-  return { interval, order, filter: filtered ? filter : undefined, rowsMax: 10 };
+function scan(interval: Interval, order: ScanOrder = "keyAscending", filtered = false): ScanShape {
+  return { interval, order, filter: filtered ? filter : undefined, skips: false };
 }
 
 const byKey = "SEARCH c USING PRIMARY KEY (key>? AND key<?)";
@@ -56,56 +57,46 @@ const chain = [
   "SCAN chain",
 ];
 
-/** The plan for an ordered merge of both key tables. */
-function merged(...steps: string[]): string[] {
-  return ["MERGE (UNION ALL)", "LEFT", ...steps, "RIGHT", ...steps];
-}
-
-/** The plan for reading both key tables in sequence. */
-function both(...steps: string[]): string[] {
-  return ["COMPOUND QUERY", "LEFT-MOST SUBQUERY", ...steps, "UNION ALL", ...steps];
-}
+const listed = "SCAN j VIRTUAL TABLE INDEX 1:";
+/** The list of replaced rows is built once per scan. A `CORRELATED` list would be built again for every row. */
+const replacedList = [expect.stringMatching(/^LIST SUBQUERY \d$/), "SCAN json_each VIRTUAL TABLE INDEX 1:"];
+const isBloomFilter = (line: string): boolean => line.includes("BLOOM FILTER");
 
 function within(steps: readonly string[]): string[] {
-  return ["CO-ROUTINE (subquery-2)", ...steps, "SCAN (subquery-2)"];
-}
-
-function attached(table: string): string {
-  return `SEARCH ${table} USING COVERING INDEX ${table}_lease (lease=?)`;
+  return ["CO-ROUTINE (subquery-1)", ...steps, "SCAN (subquery-1)"];
 }
 
 describe("reading the newest state", () => {
+  const scans = [
+    ["one key", scanSql.latest, scan(one), [exactKey, joined]],
+    ["a range", scanSql.latest, scan(between), [byKey, joined]],
+    ["an unbounded range", scanSql.latest, scan(from), [fromKey, joined]],
+    ["a range in descending order", scanSql.latest, scan(between, "keyDescending"), [byKey, joined]],
+    ["a filtered range", scanSql.latest, scan(between, "keyAscending", true), [byKey, joined]],
+    ["the size of a range", scanSql.bytesLatest, scan(between), [byKey, byId]],
+    ["keys only", scanSql.latestKeys, scan(between), [byKey]],
+    ["sorted keys", scanSql.latestKeys, scan(between, "modDescending"), [byKey, sort]],
+    ["sorted keys of an unbounded range", scanSql.latestKeys, scan(from, "createAscending"), [fromKey, sort]],
+  ] as const;
+
+  it.each(scans)("%s seeks, and sorts only what has to be sorted", (_what, select, shape, expected) => {
+    expect(plan(select(shape))).toEqual(expected);
+  });
+
+  it.each(scans)("%s skips replaced rows without changing the rest of its plan", (_what, select, shape, steps) => {
+    const [seek, ...rest] = steps;
+    const found = plan(select({ ...shape, skips: true })).filter((line) => !isBloomFilter(line));
+    expect(found).toEqual([seek, ...replacedList, ...rest]);
+  });
+
   it.each([
-    ["get", scanSql.latestOne, both(exactKey, joined)],
-    ["one key", scanSql.latest(scan(one)), within(merged(exactKey, joined))],
-    ["a range", scanSql.latest(scan(between)), within(merged(byKey, joined))],
-    ["a range as one row", packed(scanSql.latest(scan(between))), within(merged(byKey, joined))],
-    ["an unbounded range", scanSql.latest(scan(from)), within(merged(fromKey, joined))],
-    ["a range in descending order", scanSql.latest(scan(between, "keyDescending")), within(merged(byKey, joined))],
-    ["a filtered range", scanSql.latest(scan(between, "keyAscending", true)), within(merged(byKey, joined))],
-    ["keys only", scanSql.latestKeys(scan(between)), merged(byKey)],
-    ["the references for a deletion", scanSql.latestRefs(between), merged(byKey)],
-    [
-      "count",
-      scanSql.countLatest(between),
-      ["SCAN CONSTANT ROW", "SCALAR SUBQUERY 1", byKey, "SCALAR SUBQUERY 2", byKey],
-    ],
-    [
-      "count up to a limit",
-      scanSql.countUpTo(from),
-      [
-        "SCAN CONSTANT ROW",
-        ...[2, 4].flatMap((n) => [
-          `SCALAR SUBQUERY ${n}`,
-          `CO-ROUTINE (subquery-${n - 1})`,
-          fromKey,
-          `SCAN (subquery-${n - 1})`,
-        ]),
-      ],
-    ],
-    ["sorted ids", scanSql.latestIds(scan(between, "modDescending")), [...within(both(byKey)), sort]],
-    ["sorted keys only", scanSql.latestKeys(scan(from, "createAscending")), merged(fromKey, sort)],
-  ])("%s seeks, and sorts only what has to be sorted", (_what, sql, expected) => {
+    ["get", scanSql.latestOne, [exactKey, joined]],
+    ["a range as one row", scanSql.latestPacked(scan(between)), within([byKey, joined])],
+    ["the ids of a range", scanSql.latestIds(scan(between)), within([byKey])],
+    ["count", scanSql.countLatest(between), [byKey]],
+    ["count up to a limit", scanSql.countUpTo(from), within([fromKey])],
+    ["a lookup in the key index", keySql.get, [exactKey]],
+  ])("%s seeks", (_what, sql, expected) => {
     expect(plan(sql)).toEqual(expected);
   });
 
@@ -113,51 +104,46 @@ describe("reading the newest state", () => {
     ["get", scanSql.latestOne],
     ["one key", scanSql.latest(scan(one))],
     ["a range", scanSql.latest(scan(between))],
+    ["a range with recent changes", scanSql.latest({ ...scan(between), skips: true })],
     ["keys only", scanSql.latestKeys(scan(between))],
-    ["sorted ids", scanSql.latestIds(scan(between, "modDescending"))],
+    ["sorted keys", scanSql.latestKeys(scan(between, "modDescending"))],
     ["an older range", scanSql.past(scan(between))],
+    ["the ids of a range", scanSql.latestIds(scan(between))],
+    ["the ids of an older range", scanSql.pastIds(scan(between))],
+    ["a list of changes", revisionSql.listed],
     ["the end of a compaction step", revisionSql.stepEnd],
   ])("%s is not prepared again for other parameters", (_what, sql) => {
     expect(sql).not.toMatch(/LIMIT \?/);
     if (sql.includes("JOIN")) expect(sql).not.toMatch(/ = \?/);
   });
 
-  it("finds the keys of a lease through the partial indexes", () => {
-    expect(plan(keySql.get)).toEqual(both(exactKey));
-    expect(plan(keySql.ofLease)).toEqual(["MERGE (UNION ALL)", "LEFT", attached("cur"), "RIGHT", attached("young")]);
-    expect(plan(keySql.leaseNeighbours).filter((line) => /^SEARCH (cur|young)/.test(line))).toEqual(
-      ["cur", "young"].flatMap((table) =>
-        ["<", ">"].map((side) => `SEARCH ${table} USING COVERING INDEX ${table}_lease (lease${side}?)`),
-      ),
+  it("finds the keys of a lease through the partial index", () => {
+    expect(plan(keySql.ofLease)).toEqual(["SEARCH cur USING COVERING INDEX cur_lease (lease=?)"]);
+    expect(plan(keySql.leaseNeighbours).filter((line) => /^(SEARCH|SCAN) cur|TEMP/.test(line))).toEqual(
+      ["<", ">"].map((side) => `SEARCH cur USING COVERING INDEX cur_lease (lease${side}?)`),
     );
   });
 
   it("seeks to a key inside a lease, without sorting", () => {
-    expect(plan(keySql.aroundInLease).filter((line) => /^(SEARCH|SCAN) (cur|young)|TEMP/.test(line))).toEqual(
-      ["cur", "young"].flatMap((table) =>
-        ["<", ">"].map((side) => `SEARCH ${table} USING COVERING INDEX ${table}_lease ((lease,key)${side}(?,?))`),
-      ),
+    expect(plan(keySql.aroundInLease).filter((line) => /^(SEARCH|SCAN) cur|TEMP/.test(line))).toEqual(
+      ["<", ">"].map((side) => `SEARCH cur USING COVERING INDEX cur_lease ((lease,key)${side}(?,?))`),
     );
-  });
-
-  it("seeks by key when moving keys out of the staging table", () => {
-    expect(plan(keySql.nextStaged)).toEqual([fromKey]);
-    expect(plan(keySql.move)).toEqual(["SEARCH young USING PRIMARY KEY (key>? AND key<?)"]);
-    expect(plan(keySql.dropMoved)).toEqual(["SEARCH young USING PRIMARY KEY (key>? AND key<?)"]);
   });
 });
 
 describe("reading an older state", () => {
   it.each([
     ["a range", scanSql.past(scan(between)), byKey],
+    ["a range with recent changes", scanSql.past({ ...scan(between), skips: true }), byKey],
     ["a range in descending order", scanSql.past(scan(between, "keyDescending")), byKey],
+    ["the size of a range with recent changes", scanSql.bytesPast({ ...scan(between), skips: true }), byKey],
     ["count", scanSql.countPast(from), fromKey],
   ])("%s iterates over the keys and follows their version chains", (_what, sql, seek) => {
     const found = plan(sql);
-    expect(found.filter((line) => line === seek)).toHaveLength(2);
-    expect(found.filter((line) => line === byId)).toHaveLength(2);
+    expect(found.filter((line) => line === seek)).toHaveLength(1);
+    expect(found.filter((line) => line === byId)).toHaveLength(1);
     expect(found).toEqual(expect.arrayContaining(chain));
-    expect(found.filter((line) => /^SCAN (cur|young|c|r|rev)\b/.test(line))).toEqual([]);
+    expect(found.filter((line) => /^SCAN (cur|c|r|rev)\b|^CORRELATED LIST/.test(line))).toEqual([]);
     expect(found).not.toContain(sort);
   });
 });
@@ -165,6 +151,8 @@ describe("reading an older state", () => {
 describe("the history", () => {
   it.each([
     ["one change", revisionSql.get, [byId]],
+    ["a list of changes, in the order of the list,", revisionSql.listed, [listed, joined]],
+    ["the size of a list of changes", revisionSql.listedBytes, [listed, byId]],
     ["changes since", revisionSql.since, ["SEARCH r USING INTEGER PRIMARY KEY (rowid>? AND rowid<?)"]],
     ["tombstones", revisionSql.tombstones, ["SEARCH r USING INTEGER PRIMARY KEY (rowid>? AND rowid<?)"]],
     ["deleting tombstones", revisionSql.dropTombstones, ["SEARCH rev USING INTEGER PRIMARY KEY (rowid>? AND rowid<?)"]],

@@ -33,6 +33,12 @@ function hold() {
   return { held, expected, actual, position: 0, pages: new PageReader(files, held.facts) };
 }
 
+/** A read point writes the rest of the key index to the WAL, so its WAL can be empty only if the index was already merged. */
+function mergeAndCheckpoint(): void {
+  fixture.merge();
+  other.pragma("wal_checkpoint(PASSIVE)");
+}
+
 describe("a read point", () => {
   it.each([1, 2, 3, 4])("keeps its bytes under random writes and checkpoints, seed %i", async (seed) => {
     const random = seededRandom(seed);
@@ -42,7 +48,8 @@ describe("a read point", () => {
       const choice = random.below(20);
       if (choice < 5) fixture.put(`k${random.below(50)}`, "v".repeat(random.below(3) === 0 ? 9000 : 20));
       else if (choice < 6) fixture.apply({ $case: "deleteRange", value: del(`k${random.below(50)}`) });
-      else if (choice < 9) other.pragma("wal_checkpoint(PASSIVE)");
+      else if (choice < 7) other.pragma("wal_checkpoint(PASSIVE)");
+      else if (choice < 9) mergeAndCheckpoint();
       else if (choice < 10) fixture.state.checkpoint("truncate");
       else if (choice < 11 && open.length < 5) open.push(hold());
       else {

@@ -1,5 +1,5 @@
 /** Tests of the state file: opening, checkpoints, copies, switching files and removing stray files. */
-import { existsSync, mkdtempSync, readdirSync, rmSync, statSync, writeFileSync } from "node:fs";
+import { copyFileSync, existsSync, mkdtempSync, readdirSync, rmSync, statSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import BetterSqlite3 from "better-sqlite3";
@@ -34,10 +34,12 @@ function fill(store: StateStore, rows: number): void {
   store.write(() => {
     for (let n = 1; n <= rows; n++) {
       const kv = Buffer.alloc(3000, n);
-      store.tables.revisions.insert({ id: revisionId(n, 0), previous: undefined, deleted: false, kv });
+      store.tables.revisions.insert({ id: revisionId(n, 0), previous: 0n, deleted: false, kv });
     }
   });
 }
+
+const walBytes = (): number => statSync(join(dir, `${firstStateFile}-wal`)).size;
 
 describe("a state store", () => {
   it("is created with permissions for its owner only", () => {
@@ -57,7 +59,12 @@ describe("a state store", () => {
     const id = revisionId(2 ** 43 - 1, 2 ** 20 - 1);
     expect(id).toBe(2n ** 63n - 1n);
     store.write(() => store.tables.revisions.insert({ id, previous: id - 1n, deleted: true, kv: Buffer.from("kv") }));
-    expect(store.read(() => store.tables.revisions.get(id))).toEqual({ id, deleted: true, kv: Buffer.from("kv") });
+    expect(store.read(() => store.tables.revisions.get(id))).toEqual({
+      id,
+      previous: id - 1n,
+      deleted: true,
+      kv: Buffer.from("kv"),
+    });
     expect(revisionOf(id)).toBe(2 ** 43 - 1);
   });
 
@@ -110,7 +117,7 @@ describe("a state store", () => {
       for (let n = 1000; n < 3000; n++) {
         store.tables.revisions.insert({
           id: revisionId(n, 0),
-          previous: undefined,
+          previous: 0n,
           deleted: false,
           kv: Buffer.alloc(3000),
         });
@@ -118,6 +125,57 @@ describe("a state store", () => {
     });
     store.checkpoint("most");
     expect(statSync(path).size).toBeGreaterThan(6_000_000);
+  });
+});
+
+describe("a WAL that grows during a long read", () => {
+  const mebibyte = 1024 * 1024;
+
+  it("is not checkpointed by a commit while checkpoints are suspended", () => {
+    const store = openStore({ unsafeNoFsync: true });
+    store.checkpoint("suspend");
+    fill(store, 32_000);
+    expect(statSync(join(dir, firstStateFile)).size).toBeLessThan(mebibyte);
+  });
+
+  it("shrinks by 4 MiB per step after a restart, down to the frames in use", () => {
+    const store = openStore();
+    fill(store, 2500);
+    const full = walBytes();
+    const step = (): number => {
+      store.checkpoint("shrink");
+      return walBytes();
+    };
+    expect(step()).toBe(full);
+    store.checkpoint("restart");
+    store.write(() => store.tables.meta.putNumber("applied_index", 7));
+    const used = 32 + (store.walFrames() ?? 0) * (24 + 4096);
+    expect([walBytes(), step(), step(), step(), step()]).toEqual([
+      full,
+      full - 4 * mebibyte,
+      full - 8 * mebibyte,
+      used,
+      used,
+    ]);
+    // Open the files as a crash would leave them.
+    for (const suffix of ["", "-wal"])
+      copyFileSync(join(dir, firstStateFile + suffix), join(dir, `state-2.db${suffix}`));
+    const { tables } = openStore({ file: "state-2.db", mode: "existing" });
+    expect(tables.meta.number("applied_index")).toBe(7);
+    expect([...tables.revisions.between(0n, revisionId(9999, 0))]).toHaveLength(2500);
+  });
+
+  it("keeps its size while a reader needs its frames", () => {
+    const store = openStore();
+    const reader = new BetterSqlite3(join(dir, firstStateFile));
+    fill(store, 2500);
+    reader.exec("BEGIN; SELECT * FROM meta");
+    const full = walBytes();
+    store.checkpoint("restart");
+    store.checkpoint("shrink");
+    expect(walBytes()).toBeGreaterThanOrEqual(full);
+    expect(reader.prepare("SELECT sum(length(kv)) FROM rev").pluck().get()).toBe(2500 * 3000);
+    reader.close();
   });
 });
 

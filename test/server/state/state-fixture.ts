@@ -1,6 +1,6 @@
 /** Test fixture: a state in a temporary directory, driven with commands as if they came from the Raft log. */
 
-import { mkdtempSync, rmSync } from "node:fs";
+import { cpSync, mkdtempSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import BetterSqlite3 from "better-sqlite3";
@@ -18,10 +18,14 @@ import type { Entry, MembershipChange } from "../../../src/server/raft/types.js"
 import { encodeCommand } from "../../../src/server/state/command-codec.js";
 import { checkStateFile, type StateFileSummary } from "../../../src/server/state/inspect-state-file.js";
 import { openState, type StateOptions } from "../../../src/server/state/open-state.js";
+import type { RecentLimits } from "../../../src/server/state/recent/memory.js";
 import type { Applied, CommandBody, CommandResponse, State, StateReader } from "../../../src/server/state/types.js";
 
 export const clusterId = 0xcdf818194e3a8c32n;
 export const memberId = 0x8e9e05c52164694dn;
+
+/** Limits at which a few changes fill a memtable, and a few more fill the slot for uncommitted rows. */
+export const tinyLimits: RecentLimits = { changesMax: 6, pairBytesMax: 2 ** 20, tableBytes: 4096, pendingBytes: 1024 };
 
 export function bytes(utf8: string): Uint8Array {
   return new TextEncoder().encode(utf8);
@@ -81,10 +85,16 @@ export class StateFixture {
   term = 1;
   readonly #options: Partial<StateOptions>;
 
-  /** The options also apply when the state is reopened. */
-  constructor(options: Partial<StateOptions> = {}) {
+  /** The options also apply when the state is reopened. With `crashed`, starts from that fixture's files as `kill -9` would leave them. */
+  constructor(options: Partial<StateOptions> = {}, crashed?: StateFixture) {
+    if (crashed !== undefined) cpSync(crashed.dir, this.dir, { recursive: true });
     this.#options = options;
-    this.state = this.#open();
+    try {
+      this.state = this.#open();
+    } catch (error) {
+      rmSync(this.dir, { recursive: true });
+      throw error;
+    }
   }
 
   #open(options: Partial<StateOptions> = {}): State {
@@ -166,6 +176,12 @@ export class StateFixture {
     return this.apply({ $case: "compact", value: { revision: BigInt(revision), physical: false } });
   }
 
+  /** Commits, and brings the key index up to date. */
+  merge(): void {
+    this.state.commit();
+    while (this.state.mergeStep(10_000) > 0);
+  }
+
   /** Runs physical compaction to completion. */
   sweep(rowsMax = 3): void {
     while (this.state.compactStep(rowsMax));
@@ -190,6 +206,13 @@ export class StateFixture {
     this.state.close();
     rmSync(this.dir, { recursive: true, force: true });
   }
+}
+
+/** Moves the rows of a merged key index that match `condition` to the staging table `young`, where earlier releases put new keys. */
+export function stageKeys(path: string, condition = "TRUE"): void {
+  const database = new BetterSqlite3(path);
+  database.exec(`INSERT INTO young SELECT * FROM cur WHERE ${condition}; DELETE FROM cur WHERE ${condition}`);
+  database.close();
 }
 
 /** Returns a command's error message, or `undefined` if it succeeded. */

@@ -316,15 +316,32 @@ describe("millisecond timestamps", () => {
     expect(fixture.reader.revisionAt(newYear + 1)).toMatchObject({ revision: 6, orderedRevision: 2 });
   });
 
-  it("are unknown for proposals of a leader on an older release, or of a new leader before its first mark", () => {
-    putAt(100);
-    mark(newYear);
-    fixture.put("a", "");
-    putAt(1100);
+  it("are unknown for proposals of a leader on an older release, but not earlier than those of the previous revision", () => {
+    putAt(100, 300);
     newTerm();
     fixture.put("a", "");
-    putAt(1500);
-    expect([500, 1000, 1200].map(at)).toEqual(["2..3", "3..5", "4..5"]);
+    mark(newYear);
+    fixture.put("a", "");
+    expect([99, 200, 500].map(at)).toEqual(["0", "2", "3..5"]);
+  });
+
+  it.each([false, true])("of a new leader's first mark apply to its earlier proposals (restart: %s)", (restarts) => {
+    putAt(100, 300);
+    newTerm();
+    fixture.put("a", "");
+    fixture.put("a", "");
+    if (restarts) fixture.reopen();
+    markAt(500, { spanMs: 10 });
+    putAt(700);
+    expect([200, 499, 500, 509, 510, 701].map(at)).toEqual(["2", "3", "3..5", "3..5", "5", "6"]);
+  });
+
+  it("of a span without a length are uncertain until the end of the second", () => {
+    putAt(100);
+    newTerm();
+    fixture.put("a", "");
+    markAt(500, { spanMs: 0 });
+    expect([499, 500, 999, 1000].map(at)).toEqual(["2", "2..3", "2..3", "3"]);
   });
 
   it("are unknown for revisions that an older release applied to the same file", () => {

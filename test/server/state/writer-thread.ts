@@ -8,6 +8,7 @@ import type { Entry } from "../../../src/server/raft/types.js";
 import { Database } from "../../../src/server/sqlite/database.js";
 import { encodeCommand } from "../../../src/server/state/command-codec.js";
 import { openState } from "../../../src/server/state/open-state.js";
+import type { RecentMemory } from "../../../src/server/state/recent/memory.js";
 import { stateSchema } from "../../../src/server/state/schema.js";
 import type { CommandBody } from "../../../src/server/state/types.js";
 
@@ -17,12 +18,13 @@ export interface WriterData {
   readonly clusterId: bigint;
   /** Number of keys under `row/`. */
   readonly rows: number;
+  readonly recent: RecentMemory;
   readonly stop: Int32Array;
 }
 
-const { dir, clusterId, rows, stop } = workerData as WriterData;
+const { dir, clusterId, rows, recent, stop } = workerData as WriterData;
 const file = "state-1.db";
-const state = openState({ dir, file, clusterId });
+const state = openState({ dir, file, clusterId, recent });
 // A second connection that runs checkpoints, like a member's helper thread.
 const helper = new Database({
   path: `${dir}/${file}`,

@@ -44,10 +44,11 @@ export interface OpenOptions {
   readonly entries?: URL;
   readonly observer?: WorkObserver;
   readonly expectedCluster?: bigint;
+  readonly groupCommit?: boolean;
 }
 
 export async function openDurable(options: OpenOptions): Promise<Durable> {
-  const { mode, dir, onFatal, observer, entries = compiledThreads, expectedCluster = clusterId } = options;
+  const { mode, dir, onFatal, observer, groupCommit, entries = compiledThreads, expectedCluster = clusterId } = options;
   const bootstrap = "bootstrap" in options ? options.bootstrap : newClusterBootstrap;
   if (mode === "threaded") {
     return openThreads(new SpawnedThreads(entries), {
@@ -57,6 +58,7 @@ export async function openDurable(options: OpenOptions): Promise<Durable> {
         file: initial.stateFile,
         clusterId: expectedCluster,
         bootstrap: stateBootstrapFromLog(initial),
+        groupCommit,
       }),
       onFatal,
       observer,
@@ -70,6 +72,7 @@ export async function openDurable(options: OpenOptions): Promise<Durable> {
       file: initial.stateFile,
       clusterId: expectedCluster,
       bootstrap: stateBootstrapFromLog(initial),
+      groupCommit,
       onFailure: onFatal,
     });
     const shared = { clock: systemClock, observer, onFatal, order: new SerialWork() };

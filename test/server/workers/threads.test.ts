@@ -72,7 +72,7 @@ function dyingThreads(victim: "store" | "helper"): URL {
     const dies = `import { parentPort } from "node:worker_threads";
       const on = parentPort.on.bind(parentPort);
       parentPort.on = (event, listener) =>
-        on(event, (message) => (message.kind.startsWith("open") ? listener(message) : process.exit(3)));`;
+        on(event, (message) => (message.every(({ kind }) => kind.startsWith("open")) ? listener(message) : process.exit(3)));`;
     writeFileSync(join(entries, `${name}-thread.js`), name === victim ? dies + real : real);
   }
   return pathToFileURL(`${entries}/`);
@@ -199,6 +199,7 @@ describe.each(modes)("%s runners", (mode) => {
     const step = (compactRevision = 51): Promise<boolean> =>
       report((done) => durable.state.compactStep({ rowsMax: 1000, compactRevision }, ({ more }) => done(more)));
     expect(await step(50), "a step with a stale compact revision").toBe(false);
+    expect(await step(), "the step that merges the key index").toBe(true);
     expect(await step()).toBe(true);
     expect(await step()).toBe(false);
     expect(durable.state.reader.compactRevision()).toBe(51);

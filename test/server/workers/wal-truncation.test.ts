@@ -1,12 +1,12 @@
 /** How requests to truncate the WAL are scheduled. */
-import { mkdtempSync, rmSync, writeFileSync } from "node:fs";
+import { mkdtempSync, rmSync, statSync, truncateSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { expect, it, onTestFinished, vi } from "vitest";
-import { Checkpoints } from "../../../src/server/workers/wal-checkpoints.js";
+import { type CheckpointOptions, Checkpoints } from "../../../src/server/workers/wal-checkpoints.js";
 
 /** `started` holds the last step of each checkpoint, which the test completes. */
-function setUp() {
+function setUp(checkpointMost: CheckpointOptions["checkpointMost"] = (done) => done()) {
   const dir = mkdtempSync(join(tmpdir(), "litecd-wal-truncation-"));
   const path = join(dir, "state.db");
   for (const file of [path, `${path}-wal`]) writeFileSync(file, "");
@@ -14,7 +14,8 @@ function setUp() {
   const checkpoints = new Checkpoints({
     path,
     syncs: false,
-    checkpointMost: (done) => done(),
+    checkpointMost,
+    closing: AbortSignal.abort(),
     checkpointRest: (part, complete) => started.push({ part, complete }),
     onFailure: vi.fn(),
   });
@@ -22,19 +23,48 @@ function setUp() {
     checkpoints.releaseFiles();
     rmSync(dir, { recursive: true });
   });
-  return { checkpoints, started };
+  return { checkpoints, started, wal: `${path}-wal` };
 }
 
 it("runs a separate checkpoint for a truncation that is requested during another checkpoint", () => {
   const { checkpoints, started } = setUp();
   const done = vi.fn();
-  checkpoints.changed({ entries: 1000 });
+  checkpoints.changed(1000);
   checkpoints.truncate(done);
   started[0]?.complete();
   expect(started.map(({ part }) => part)).toEqual(["rest", "truncate"]);
   expect(done).not.toHaveBeenCalled();
   started[1]?.complete();
   expect(done).toHaveBeenCalledOnce();
+});
+
+it("shrinks a large WAL file step by step before it truncates the file", async () => {
+  const { checkpoints, started, wal } = setUp();
+  const step = 8 * 1024 * 1024;
+  truncateSync(wal, 3 * step);
+  checkpoints.truncateSoon();
+  for (let at = 0; at < 4; at += 1) {
+    // The last step finds nothing left to free.
+    if (started[at]?.part === "shrink") truncateSync(wal, Math.max(step, statSync(wal).size - step));
+    started[at]?.complete();
+    await vi.waitFor(() => expect(started).toHaveLength(at + 2));
+  }
+  expect(started.map(({ part }) => part)).toEqual(["restart", "shrink", "shrink", "shrink", "truncate"]);
+});
+
+it.each([
+  ["few pages are left", [90_000, 20_000, 4000, 999]],
+  ["the number of pages stops falling", [90_000, 20_000, 20_000]],
+])("checkpoints in the background before a truncation until %s", (_, pagesPerPass) => {
+  const passes: (() => void)[] = [];
+  const { checkpoints, started } = setUp((done) => passes.push(done));
+  checkpoints.truncateSoon();
+  for (const pages of pagesPerPass) {
+    expect(started).toEqual([]);
+    checkpoints.changed(pages);
+    passes.shift()?.();
+  }
+  expect([passes, started.map(({ part }) => part)]).toEqual([[], ["truncate"]]);
 });
 
 it("ignores truncateSoon while a truncation is pending", () => {

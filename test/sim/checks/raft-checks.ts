@@ -12,7 +12,7 @@ interface DurableLog {
   firstIndex: number;
   /** Terms of the entries from `firstIndex` on. */
   terms: number[];
-  /** The commit index that was stored with them. */
+  /** The stored commit index. Ordinary entries are written without it. */
   commit: number;
 }
 
@@ -117,6 +117,7 @@ export class RaftChecks {
     if (log === undefined) return;
     if (batch.truncateFrom !== undefined) this.tally("truncations");
     if (batch.compact !== undefined) this.tally("log compactions");
+    if (batch.hardState !== undefined) log.commit = Math.max(log.commit, batch.hardState.commit);
     if (batch.install !== undefined) {
       this.tally("installs");
       log.firstIndex = batch.install.index + 1;
@@ -124,7 +125,6 @@ export class RaftChecks {
       return;
     }
     if (batch.truncateFrom !== undefined) log.terms.length = Math.max(0, batch.truncateFrom - log.firstIndex);
-    if (batch.hardState !== undefined) log.commit = Math.max(log.commit, batch.hardState.commit);
     for (const entry of batch.entries) {
       this.entryWritten(id, log, entry);
       if (entry.kind === "change") this.changeWritten(id, log, entry);
@@ -132,6 +132,11 @@ export class RaftChecks {
     if (batch.compact !== undefined && batch.compact.to >= log.firstIndex) {
       log.terms = log.terms.slice(batch.compact.to - log.firstIndex + 1);
       log.firstIndex = batch.compact.to + 1;
+    }
+    const lastIndex = log.firstIndex + log.terms.length - 1;
+    if (log.commit < log.firstIndex - 1 || log.commit > lastIndex) {
+      const range = `${log.firstIndex} to ${lastIndex}`;
+      throw new Violation("stored commit", `${name(id)} stored the commit index ${log.commit} with the log ${range}`);
     }
   }
 
@@ -160,8 +165,8 @@ export class RaftChecks {
   }
 
   /**
-   * Checks that a log has at most one uncommitted membership change, and that the commit index stored with a change covers the previous
-   * change. Otherwise a restarted member could count votes with a configuration that is two changes old.
+   * Checks that a log has at most one uncommitted membership change, and that the stored commit index covers the previous change once a
+   * change is written. Otherwise a restarted member could count votes with a configuration that is two changes old.
    */
   private changeWritten(id: MemberId, log: DurableLog, { index }: Entry): void {
     for (let before = index - 1; before >= Math.max(log.firstIndex, log.commit + 1); before -= 1) {

@@ -10,9 +10,11 @@ import { snapshotFilesIn } from "../../../src/server/replica/snapshot-files.js";
 import { removeStrayStateFiles } from "../../../src/server/sqlite/data-directory-files.js";
 import { StorageFailure } from "../../../src/server/sqlite/storage-errors.js";
 import { openState, stateBootstrapFromLog } from "../../../src/server/state/open-state.js";
+import { sharedRecentMemory } from "../../../src/server/state/recent/memory.js";
 import type { State } from "../../../src/server/state/types.js";
 import { inlineLog, inlineState, SerialWork } from "../../../src/server/workers/inline-runners.js";
 import type { StateRunner } from "../../../src/server/workers/runner-interfaces.js";
+import { StateChecks, storedLag } from "../checks/state-checks.js";
 import type { SimProcess } from "../world/process.js";
 import type { SimMember } from "./member.js";
 
@@ -21,10 +23,8 @@ export interface Running extends AssembledMember {
   readonly core: RaftCore;
   readonly clock: Clock;
   readonly logger: Logger;
+  readonly state: Pick<State, "commit">;
 }
-
-/** Enables the staging table as in a large store, with limits so small that almost every new key causes a move. */
-const stagingLimits = { fromPages: 0, keysMax: 5, movedKeys: 2 };
 
 export function assemble(member: SimMember, process: SimProcess, bootstrap: Bootstrap | undefined): Running {
   const { tuning, network } = member.shared;
@@ -90,7 +90,7 @@ export function assemble(member: SimMember, process: SimProcess, bootstrap: Boot
     });
     assembled.start();
   };
-  return { ...assembled, start, core, clock, logger: silentLogger };
+  return { ...assembled, start, core, clock, logger: silentLogger, state };
 }
 
 function openDisk(
@@ -103,13 +103,16 @@ function openDisk(
   const { initial } = log;
   shared.raft.opened(member.id, initial);
   removeStrayStateFiles(dir, initial.stateFile);
+  const lag = storedLag(`${dir}/${initial.stateFile}`);
+  if (lag !== "none") shared.world.tally(`starts with a ${lag} index`);
   const state = openState({
     dir,
     file: initial.stateFile,
     clusterId: initial.identity.clusterId,
     bootstrap: stateBootstrapFromLog(initial),
     markIntervalEntries: shared.tuning.markIntervalEntries,
-    stagingLimits,
+    groupCommit: true,
+    recent: sharedRecentMemory(shared.tuning.recent),
     onFailure,
   });
   return { log, state: instrumentState(member, state) };
@@ -174,9 +177,11 @@ function instrumentLog(member: SimMember, store: LogStore): LogStore {
   };
 }
 
-/** Wraps the state to report applied entries to the checks. */
+/** Wraps the state to report applied entries to the checks, and to check the key index whenever it is rebuilt, merged or copied. */
 function instrumentState(member: SimMember, state: State): State {
-  const { raft, history } = member.shared;
+  const { raft, history, tuning, world } = member.shared;
+  const checks = new StateChecks(member, state);
+  checks.keysMatch("after a start");
   return {
     reader: state.reader,
     get file() {
@@ -189,17 +194,48 @@ function instrumentState(member: SimMember, state: State): State {
       const batch = state.apply(entries);
       history.applied(member.id, entries, batch);
       const index = state.reader.appliedIndex();
-      if (history.wantsHash(index)) history.hashed(member.id, index, state.reader.hashAll());
+      const isCommitted = state.walFrames() !== undefined;
+      if (isCommitted && batch.some(({ changes }) => changes !== undefined) && storedLag(checks.path) === "none")
+        world.tally("memtable overflows");
+      if (history.wantsHash(index)) {
+        // The hash includes counters that are saved only by a commit.
+        state.commit();
+        history.hashed(member.id, index, state.reader.hashAll());
+      }
       return batch;
     },
-    makeDurable: () => state.makeDurable(),
-    compactStep: (rowsMax) => state.compactStep(rowsMax),
+    commit: () => state.commit(),
+    mergeStep: (keysMax) => {
+      const keysLeft = state.mergeStep(Math.min(keysMax, tuning.mergeKeysMax));
+      checks.keysMatch("after a merge step");
+      return keysLeft;
+    },
+    walFrames: () => state.walFrames(),
+    makeDurable: () => {
+      const index = state.makeDurable();
+      checks.isCommitted(index);
+      return index;
+    },
+    compactStep: (rowsMax) => {
+      const more = state.compactStep(rowsMax);
+      if (more) checks.tailIsComplete();
+      return more;
+    },
     check: (rowsMax) => state.check(rowsMax),
     checkpoint: (part) => state.checkpoint(part),
-    exportTo: (path) => state.exportTo(path),
+    exportTo: (path) => {
+      state.exportTo(path);
+      checks.isMerged(path, "an exported copy");
+    },
     holdReadPoint: () => state.holdReadPoint(),
     openCopy: (file) => state.openCopy(file),
-    switchFile: (file, commit) => state.switchFile(file, commit),
-    close: () => state.close(),
+    switchFile: (file, commit) => {
+      state.switchFile(file, commit);
+      checks.keysMatch("after a switch to another file");
+    },
+    close: () => {
+      state.close();
+      if (!member.isLowOnSpace) checks.isMerged(checks.path, "the file of a stopped member");
+    },
   };
 }

@@ -18,6 +18,7 @@ export class SimCluster {
     shared.world.afterEvent = () => this.checkRaft();
     disk.beforeWrite = (path) => this.beforeWrite(path);
     disk.beforeRemove = (path) => this.beforeRemove(path);
+    disk.isLowOnSpace = (dir) => this.ownerOf(dir)?.isLowOnSpace === true;
   }
 
   /** Returns the IDs of the initial members of a cluster of this size, computed as in production. */

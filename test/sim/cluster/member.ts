@@ -15,7 +15,7 @@ import type { HistoryChecks } from "../checks/history-checks.js";
 import type { RaftChecks } from "../checks/raft-checks.js";
 import { name } from "../checks/raft-checks.js";
 import type { Port } from "../clients/call.js";
-import { losePower, wipeDisk } from "../disk/faults.js";
+import { hasOpenTransaction, losePower, wipeDisk } from "../disk/faults.js";
 import type { Network } from "../world/network.js";
 import { SimProcess } from "../world/process.js";
 import type { RandomStream } from "../world/random.js";
@@ -102,6 +102,10 @@ export class SimMember {
     return !this.damaged && this.state !== "ruined" && this.state !== "removed";
   }
 
+  get isLowOnSpace(): boolean {
+    return this.reserveBytes !== undefined;
+  }
+
   /** True if the power failed during a write. */
   get isPowerCut(): boolean {
     return this.disk.fails === "power" && this.disk.writesLeft < 0;
@@ -185,6 +189,7 @@ export class SimMember {
     if (this.state !== "up") return;
     this.shared.world.tally(`kill ${how}`);
     this.shared.world.note(`kill ${how}`, Number(this.id & 0xffffn));
+    if (hasOpenTransaction(this.dir)) this.shared.world.tally("lost transactions");
     this.disk.fails = undefined;
     this.end();
     if (how === "power") this.losePower();

@@ -4,6 +4,7 @@
  */
 import type { RaftLimits } from "../../../src/server/raft/types.js";
 import type { ReplicaLimits } from "../../../src/server/replica/options.js";
+import type { RecentLimits } from "../../../src/server/state/recent/memory.js";
 import type { WatchLimits } from "../../../src/server/watch/watcher.js";
 import type { RandomStream } from "../world/random.js";
 
@@ -16,6 +17,9 @@ export interface Tuning {
     ReplicaLimits,
     "catchUpEntries" | "logSlackEntries" | "logBytesMax" | "compactionRowsMax" | "compactionSleepMs"
   >;
+  readonly recent: RecentLimits;
+  /** Upper limit on the keys of a merge step, so that merging a few keys takes several steps. */
+  readonly mergeKeysMax: number;
   readonly watch: Partial<WatchLimits>;
   readonly watchProgressMs: number;
   readonly markIntervalEntries: number;
@@ -72,6 +76,13 @@ export function tune(random: RandomStream, opsPerSecond: number): Tuning {
     keyCount: random.between(3, 20),
     thinkMs: (clientCount / opsPerSecond) * 1000,
     lockClientCount: random.pick([0, 2, 3]),
+    recent: {
+      changesMax: random.pick([4, 16, 40, 40, 200]),
+      pairBytesMax: random.pick([1024, mebibyte, mebibyte]),
+      tableBytes: random.pick([1024, 4096, 16_384]),
+      pendingBytes: random.pick([256, 16_384, 16_384]),
+    },
+    mergeKeysMax: random.pick([1, 3, 1000]),
   };
 }
 

@@ -28,6 +28,11 @@ export function losePower(dir: string, random: RandomStream): { readonly torn: n
   return { torn, names };
 }
 
+/** Whether a database in `dir` has an open transaction. The next connection to that database rolls it back. */
+export function hasOpenTransaction(dir: string): boolean {
+  return pathsUnder(dir).some((path) => fileAt(path)?.database?.connection.inTransaction === true);
+}
+
 function loseCommits(database: DatabaseContent, random: RandomStream): void {
   if (database.copies.length === 0 || !random.chance(0.8)) return;
   const copy = random.pick(database.copies);
@@ -71,7 +76,8 @@ interface RowLocation {
 function rotRow(path: string, { table, key, column }: RowLocation, random: RandomStream): boolean {
   const connection = fileAt(path)?.database?.connection;
   if (connection === undefined) return false;
-  if (connection.inTransaction) connection.exec("ROLLBACK");
+  // The state is damaged while its member runs, so its open transaction must continue.
+  if (connection.inTransaction && path.endsWith("raft.db")) connection.exec("ROLLBACK");
   const rows = connection
     .prepare(`SELECT ${key} AS id, ${column} AS data FROM ${table} WHERE length(${column}) > 0 ORDER BY ${key}`)
     .safeIntegers(true)

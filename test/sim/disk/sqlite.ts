@@ -33,12 +33,24 @@ export function assertLoadable(): void {
 /** Loads a file as a database. Contents that were unsynced at this point may be lost in a power failure. */
 function load({ bytes, synced, former }: VirtualFile): DatabaseContent {
   const copies = synced ? [bytes] : [former[0] ?? bytes];
-  return { connection: openInMemory(bytes), synchronous: "NORMAL", namesSynced: false, copies };
+  return { connection: openInMemory(bytes), synchronous: "NORMAL", namesSynced: false, copies, openConnections: 0 };
 }
 
 /** Opens an in-memory database with the given file contents. */
 export function openInMemory(content: Buffer): BetterSqlite3.Database {
   return content.length > 0 ? new BetterSqlite3(content) : new BetterSqlite3(":memory:");
+}
+
+/** Runs queries on a file, including its open transaction, without affecting the simulation. Returns undefined if the file has no tables. */
+export function inspectDatabase<T>(path: string, work: (database: BetterSqlite3.Database) => T): T | undefined {
+  const file = fileAt(path);
+  if (file === undefined) return undefined;
+  const database = file.database?.connection ?? openInMemory(file.bytes);
+  try {
+    return database.pragma("user_version", { simple: true }) === 0 ? undefined : work(database);
+  } finally {
+    if (file.database === undefined) database.close();
+  }
 }
 
 interface Pragma {
@@ -66,6 +78,8 @@ class SharedConnection {
   constructor(file: VirtualFile, path: string) {
     this.file = file;
     this.path = path;
+    this.content.openConnections += 1;
+    // The transaction belongs to a process that has crashed.
     if (this.connection.inTransaction) this.connection.exec("ROLLBACK");
   }
 
@@ -110,6 +124,7 @@ class SharedConnection {
 
   /** Leaves the underlying database open, since it belongs to the file. */
   close(): void {
+    if (this.open) this.content.openConnections -= 1;
     this.open = false;
   }
 

@@ -15,6 +15,8 @@ export interface DatabaseContent {
   namesSynced: boolean;
   /** Copies that a power loss may revert to. The first one is durable. */
   copies: Buffer[];
+  /** Number of connections that were not closed. The last one to close moves the WAL into the file. */
+  openConnections: number;
 }
 
 export interface VirtualFile {
@@ -43,6 +45,7 @@ export const disk = {
   beforeWrite: (_path: string): void => undefined,
   /** Throws if the file cannot be deleted because the power has failed. */
   beforeRemove: (_path: string): void => undefined,
+  isLowOnSpace: (_dir: string): boolean => false,
 };
 
 /** Deletes all files before the next run. */
@@ -188,6 +191,8 @@ export function fsyncSync(descriptor: number): void {
   }
   file.synced = true;
   file.former = [];
+  const { database } = file;
+  if (database?.openConnections === 0) database.copies = [database.connection.serialize()];
 }
 
 export function fdatasync(descriptor: number, done: (error: null) => void): void {
@@ -349,9 +354,9 @@ export async function rename(from: string, to: string): Promise<void> {
   renameSync(from, to);
 }
 
-/** Never called: simulated databases have no WAL pages, so no checkpoint measures the free space. */
-export function statfsSync(): never {
-  throw new Error("the simulated file system cannot measure free space synchronously");
+/** A stopping member calls this to decide whether to merge its key index. */
+export function statfsSync(dir: string): { readonly bavail: number; readonly blocks: number; readonly bsize: number } {
+  return { bavail: disk.isLowOnSpace(dir) ? 0 : 2 ** 30, blocks: 2 ** 30, bsize: 4096 };
 }
 
 /** Always reports plenty of space. Disks are full only when the nemesis injects that fault. */
@@ -366,4 +371,13 @@ export function accessSync(): never {
 
 export function chmodSync(): never {
   return accessSync();
+}
+
+/** Only files of several megabytes are freed in steps, and the simulator's files are smaller. */
+export function ftruncateSync(): never {
+  throw new Error("the simulated disk cannot truncate files");
+}
+
+export function ftruncate(): never {
+  return ftruncateSync();
 }

@@ -1,0 +1,95 @@
+/**
+ * Schedules the deferred writes to the state file: group commits, and the merges of the key index that applying entries does not do itself.
+ * Durability does not depend on either of them, because the Raft log holds every entry until the state file has been synced.
+ */
+import type { Applied } from "../state/types.js";
+import type { MergeProgress, StateRunner } from "../workers/runner-interfaces.js";
+import type { RunnerCallbacks } from "./runner-callbacks.js";
+
+interface StateUpkeepOptions {
+  readonly state: Pick<StateRunner, "commit" | "mergeStep">;
+  readonly callbacks: RunnerCallbacks;
+}
+
+/** Minimum time between two commits. It is a little below the default tick interval, so that every tick commits. */
+const commitMs = 90;
+/** The key index is merged after this time without a change. Reads are then faster, and so are a shutdown and a restart. */
+const idleMs = 5000;
+/** Target duration of a merge step, during which no entries are applied. The number of keys per step is adjusted to meet it. */
+const stepMs = 5;
+const stepKeysMin = 128;
+const stepKeysMax = 8192;
+
+export class StateUpkeep {
+  private readonly options: StateUpkeepOptions;
+  private hasUncommitted = false;
+  private isCommitting = false;
+  private committedMs = Number.NEGATIVE_INFINITY;
+  /** Initially true, because the index may lag after a crash. */
+  private mayLag = true;
+  /** The first tick after the last change. Undefined until that tick. */
+  private quietSinceMs: number | undefined;
+  private isMerging = false;
+  private stepKeys = stepKeysMin;
+  /** If true, the index is merged at every tick, so that no large write is left for a time when the disk may be full. */
+  isDiskTight = false;
+
+  constructor(options: StateUpkeepOptions) {
+    this.options = options;
+  }
+
+  applied(batch: readonly Applied[]): void {
+    this.hasUncommitted = true;
+    if (!batch.some(({ changes }) => changes !== undefined)) return;
+    this.mayLag = true;
+    this.quietSinceMs = undefined;
+  }
+
+  tick(nowMs: number): void {
+    if (this.hasUncommitted && !this.isCommitting && nowMs - this.committedMs >= commitMs) {
+      this.hasUncommitted = false;
+      this.isCommitting = true;
+      this.committedMs = nowMs;
+      this.options.state.commit(() => (this.isCommitting = false));
+    }
+    this.quietSinceMs ??= nowMs;
+    if (this.mayLag && !this.isMerging && (this.isDiskTight || nowMs - this.quietSinceMs >= idleMs))
+      this.mergeWhileIdle();
+  }
+
+  /** Resolves when every applied batch is committed. Rejects with Stopped. */
+  commit(): Promise<void> {
+    return this.options.callbacks.wait((done) => this.options.state.commit(() => done()));
+  }
+
+  /**
+   * Merges the key index in steps, until the rest fits in about one step. Gives up if new changes keep arriving faster than they are merged.
+   * Rejects with Stopped.
+   */
+  async mergeMost(): Promise<void> {
+    for (let budget: number | undefined; budget === undefined || budget > 0; budget -= this.stepKeys) {
+      const { keysLeft } = await this.options.callbacks.wait<MergeProgress>((done) => this.step(done));
+      if (keysLeft <= this.stepKeys) return;
+      budget ??= 4 * keysLeft;
+    }
+  }
+
+  private mergeWhileIdle(): void {
+    this.isMerging = true;
+    this.mayLag = false;
+    this.step(({ keysLeft }) => {
+      this.isMerging = false;
+      const isInterrupted = this.mayLag && !this.isDiskTight;
+      if (keysLeft > 0 && !isInterrupted && !this.options.callbacks.closed) this.mergeWhileIdle();
+    });
+  }
+
+  private step(done: (progress: MergeProgress) => void): void {
+    const keys = this.stepKeys;
+    this.options.state.mergeStep(keys, (progress) => {
+      const fitting = Math.round(keys * Math.min(2, stepMs / progress.durationMs));
+      if (progress.keysLeft > 0) this.stepKeys = Math.min(Math.max(fitting, stepKeysMin), stepKeysMax);
+      done(progress);
+    });
+  }
+}

@@ -1,0 +1,106 @@
+/** The offline tools on the directory of a member that was killed, and `utl migrate` on that of a running member. Needs `dist`. */
+import { copyFileSync, readdirSync, readFileSync, renameSync } from "node:fs";
+import { join } from "node:path";
+import BetterSqlite3 from "better-sqlite3";
+import { expect, it, onTestFinished } from "vitest";
+import { createClient } from "../../../src/client/index.js";
+import { ReadLock } from "../../../src/server/offline/directory-lock.js";
+import { litectl } from "../../cli/captured.js";
+import { litecd, Member } from "../../support/member.js";
+
+/** Returns the version in the state file's header, and the keys that plain SQL finds in the key index. */
+function plainView({ dataDir }: Member): unknown[] {
+  const dir = join(dataDir, "member");
+  const [file = ""] = readdirSync(dir).filter((name) => /^state-\d+\.db$/.test(name));
+  const database = new BetterSqlite3(join(dir, file), { readonly: true });
+  const keys = database.prepare("SELECT CAST(key AS TEXT) FROM cur ORDER BY key").pluck().all();
+  const version = database.pragma("user_version", { simple: true });
+  database.close();
+  return [version, keys];
+}
+
+it.each([
+  ["migrate", ["--target-version", "3.7"]],
+  ["defrag", []],
+])("utl %s merges the key index, so that earlier releases can open the directory", async (command, flags) => {
+  await using member = await Member.create(litecd, ["--unsafe-no-fsync"]);
+  await member.start();
+  const client = createClient({ endpoints: [member.endpoint] });
+  onTestFinished(() => client.close());
+  await client.put("a", "1");
+  const { revision } = (await client.put("b", "1")).header;
+  // Timestamps are read from SQLite, so this request commits the put.
+  expect((await client.moments("b", [revision])).size).toBe(1);
+  await member.end("SIGKILL");
+  expect(plainView(member)).toEqual([1005, []]);
+  const hashKv = () => litectl(["utl", "hashkv", member.dataDir]);
+  const before = await hashKv();
+  const converted = await litectl(["utl", command, "--data-dir", member.dataDir, ...flags]);
+  expect([converted.exitCode, converted.stderr.includes("converted the files")]).toEqual([0, command === "migrate"]);
+  expect(plainView(member)).toEqual([5, ["a", "b"]]);
+  expect(await hashKv()).toMatchObject({ stdout: before.stdout, exitCode: 0 });
+  await member.start();
+  expect((await client.moments("b", [revision])).size).toBe(1);
+});
+
+it.each(["SIGKILL", "SIGTERM"] as const)(
+  "after %s, the tools warn only if the state may lack the last writes",
+  async (signal) => {
+    await using member = await Member.create(litecd, ["--unsafe-no-fsync"]);
+    await member.start();
+    await litectl(["--endpoints", member.endpoint, "lease", "grant", "60"]);
+    await member.end(signal);
+    const file = join(member.dataDir, "member", "state-1.db");
+    for (const args of [
+      ["hashkv", member.dataDir],
+      ["hashkv", file],
+      ["snapshot", "status", file],
+      ["snapshot", "restore", file, "--skip-hash-check", "--data-dir", join(member.dataDir, "restored")],
+    ]) {
+      const { exitCode, stderr } = await litectl(["utl", ...args]);
+      expect([args, exitCode, stderr.includes("may lack the last writes")]).toEqual([args, 0, signal === "SIGKILL"]);
+    }
+  },
+);
+
+it("utl migrate refuses a running member, even for the current version", async () => {
+  await using member = await Member.create(litecd, ["--unsafe-no-fsync"]);
+  await member.start();
+  const result = await litectl(["utl", "migrate", "--data-dir", member.dataDir, "--target-version", "3.7"]);
+  expect(result.exitCode).not.toBe(0);
+  expect(result.stderr).toContain("is in use by another litecd process");
+});
+
+/** Leaves raft.db as a kill during a change of its page size does: partly overwritten, with the old pages in a rollback journal. */
+function interruptRewrite(path: string): void {
+  const database = new BetterSqlite3(path);
+  database.exec(`PRAGMA journal_mode = DELETE; PRAGMA cache_size = 1; BEGIN; DELETE FROM base;
+    CREATE TABLE filler (data); INSERT INTO filler VALUES (zeroblob(1000000))`);
+  for (const suffix of ["", "-journal"]) copyFileSync(path + suffix, `${path + suffix}.killed`);
+  database.close();
+  for (const suffix of ["", "-journal"]) renameSync(`${path + suffix}.killed`, path + suffix);
+}
+
+it("read-only tools work after a kill during the conversion of raft.db, lock the directory and change nothing", async () => {
+  await using member = await Member.create(litecd, ["--unsafe-no-fsync"]);
+  await member.start();
+  await litectl(["--endpoints", member.endpoint, "put", "a", "1"]);
+  await member.end("SIGTERM");
+  const dir = join(member.dataDir, "member");
+  const inspect = async () => [
+    await litectl(["utl", "hashkv", member.dataDir]),
+    await litectl(["utl", "snapshot", "status", join(dir, "state-1.db")]),
+  ];
+  const expected = (await inspect()).map(({ stdout }) => ({ stdout, exitCode: 0 }));
+  interruptRewrite(join(dir, "raft.db"));
+  const files = () => readdirSync(dir).map((name) => [name, readFileSync(join(dir, name), "base64")]);
+  const before = files();
+  expect(await inspect()).toMatchObject(expected);
+  {
+    using lock = new ReadLock(dir);
+    expect(lock.stateFile()).toBe(join(dir, "state-1.db"));
+    await expect(member.start()).rejects.toThrow("is in use by another litecd process");
+  }
+  expect(files()).toEqual(before);
+  await member.start();
+});
