@@ -1,7 +1,7 @@
 /** The benchmarks by name, their setup, and the final report. */
 import { execFile } from "node:child_process";
 import { rmSync } from "node:fs";
-import { mkdtemp, rm } from "node:fs/promises";
+import { mkdtemp, rm, statfs } from "node:fs/promises";
 import { constants, cpus, tmpdir, totalmem } from "node:os";
 import { join } from "node:path";
 import { promisify } from "node:util";
@@ -10,7 +10,7 @@ import { realEtcdDirectory } from "../test/support/real-etcd.js";
 import { consoleRows } from "./console.js";
 import { failoverRows } from "./failover/rows.js";
 import { largeTables } from "./large/tables.js";
-import { memberRows } from "./one-member.js";
+import { memberReadRows, memberRows, memberWriteRows } from "./one-member.js";
 import { proxyRows } from "./proxy.js";
 import { formatRunInfo, type Row, table } from "./report.js";
 import { timesColumns, timesRows } from "./revision-timestamps.js";
@@ -18,7 +18,7 @@ import { type Contender, litecdOnRuntimes } from "./runtimes.js";
 import { sdkRows } from "./sdk/rows.js";
 import { UsageError } from "./settings.js";
 import { etcdctlIn, startTable } from "./start/table.js";
-import { clusterRows } from "./three-members.js";
+import { clusterRows, clusterWriteRows } from "./three-members.js";
 
 interface Setup {
   readonly etcd: Contender;
@@ -31,6 +31,10 @@ interface Setup {
 
 /** Limit for process listeners: each running member adds an exit listener. */
 const membersMax = 32;
+/** TMPFS_MAGIC in statfs(2). */
+const tmpfsType = 0x01021994;
+const tmpfsWarning =
+  "The data is on tmpfs, where written bytes are neither counted nor capped. Set TMPDIR to a directory on a disk.";
 
 /** Benchmarks by command-line name. Each resolves to Markdown tables. */
 const benchmarks: Readonly<Record<string, (setup: Setup) => Promise<string[]>>> = {
@@ -40,6 +44,12 @@ const benchmarks: Readonly<Record<string, (setup: Setup) => Promise<string[]>>> 
       ...(await clusterRows(all, progress)),
     ]),
   cluster: (setup) => compareWithEtcd(setup, (all) => clusterRows(all, progress)),
+  writes: (setup) =>
+    compareWithEtcd(setup, async (all) => [
+      ...(await memberWriteRows(all, progress)),
+      ...(await clusterWriteRows(all, progress)),
+    ]),
+  reads: (setup) => compareWithEtcd(setup, (all) => memberReadRows(all, progress)),
   large: async ({ runtimes, etcd }) => largeTables(await runtimes(), etcd, progress),
   console: async ({ programs }) => [table(["litecd", "etcd"], await consoleRows(programs, progress))],
   failover: async ({ programs }) => [table(["litecd", "etcd"], await failoverRows(programs, progress))],
@@ -52,7 +62,9 @@ const benchmarks: Readonly<Record<string, (setup: Setup) => Promise<string[]>>> 
 async function compareWithEtcd({ runtimes, etcd }: Setup, rows: (all: readonly Contender[]) => Promise<Row[]>) {
   const all = [...(await runtimes()), etcd];
   const columns = all.map(({ name }) => name);
-  return [table(columns, await rows(all))];
+  const warnings = (await statfs(tmpdir())).type === tmpfsType ? [tmpfsWarning] : [];
+  for (const warning of warnings) progress(warning);
+  return [table(columns, await rows(all)), ...warnings];
 }
 
 /** Runs the benchmark named in the arguments and returns its report. Throws a UsageError for an unknown name. */

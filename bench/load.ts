@@ -16,6 +16,8 @@ export interface Load {
   readonly inFlight: InFlight;
   readonly warmUpSeconds: number;
   readonly seconds: number;
+  /** Ends the measured period early, once this many calls have completed in it. */
+  readonly callsMax?: number;
   /** Called when the measured period starts, and when it ends. */
   readonly onWarm?: () => void;
   readonly onEnd?: () => void;
@@ -32,7 +34,10 @@ export interface Summary {
 }
 
 /** Runs one load. Rejects on the first failed or incomplete response. */
-export async function load({ endpoint, next, inFlight, warmUpSeconds, seconds, ...on }: Load): Promise<Summary> {
+export async function load(options: Load): Promise<Summary> {
+  const { endpoint, next, inFlight, warmUpSeconds, seconds, callsMax, ...on } = options;
+  const ended = new Deferred();
+  let timer: NodeJS.Timeout | undefined;
   const latenciesMs: number[] = [];
   let isWarm = false;
   let writes = 0;
@@ -42,6 +47,7 @@ export async function load({ endpoint, next, inFlight, warmUpSeconds, seconds, .
     ({ latencyMs, writes: hasWritten }, connection) => {
       if (hasWritten) writes += 1;
       if (isWarm) latenciesMs.push(latencyMs);
+      if (latenciesMs.length === callsMax) ended.resolve();
       connection.send(next());
     },
   );
@@ -51,7 +57,8 @@ export async function load({ endpoint, next, inFlight, warmUpSeconds, seconds, .
     on.onWarm?.();
     isWarm = true;
     const startedMs = performance.now();
-    await group.while(delay(seconds * 1000));
+    timer = setTimeout(ended.resolve, seconds * 1000);
+    await group.while(ended.promise);
     const tookMs = performance.now() - startedMs;
     on.onEnd?.();
     const calls = latenciesMs.length;
@@ -59,6 +66,7 @@ export async function load({ endpoint, next, inFlight, warmUpSeconds, seconds, .
     const [medianMs, percentile99Ms] = [percentile(latenciesMs, 50), percentile(latenciesMs, 99)];
     return { calls, callsPerSecond: (calls / tookMs) * 1000, medianMs, percentile99Ms, writes };
   } finally {
+    clearTimeout(timer);
     group.close();
   }
 }

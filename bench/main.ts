@@ -3,6 +3,8 @@
  * another benchmark:
  *
  * - `cluster`: only the three-member workloads
+ * - `writes`: only the write path, with one member and with three
+ * - `reads`: only gets, ranges and watches, with one member
  * - `large`: a store of 10 GB
  * - `failover`: the cost of failures
  * - `sdk`: the SDK, compared with microsoft/etcd3

@@ -18,6 +18,7 @@ import type { Contender } from "./runtimes.js";
 import { ServerUnderTest } from "./server-under-test.js";
 import { setting } from "./settings.js";
 import { Watchers } from "./watchers.js";
+import { cappedRows, crashRows, putRows, type WriteOptions } from "./writes.js";
 
 const valueBytes = 200;
 const largeValueBytes = 1_024;
@@ -35,22 +36,36 @@ const put: Workload["calls"] = (options) => puts(options, valueBytes);
 const get: Workload["calls"] = (options) => gets(options, { serializable: false, valueBytes });
 const serializableGet: Workload["calls"] = (options) => gets(options, { serializable: true, valueBytes });
 
-/** Range reads come before the puts of larger values, which would enlarge their responses. */
-function workloads(keys: number): readonly Workload[] {
+const steadyPuts = { perSecond: 2_000, calls: put };
+
+/** Reads the number of keys in the single member from the environment. */
+export function memberKeys(): number {
+  return setting("LITECD_BENCH_KEYS", 1_000_000, { min: prefixes, multipleOf: prefixes });
+}
+
+function readWorkloads(keys: number): readonly Workload[] {
   const range = (count: number): Workload => ({
     name: `range of ${figure((keys / prefixes) * count)} keys`,
     inFlight: inFlight.few,
     calls: (options) => ranges(options, { count, valueBytes }),
   });
   return [
-    { name: "put", inFlight: inFlight.many, calls: put },
-    { name: "put", inFlight: inFlight.one, calls: put },
     { name: "linearizable get", inFlight: inFlight.many, calls: get },
     { name: "linearizable get", inFlight: inFlight.one, calls: get },
     { name: "serializable get", inFlight: inFlight.many, calls: serializableGet },
     { name: "serializable get", inFlight: inFlight.one, calls: serializableGet },
     range(1),
     range(5),
+    { name: "linearizable get", inFlight: inFlight.many, calls: get, steadyPuts },
+    { name: "linearizable get", inFlight: inFlight.one, calls: get, steadyPuts },
+    { ...range(1), steadyPuts },
+  ];
+}
+
+/** Range reads come before the puts of larger values, which would enlarge their responses. */
+function workloads(keys: number): readonly Workload[] {
+  return [
+    ...readWorkloads(keys),
     {
       name: "90% gets, 10% puts",
       inFlight: inFlight.many,
@@ -71,15 +86,49 @@ function workloads(keys: number): readonly Workload[] {
 }
 
 export async function memberRows(contenders: readonly Contender[], progress: Progress): Promise<Row[]> {
-  const keys = setting("LITECD_BENCH_KEYS", 1_000_000, { min: prefixes, multipleOf: prefixes });
+  const keys = memberKeys();
   const starts = await startRow(contenders, progress);
   const small = await smallStoreRows(contenders, progress);
+  const large = await withFilledMembers(contenders, progress, async (servers) => [
+    ...(await writeRows(servers, { keys, progress })),
+    ...(await loadRows(servers, workloads(keys), { keys, progress })),
+    await eventRow(servers, keys, progress),
+  ]);
+  return [...large, starts, ...small];
+}
+
+/** Measures only the write path. */
+export function memberWriteRows(contenders: readonly Contender[], progress: Progress): Promise<Row[]> {
+  return withFilledMembers(contenders, progress, (servers) => writeRows(servers, { keys: memberKeys(), progress }));
+}
+
+/** Measures only gets, ranges and watches. */
+export function memberReadRows(contenders: readonly Contender[], progress: Progress): Promise<Row[]> {
+  const keys = memberKeys();
+  return withFilledMembers(contenders, progress, async (servers) => [
+    ...(await loadRows(servers, readWorkloads(keys), { keys, progress })),
+    await eventRow(servers, keys, progress),
+  ]);
+}
+
+async function writeRows(servers: readonly ServerUnderTest[], options: WriteOptions): Promise<Row[]> {
+  return [
+    ...(await putRows(servers, options)),
+    ...(await cappedRows(servers, options)),
+    ...(await crashRows(servers, options)),
+  ];
+}
+
+/** Starts and fills a member for each contender. Resolves to the rows of the fill, followed by those of `measure`. */
+async function withFilledMembers(
+  contenders: readonly Contender[],
+  progress: Progress,
+  measure: (servers: readonly ServerUnderTest[]) => Promise<Row[]>,
+): Promise<Row[]> {
   const servers: ServerUnderTest[] = [];
   try {
     for (const contender of contenders) servers.push(await ServerUnderTest.start(contender));
-    const filled = await fillRows(servers, keys, progress);
-    const loads = await loadRows(servers, workloads(keys), { keys, progress });
-    return [...filled, ...loads, await eventRow(servers, keys, progress), starts, ...small];
+    return [...(await fillRows(servers, memberKeys(), progress)), ...(await measure(servers))];
   } finally {
     await Promise.all(servers.map((server) => server.dispose()));
   }
@@ -95,6 +144,7 @@ async function fillRows(servers: readonly ServerUnderTest[], keys: number, progr
     const mebibytes = server.memory().residentMebibytes;
     figures.push({ writtenMs, restartMs, mebibytes });
     await grantLease(server);
+    await server.quiesce();
     progress(`${keys} keys: ${server.name} ${JSON.stringify(figures.at(-1))}`);
   }
   const row = (name: string, unit: Row["unit"], key: keyof (typeof figures)[number]): Row => {

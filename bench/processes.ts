@@ -1,4 +1,4 @@
-/** Reads the CPU time and memory of processes from /proc, and the disk usage of their files. */
+/** Reads the CPU time, disk writes and memory of processes from /proc, and the disk usage of their files. */
 import { readFileSync } from "node:fs";
 import { readdir, stat } from "node:fs/promises";
 import { join } from "node:path";
@@ -17,6 +17,15 @@ export function cpuTimeUs(pids: readonly number[]): number {
       .split(" ")
       .slice(11, 13);
     return sum + (Number(user) + Number(system)) * tickUs;
+  }, 0);
+}
+
+/** Returns the total bytes that the processes have written to storage. The kernel counts a cached page when it becomes dirty. */
+export function writtenBytes(pids: readonly number[]): number {
+  return pids.reduce((sum, pid) => {
+    const bytes = /^write_bytes: (\d+)$/m.exec(readFileSync(`/proc/${pid}/io`, "utf8"))?.[1];
+    if (bytes === undefined) throw new Error(`the kernel reports no write_bytes for process ${pid}`);
+    return sum + Number(bytes);
   }, 0);
 }
 

@@ -1,9 +1,23 @@
 /** Formats measurements as the Markdown tables of docs/performance.md. */
 
+type Unit =
+  | "calls/s"
+  | "events/s"
+  | "MB/s"
+  | "µs"
+  | "ms"
+  | "s"
+  | "B"
+  | "MiB"
+  | "GB"
+  | "writes"
+  | "watches"
+  | "elections";
+
 /** A table row: its label and the samples of each column. A column that cannot be measured has no samples. */
 export interface Row {
   readonly name: string;
-  readonly unit: "calls/s" | "events/s" | "µs" | "ms" | "MiB" | "GB" | "s" | "writes" | "watches" | "elections";
+  readonly unit: Unit;
   readonly samples: readonly (readonly number[])[];
 }
 

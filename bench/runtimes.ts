@@ -1,6 +1,6 @@
 /**
  * The runtimes on which litecd is measured: the current Node, Node 24 and the standalone binary. LITECD_BENCH_RUNTIMES overrides them with
- * a list of paths, separated as in PATH.
+ * a list of paths, separated as in PATH. Each path is a Node, a Bun or a standalone litecd binary.
  */
 import { execFile } from "node:child_process";
 import { cp, mkdir, symlink, writeFile } from "node:fs/promises";
@@ -12,7 +12,7 @@ import { UsageError } from "./settings.js";
 
 /** A server program to measure, which gets a column in the report. */
 export interface Contender {
-  /** The runtime's name and version, or "etcd". */
+  /** The runtime's name and version, the path of a standalone binary, or "etcd". */
   readonly name: string;
   readonly program: Program;
 }
@@ -32,18 +32,17 @@ export async function litecdOnRuntimes(scratch: string, progress: (line: string)
   const configured = process.env["LITECD_BENCH_RUNTIMES"]?.split(delimiter);
   // Done before installing anything, so that a wrong path is reported immediately.
   const known = await Promise.all((configured ?? [process.execPath]).map(describe));
-  if (configured !== undefined && known.every(({ runsPackage }) => runsPackage)) return known.map(inPackage);
+  if (configured !== undefined && known.every(({ program }) => program !== undefined))
+    return known.flatMap(({ name, program }) => (program === undefined ? [] : [{ name, program }]));
   progress("installing Node 24 and its SQLite module if necessary, and building the standalone binary");
   const modules = await install();
   const binary = await copyPackage(scratch, modules);
   const others = configured === undefined ? [await describe(join(modules, ".bin/node"))] : [];
   // Skip Node 24 if it is already the current Node.
-  const all = [...known, ...others.filter(({ runsPackage }) => !runsPackage)];
-  const contenders = all.map((runtime) =>
-    runtime.runsPackage
-      ? inPackage(runtime)
-      : { name: runtime.name, program: { name: "litecd", command: runtime.path, args: [binary] } },
-  );
+  const all = [...known, ...others.filter(({ program }) => program === undefined)];
+  const contenders = all.map(({ name, path, program }) => {
+    return { name, program: program ?? { name: "litecd", command: path, args: [binary] } };
+  });
   return configured === undefined
     ? [...contenders, { name: "standalone binary", program: (await buildStandaloneBinary()).litecd }]
     : contenders;
@@ -60,23 +59,24 @@ export async function buildStandaloneBinary(): Promise<{ readonly litecd: Progra
 interface Runtime {
   readonly name: string;
   readonly path: string;
-  /** Whether the runtime can load the package's own SQLite module. */
-  readonly runsPackage: boolean;
+  /** The litecd to run. Undefined if the runtime cannot load the package's own SQLite module, and so needs a copy of the package. */
+  readonly program: Program | undefined;
 }
 
 async function describe(path: string): Promise<Runtime> {
   try {
+    if (/^litecd Version: /m.test((await run(path, ["--version"])).stdout))
+      return { name: path, path, program: { name: "litecd", command: path, args: [] } };
     const { stdout } = await run(path, ["-p", "JSON.stringify(process.versions)"]);
     const { node, bun, modules } = JSON.parse(stdout) as Record<string, string | undefined>;
     const runsPackage = bun === undefined && modules === process.versions.modules;
-    return { name: bun === undefined ? `Node ${node}` : `Bun ${bun}`, path, runsPackage };
+    const program = runsPackage ? { ...litecd, command: path } : undefined;
+    return { name: bun === undefined ? `Node ${node}` : `Bun ${bun}`, path, program };
   } catch (error) {
-    throw new UsageError(`${JSON.stringify(path)} is neither Node nor Bun: ${(error as Error).message.trim()}`);
+    throw new UsageError(
+      `${JSON.stringify(path)} is neither Node nor Bun nor a standalone litecd: ${(error as Error).message.trim()}`,
+    );
   }
-}
-
-function inPackage({ name, path }: Runtime): Contender {
-  return { name, program: { ...litecd, command: path } };
 }
 
 /** Installs the dependencies of `manifest` and resolves to their node_modules, which is cached for later runs. */

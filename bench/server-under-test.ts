@@ -5,8 +5,10 @@ import { Member } from "../test/support/member.js";
 import { rawClient } from "../test/support/raw-client.js";
 import { fillCalls } from "./keyspace.js";
 import { type Load, load, type Summary, sendAll } from "./load.js";
-import { cpuTimeUs, type Memory, memoryUsage } from "./processes.js";
+import { cpuTimeUs, type Memory, memoryUsage, writtenBytes } from "./processes.js";
+import { type Usage, untilQuiet } from "./quiet.js";
 import type { Contender } from "./runtimes.js";
+import { setting } from "./settings.js";
 import { validateCalls } from "./validation.js";
 
 export type Measurement = Omit<Load, "endpoint">;
@@ -14,6 +16,8 @@ export type Measurement = Omit<Load, "endpoint">;
 export interface Measured extends Summary {
   /** Summed over all members. */
   readonly cpuUsPerCall: number;
+  /** Revisions created, including those of the warm-up. */
+  readonly revisions: number;
 }
 
 export interface FillOptions {
@@ -23,6 +27,8 @@ export interface FillOptions {
 
 /** A quota large enough for everything that a run writes. */
 export const flags: readonly string[] = ["--quota-backend-bytes=34359738368"];
+/** litecd merges its key index after 5 s without writes, so a shorter wait would miss that work. */
+const quietSeconds = setting("LITECD_BENCH_QUIET_SECONDS", 7);
 const restartMsMax = 30 * 60_000;
 const countMsMax = 10 * 60_000;
 /** A message must fit in a stream's initial flow-control window. */
@@ -33,6 +39,8 @@ export class ServerUnderTest {
   readonly members: readonly Member[];
   /** The member that receives the load. */
   readonly leader: Member;
+  /** The revision at which the server last became quiet. */
+  private quietRevision = 0;
 
   private constructor(name: string, members: readonly Member[], leader: Member) {
     this.name = name;
@@ -79,21 +87,35 @@ export class ServerUnderTest {
       ...measurement,
       endpoint,
       onWarm: () => {
-        beganUs = this.cpuTimeUs();
+        beganUs = this.usage().cpuUs;
         onWarm?.();
       },
       onEnd: () => {
-        endedUs = this.cpuTimeUs();
+        endedUs = this.usage().cpuUs;
         onEnd?.();
       },
     });
-    const written = (await this.revision()) - before;
-    if (written < summary.writes) {
-      throw new Error(
-        `${this.name}: ${summary.writes} writes were acknowledged but the revision increased by only ${written}`,
-      );
-    }
-    return { ...summary, cpuUsPerCall: (endedUs - beganUs) / summary.calls };
+    const revisions = await this.revisionsSince(before, summary);
+    return { ...summary, revisions, cpuUsPerCall: (endedUs - beganUs) / summary.calls };
+  }
+
+  /** Kills a single member at the end of a load and restarts it. Resolves to the restart time in ms. Rejects if writes were lost. */
+  async crashUnder(measurement: Measurement): Promise<number> {
+    const { leader } = this;
+    const before = await this.revision();
+    const summary = await load({ ...measurement, endpoint: leader.endpoint, onEnd: () => leader.signal("SIGKILL") });
+    await leader.gone();
+    const restartMs = await this.restart();
+    await this.revisionsSince(before, summary);
+    return restartMs;
+  }
+
+  /** Waits until the server has finished the deferred work of all writes so far. Resolves to its usage at that point. */
+  async quiesce(): Promise<Usage> {
+    const revision = await this.revision();
+    if (revision === this.quietRevision) return this.usage();
+    this.quietRevision = revision;
+    return untilQuiet(() => this.usage(), quietSeconds);
   }
 
   /** Writes all keys in transactions of up to 100, with 16 in flight. Resolves to the elapsed time in ms. */
@@ -126,6 +148,11 @@ export class ServerUnderTest {
     return performance.now() - startedMs;
   }
 
+  usage(): Usage {
+    const pids = this.members.map(requirePid);
+    return { writtenBytes: writtenBytes(pids), cpuUs: cpuTimeUs(pids) };
+  }
+
   memory(): Memory {
     return memoryUsage(requirePid(this.leader));
   }
@@ -138,8 +165,15 @@ export class ServerUnderTest {
     await this.dispose();
   }
 
-  private cpuTimeUs(): number {
-    return cpuTimeUs(this.members.map(requirePid));
+  /** Returns the number of revisions created after `before`. Rejects if the load had more writes acknowledged. */
+  private async revisionsSince(before: number, { writes }: Summary): Promise<number> {
+    const revisions = (await this.revision()) - before;
+    if (revisions < writes) {
+      throw new Error(
+        `${this.name}: ${writes} writes were acknowledged but the revision increased by only ${revisions}`,
+      );
+    }
+    return revisions;
   }
 
   /** Returns the current revision, using a linearizable get. */

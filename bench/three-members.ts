@@ -1,14 +1,17 @@
 /** Benchmarks three-member clusters on this machine, with one cluster under load at a time. */
 
 import { comparingPuts, gets, puts, randomNumbers } from "./keyspace.js";
-import type { Row } from "./report.js";
+import { memberKeys } from "./one-member.js";
+import { figure, type Row } from "./report.js";
 import { inFlight, loadRows, type Progress, seconds, type Workload } from "./rounds.js";
 import type { Contender } from "./runtimes.js";
 import { ServerUnderTest } from "./server-under-test.js";
+import { putRows } from "./writes.js";
 
 const members = 3;
-const keys = 100_000;
+const keysMax = 300_000;
 const valueBytes = 200;
+const labelPrefix = "three members: ";
 /** Warm-up multiplier: JIT compilation takes longer when three members share the CPUs. */
 const clusterWarmUp = 5;
 
@@ -16,30 +19,51 @@ const put: Workload["calls"] = (options) => puts(options, valueBytes);
 const get: Workload["calls"] = (options) => gets(options, { serializable: false, valueBytes });
 
 const loads: readonly Workload[] = [
-  { name: "three members: put", inFlight: inFlight.many, calls: put },
-  { name: "three members: put", inFlight: inFlight.one, calls: put },
-  { name: "three members: linearizable get", inFlight: inFlight.many, calls: get },
-  { name: "three members: linearizable get", inFlight: inFlight.one, calls: get },
+  { name: "linearizable get", inFlight: inFlight.many, calls: get },
+  { name: "linearizable get", inFlight: inFlight.one, calls: get },
   {
-    name: "three members: compare-and-put of 1 KB",
+    name: "compare-and-put of 1 KB",
     inFlight: inFlight.some,
     calls: (options) => comparingPuts(options, 1_024),
     showsCpuTime: true,
   },
 ];
 
-export async function clusterRows(contenders: readonly Contender[], progress: Progress): Promise<Row[]> {
+export function clusterRows(contenders: readonly Contender[], progress: Progress): Promise<Row[]> {
+  return measureClusters(contenders, loads, progress);
+}
+
+/** Measures only the write path. */
+export function clusterWriteRows(contenders: readonly Contender[], progress: Progress): Promise<Row[]> {
+  return measureClusters(contenders, [], progress);
+}
+
+/** Measures the fill, the puts and then the `others`. */
+async function measureClusters(
+  contenders: readonly Contender[],
+  others: readonly Workload[],
+  log: Progress,
+): Promise<Row[]> {
+  const keys = Math.min(keysMax, memberKeys());
+  const progress: Progress = (line) => log(labelPrefix + line);
   const servers: ServerUnderTest[] = [];
+  const writtenMs: number[][] = [];
   try {
     for (const contender of contenders) {
       const server = await ServerUnderTest.startCluster(contender, members);
       servers.push(server);
-      await server.writeAll({ keys, valueBytes });
+      writtenMs.push([await server.writeAll({ keys, valueBytes })]);
       const next = put({ keys, random: randomNumbers(0) });
       await server.measure({ next, inFlight: inFlight.many, seconds, warmUpSeconds: clusterWarmUp * seconds });
-      progress(`three members: ${server.name} is warm`);
+      await server.quiesce();
+      progress(`${server.name} is warm`);
     }
-    return await loadRows(servers, loads, { keys, progress });
+    const rows: Row[] = [
+      { name: `time to write all keys, ${figure(keys)} keys`, unit: "ms", samples: writtenMs },
+      ...(await putRows(servers, { keys, progress })),
+      ...(await loadRows(servers, others, { keys, progress })),
+    ];
+    return rows.map((row) => ({ ...row, name: labelPrefix + row.name }));
   } finally {
     await Promise.all(servers.map((server) => server.dispose()));
   }

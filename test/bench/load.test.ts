@@ -68,6 +68,12 @@ describe("a load", () => {
     expect(summary.percentile99Ms).toBeGreaterThanOrEqual(summary.medianMs);
   });
 
+  it("ends early after the maximum number of calls", async () => {
+    const inFlight = { connections: 1, streams: 1 };
+    const summary = await load({ ...options, endpoint, inFlight, seconds: 3_600, callsMax: 20 });
+    expect(summary.calls).toBe(20);
+  });
+
   it.each([
     ["is too short", 5, 0],
     ["has an error", 6, 14],

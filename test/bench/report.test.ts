@@ -9,7 +9,7 @@ import { cpuTimeUs, diskBytes, memoryUsage } from "../../bench/processes.js";
 import { formatRunInfo, median, percentile, table } from "../../bench/report.js";
 import { litecdOnRuntimes } from "../../bench/runtimes.js";
 import { setting, UsageError } from "../../bench/settings.js";
-import { litecd } from "../support/member.js";
+import { inShell, litecd } from "../support/member.js";
 
 afterEach(() => vi.unstubAllEnvs());
 
@@ -78,6 +78,20 @@ describe("runtimes", () => {
     vi.stubEnv("LITECD_BENCH_RUNTIMES", process.execPath);
     const runtimes = await litecdOnRuntimes(tmpdir(), progress);
     expect(runtimes).toEqual([{ name: `Node ${process.versions.node}`, program: litecd }]);
+  });
+
+  it("may be standalone binaries, which are named by their paths", async () => {
+    const directory = mkdtempSync(join(tmpdir(), "litecd-binaries-"));
+    try {
+      const paths = ["before", "after"].map((name) => join(directory, name));
+      for (const path of paths) writeFileSync(path, `#!/bin/sh\nexec ${inShell(litecd)} "$@"\n`, { mode: 0o755 });
+      vi.stubEnv("LITECD_BENCH_RUNTIMES", paths.join(delimiter));
+      expect(await litecdOnRuntimes(tmpdir(), progress)).toEqual(
+        paths.map((path) => ({ name: path, program: { name: "litecd", command: path, args: [] } })),
+      );
+    } finally {
+      rmSync(directory, { recursive: true });
+    }
   });
 
   it.each(["/no/such/node", "/bin/true"])("are rejected if they are neither Node nor Bun: %s", async (path) => {

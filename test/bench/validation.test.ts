@@ -65,6 +65,17 @@ describe("the benchmark", () => {
     await validateCalls(endpoint, gets(options, reading));
   });
 
+  it("restarts a member that was killed under load, and checks that no acknowledged write is missing", async () => {
+    const calls = { next: puts(options, 200), inFlight, warmUpSeconds: 0, seconds: 3_600, callsMax: 100 };
+    const { pid } = server.leader;
+    expect(await server.crashUnder(calls)).toBeGreaterThan(0);
+    expect(server.leader.pid).not.toBe(pid);
+    const read = gets(options, reading);
+    await expect(server.crashUnder({ ...calls, next: () => ({ ...read(), writes: true }) })).rejects.toThrow(
+      /writes were acknowledged but the revision increased by only 0$/,
+    );
+  });
+
   it("counts each event for each watcher", async () => {
     const watchers = await Watchers.open(endpoint, { connections: 2, streams: 3, watches: 4, range: () => watched });
     const client = rawClient(endpoint);

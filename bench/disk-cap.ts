@@ -1,0 +1,48 @@
+/**
+ * Caps the write throughput of a process by pausing it with SIGSTOP while it is over its budget. Unlike a cgroup, this needs no privileges,
+ * and unlike LD_PRELOAD, it also works for etcd, which is statically linked.
+ */
+
+/** The process to throttle. */
+export interface Throttled {
+  /** Returns the total number of bytes that the process has written. */
+  readonly writtenBytes: () => number;
+  readonly signal: (signal: "SIGSTOP" | "SIGCONT") => void;
+}
+
+const pollMs = 5;
+/** Unused budget accumulates for this long, as the page cache absorbs a burst on a slow disk. */
+const burstSeconds = 1;
+
+/** Runs `work` while the process is limited to `bytesPerSecond` by a token bucket, which starts empty. Leaves the process running. */
+export async function withDiskCap<T>(target: Throttled, bytesPerSecond: number, work: () => Promise<T>): Promise<T> {
+  let last = { atMs: performance.now(), bytes: target.writtenBytes() };
+  let budgetBytes = 0;
+  let isPaused = false;
+  let timer: NodeJS.Timeout | undefined;
+  const poll = (): void => {
+    const now = { atMs: performance.now(), bytes: target.writtenBytes() };
+    budgetBytes += ((now.atMs - last.atMs) / 1000) * bytesPerSecond - (now.bytes - last.bytes);
+    budgetBytes = Math.min(budgetBytes, burstSeconds * bytesPerSecond);
+    last = now;
+    const isOverBudget = budgetBytes < 0;
+    if (isOverBudget !== isPaused) target.signal(isOverBudget ? "SIGSTOP" : "SIGCONT");
+    isPaused = isOverBudget;
+  };
+  // Polling fails if the process has exited.
+  const failure = new Promise<never>((_, reject) => {
+    timer = setInterval(() => {
+      try {
+        poll();
+      } catch (error) {
+        reject(error);
+      }
+    }, pollMs);
+  });
+  try {
+    return await Promise.race([work(), failure]);
+  } finally {
+    clearInterval(timer);
+    target.signal("SIGCONT");
+  }
+}
