@@ -21,6 +21,8 @@ const script = `
 import json, os, pty, select, signal, sys, termios, time
 plan = json.load(sys.stdin)
 master, slave = pty.openpty()
+# By default, Ctrl-C discards the output that has not been read yet, so the result would depend on timing.
+modes = termios.tcgetattr(slave); modes[3] |= termios.NOFLSH; termios.tcsetattr(slave, termios.TCSANOW, modes)
 pid = os.fork()
 if pid == 0:
     os.setsid(); os.close(master)

@@ -1,39 +1,19 @@
 /** Tests the messages and prompts of commands that change keys on a terminal, and that prompts do not block scripts. */
-import { mkdtempSync, readdirSync, readFileSync, rmSync, writeFileSync } from "node:fs";
-import { tmpdir } from "node:os";
+import { readdirSync, readFileSync, rmSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { fileURLToPath } from "node:url";
 import { build } from "esbuild";
-import { afterAll, beforeAll, beforeEach, describe, expect, it, onTestFinished } from "vitest";
+import { beforeEach, describe, expect, it, onTestFinished } from "vitest";
 import { Connections, RunningCommand } from "../../../src/cli/shell/running-command.js";
 import { requireConfirmation } from "../../../src/cli/terminal/prompts.js";
-import { type EtcdClient, op } from "../../../src/client/index.js";
-import { startTestServer, type TestServer } from "../../../src/server/testing/index.js";
+import { op } from "../../../src/client/index.js";
 import { clients, Links } from "../../support/links.js";
-import { type Bundled, bundledLitectl } from "../bundled.js";
 import { onTerminal, type Typing } from "../on-terminal.js";
+import { terminalSetup } from "./setup.js";
 
-let bundled: Bundled;
-let server: TestServer;
-let client: EtcdClient;
-let folder: string;
+const { folder, bundled, server, client, litectl } = await terminalSetup({ NO_COLOR: "1" });
 
-beforeAll(async () => {
-  folder = mkdtempSync(join(tmpdir(), "litectl-asking-"));
-  [bundled, server] = await Promise.all([bundledLitectl(), startTestServer()]);
-  client = server.client();
-});
-afterAll(async () => {
-  await server.close();
-  await bundled[Symbol.asyncDispose]();
-  rmSync(folder, { recursive: true });
-});
 beforeEach(() => client.delete({ all: true }));
-
-const litectl = (args: readonly string[], typings: readonly Typing[] = [], env: Record<string, string> = {}) => {
-  const all = { ETCDCTL_ENDPOINTS: server.endpoint, NO_COLOR: "1", TMPDIR: folder, ...env };
-  return onTerminal([bundled.litectl, ...args], { env: all, typings });
-};
 
 function undoHint(prefix: string, revision: number): string {
   return `Until the next compaction, you can restore the keys, except for locks and keys whose lease has ended. To do so, run: litectl revert --prefix ${prefix} --to ${revision}\n`;

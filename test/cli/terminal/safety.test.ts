@@ -1,43 +1,25 @@
 /** Tests litectl on a pseudo-terminal: control characters are escaped, Ctrl-C restores the terminal, and errors have hints. */
 import { execFile, spawn } from "node:child_process";
 import { once } from "node:events";
-import { mkdtempSync, rmSync } from "node:fs";
-import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { promisify } from "node:util";
 import { afterAll, beforeAll, describe, expect, it } from "vitest";
 import { createClient } from "../../../src/client/index.js";
 import { startTestServer, type TestServer } from "../../../src/server/testing/index.js";
 import { realEtcdDirectory } from "../../support/real-etcd.js";
-import { type Bundled, bundledLitectl } from "../bundled.js";
 import { onTerminal, type Typing } from "../on-terminal.js";
+import { terminalSetup } from "./setup.js";
 
 const run = promisify(execFile);
 const dangerous = Buffer.from("\u001b[31mred\u0007\r\u001b]0;title\u0007 \u009b2J\n\ttext");
-let bundled: Bundled;
-let server: TestServer;
-/** TMPDIR, where `edit` keeps unwritten drafts. */
-let folder: string;
+const { bundled, server, litectl } = await terminalSetup({ EDITOR: "sed -i s/]//" });
 
 beforeAll(async () => {
-  folder = mkdtempSync(join(tmpdir(), "litectl-safety-"));
-  [bundled, server] = await Promise.all([bundledLitectl(), startTestServer()]);
-  await using client = createClient({ endpoints: server.endpoint });
+  const client = server.client();
   await client.raw.kv.put({ key: Buffer.from("dangerous"), value: dangerous });
   await client.put("list", "[1]");
   await client.put("large", "x".repeat(1_000_000));
 });
-afterAll(async () => {
-  await server.close();
-  await bundled[Symbol.asyncDispose]();
-  rmSync(folder, { recursive: true });
-});
-
-const litectl = (args: readonly string[], typings: readonly Typing[] = [], endpoint = server.endpoint) =>
-  onTerminal([bundled.litectl, ...args], {
-    env: { ETCDCTL_ENDPOINTS: endpoint, EDITOR: "sed -i s/]//", TMPDIR: folder },
-    typings,
-  });
 
 describe("a value with terminal control sequences", () => {
   it.each([
@@ -88,7 +70,9 @@ it("escapes a bidirectional override in a key, but not right-to-left text", asyn
   await client.put("a\u202eb\u2066\u05d0", "v");
   // The terminal's output is read as Latin-1, so the Hebrew letter appears as its two UTF-8 bytes.
   for (const args of [["tree"], ["get", "a", "--prefix", "--keys-only"]])
-    expect((await litectl(args, [], own.endpoint)).output).toContain("a\\xe2\\x80\\xaeb\\xe2\\x81\\xa6\xd7\x90");
+    expect((await litectl(args, [], { ETCDCTL_ENDPOINTS: own.endpoint })).output).toContain(
+      "a\\xe2\\x80\\xaeb\\xe2\\x81\\xa6\xd7\x90",
+    );
 });
 
 describe("a line feed in a key or name", () => {
@@ -124,7 +108,7 @@ describe("a line feed in a key or name", () => {
     "del NAME --dry-run -w simple",
   ])("is escaped by '%s' on a terminal, but not in a pipe", async (line) => {
     const args = line.split(" ").map((word) => word.replace("NAME", name).replace("LEASE", lease));
-    const { output } = await litectl(args, [], own.endpoint);
+    const { output } = await litectl(args, [], { ETCDCTL_ENDPOINTS: own.endpoint });
     expect(output).toContain("a\\x0aforged");
     expect(output).not.toContain(name);
     const { stdout } = await run(bundled.litectl, [...args, "--endpoints", own.endpoint]);
@@ -134,9 +118,13 @@ describe("a line feed in a key or name", () => {
 
   it("is escaped in watch events and deleted pairs, whose values keep their lines", async () => {
     const pair = "a\\x0aforged\none\ntwo\n";
-    const watched = await litectl(["watch", name, "--rev=1", "-w", "simple"], [["two", "SIGINT"]], own.endpoint);
+    const watched = await litectl(["watch", name, "--rev=1", "-w", "simple"], [["two", "SIGINT"]], {
+      ETCDCTL_ENDPOINTS: own.endpoint,
+    });
     expect(watched.output).toContain(pair);
-    expect((await litectl(["del", name, "--prev-kv"], [], own.endpoint)).output).toBe(`1\n${pair}`);
+    expect((await litectl(["del", name, "--prev-kv"], [], { ETCDCTL_ENDPOINTS: own.endpoint })).output).toBe(
+      `1\n${pair}`,
+    );
   });
 });
 
@@ -153,13 +141,18 @@ describe("Ctrl-C", () => {
   it("stops a call to an unreachable server", async () => {
     const args = ["lease", "list", "--debug"];
     const typings: Typing[] = [["ETCDCTL_WRITE_OUT", "\u0003"]];
-    expect(await litectl(args, typings, "127.0.0.1:1")).toMatchObject({ exitCode: 130, isSane: true });
+    expect(await litectl(args, typings, { ETCDCTL_ENDPOINTS: "127.0.0.1:1" })).toMatchObject({
+      exitCode: 130,
+      isSane: true,
+    });
   });
 });
 
 describe("an error on a terminal", () => {
   it("names the endpoint, the cause and the flag if no server responds", async () => {
-    const { exitCode, output } = await litectl(["get", "k", "--command-timeout=3s"], [], "127.0.0.1:1");
+    const { exitCode, output } = await litectl(["get", "k", "--command-timeout=3s"], [], {
+      ETCDCTL_ENDPOINTS: "127.0.0.1:1",
+    });
     expect(exitCode).toBe(1);
     expect(output).toMatch(
       /^waiting for .*127\.0\.0\.1:1: connect ECONNREFUSED.*\nError: context deadline exceeded\n {2}.*127\.0\.0\.1:1.*\n {2}Check the server addresses in --endpoints/,

@@ -5,36 +5,26 @@
 import { execFile, spawn } from "node:child_process";
 import { randomBytes } from "node:crypto";
 import { once } from "node:events";
-import { existsSync, mkdtempSync, rmSync } from "node:fs";
+import { existsSync } from "node:fs";
 import { createServer, type Server } from "node:net";
-import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { promisify } from "node:util";
 import { afterAll, beforeAll, describe, expect, it } from "vitest";
 import { escapeControls } from "../../../src/cli/terminal/control-characters.js";
-import { createClient, type EtcdClient } from "../../../src/client/index.js";
-import { startTestServer, type TestServer } from "../../../src/server/testing/index.js";
 import { fc } from "../../support/fast-check.js";
-import { type Bundled, bundledLitectl } from "../bundled.js";
-import { onTerminal, type Typing } from "../on-terminal.js";
+import { type Typing } from "../on-terminal.js";
+import { terminalSetup } from "./setup.js";
 
 const run = promisify(execFile);
 const ctrlC = "\u0003";
 const wiped = "\r\u001b[J";
-let bundled: Bundled;
-let server: TestServer;
-/** TMPDIR, where `edit` keeps unwritten drafts. */
-let folder: string;
-let client: EtcdClient;
+const { bundled, server, client, litectl } = await terminalSetup({ EDITOR: "sed -i s/]//" });
 /** Accepts connections and never responds. */
 let silent: Server;
 const pairs: { key: Buffer; value: Buffer }[] = [];
 
 beforeAll(async () => {
-  folder = mkdtempSync(join(tmpdir(), "litectl-signals-"));
   silent = createServer().listen(0, "127.0.0.1");
-  [bundled, server] = await Promise.all([bundledLitectl(), startTestServer()]);
-  client = createClient({ endpoints: server.endpoint });
   await client.put("leased", "x");
   await client.put("list", "[1]");
   await client.put("seen/1", "leader");
@@ -47,19 +37,7 @@ beforeAll(async () => {
   for (const pair of pairs) await client.raw.kv.put(pair);
 });
 
-afterAll(async () => {
-  silent.close();
-  await client.close();
-  await server.close();
-  await bundled[Symbol.asyncDispose]();
-  rmSync(folder, { recursive: true });
-});
-
-const litectl = (args: readonly string[], typings: readonly Typing[] = [], endpoint = server.endpoint) =>
-  onTerminal([bundled.litectl, ...args], {
-    env: { ETCDCTL_ENDPOINTS: endpoint, EDITOR: "sed -i s/]//", TMPDIR: folder },
-    typings,
-  });
+afterAll(() => void silent.close());
 
 /** Returns the control bytes in `output`, except newlines and tabs. */
 function controlBytes(output: string): number[] {
@@ -123,10 +101,12 @@ describe("a signal", () => {
   ])("%j erases the snapshot progress line and leaves the .part file, as etcdctl does", async (signal, exitCode) => {
     const { port } = silent.address() as { port: number };
     const path = join(bundled.directory, `snapshot-${exitCode}`);
-    const typings: Typing[] = [["receiving the snapshot: 0 B\r", signal]];
-    const ended = await litectl(["snapshot", "save", path], typings, `127.0.0.1:${port}`);
+    const typings: Typing[] = [
+      ["waiting for", ""],
+      ["receiving the snapshot: 0 B\r", signal],
+    ];
+    const ended = await litectl(["snapshot", "save", path], typings, { ETCDCTL_ENDPOINTS: `127.0.0.1:${port}` });
     expect(ended).toMatchObject({ exitCode, isSane: true });
-    // The "waiting for" notice is due just after the progress line, so it may precede the signal.
     const drawn = ended.output.replace(/\^C|waiting for .*\n/g, "").split(wiped);
     expect([drawn[0], drawn.at(-1), drawn[1]]).toEqual(["", "", "receiving the snapshot: 0 B\r"]);
     expect([existsSync(`${path}.part`), existsSync(path)]).toEqual([true, false]);
