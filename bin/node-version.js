@@ -10,15 +10,9 @@ function nodeProblem(version) {
   return canRun ? undefined : `litecd requires Node 20.19+ or 22.14+, but this is Node ${version}.`;
 }
 
-/** Returns an error message if Node's ES module loader rejects the package's path, as it does any file name with a backslash. */
-function pathProblem() {
-  if (process.platform === "win32" || !__dirname.includes("\\")) return undefined;
-  return `litecd cannot run from ${__dirname}: Node cannot load ES modules from a path with a backslash. Install litecd in another directory, or use the standalone binary.`;
-}
-
 /** Exits with a one-line message if Node cannot load litecd, before a syntax or import error can occur. */
 function requireSupportedNode() {
-  const problem = nodeProblem(process.versions.node) || pathProblem();
+  const problem = nodeProblem(process.versions.node);
   if (problem === undefined) return;
   process.stderr.write(`${problem}\n`);
   process.exit(1);

@@ -42,14 +42,26 @@ describe("a path with spaces, #, %, * and ?", () => {
 describe("a path with a backslash", () => {
   beforeAll(() => moveTo("a\\b"));
 
-  // If this test fails, Node has lifted the limit, and bin/node-version.js need not check the path.
+  // If this test fails, Node has lifted the limit, and the files in bin/ need not check the path.
   it("is rejected by Node for any ES module", () => {
     writeFileSync(join(folder, "empty.mjs"), "");
     expect(node("empty.mjs").stderr).toContain("ERR_INVALID_MODULE_SPECIFIER");
   });
 
-  it.each(["litectl", "litecd"])("gets a one-line error from %s", (program) => {
-    expect(node(`bin/${program}.js`, "--help")).toMatchObject({
+  it.each([["get", "--help"], ["gte"], ["utl", "snapshot", "status", "package.json"]])(
+    "works with litectl %s",
+    (...args) => {
+      const usual = spawnSync(process.execPath, [join(root, "bin/litectl.js"), ...args], {
+        cwd: root,
+        encoding: "utf8",
+      });
+      const { status, stdout, stderr } = usual;
+      expect(node("bin/litectl.js", ...args)).toMatchObject({ status, stdout, stderr });
+    },
+  );
+
+  it("gets a one-line error from litecd", () => {
+    expect(node("bin/litecd.js", "--help")).toMatchObject({
       status: 1,
       stdout: "",
       stderr: expect.stringMatching(/^litecd cannot run from .*a\\b.*: .* with a backslash\. .*\n$/),

@@ -3,9 +3,9 @@
  * LITECD_TEST_PROGRAMS points to one.
  */
 
-import { type ChildProcessByStdio, execFile, spawn } from "node:child_process";
+import { type ChildProcessByStdio, execFile, spawn, spawnSync } from "node:child_process";
 import { once } from "node:events";
-import { copyFile, mkdir, mkdtemp, readdir, rename, rm, symlink, writeFile } from "node:fs/promises";
+import { copyFile, mkdir, mkdtemp, readdir, readFile, rename, rm, symlink, writeFile } from "node:fs/promises";
 import { Agent, type IncomingMessage, request } from "node:http";
 import { tmpdir } from "node:os";
 import { basename, dirname, join } from "node:path";
@@ -14,6 +14,7 @@ import { text } from "node:stream/consumers";
 import { fileURLToPath } from "node:url";
 import { promisify } from "node:util";
 import { afterAll, beforeAll, describe, expect, it } from "vitest";
+import { litectl as captured } from "../cli/captured.js";
 import { onTerminal } from "../cli/on-terminal.js";
 import { freePorts } from "../support/free-ports.js";
 import { programsDirectory } from "../support/settings.js";
@@ -190,6 +191,19 @@ describe.skipIf(skipReason !== undefined)("the standalone binary, in a chroot wi
     expect(left).toBe("");
     expect(output).not.toContain("planted");
     expect(exitCode).toBe(0);
+  });
+
+  // The binary replaces packages that oclif imports but should never call with an empty module.
+  it("prints the same help and suggestions as litectl on Node", async () => {
+    const { commands } = JSON.parse(await readFile(join(root, "oclif.manifest.json"), "utf8")) as { commands: object };
+    const paths = Object.keys(commands).map((id) => id.split(":"));
+    const pages = new Set(paths.flatMap((path) => path.map((_, at) => path.slice(0, at + 1).join(" "))));
+    expect(pages.size).toBeGreaterThan(100);
+    for (const line of ["--help", "gte", "lease gratn", ...Array.from(pages, (page) => `help ${page}`)]) {
+      const args = line.split(" ");
+      const { stdout, stderr } = spawnSync("chroot", [chrootDir, "/bin/litectl", ...args], { env, encoding: "utf8" });
+      expect(await captured(args), line).toMatchObject({ stdout, stderr });
+    }
   });
 
   it("embeds the man pages, shell completion and the console's page", async () => {

@@ -9,7 +9,7 @@ import { byteText } from "../../base/go-formats.js";
 import { signalSource, terminationSignals } from "../../base/signals.js";
 import { badArguments, quietFailure } from "../failure.js";
 import { throwIfCommandEnded } from "./prompts.js";
-import { reopenTerminal, standardInput, writeOut } from "./streams.js";
+import { onHangUp, reopenTerminal, standardInput, writeOut } from "./streams.js";
 
 /** Prompts on stdout. On a terminal, echo is disabled. From a pipe, reads one line, including its spaces. */
 export async function promptForPassword(prompt: string): Promise<string> {
@@ -49,6 +49,7 @@ async function pipedLine(prompt: string): Promise<string> {
 /** Reads a line without echo. Echo is disabled before the prompt is shown, so that an immediate reply is never visible. */
 async function hiddenLine(prompt: string): Promise<Buffer> {
   reopenTerminal();
+  const stopListening = onHangUp(() => process.stdin.setRawMode(false));
   process.stdin.setRawMode(true);
   try {
     // `typedLine` comes first, so that its signal handlers are installed before the prompt appears.
@@ -56,6 +57,7 @@ async function hiddenLine(prompt: string): Promise<Buffer> {
     return line;
   } finally {
     process.stdin.setRawMode(false);
+    stopListening();
   }
 }
 

@@ -3,6 +3,7 @@
  * follows the reply, such as a password or the next commands of `litectl shell`.
  */
 import { Readable } from "node:stream";
+import { onHangUp } from "./streams.js";
 
 /** The keys that can end a prompt. Linux stores a Ctrl-D that was typed before raw mode as NUL. */
 const keys = { interrupt: 0x03, endOfInput: 0x04, earlyEndOfInput: 0x00, lineFeed: 0x0a, return: 0x0d };
@@ -11,6 +12,7 @@ const endingKeys: readonly number[] = Object.values(keys);
 /** Passes stdin to a prompt one line at a time. Call `release` when the prompt has ended. */
 export class PromptInput extends Readable {
   private readonly onEnd: () => void;
+  private readonly stopListening = onHangUp(() => this.setRawMode(false));
   private pending: Buffer = Buffer.alloc(0);
   private isRaw = false;
   private isReleased = false;
@@ -20,9 +22,6 @@ export class PromptInput extends Readable {
   constructor(onEnd: () => void) {
     super({ read: () => {} });
     this.onEnd = onEnd;
-    // In raw mode, stdin ends or fails only if the terminal hangs up, which it can report before SIGHUP arrives.
-    process.stdin.on("end", this.hangUp).on("error", this.hangUp);
-    process.on("SIGHUP", this.hangUp);
   }
 
   /** Readline turns raw mode on while it reads: from the start of the prompt to its end, except during Ctrl-Z. */
@@ -42,8 +41,7 @@ export class PromptInput extends Readable {
     if (this.isReleased) return undefined;
     this.setRawMode(false);
     this.isReleased = true;
-    process.stdin.off("end", this.hangUp).off("error", this.hangUp);
-    process.off("SIGHUP", this.hangUp);
+    this.stopListening();
     if (this.pending.includes(keys.interrupt)) return "interrupted";
     if (process.stdin.readable) process.stdin.unshift(this.pending);
     return undefined;
@@ -65,10 +63,4 @@ export class PromptInput extends Readable {
     if (line.at(-1) === keys.endOfInput || line.at(-1) === keys.earlyEndOfInput) this.onEnd();
     else this.emit("data", line);
   }
-
-  /** SIGHUP kills the whole process, even in `litectl shell`. Node would leave the terminal in raw mode. */
-  private readonly hangUp = (): void => {
-    this.setRawMode(false);
-    process.removeAllListeners("SIGHUP").kill(process.pid, "SIGHUP");
-  };
 }

@@ -3,7 +3,7 @@
  * by line or in full.
  */
 
-import { ReadStream } from "node:tty";
+import { isatty, ReadStream } from "node:tty";
 import { type CommandInput, virtualProcess } from "../../base/command-process.js";
 import { byteText, byteTextToBytes, jsonObject, jsonString } from "../../base/go-formats.js";
 import { utf8Chunks } from "../../base/text-encoding.js";
@@ -181,6 +181,34 @@ export const standardInput = new InputReader(() => process.stdin as AsyncIterabl
 /** Ctrl-D ends the stream of a terminal, but not the terminal. A prompt calls this first, in case the command has read a value up to there. */
 export function reopenTerminal(): void {
   if (!process.stdin.isTTY || !process.stdin.readableEnded) return;
+  if (!isatty(0)) return hangUp();
   Object.defineProperty(process, "stdin", { value: new ReadStream(0), configurable: true });
   standardInput.restart();
+}
+
+/**
+ * Kills the process with SIGHUP, even in `litectl shell`. A closed terminal can end stdin before it sends that signal, and sends none if it
+ * is not the controlling terminal.
+ */
+export function hangUp(): void {
+  process.removeAllListeners("SIGHUP").kill(process.pid, "SIGHUP");
+}
+
+/** Calls `restore` and then {@link hangUp} if the terminal closes while it is in raw mode. Returns a function that stops listening. */
+export function onHangUp(restore: () => void): () => void {
+  let isRestoring = false;
+  const listener = (): void => {
+    // Restoring a closed terminal emits another error.
+    if (isRestoring) return;
+    isRestoring = true;
+    restore();
+    hangUp();
+  };
+  // In raw mode, stdin ends or fails only if the terminal hangs up.
+  process.stdin.on("end", listener).on("error", listener);
+  process.on("SIGHUP", listener);
+  return () => {
+    process.stdin.off("end", listener).off("error", listener);
+    process.off("SIGHUP", listener);
+  };
 }

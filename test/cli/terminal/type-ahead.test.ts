@@ -1,35 +1,19 @@
 /** Tests that a prompt takes only its own reply from the terminal, and restores the terminal after a signal. */
-import { mkdtempSync, rmSync } from "node:fs";
-import { tmpdir } from "node:os";
 import { join } from "node:path";
-import { afterAll, beforeAll, beforeEach, describe, expect, it } from "vitest";
-import type { EtcdClient } from "../../../src/client/index.js";
-import { startTestServer, type TestServer } from "../../../src/server/testing/index.js";
+import { beforeEach, describe, expect, it } from "vitest";
 import { programsDirectory } from "../../support/settings.js";
-import { type Bundled, bundledLitectl } from "../bundled.js";
 import { litectl as captured } from "../captured.js";
 import { onTerminal, type Typing } from "../on-terminal.js";
+import { terminalSetup } from "./setup.js";
 
 const [namePrompt, yesPrompt] = ["Type its name to continue: ", "(y/N)"];
 const [ctrlC, ctrlD] = ["\u0003", "\u0004"];
-let bundled: Bundled;
-let server: TestServer;
-let client: EtcdClient;
-let folder: string;
+const { folder, bundled, server, client } = await terminalSetup();
+const program = programsDirectory === undefined ? bundled.litectl : join(programsDirectory, "litectl");
+await captured(["context", "add", "prod", "--endpoints", server.endpoint, "--protected"], {
+  XDG_CONFIG_HOME: join(folder, "protected"),
+});
 
-beforeAll(async () => {
-  folder = mkdtempSync(join(tmpdir(), "litectl-type-ahead-"));
-  [bundled, server] = await Promise.all([bundledLitectl(), startTestServer()]);
-  client = server.client();
-  await captured(["context", "add", "prod", "--endpoints", server.endpoint, "--protected"], {
-    XDG_CONFIG_HOME: join(folder, "protected"),
-  });
-});
-afterAll(async () => {
-  await server.close();
-  await bundled[Symbol.asyncDispose]();
-  rmSync(folder, { recursive: true });
-});
 beforeEach(async () => {
   await client.delete({ all: true });
   await client.put("k", "[1]");
@@ -37,7 +21,6 @@ beforeEach(async () => {
 
 /** Starts litectl after a first line has been typed, so that `ahead` is already waiting at the terminal. */
 function litectl(args: readonly string[], typings: readonly Typing[], { ahead = "", isProtected = true } = {}) {
-  const program = programsDirectory === undefined ? bundled.litectl : join(programsDirectory, "litectl");
   const cluster = isProtected
     ? { XDG_CONFIG_HOME: join(folder, "protected"), LITECTL_CONTEXT: "prod" }
     : { ETCDCTL_ENDPOINTS: server.endpoint };
@@ -190,4 +173,29 @@ describe.each([
     ];
     expect(await litectl(["shell"], typings)).toMatchObject({ exitCode, isSane: true });
   });
+});
+
+/** `setsid` takes away the controlling terminal. The shell survives the hang-up and reports litectl's exit code. */
+const exitCodeAfterClose = async (args: string[], shown: string) => {
+  const env = { ETCDCTL_ENDPOINTS: server.endpoint };
+  const run = await onTerminal(["sh", "-c", 'trap "" HUP; setsid "$@" 2>/dev/null; exit $?', "sh", program, ...args], {
+    env,
+    typings: [[shown, "HANGUP"]],
+  });
+  return run.exitCode;
+};
+
+describe("a terminal that closes without sending SIGHUP", () => {
+  it("ends a password prompt", async () => {
+    expect(await exitCodeAfterClose(["user", "add", "bob"], "Password of bob: ")).toBe(129);
+  });
+
+  it("ends a transaction with its usual error, although Node cannot restore the terminal", async () => {
+    expect(await exitCodeAfterClose(["txn", "-i"], "compares:")).toBe(3);
+  });
+});
+
+it("restores the terminal after SIGHUP at a password prompt", async () => {
+  const run = await litectl(["user", "add", "bob"], [["Password of bob: ", "SIGHUP"]], { isProtected: false });
+  expect(run).toMatchObject({ exitCode: 129, isSane: true });
 });
