@@ -278,7 +278,7 @@ async function end({ child }) {
 
 /** Runs a litectl command, prints it with its output, and returns the output. Throws on a non-zero exit code. */
 async function litectl(args, { stdin = "" } = {}) {
-  show(`litectl ${args.map(quoted).join(" ")}${stdin === "" ? "" : " <<EOF"}`);
+  show(`litectl ${args.join(" ")}${stdin === "" ? "" : " <<EOF"}`);
   if (stdin !== "") console.log(`${stdin}EOF`);
   const output = await runQuietly(args, stdin);
   echo(output);
@@ -335,10 +335,6 @@ async function until(condition, { what, gone = new Promise(() => undefined), con
 
 function check(holds, message) {
   if (!holds) throw new Error(message);
-}
-
-function quoted(word) {
-  return /^[\w./:=-]+$/.test(word) ? word : `'${word}'`;
 }
 
 async function freePorts(count) {

@@ -66,13 +66,16 @@ function formatDefault({ argument, defaultText }: Flag): string {
     case "duration":
       return String(parseDurationMs(defaultText) * 1e6);
     case "list":
-      return `[${defaultText === "" ? "" : defaultText.split(",").map(quoted).join(", ")}]`;
+      return `[${
+        defaultText === ""
+          ? ""
+          : defaultText
+              .split(",")
+              .map((item) => JSON.stringify(item))
+              .join(", ")
+      }]`;
     default:
       // Some defaults contain the member's name. Show them with the default name, "default".
-      return quoted(defaultText.replace("${name}", "default"));
+      return JSON.stringify(defaultText.replace("${name}", "default"));
   }
-}
-
-function quoted(text: string): string {
-  return JSON.stringify(text);
 }

@@ -38,9 +38,17 @@ export function orAborted<T>(work: Promise<T>, signal: AbortSignal | undefined):
   });
 }
 
-/** Resolves after `delayMs`, or rejects as soon as the signal aborts. */
+/** Resolves after `delayMs`, or cancels the timer and rejects as soon as the signal aborts. */
 export function pause(clock: Timers, delayMs: number, signal?: AbortSignal): Promise<void> {
-  return orAborted(new Promise((resolve) => clock.after(delayMs, resolve)), signal);
+  let cancel: (() => void) | undefined;
+  const paused = orAborted(
+    new Promise<void>((resolve) => {
+      cancel = clock.after(delayMs, resolve);
+    }),
+    signal,
+  );
+  paused.catch(cancel);
+  return paused;
 }
 
 /** Returns a signal that aborts with Timeout after `delayMs`. The caller must call `cancel` when it is done. */

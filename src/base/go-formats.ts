@@ -3,6 +3,7 @@
  * written for etcdctl may depend on them.
  */
 import { isUtf8 } from "node:buffer";
+import { goBoolean } from "./go-boolean.js";
 
 /** A parse error. `message` is the text that etcdctl prints for the same input. */
 export class InputError extends Error {
@@ -213,15 +214,10 @@ function radixForPrefix(prefix: string): 2 | 8 | 10 | 16 {
 
 /** Parses a boolean. Throws InputError for anything but the twelve spellings that Go accepts. */
 export function parseBoolean(text: string): boolean {
-  const value = booleans.get(text);
+  const value = goBoolean(text);
   if (value === undefined) throw new InputError(`strconv.ParseBool: parsing ${goQuote(text)}: invalid syntax`);
   return value;
 }
-
-const booleans: ReadonlyMap<string, boolean> = new Map([
-  ...["1", "t", "T", "true", "True", "TRUE"].map((word) => [word, true] as const),
-  ...["0", "f", "F", "false", "False", "FALSE"].map((word) => [word, false] as const),
-]);
 
 // Durations.
 

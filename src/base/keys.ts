@@ -35,6 +35,13 @@ export function keyAfter(key: KeyText): KeyText {
   return `${key}\0`;
 }
 
+/** Like {@link keyAfter}, for a key as bytes. */
+export function keyBytesAfter(key: Uint8Array): Uint8Array<ArrayBuffer> {
+  const after = new Uint8Array(key.length + 1);
+  after.set(key);
+  return after;
+}
+
 export function isEmpty(interval: Interval): boolean {
   return interval.end !== undefined && interval.end <= interval.start;
 }

@@ -1,15 +1,15 @@
 /** Converts Node's system errors, such as ENOENT, to the messages that Go prints for them. */
-import { errorCode, errorMessage } from "./error-values.js";
+import { errorCode, errorMessage, isError } from "./error-values.js";
 
 /** Node's error for a failed system call. */
 interface SystemError extends NodeJS.ErrnoException {
-  readonly syscall: string;
   /** The destination path, if the call takes two paths. */
   readonly dest?: string;
 }
 
+/** Whether an error comes from the operating system. */
 export function isSystemError(error: unknown): error is SystemError {
-  return error instanceof Error && "syscall" in error;
+  return isError(error) && ("syscall" in error || typeof (error as NodeJS.ErrnoException).errno === "number");
 }
 
 /** Returns Go's message for a system error, or the error's own message if the code is unknown. */

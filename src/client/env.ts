@@ -1,4 +1,5 @@
 /** Client options from the environment variables that etcdctl reads. */
+import { goBoolean } from "../base/go-boolean.js";
 import { type ClientOptions, endpointDefault, type PasswordAuth, type TokenAuth } from "./options.js";
 import { splitEndpoints } from "./transport/endpoint-urls.js";
 import type { TlsOptions } from "./transport/transport.js";
@@ -62,9 +63,9 @@ function tlsFrom(get: Get): TlsOptions | undefined {
   const [ca, cert, key] = [get("CACERT"), get("CERT"), get("KEY")];
   if ((cert === undefined) !== (key === undefined))
     throw new TypeError("ETCDCTL_CERT and ETCDCTL_KEY must be set together");
-  const insecureSkipVerify = parseBoolean(get("INSECURE_SKIP_TLS_VERIFY")) ?? false;
-  const secureOnly = parseBoolean(get("INSECURE_TRANSPORT")) === false;
-  const discovered = get("DISCOVERY_SRV") !== undefined && parseBoolean(get("INSECURE_DISCOVERY")) === false;
+  const insecureSkipVerify = goBoolean(get("INSECURE_SKIP_TLS_VERIFY")) ?? false;
+  const secureOnly = goBoolean(get("INSECURE_TRANSPORT")) === false;
+  const discovered = get("DISCOVERY_SRV") !== undefined && goBoolean(get("INSECURE_DISCOVERY")) === false;
   const wanted = ca !== undefined || cert !== undefined || insecureSkipVerify || secureOnly || discovered;
   if (!wanted) return undefined;
   return {
@@ -121,10 +122,4 @@ function parseDurationMs(text: string | undefined): number | undefined {
 
 function parseUnsigned(text: string | undefined): number | undefined {
   return text !== undefined && /^\d+$/.test(text) ? Number(text) : undefined;
-}
-
-/** Parses a boolean like Go's `strconv.ParseBool`. Returns undefined if it is invalid. */
-function parseBoolean(text: string | undefined): boolean | undefined {
-  if (/^(?:1|t|T|TRUE|true|True)$/.test(text ?? "")) return true;
-  return /^(?:0|f|F|FALSE|false|False)$/.test(text ?? "") ? false : undefined;
 }

@@ -1,6 +1,6 @@
 /** Key ranges and their wire form: a start key and a range end, where a single zero byte means no upper bound. */
 import { rangeObjectInterval } from "../base/key-range.js";
-import { type Interval, isEmpty, type KeyText, prefixEnd } from "../base/keys.js";
+import { type Interval, isEmpty, type KeyText, keyBytesAfter, prefixEnd } from "../base/keys.js";
 import { type Bytes, describeType, isBytes, type Key, keyBytes } from "./bytes.js";
 
 /**
@@ -53,7 +53,7 @@ export function wireRange(range: KeyRange): WireRange {
  * there is no prefix. etcd checks permissions even for an empty range, and the caller is likely to have access there.
  */
 function emptyRange(prefix: Bytes, start: KeyText): WireRange {
-  const point = keyAfter(prefix.length > 0 ? prefix : keyTextToBytes(start));
+  const point = keyBytesAfter(prefix.length > 0 ? prefix : keyTextToBytes(start));
   return { key: point, rangeEnd: point };
 }
 
@@ -82,11 +82,6 @@ function checkedInterval(range: Exclude<KeyRange, Key>): Interval {
 export function rangeInside(prefix: Bytes, { key, rangeEnd }: WireRange): WireRange {
   const end = rangeEnd.length === 0 ? emptyBytes : isNoEnd(rangeEnd) ? prefixEnd(prefix) : concat(prefix, rangeEnd);
   return { key: concat(prefix, key), rangeEnd: end };
-}
-
-/** Returns the smallest key greater than `key`. */
-export function keyAfter(key: Bytes): Bytes {
-  return concat(key, zeroByte);
 }
 
 export function startsWith(key: Bytes, prefix: Bytes): boolean {

@@ -3,7 +3,7 @@ import type * as wire from "../../proto/gen/etcd/kv.js";
 import * as rpc from "../../proto/gen/etcd/rpc.js";
 import { Code, status } from "../../proto/status.js";
 import { linkSignals } from "../base/abort.js";
-import { prefixEnd } from "../base/keys.js";
+import { keyBytesAfter, prefixEnd } from "../base/keys.js";
 import { after } from "../base/timers.js";
 import type { Bytes } from "./bytes.js";
 import type { ClientContext } from "./calls/client-context.js";
@@ -15,7 +15,7 @@ import { rangeRequest, toKeyValue } from "./convert.js";
 import { CompactedError, EtcdError, isEtcdError } from "./errors.js";
 import { withJson } from "./json-form.js";
 import type { KeyValue } from "./key-value.js";
-import { isBelowEnd, type KeyRange, keyAfter, wireRange } from "./ranges.js";
+import { isBelowEnd, type KeyRange, wireRange } from "./ranges.js";
 import type { ReadOptions, Scan, ScanOptions, ScanPage } from "./read-write-types.js";
 import { resolveAtOption } from "./revision-times.js";
 import { WatchSession } from "./watch/session/resumable-session.js";
@@ -254,7 +254,7 @@ async function nextWithTimeout<T>(
 
 function keyAfterLast(kvs: readonly wire.KeyValue[], otherwise: Uint8Array): Uint8Array {
   const last = kvs.at(-1);
-  return last === undefined ? otherwise : keyAfter(last.key);
+  return last === undefined ? otherwise : keyBytesAfter(last.key);
 }
 
 /** Computes the next page's key limit from this page's entry sizes. The limit grows gradually, since later values may be larger. */

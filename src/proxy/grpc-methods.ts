@@ -16,8 +16,9 @@ import { type Interval, rangeToInterval } from "../base/keys.js";
 import { EtcdError } from "../client/errors.js";
 import { prefixMappingFor } from "../client/namespace.js";
 import type { Method as MemberMethod } from "../client/transport/transport.js";
-import { type Codec, decodeMessage, decodeProblem, verbatim } from "../grpc/frames.js";
+import { type Codec, decodeMessage, verbatim } from "../grpc/frames.js";
 import { type CallContext, Encoded } from "../serving/grpc/handler-types.js";
+import { decodeRequest } from "../serving/grpc/handlers.js";
 import { duplex, type Method, serverStream, unary } from "../serving/grpc/types.js";
 import { getCaller, toWireError } from "./caller-metadata.js";
 import { forwardedMetadata, isFromProxy } from "./grpc-proxy-loop-detection.js";
@@ -109,7 +110,7 @@ class Forwarder {
   private async unary(route: Route, bytes: Uint8Array, context: CallContext): Promise<EncodedResponse> {
     const { cache, feeds, keepsOrder } = this.parts;
     if (route.path === kv.range.path) {
-      const request = decode(rpc.RangeRequest, bytes);
+      const request = decodeRequest(rpc.RangeRequest, bytes);
       if (!request.serializable) {
         const response = await this.forward(route, bytes, context);
         // Hold the response until upstream watches have resumed. A client-side cache compares this response's revision with the revision of
@@ -120,7 +121,7 @@ class Forwarder {
       const read = { request, bytes, caller: getCaller(context), revisionMin: this.highestRevision };
       return cache.read(read, () => this.forwardInOrder(route, bytes, context));
     }
-    if (keepsOrder && route.path === kv.txn.path && writtenRanges(decode(rpc.TxnRequest, bytes)).length === 0) {
+    if (keepsOrder && route.path === kv.txn.path && writtenRanges(decodeRequest(rpc.TxnRequest, bytes)).length === 0) {
       return this.forwardInOrder(route, bytes, context);
     }
     try {
@@ -185,7 +186,7 @@ class Forwarder {
     const addNamespace = namespace.length === 0 ? undefined : prefixMappingFor<unknown, unknown>(member).addPrefix;
     if (addNamespace === undefined) return bytes;
     try {
-      const request = addNamespace(decode(requestType, bytes), namespace);
+      const request = addNamespace(decodeRequest(requestType, bytes), namespace);
       return encoded((writer) => requestType.encode(request, writer));
     } catch (error) {
       if (!(error instanceof EtcdError)) throw error;
@@ -215,26 +216,16 @@ function identity(bytes: Uint8Array): Uint8Array {
   return bytes;
 }
 
-/** Decodes a request. If the request is malformed, throws the same error that a member would return. */
-function decode<Message>(codec: Codec<Message>, bytes: Uint8Array): Message {
-  try {
-    return decodeMessage(codec, bytes);
-  } catch (cause) {
-    const message = `grpc: error unmarshalling request: ${decodeProblem(cause)}`;
-    throw new WireError({ code: Code.INTERNAL, message }, { cause });
-  }
-}
-
 function keysWritten(path: string, bytes: Uint8Array): readonly Interval[] | "anything" {
   switch (path) {
     case kv.put.path:
-      return [rangeToInterval(decode(rpc.PutRequest, bytes).key, new Uint8Array())];
+      return [rangeToInterval(decodeRequest(rpc.PutRequest, bytes).key, new Uint8Array())];
     case kv.deleteRange.path: {
-      const { key, rangeEnd } = decode(rpc.DeleteRangeRequest, bytes);
+      const { key, rangeEnd } = decodeRequest(rpc.DeleteRangeRequest, bytes);
       return [rangeToInterval(key, rangeEnd)];
     }
     case kv.txn.path:
-      return writtenRanges(decode(rpc.TxnRequest, bytes));
+      return writtenRanges(decodeRequest(rpc.TxnRequest, bytes));
   }
   return invalidatesWholeCache.test(path) ? "anything" : [];
 }

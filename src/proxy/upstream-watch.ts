@@ -6,6 +6,7 @@
 import type { Event } from "../../proto/gen/etcd/kv.js";
 import type { ResponseHeader, WatchCreateRequest, WatchRequest, WatchResponse } from "../../proto/gen/etcd/rpc.js";
 import { sleep } from "../base/abort.js";
+import { rawEventRevision } from "../base/event-revision.js";
 import { after } from "../base/timers.js";
 import type { Duplex } from "../client/transport/transport.js";
 import { eventBytes } from "../serving/watch-events.js";
@@ -279,14 +280,16 @@ export function stalledTokenEnding(): Extract<Ending, { readonly kind: "failed" 
   return { kind: "failed", error: unavailable(`the watch cannot continue: ${why}`) };
 }
 
-export function eventRevision(event: Event | undefined): number {
-  return Number(event?.kv?.modRevision ?? 0n);
-}
-
 export function createBatch(header: ResponseHeader | undefined, parts: readonly (readonly Event[])[]): Batch {
   // Each event is stored twice: as received, and encoded for clients.
   const bytes = parts.flat().reduce((sum, event) => sum + 2 * eventBytes(event) + objectBytes.event, objectBytes.batch);
-  return { header, parts, bytes, first: eventRevision(parts[0]?.[0]), last: eventRevision(parts.at(-1)?.at(-1)) };
+  return {
+    header,
+    parts,
+    bytes,
+    first: Number(rawEventRevision(parts[0]?.[0])),
+    last: Number(rawEventRevision(parts.at(-1)?.at(-1))),
+  };
 }
 
 /**

@@ -13,6 +13,7 @@ import type { Event } from "../../proto/gen/etcd/kv.js";
 import { RangeRequest, type ResponseHeader, type WatchResponse } from "../../proto/gen/etcd/rpc.js";
 import { WireError } from "../../proto/status.js";
 import { linkSignals, sleep } from "../base/abort.js";
+import { rawEventRevision } from "../base/event-revision.js";
 import { kvMethods } from "../client/calls/rpc-table.js";
 import { type Caller, isTransient, unavailable } from "./caller-metadata.js";
 import type { Members } from "./member-selection.js";
@@ -22,7 +23,6 @@ import {
   type Batch,
   createBatch,
   type Ending,
-  eventRevision,
   Feed,
   type FeedHost,
   type Reader,
@@ -460,7 +460,10 @@ function batchesForMessage(batches: readonly Batch[]): readonly Batch[] {
 
 function filterByRevision(batches: readonly Batch[], from: number, limit: number): readonly Batch[] {
   if ((batches[0]?.first ?? from) >= from && (batches.at(-1)?.last ?? limit) <= limit) return batches;
-  const isWanted = (event: Event): boolean => eventRevision(event) >= from && eventRevision(event) <= limit;
+  const isWanted = (event: Event): boolean => {
+    const revision = Number(rawEventRevision(event));
+    return revision >= from && revision <= limit;
+  };
   return batches.flatMap(({ header, parts }) => {
     const wanted = parts.map((events) => events.filter(isWanted)).filter(({ length }) => length > 0);
     return wanted.length === 0 ? [] : [createBatch(header, wanted)];

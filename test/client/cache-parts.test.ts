@@ -2,15 +2,9 @@
 
 import { describe, expect, it } from "vitest";
 import { contains } from "../../src/base/keys.js";
-import {
-  covers,
-  firstKey,
-  rangeInterval,
-  SortedMap,
-  toKeyText,
-  validateRange,
-} from "../../src/client/cache/content.js";
+import { covers, firstKey, SortedMap, toKeyText, validateRange } from "../../src/client/cache/content.js";
 import type { KeyRange } from "../../src/client/index.js";
+import { rangeInterval } from "../../src/client/range-interval.js";
 import { fc } from "../support/fast-check.js";
 
 const everything = { start: "", end: undefined };

@@ -94,7 +94,7 @@ const authentication: readonly Remedy[] = [
   [
     status.AuthFailed.message,
     (_, { user }) =>
-      `Wrong user name or password${user === "" ? "" : ` (user ${quoted(userName(user))})`}. Check --user and --password.`,
+      `Wrong user name or password${user === "" ? "" : ` (user ${JSON.stringify(userName(user))})`}. Check --user and --password.`,
   ],
   [
     status.InvalidAuthToken.message,
@@ -246,7 +246,7 @@ const remedies: readonly Remedy[] = [...usage, ...authentication, ...data, ...cl
 /** Returns the hint for an unknown subcommand. `parent` is the command typed before `word`, and `known` lists its subcommands. */
 export function unknownCommandHint(word: string, parent: string, known: readonly string[]): string {
   const closest = closestMatch(word, known);
-  return `'${parent}' has no command ${quoted(word)}${closest === undefined ? "" : `; did you mean '${parent} ${closest}'?`}`;
+  return `'${parent}' has no command ${JSON.stringify(word)}${closest === undefined ? "" : `; did you mean '${parent} ${closest}'?`}`;
 }
 
 function unknownFlagHint(name: string, failed: FailedCommand): string {
@@ -318,7 +318,7 @@ const lackByCommand: ReadonlyMap<string, string> = new Map([
 function permissionHint(failed: FailedCommand): string {
   const { path, user, given } = failed;
   const name = user === "" ? undefined : userName(user);
-  const who = name === undefined ? "The user identified by the certificate or token" : `User ${quoted(name)}`;
+  const who = name === undefined ? "The user identified by the certificate or token" : `User ${JSON.stringify(name)}`;
   const word = shellQuote(name ?? "NAME");
   const inspect = name?.startsWith("-") === true ? `--detail -- ${word}` : `${word} --detail`;
   const inspectHint = `To see the user's permissions, run: litectl user get ${inspect}`;
@@ -357,10 +357,6 @@ function describeRange(
 
 function userName(user: string): string {
   return user.split(":")[0] ?? user;
-}
-
-function quoted(text: string): string {
-  return JSON.stringify(text);
 }
 
 /** Returns the hint for a TLS error, or undefined if `text` is not a known TLS error. */

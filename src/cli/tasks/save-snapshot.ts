@@ -45,7 +45,7 @@ export function snapshotFailure(message: string, cause?: unknown): Failure {
 /** Converts file system errors to etcdctl's messages. */
 function toEtcdctlError(error: unknown): unknown {
   if (!isSystemError(error)) return error;
-  const { syscall, path = "", dest = "" } = error;
+  const { syscall = "", path = "", dest = "" } = error;
   switch (syscall) {
     case "open":
       return snapshotFailure(`could not open ${path} (${openFailure(path, error)})`, error);

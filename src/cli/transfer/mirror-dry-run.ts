@@ -1,12 +1,11 @@
 /** `make-mirror --dry-run`: reports what the initial sync would change at the destination. */
-import { setTimeout as delay } from "node:timers/promises";
 import { status } from "../../../proto/status.js";
 import type { Comparison } from "../../admin/keys/compare-keys.js";
 import { scanRange } from "../../admin/keys/ranges.js";
 import { destinationKey } from "../../admin/transfer/prefix-mapping.js";
+import { closeWatchAt } from "../../base/close-watch-at.js";
 import { formatCount } from "../../base/format-numbers.js";
 import { keyText } from "../../base/keys.js";
-import type { CallOptions, Watch } from "../../client/index.js";
 import { ExitCode, Failure } from "../failure.js";
 import type { Session } from "../session/session.js";
 import { ProgressLine, ProgressMeter } from "../terminal/progress-line.js";
@@ -44,9 +43,6 @@ async function deletions(diff: Comparison, gone: ReadonlySet<string>): Promise<n
   return count;
 }
 
-/** Delay between watch progress requests while waiting for the watch to reach the target revision, in ms. */
-const retryMs = 20;
-
 /** Returns the keys that were deleted at the source at or after revision `since`, mapped to the destination prefix. */
 async function deletedSince(source: Session, plan: MirrorPlan, since: bigint): Promise<ReadonlySet<string>> {
   const range = scanRange(plan.prefix);
@@ -54,20 +50,11 @@ async function deletedSince(source: Session, plan: MirrorPlan, since: bigint): P
   const gone = new Set<string>();
   if (since > header.revision) return gone;
   await using watch = source.client.watch(range, { from: since });
-  const closed = closeAt(watch, header.revision, source.longDeadline());
+  const closed = closeWatchAt(watch, header.revision, source.longDeadline());
   closed.catch(() => {}); // awaited below
   for await (const event of watch.events()) {
     if (event.type === "delete") gone.add(keyText(destinationKey(plan, event.keyBytes) ?? event.keyBytes));
   }
   await closed;
   return gone;
-}
-
-async function closeAt(watch: Watch<string>, revision: bigint, options: CallOptions): Promise<void> {
-  try {
-    await watch.started;
-    while ((await watch.requestProgress(options)) < revision) await delay(retryMs);
-  } finally {
-    await watch.close();
-  }
 }

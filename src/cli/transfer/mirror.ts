@@ -6,6 +6,7 @@ import type { ClusterCalls } from "../../admin/connected-cluster.js";
 import { scanRange } from "../../admin/keys/ranges.js";
 import type { PrefixMapping } from "../../admin/transfer/prefix-mapping.js";
 import { AuthMirror } from "../../admin/transfer/users-and-roles.js";
+import { rawEventRevision } from "../../base/event-revision.js";
 import { byteText } from "../../base/go-formats.js";
 import { keyText } from "../../base/keys.js";
 import { after, type Timer } from "../../base/timers.js";
@@ -159,11 +160,11 @@ export class Mirror {
     let first = 0;
     for (const [index, event] of events.entries()) {
       const next = events[index + 1];
-      if (next !== undefined && eventRevision(next) === eventRevision(event)) continue;
+      if (next !== undefined && rawEventRevision(next) === rawEventRevision(event)) continue;
       const changes = events.slice(first, index + 1).map(toChange);
       await this.writer.writeTogether(await this.atDestination(changes));
       this.count(changes);
-      this.state.revision = eventRevision(event);
+      this.state.revision = rawEventRevision(event);
       first = index + 1;
     }
   }
@@ -176,14 +177,14 @@ export class Mirror {
   private async applyMerged(received: readonly Event[]): Promise<boolean> {
     const marker = received.find(({ type, kv }) => type === 0 && kv !== undefined && this.isMarker(kv.key));
     const events =
-      marker === undefined ? received : received.filter((event) => eventRevision(event) <= eventRevision(marker));
+      marker === undefined ? received : received.filter((event) => rawEventRevision(event) <= rawEventRevision(marker));
     const last = events.at(-1);
     if (last === undefined) return false;
     const changes = events.map(toChange);
     const newest = new Map(changes.map((change) => [keyText(change.key), change]));
     await this.writer.writeBatched(await this.atDestination([...newest.values()]));
     this.count(changes);
-    this.state.revision = eventRevision(last);
+    this.state.revision = rawEventRevision(last);
     return marker !== undefined;
   }
 
@@ -211,10 +212,6 @@ export class Mirror {
     this.state.changes += changes.length;
     for (const { key, value } of changes) this.state.sizeBytes += key.length + (value?.length ?? 0);
   }
-}
-
-function eventRevision({ kv }: Event): bigint {
-  return kv?.modRevision ?? 0n;
 }
 
 function toChange({ type, kv }: Event): Change {

@@ -17,8 +17,9 @@ import {
   type WatchEvent,
   withJson,
 } from "../index.js";
+import { rangeInterval } from "../range-interval.js";
 import { CacheUpdater } from "./cache-updater.js";
-import { covers, firstKey, rangeInterval, toKeyText, validateRange } from "./content.js";
+import { covers, firstKey, toKeyText, validateRange } from "./content.js";
 import type {
   Cache,
   CacheBatch,

@@ -3,8 +3,7 @@
  * limits.
  */
 import { isDeepStrictEqual } from "node:util";
-import { rangeObjectInterval } from "../../base/key-range.js";
-import { type Interval, isEmpty, type KeyText, keyAfter, keyText, lowerBound } from "../../base/keys.js";
+import { type Interval, isEmpty, type KeyText, keyText, lowerBound } from "../../base/keys.js";
 import {
   EtcdError,
   isEtcdError,
@@ -16,6 +15,7 @@ import {
   type WatchEvent,
   withJson,
 } from "../index.js";
+import { rangeInterval } from "../range-interval.js";
 import type { CacheBatch, CacheOptions } from "./types.js";
 
 const keysMaxDefault = 1_000_000;
@@ -196,14 +196,6 @@ export function validateRange(range: KeyRange): KeyRange {
   // Without this check, `{ all: false }` would select every key.
   const isRange = "all" in fields ? fields.all === true : "prefix" in fields || "from" in fields;
   return isRange || typeof range === "string" ? range : keyBytes(range as Key);
-}
-
-export function rangeInterval(range: KeyRange): Interval {
-  if (typeof range === "string" || range instanceof Uint8Array) {
-    const start = toKeyText(range);
-    return { start, end: keyAfter(start) };
-  }
-  return rangeObjectInterval(range, keyBytes);
 }
 
 /** Whether all of `inner` lies in `outer`. */

@@ -4,8 +4,8 @@
  */
 // oxlint-disable unicorn/no-thenable -- `then` is the name of a transaction's branch
 
-import { rangeObjectInterval, refuseRangeOptions } from "../../base/key-range.js";
-import { contains, type Interval, keyText, rangeToInterval } from "../../base/keys.js";
+import { refuseRangeOptions } from "../../base/key-range.js";
+import { contains, keyText } from "../../base/keys.js";
 import { optionNames } from "../../base/option-names.js";
 import { throwIfAborted } from "../../base/stack-traces.js";
 import { conflictBackoffMs } from "../../base/timers.js";
@@ -29,6 +29,7 @@ import {
   type RangeResult,
   utf8,
 } from "../index.js";
+import { rangeInterval } from "../range-interval.js";
 import { keyIdentity, keyToString, type Patience, WaitScope } from "./wait-scope.js";
 
 const attemptsMaxDefault = 100;
@@ -390,12 +391,6 @@ function writeOp({ key, value, lease }: Write): Op<"put"> | Op<"delete"> {
 
 function isInRange(range: KeyRange, key: Bytes): boolean {
   return contains(rangeInterval(range), keyText(key));
-}
-
-function rangeInterval(range: KeyRange): Interval {
-  if (typeof range === "string" || range instanceof Uint8Array)
-    return rangeToInterval(keyBytes(range), new Uint8Array());
-  return rangeObjectInterval(range, keyBytes);
 }
 
 /** Returns a string that identifies a range. Ranges that select the same keys have the same string. */

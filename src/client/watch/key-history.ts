@@ -1,6 +1,6 @@
 /** Implements `history`: the changes of one key, read with a watch that starts in the past and ends at the current revision. */
 
-import { sleep } from "../../base/abort.js";
+import { closeWatchAt } from "../../base/close-watch-at.js";
 import { eventRevision } from "../../base/event-revision.js";
 import type { Key } from "../bytes.js";
 import type { Kv } from "../client-types.js";
@@ -16,9 +16,6 @@ interface Source<V> {
   /** Returns the timestamps of revisions. Rejects with an UnsupportedError if the server does not record them. */
   readonly moments: (revisions: readonly bigint[], options: HistoryOptions) => Promise<ReadonlyMap<bigint, Moment>>;
 }
-
-/** Delay between progress requests while waiting for the watch to catch up. */
-const retryMs = 20;
 
 /** Returns the iterable for `history`, which reads nothing until it is iterated. Each `for await` loop reads the history again. */
 export function startHistory<V>(source: Source<V>, key: Key, options: HistoryOptions): AsyncIterable<Change<V>> {
@@ -96,7 +93,7 @@ async function* eventsUntil<V>(
   await using watch = open();
   // If the key does not exist, close the watch once it reaches the end revision. The loop below can still read events received before the
   // close.
-  const closed = end.last === undefined ? closeAt(watch, end.revision, signal) : undefined;
+  const closed = end.last === undefined ? closeWatchAt(watch, end.revision, { signal }) : undefined;
   // Avoid an unhandled rejection if the loop returns before `closed` is awaited.
   closed?.catch(() => {});
   for await (const { events } of watch) {
@@ -107,15 +104,6 @@ async function* eventsUntil<V>(
   }
   // Throw if the client was closed. Closing the client ends the loop above without an error, even though the history is incomplete.
   await (closed ?? watch.requestProgress({ signal }));
-}
-
-async function closeAt(watch: Watch<unknown>, revision: bigint, signal: AbortSignal): Promise<void> {
-  try {
-    await watch.started;
-    while ((await watch.requestProgress({ signal })) < revision) await sleep(retryMs, signal);
-  } finally {
-    await watch.close();
-  }
 }
 
 function asEvent<V>(kv: KeyValue<V>): WatchEvent<V> {

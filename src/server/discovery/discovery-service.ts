@@ -7,7 +7,7 @@
  * - `/_etcd/registry/<token>/_config/size` holds the number of members.
  * - `/_etcd/registry/<token>/members/<member id>` holds `name=url,name=url`.
  */
-import { onAbort } from "../../base/abort.js";
+import { pause } from "../../base/cancellation.js";
 import {
   type ClientOptions,
   createClient,
@@ -51,7 +51,7 @@ export async function discoverByService(
       const reason = `request to the discovery service at ${splitEndpoints(service.endpoints).join(",")} failed: ${error.message}`;
       if (!error.retryable) throw new DiscoveryFailed(reason, { cause: error });
       logger.warn("retry connecting to discovery service", { reason, backoff: `${delayMs / 1000}s` });
-      await pause(clock, delayMs, signal);
+      await pause(clock, delayMs, signal).catch(() => signal.throwIfAborted());
     }
   }
 }
@@ -78,19 +78,6 @@ function tlsOptions({ tls }: DiscoveryService): TlsOptions | undefined {
     ...(keyPair === undefined ? {} : { cert: { file: keyPair.certFile }, key: { file: keyPair.keyFile } }),
     insecureSkipVerify: skipVerify,
   };
-}
-
-function pause(clock: Clock, delayMs: number, signal: AbortSignal): Promise<void> {
-  return new Promise((resolve, reject) => {
-    const cancel = clock.after(delayMs, () => {
-      stopListening();
-      resolve();
-    });
-    const stopListening = onAbort(signal, () => {
-      cancel();
-      reject(signal.reason as Error);
-    });
-  });
 }
 
 interface Registration {

@@ -1,10 +1,11 @@
 /** Checks the data and WAL directories before anything is opened, so that a problem is reported as one clear error. */
 import { accessSync, constants, existsSync, readdirSync } from "node:fs";
 import { join, resolve } from "node:path";
+import { isSystemError } from "../../base/system-errors.js";
 import type { ServerConfig } from "../config/config.js";
 import { assertDataLocationUsable } from "../offline/data-directory-check.js";
 import { StorageRefused } from "../sqlite/storage-errors.js";
-import { describeSystemError, isSystemError, nearestExisting } from "../sqlite/system-errors.js";
+import { describeSystemError, nearestExisting } from "../sqlite/system-errors.js";
 import { memberDirectory } from "./member.js";
 
 interface FlagDirectory {

@@ -5,6 +5,7 @@
  */
 import { WireError } from "../../../proto/status.js";
 import type { DiskShortage } from "../../base/disk-shortage.js";
+import { isSystemError } from "../../base/system-errors.js";
 import type { Clock } from "../../runtime/clock.js";
 import type { Logger } from "../../runtime/logger.js";
 import { countedBytes, isSpaceAlarmRaised, raiseSpaceAlarm } from "../api/quota.js";
@@ -21,7 +22,6 @@ import {
 } from "../replica/ballast.js";
 import type { LocalReplica } from "../replica/replica.js";
 import type { Replica } from "../replica/types.js";
-import { isSystemError } from "../sqlite/system-errors.js";
 import type { Applied } from "../state/types.js";
 
 export interface SpaceMonitorOptions {

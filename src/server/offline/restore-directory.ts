@@ -4,12 +4,12 @@
  */
 import { existsSync, readdirSync, rmdirSync, rmSync } from "node:fs";
 import { join } from "node:path";
+import { isSystemError } from "../../base/system-errors.js";
 import { logFile, openLogDatabase, openLogStore, sentinelFile } from "../raft-log/log-store.js";
 import type { Bootstrap } from "../raft-log/types.js";
 import { linkLog } from "../raft-log/wal-directory.js";
 import { createDirectory } from "../sqlite/data-directory-files.js";
 import type { Database } from "../sqlite/database.js";
-import { isSystemError } from "../sqlite/system-errors.js";
 import { OfflineRefused } from "./snapshot-files.js";
 
 export interface NewDirectoryPaths {

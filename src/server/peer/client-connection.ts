@@ -7,10 +7,11 @@ import { Answer, Question } from "../../../proto/gen/internal/peer.js";
 import { PeerDefinition } from "../../../proto/gen/internal/raft.js";
 import { methodsOf } from "../../../proto/methods.js";
 import { Code, WireError } from "../../../proto/status.js";
-import { decodeUrlHost, withoutZone } from "../../base/ipv6-zones.js";
+import { withoutZone } from "../../base/ipv6-zones.js";
 import { encodeFrame } from "../../grpc/frames.js";
 import { ClientConnection } from "../../http2/client.js";
 import { type Clock, systemClock } from "../../runtime/clock.js";
+import { parseHostAndPort } from "../../serving/listen/urls.js";
 import type { PeerProtocol, TlsDialer } from "../../serving/tls/dialer.js";
 import { probeEtcdVersion } from "./etcd-probe.js";
 import { type Connection, OutgoingCall } from "./grpc-call.js";
@@ -94,20 +95,16 @@ export function parsePeerUrl(url: string): PeerEndpoint {
       return { secure: scheme === "unixs", address: { path: afterScheme }, name: afterScheme };
     case "http":
     case "https":
-      return { secure: scheme === "https", ...hostAndPort(url, afterScheme) };
+      return { secure: scheme === "https", ...tcpEndpoint(url, afterScheme) };
   }
   throw new PeerUrlError(`invalid peer URL ${url}: the scheme must be http, https, unix or unixs`);
 }
 
-function hostAndPort(url: string, afterScheme: string): Pick<PeerEndpoint, "address" | "name"> {
-  const [, ipv6, name, port] = /^(?:\[([^\]]+)\]|([^:/]+)):(\d{1,5})\/?$/.exec(afterScheme) ?? [];
-  const host = ipv6 ?? name;
-  if (host === undefined || port === undefined || Number(port) > 65_535) {
+function tcpEndpoint(url: string, afterScheme: string): Pick<PeerEndpoint, "address" | "name"> {
+  const parsed = parseHostAndPort(afterScheme.replace(/\/$/, ""));
+  if (parsed === undefined || parsed.port > 65_535)
     throw new PeerUrlError(`invalid peer URL ${url}: expected scheme://host:port`);
-  }
-  // "localhost" can resolve to IPv4 or IPv6. Map it to 127.0.0.1, so that listener and dialer always use the same address.
-  const address = { host: host === "localhost" ? "127.0.0.1" : decodeUrlHost(host), port: Number(port) };
-  return { address, name: withoutZone(host) };
+  return { address: { host: parsed.host, port: parsed.port }, name: withoutZone(parsed.name) };
 }
 
 /** Returns the error for a peer RPC whose request or response was lost. */

@@ -17,8 +17,9 @@ import {
   type RaftMessage,
 } from "../../../proto/gen/internal/raft.js";
 import { invariant } from "../../base/invariant.js";
+import { varintBytes, writeVarint } from "../../base/varint.js";
 import type { CommittedEntry, Entry, EntryKind, MemberId, Message, QuorumSpace, RejectReason } from "../raft/types.js";
-import { decodeReplicationFrame, encodeReplicationFrame, writeVarint } from "./replication-frames.js";
+import { decodeReplicationFrame, encodeReplicationFrame } from "./replication-frames.js";
 
 export interface FrameContent {
   readonly to: MemberId;
@@ -450,11 +451,4 @@ export class PayloadReader {
       return buffer.subarray(end - part.length, end);
     });
   }
-}
-
-/** Returns the encoded size of a protobuf varint. */
-export function varintBytes(value: number): number {
-  let count = 1;
-  for (let remaining = value; remaining >= 0x80; remaining = Math.floor(remaining / 0x80)) count += 1;
-  return count;
 }

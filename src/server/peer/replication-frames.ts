@@ -4,6 +4,7 @@
  * messages. Both functions return undefined for any other frame, valid or not, and raft-message-codec.ts then handles that frame.
  */
 import { EntryKind } from "../../../proto/gen/internal/raft.js";
+import { writeNumberField } from "../../base/varint.js";
 import type { Entry, MemberId, Message } from "../raft/types.js";
 
 type AppendMessage = Extract<Message, { kind: "append" }>;
@@ -28,11 +29,11 @@ export function encodeReplicationFrame(to: MemberId, message: Message): Uint8Arr
   if (!isAck && !(message.kind === "append" && hasOneRun(message))) return undefined;
   scratch[0] = tags.frame.to;
   scratch.writeBigUInt64LE(to, 1);
-  const bodyAt = writeNumber(messageAt + 2, tags.message.term, message.term);
+  const bodyAt = writeNumberField(scratch, messageAt + 2, tags.message.term, message.term);
   const end =
     message.kind === "append"
       ? writeAppend(bodyAt + 2, message)
-      : writeNumber(bodyAt + 2, tags.appendReply.index, message.index);
+      : writeNumberField(scratch, bodyAt + 2, tags.appendReply.index, message.index);
   writeHeader(bodyAt, tags.message[message.kind], end);
   writeHeader(messageAt, tags.frame.message, end);
   return scratch.subarray(0, end);
@@ -47,43 +48,24 @@ function hasOneRun({ entries, previousIndex }: AppendMessage): boolean {
 }
 
 function writeAppend(start: number, { previousIndex, previousTerm, commit, entries, quiet }: AppendMessage): number {
-  let at = writeNumber(start, tags.append.previousIndex, previousIndex);
-  at = writeNumber(at, tags.append.previousTerm, previousTerm);
-  at = writeNumber(at, tags.append.commit, commit);
+  let at = writeNumberField(scratch, start, tags.append.previousIndex, previousIndex);
+  at = writeNumberField(scratch, at, tags.append.previousTerm, previousTerm);
+  at = writeNumberField(scratch, at, tags.append.commit, commit);
   const first = entries[0];
   if (first !== undefined) {
     const runAt = at;
-    at = writeNumber(runAt + 2, tags.run.term, first.term);
-    at = writeNumber(at, tags.run.kind, EntryKind.ENTRY_KIND_COMMAND);
-    at = writeNumber(at, tags.run.count, entries.length);
+    at = writeNumberField(scratch, runAt + 2, tags.run.term, first.term);
+    at = writeNumberField(scratch, at, tags.run.kind, EntryKind.ENTRY_KIND_COMMAND);
+    at = writeNumberField(scratch, at, tags.run.count, entries.length);
     writeHeader(runAt, tags.append.run, at);
   }
-  return writeNumber(at, tags.append.quiet, quiet === true ? 1 : 0);
+  return writeNumberField(scratch, at, tags.append.quiet, quiet === true ? 1 : 0);
 }
 
 /** Writes the tag and the length of a nested message that ends at `end`. */
 function writeHeader(at: number, tag: number, end: number): void {
   scratch[at] = tag;
   scratch[at + 1] = end - at - 2;
-}
-
-/** Writes a varint field and returns the offset after it. Protobuf omits a field that is 0. */
-function writeNumber(at: number, tag: number, value: number): number {
-  if (value === 0) return at;
-  scratch[at] = tag;
-  return writeVarint(scratch, at + 1, value);
-}
-
-/** Writes a protobuf varint and returns the offset after it. */
-export function writeVarint(bytes: Uint8Array, start: number, value: number): number {
-  let position = start;
-  let remaining = value;
-  for (; remaining >= 0x80; remaining = Math.floor(remaining / 0x80)) {
-    bytes[position] = (remaining % 0x80) | 0x80;
-    position += 1;
-  }
-  bytes[position] = remaining;
-  return position + 1;
 }
 
 /** Returns payloads that may outlive the network buffer. */

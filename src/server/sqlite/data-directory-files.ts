@@ -17,8 +17,9 @@ import { dirname, join } from "node:path";
 import { makeDirectories } from "../../base/directories.js";
 import { syncDescriptor } from "../../base/disk-sync.js";
 import { invariant } from "../../base/invariant.js";
+import { isSystemError } from "../../base/system-errors.js";
 import { asFailure, isDiskFull, StorageRefused } from "./storage-errors.js";
-import { describeSystemError, isSystemError } from "./system-errors.js";
+import { describeSystemError } from "./system-errors.js";
 
 const directoryMode = 0o700;
 const fileMode = 0o600;

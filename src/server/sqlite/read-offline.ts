@@ -16,12 +16,12 @@ import {
   writeFileSync,
 } from "node:fs";
 import { basename, dirname, join } from "node:path";
+import { isSystemError } from "../../base/system-errors.js";
 import { companionPath, createScratchDirectory } from "./data-directory-files.js";
 import { isInWalMode } from "./journal-mode.js";
 import { upgradeFile } from "./migrate-file.js";
 import type { Schema } from "./migrations.js";
 import { StorageRefused } from "./storage-errors.js";
-import { isSystemError } from "./system-errors.js";
 
 export interface OfflineFile {
   readonly path: string;

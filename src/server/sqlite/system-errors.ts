@@ -2,17 +2,12 @@
 import { existsSync, type Stats, statSync } from "node:fs";
 import { dirname } from "node:path";
 import { getSystemErrorMap } from "node:util";
-import { isError } from "../../base/error-values.js";
+import { isSystemError } from "../../base/system-errors.js";
 
 /** Returns the path if it exists, otherwise its nearest existing ancestor. */
 export function nearestExisting(path: string): string {
   if (existsSync(path) || dirname(path) === path) return path;
   return nearestExisting(dirname(path));
-}
-
-/** Whether an error comes from the operating system. Only operating system errors have an `errno`. */
-export function isSystemError(error: unknown): error is NodeJS.ErrnoException {
-  return isError(error) && typeof (error as NodeJS.ErrnoException).errno === "number";
 }
 
 /** Describes a system error, including the affected path and what is wrong with it. */

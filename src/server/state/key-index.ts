@@ -1,7 +1,8 @@
 /** The key index, which maps each key to its latest change. It combines the table `cur` with the recent changes that `cur` lacks. */
+import { keyBytesAfter } from "../../base/keys.js";
 import type { KeyRow } from "../sqlite/checksum.js";
 import type { KeyRef, KeyTable } from "./key-table.js";
-import { keyAfter, noBytes } from "./key-value-codec.js";
+import { noBytes } from "./key-value-codec.js";
 import type { RecentView } from "./recent/view.js";
 
 export class KeyIndex {
@@ -48,7 +49,7 @@ export class KeyIndex {
   hasKeysOfLease(lease: bigint): boolean {
     for (let key = this.leaseCandidate(lease, noBytes); key !== undefined; ) {
       if (this.get(key)?.lease === lease) return true;
-      key = this.leaseCandidate(lease, keyAfter(key));
+      key = this.leaseCandidate(lease, keyBytesAfter(key));
     }
     return false;
   }

@@ -3,15 +3,9 @@
  * codec runs for every change and for every key that a range returns.
  */
 import { KeyValue } from "../../../proto/gen/etcd/kv.js";
+import { writeNumberField, writeVarint } from "../../base/varint.js";
 
 export const noBytes = new Uint8Array(0);
-
-const zeroByte = Uint8Array.of(0);
-
-/** Returns the smallest key that is greater than `key`. */
-export function keyAfter(key: Uint8Array): Uint8Array {
-  return Buffer.concat([key, zeroByte]);
-}
 
 /** Upper bound on the encoded size of a pair, excluding its key and value: six tags, two lengths and four numbers. */
 const overheadBytesMax = 64;
@@ -53,9 +47,9 @@ export function encodePair(pair: Pair): Uint8Array {
   const sizeMax = pair.key.length + pair.value.length + overheadBytesMax;
   if (scratch.length < sizeMax) scratch = Buffer.alloc(sizeMax * 2);
   let end = writeBytes(0x0a, pair.key, 0);
-  end = writeNumber(0x10, pair.createRevision, end);
-  end = writeNumber(0x18, pair.modRevision, end);
-  end = writeNumber(0x20, pair.version, end);
+  end = writeNumberField(scratch, end, 0x10, pair.createRevision);
+  end = writeNumberField(scratch, end, 0x18, pair.modRevision);
+  end = writeNumberField(scratch, end, 0x20, pair.version);
   end = writeBytes(0x2a, pair.value, end);
   end = writeSigned(0x30, pair.lease, end);
   return scratch.subarray(0, end);
@@ -126,15 +120,9 @@ export function decodeKey(kv: Uint8Array): Uint8Array {
 function writeBytes(tag: number, bytes: Uint8Array, at: number): number {
   if (bytes.length === 0) return at;
   scratch[at] = tag;
-  const start = writeVarint(bytes.length, at + 1);
+  const start = writeVarint(scratch, at + 1, bytes.length);
   scratch.set(bytes, start);
   return start + bytes.length;
-}
-
-function writeNumber(tag: number, value: number, at: number): number {
-  if (value === 0) return at;
-  scratch[at] = tag;
-  return writeVarint(value, at + 1);
 }
 
 /** Writes an int64 in two's complement, as protobuf does. A negative number takes ten bytes. */
@@ -145,13 +133,5 @@ function writeSigned(tag: number, value: bigint, at: number): number {
   let end = at + 1;
   for (; remaining > 0x7fn; remaining >>= 7n) scratch[end++] = Number(remaining & 0x7fn) | 0x80;
   scratch[end++] = Number(remaining);
-  return end;
-}
-
-function writeVarint(value: number, at: number): number {
-  let remaining = value;
-  let end = at;
-  for (; remaining > 0x7f; remaining = Math.floor(remaining / 128)) scratch[end++] = (remaining % 128) | 0x80;
-  scratch[end++] = remaining;
   return end;
 }

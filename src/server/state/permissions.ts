@@ -14,8 +14,9 @@ import {
   type RequestOp,
   type TxnRequest,
 } from "../../../proto/gen/etcd/rpc.js";
+import { keyBytesAfter } from "../../base/keys.js";
 import type { Access, AccessRequest, AccessType, AuthView, Caller, KeyRange } from "./auth-types.js";
-import { keyAfter, noBytes } from "./key-value-codec.js";
+import { noBytes } from "./key-value-codec.js";
 import type { StateSource } from "./state-tables.js";
 import type { CommandBody } from "./types.js";
 
@@ -93,7 +94,7 @@ function assertLeaseKeys({ tables: { keys } }: StateSource, access: Access, acce
     const key = keys.leaseCandidate(id, from);
     if (key === undefined) return;
     if (keys.get(key)?.lease === id) access.assert(accessType, { key, rangeEnd: noBytes });
-    from = access.firstDenied(accessType, keyAfter(key));
+    from = access.firstDenied(accessType, keyBytesAfter(key));
   }
 }
 
@@ -198,7 +199,7 @@ export class KeySet {
 }
 
 function toSpan({ key, rangeEnd }: KeyRange): Span {
-  if (rangeEnd.length === 0) return { from: key, to: keyAfter(key) };
+  if (rangeEnd.length === 0) return { from: key, to: keyBytesAfter(key) };
   if (rangeEnd.length === 1 && rangeEnd[0] === 0) return { from: key, to: undefined };
   return { from: key, to: rangeEnd };
 }

@@ -3,6 +3,7 @@
 import { type RangeRequest, RangeRequest_SortOrder, RangeRequest_SortTarget } from "../../../proto/gen/etcd/rpc.js";
 import { noBytes } from "../../../proto/no-bytes.js";
 import { keyAfter, keyBytes, keyText } from "../../base/keys.js";
+import { varintBytes } from "../../base/varint.js";
 import { decodeKey, keyFieldBytes } from "./key-value-codec.js";
 import type { ChunkPosition, RangeChunk } from "./types.js";
 
@@ -107,10 +108,4 @@ export function* splitPairs(field: Uint8Array): Generator<Uint8Array> {
     yield decodeKey(rest);
     start += keyFieldBytes(rest);
   }
-}
-
-function varintBytes(value: number): number {
-  let bytes = 1;
-  for (let rest = value; rest > 0x7f; rest >>>= 7) bytes++;
-  return bytes;
 }

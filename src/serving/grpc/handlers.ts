@@ -52,7 +52,7 @@ class UnaryReceiver implements Receiver {
   message(bytes: Uint8Array): void {
     if (this.received) return; // ignore extra requests
     this.received = true;
-    const request = decode(this.method.request, bytes, "grpc: error unmarshalling request");
+    const request = decodeRequest(this.method.request, bytes);
     this.admit(this.call, request);
     void runUnary(this.method, this.call, { request, bytes: bytes.length });
   }
@@ -101,7 +101,7 @@ class ServerStreamReceiver implements Receiver {
   message(bytes: Uint8Array): void {
     if (this.received) return;
     this.received = true;
-    const request = decode(this.method.request, bytes, "grpc: failed to unmarshal the received message");
+    const request = decodeRequest(this.method.request, bytes, "grpc: failed to unmarshal the received message");
     void sendResponses(this.method.response, this.call, () => this.method.handler(request, this.call));
   }
 
@@ -129,7 +129,7 @@ class DuplexReceiver implements Receiver {
   }
 
   message(bytes: Uint8Array): void {
-    this.requests.push(decode(this.method.request, bytes, "grpc: failed to unmarshal the received message"));
+    this.requests.push(decodeRequest(this.method.request, bytes, "grpc: failed to unmarshal the received message"));
   }
 
   end(where: "between messages" | "within a message"): void {
@@ -159,7 +159,12 @@ async function sendResponses(codec: Codec<unknown>, call: Call, start: () => Asy
   }
 }
 
-function decode<Message>(codec: Codec<Message>, bytes: Uint8Array, failure: string): Message {
+/** Throws gRPC's error if the request is malformed. Streaming calls have their own `failure` text. */
+export function decodeRequest<Message>(
+  codec: Codec<Message>,
+  bytes: Uint8Array,
+  failure = "grpc: error unmarshalling request",
+): Message {
   try {
     return decodeMessage(codec, bytes);
   } catch (cause) {

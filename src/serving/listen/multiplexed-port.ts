@@ -6,9 +6,9 @@ import { once } from "node:events";
 import { lstatSync, unlinkSync } from "node:fs";
 import { connect, createServer, isIPv6, type ListenOptions, type Server, type Socket } from "node:net";
 import type { TLSSocket } from "node:tls";
-import { decodeUrlHost } from "../../base/ipv6-zones.js";
 import { socketPathProblem } from "../../base/socket-path.js";
 import { formatRemoteAddress } from "../../base/sockets.js";
+import { parseHostAndPort } from "./urls.js";
 
 /** The client's identity as established by TLS. */
 export interface ClientIdentity {
@@ -285,19 +285,16 @@ export function parseListenUrl(url: string): ListenOptions {
       return { path: afterScheme };
     case "http":
     case "https":
-      return hostAndPort(url, afterScheme);
+      return tcpOptions(url, afterScheme);
     default:
       throw new ListenError(`cannot listen on ${url}: the scheme must be http, https, unix or unixs`);
   }
 }
 
-function hostAndPort(url: string, afterScheme: string): ListenOptions {
-  const [, ipv6, name, port] = /^(?:\[([^\]]+)\]|([^:/]+)):(\d+)$/.exec(afterScheme) ?? [];
-  const host = ipv6 ?? name;
-  if (host === undefined || port === undefined)
-    throw new ListenError(`cannot listen on ${url}: expected scheme://host:port`);
-  // "localhost" may resolve to IPv4 or IPv6. Bind 127.0.0.1 so that clients can use either that address or the name.
-  return { host: host === "localhost" ? "127.0.0.1" : decodeUrlHost(host), port: Number(port) };
+function tcpOptions(url: string, afterScheme: string): ListenOptions {
+  const parsed = parseHostAndPort(afterScheme);
+  if (parsed === undefined) throw new ListenError(`cannot listen on ${url}: expected scheme://host:port`);
+  return { host: parsed.host, port: parsed.port };
 }
 
 /** Adds `reusePort` to TCP listen options if requested. Node's type definitions lack this option. */

@@ -1,7 +1,8 @@
 /** Exactly-once delivery for a watch: the revision to resume from, and deduplication of events. */
 import type { ResponseHeader, WatchResponse } from "../../../../proto/gen/etcd/rpc.js";
+import { rawEventRevision } from "../../../base/event-revision.js";
 import { SlowConsumerError } from "../../errors.js";
-import { broadcastId, type Coverage, eventRevision } from "../stream/responses.js";
+import { broadcastId, type Coverage } from "../stream/responses.js";
 
 /** A watch's position in the store's history, preserved across streams. Never moves backward. */
 export class ResumePosition {
@@ -94,11 +95,11 @@ export class ResumePosition {
       if (coverage === "covered") this.onProgress(revision, response.watchId);
       return response;
     }
-    const last = eventRevision(events.at(-1));
+    const last = rawEventRevision(events.at(-1));
     if (last < this.floor) return undefined;
     // Revisions never decrease within a message, so duplicates are at the front.
     const duplicates =
-      eventRevision(events[0]) >= this.floor ? 0 : events.findIndex((each) => eventRevision(each) >= this.floor);
+      rawEventRevision(events[0]) >= this.floor ? 0 : events.findIndex((each) => rawEventRevision(each) >= this.floor);
     this.floor = last;
     this.reported = last;
     this.advance(last + 1n);

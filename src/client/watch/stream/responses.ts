@@ -1,15 +1,12 @@
 /** Interprets the responses on a watch stream: which watchers a progress response covers, and how fragments form whole revisions. */
 import type { WatchResponse } from "../../../../proto/gen/etcd/rpc.js";
+import { rawEventRevision } from "../../../base/event-revision.js";
 
 /**
  * Whether a progress response applies to a watcher. A response covers the watchers that were on the stream when the server created the
  * response. Coverage is "unclear" if the watcher may have joined later.
  */
 export type Coverage = "covered" | "unclear";
-
-export function eventRevision(event: WatchResponse["events"][number] | undefined): bigint {
-  return event?.kv?.modRevision ?? 0n;
-}
 
 /** The watch id of a response to a progress request, which applies to all watchers on the stream. */
 export const broadcastId = -1n;
@@ -37,8 +34,8 @@ export class FragmentAssembler {
 
 /** Returns the index of the first event of the last revision. */
 function lastRevisionIndex(events: WatchResponse["events"]): number {
-  const last = eventRevision(events.at(-1));
+  const last = rawEventRevision(events.at(-1));
   let index = events.length;
-  while (index > 0 && eventRevision(events[index - 1]) === last) index--;
+  while (index > 0 && rawEventRevision(events[index - 1]) === last) index--;
   return index;
 }

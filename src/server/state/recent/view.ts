@@ -2,8 +2,9 @@
  * One connection's view of the recent changes, which are the changes that the key index does not include yet. They are in up to two
  * memtables. The `active` memtable receives new changes, while the `merging` one is being written to the index in key order.
  */
+import { keyBytesAfter } from "../../../base/keys.js";
 import type { KeyRow } from "../../sqlite/checksum.js";
-import { keyAfter, noBytes } from "../key-value-codec.js";
+import { noBytes } from "../key-value-codec.js";
 import type { UncommittedRows } from "../revision-table.js";
 import type { Memtable, Revisions } from "./memtable.js";
 import { PackedKey } from "./skip-list.js";
@@ -149,14 +150,14 @@ export class RecentView {
   /** The cursors share their bounds with all other cursors of this thread, so they are valid only until the next call. */
   #cursors(interval: Interval, revision: number, descends = false): Cursors {
     const from = interval.kind === "one" ? interval.key : interval.from;
-    const to = interval.kind === "one" ? keyAfter(from) : interval.kind === "between" ? interval.to : undefined;
+    const to = interval.kind === "one" ? keyBytesAfter(from) : interval.kind === "between" ? interval.to : undefined;
     const bounds = {
       end: to === undefined ? undefined : packedEnd.set(to),
       revision: Math.min(revision, this.revision),
       descends,
     };
     const { mergedKey } = this;
-    const unmerged = mergedKey === undefined || Buffer.compare(mergedKey, from) < 0 ? from : keyAfter(mergedKey);
+    const unmerged = mergedKey === undefined || Buffer.compare(mergedKey, from) < 0 ? from : keyBytesAfter(mergedKey);
     return [
       new Cursor(this.active, packed.set(from), bounds),
       new Cursor(this.merging, packedUnmerged.set(unmerged), bounds),

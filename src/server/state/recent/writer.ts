@@ -10,8 +10,9 @@
  * - A slot is reused only after the commit that made it obsolete.
  */
 import { invariant } from "../../../base/invariant.js";
+import { keyBytesAfter } from "../../../base/keys.js";
 import type { KeyTable } from "../key-table.js";
-import { keyAfter, noBytes } from "../key-value-codec.js";
+import { noBytes } from "../key-value-codec.js";
 import { revisionId, revisionOf, type StoredRevision } from "../revision-table.js";
 import { changesBetween, type IndexLag, type LagSource, readVerifiedLag, withChecksum, writeLag } from "./index-lag.js";
 import { fileLabel, type Slot } from "./memory.js";
@@ -191,7 +192,7 @@ export class RecentWriter {
     view.active = undefined;
     view.mergedKey = mergedKey;
     this.#mergeRevision = this.#revision;
-    const resumeAt = table.keys.seek(new PackedKey().set(mergedKey === undefined ? noBytes : keyAfter(mergedKey)));
+    const resumeAt = table.keys.seek(new PackedKey().set(mergedKey === undefined ? noBytes : keyBytesAfter(mergedKey)));
     this.#mergeNode = table.keys.first();
     this.#mergedCount = 0;
     for (; this.#mergeNode !== resumeAt; this.#mergedCount++) {
