@@ -47,7 +47,7 @@ export function pause(clock: Timers, delayMs: number, signal?: AbortSignal): Pro
     }),
     signal,
   );
-  paused.catch(cancel);
+  paused.catch(() => cancel?.());
   return paused;
 }
 

@@ -3,14 +3,16 @@
  * fields.
  */
 import { types } from "node:util";
-import { type Interval, intersectIntervals, isEmpty, keyText, prefixInterval } from "./keys.js";
+import { type Interval, intersectIntervals, isEmpty, keyText, prefixInterval, rangeToInterval } from "./keys.js";
 
-interface RangeFields<Key> {
+interface RangeFields {
   readonly all?: true;
   readonly prefix?: Key;
   readonly from?: Key | undefined;
   readonly to?: Key | undefined;
 }
+
+type Key = string | Uint8Array;
 
 const fieldNames: ReadonlySet<string> = new Set(["all", "prefix", "from", "to"]);
 const expectedFormsMessage = "a range must be a key, { prefix }, { from, to } or { all: true }";
@@ -19,7 +21,7 @@ const expectedFormsMessage = "a range must be a key, { prefix }, { from, to } or
  * Returns the interval of keys that satisfy all fields of `range`. The interval may contain no keys. Throws a TypeError if the object is
  * not a range or has an unknown field. `toBytes` must convert a key to bytes, and throw for any other value.
  */
-export function rangeObjectInterval<Key>(range: RangeFields<Key>, toBytes: (key: Key) => Uint8Array): Interval {
+export function rangeObjectInterval(range: RangeFields, toBytes: (key: Key) => Uint8Array): Interval {
   checkFields(range);
   const text = (key: Key | undefined): string => keyText(toBytes(key as Key));
   // The first of `all`, `prefix` and `from` that is present must not be undefined. Otherwise `{ prefix: undefined, from }` would select far
@@ -31,6 +33,13 @@ export function rangeObjectInterval<Key>(range: RangeFields<Key>, toBytes: (key:
     start,
     end: range.to === undefined ? undefined : text(range.to),
   });
+}
+
+/** Like `rangeObjectInterval`, but `range` may also be a single key. */
+export function rangeInterval(range: Key | RangeFields, toBytes: (key: Key) => Uint8Array): Interval {
+  if (typeof range === "string" || range instanceof Uint8Array)
+    return rangeToInterval(toBytes(range), new Uint8Array());
+  return rangeObjectInterval(range, toBytes);
 }
 
 function checkFields(range: object): void {

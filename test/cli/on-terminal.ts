@@ -5,7 +5,10 @@ import { writeStdin } from "../support/write-stdin.js";
 
 const run = promisify(execFile);
 
-/** Text to wait for in the output, and the text to type then. A signal name sends that signal, and "HANGUP" closes the terminal. */
+/**
+ * Text to wait for in the output, and the text to type then. A signal name sends that signal. "HANGUP" closes the terminal once
+ * the program has read its input.
+ */
 export type Typing = readonly [shown: string, typed: string];
 
 export interface TerminalRun {
@@ -18,7 +21,7 @@ export interface TerminalRun {
 }
 
 const script = `
-import json, os, pty, select, signal, sys, termios, time
+import fcntl, json, os, pty, select, signal, sys, termios, time
 plan = json.load(sys.stdin)
 master, slave = pty.openpty()
 # By default, Ctrl-C discards the output that has not been read yet, so the result would depend on timing.
@@ -26,7 +29,7 @@ modes = termios.tcgetattr(slave); modes[3] |= termios.NOFLSH; termios.tcsetattr(
 pid = os.fork()
 if pid == 0:
     os.setsid(); os.close(master)
-    import fcntl; fcntl.ioctl(slave, termios.TIOCSCTTY, 0)
+    fcntl.ioctl(slave, termios.TIOCSCTTY, 0)
     for fd in (0, 1, 2): os.dup2(slave, fd)
     os.execvpe(plan["argv"][0], plan["argv"], plan["env"])
 output, seen, typings, end, status = b"", 0, plan["typings"], time.time() + 60, None
@@ -38,6 +41,7 @@ while time.time() < end:
         seen = len(output); typed = typings.pop(0)[1]
         if typed in ("SIGINT", "SIGTERM", "SIGHUP"): os.kill(pid, getattr(signal, typed))
         elif typed == "HANGUP":
+            while any(fcntl.ioctl(slave, termios.FIONREAD, bytes(4))) and time.time() < end: time.sleep(0.01)
             os.close(master); status = os.waitpid(pid, 0)[1]; master, slave = pty.openpty()
         else: os.write(master, typed.encode())
     if status is None:

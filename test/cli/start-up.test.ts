@@ -54,7 +54,7 @@ describe("starting litectl", () => {
     const { stdout, files, kibibytes, builtins } = await litectl("version");
     expect(stdout).toMatch(/^etcdctl version: /);
     expect(files).toContain("dist/cli/main.js");
-    expect(files.length).toBeLessThanOrEqual(12);
+    expect(files.length).toBeLessThanOrEqual(13);
     expect(kibibytes).toBeLessThan(32);
     // Node treats a piped stdout as a socket.
     expect(builtins.filter((name) => heavy.includes(name) && name !== "net")).toEqual([]);

@@ -1,16 +1,17 @@
 /** Unit tests of the cache's key ordering, key ranges and sorted map. */
 
 import { describe, expect, it } from "vitest";
+import { rangeInterval } from "../../src/base/key-range.js";
 import { contains } from "../../src/base/keys.js";
 import { covers, firstKey, SortedMap, toKeyText, validateRange } from "../../src/client/cache/content.js";
 import type { KeyRange } from "../../src/client/index.js";
-import { rangeInterval } from "../../src/client/range-interval.js";
+import { keyBytes } from "../../src/client/index.js";
 import { fc } from "../support/fast-check.js";
 
 const everything = { start: "", end: undefined };
 
 function inside(outer: KeyRange, inner: KeyRange): boolean {
-  return covers(rangeInterval(outer), rangeInterval(inner));
+  return covers(rangeInterval(outer, keyBytes), rangeInterval(inner, keyBytes));
 }
 
 function keyAt(index: number): string {
@@ -44,15 +45,15 @@ describe("cache keys and ranges", () => {
       fc.property(bytes, bytes, bytes, (key, start, end) => {
         const buffer = Buffer.from(key);
         const from = Buffer.compare(buffer, start) >= 0;
-        expect(contains(rangeInterval({ prefix: start }), toKeyText(key))).toBe(
+        expect(contains(rangeInterval({ prefix: start }, keyBytes), toKeyText(key))).toBe(
           buffer.subarray(0, start.length).equals(start),
         );
-        expect(contains(rangeInterval({ from: start, to: end }), toKeyText(key))).toBe(
+        expect(contains(rangeInterval({ from: start, to: end }, keyBytes), toKeyText(key))).toBe(
           from && Buffer.compare(buffer, end) < 0,
         );
-        expect(contains(rangeInterval({ from: start }), toKeyText(key))).toBe(from);
-        expect(contains(rangeInterval(start), toKeyText(key))).toBe(buffer.equals(start));
-        expect(contains(rangeInterval({ all: true }), toKeyText(key))).toBe(true);
+        expect(contains(rangeInterval({ from: start }, keyBytes), toKeyText(key))).toBe(from);
+        expect(contains(rangeInterval(start, keyBytes), toKeyText(key))).toBe(buffer.equals(start));
+        expect(contains(rangeInterval({ all: true }, keyBytes), toKeyText(key))).toBe(true);
       }),
     );
   });

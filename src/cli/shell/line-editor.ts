@@ -8,6 +8,7 @@ import { callbackify } from "node:util";
 import { byteTextToBytes } from "../../base/go-formats.js";
 import { drainPendingEvents } from "../../base/timers.js";
 import { escapeControls } from "../terminal/control-characters.js";
+import { onHangUp } from "../terminal/streams.js";
 
 type Completer = (line: string) => Promise<[candidates: string[], replaced: string]>;
 
@@ -104,7 +105,7 @@ export class LineEditor implements Disposable {
   private editLine({ prompt, purpose }: LineOptions): Promise<LineResult> {
     this.purpose = purpose;
     return new Promise((resolve) => {
-      const end = (): void => this.settle({ kind: "end" });
+      const stopListening = onHangUp(() => resetRawMode(false));
       const read = (chunk: Buffer): void => {
         let rest = chunk;
         while (rest.length > 0 && this.isReading) rest = this.take(rest);
@@ -113,13 +114,14 @@ export class LineEditor implements Disposable {
       this.settle = (typed) => {
         if (!this.isReading) return;
         this.isReading = false;
-        process.stdin.off("data", read).off("end", end).pause();
+        process.stdin.off("data", read).pause();
         resetRawMode(false);
+        stopListening();
         resolve(typed);
       };
       this.isReading = true;
       resetRawMode(true);
-      process.stdin.on("data", read).once("end", end).resume();
+      process.stdin.on("data", read).resume();
       this.editor.setPrompt(escapeControls(byteTextToBytes(prompt)));
       this.editor.prompt(true);
     });

@@ -6,6 +6,7 @@ import { onFatalSignal } from "../../base/signals.js";
 import { escapeToOneLine } from "./control-characters.js";
 import { cutToWidth } from "./display-width.js";
 import { throwIfCommandEnded } from "./prompts.js";
+import { onHangUp } from "./streams.js";
 
 /** Escape sequences: `enter` switches to the alternate screen and hides the cursor, and `leave` undoes both. */
 const enter = "\u001b[?1049h\u001b[?25l";
@@ -37,6 +38,7 @@ export class Screen implements Disposable {
     };
     const redraw = (): void => this.draw();
     const unregister = onFatalSignal(restore);
+    const stopListening = onHangUp(restore);
     // Resume stdin, because an earlier command in `litectl shell` may have paused it.
     if (process.stdin.isTTY) process.stdin.setRawMode(true).on("data", read).resume();
     process.stdout.on("resize", redraw).write(enter);
@@ -45,6 +47,7 @@ export class Screen implements Disposable {
       process.stdout.off("resize", redraw);
       if (process.stdin.isTTY) process.stdin.off("data", read).pause();
       restore();
+      stopListening();
     };
   }
 

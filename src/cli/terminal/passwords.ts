@@ -62,7 +62,7 @@ async function hiddenLine(prompt: string): Promise<Buffer> {
 }
 
 const keys = { interrupt: 0x03, endOfInput: 0x04, backspace: 0x08, kill: 0x15, erase: 0x7f };
-const endsLine: readonly number[] = [0x0a, 0x0d, keys.endOfInput];
+const endsLine: readonly number[] = [0x0a, 0x0d];
 /** etcdctl's exit code for a signal during a password prompt. */
 const interruptedPrompt = 255;
 
@@ -71,6 +71,8 @@ function typedLine(): Promise<Buffer> {
   const typed: number[] = [];
   const signals = signalSource();
   let isSettled = false;
+  // As in a terminal's line mode, Ctrl-D ends the input only at the start of the line or after another Ctrl-D.
+  let canEndInput = true;
   const pull = (): void => {
     if (!isSettled && process.stdin.read() !== null) pull();
   };
@@ -88,8 +90,10 @@ function typedLine(): Promise<Buffer> {
     const read = (chunk: Buffer): void => {
       for (const [at, byte] of chunk.entries()) {
         if (byte === keys.interrupt) return interrupted();
-        if (endsLine.includes(byte)) return settle(() => resolve(Buffer.from(typed)), chunk.subarray(at + 1));
-        edit(typed, byte);
+        const isEnd = endsLine.includes(byte) || (byte === keys.endOfInput && canEndInput);
+        if (isEnd) return settle(() => resolve(Buffer.from(typed)), chunk.subarray(at + 1));
+        if (byte !== keys.endOfInput) edit(typed, byte);
+        canEndInput = byte === keys.endOfInput || typed.length === 0;
       }
     };
     process.stdin.on("data", read);

@@ -3,6 +3,7 @@
  * by line or in full.
  */
 
+import { fstatSync } from "node:fs";
 import { isatty, ReadStream } from "node:tty";
 import { type CommandInput, virtualProcess } from "../../base/command-process.js";
 import { byteText, byteTextToBytes, jsonObject, jsonString } from "../../base/go-formats.js";
@@ -176,7 +177,15 @@ export class InputReader {
 }
 
 /** The only reader of stdin in this process. */
-export const standardInput = new InputReader(() => process.stdin as AsyncIterable<Buffer>);
+export const standardInput = new InputReader(readStandardInput);
+
+async function* readStandardInput(): AsyncGenerator<Buffer> {
+  // Node treats a directory as empty input, and Bun throws.
+  if (fstatSync(0).isDirectory()) return;
+  yield* process.stdin as AsyncIterable<Buffer>;
+  // A closed terminal looks like Ctrl-D, but the input is incomplete.
+  if (process.stdin.isTTY && !isatty(0)) hangUp();
+}
 
 /** Ctrl-D ends the stream of a terminal, but not the terminal. A prompt calls this first, in case the command has read a value up to there. */
 export function reopenTerminal(): void {
@@ -205,7 +214,7 @@ export function onHangUp(restore: () => void): () => void {
     hangUp();
   };
   // In raw mode, stdin ends or fails only if the terminal hangs up.
-  process.stdin.on("end", listener).on("error", listener);
+  if (process.stdin.isTTY) process.stdin.on("end", listener).on("error", listener);
   process.on("SIGHUP", listener);
   return () => {
     process.stdin.off("end", listener).off("error", listener);

@@ -1,8 +1,9 @@
 /** An in-memory cache of a key range. Serves reads locally, at the consistency level that the caller chooses. */
+
 import { onAbort } from "../../base/abort.js";
 import { AsyncQueue } from "../../base/async-queue.js";
 import { toError } from "../../base/error-values.js";
-import { refuseRangeOptions } from "../../base/key-range.js";
+import { rangeInterval, refuseRangeOptions } from "../../base/key-range.js";
 import { contains, type Interval, isEmpty, type KeyText } from "../../base/keys.js";
 import { optionNames } from "../../base/option-names.js";
 import { withCurrentStack } from "../../base/stack-traces.js";
@@ -13,11 +14,11 @@ import {
   type KeyRange,
   type KeyValue,
   type Kv,
+  keyBytes,
   SlowConsumerError,
   type WatchEvent,
   withJson,
 } from "../index.js";
-import { rangeInterval } from "../range-interval.js";
 import { CacheUpdater } from "./cache-updater.js";
 import { covers, firstKey, toKeyText, validateRange } from "./content.js";
 import type {
@@ -76,7 +77,7 @@ class RangeCache<V> implements Cache<V> {
   constructor(kv: Kv<V>, range: KeyRange, options: CacheOptions<V>) {
     this.kv = kv;
     this.range = range;
-    this.interval = rangeInterval(range);
+    this.interval = rangeInterval(range, keyBytes);
     // Servers refuse to watch a range that cannot contain any key, such as one with start >= end. The cache would fail right after loading.
     if (isEmpty(this.interval) || this.interval.end === "\0")
       throw new RangeError("the cache range cannot contain any key: its end must sort after its start");
@@ -287,7 +288,7 @@ class RangeCache<V> implements Cache<V> {
 
   /** Throws a RangeError unless the range lies entirely within the cache range. */
   private checkedRange(range: KeyRange): Interval {
-    const interval = rangeInterval(validateRange(range));
+    const interval = rangeInterval(validateRange(range), keyBytes);
     if (!covers(this.interval, interval)) throw new RangeError("the range is not contained in the cache range");
     return interval;
   }
@@ -315,7 +316,7 @@ class Subscription<V> {
   private queuedEvents = 0;
 
   constructor(range: KeyRange, options: CacheWatchOptions) {
-    this.interval = rangeInterval(range);
+    this.interval = rangeInterval(range, keyBytes);
     this.eventsMax = options.highWaterMark ?? highWaterMarkDefault;
   }
 

@@ -2,7 +2,9 @@
  * The in-memory storage of a cache. Holds the key-value pairs of the cached range at one revision, sorted by key, and enforces the size
  * limits.
  */
+
 import { isDeepStrictEqual } from "node:util";
+import { rangeInterval } from "../../base/key-range.js";
 import { type Interval, isEmpty, type KeyText, keyText, lowerBound } from "../../base/keys.js";
 import {
   EtcdError,
@@ -15,7 +17,6 @@ import {
   type WatchEvent,
   withJson,
 } from "../index.js";
-import { rangeInterval } from "../range-interval.js";
 import type { CacheBatch, CacheOptions } from "./types.js";
 
 const keysMaxDefault = 1_000_000;
@@ -211,7 +212,7 @@ export function covers(outer: Interval, inner: Interval): boolean {
  */
 export function firstKey(range: KeyRange): Key {
   if (typeof range === "string" || range instanceof Uint8Array) return range;
-  const { start } = rangeInterval(range);
+  const { start } = rangeInterval(range, keyBytes);
   // The smallest possible key is a single zero byte.
   return start === "" ? "\0" : Buffer.from(start, "latin1");
 }

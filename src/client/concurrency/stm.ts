@@ -4,7 +4,7 @@
  */
 // oxlint-disable unicorn/no-thenable -- `then` is the name of a transaction's branch
 
-import { refuseRangeOptions } from "../../base/key-range.js";
+import { rangeInterval, refuseRangeOptions } from "../../base/key-range.js";
 import { contains, keyText } from "../../base/keys.js";
 import { optionNames } from "../../base/option-names.js";
 import { throwIfAborted } from "../../base/stack-traces.js";
@@ -29,7 +29,6 @@ import {
   type RangeResult,
   utf8,
 } from "../index.js";
-import { rangeInterval } from "../range-interval.js";
 import { keyIdentity, keyToString, type Patience, WaitScope } from "./wait-scope.js";
 
 const attemptsMaxDefault = 100;
@@ -390,11 +389,11 @@ function writeOp({ key, value, lease }: Write): Op<"put"> | Op<"delete"> {
 }
 
 function isInRange(range: KeyRange, key: Bytes): boolean {
-  return contains(rangeInterval(range), keyText(key));
+  return contains(rangeInterval(range, keyBytes), keyText(key));
 }
 
 /** Returns a string that identifies a range. Ranges that select the same keys have the same string. */
 function rangeIdentity(range: KeyRange): string {
-  const { start, end } = rangeInterval(range);
+  const { start, end } = rangeInterval(range, keyBytes);
   return JSON.stringify([start, end]);
 }

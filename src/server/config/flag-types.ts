@@ -229,13 +229,11 @@ export function parseUrl(word: string): string {
     return word;
   }
   if (/[/?#]/.test(address)) throw new BadValue(`contains ${quote(word)}, which must not have a path`);
-  if (!hasPort(address)) throw new BadValue(`contains ${quote(word)}, which does not have the form scheme://host:port`);
+  const port = /^(?:\[[^\]]*\]|[^:]*):(\d+)$/.exec(address)?.[1];
+  if (port === undefined)
+    throw new BadValue(`contains ${quote(word)}, which does not have the form scheme://host:port`);
+  if (Number(port) > 65_535) throw new BadValue(`contains ${quote(word)}, whose port must be between 0 and 65535`);
   return word;
-}
-
-function hasPort(hostPort: string): boolean {
-  const port = /^(?:\[[^\]]*\]|[^:]*):(\d{1,5})$/.exec(hostPort)?.[1];
-  return port !== undefined && Number(port) <= 65_535;
 }
 
 function quote(word: string): string {

@@ -176,26 +176,56 @@ describe.each([
 });
 
 /** `setsid` takes away the controlling terminal. The shell survives the hang-up and reports litectl's exit code. */
-const exitCodeAfterClose = async (args: string[], shown: string) => {
+const exitCodeAfterClose = async (args: string[], typings: Typing[]) => {
   const env = { ETCDCTL_ENDPOINTS: server.endpoint };
   const run = await onTerminal(["sh", "-c", 'trap "" HUP; setsid "$@" 2>/dev/null; exit $?', "sh", program, ...args], {
     env,
-    typings: [[shown, "HANGUP"]],
+    typings,
   });
   return run.exitCode;
 };
 
+/** Types `text`, which contains the word "typed", and closes the terminal. */
+const typeAndClose = (text: string): Typing[] => [
+  ["", text],
+  ["typed", "HANGUP"],
+];
+
 describe("a terminal that closes without sending SIGHUP", () => {
   it("ends a password prompt", async () => {
-    expect(await exitCodeAfterClose(["user", "add", "bob"], "Password of bob: ")).toBe(129);
+    expect(await exitCodeAfterClose(["user", "add", "bob"], [["Password of bob: ", "HANGUP"]])).toBe(129);
   });
 
-  it("ends a transaction with its usual error, although Node cannot restore the terminal", async () => {
-    expect(await exitCodeAfterClose(["txn", "-i"], "compares:")).toBe(3);
+  it("does not complete a half-typed value or password", async () => {
+    expect(await exitCodeAfterClose(["put", "k"], typeAndClose("half\rtyped"))).not.toBe(0);
+    expect(await value("k")).toBe("[1]");
+    expect(
+      await exitCodeAfterClose(["user", "add", "eve", "--interactive=false"], typeAndClose(`typed${ctrlD}`)),
+    ).not.toBe(0);
+    expect((await client.raw.auth.userList({})).users).not.toContain("eve");
+  });
+
+  it("does not change the exit code of a running command, although Node cannot restore the terminal", async () => {
+    const command = ["sh", "-c", "echo held; while [ -t 1 ]; do sleep 0.02; done"];
+    expect(await exitCodeAfterClose(["lock", "l", "--", ...command], [["held", "HANGUP"]])).toBe(0);
   });
 });
 
-it("restores the terminal after SIGHUP at a password prompt", async () => {
-  const run = await litectl(["user", "add", "bob"], [["Password of bob: ", "SIGHUP"]], { isProtected: false });
-  expect(run).toMatchObject({ exitCode: 129, isSane: true });
+it.each([
+  [["user", "add", "bob"], "Password of bob: "],
+  [["top"], "\u001b[H"],
+  [["shell"], "> "],
+])("restores the terminal after SIGHUP in %j", async (args, shown) => {
+  expect(await litectl(args, [[shown, "SIGHUP"]], { isProtected: false })).toMatchObject({
+    exitCode: 129,
+    isSane: true,
+  });
+});
+
+it("does not end a half-typed password at the first Ctrl-D", async () => {
+  const typings: Typing[] = [
+    ["Password of dan: ", `ab${ctrlD}c\r`],
+    ["confirmation: ", `abc${ctrlD}${ctrlD}`],
+  ];
+  expect(await litectl(["user", "add", "dan"], typings, { isProtected: false })).toMatchObject(succeeded);
 });

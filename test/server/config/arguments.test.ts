@@ -79,7 +79,7 @@ describe("a command line", () => {
     ["--listen-peer-urls=http://127.0.0.1:1/", 'contains "http://127.0.0.1:1/", which must not have a path'],
     [
       "--listen-peer-urls=http://127.0.0.1:99999",
-      'contains "http://127.0.0.1:99999", which does not have the form scheme://host:port',
+      'contains "http://127.0.0.1:99999", whose port must be between 0 and 65535',
     ],
     ["--feature-gates=Nonsense=true", "contains an unknown feature gate: Nonsense"],
     [
