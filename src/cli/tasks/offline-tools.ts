@@ -25,9 +25,9 @@ export async function withOfflineTools<T>(
 }
 
 /** Call after reading the state in `path`, which is a file or a data directory. */
-export async function warnIfKilled(path: string): Promise<void> {
-  if (!(await withOfflineTools((tools) => tools.wasKilled(utf8Path(path))))) return;
-  await writeLog("warn", "the member did not shut down, so its state file may lack the last writes", {
+export async function warnIfIncomplete(path: string): Promise<void> {
+  if (!(await withOfflineTools((tools) => tools.mayLackWrites(utf8Path(path))))) return;
+  await writeLog("warn", "the state file may lack the last writes, which are then only in the member's Raft log", {
     path,
     hint: "To include them, start the member and stop it with SIGTERM. If its cluster is lost, start it with --force-new-cluster.",
   });

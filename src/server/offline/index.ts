@@ -2,7 +2,7 @@
 export { WireError } from "../../../proto/status.js";
 export { StorageFailure, StorageRefused } from "../sqlite/storage-errors.js";
 export { defragDirectory, migrateDirectory } from "./defrag-and-downgrade.js";
-export { wasKilled } from "./killed-member.js";
+export { mayLackWrites, wasKilled } from "./killed-member.js";
 export type { SnapshotStatus } from "./snapshot-files.js";
 export { OfflineRefused } from "./snapshot-files.js";
 export { type Restored, type RestoreOptions, restoreSnapshot } from "./snapshot-restore.js";

@@ -1,13 +1,49 @@
 /** Recognizes the state of a member that did not shut down. Its last writes may be only in its Raft log. */
 import { readdirSync, statSync } from "node:fs";
-import { join } from "node:path";
-import { stateFilePattern } from "../sqlite/data-directory-files.js";
-import { hasWal } from "../sqlite/read-offline.js";
+import { dirname, join } from "node:path";
+import { sentinelFile } from "../raft-log/log-store.js";
+import { readSentinel } from "../raft-log/sentinel.js";
+import { followLink, stateFilePattern } from "../sqlite/data-directory-files.js";
+import { hasWal, readOffline } from "../sqlite/read-offline.js";
+import { StorageFailure } from "../sqlite/storage-errors.js";
+import { readStateSummary } from "../state/inspect-state-file.js";
+import { stateSchema } from "../state/schema.js";
+import { lockContainingDirectory, ReadLock } from "./directory-lock.js";
+import { containsMember } from "./snapshot-files.js";
 
-/** `path` is a file or a data directory. A clean shutdown leaves no WAL, and a snapshot has none. */
-export function wasKilled(path: string): boolean {
-  const dir = join(path, "member");
-  if (statSync(path, { throwIfNoEntry: false })?.isDirectory() !== true) return hasWal(path);
-  if (statSync(dir, { throwIfNoEntry: false })?.isDirectory() !== true) return false;
+/** Whether the state in a data directory has a WAL, which a clean shutdown does not leave. */
+export function wasKilled(dataDir: string): boolean {
+  const dir = join(dataDir, "member");
+  if (!containsMember(dir)) return false;
   return readdirSync(dir).some((name) => stateFilePattern.test(name) && hasWal(join(dir, name)));
+}
+
+/** `path` is a readable state file, snapshot or data directory. Throws StorageRefused (`inUse`) and StorageFailure. */
+export function mayLackWrites(path: string): boolean {
+  if (statSync(path).isDirectory()) {
+    const dir = join(path, "member");
+    if (!containsMember(dir)) return false;
+    using lock = new ReadLock(dir);
+    return isBehindLog(lock.stateFile());
+  }
+  using lock = lockContainingDirectory(path);
+  // Outside a data directory there is no log to compare with.
+  return lock === undefined ? hasWal(path) : isBehindLog(followLink(path));
+}
+
+/** The WAL alone does not tell: it may just have been truncated, and the offline tools checkpoint it without applying the log. */
+function isBehindLog(stateFile: string): boolean {
+  if (hasWal(stateFile)) return true;
+  const appliedIndex = readOffline({ path: stateFile, schema: stateSchema }, readStateSummary)?.appliedIndex ?? 0;
+  return lastLogIndex(dirname(stateFile)) > appliedIndex;
+}
+
+/** Returns Infinity if the sentinel is damaged, so that a user who salvages the state gets a warning and not an error. */
+function lastLogIndex(dir: string): number {
+  try {
+    return readSentinel(join(dir, sentinelFile))?.index ?? 0;
+  } catch (error) {
+    if (error instanceof StorageFailure) return Number.POSITIVE_INFINITY;
+    throw error;
+  }
 }

@@ -3,7 +3,7 @@
  * torn write and silently drops the end of the WAL. The sentinel makes that loss detectable. It is written after each append and is never
  * ahead of the log. If the log ends before the sentinel's position, entries have been lost.
  */
-import { closeSync, constants, fstatSync, openSync, readSync, writeSync } from "node:fs";
+import { closeSync, constants, existsSync, fstatSync, openSync, readSync, writeSync } from "node:fs";
 import { syncDescriptor } from "../../base/disk-sync.js";
 import { invariant } from "../../base/invariant.js";
 import type { HardState } from "../raft/types.js";
@@ -42,11 +42,11 @@ export class Sentinel {
   readonly #ballot = this.#buffer.subarray(positionBytes);
 
   /** Throws StorageFailure. */
-  constructor(path: string) {
+  constructor(path: string, access: "readWrite" | "readOnly" = "readWrite") {
     this.path = path;
     try {
       // No O_TRUNC or O_APPEND: the file is overwritten in place.
-      this.#descriptor = openSync(path, constants.O_RDWR | constants.O_CREAT, 0o600);
+      this.#descriptor = openSync(path, access === "readOnly" ? "r" : constants.O_RDWR | constants.O_CREAT, 0o600);
     } catch (error) {
       throw asFailure(error, path);
     }
@@ -105,6 +105,17 @@ export class Sentinel {
   #readBallot(): Ballot {
     const vote = decodeId(this.#ballot.subarray(termBytes, -checksumBytes));
     return { term: this.#ballot.readUIntLE(0, termBytes), vote: vote === noVote ? undefined : vote };
+  }
+}
+
+/** Reads a sentinel without creating it. Returns undefined if the file is missing or empty. Throws StorageFailure. */
+export function readSentinel(path: string): SentinelRecord | undefined {
+  if (!existsSync(path)) return undefined;
+  const sentinel = new Sentinel(path, "readOnly");
+  try {
+    return sentinel.read();
+  } finally {
+    sentinel.close();
   }
 }
 

@@ -1,5 +1,5 @@
 /** The offline tools on the directory of a member that was killed, and `utl migrate` on that of a running member. Needs `dist`. */
-import { copyFileSync, readdirSync, readFileSync, renameSync } from "node:fs";
+import { copyFileSync, readdirSync, readFileSync, renameSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import BetterSqlite3 from "better-sqlite3";
 import { expect, it, onTestFinished } from "vitest";
@@ -62,6 +62,32 @@ it.each(["SIGKILL", "SIGTERM"] as const)(
     }
   },
 );
+
+it.each([
+  ["migrate", ["--target-version", "3.7"]],
+  ["defrag", []],
+])("the tools still warn after utl %s, until the member has applied its log", async (command, flags) => {
+  await using member = await Member.create(litecd, ["--unsafe-no-fsync"]);
+  await member.start();
+  await member.end("SIGTERM");
+  const file = join(member.dataDir, "member", "state-1.db");
+  const beforePut = readFileSync(file);
+  await member.start();
+  await litectl(["--endpoints", member.endpoint, "put", "a", "1"]);
+  await member.end("SIGTERM");
+  // The same files as after a kill between the put and the next group commit.
+  writeFileSync(file, beforePut);
+  expect((await litectl(["utl", command, "--data-dir", member.dataDir, ...flags])).exitCode).toBe(0);
+  const inspect = async () => {
+    const { stdout, stderr } = await litectl(["utl", "hashkv", member.dataDir]);
+    return { revision: Number(stdout.split(", ")[1]), warns: stderr.includes("may lack the last writes") };
+  };
+  expect(await inspect()).toEqual({ revision: 1, warns: true });
+  await member.start();
+  await litectl(["--endpoints", member.endpoint, "get", "a"]);
+  await member.end("SIGTERM");
+  expect(await inspect()).toEqual({ revision: 2, warns: false });
+});
 
 it("utl migrate refuses a running member, even for the current version", async () => {
   await using member = await Member.create(litecd, ["--unsafe-no-fsync"]);

@@ -3,7 +3,7 @@ import * as Args from "@oclif/core/args";
 import { utf8Path } from "../../../base/file-names.js";
 import type { Call } from "../../base-command.js";
 import { integer } from "../../command-line/flags.js";
-import { warnIfKilled, withOfflineTools } from "../../tasks/offline-tools.js";
+import { warnIfIncomplete, withOfflineTools } from "../../tasks/offline-tools.js";
 import { writeOut } from "../../terminal/streams.js";
 import { UtlCommand } from "../../utl-command.js";
 
@@ -21,7 +21,7 @@ export default class UtlHashKv extends UtlCommand<typeof UtlHashKv> {
       throw await this.usageError(`accepts 1 arg(s), received ${args.length}`);
     const printer = await this.printer("hashKv");
     const hash = await withOfflineTools((tools) => tools.hashKvAt(utf8Path(path), Number(rev)), "stat");
-    await warnIfKilled(path);
+    await warnIfIncomplete(path);
     await writeOut(printer.print({ kind: "hashKv", hash }));
   }
 }

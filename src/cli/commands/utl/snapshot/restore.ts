@@ -10,7 +10,7 @@ import type { Call } from "../../../base-command.js";
 import { peerUrlProblem } from "../../../command-line/argument-checks.js";
 import { type FlagValues, integer } from "../../../command-line/flags.js";
 import { badArguments, ExitCode, Failure } from "../../../failure.js";
-import { type OfflineTools, warnIfKilled, withOfflineTools } from "../../../tasks/offline-tools.js";
+import { type OfflineTools, warnIfIncomplete, withOfflineTools } from "../../../tasks/offline-tools.js";
 import { type Amount, byteMeter, ProgressLine } from "../../../terminal/progress-line.js";
 import { writeLog } from "../../../terminal/streams.js";
 import { UtlCommand } from "../../../utl-command.js";
@@ -73,7 +73,7 @@ export default class UtlSnapshotRestore extends UtlCommand<typeof UtlSnapshotRes
         bumpRevision: values["bump-revision"],
       }),
     );
-    await warnIfKilled(snapshot);
+    await warnIfIncomplete(snapshot);
     const ids = { "cluster-id": hexId(clusterId), "local-member-id": hexId(memberId) };
     await writeLog("info", "restored snapshot", { path: snapshot, "data-dir": dataDir, ...ids });
   }

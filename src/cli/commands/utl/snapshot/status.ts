@@ -4,7 +4,7 @@ import * as Args from "@oclif/core/args";
 import { utf8Path } from "../../../../base/file-names.js";
 import type { Call } from "../../../base-command.js";
 import { badArguments } from "../../../failure.js";
-import { warnIfKilled, withOfflineTools } from "../../../tasks/offline-tools.js";
+import { warnIfIncomplete, withOfflineTools } from "../../../tasks/offline-tools.js";
 import { writeOut } from "../../../terminal/streams.js";
 import { UtlCommand } from "../../../utl-command.js";
 
@@ -22,7 +22,7 @@ export default class UtlSnapshotStatus extends UtlCommand<typeof UtlSnapshotStat
     }
     const printer = await this.printer("snapshotStatus");
     const status = await withOfflineTools((tools) => tools.snapshotStatus(utf8Path(path)), "stat");
-    await warnIfKilled(path);
+    await warnIfIncomplete(path);
     await writeOut(printer.print({ kind: "snapshotStatus", status }));
   }
 }
