@@ -33,6 +33,8 @@ export interface Memory {
   readonly residentMebibytes: number;
   /** Excludes file-backed pages, which the kernel can reclaim. */
   readonly anonymousMebibytes: number;
+  /** The highest resident memory since the process started. */
+  readonly peakMebibytes: number;
 }
 
 export function memoryUsage(pid: number): Memory {
@@ -42,7 +44,11 @@ export function memoryUsage(pid: number): Memory {
     if (kibibytes === undefined) throw new Error(`the kernel reports no ${field} for process ${pid}`);
     return Number(kibibytes) / 1024;
   };
-  return { residentMebibytes: mebibytes("VmRSS"), anonymousMebibytes: mebibytes("RssAnon") };
+  return {
+    residentMebibytes: mebibytes("VmRSS"),
+    anonymousMebibytes: mebibytes("RssAnon"),
+    peakMebibytes: mebibytes("VmHWM"),
+  };
 }
 
 /** Returns the disk usage of all files under a directory. The directory must not be written to meanwhile. */

@@ -30,6 +30,7 @@ type Figures = Record<keyof typeof figures, number>;
 /** The measurements of a store, in report order. */
 const figures = {
   written: { name: "time to write all keys", unit: "s" },
+  writtenPeak: { name: "peak memory while writing them", unit: "MiB" },
   disk: { name: "disk usage", unit: "GB" },
   afterTerm: { name: "restart time after SIGTERM", unit: "ms" },
   afterKill: { name: "restart time after SIGKILL under write load", unit: "ms" },
@@ -37,6 +38,7 @@ const figures = {
   cpuUs: { name: "CPU time per put, 256 in flight", unit: "µs" },
   resident: { name: "memory after these puts", unit: "MiB" },
   anonymous: { name: "memory after these puts, without file-backed pages", unit: "MiB" },
+  peak: { name: "peak memory during these puts and the maintenance", unit: "MiB" },
   quietMs: { name: `p99 latency at ${steadyRate} puts/s`, unit: "ms" },
   countMs: { name: "p99 latency while counting all keys", unit: "ms" },
   snapshotMs: { name: "p99 latency during a snapshot", unit: "ms" },
@@ -67,10 +69,11 @@ async function measure(server: ServerUnderTest, keys: number, progress: Progress
   };
   const { leader } = server;
   const written = (await server.writeAll({ keys, valueBytes })) / 1000;
+  const writtenPeak = server.memory().peakMebibytes;
   await leader.end("SIGTERM");
   const disk = (await diskBytes(leader.dataDir)) / 1e9;
   const afterTerm = await server.restart();
-  const stored = report({ written, disk, afterTerm });
+  const stored = report({ written, writtenPeak, disk, afterTerm });
   const next = puts({ keys, random: randomNumbers(1) }, valueBytes);
   const warmUpSeconds = warmUpSecondsFor(inFlight.many, 0);
   const measured = await server.measure({ next, inFlight: inFlight.many, seconds: longSeconds, warmUpSeconds });
@@ -79,7 +82,10 @@ async function measure(server: ServerUnderTest, keys: number, progress: Progress
   const loaded = report({ putsPerSecond, cpuUs, resident, anonymous });
   const steady = await SteadyLoad.start({ endpoint: leader.endpoint, next, perSecond: steadyRate });
   try {
-    const maintenance = report(await maintain(leader.endpoint, steady, keys));
+    const maintenance = report({
+      ...(await maintain(leader.endpoint, steady, keys)),
+      peak: server.memory().peakMebibytes,
+    });
     await leader.end("SIGKILL");
     steady.stop();
     return { ...stored, ...loaded, ...maintenance, ...report({ afterKill: await server.restart() }) };
