@@ -83,7 +83,7 @@ export function createComponents(options: ReplicaOptions, hooks: ReplicaHooks) {
   // Receiving a snapshot and defragmenting both write the next state file under the same name, so they must not run at the same time.
   const lock = new Mutex();
   const callbacks = new RunnerCallbacks();
-  const upkeep = new StateUpkeep({ state, callbacks });
+  const upkeep = new StateUpkeep({ state, callbacks, clock });
   const source = new SnapshotSource({
     core,
     state,

@@ -2,6 +2,8 @@
  * Schedules the deferred writes to the state file: group commits, and the merges of the key index that applying entries does not do itself.
  * Durability does not depend on either of them, because the Raft log holds every entry until the state file has been synced.
  */
+import { pause } from "../../base/cancellation.js";
+import type { Clock } from "../../runtime/clock.js";
 import type { Applied } from "../state/types.js";
 import type { MergeProgress, StateRunner } from "../workers/runner-interfaces.js";
 import type { RunnerCallbacks } from "./runner-callbacks.js";
@@ -9,6 +11,7 @@ import type { RunnerCallbacks } from "./runner-callbacks.js";
 interface StateUpkeepOptions {
   readonly state: Pick<StateRunner, "commit" | "mergeStep">;
   readonly callbacks: RunnerCallbacks;
+  readonly clock: Pick<Clock, "after">;
 }
 
 /** Minimum time between two commits. It is a little below the default tick interval, so that every tick commits. */
@@ -17,6 +20,11 @@ const commitMs = 90;
 const idleMs = 5000;
 /** Target duration of a merge step, during which no entries are applied. The number of keys per step is adjusted to meet it. */
 const stepMs = 5;
+/**
+ * The pause after each step of {@link StateUpkeep.mergeMost} under a light load. In a large store a step writes a page per key, and steps
+ * without pauses would saturate the disk.
+ */
+const stepPauseMs = 3 * stepMs;
 const stepKeysMin = 128;
 const stepKeysMax = 8192;
 
@@ -31,6 +39,8 @@ export class StateUpkeep {
   private quietSinceMs: number | undefined;
   private isMerging = false;
   private stepKeys = stepKeysMin;
+  /** Number of key changes that have been applied. */
+  private changeCount = 0;
   /** If true, the index is merged at every tick, so that no large write is left for a time when the disk may be full. */
   isDiskTight = false;
 
@@ -40,7 +50,10 @@ export class StateUpkeep {
 
   applied(batch: readonly Applied[]): void {
     this.hasUncommitted = true;
-    if (!batch.some(({ changes }) => changes !== undefined)) return;
+    const before = this.changeCount;
+    for (const { changes } of batch)
+      if (changes !== undefined) this.changeCount += changes.counts.puts + changes.counts.deletes;
+    if (this.changeCount === before) return;
     this.mayLag = true;
     this.quietSinceMs = undefined;
   }
@@ -67,10 +80,16 @@ export class StateUpkeep {
    * Rejects with Stopped.
    */
   async mergeMost(): Promise<void> {
+    const { callbacks, clock } = this.options;
+    let counted = this.changeCount;
     for (let budget: number | undefined; budget === undefined || budget > 0; budget -= this.stepKeys) {
-      const { keysLeft } = await this.options.callbacks.wait<MergeProgress>((done) => this.step(done));
+      const { keysLeft } = await callbacks.wait<MergeProgress>((done) => this.step(done));
       if (keysLeft <= this.stepKeys) return;
       budget ??= 4 * keysLeft;
+      const arrived = this.changeCount - counted;
+      counted = this.changeCount;
+      // Without writes a pause helps nobody, and under a heavy load the merge would not catch up.
+      if (arrived > 0 && arrived <= this.stepKeys / 4) await pause(clock, stepPauseMs);
     }
   }
 

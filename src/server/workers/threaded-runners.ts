@@ -215,6 +215,7 @@ class ThreadedState implements StateRunner {
       (written) => {
         const { applied, durationMs, times } = this.wrote(written);
         this.options.observer?.stateApplied({ entries, durationMs, times });
+        this.readPoints.rate.applied(performance.now());
         const { reader } = this.options;
         const batch = unpackApplied(applied, reader);
         reader.invalidate(batch.some(({ auth }) => auth !== undefined) ? "auth" : "no auth");

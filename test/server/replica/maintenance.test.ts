@@ -67,7 +67,7 @@ function createMaintenance(durable: Durable, more: Partial<Options> = {}): Maint
     limits: { compactionRowsMax: 1000, compactionSleepMs: 1 },
     lock: new Mutex(),
     callbacks,
-    upkeep: new StateUpkeep({ state: durable.state, callbacks }),
+    upkeep: new StateUpkeep({ state: durable.state, callbacks, clock: systemClock }),
     pauseApplying: async () => {
       pauses.push("pause");
       return () => pauses.push("resume");

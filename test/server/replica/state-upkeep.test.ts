@@ -1,12 +1,15 @@
 /** When the replica commits the state, and when and in which steps it merges the key index. */
+
 import { describe, expect, it } from "vitest";
 import { status } from "../../../proto/status.js";
+import { systemClock } from "../../../src/runtime/clock.js";
 import { RunnerCallbacks } from "../../../src/server/replica/runner-callbacks.js";
 import { StateUpkeep } from "../../../src/server/replica/state-upkeep.js";
 import type { Applied } from "../../../src/server/state/types.js";
 import type { MergeProgress } from "../../../src/server/workers/runner-interfaces.js";
 
-const write = [{ changes: {} }] as unknown as Applied[];
+const writeOf = (puts: number) => [{ changes: { counts: { puts, deletes: 0 } } }] as unknown as Applied[];
+const write = writeOf(1);
 const noChange = [{ changes: undefined }] as unknown as Applied[];
 const minute = 60_000;
 
@@ -18,6 +21,7 @@ function setUp() {
   const upkeep = new StateUpkeep({
     state: { commit: (done) => void commits.push(done), mergeStep: (keys, done) => void steps.push({ keys, done }) },
     callbacks,
+    clock: systemClock,
   });
   /** Completes the only step in flight, and returns its size. */
   const finishStep = (keysLeft: number, durationMs = 5): number => {
@@ -133,30 +137,46 @@ describe("the idle merge", () => {
   });
 });
 
-/** Returns the number of keys that were merged until `mergeMost` resolved. Each step also adds `arriving` keys. */
-async function mergedKeys(unmerged: number, arriving: (keys: number) => number): Promise<number> {
-  let merged = 0;
+/** Runs `mergeMost`, and counts the merged keys and the pauses. Each step also adds `arriving` keys. */
+async function mergeMost(unmerged: number, arriving: (keys: number) => number) {
+  const counts = { merged: 0, steps: 0, pauses: 0 };
   let keysLeft = unmerged;
   const mergeStep = (keys: number, done: (progress: MergeProgress) => void): void => {
-    merged += keys;
+    counts.merged += keys;
+    counts.steps += 1;
     keysLeft = Math.max(keysLeft - keys, 0) + arriving(keys);
-    expect(merged).toBeLessThan(20 * unmerged);
+    upkeep.applied(writeOf(arriving(keys)));
+    expect(counts.merged).toBeLessThan(20 * unmerged);
     done({ keysLeft, durationMs: 5 });
   };
-  await new StateUpkeep({
+  const after = (_delayMs: number, done: () => void) => {
+    counts.pauses += 1;
+    queueMicrotask(done);
+    return () => undefined;
+  };
+  const upkeep = new StateUpkeep({
     state: { commit: (done) => done(), mergeStep },
     callbacks: new RunnerCallbacks(),
-  }).mergeMost();
-  return merged;
+    clock: { after },
+  });
+  await upkeep.mergeMost();
+  return counts;
 }
 
 describe("the merge before a snapshot", () => {
-  it("leaves only a small part of the keys", async () => {
-    expect(await mergedKeys(100_000, () => 0)).toBeGreaterThan(90_000);
+  it("leaves only a small part of the keys, without pauses if nothing is written", async () => {
+    const { merged, pauses } = await mergeMost(100_000, () => 0);
+    expect([merged > 90_000, pauses]).toEqual([true, 0]);
   });
 
-  it("gives up if changes arrive faster than they are merged", async () => {
-    expect(await mergedKeys(100_000, (keys) => 2 * keys)).toBeGreaterThan(100_000);
+  it("pauses between its steps under a light load", async () => {
+    const { merged, steps, pauses } = await mergeMost(100_000, () => 3);
+    expect([merged > 90_000, pauses]).toEqual([true, steps - 1]);
+  });
+
+  it("does not pause, and gives up, if changes arrive faster than they are merged", async () => {
+    const { merged, pauses } = await mergeMost(100_000, (keys) => 2 * keys);
+    expect([merged > 100_000, pauses]).toEqual([true, 0]);
   });
 
   it("rejects when the member stops, and so does a requested commit", async () => {
