@@ -12,7 +12,7 @@
 #data-dir: "default.etcd"  # Path of the data directory.
 #wal-dir: ""  # Separate directory for the Raft log, for example on a dedicated disk.
 #snapshot-count: 10000  # Compact the Raft log when it holds this many applied entries in addition to --snapshot-catchup-entries.
-#snapshot-catchup-entries: 5000  # Applied entries kept after a Raft log compaction, so that slow followers can catch up.
+#snapshot-catchup-entries: 5000  # Applied entries kept after a Raft log compaction, so that slow followers can catch up. A single member keeps none.
 #heartbeat-interval: 100  # Interval between heartbeats, in milliseconds.
 #election-timeout: 1000  # Time without contact from a leader before an election, in milliseconds.
 #initial-election-tick-advance: true  # Start the first election as soon as a quorum is reachable.

@@ -25,7 +25,7 @@ const member = {
   ),
   "snapshot-catchup-entries": integer(
     5000,
-    "Applied entries kept after a Raft log compaction, so that slow followers can catch up.",
+    "Applied entries kept after a Raft log compaction, so that slow followers can catch up. A single member keeps none.",
   ),
   "heartbeat-interval": integer(100, "Interval between heartbeats, in milliseconds.", { unit: "milliseconds" }),
   "election-timeout": integer(1000, "Time without contact from a leader before an election, in milliseconds.", {

@@ -49,6 +49,8 @@ const smallPageBytes = 2048;
 const convertedBytesMax = 16 * 1024 * 1024;
 /** WAL size at which a commit runs a checkpoint. */
 const checkpointBytes = 16 * 1024 * 1024;
+/** A compaction inserts the remaining entries again only if they have at most this much data. */
+const reinsertedBytesMax = 2 * 1024 * 1024;
 
 export interface LogStoreOptions {
   /** The member's data directory; created if it is missing. */
@@ -299,9 +301,30 @@ class SqliteLogStore implements PipelinedLogStore {
       last: this.#last,
     });
     const { index, term } = this.#position(to);
+    this.#discardUpTo(to);
     this.#base = { ...this.#base, firstIndex: index + 1, previousTerm: term, membership };
-    this.#statements.dropUpTo.run(to);
     this.#statements.putBase.run(toBaseRow(this.#base));
+  }
+
+  /**
+   * Deleting rows one by one writes most of their pages to the WAL once more, but emptying the table does not. If few entries remain, they
+   * are therefore inserted into the emptied table again.
+   */
+  #discardUpTo(index: number): void {
+    const { after, bytesAfter, clear, dropUpTo, insert } = this.#statements;
+    const [discarded, remaining] = [index - this.#base.firstIndex + 1, this.#last.index - index];
+    const remainsLittle = remaining <= discarded / 4 && (bytesAfter.get(index)?.bytes ?? 0) <= reinsertedBytesMax;
+    if (!remainsLittle) return void dropUpTo.run(index);
+    const rows = after.all(index, remaining);
+    for (const row of rows) this.#assertSound(row);
+    if (rows.length !== remaining) {
+      throw new StorageFailure(
+        "corrupt",
+        `${this.#database.path}: log entries after ${index} are missing; replace this member`,
+      );
+    }
+    clear.run();
+    insert.run(rows.flatMap(({ idx, term, kind, crc, data }) => [idx, term, kind, crc, data]));
   }
 
   /** Returns the index and term of an entry in the log. `index` may also be the index just before the first entry. */

@@ -14,6 +14,7 @@ export interface Statements {
   readonly entry: Statement<[index: number], EntryRow>;
   readonly entries: Statement<[], EntryRow>;
   readonly after: Statement<[index: number, rowsMax: number], EntryRow>;
+  readonly bytesAfter: Statement<[index: number], { readonly bytes: number }>;
   readonly hard: Statement<[], HardRow>;
   readonly putHard: Statement<[HardRow]>;
   readonly base: Statement<[], BaseRow>;
@@ -38,6 +39,7 @@ export function prepareStatements(database: Database): Statements {
     entry: database.statement("SELECT idx, term, kind, crc, data FROM log WHERE idx = ?"),
     entries: database.statement("SELECT idx, term, kind, crc, data FROM log ORDER BY idx"),
     after: database.statement("SELECT idx, term, kind, crc, data FROM log WHERE idx > ? ORDER BY idx LIMIT +?"),
+    bytesAfter: database.statement("SELECT total(octet_length(data)) AS bytes FROM log WHERE idx > ?"),
     hard: database.statement("SELECT term, vote, commit_hint, crc FROM hard"),
     putHard: database.statement(
       "REPLACE INTO hard(one, term, vote, commit_hint, crc) VALUES (1, @term, @vote, @commit_hint, @crc)",

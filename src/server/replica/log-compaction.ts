@@ -1,6 +1,6 @@
 /**
  * Compacts the Raft log. These entries are retained:
- * - the most recent entries, for lagging members;
+ * - the most recent entries, for lagging members, unless this member is the only one;
  * - entries that are not yet durably applied to the state file;
  * - entries that follow a snapshot being sent, which the receiving member needs next.
  */
@@ -11,7 +11,7 @@ import type { StateRunner } from "../workers/runner-interfaces.js";
 import type { ReplicaLimits, ReplicaObserver } from "./options.js";
 
 interface LogCompactorOptions {
-  readonly core: Pick<RaftCore, "appliedIndex" | "firstIndex" | "logBytes">;
+  readonly core: Pick<RaftCore, "appliedIndex" | "firstIndex" | "logBytes" | "membership">;
   readonly state: Pick<StateRunner, "makeDurable">;
   readonly limits: Pick<ReplicaLimits, "catchUpEntries" | "logSlackEntries" | "logBytesMax">;
   /**
@@ -35,6 +35,9 @@ const pinnedBytesFactor = 4;
  * entry is appended while they are deleted.
  */
 const excessEntriesMax = 5000;
+
+/** The only member of a cluster compacts its log at this share of the size limit, because no follower can need the entries. */
+const aloneBytesShare = 0.25;
 
 export class LogCompactor {
   private readonly options: LogCompactorOptions;
@@ -72,8 +75,12 @@ export class LogCompactor {
 
   private unpinnedTarget(appliedCount: number): number | undefined {
     const { core, limits } = this.options;
+    const isLong = appliedCount >= limits.catchUpEntries + limits.logSlackEntries;
+    const { voters, learners } = core.membership;
+    if (voters.length + learners.length === 1 && appliedCount > 0) {
+      return isLong || core.logBytes > aloneBytesShare * limits.logBytesMax ? core.appliedIndex : undefined;
+    }
     if (core.logBytes > limits.logBytesMax && appliedCount > 1) return core.firstIndex + Math.floor(appliedCount / 2);
-    if (appliedCount < limits.catchUpEntries + limits.logSlackEntries) return undefined;
-    return core.appliedIndex - limits.catchUpEntries;
+    return isLong ? core.appliedIndex - limits.catchUpEntries : undefined;
   }
 }

@@ -197,6 +197,17 @@ describe("a log store", () => {
     ]);
   });
 
+  it("keeps a short tail when it compacts a long log, and does not write the discarded pages again", () => {
+    const entries = Array.from({ length: 2000 }, (_, n) => entry(n + 1, 1, String(n).padEnd(250)));
+    const store = openStore();
+    store.append({ ...emptyBatch, entries });
+    const walBytes = () => statSync(join(dir, "raft.db-wal")).size;
+    const before = walBytes();
+    store.append({ ...emptyBatch, compact: { to: 1950, membership: singleMember } });
+    expect(walBytes() - before).toBeLessThan(before / 10);
+    expect(reopen().initial.entries).toEqual(entries.slice(1950));
+  });
+
   it("records the membership as of the last compacted entry", () => {
     const store = filled();
     const later = { voters: [1n, 2n ** 64n - 1n], learners: [3n] };
