@@ -29,7 +29,7 @@ export async function warnIfIncomplete(path: string): Promise<void> {
   if (!(await withOfflineTools((tools) => tools.mayLackWrites(utf8Path(path))))) return;
   await writeLog("warn", "the state file may lack the last writes, which are then only in the member's Raft log", {
     path,
-    hint: "To include them, start the member and stop it with SIGTERM. If its cluster is lost, start it with --force-new-cluster.",
+    hint: "To include them, run the member with a quorum of its cluster, then stop it with SIGTERM. If the cluster is lost, start it with --force-new-cluster.",
   });
 }
 

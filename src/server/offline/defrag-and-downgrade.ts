@@ -82,7 +82,10 @@ function assertClusterNotNewer(stateFile: string, target: string, release: strin
   const clusterVersion = readState(stateFile, (reader) => reader.clusterVersion());
   if (clusterVersion === undefined || compareVersions(clusterVersion, target) <= 0) return;
   const problem = `the cluster version is ${versionForClients(clusterVersion)}, so a member running ${release} cannot join`;
-  throw new OfflineRefused("unsupported", `${problem}: enable a downgrade first (litectl downgrade enable)`);
+  throw new OfflineRefused(
+    "unsupported",
+    `${problem}: enable a downgrade first (litectl downgrade enable), and let the cluster run until its version has dropped`,
+  );
 }
 
 const retryMs = 100;

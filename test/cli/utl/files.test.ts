@@ -297,7 +297,7 @@ describe("a data directory", () => {
       expect(await migrate(member.dataDir, "3.6")).toEqual(
         refusal(
           4,
-          "the cluster version is 3.7.0, so a member running 3.6 cannot join: enable a downgrade first (litectl downgrade enable)",
+          "the cluster version is 3.7.0, so a member running 3.6 cannot join: enable a downgrade first (litectl downgrade enable), and let the cluster run until its version has dropped",
         ),
       );
       await member.start();

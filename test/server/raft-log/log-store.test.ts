@@ -201,10 +201,10 @@ describe("a log store", () => {
     const entries = Array.from({ length: 2000 }, (_, n) => entry(n + 1, 1, String(n).padEnd(250)));
     const store = openStore();
     store.append({ ...emptyBatch, entries });
-    const walBytes = () => statSync(join(dir, "raft.db-wal")).size;
-    const before = walBytes();
+    const wal = join(dir, "raft.db-wal");
+    const before = statSync(wal).size;
     store.append({ ...emptyBatch, compact: { to: 1950, membership: singleMember } });
-    expect(walBytes() - before).toBeLessThan(before / 10);
+    expect(statSync(wal).size - before).toBeLessThan(before / 10);
     expect(reopen().initial.entries).toEqual(entries.slice(1950));
   });
 
