@@ -1,5 +1,4 @@
 /** An in-memory cache of a key range. Serves reads locally, at the consistency level that the caller chooses. */
-
 import { onAbort } from "../../base/abort.js";
 import { AsyncQueue } from "../../base/async-queue.js";
 import { toError } from "../../base/error-values.js";

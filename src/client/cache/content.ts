@@ -2,7 +2,6 @@
  * The in-memory storage of a cache. Holds the key-value pairs of the cached range at one revision, sorted by key, and enforces the size
  * limits.
  */
-
 import { isDeepStrictEqual } from "node:util";
 import { rangeInterval } from "../../base/key-range.js";
 import { type Interval, isEmpty, type KeyText, keyText, lowerBound } from "../../base/keys.js";

@@ -1,5 +1,4 @@
 /** When the Raft log is compacted, and how far. */
-
 import { expect, it } from "vitest";
 import type { Membership } from "../../../src/server/raft/types.js";
 import { LogCompactor } from "../../../src/server/replica/log-compaction.js";

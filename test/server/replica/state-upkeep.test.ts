@@ -1,5 +1,4 @@
 /** When the replica commits the state, and when and in which steps it merges the key index. */
-
 import { describe, expect, it } from "vitest";
 import { status } from "../../../proto/status.js";
 import { systemClock } from "../../../src/runtime/clock.js";

@@ -23,7 +23,7 @@ it("is shared by concurrent transfers, and saves up no unused time", () => {
   expect(rate.reserve(bytes, 5000)).toBe(5125);
 });
 
-it("is told about a member's writes, and delays the reads of its snapshots", async () => {
+it("records a member's writes, and delays the reads of its snapshots", async () => {
   const directory = newDirectory();
   onTestFinished(() => directory.remove());
   const durable = await openDurable({ mode: "threaded", dir: directory.dir, onFatal: vi.fn() });
@@ -34,10 +34,10 @@ it("is told about a member's writes, and delays the reads of its snapshots", asy
   await apply(durable, puts(2, 2, 10));
   expect(applied).toHaveBeenCalled();
   const image = await report<StateImage | undefined>((done) => durable.state.holdReadPoint(done));
-  // Timers fire in order, however slow the machine is.
-  const earlier = vi.fn();
-  setTimeout(earlier, 100);
+  const startedMs = performance.now();
   await image?.read(new Uint8Array(4096), 0);
-  expect([reserve.mock.calls[0]?.[0], earlier.mock.calls.length]).toEqual([4096, 1]);
+  // A lower bound, which a slow machine cannot break. Timers may fire slightly early.
+  expect(performance.now() - startedMs).toBeGreaterThan(190);
+  expect(reserve.mock.calls.map(([size]) => size)).toEqual([4096]);
   await image?.close();
 });
