@@ -44,6 +44,9 @@ const figures = {
   snapshotMs: { name: "p99 latency during a snapshot", unit: "ms" },
   compactionMs: { name: "p99 latency during a compaction", unit: "ms" },
   defragmentationMs: { name: "p99 latency during a defragmentation", unit: "ms" },
+  quiet90Ms: { name: `p90 latency at ${steadyRate} puts/s`, unit: "ms" },
+  snapshot90Ms: { name: "p90 latency during a snapshot", unit: "ms" },
+  defragmentation90Ms: { name: "p90 latency during a defragmentation", unit: "ms" },
   count: { name: "duration of the count", unit: "s" },
   snapshot: { name: "duration of the snapshot", unit: "s" },
   compaction: { name: "duration of the compaction", unit: "s" },
@@ -105,7 +108,7 @@ async function maintain(endpoint: string, steady: SteadyLoad, keys: number) {
     });
     // Measure for at least a second: a small store finishes before there are enough samples.
     const latencies = await steady.latenciesDuring(Promise.all([done, delay(1000)]));
-    return { p99: percentile(latencies, 99), tookSeconds: tookMs / 1000 };
+    return { p90: percentile(latencies, 90), p99: percentile(latencies, 99), tookSeconds: tookMs / 1000 };
   };
   try {
     const quiet = await during(() => delay(longSeconds * 1000));
@@ -119,6 +122,9 @@ async function maintain(endpoint: string, steady: SteadyLoad, keys: number) {
       snapshotMs: snapshot.p99,
       compactionMs: compaction.p99,
       defragmentationMs: defragmentation.p99,
+      quiet90Ms: quiet.p90,
+      snapshot90Ms: snapshot.p90,
+      defragmentation90Ms: defragmentation.p90,
       count: count.tookSeconds,
       snapshot: snapshot.tookSeconds,
       compaction: compaction.tookSeconds,

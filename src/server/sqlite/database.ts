@@ -5,6 +5,7 @@ import type BetterSqlite3 from "better-sqlite3";
 import { syncData, syncDataAsync } from "../../base/disk-sync.js";
 import { freeBytesIn } from "../../base/free-space.js";
 import { invariant } from "../../base/invariant.js";
+import { copyRows, type Throttle } from "./copy-rows.js";
 import { companionPath, reserveFreeSpace } from "./data-directory-files.js";
 import { isMarkedUnmerged, markUnmerged, migrateDown, type Schema } from "./migrations.js";
 import {
@@ -221,10 +222,11 @@ export class Database {
 
   /**
    * Writes a copy of the database, without free pages, to the empty file at `path`. Must be called outside any transaction. Errors are
-   * handled as in {@link Database.writeCopy}.
+   * handled as in {@link Database.writeCopy}. With a throttle, the copy takes longer, and its indexes are packed less tightly.
    */
-  vacuumInto(path: string): void {
-    this.writeCopy(() => this.#connection.prepare("VACUUM INTO ?").run(path));
+  vacuumInto(path: string, throttle?: Throttle): void {
+    if (throttle === undefined) this.writeCopy(() => this.#connection.prepare("VACUUM INTO ?").run(path));
+    else this.writeCopy(() => copyRows(this.#connection, path, throttle));
   }
 
   /**

@@ -3,6 +3,7 @@
 import { join } from "node:path";
 import type { Entry } from "../raft/types.js";
 import type { InitialState, LogStore } from "../raft-log/types.js";
+import type { Throttle } from "../sqlite/copy-rows.js";
 import { createDirectory, nextStateFile, removeDatabase } from "../sqlite/data-directory-files.js";
 import type { CheckStep } from "../sqlite/database.js";
 import { ExportFailed, isDiskFull, StorageRefused } from "../sqlite/storage-errors.js";
@@ -84,7 +85,8 @@ export function openState(options: StateOptions): State {
 export type CopyOptions = Pick<StateOptions, "dir" | "file" | "markIntervalEntries" | "recent" | "unsafeNoFsync">;
 
 /** Opens a copy that {@link State.exportTo} wrote. Storage failures in the copy are thrown, but are not reported to `onFailure`. */
-export function openCopy({ dir, file, markIntervalEntries, recent, unsafeNoFsync }: CopyOptions): StateCopy {
+export function openCopy(options: CopyOptions, throttle?: Throttle): StateCopy {
+  const { dir, file, markIntervalEntries, recent, unsafeNoFsync } = options;
   const store = new StateStore({
     dir,
     file,
@@ -92,7 +94,7 @@ export function openCopy({ dir, file, markIntervalEntries, recent, unsafeNoFsync
     mode: "existing",
     recent: privateRecentMemory(recent?.limits),
   });
-  return new FollowingCopy(store, new SqliteState(store, { markIntervalEntries }));
+  return new FollowingCopy(store, new SqliteState(store, { markIntervalEntries }), throttle);
 }
 
 /** Writes the cluster ID and initial members to a new file, or verifies that an existing file belongs to the cluster. */
@@ -253,8 +255,10 @@ export function defragState(state: State, log: LogStore, dir: string): void {
 export class FollowingCopy implements StateCopy {
   readonly #store: StateStore;
   readonly #machine: Pick<State, "apply" | "makeDurable">;
+  readonly #throttle: Throttle | undefined;
 
-  constructor(store: StateStore, machine: Pick<State, "apply" | "makeDurable">) {
+  constructor(store: StateStore, machine: Pick<State, "apply" | "makeDurable">, throttle?: Throttle) {
+    this.#throttle = throttle;
     this.#store = store;
     this.#machine = machine;
   }
@@ -266,7 +270,9 @@ export class FollowingCopy implements StateCopy {
   apply(entries: readonly Entry[], pace: CopyPace): void {
     this.#write(() => {
       this.#machine.apply(entries);
-      if (pace === "running") this.#store.checkpoint("most");
+      if (pace === "paused") return;
+      this.#store.checkpoint("most");
+      this.#throttle?.pause();
     });
   }
 
@@ -274,7 +280,7 @@ export class FollowingCopy implements StateCopy {
     this.#write(() => {
       // The member rebuilds the unmerged changes in memory while it switches to the copy. Merging leaves few of them, but takes several
       // times as long per change, so the last ones stay unmerged.
-      if (pace === "running") this.#store.mergeInSteps();
+      if (pace === "running") this.#store.mergeInSteps(this.#throttle);
       this.#machine.makeDurable();
     });
   }

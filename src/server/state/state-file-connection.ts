@@ -6,6 +6,7 @@ import { existsSync } from "node:fs";
 import { basename, dirname, join } from "node:path";
 import { freeStepBytes } from "../../base/free-in-steps.js";
 import { invariant } from "../../base/invariant.js";
+import type { Throttle } from "../sqlite/copy-rows.js";
 import { createNewFile, removeDatabase, syncDirectory, syncFile } from "../sqlite/data-directory-files.js";
 import { Database, readOnlyOptions } from "../sqlite/database.js";
 import { leaveWalMode } from "../sqlite/journal-mode.js";
@@ -233,8 +234,11 @@ export class StateStore implements StateSource {
   }
 
   /** Merges the key index with a checkpoint every few megabytes, so that no fsync has much to write. For a file without other connections. */
-  mergeInSteps(): void {
-    while (this.writer.mergeStep(mergeStepKeys) > 0) this.checkpoint("most");
+  mergeInSteps(throttle?: Throttle): void {
+    while (this.writer.mergeStep(mergeStepKeys) > 0) {
+      this.checkpoint("most");
+      throttle?.pause();
+    }
   }
 
   /**
@@ -273,7 +277,7 @@ export class StateStore implements StateSource {
    * If the destination causes a failure, throws {@link ExportFailed} and leaves nothing behind. Throws StorageFailure if the state cannot
    * be read.
    */
-  exportTo(path: string): void {
+  exportTo(path: string, throttle?: Throttle): void {
     try {
       createNewFile(path);
     } catch (error) {
@@ -282,8 +286,8 @@ export class StateStore implements StateSource {
     }
     try {
       if (this.#access instanceof StateWriter) this.#access.commit();
-      this.#database.vacuumInto(path);
-      mergeStateFile(path);
+      this.#database.vacuumInto(path, throttle);
+      mergeStateFile(path, throttle);
       const release = this.read(() => this.tables.meta.text("cluster_version"));
       if (release !== undefined) downgradeFile(release, path, stateSchema);
       // Closing a converted copy leaves its WAL behind if there is no space for the checkpoint.
@@ -318,12 +322,12 @@ export class StateStore implements StateSource {
 }
 
 /** Brings the key index of a file up to date. No other connection may have the file open. The change is durable on return. */
-export function mergeStateFile(path: string): void {
+export function mergeStateFile(path: string, throttle?: Throttle): void {
   if (!withCompanionCleanup(path, () => hasUnmergedChanges(path))) return;
   const recent = privateRecentMemory();
   const store = new StateStore({ dir: dirname(path), file: basename(path), mode: "existing", recent });
   try {
-    store.mergeInSteps();
+    store.mergeInSteps(throttle);
   } catch (error) {
     store.abandon();
     throw error;

@@ -14,6 +14,7 @@ import { SelfCheck } from "../state/self-check.js";
 import { StateStore, type StateStoreOptions } from "../state/state-file-connection.js";
 import { type StateSource } from "../state/state-tables.js";
 import type { Compaction, CopyPace, HashResult } from "../state/types.js";
+import { CopyThrottle, type StopFlag } from "./copy-throttle.js";
 import { unpackEntries } from "./packed-batches.js";
 import type { CopyStep, HashOutcome, StateSummary, TimedCheck } from "./runner-interfaces.js";
 import { CopyUpdater, hashOutcome, summarizeCopy, timedCheck } from "./storage-work.js";
@@ -33,11 +34,15 @@ interface PackedCopyStep extends Omit<CopyStep, "entries"> {
 let store: StateStore | undefined;
 let selfCheck: SelfCheck | undefined;
 let copyOptions: CopyOptions | undefined;
-const copyUpdater = new CopyUpdater((file) => openCopy({ ...opened(copyOptions), file }));
+/** The throttle of the last export. It also slows down the catch-up of that copy. */
+let throttle: CopyThrottle | undefined;
+const copyUpdater = new CopyUpdater((file) => openCopy({ ...opened(copyOptions), file }, throttle));
 
-function exportTo(path: string): ExportOutcome {
+/** The copy is throttled only if `stop` is set. */
+function exportTo({ path, stop }: { readonly path: string; readonly stop: StopFlag | undefined }): ExportOutcome {
+  throttle = stop === undefined ? undefined : new CopyThrottle(stop);
   try {
-    opened(store).exportTo(path);
+    opened(store).exportTo(path, throttle);
   } catch (error) {
     if (error instanceof ExportFailed) return { kind: "failed", message: error.message };
     throw error;

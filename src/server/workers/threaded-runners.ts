@@ -14,6 +14,7 @@ import type { StateFileCheck } from "../state/inspect-state-file.js";
 import { openStateReader, type StateReaderHandle } from "../state/open-reader.js";
 import { addNewTables, type RecentMemory, sharedRecentMemory } from "../state/recent/memory.js";
 import type { Applied, Compaction, CopyPace, HashResult, StateReader } from "../state/types.js";
+import { CopyPolicy, newStopFlag } from "./copy-throttle.js";
 import type { ExportOutcome, HelperWork } from "./helper-thread.js";
 import { packEntries, unpackApplied, unpackOwnEntries } from "./packed-batches.js";
 import type { RangeWork } from "./range-thread.js";
@@ -181,6 +182,8 @@ class ThreadedState implements StateRunner {
   private helperFile: string | undefined;
   private checkpoints: Checkpoints;
   private readonly readPoints: ReadPoints;
+  private readonly copyPolicy = new CopyPolicy();
+  private readonly stopsCopies = newStopFlag();
   private readonly stopping = new AbortController();
   /** Whether the store thread's last report had an open transaction. */
   private hasUncommitted = false;
@@ -209,6 +212,7 @@ class ThreadedState implements StateRunner {
 
   apply(entries: readonly Entry[], done: (applied: readonly Applied[]) => void): void {
     const packed = packEntries(entries);
+    this.copyPolicy.applied(packed.byteLength, performance.now());
     this.options.store.call(
       "apply",
       packed,
@@ -294,7 +298,8 @@ class ThreadedState implements StateRunner {
     this.writeBacks.add(writeBack);
     // The WAL grows during the copy. An automatic checkpoint would then move all of it at once, on the thread that applies entries.
     this.options.store.call("checkpoint", "suspend", () => undefined);
-    this.options.helper.call("exportTo", path, (outcome) => {
+    const isThrottled = this.copyPolicy.shouldThrottle(this.reader.size().inUseBytes, performance.now());
+    this.options.helper.call("exportTo", { path, stop: isThrottled ? this.stopsCopies : undefined }, (outcome) => {
       this.writeBacks.delete(writeBack);
       this.checkpoints.truncate(() => undefined);
       const report = this.report({ path, writeBack, outcome }, done).finally(() => this.reports.delete(report));
@@ -358,6 +363,7 @@ class ThreadedState implements StateRunner {
   close(done: () => void): void {
     const { helper, rangeWorker } = this.options;
     this.stopping.abort();
+    Atomics.store(this.stopsCopies, 0, 1);
     this.checkpoints.stop();
     const readsEnded = this.readPoints.stop();
     // Stop the background syncs here. They normally stop when the helper thread responds, but no response arrives after a failure.
