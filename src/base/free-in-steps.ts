@@ -3,6 +3,7 @@
  * freed blocks then keeps the disk busy for about a second per gigabyte, and the Raft log's fsync has to wait.
  */
 import { fstatSync, ftruncate } from "node:fs";
+import { readFile } from "node:fs/promises";
 import { setTimeout as delay } from "node:timers/promises";
 
 /** Bytes that one step frees. */
@@ -22,5 +23,20 @@ export async function freeInSteps(descriptor: number, signal: AbortSignal): Prom
       ftruncate(descriptor, left, (error) => (error === null ? resolve() : reject(error)));
     });
     await delay(freePauseMs);
+  }
+}
+
+/**
+ * Whether another process has a lock on the file, as `sqlite3` has on a database that it reads. Only Linux lists the locks, and only those
+ * of the same PID namespace. Never rejects.
+ */
+export async function isLockedElsewhere(descriptor: number): Promise<boolean> {
+  try {
+    const { ino } = fstatSync(descriptor, { bigint: true });
+    // The device is not compared, because the list has other device numbers than `stat` on Btrfs and overlayfs.
+    const locks = (await readFile("/proc/locks", "latin1")).matchAll(/ (-?\d+) \w+:\w+:(\d+) /g);
+    return [...locks].some(([, pid, inode]) => inode === String(ino) && pid !== String(process.pid));
+  } catch {
+    return false;
   }
 }

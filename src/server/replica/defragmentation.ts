@@ -9,6 +9,7 @@
  */
 import { join } from "node:path";
 import { Code, status, WireError } from "../../../proto/status.js";
+import { pause } from "../../base/cancellation.js";
 import type { Mutex } from "../../base/mutex.js";
 import type { Clock } from "../../runtime/clock.js";
 import type { Logger } from "../../runtime/logger.js";
@@ -26,7 +27,7 @@ export interface DefragmentationOptions {
   readonly core: Pick<RaftCore, "appliedIndex" | "firstIndex" | "entries">;
   readonly state: Pick<StateRunner, "file" | "reader" | "exportTo" | "applyToCopy" | "syncCopy" | "leaveCopy" | "open">;
   readonly log: Pick<LogRunner, "switchStateFile">;
-  readonly clock: Pick<Clock, "monotonicMs">;
+  readonly clock: Pick<Clock, "after" | "monotonicMs">;
   readonly logger: Logger;
   readonly dataDir: string;
   readonly files: Pick<SnapshotFiles, "remove">;
@@ -56,6 +57,9 @@ const unmergedEntriesMax = 1000;
 /** The pin on the log follows the copy in steps of this many entries, because each log compaction syncs the state file. */
 const pinStepEntries = 10_000;
 
+/** A replaced state file is freed in steps. The free space grows within this time for as long as that continues. */
+const freeingMs = 500;
+
 const mebibyte = 1024 * 1024;
 
 /**
@@ -69,6 +73,8 @@ const steps = {
 export class Defragmentation {
   private readonly options: DefragmentationOptions;
   private neededAfter: number | undefined;
+  /** True once a run has deleted a file, whose space may not be free yet. */
+  private hasDeletedFile = false;
 
   constructor(options: DefragmentationOptions) {
     this.options = options;
@@ -88,6 +94,8 @@ export class Defragmentation {
     this.neededAfter = core.appliedIndex;
     try {
       await this.assertSpace();
+      logger.info("starting to defragment", { "size-bytes": before });
+      this.hasDeletedFile = true;
       const pausedMs = await this.rewrite(nextStateFile(state.file));
       const tookMs = clock.monotonicMs() - startedMs;
       observer?.defragmented(tookMs);
@@ -97,6 +105,10 @@ export class Defragmentation {
         "took-ms": Math.round(tookMs),
         "paused-ms": Math.round(pausedMs),
       });
+    } catch (error) {
+      // The client may have timed out long ago.
+      if (error instanceof WireError) logger.warn("failed to defragment", { error: error.message });
+      throw error;
     } finally {
       this.neededAfter = undefined;
       release();
@@ -104,15 +116,20 @@ export class Defragmentation {
   }
 
   /** Throws unless the disk has space for the copy. If the copy filled the disk, the member could not write its log and would stop. */
-  private async assertSpace(): Promise<void> {
-    const { state, diskSpace } = this.options;
+  private async assertSpace(previousFreeBytes = Number.NEGATIVE_INFINITY): Promise<void> {
+    const { state, diskSpace, clock, callbacks } = this.options;
     const space = await diskSpace?.();
+    if (callbacks.closed) throw new WireError(status.Stopped);
     if (space === undefined) return;
     const { inUseBytes } = state.reader.size();
     // Add a margin for writes that arrive during the copy. A small store gets a smaller margin, so that it can still be defragmented when
     // its bloated file has nearly filled the disk.
     const neededBytes = inUseBytes + Math.min(workBytes(space), inUseBytes + workBytes(space) / 8);
     if (space.freeBytes >= neededBytes) return;
+    if (this.hasDeletedFile && space.freeBytes > previousFreeBytes + mebibyte) {
+      await pause(clock, freeingMs);
+      return this.assertSpace(space.freeBytes);
+    }
     const sizes = `the new file needs ${Math.ceil(neededBytes / mebibyte)} MiB in addition to the old file, but only ${Math.floor(space.freeBytes / mebibyte)} MiB are free`;
     throw new WireError({ code: Code.UNAVAILABLE, message: `not enough disk space to defragment: ${sizes}` });
   }
@@ -252,5 +269,6 @@ const tooManyWritesStatus = {
 } as const;
 
 function toWireError({ message }: ExportFailed): WireError {
-  return new WireError({ code: Code.UNAVAILABLE, message });
+  const failure = `defragmentation failed, and the member keeps its current state file: ${message}`;
+  return new WireError({ code: Code.UNAVAILABLE, message: failure });
 }

@@ -4,7 +4,7 @@
  */
 import { close, fstatSync, openSync } from "node:fs";
 import { syncDataAsync } from "../../base/disk-sync.js";
-import { freeInSteps, freePauseMs } from "../../base/free-in-steps.js";
+import { freeInSteps, freePauseMs, isLockedElsewhere } from "../../base/free-in-steps.js";
 import { asFailure } from "../sqlite/storage-errors.js";
 import type { CheckpointPart } from "../state/types.js";
 import type { DatabaseFiles } from "./page-reader.js";
@@ -77,8 +77,10 @@ export class Checkpoints {
   releaseDescriptors(): void {
     this.referenceCount -= 1;
     if (this.referenceCount > 0) return;
-    this.database.close();
-    this.wal.close();
+    // Truncating the files would make them look corrupt to a query that another process is still running.
+    const isInUse = this.options.closing.aborted ? Promise.resolve(true) : isLockedElsewhere(this.database.descriptor);
+    this.database.close(isInUse);
+    this.wal.close(isInUse);
   }
 
   /** Runs a checkpoint that frees the WAL's disk space, unless a long read is still using the WAL. */
@@ -169,7 +171,8 @@ export class Checkpoints {
    * Releases the owner's reference to the descriptors. Close the SQLite connections first. Under POSIX, closing any descriptor of a file
    * releases the process's locks on that file, including SQLite's.
    *
-   * If the files have been deleted, they are truncated in steps in the background. No connection may therefore still be reading them.
+   * If the files have been deleted, they are truncated in steps in the background. No connection of this process may therefore still be
+   * reading them.
    */
   releaseFiles(): void {
     this.stop();
@@ -184,7 +187,8 @@ class SyncedFile {
   private readonly onFailure: (error: unknown) => void;
   readonly descriptor: number;
   private syncing = false;
-  private closed = false;
+  /** Set by `close`. */
+  private isInUse: Promise<boolean> | undefined;
 
   constructor(path: string, { closing, onFailure }: Pick<CheckpointOptions, "closing" | "onFailure">) {
     this.path = path;
@@ -202,12 +206,12 @@ class SyncedFile {
    * the caller must retry later.
    */
   sync(done: () => void = () => undefined): boolean {
-    if (this.syncing || this.closed) return false;
+    if (this.syncing || this.isInUse !== undefined) return false;
     this.syncing = true;
     syncDataAsync(this.descriptor, (error) => {
       this.syncing = false;
       if (error !== null) return this.onFailure(asFailure(error, this.path));
-      if (this.closed) this.release();
+      if (this.isInUse !== undefined) this.release(this.isInUse);
       done();
     });
     return true;
@@ -226,18 +230,21 @@ class SyncedFile {
     next();
   }
 
-  close(): void {
-    this.closed = true;
-    if (!this.syncing) this.release();
+  /** A deleted file is first freed in steps, unless it is in use. */
+  close(isInUse: Promise<boolean>): void {
+    this.isInUse = isInUse;
+    if (!this.syncing) this.release(isInUse);
   }
 
-  private release(): void {
+  private release(isInUse: Promise<boolean>): void {
     const closeFile = (): void =>
       close(this.descriptor, (error) => {
         if (error !== null && error !== undefined) this.onFailure(error);
       });
     if (this.closing.aborted) return closeFile();
     // A failed step loses nothing, because closing frees the rest. A copy-on-write file system can refuse to truncate when it is full.
-    void freeInSteps(this.descriptor, this.closing).then(closeFile, closeFile);
+    void isInUse
+      .then((skips) => (skips ? undefined : freeInSteps(this.descriptor, this.closing)))
+      .then(closeFile, closeFile);
   }
 }

@@ -1,6 +1,6 @@
 /** Tests online defragmentation: the contents of the new file, when applying is paused, and the failure cases. */
 import { readdirSync } from "node:fs";
-import { afterEach, beforeEach, describe, expect, it } from "vitest";
+import { afterEach, beforeEach, describe, expect, it, vi } from "vitest";
 import { Code, status } from "../../../proto/status.js";
 import { Mutex } from "../../../src/base/mutex.js";
 import { systemClock } from "../../../src/runtime/clock.js";
@@ -174,7 +174,7 @@ describe("defragmentation", () => {
     let resumed = 0;
     const defragmentation = createDefragmentation(durable, {
       state,
-      clock: { monotonicMs: () => nowMs },
+      clock: { after: vi.fn(), monotonicMs: () => nowMs },
       pauseApplying: async () => {
         pauses += 1;
         // Entries that were in flight when the pause began.
@@ -229,6 +229,25 @@ describe("defragmentation", () => {
     freeBytes += 1;
     await defragmentation.run();
     expect(durable.state.file).toBe("state-2.db");
+  });
+
+  it("waits while the space of the previous file is being freed, and logs each outcome", async () => {
+    const durable = await start("inline");
+    await write(durable, 100);
+    const freeMebibytes = [100, 0, 2, 4, 100, 0, 2, 2];
+    const logged: string[] = [];
+    const record = (message: string): void => void logged.push(message);
+    vi.spyOn(durable.state.reader, "size").mockReturnValue({ allocatedBytes: 1e7, inUseBytes: 1e7 });
+    const defragmentation = createDefragmentation(durable, {
+      clock: { monotonicMs: () => 0, after: (_ms, work) => systemClock.after(0, work) },
+      logger: { ...silentLogger, info: record, warn: record },
+      diskSpace: async () => ({ freeBytes: (freeMebibytes.shift() ?? 0) * 2 ** 20, totalBytes: 2e8 }),
+    });
+    await Promise.all([defragmentation.run(), defragmentation.run()]);
+    await expect(defragmentation.run()).rejects.toThrow("only 2 MiB are free");
+    expect([durable.state.file, freeMebibytes]).toEqual(["state-3.db", []]);
+    const success = ["starting to defragment", "finished defragmenting"];
+    expect(logged).toEqual([...success, ...success, "failed to defragment"]);
   });
 
   it("waits for the state file lock, and fails if the member stops in the meantime", async () => {

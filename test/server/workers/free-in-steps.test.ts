@@ -1,4 +1,6 @@
 /** Large deleted files are freed in steps, and files that are still in use are not truncated. Needs `dist`. */
+import { spawn } from "node:child_process";
+import { once } from "node:events";
 import * as fs from "node:fs";
 import { join } from "node:path";
 import { afterEach, beforeEach, expect, it, onTestFinished, vi } from "vitest";
@@ -76,4 +78,30 @@ it("frees a replaced state file in steps, but only after its last snapshot has b
   await image?.close();
   await vi.waitFor(() => expect(truncations()).toEqual([5, 1]));
   expect(onFatal).not.toHaveBeenCalled();
+});
+
+it.runIf(process.platform === "linux")("does not truncate a state file that another process reads", async () => {
+  const durable = await openDurable({ mode: "threaded", dir, onFatal: vi.fn() });
+  onTestFinished(() => close(durable));
+  const { state, log } = durable;
+  await apply(durable, puts(2, 9, mebibyte));
+  await (await report<StateImage | undefined>((done) => state.holdReadPoint(done)))?.close();
+  const script = `
+    const database = require("better-sqlite3")(process.argv[1], { readonly: true });
+    database.exec("BEGIN; SELECT * FROM meta");
+    process.on("message", () => process.send(database.prepare("SELECT kv FROM rev").all().length));
+    process.send("ready");`;
+  const reader = spawn(process.execPath, ["-e", script, join(dir, state.file)], {
+    stdio: ["ignore", "ignore", "inherit", "ipc"],
+  });
+  onTestFinished(() => void reader.kill());
+  await once(reader, "message");
+  await report((done) => state.exportTo(join(dir, "state-2.db"), done));
+  await report<void>((done) => log.switchStateFile("state-2.db", done));
+  vi.mocked(fs.close).mockClear();
+  await report<void>((done) => state.open("state-2.db", done));
+  await vi.waitFor(() => expect(fs.close).toHaveBeenCalledTimes(2), 10_000);
+  expect(truncations()).toEqual([]);
+  reader.send("read");
+  expect((await once(reader, "message"))[0]).toBe(9);
 });
