@@ -65,7 +65,7 @@ function fillCopy(connection: BetterSqlite3.Database): void {
   copyPragma("application_id");
   copyPragma("user_version");
   // Indexes are created before the rows are copied. Building one afterwards would sort it in memory, without a pause.
-  for (const { sql } of schema) connection.exec(sql.replace(/^CREATE (UNIQUE |VIRTUAL )?\w+ /, "$&copy."));
+  for (const { sql } of schema) connection.exec(sql.replace(/^CREATE (UNIQUE )?\w+ /, "$&copy."));
   for (const { type, name } of schema) {
     const table = `"${name.replaceAll('"', '""')}"`;
     if (type === "table") connection.exec(`INSERT INTO copy.${table} SELECT * FROM main.${table} WHERE throttle()`);

@@ -1,11 +1,13 @@
 /** A throttled copy has the same contents as one that `VACUUM INTO` writes. */
-import { mkdtempSync, readFileSync, rmSync, statSync, writeFileSync } from "node:fs";
+import { fdatasyncSync, fstatSync, mkdtempSync, readFileSync, rmSync, statSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import BetterSqlite3 from "better-sqlite3";
-import { afterEach, beforeEach, expect, it, vi } from "vitest";
+import { afterEach, beforeEach, expect, it, onTestFinished, vi } from "vitest";
 import { copyRows } from "../../../src/server/sqlite/copy-rows.js";
 import { stateSchema } from "../../../src/server/state/schema.js";
+
+vi.mock("node:fs", { spy: true });
 
 let dir: string;
 let source: BetterSqlite3.Database;
@@ -77,11 +79,22 @@ function fieldText(value: unknown): string {
 }
 
 it("copies the schema, the header and every row, without free space", () => {
-  const pause = vi.fn((flush?: () => void) => void (pause.mock.calls.length % 500 === 0 && flush?.()));
+  const pause = vi.fn();
   const [path, expected] = [copy("copy.db", pause), vacuumed()];
   expect(contents(path)).toEqual(contents(expected));
   expect(statSync(path).size).toBeLessThan(statSync(expected).size * 1.02);
   expect(pause).toHaveBeenCalledTimes(2006);
+});
+
+it("syncs the growing copy when the throttle flushes", () => {
+  const synced: { ino: number; size: number }[] = [];
+  vi.mocked(fdatasyncSync).mockImplementation((descriptor) => void synced.push(fstatSync(descriptor)));
+  onTestFinished(() => void vi.mocked(fdatasyncSync).mockReset());
+  let calls = 0;
+  const { ino, size } = statSync(copy("copy.db", (flush) => void (++calls % 1000 === 0 && flush?.())));
+  expect(synced.map((file) => file.ino)).toEqual([ino, ino]);
+  expect(synced[0]?.size).toBeGreaterThan(0);
+  expect(synced[0]?.size).toBeLessThan(size);
 });
 
 it("copies a single commit while another connection writes", () => {

@@ -1,8 +1,9 @@
 /** When and how a copy of the state is throttled. Needs `dist`. */
 import { existsSync } from "node:fs";
-import { join } from "node:path";
+import { basename, dirname, join } from "node:path";
 import { afterEach, describe, expect, it, onTestFinished, vi } from "vitest";
 import { ExportFailed } from "../../../src/server/sqlite/storage-errors.js";
+import { openCopy } from "../../../src/server/state/open-state.js";
 import { CopyPolicy, CopyThrottle, newStopFlag } from "../../../src/server/workers/copy-throttle.js";
 import type { StateSummary } from "../../../src/server/workers/runner-interfaces.js";
 import { apply, close, newDirectory, openDurable, puts, report } from "./runner-fixture.js";
@@ -63,7 +64,7 @@ describe("the throttle", () => {
   });
 });
 
-async function startCopy(isThrottled: boolean) {
+async function prepareCopy(isThrottled: boolean) {
   const directory = newDirectory();
   onTestFinished(() => directory.remove());
   const onFatal = vi.fn();
@@ -73,23 +74,44 @@ async function startCopy(isThrottled: boolean) {
   for (let n = 0; n < 20; n += 1) await apply(durable, puts(2 + n * 100, 100, 10_000));
   expect(applied.mock.calls.reduce((sum, [bytes]) => sum + bytes, 0)).toBeGreaterThan(20e6);
   const path = join(directory.dir, "copy.db");
-  const exported = report<StateSummary | ExportFailed>((done) => durable.state.exportTo(path, done));
-  return { durable, path, exported, onFatal };
+  const startCopy = () => report<StateSummary | ExportFailed>((done) => durable.state.exportTo(path, done));
+  return { durable, path, startCopy, onFatal };
 }
 
 describe("a member's copy", () => {
   it("is intact if it was throttled", async () => {
-    const { durable, path, exported } = await startCopy(true);
-    const facts = await exported;
+    const { durable, path, startCopy } = await prepareCopy(true);
+    const facts = await startCopy();
     const received = await report((done) => durable.state.receive(path, done));
     await close(durable);
     expect(facts).toMatchObject({ appliedIndex: 2001 });
     expect(received).toEqual({ kind: "intact", facts });
   });
 
-  it.each([true, false])("is aborted by a shutdown only if it is throttled (%s)", async (isThrottled) => {
-    const { durable, path, exported, onFatal } = await startCopy(isThrottled);
+  it("is throttled while it catches up and merges, but never while the member is paused", async () => {
+    const { durable, path, startCopy } = await prepareCopy(false);
+    await startCopy();
     await close(durable);
+    const pause = vi.fn();
+    const copy = openCopy({ dir: dirname(path), file: basename(path) }, { pause });
+    try {
+      copy.apply(puts(2002, 600), "paused");
+      copy.makeDurable("paused");
+      expect(pause).not.toHaveBeenCalled();
+      copy.apply(puts(2602, 600), "running");
+      expect(pause).toHaveBeenCalledOnce();
+      copy.makeDurable("running");
+      expect(pause.mock.calls.length).toBeGreaterThan(1);
+    } finally {
+      copy.close();
+    }
+  });
+
+  it.each([true, false])("is aborted by a shutdown only if it is throttled (%s)", async (isThrottled) => {
+    const { durable, path, startCopy, onFatal } = await prepareCopy(isThrottled);
+    // Close in the same tick, before the request is sent, so that the copy cannot finish first.
+    const exported = startCopy();
+    await report<void>((done) => durable.state.close(done));
     expect((await exported) instanceof ExportFailed).toBe(isThrottled);
     expect(existsSync(path)).toBe(!isThrottled);
     expect(onFatal).not.toHaveBeenCalled();
