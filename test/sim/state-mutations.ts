@@ -131,7 +131,7 @@ export const stateMutations: readonly Mutation[] = [
     minutes: 1,
     bug: "an exported copy has a lagging key index",
     only: ["defrag"],
-    patches: [{ file: connection, find: "      mergeStateFile(path);", replace: "" }],
+    patches: [{ file: connection, find: "      mergeStateFile(path, throttle);", replace: "" }],
   },
   {
     name: "close-unmerged",
