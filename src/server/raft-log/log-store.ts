@@ -8,10 +8,11 @@
  * SQLite writes whole pages, so a running member uses small pages to keep the write for one entry small. Earlier releases refuse such a
  * file. Closing the store therefore restores the standard page size.
  */
+
 import { join } from "node:path";
 import { invariant } from "../../base/invariant.js";
-import type { Entry, EntryKind, LogCompaction, SnapshotMeta } from "../raft/types.js";
-import { decodeId, type EntryRow, encodeId, entryChecksum, isIntactEntry } from "../sqlite/checksum.js";
+import type { Entry, LogCompaction, SnapshotMeta } from "../raft/types.js";
+import { decodeId, encodeId, entryChecksum } from "../sqlite/checksum.js";
 import {
   assertStateFileFollows,
   createDirectory,
@@ -21,6 +22,7 @@ import {
 import { type CheckStep, Database } from "../sqlite/database.js";
 import { standardPageBytes } from "../sqlite/page-size.js";
 import { isDiskFull, StorageFailure, StorageRefused } from "../sqlite/storage-errors.js";
+import { assertSound, checkedEntries, entriesMissing, kindCodes } from "./entry-rows.js";
 import {
   assertIdentity,
   decodeInitialMembers,
@@ -35,13 +37,11 @@ import {
 } from "./schema.js";
 import { type Ballot, type LogPosition, Sentinel, type SentinelRecord } from "./sentinel.js";
 import { prepareStatements, type Statements } from "./statements.js";
-import type { Bootstrap, InitialState, LogBatch, PipelinedLogStore } from "./types.js";
+import type { Bootstrap, InitialState, LogBatch, LogRead, PipelinedLogStore } from "./types.js";
 
 /** File name of the log in the data directory. */
 export const logFile = "raft.db";
 export const sentinelFile = "raft.sentinel";
-const kindCodes: Readonly<Record<EntryKind, number>> = { noop: 0, command: 1, change: 2 };
-const kinds: readonly EntryKind[] = ["noop", "command", "change"];
 
 /** Pages of 1 KiB would write 15% fewer bytes for a single entry, but take almost twice the CPU time for large entries. */
 const smallPageBytes = 2048;
@@ -217,9 +217,22 @@ class SqliteLogStore implements PipelinedLogStore {
     this.#base = base;
   }
 
+  read({ from, to, bytesMax }: LogRead): readonly Entry[] {
+    const isInLog = this.#base.firstIndex <= from && from <= to && to <= this.#last.index;
+    invariant(isInLog, "the requested entries must be in the log", { from, to, last: this.#last });
+    const { path } = this.#database;
+    // The term of the preceding entry is not needed to find a gap.
+    const start = { index: from - 1, term: 0 };
+    const entries = this.#database.read(() =>
+      checkedEntries(this.#statements.after.iterate(from - 1, to - from + 1), start, path, bytesMax),
+    );
+    if (entries.length === 0) throw entriesMissing(from - 1, path);
+    return entries;
+  }
+
   check(rowsMax: number): CheckStep {
     const rows = this.#database.read(() => this.#statements.after.all(this.#checkedTo, rowsMax));
-    for (const row of rows) this.#assertSound(row);
+    for (const row of rows) assertSound(row, this.#database.path);
     const done = rows.length < rowsMax;
     this.#checkedTo = done ? 0 : (rows.at(-1)?.idx ?? 0);
     return { rows: rows.length, bytes: rows.reduce((sum, { data }) => sum + data.length, 0), done };
@@ -316,13 +329,8 @@ class SqliteLogStore implements PipelinedLogStore {
     const remainsLittle = remaining <= discarded / 4 && (bytesAfter.get(index)?.bytes ?? 0) <= reinsertedBytesMax;
     if (!remainsLittle) return void dropUpTo.run(index);
     const rows = after.all(index, remaining);
-    for (const row of rows) this.#assertSound(row);
-    if (rows.length !== remaining) {
-      throw new StorageFailure(
-        "corrupt",
-        `${this.#database.path}: log entries after ${index} are missing; replace this member`,
-      );
-    }
+    for (const row of rows) assertSound(row, this.#database.path);
+    if (rows.length !== remaining) throw entriesMissing(index, this.#database.path);
     clear.run();
     insert.run(rows.flatMap(({ idx, term, kind, crc, data }) => [idx, term, kind, crc, data]));
   }
@@ -332,7 +340,7 @@ class SqliteLogStore implements PipelinedLogStore {
     if (index === this.#base.firstIndex - 1) return { index, term: this.#base.previousTerm };
     const row = this.#database.read(() => this.#statements.entry.get(index));
     invariant(row !== undefined, "the log must have an entry at the requested index", { index, last: this.#last });
-    this.#assertSound(row);
+    assertSound(row, this.#database.path);
     return { index, term: row.term };
   }
 
@@ -380,7 +388,11 @@ class SqliteLogStore implements PipelinedLogStore {
         hardState: parseHardRow(hard),
         firstIndex,
         previousTerm,
-        entries: this.#loadEntries({ index: firstIndex - 1, term: previousTerm }),
+        entries: checkedEntries(
+          this.#statements.entries.iterate(),
+          { index: firstIndex - 1, term: previousTerm },
+          path,
+        ),
         membership,
         initialMembers: decodeInitialMembers(identity.founders),
         stateFile,
@@ -394,39 +406,6 @@ class SqliteLogStore implements PipelinedLogStore {
     invariant(identity !== undefined, "raft.db must contain the member's identity at startup");
     const boot = identity.boot + 1;
     this.#statements.countBoot.run(boot, identityChecksum({ ...identity, boot }));
-  }
-
-  #loadEntries(start: LogPosition): readonly Entry[] {
-    const entries: Entry[] = [];
-    let last = start;
-    for (const row of this.#statements.entries.iterate()) {
-      const entry = this.#checkedEntry(row, last);
-      entries.push(entry);
-      last = entry;
-    }
-    return entries;
-  }
-
-  #assertSound(row: EntryRow): void {
-    if (isIntactEntry(row)) return;
-    const { path } = this.#database;
-    throw new StorageFailure("corrupt", `${path}: log entry ${row.idx} has a wrong checksum; replace this member`);
-  }
-
-  #checkedEntry(row: EntryRow, last: LogPosition): Entry {
-    const { idx: index, term, kind: kindCode, data } = row;
-    this.#assertSound(row);
-    const path = this.#database.path;
-    if (index !== last.index + 1 || term < last.term) {
-      const numbers = `entry ${index} of term ${term} follows entry ${last.index} of term ${last.term}`;
-      throw new StorageFailure("corrupt", `${path}: the log is out of sequence (${numbers}); replace this member`);
-    }
-    const kind = kinds[kindCode];
-    if (kind === undefined) {
-      const message = `${path}: log entry ${index} has kind ${kindCode}, which this version of litecd does not support`;
-      throw new StorageRefused("unsupportedVersion", message);
-    }
-    return { index, term, kind, data };
   }
 
   /**

@@ -57,6 +57,13 @@ export interface LogBatch {
   readonly install: SnapshotMeta | undefined;
 }
 
+/** An inclusive range of indexes. A read returns as many of its entries as fit in `bytesMax`, but at least one. */
+export interface LogRead {
+  readonly from: number;
+  readonly to: number;
+  readonly bytesMax: number;
+}
+
 export interface LogStore {
   readonly initial: InitialState;
   /**
@@ -67,6 +74,8 @@ export interface LogStore {
   append(batch: LogBatch): void;
   /** Makes `stateFile` the current state file, in one durable transaction. Used for defragmentation, restore and snapshot install. */
   switchStateFile(stateFile: string): void;
+  /** Reads entries, which must be in the log. Throws StorageFailure `corrupt`. */
+  read(range: LogRead): readonly Entry[];
   /** Verifies the checksums of up to `rowsMax` entries, continuing where the previous call stopped. Throws StorageFailure `corrupt`. */
   check(rowsMax: number): CheckStep;
   close(): void;

@@ -22,6 +22,7 @@ import { PeerLinks } from "./peer-links.js";
 import { PeerRequestHandler } from "./peer-requests.js";
 import { Proposals } from "./proposals.js";
 import { RemovalNotice } from "./removal-notice.js";
+import type { RetainedLog } from "./retained-log.js";
 import { RunnerCallbacks } from "./runner-callbacks.js";
 import { Scrubber } from "./scrubber.js";
 import { SlowLeader } from "./slow-leader.js";
@@ -52,7 +53,7 @@ const windowBytes = 8 * 1024 * 1024;
 
 export type Components = ReturnType<typeof createComponents>;
 
-export function createComponents(options: ReplicaOptions, hooks: ReplicaHooks) {
+export function createComponents(options: ReplicaOptions, retainedLog: RetainedLog, hooks: ReplicaHooks) {
   const { core, identity, bootCount, log, state, peers, firstPeers, clock, random, logger, observer } = options;
   const { limits, dataDir, files, diskSpace, revisionHistory, onPaused, onRemoved } = options;
   const { step, linearizableRead, proposeAsLeader, proposeChange, pauseApplying } = hooks;
@@ -101,6 +102,7 @@ export function createComponents(options: ReplicaOptions, hooks: ReplicaHooks) {
     core,
     state,
     log,
+    retainedLog,
     dataDir,
     files,
     diskSpace,
@@ -125,7 +127,7 @@ export function createComponents(options: ReplicaOptions, hooks: ReplicaHooks) {
     observer,
     onSpaceChecked: (shortage) => lowDisk.snapshotChecked(shortage),
   });
-  const pinned = (): number | undefined => lowest(sender.pinned(), defragmentation.pinned());
+  const pinned = (): number | undefined => sender.pinned();
   const logCompactor = new LogCompactor({ core, state, limits, pinned, step, clock, observer });
   const maintenance = new Maintenance({
     core,
@@ -230,8 +232,4 @@ export function createComponents(options: ReplicaOptions, hooks: ReplicaHooks) {
     heartbeatMonitor: new HeartbeatMonitor({ core, heartbeatMs, logger, observer }),
     slowLeader: new SlowLeader({ core, limits, step, logger }),
   };
-}
-
-function lowest(a: number | undefined, b: number | undefined): number | undefined {
-  return a === undefined || b === undefined ? (a ?? b) : Math.min(a, b);
 }

@@ -7,6 +7,7 @@
  * Applying is deterministic, so the new file has the same contents as the old file. A pointer in raft.db names the state file that is valid
  * after a crash. The defragmentation has no effect until that pointer is switched.
  */
+
 import { join } from "node:path";
 import { Code, status, WireError } from "../../../proto/status.js";
 import { pause } from "../../base/cancellation.js";
@@ -14,12 +15,14 @@ import type { Mutex } from "../../base/mutex.js";
 import type { Clock } from "../../runtime/clock.js";
 import type { Logger } from "../../runtime/logger.js";
 import type { RaftCore } from "../raft/core.js";
+import type { Entry } from "../raft/types.js";
 import { nextStateFile } from "../sqlite/data-directory-files.js";
 import { ExportFailed } from "../sqlite/storage-errors.js";
 import type { CopyPace } from "../state/types.js";
 import type { LogRunner, StateRunner, StateSummary } from "../workers/runner-interfaces.js";
 import { workBytes } from "./ballast.js";
 import type { ReplicaObserver, ReplicaOptions } from "./options.js";
+import type { RetainedLog } from "./retained-log.js";
 import type { RunnerCallbacks } from "./runner-callbacks.js";
 import type { SnapshotFiles } from "./types.js";
 
@@ -27,6 +30,7 @@ export interface DefragmentationOptions {
   readonly core: Pick<RaftCore, "appliedIndex" | "firstIndex" | "entries">;
   readonly state: Pick<StateRunner, "file" | "reader" | "exportTo" | "applyToCopy" | "syncCopy" | "leaveCopy" | "open">;
   readonly log: Pick<LogRunner, "switchStateFile">;
+  readonly retainedLog: Pick<RetainedLog, "neededAfter" | "read">;
   readonly clock: Pick<Clock, "after" | "monotonicMs">;
   readonly logger: Logger;
   readonly dataDir: string;
@@ -54,9 +58,6 @@ const catchUpMsMax = 40;
 /** The member can rebuild the recent changes of this many entries in a few milliseconds when it switches to the copy. */
 const unmergedEntriesMax = 1000;
 
-/** The pin on the log follows the copy in steps of this many entries, because each log compaction syncs the state file. */
-const pinStepEntries = 10_000;
-
 /** A replaced state file is freed in steps. The free space grows within this time for as long as that continues. */
 const freeingMs = 500;
 
@@ -72,7 +73,6 @@ const steps = {
 
 export class Defragmentation {
   private readonly options: DefragmentationOptions;
-  private neededAfter: number | undefined;
   /** True once a run has deleted a file, whose space may not be free yet. */
   private hasDeletedFile = false;
 
@@ -80,18 +80,17 @@ export class Defragmentation {
     this.options = options;
   }
 
-  /** Returns the index after which log entries must be retained for the catch-up, or undefined if no defragmentation is running. */
-  pinned(): number | undefined {
-    return this.neededAfter;
+  get isRunning(): boolean {
+    return this.options.retainedLog.neededAfter !== undefined;
   }
 
   /** Rejects with a WireError if there is no space for a second file or the member stops. The old file then stays in use. */
   async run(): Promise<void> {
-    const { lock, core, logger, clock, observer, state } = this.options;
+    const { lock, core, logger, clock, observer, state, retainedLog } = this.options;
     const release = await lock.take();
     const startedMs = clock.monotonicMs();
     const before = state.reader.size().allocatedBytes;
-    this.neededAfter = core.appliedIndex;
+    retainedLog.neededAfter = core.appliedIndex;
     try {
       await this.assertSpace();
       logger.info("starting to defragment", { "size-bytes": before });
@@ -110,7 +109,7 @@ export class Defragmentation {
       if (error instanceof WireError) logger.warn("failed to defragment", { error: error.message });
       throw error;
     } finally {
-      this.neededAfter = undefined;
+      retainedLog.neededAfter = undefined;
       release();
     }
   }
@@ -223,18 +222,28 @@ export class Defragmentation {
 
   /** Applies one batch to the copy and returns the copy's new applied index. */
   private async step(file: string, last: number, pace: keyof typeof steps): Promise<number> {
-    const { core, state, callbacks } = this.options;
-    if (core.firstIndex > last + 1) throw new WireError(tooManyWritesStatus);
-    const { entriesMax, bytesMax } = steps[pace];
-    const to = Math.min(core.appliedIndex, last + entriesMax);
-    const entries = core.entries({ from: last + 1, to }, bytesMax);
+    const { state, retainedLog, callbacks } = this.options;
+    const entries = await this.entriesAfter(last, pace);
     const failure = await callbacks.wait<ExportFailed | undefined>((done) =>
       state.applyToCopy({ file, entries, pace }, done),
     );
     if (failure !== undefined) throw toWireError(failure);
     const reached = last + entries.length;
-    if (reached - (this.neededAfter ?? 0) >= pinStepEntries) this.neededAfter = reached;
+    retainedLog.neededAfter = reached;
     return reached;
+  }
+
+  /** Prefers the entries in memory, because a read from disk waits for the log's fsync, which would lengthen the pause. */
+  private async entriesAfter(last: number, pace: keyof typeof steps): Promise<readonly Entry[]> {
+    const { core, retainedLog, callbacks } = this.options;
+    const { entriesMax, bytesMax } = steps[pace];
+    const range = { from: last + 1, to: Math.min(core.appliedIndex, last + entriesMax) };
+    if (range.from >= core.firstIndex) return core.entries(range, bytesMax);
+    const entries = await callbacks.wait<readonly Entry[] | undefined>((done) =>
+      retainedLog.read({ ...range, bytesMax }, done),
+    );
+    if (entries === undefined) throw new WireError(tooManyWritesStatus);
+    return entries;
   }
 
   private async sync(pace: CopyPace): Promise<void> {

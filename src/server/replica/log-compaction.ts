@@ -14,10 +14,7 @@ interface LogCompactorOptions {
   readonly core: Pick<RaftCore, "appliedIndex" | "firstIndex" | "logBytes" | "membership">;
   readonly state: Pick<StateRunner, "makeDurable">;
   readonly limits: Pick<ReplicaLimits, "catchUpEntries" | "logSlackEntries" | "logBytesMax">;
-  /**
-   * Returns the index after which a snapshot transfer or a defragmentation still needs the log entries. Returns undefined if no entries are
-   * needed.
-   */
+  /** Returns the index after which a snapshot transfer still needs the log entries, or undefined if none does. */
   readonly pinned: () => number | undefined;
   readonly step: (event: RaftEvent) => void;
   readonly clock: Pick<Clock, "monotonicMs">;
@@ -28,7 +25,7 @@ interface LogCompactorOptions {
  * Once the log exceeds this multiple of its size limit, it is compacted even if a snapshot transfer still needs the entries. The receiving
  * member then needs another snapshot.
  */
-const pinnedBytesFactor = 4;
+export const pinnedBytesFactor = 4;
 
 /**
  * One compaction discards at most this many entries beyond `logSlackEntries`. A long pin can leave hundreds of thousands of entries, and no

@@ -23,7 +23,7 @@ import { EarlyApply } from "./early-apply.js";
 
 export interface RaftDriverOptions {
   readonly core: RaftCore;
-  readonly log: LogRunner;
+  readonly log: Pick<LogRunner, "append">;
   readonly state: StateRunner;
   readonly clock: Pick<Clock, "after" | "monotonicMs">;
   readonly schedule: (work: () => void) => void;

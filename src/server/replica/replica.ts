@@ -2,6 +2,7 @@
  * The local replica: drives the Raft core and connects the components for proposals, reads, leases, membership changes, snapshots and log
  * compaction. Watchers and the transport are injected.
  */
+
 import { status, WireError } from "../../../proto/status.js";
 import type { DiskShortage } from "../../base/disk-shortage.js";
 import { majority } from "../raft/membership.js";
@@ -11,11 +12,13 @@ import { encodeCommand } from "../state/command-codec.js";
 import type { Applied, CommandBody, CommandResponse, StateReader } from "../state/types.js";
 import { type Components, createComponents } from "./component-wiring.js";
 import type { ReplicaLeases } from "./lease-renewal.js";
+import { pinnedBytesFactor } from "./log-compaction.js";
 import type { Maintenance } from "./maintenance.js";
 import type { MembershipChanges } from "./membership-changes.js";
 import type { ReplicaCounts, ReplicaOptions } from "./options.js";
 import { RaftDriver } from "./raft-driver.js";
 import { getRaftStatus, type RaftStatus } from "./raft-status.js";
+import { RetainedLog } from "./retained-log.js";
 import type { Outcome, PeerListener, ProposeOptions, Replica, ReplicaStatus, WaitOptions } from "./types.js";
 
 const leaseScanIntervalMs = 500;
@@ -42,8 +45,9 @@ export class LocalReplica implements Replica {
 
   constructor(options: ReplicaOptions) {
     this.options = options;
-    this.driver = this.createDriver();
-    this.components = createComponents(options, {
+    const retainedLog = new RetainedLog(options.log, pinnedBytesFactor * options.limits.logBytesMax);
+    this.driver = this.createDriver(retainedLog);
+    this.components = createComponents(options, retainedLog, {
       step: (event) => this.driver.step(event),
       linearizableRead: () => this.linearizableRead(),
       proposeAsLeader: (body) => this.proposeAsLeader(body),
@@ -166,7 +170,7 @@ export class LocalReplica implements Replica {
       failedReads: reads.failedCount,
       leaderChanges: this.leaderChanges,
       longReads: maintenance.longReads + source.openCount,
-      defragmenting: defragmentation.pinned() !== undefined,
+      defragmenting: defragmentation.isRunning,
       installingSnapshot: receiver.isInstalling,
     };
   }
@@ -236,8 +240,8 @@ export class LocalReplica implements Replica {
     return requestId;
   }
 
-  private createDriver(): RaftDriver {
-    const { core, log, state, schedule, peers, clock } = this.options;
+  private createDriver(log: RetainedLog): RaftDriver {
+    const { core, state, schedule, peers, clock } = this.options;
     return new RaftDriver({
       core,
       log,

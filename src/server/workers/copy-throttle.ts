@@ -12,32 +12,47 @@ const copiedBytesPerMs = (64 * mebibyte) / 1000;
 /** The Raft log retains the entries that are applied during a defragmentation, which fails once they exceed twice this size. */
 const retainedBytesMax = 128 * mebibyte;
 
-/** Decides on the main thread whether a copy is throttled. */
+/** Flags for a throttled copy. They are in shared memory, because a thread receives no messages while it writes a copy. */
+export type CopySignals = Int32Array<SharedArrayBuffer>;
+const [stopAt, hurryAt] = [0, 1];
+
+/** Decides on the main thread whether a copy is throttled, and suspends the throttle while too many writes arrive. */
 export class CopyPolicy {
+  readonly signals: CopySignals = new Int32Array(new SharedArrayBuffer(2 * Int32Array.BYTES_PER_ELEMENT));
   private appliedMs = Number.NEGATIVE_INFINITY;
   private recentBytes = 0;
+  /** The expected end of the last copy, and the bytes applied since its start. */
+  private endMs = 0;
+  private retainedBytes = 0;
 
   applied(bytes: number, nowMs: number): void {
     this.recentBytes = this.decayed(nowMs) + bytes;
     this.appliedMs = nowMs;
+    this.retainedBytes += bytes;
+    Atomics.store(this.signals, hurryAt, this.hasRoom(nowMs) ? 0 : 1);
   }
 
-  /** False without writes, and also if so many writes arrive that a slow copy might not catch up with them. */
-  shouldThrottle(stateBytes: number, nowMs: number): boolean {
-    const retainedBytes = (this.decayed(nowMs) / averageMs) * (stateBytes / copiedBytesPerMs);
-    return nowMs - this.appliedMs < idleMs && retainedBytes <= retainedBytesMax;
+  /** Returns whether to throttle the copy: not without writes, nor if so many arrive that a slow copy might not catch up with them. */
+  startCopy(stateBytes: number, nowMs: number): boolean {
+    this.endMs = nowMs + stateBytes / copiedBytesPerMs;
+    this.retainedBytes = 0;
+    Atomics.store(this.signals, hurryAt, 0);
+    return nowMs - this.appliedMs < idleMs && this.hasRoom(nowMs);
+  }
+
+  /** Aborts a throttled copy. */
+  stop(): void {
+    Atomics.store(this.signals, stopAt, 1);
+  }
+
+  private hasRoom(nowMs: number): boolean {
+    const expectedBytes = (this.decayed(nowMs) / averageMs) * Math.max(0, this.endMs - nowMs);
+    return this.retainedBytes + expectedBytes <= retainedBytesMax;
   }
 
   private decayed(nowMs: number): number {
     return this.recentBytes * Math.exp((this.appliedMs - nowMs) / averageMs);
   }
-}
-
-/** Set to 1 when the member stops. It is in shared memory, because a thread receives no messages while it writes a copy. */
-export type StopFlag = Int32Array<SharedArrayBuffer>;
-
-export function newStopFlag(): StopFlag {
-  return new Int32Array(new SharedArrayBuffer(Int32Array.BYTES_PER_ELEMENT));
 }
 
 /** Duration of the work between two pauses. */
@@ -46,19 +61,21 @@ const sleepMsMax = 50;
 
 /** A pause lasts until the slice is flushed, or else as long as the slice took. Both are longer on a slower disk. */
 export class CopyThrottle implements Throttle {
-  private readonly stop: StopFlag;
+  private readonly signals: CopySignals;
   private sliceStartMs = performance.now();
 
-  constructor(stop: StopFlag) {
-    this.stop = stop;
+  constructor(signals: CopySignals) {
+    this.signals = signals;
   }
 
   pause(flush?: () => void): void {
     const workedMs = performance.now() - this.sliceStartMs;
     if (workedMs < sliceMs) return;
-    if (Atomics.load(this.stop, 0) !== 0) throw new ExportFailed("the member is stopping");
-    if (flush === undefined) Atomics.wait(this.stop, 0, 0, Math.min(workedMs, sleepMsMax));
-    else flush();
+    if (Atomics.load(this.signals, stopAt) !== 0) throw new ExportFailed("the member is stopping");
+    if (Atomics.load(this.signals, hurryAt) === 0) {
+      if (flush === undefined) Atomics.wait(this.signals, stopAt, 0, Math.min(workedMs, sleepMsMax));
+      else flush();
+    }
     this.sliceStartMs = performance.now();
   }
 }

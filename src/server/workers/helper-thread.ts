@@ -14,7 +14,7 @@ import { SelfCheck } from "../state/self-check.js";
 import { StateStore, type StateStoreOptions } from "../state/state-file-connection.js";
 import { type StateSource } from "../state/state-tables.js";
 import type { Compaction, CopyPace, HashResult } from "../state/types.js";
-import { CopyThrottle, type StopFlag } from "./copy-throttle.js";
+import { type CopySignals, CopyThrottle } from "./copy-throttle.js";
 import { unpackEntries } from "./packed-batches.js";
 import type { CopyStep, HashOutcome, StateSummary, TimedCheck } from "./runner-interfaces.js";
 import { CopyUpdater, hashOutcome, summarizeCopy, timedCheck } from "./storage-work.js";
@@ -38,9 +38,15 @@ let copyOptions: CopyOptions | undefined;
 let throttle: CopyThrottle | undefined;
 const copyUpdater = new CopyUpdater((file) => openCopy({ ...opened(copyOptions), file }, throttle));
 
-/** The copy is throttled only if `stop` is set. */
-function exportTo({ path, stop }: { readonly path: string; readonly stop: StopFlag | undefined }): ExportOutcome {
-  throttle = stop === undefined ? undefined : new CopyThrottle(stop);
+/** The copy is throttled only if `signals` is set. */
+function exportTo({
+  path,
+  signals,
+}: {
+  readonly path: string;
+  readonly signals: CopySignals | undefined;
+}): ExportOutcome {
+  throttle = signals === undefined ? undefined : new CopyThrottle(signals);
   try {
     opened(store).exportTo(path, throttle);
   } catch (error) {

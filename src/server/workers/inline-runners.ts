@@ -62,6 +62,7 @@ export function inlineLog(store: LogStore, options: InlineOptions): LogRunner {
         observer?.logAppended(nowMs() - startedMs, batchBytes(batch));
       }, done),
     switchStateFile: (file, done) => worker.perform(() => store.switchStateFile(file), done),
+    read: (range, done) => worker.perform(() => store.read(range), done),
     check: (rowsMax, done) => worker.perform(() => timedCheck(nowMs, () => store.check(rowsMax)), done),
     close: (done) => worker.close(() => store.close(), done),
   };

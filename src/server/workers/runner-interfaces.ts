@@ -7,7 +7,7 @@
  */
 import type { WireStatus } from "../../../proto/status.js";
 import type { Entry } from "../raft/types.js";
-import type { LogBatch } from "../raft-log/types.js";
+import type { LogBatch, LogRead } from "../raft-log/types.js";
 import type { CheckStep } from "../sqlite/database.js";
 import type { ExportFailed } from "../sqlite/storage-errors.js";
 import type { StateFileCheck, StateFileSummary } from "../state/inspect-state-file.js";
@@ -18,6 +18,8 @@ export interface LogRunner {
   append(batch: LogBatch, done: () => void): void;
   /** Records the name of another state file in the log, and calls `done` once the record is durable. */
   switchStateFile(file: string, done: () => void): void;
+  /** Reads entries from disk. They must still be in the log after the batches that were submitted earlier. */
+  read(range: LogRead, done: (entries: readonly Entry[]) => void): void;
   /** Rereads some entries and verifies their checksums. */
   check(rowsMax: number, done: (step: TimedCheck) => void): void;
   /**

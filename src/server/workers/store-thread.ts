@@ -8,7 +8,7 @@
 import { toError } from "../../base/error-values.js";
 import type { Entry } from "../raft/types.js";
 import { type LogStoreOptions, openLogStore } from "../raft-log/log-store.js";
-import type { InitialState, LogBatch, PipelinedLogStore } from "../raft-log/types.js";
+import type { InitialState, LogBatch, LogRead, PipelinedLogStore } from "../raft-log/types.js";
 import { openState, type StateOptions } from "../state/open-state.js";
 import type { RecentMemory } from "../state/recent/memory.js";
 import type { CheckpointPart, HeldReadPoint, ReadPointInfo, State } from "../state/types.js";
@@ -141,6 +141,10 @@ const handlers = {
   append: ({ entries, ...batch }: Packed<LogBatch>): number | Promise<number> =>
     append({ ...batch, entries: unpackEntries(entries) }),
   switchStateFile: (file: string): void => opened(log).switchStateFile(file),
+  readLog: (range: LogRead): Transferred<ArrayBuffer> => {
+    const entries = packEntries(opened(log).read(range));
+    return new Transferred(entries, [entries]);
+  },
   checkLog: (rowsMax: number): TimedCheck => timedCheck(nowMs, () => opened(log).check(rowsMax)),
   openState: (request: OpenState): Written<void> => {
     state = openState(request.options);

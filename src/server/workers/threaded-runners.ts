@@ -14,9 +14,9 @@ import type { StateFileCheck } from "../state/inspect-state-file.js";
 import { openStateReader, type StateReaderHandle } from "../state/open-reader.js";
 import { addNewTables, type RecentMemory, sharedRecentMemory } from "../state/recent/memory.js";
 import type { Applied, Compaction, CopyPace, HashResult, StateReader } from "../state/types.js";
-import { CopyPolicy, newStopFlag } from "./copy-throttle.js";
+import { CopyPolicy } from "./copy-throttle.js";
 import type { ExportOutcome, HelperWork } from "./helper-thread.js";
-import { packEntries, unpackApplied, unpackOwnEntries } from "./packed-batches.js";
+import { packEntries, unpackApplied, unpackEntries, unpackOwnEntries } from "./packed-batches.js";
 import type { RangeWork } from "./range-thread.js";
 import { RangeThreadClient } from "./range-thread-client.js";
 import { ReadPoints } from "./read-points.js";
@@ -155,6 +155,7 @@ function threadedLog(link: ThreadLink<StoreWork>, observer: WorkObserver | undef
       link.call("append", { hardState, truncateFrom, compact, install, entries }, onAppended, [entries]);
     },
     switchStateFile: (file, done) => link.call("switchStateFile", file, () => done()),
+    read: (range, done) => link.call("readLog", range, (packed) => done(unpackEntries(packed))),
     check: (rowsMax, done) => link.call("checkLog", rowsMax, done),
     // Nothing to do here. Closing the state runner makes the store thread close the log and then the state.
     close: (done) => done(),
@@ -183,7 +184,6 @@ class ThreadedState implements StateRunner {
   private checkpoints: Checkpoints;
   private readonly readPoints: ReadPoints;
   private readonly copyPolicy = new CopyPolicy();
-  private readonly stopsCopies = newStopFlag();
   private readonly stopping = new AbortController();
   /** Whether the store thread's last report had an open transaction. */
   private hasUncommitted = false;
@@ -298,8 +298,9 @@ class ThreadedState implements StateRunner {
     this.writeBacks.add(writeBack);
     // The WAL grows during the copy. An automatic checkpoint would then move all of it at once, on the thread that applies entries.
     this.options.store.call("checkpoint", "suspend", () => undefined);
-    const isThrottled = this.copyPolicy.shouldThrottle(this.reader.size().inUseBytes, performance.now());
-    this.options.helper.call("exportTo", { path, stop: isThrottled ? this.stopsCopies : undefined }, (outcome) => {
+    const isThrottled = this.copyPolicy.startCopy(this.reader.size().inUseBytes, performance.now());
+    const signals = isThrottled ? this.copyPolicy.signals : undefined;
+    this.options.helper.call("exportTo", { path, signals }, (outcome) => {
       this.writeBacks.delete(writeBack);
       this.checkpoints.truncate(() => undefined);
       const report = this.report({ path, writeBack, outcome }, done).finally(() => this.reports.delete(report));
@@ -363,7 +364,7 @@ class ThreadedState implements StateRunner {
   close(done: () => void): void {
     const { helper, rangeWorker } = this.options;
     this.stopping.abort();
-    Atomics.store(this.stopsCopies, 0, 1);
+    this.copyPolicy.stop();
     this.checkpoints.stop();
     const readsEnded = this.readPoints.stop();
     // Stop the background syncs here. They normally stop when the helper thread responds, but no response arrives after a failure.

@@ -231,6 +231,16 @@ describe("a log store", () => {
     expect(positions(reopen())).toEqual(["6@3"]);
   });
 
+  it("reads a range of entries up to a size limit, but at least one", () => {
+    const store = filled();
+    expect(store.read({ from: 2, to: 4, bytesMax: 100 })).toEqual([entry(2), entry(3, 2), entry(4, 2)]);
+    expect(store.read({ from: 2, to: 5, bytesMax: 14 })).toEqual([entry(2), entry(3, 2)]);
+    expect(store.read({ from: 5, to: 5, bytesMax: 0 })).toEqual([entry(5, 2)]);
+    store.append({ ...emptyBatch, compact: { to: 2, membership: singleMember } });
+    expect(() => store.read({ from: 2, to: 3, bytesMax: 100 })).toThrow(InvariantError);
+    expect(() => store.read({ from: 5, to: 6, bytesMax: 100 })).toThrow(InvariantError);
+  });
+
   it("persists a switch to another state file", () => {
     const store = filled();
     store.switchStateFile("state-2.db");

@@ -1,4 +1,5 @@
 /** Tests online defragmentation: the contents of the new file, when applying is paused, and the failure cases. */
+
 import { readdirSync } from "node:fs";
 import { afterEach, beforeEach, describe, expect, it, vi } from "vitest";
 import { Code, status } from "../../../proto/status.js";
@@ -6,13 +7,15 @@ import { Mutex } from "../../../src/base/mutex.js";
 import { systemClock } from "../../../src/runtime/clock.js";
 import { silentLogger } from "../../../src/runtime/logger.js";
 import type { Entry } from "../../../src/server/raft/types.js";
+import type { LogBatch } from "../../../src/server/raft-log/types.js";
 import { Defragmentation, type DefragmentationOptions } from "../../../src/server/replica/defragmentation.js";
+import { RetainedLog } from "../../../src/server/replica/retained-log.js";
 import { RunnerCallbacks } from "../../../src/server/replica/runner-callbacks.js";
 import { snapshotFilesIn } from "../../../src/server/replica/snapshot-files.js";
 import { ExportFailed } from "../../../src/server/sqlite/storage-errors.js";
 import type { StateRunner } from "../../../src/server/workers/runner-interfaces.js";
 import type { Durable } from "../../../src/server/workers/threaded-runners.js";
-import { apply, close, modes, newDirectory, openDurable, puts } from "../workers/runner-fixture.js";
+import { close, modes, newDirectory, openDurable, puts, report } from "../workers/runner-fixture.js";
 
 let directory: ReturnType<typeof newDirectory>;
 let fatal: unknown[];
@@ -21,6 +24,7 @@ let open: Durable | undefined;
 let log: Entry[];
 let firstIndex: number;
 let pauses: number;
+let retainedLog: RetainedLog;
 
 beforeEach(() => {
   directory = newDirectory();
@@ -33,21 +37,35 @@ afterEach(async () => {
   directory.remove();
 });
 
-async function start(mode: (typeof modes)[number]): Promise<Durable> {
+async function start(mode: (typeof modes)[number], retainedBytesMax = 1e9): Promise<Durable> {
   open = await openDurable({ mode, dir: directory.dir, onFatal: (error) => fatal.push(error) });
+  retainedLog = new RetainedLog(open.log, retainedBytesMax);
   return open;
 }
 
 /** Puts `count` more keys. */
 async function write(durable: Durable, count: number): Promise<void> {
   const entries = puts(log.length + 2, count);
-  await apply(durable, entries);
+  await append({ entries });
+  await report((done) => durable.state.apply(entries, done));
   log.push(...entries);
+}
+
+function append(batch: Partial<LogBatch>): Promise<void> {
+  const empty = { hardState: undefined, truncateFrom: undefined, entries: [], compact: undefined, install: undefined };
+  return report((done) => retainedLog.append({ ...empty, ...batch }, () => done()));
+}
+
+/** Drops the entries up to `to` from memory, as the Raft core does. */
+function compact(to: number): Promise<void> {
+  firstIndex = to + 1;
+  return append({ compact: { to, membership: { voters: [1n], learners: [] } } });
 }
 
 function createDefragmentation(durable: Durable, more: Partial<DefragmentationOptions> = {}): Defragmentation {
   return new Defragmentation({
     ...durable,
+    retainedLog,
     core: {
       get appliedIndex() {
         return log.length + 1;
@@ -55,7 +73,10 @@ function createDefragmentation(durable: Durable, more: Partial<DefragmentationOp
       get firstIndex() {
         return firstIndex;
       },
-      entries: ({ from, to }) => log.slice(from - 2, to - 1),
+      entries: ({ from, to }) => {
+        expect(from).toBeGreaterThanOrEqual(firstIndex);
+        return log.slice(from - 2, to - 1);
+      },
     },
     clock: systemClock,
     logger: silentLogger,
@@ -113,20 +134,34 @@ describe.each(modes)("defragmentation of a state %s", (mode) => {
     await write(durable, 10);
     const pinned: (number | undefined)[] = [];
     const state = withExportHook(durable, async () => {
-      pinned.push(defragmentation.pinned());
+      pinned.push(retainedLog.neededAfter);
       await write(durable, 5);
     });
     const defragmentation = createDefragmentation(durable, { state });
     await defragmentation.run();
-    expect([...pinned, defragmentation.pinned()]).toEqual([11, undefined]);
+    expect([...pinned, retainedLog.neededAfter]).toEqual([11, undefined]);
   });
 
-  it("fails with an explanation when the log entries that the copy needs are compacted", async () => {
+  it("reads entries from raft.db that are no longer in memory", async () => {
     const durable = await start(mode);
     await write(durable, 10);
     const state = withExportHook(durable, async () => {
+      await write(durable, 2500);
+      await compact(1500);
+    });
+    await createDefragmentation(durable, { state }).run();
+    expect(durable.state.file).toBe("state-2.db");
+    expect(durable.state.reader.changesSince(0, 10_000)).toHaveLength(2510);
+    expect(fatal).toEqual([]);
+  });
+
+  it("fails with an explanation when the log entries that the copy needs are compacted", async () => {
+    const durable = await start(mode, 100);
+    await write(durable, 10);
+    const state = withExportHook(durable, async () => {
       await write(durable, 100);
-      firstIndex = 50;
+      await compact(49);
+      await write(durable, 100);
     });
     const message = expect.stringContaining("retry under a lower write load") as string;
     await expect(createDefragmentation(durable, { state }).run()).rejects.toMatchObject({
@@ -135,7 +170,6 @@ describe.each(modes)("defragmentation of a state %s", (mode) => {
     });
     expect(durable.state.file).toBe("state-1.db");
     expect(readdirSync(directory.dir)).not.toContain("state-2.db");
-    firstIndex = 2;
     await createDefragmentation(durable).run();
     expect(durable.state.file).toBe("state-2.db");
   });
@@ -195,7 +229,7 @@ describe("defragmentation", () => {
     const arrivals = [10_000, 3000, 2000];
     const syncs: unknown[] = [];
     const syncCopy: StateRunner["syncCopy"] = (pace, done) => {
-      syncs.push([pace, defragmentation.pinned()]);
+      syncs.push([pace, retainedLog.neededAfter]);
       const arriving = pace === "running" ? write(durable, arrivals.shift() ?? 1) : Promise.resolve();
       void arriving.then(() => durable.state.syncCopy(pace, done));
     };
@@ -207,8 +241,8 @@ describe("defragmentation", () => {
     expect(syncs).toEqual([
       ["running", 11],
       ["running", 10_011],
-      ["running", 10_011],
-      ["paused", 10_011],
+      ["running", 13_011],
+      ["paused", 15_011],
     ]);
     expect(durable.state.reader.revision()).toBe(15_011);
   });

@@ -42,6 +42,6 @@ it.each([
   expect(compactions({ appliedIndex, logBytes, membership: alone })).toEqual(single);
 });
 
-it("keeps the entries that a single member's defragmentation needs", () => {
+it("keeps pinned entries on a single member", () => {
   expect(compactions({ appliedIndex: 15_000, membership: alone }, 700)).toEqual([700]);
 });

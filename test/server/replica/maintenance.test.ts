@@ -1,4 +1,5 @@
 /** Tests maintenance of the state file (compaction, hashing, snapshots and defragmentation) while entries are being applied. */
+
 import { existsSync, readdirSync, rmSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import BetterSqlite3 from "better-sqlite3";
@@ -10,6 +11,7 @@ import { silentLogger } from "../../../src/runtime/logger.js";
 import { openLogStore } from "../../../src/server/raft-log/log-store.js";
 import { Defragmentation, type DefragmentationOptions } from "../../../src/server/replica/defragmentation.js";
 import { Maintenance, type MaintenanceOptions } from "../../../src/server/replica/maintenance.js";
+import { RetainedLog } from "../../../src/server/replica/retained-log.js";
 import { RunnerCallbacks } from "../../../src/server/replica/runner-callbacks.js";
 import { snapshotFilesIn } from "../../../src/server/replica/snapshot-files.js";
 import { SnapshotSource, type SnapshotSourceOptions } from "../../../src/server/replica/snapshot-source.js";
@@ -79,7 +81,7 @@ function createMaintenance(durable: Durable, more: Partial<Options> = {}): Maint
   return new Maintenance({
     ...shared,
     source: new SnapshotSource(shared),
-    defragmentation: new Defragmentation(shared),
+    defragmentation: new Defragmentation({ ...shared, retainedLog: new RetainedLog(durable.log, 0) }),
   });
 }
 

@@ -4,7 +4,7 @@ import { basename, dirname, join } from "node:path";
 import { afterEach, describe, expect, it, onTestFinished, vi } from "vitest";
 import { ExportFailed } from "../../../src/server/sqlite/storage-errors.js";
 import { openCopy } from "../../../src/server/state/open-state.js";
-import { CopyPolicy, CopyThrottle, newStopFlag } from "../../../src/server/workers/copy-throttle.js";
+import { CopyPolicy, CopyThrottle } from "../../../src/server/workers/copy-throttle.js";
 import type { StateSummary } from "../../../src/server/workers/runner-interfaces.js";
 import { apply, close, newDirectory, openDurable, puts, report } from "./runner-fixture.js";
 
@@ -21,22 +21,22 @@ describe("the policy", () => {
   const gigabyte = 1e9;
 
   it("throttles only shortly after a write", () => {
-    expect(new CopyPolicy().shouldThrottle(gigabyte, 0)).toBe(false);
-    expect(afterWrites(1000).shouldThrottle(gigabyte, 69_000)).toBe(true);
-    expect(afterWrites(1000).shouldThrottle(gigabyte, 71_000)).toBe(false);
+    expect(new CopyPolicy().startCopy(gigabyte, 0)).toBe(false);
+    expect(afterWrites(1000).startCopy(gigabyte, 69_000)).toBe(true);
+    expect(afterWrites(1000).startCopy(gigabyte, 71_000)).toBe(false);
   });
 
   it("does not throttle if the Raft log could not retain the writes that arrive meanwhile", () => {
-    expect(afterWrites(500_000).shouldThrottle(12 * gigabyte, 60_000)).toBe(true);
-    expect(afterWrites(1_000_000).shouldThrottle(12 * gigabyte, 60_000)).toBe(false);
-    expect(afterWrites(5_000_000).shouldThrottle(gigabyte, 60_000)).toBe(true);
+    expect(afterWrites(500_000).startCopy(12 * gigabyte, 60_000)).toBe(true);
+    expect(afterWrites(1_000_000).startCopy(12 * gigabyte, 60_000)).toBe(false);
+    expect(afterWrites(5_000_000).startCopy(gigabyte, 60_000)).toBe(true);
   });
 });
 
-function mockedThrottle() {
+function mockedThrottle(policy = new CopyPolicy()) {
   const now = vi.spyOn(performance, "now").mockReturnValue(0);
   const wait = vi.spyOn(Atomics, "wait").mockReturnValue("timed-out");
-  const throttle = new CopyThrottle(newStopFlag());
+  const throttle = new CopyThrottle(policy.signals);
   const pauseAt = (nowMs: number, flush?: () => void): void => {
     now.mockReturnValue(nowMs);
     throttle.pause(flush);
@@ -62,6 +62,30 @@ describe("the throttle", () => {
     for (const nowMs of [1, 7, 5000]) pauseAt(nowMs);
     expect(wait.mock.calls.map((call) => call[3])).toEqual([7, 50]);
   });
+
+  /** Starts the copy of 6 GB, which should take 90 s. Returns for each period whether the copy is throttled at its end. */
+  function throttledAfter(periods: readonly (readonly [seconds: number, bytesPerSecond: number])[]): boolean[] {
+    const policy = afterWrites(500_000);
+    let nowMs = 60_000;
+    expect(policy.startCopy(6e9, nowMs)).toBe(true);
+    const { pauseAt } = mockedThrottle(policy);
+    return periods.map(([seconds, bytesPerSecond]) => {
+      for (let second = 0; second < seconds; second += 1) policy.applied(bytesPerSecond, (nowMs += 1000));
+      const flush = vi.fn();
+      pauseAt(nowMs, flush);
+      return flush.mock.calls.length > 0;
+    });
+  }
+
+  it("is suspended during a burst of writes", () => {
+    const quiet = [30, 500_000] as const;
+    expect(throttledAfter([quiet, [5, 10e6], quiet])).toEqual([true, false, true]);
+  });
+
+  it("is suspended if the copy is so slow that the retained writes reach their limit", () => {
+    const longer = [250, 500_000] as const;
+    expect(throttledAfter([longer, longer])).toEqual([true, false]);
+  });
 });
 
 async function prepareCopy(isThrottled: boolean) {
@@ -70,7 +94,7 @@ async function prepareCopy(isThrottled: boolean) {
   const onFatal = vi.fn();
   const durable = await openDurable({ mode: "threaded", dir: directory.dir, onFatal });
   const applied = vi.spyOn(CopyPolicy.prototype, "applied");
-  vi.spyOn(CopyPolicy.prototype, "shouldThrottle").mockReturnValue(isThrottled);
+  vi.spyOn(CopyPolicy.prototype, "startCopy").mockReturnValue(isThrottled);
   for (let n = 0; n < 20; n += 1) await apply(durable, puts(2 + n * 100, 100, 10_000));
   expect(applied.mock.calls.reduce((sum, [bytes]) => sum + bytes, 0)).toBeGreaterThan(20e6);
   const path = join(directory.dir, "copy.db");

@@ -172,6 +172,7 @@ function instrumentLog(member: SimMember, store: LogStore): LogStore {
       }
     },
     switchStateFile: (file) => store.switchStateFile(file),
+    read: (range) => store.read(range),
     check: (rowsMax) => store.check(rowsMax),
     close: () => store.close(),
   };
