@@ -55,13 +55,14 @@ const figures = {
 
 /** Returns rows with one column per store size. */
 export async function storeRows(contender: Contender, sizes: readonly number[], progress: Progress): Promise<Row[]> {
-  const columns: Figures[] = [];
-  for (const keys of sizes) {
+  const columns = new Map<number, Figures>();
+  // Start with the smallest store, because deleting a large one keeps the disk busy for a while.
+  for (const keys of sizes.toSorted((a, b) => a - b)) {
     await using server = await ServerUnderTest.start(contender);
-    columns.push(await withDiskSpaceGuard(server.members, () => measure(server, keys, progress)));
+    columns.set(keys, await withDiskSpaceGuard(server.members, () => measure(server, keys, progress)));
   }
   return Object.entries(figures).map(([figure, row]) => {
-    return { ...row, samples: columns.map((column) => [column[figure as keyof Figures]]) };
+    return { ...row, samples: sizes.map((keys) => [columns.get(keys)?.[figure as keyof Figures] ?? Number.NaN]) };
   });
 }
 

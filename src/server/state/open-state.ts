@@ -91,7 +91,7 @@ export function openCopy(options: CopyOptions, throttle?: Throttle): StateCopy {
     dir,
     file,
     unsafeNoFsync,
-    mode: "existing",
+    mode: "copy",
     recent: privateRecentMemory(recent?.limits),
   });
   return new FollowingCopy(store, new SqliteState(store, { markIntervalEntries }), throttle);

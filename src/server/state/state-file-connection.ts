@@ -30,9 +30,10 @@ export interface StateStoreOptions {
    *
    * - `create` creates the file if it is missing.
    * - `existing` throws if the file is missing.
+   * - `copy` is like `existing`, but with a small page cache, because it is open in addition to the member's own file.
    * - `secondary` opens an additional connection, for copies and checkpoints. Another connection in this process writes the file.
    */
-  readonly mode: "create" | "existing" | "secondary";
+  readonly mode: "create" | "existing" | "copy" | "secondary";
   /**
    * The memory for the recent changes. A secondary connection takes that of the writing connection. A writing connection without memory
    * updates the key index with every change.
@@ -63,7 +64,7 @@ const truncateWaitMs = 50;
  * the file.
  */
 const writerCacheKib = 32 * 1024;
-/** Page cache of a secondary connection. It is small, because checkpoints, copies and hashes visit each page only once. */
+/** Page cache of a secondary connection and of a copy. It is small, because checkpoints, copies and hashes visit each page only once. */
 const secondaryCacheKib = 8 * 1024;
 
 /** Owns the connection to a member's current state file. */
@@ -325,7 +326,7 @@ export class StateStore implements StateSource {
 export function mergeStateFile(path: string, throttle?: Throttle): void {
   if (!withCompanionCleanup(path, () => hasUnmergedChanges(path))) return;
   const recent = privateRecentMemory();
-  const store = new StateStore({ dir: dirname(path), file: basename(path), mode: "existing", recent });
+  const store = new StateStore({ dir: dirname(path), file: basename(path), mode: "copy", recent });
   try {
     store.mergeInSteps(throttle);
   } catch (error) {
@@ -353,7 +354,7 @@ function openDatabase(path: string, { mode, unsafeNoFsync, onFailure }: StateSto
     walAutocheckpointPages: autoCheckpointPages,
     closesLast: mode !== "secondary",
     journalSizeLimitBytes: walFileBytesMax,
-    cacheSizeKib: mode === "secondary" ? secondaryCacheKib : writerCacheKib,
+    cacheSizeKib: mode === "secondary" || mode === "copy" ? secondaryCacheKib : writerCacheKib,
     busyTimeoutMs: 5000,
     schema: stateSchema,
     onFailure,

@@ -1,4 +1,5 @@
 /** Slows down a copy of the state on the helper thread, so that the Raft log's fsync never waits behind much of the copy's data. */
+import { limitGarbage } from "../../runtime/bun-garbage.js";
 import type { Throttle } from "../sqlite/copy-rows.js";
 import { ExportFailed } from "../sqlite/storage-errors.js";
 
@@ -72,6 +73,7 @@ export class CopyThrottle implements Throttle {
     const workedMs = performance.now() - this.sliceStartMs;
     if (workedMs < sliceMs) return;
     if (Atomics.load(this.signals, stopAt) !== 0) throw new ExportFailed("the member is stopping");
+    limitGarbage();
     if (Atomics.load(this.signals, hurryAt) === 0) {
       if (flush === undefined) Atomics.wait(this.signals, stopAt, 0, Math.min(workedMs, sleepMsMax));
       else flush();
