@@ -23,7 +23,7 @@ export class ReadLock implements Disposable {
   readonly #descriptor: number;
   readonly #unlock: () => void;
 
-  /** `dir` is the member directory. Throws StorageRefused (`inUse`), StorageFailure or a system error. */
+  /** `dir` is the member directory. Throws StorageRefused (`inUse`, `unusable`), StorageFailure or a system error. */
   constructor(dir: string) {
     const path = join(dir, logFile);
     const unlock = lockShared(path);

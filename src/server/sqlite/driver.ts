@@ -54,7 +54,7 @@ export function openSqlite(path: string, access: Access = "readWrite"): BetterSq
 
 /**
  * Takes SQLite's shared lock on a database. Creates no file and needs no write permission. Returns a function that releases the lock, or
- * undefined if another connection holds the exclusive lock. Throws StorageFailure.
+ * undefined if another connection holds the exclusive lock. Throws StorageRefused and StorageFailure.
  */
 export function lockShared(path: string): (() => void) | undefined {
   let connection: BetterSqlite3.Database | undefined;
@@ -68,8 +68,13 @@ export function lockShared(path: string): (() => void) | undefined {
   } catch (error) {
     // SQLITE_IOERR_LOCK is expected for a file in WAL mode. Before opening the WAL, SQLite tries to upgrade its shared lock, which fails on
     // a read-only descriptor. SQLITE_READONLY_ROLLBACK is expected after an interrupted change of the page size (page-size.ts). The shared
-    // lock stays held in both cases, so these errors count as success.
-    const isInterrupted = errorCode(error) === "SQLITE_READONLY_ROLLBACK" && process.platform !== "win32";
+    // lock stays held in both cases, so these errors count as success. On Windows, the second error releases the lock.
+    const isInterrupted = errorCode(error) === "SQLITE_READONLY_ROLLBACK";
+    if (isInterrupted && process.platform === "win32") {
+      connection?.close();
+      const message = `${path} has an interrupted transaction: start the member once and stop it, then try again`;
+      throw new StorageRefused("unusable", message, { cause: error });
+    }
     if (errorCode(error) !== "SQLITE_IOERR_LOCK" && !isInterrupted) {
       connection?.close();
       if (errorCode(error).startsWith("SQLITE_BUSY")) return undefined;

@@ -23,7 +23,7 @@ export class StorageFailure extends Error {
 /** Why a data directory was not opened. Nothing was changed; an operator has to act. */
 export type RefusalReason =
   | "inUse"
-  /** The operating system denies access to the directory. */
+  /** The operating system denies access to the directory, or cannot lock it. */
   | "unusable"
   | "missingDriver"
   /** Written by a newer litecd. */

@@ -2,7 +2,7 @@
 import { copyFileSync, readdirSync, readFileSync, renameSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import BetterSqlite3 from "better-sqlite3";
-import { expect, it, onTestFinished } from "vitest";
+import { expect, it, onTestFinished, vi } from "vitest";
 import { createClient } from "../../../src/client/index.js";
 import { ReadLock } from "../../../src/server/offline/directory-lock.js";
 import { litectl } from "../../cli/captured.js";
@@ -126,6 +126,11 @@ it("read-only tools work after a kill during the conversion of raft.db, lock the
     using lock = new ReadLock(dir);
     expect(lock.stateFile()).toBe(join(dir, "state-1.db"));
     await expect(member.start()).rejects.toThrow("is in use by another litecd process");
+  }
+  {
+    using platform = vi.spyOn(process, "platform", "get").mockReturnValue("win32");
+    expect(() => new ReadLock(dir)).toThrow("start the member once and stop it");
+    expect(platform).toHaveBeenCalled();
   }
   expect(files()).toEqual(before);
   await member.start();

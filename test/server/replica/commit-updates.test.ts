@@ -128,7 +128,7 @@ it.each([
   };
   const driver = new RaftDriver({
     core: threeMembers(),
-    log: log as LogRunner,
+    log,
     state: { apply: () => void order.push("apply") } as unknown as StateRunner,
     clock,
     schedule: (work) => work(),

@@ -99,12 +99,12 @@ function withExportHook({ state }: Durable, happens: () => Promise<void>): State
     get: (target, name) => {
       const value: unknown = Reflect.get(target, name, target);
       if (name === "exportTo") {
-        const report = async (notify: () => void): Promise<void> => {
+        const finish = async (notify: () => void): Promise<void> => {
           await happens();
           notify();
         };
         const exportTo: StateRunner["exportTo"] = (path, done) =>
-          target.exportTo(path, (result) => void report(() => done(result)));
+          target.exportTo(path, (result) => void finish(() => done(result)));
         return exportTo;
       }
       return typeof value === "function" ? (value.bind(target) as unknown) : value;

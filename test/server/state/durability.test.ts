@@ -181,7 +181,7 @@ describe("defragmentation", () => {
       releaseEntries: () => log.releaseEntries(),
       append: (batch) => log.append(batch),
       close: () => log.close(),
-      read: (range) => log.read(range),
+      read: (wanted) => log.read(wanted),
       check: (rowsMax) => log.check(rowsMax),
       switchStateFile: (file) => {
         crashCopies.push(crashed());

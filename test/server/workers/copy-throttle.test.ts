@@ -44,6 +44,20 @@ function mockedThrottle(policy = new CopyPolicy()) {
   return { now, wait, pauseAt };
 }
 
+/** Starts the copy of 6 GB, which should take 90 s. Returns for each period whether the copy is throttled at its end. */
+function throttledAfter(periods: readonly (readonly [seconds: number, bytesPerSecond: number])[]): boolean[] {
+  const policy = afterWrites(500_000);
+  let nowMs = 60_000;
+  expect(policy.startCopy(6e9, nowMs)).toBe(true);
+  const { pauseAt } = mockedThrottle(policy);
+  return periods.map(([seconds, bytesPerSecond]) => {
+    for (let second = 0; second < seconds; second += 1) policy.applied(bytesPerSecond, (nowMs += 1000));
+    const flush = vi.fn();
+    pauseAt(nowMs, flush);
+    return flush.mock.calls.length > 0;
+  });
+}
+
 describe("the throttle", () => {
   it("flushes after every 2 ms of work, not counting the flush", () => {
     const { now, wait, pauseAt } = mockedThrottle();
@@ -62,20 +76,6 @@ describe("the throttle", () => {
     for (const nowMs of [1, 7, 5000]) pauseAt(nowMs);
     expect(wait.mock.calls.map((call) => call[3])).toEqual([7, 50]);
   });
-
-  /** Starts the copy of 6 GB, which should take 90 s. Returns for each period whether the copy is throttled at its end. */
-  function throttledAfter(periods: readonly (readonly [seconds: number, bytesPerSecond: number])[]): boolean[] {
-    const policy = afterWrites(500_000);
-    let nowMs = 60_000;
-    expect(policy.startCopy(6e9, nowMs)).toBe(true);
-    const { pauseAt } = mockedThrottle(policy);
-    return periods.map(([seconds, bytesPerSecond]) => {
-      for (let second = 0; second < seconds; second += 1) policy.applied(bytesPerSecond, (nowMs += 1000));
-      const flush = vi.fn();
-      pauseAt(nowMs, flush);
-      return flush.mock.calls.length > 0;
-    });
-  }
 
   it("is suspended during a burst of writes", () => {
     const quiet = [30, 500_000] as const;
