@@ -5,7 +5,6 @@
 import type { Entry, LogCompaction } from "../raft/types.js";
 import type { LogBatch, LogRead } from "../raft-log/types.js";
 import type { LogRunner } from "../workers/runner-interfaces.js";
-import { batchBytes } from "../workers/storage-work.js";
 
 interface Deferred {
   readonly compaction: LogCompaction;
@@ -34,7 +33,7 @@ export class RetainedLog {
     const { deferred } = this;
     if (batch.install !== undefined) deferred.length = 0;
     if (batch.compact !== undefined) deferred.push({ compaction: batch.compact, appendedBytes: this.appendedBytes });
-    this.appendedBytes += batchBytes(batch);
+    for (const { data } of batch.entries) this.appendedBytes += data.length;
     const compact = this.takeCompaction();
     this.log.append(compact === batch.compact ? batch : { ...batch, compact }, done);
   }
