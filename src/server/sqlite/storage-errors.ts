@@ -92,3 +92,7 @@ function classifyErrorCode(code: string): FailureReason {
   if (code.startsWith("SQLITE_IOERR") || code.startsWith("SQLITE_CANTOPEN") || !code.startsWith("SQLITE_")) return "io";
   return "other";
 }
+
+export function noSpaceForCopy(path: string, cause: unknown): ExportFailed {
+  return new ExportFailed(`no space for ${path}; free some disk space, or retry under a lower write load`, { cause });
+}

@@ -6,7 +6,7 @@ import type { InitialState, LogStore } from "../raft-log/types.js";
 import type { Throttle } from "../sqlite/copy-rows.js";
 import { createDirectory, nextStateFile, removeDatabase } from "../sqlite/data-directory-files.js";
 import type { CheckStep } from "../sqlite/database.js";
-import { ExportFailed, isDiskFull, StorageRefused } from "../sqlite/storage-errors.js";
+import { isDiskFull, noSpaceForCopy, StorageRefused } from "../sqlite/storage-errors.js";
 import { Alarms } from "./alarms.js";
 import { Auth } from "./auth-store.js";
 import { compactStep } from "./compaction-step.js";
@@ -290,7 +290,7 @@ export class FollowingCopy implements StateCopy {
       work();
     } catch (error) {
       if (!isDiskFull(error)) throw error;
-      throw new ExportFailed(`no space for ${this.#store.file}`, { cause: error });
+      throw noSpaceForCopy(join(this.#store.dir, this.#store.file), error);
     }
   }
 

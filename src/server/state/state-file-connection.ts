@@ -13,7 +13,7 @@ import { leaveWalMode } from "../sqlite/journal-mode.js";
 import { downgradeFile } from "../sqlite/migrate-file.js";
 import { latestSchemaVersion, schemaVersionFor } from "../sqlite/migrations.js";
 import { hasWal, withCompanionCleanup } from "../sqlite/read-offline.js";
-import { ExportFailed, isDiskFull, StorageFailure, StorageRefused } from "../sqlite/storage-errors.js";
+import { ExportFailed, isDiskFull, noSpaceForCopy, StorageFailure, StorageRefused } from "../sqlite/storage-errors.js";
 import { privateRecentMemory, type RecentMemory } from "./recent/memory.js";
 import { WriterSlots } from "./recent/writer-slots.js";
 import { smallTables, stateSchema } from "./schema.js";
@@ -299,7 +299,7 @@ export class StateStore implements StateSource {
     } catch (error) {
       removeDatabase(path);
       if (isDiskFull(error)) {
-        throw new ExportFailed(`no space for ${path}`, { cause: error });
+        throw noSpaceForCopy(path, error);
       }
       throw error;
     }

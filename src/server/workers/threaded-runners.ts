@@ -9,7 +9,7 @@ import type { Entry } from "../raft/types.js";
 import type { LogStoreOptions } from "../raft-log/log-store.js";
 import type { InitialState } from "../raft-log/types.js";
 import { removeDatabase } from "../sqlite/data-directory-files.js";
-import { asFailure, ExportFailed, StorageFailure } from "../sqlite/storage-errors.js";
+import { asFailure, ExportFailed, noSpaceForCopy, StorageFailure } from "../sqlite/storage-errors.js";
 import type { StateFileCheck } from "../state/inspect-state-file.js";
 import { openStateReader, type StateReaderHandle } from "../state/open-reader.js";
 import { addNewTables, type RecentMemory, sharedRecentMemory } from "../state/recent/memory.js";
@@ -456,7 +456,7 @@ async function finishExport({ path, writeBack, outcome }: WrittenCopy): Promise<
     const failure = asFailure(error, path);
     if (!(failure instanceof StorageFailure) || failure.reason !== "full") throw failure;
     removeDatabase(path);
-    return new ExportFailed(`no space for ${path}`, { cause: error });
+    return noSpaceForCopy(path, error);
   }
   return outcome.kind === "exported" ? outcome.facts : new ExportFailed(outcome.message);
 }
