@@ -1,11 +1,20 @@
 /**
  * Bun lets a thread's garbage grow by the size of all buffers that the thread refers to, including shared ones. With the memtables, each
  * busy thread would hold about 50 MiB of garbage, so the server requests collections itself. They usually cover only the young objects.
+ *
+ * Log entries live long enough to become old objects, and Bun sometimes lets 200 MiB of them pile up. A full collection is therefore forced
+ * after a fixed amount of growth. It takes a few milliseconds.
  */
 
+const mebibyte = 1024 * 1024;
 const intervalMs = 200;
+const growthBytesMax = 40 * mebibyte;
+/** A forced collection blocks the thread while it visits every live object, so a heap with more live objects than this is left to Bun. */
+const objectBytesMax = 64 * mebibyte;
 
 let collectedMs = Number.NEGATIVE_INFINITY;
+/** The smallest heap since the last forced collection. In Bun, `heapUsed` is the size after the last collection, including `external`. */
+let smallest: NodeJS.MemoryUsage | undefined;
 
 /** Call when a thread has done some work. Requests a garbage collection, unless it has just done so. Does nothing on Node. */
 export function limitGarbage(): void {
@@ -14,5 +23,11 @@ export function limitGarbage(): void {
   const nowMs = performance.now();
   if (nowMs - collectedMs < intervalMs) return;
   collectedMs = nowMs;
-  bun.gc(false);
+  const usage = process.memoryUsage();
+  if (smallest === undefined || usage.heapUsed < smallest.heapUsed) smallest = usage;
+  const hasGrown = usage.heapUsed - smallest.heapUsed > growthBytesMax;
+  if (!hasGrown || smallest.heapUsed - smallest.external > objectBytesMax) return bun.gc(false);
+  // `Bun.gc(true)` would also discard compiled code.
+  (process.getBuiltinModule("bun:jsc") as { fullGC(): void }).fullGC();
+  smallest = process.memoryUsage();
 }

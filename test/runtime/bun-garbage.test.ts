@@ -16,3 +16,43 @@ it("requests a background collection at most five times a second", () => {
   }
   expect(gc.mock.calls).toEqual(Array.from({ length: 5 }, () => [false]));
 });
+
+/** Reports the heap sizes in MiB, one after the other, and returns those at which a full collection was forced. */
+async function forcedAt(sizes: readonly number[], { bufferSize = 60, liveSize = 70 } = {}): Promise<number[]> {
+  vi.resetModules();
+  const fresh = await import("../../src/runtime/bun-garbage.js");
+  const forced: number[] = [];
+  let heapSize = 0;
+  const fullGC = (): void => {
+    forced.push(heapSize);
+    heapSize = liveSize;
+  };
+  const usage = () => ({ heapUsed: heapSize * 2 ** 20, external: bufferSize * 2 ** 20 }) as NodeJS.MemoryUsage;
+  vi.stubGlobal("Bun", { gc: vi.fn() });
+  const now = vi.spyOn(performance, "now");
+  vi.spyOn(process, "memoryUsage").mockImplementation(usage);
+  vi.spyOn(process, "getBuiltinModule").mockReturnValue({ fullGC });
+  try {
+    for (const [step, size] of sizes.entries()) {
+      heapSize = size;
+      now.mockReturnValue(step * 1000);
+      fresh.limitGarbage();
+    }
+  } finally {
+    vi.unstubAllGlobals();
+    vi.restoreAllMocks();
+  }
+  return forced;
+}
+
+it("forces a full collection when the heap has grown by 40 MiB since it was smallest", async () => {
+  expect(await forcedAt([90, 70, 110, 111, 110, 112])).toEqual([111, 112]);
+});
+
+it("does not repeat a full collection that freed nothing", async () => {
+  expect(await forcedAt([70, 120, 120, 160, 161], { liveSize: 120 })).toEqual([120, 161]);
+});
+
+it("leaves a heap with many live objects to Bun", async () => {
+  expect(await forcedAt([30, 80, 200, 300], { bufferSize: 10, liveSize: 80 })).toEqual([80]);
+});
