@@ -23,11 +23,21 @@ export function limitGarbage(): void {
   const nowMs = performance.now();
   if (nowMs - collectedMs < intervalMs) return;
   collectedMs = nowMs;
-  const usage = process.memoryUsage();
+  const usage = memoryUsage();
+  if (usage === undefined) return bun.gc(false);
   if (smallest === undefined || usage.heapUsed < smallest.heapUsed) smallest = usage;
   const hasGrown = usage.heapUsed - smallest.heapUsed > growthBytesMax;
   if (!hasGrown || smallest.heapUsed - smallest.external > objectBytesMax) return bun.gc(false);
   // `Bun.gc(true)` would also discard compiled code.
   (process.getBuiltinModule("bun:jsc") as { fullGC(): void }).fullGC();
-  smallest = process.memoryUsage();
+  smallest = memoryUsage();
+}
+
+/** Undefined if the process has no free file descriptor or no /proc, because Bun also reads the resident size from there. */
+function memoryUsage(): NodeJS.MemoryUsage | undefined {
+  try {
+    return process.memoryUsage();
+  } catch {
+    return undefined;
+  }
 }

@@ -17,7 +17,7 @@ it("requests a background collection at most five times a second", () => {
   expect(gc.mock.calls).toEqual(Array.from({ length: 5 }, () => [false]));
 });
 
-/** Reports the heap sizes in MiB, one after the other, and returns those at which a full collection was forced. */
+/** Reports the heap sizes in MiB, one after the other, and returns those at which a full collection was forced. NaN is a failure. */
 async function forcedAt(sizes: readonly number[], { bufferSize = 60, liveSize = 70 } = {}): Promise<number[]> {
   vi.resetModules();
   const fresh = await import("../../src/runtime/bun-garbage.js");
@@ -27,7 +27,10 @@ async function forcedAt(sizes: readonly number[], { bufferSize = 60, liveSize = 
     forced.push(heapSize);
     heapSize = liveSize;
   };
-  const usage = () => ({ heapUsed: heapSize * 2 ** 20, external: bufferSize * 2 ** 20 }) as NodeJS.MemoryUsage;
+  const usage = () => {
+    if (Number.isNaN(heapSize)) throw new Error("Failed to get memory usage");
+    return { heapUsed: heapSize * 2 ** 20, external: bufferSize * 2 ** 20 } as NodeJS.MemoryUsage;
+  };
   vi.stubGlobal("Bun", { gc: vi.fn() });
   const now = vi.spyOn(performance, "now");
   vi.spyOn(process, "memoryUsage").mockImplementation(usage);
@@ -55,4 +58,8 @@ it("does not repeat a full collection that freed nothing", async () => {
 
 it("leaves a heap with many live objects to Bun", async () => {
   expect(await forcedAt([30, 80, 200, 300], { bufferSize: 10, liveSize: 80 })).toEqual([80]);
+});
+
+it("carries on when the memory usage cannot be read", async () => {
+  expect(await forcedAt([70, Number.NaN, 120])).toEqual([120]);
 });
