@@ -252,6 +252,21 @@ export const mutations: readonly Mutation[] = [
     ],
   },
   {
+    name: "defragment-log-discarded",
+    finds: ["invariant"],
+    seeds: 10,
+    minutes: 2,
+    bug: "raft.db is compacted although a defragmentation still has to read the entries",
+    only: ["defrag"],
+    patches: [
+      {
+        file: "src/server/replica/replica.ts",
+        find: "this.createDriver(retainedLog);",
+        replace: "this.createDriver(options.log);",
+      },
+    ],
+  },
+  {
     name: "defragment-forgets",
     finds: ["invariant", "state machine", "failure"],
     seeds: 10,

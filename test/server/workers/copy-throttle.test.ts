@@ -77,6 +77,14 @@ describe("the throttle", () => {
     expect(wait.mock.calls.map((call) => call[3])).toEqual([7, 50]);
   });
 
+  it("collects garbage on Bun, because a copy never returns to the event loop", () => {
+    const gc = vi.fn();
+    vi.stubGlobal("Bun", { gc });
+    onTestFinished(() => void vi.unstubAllGlobals());
+    mockedThrottle().pauseAt(1e9);
+    expect(gc).toHaveBeenCalledOnce();
+  });
+
   it("is suspended during a burst of writes", () => {
     const quiet = [30, 500_000] as const;
     expect(throttledAfter([quiet, [5, 10e6], quiet])).toEqual([true, false, true]);
