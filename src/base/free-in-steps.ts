@@ -7,9 +7,9 @@ import { readFile } from "node:fs/promises";
 import { setTimeout as delay } from "node:timers/promises";
 
 /** Bytes that one step frees. */
-export const freeStepBytes = 4 * 1024 * 1024;
-/** Pause between two steps, which leaves the disk to other writes. */
-export const freePauseMs = 4;
+export const freeStepBytes = 1024 * 1024;
+/** Pause between two steps. The file system discards the freed blocks later, so they pile up if the steps come faster than the disk. */
+const freePauseMs = 8;
 
 /**
  * Truncates the file until at most one step is left, or until `signal` is aborted. The caller must then close the descriptor. A file that

@@ -4,7 +4,6 @@
  */
 import { existsSync } from "node:fs";
 import { basename, dirname, join } from "node:path";
-import { freeStepBytes } from "../../base/free-in-steps.js";
 import { invariant } from "../../base/invariant.js";
 import type { Throttle } from "../sqlite/copy-rows.js";
 import { createNewFile, removeDatabase, syncDirectory, syncFile } from "../sqlite/data-directory-files.js";
@@ -53,6 +52,8 @@ const longWalFrames = 20_000;
 const autoCheckpointPages = 32_000;
 /** SQLite truncates a larger WAL file to this size when it resets the WAL. */
 const walFileBytesMax = 256 * 1024 * 1024;
+/** Bytes that one `shrink` step frees. */
+const walShrinkBytes = 4 * 1024 * 1024;
 /** Keys per step of {@link StateStore.mergeInSteps}. A key changes about one page. */
 const mergeStepKeys = 500;
 
@@ -209,7 +210,7 @@ export class StateStore implements StateSource {
       case "restart":
         return this.#restartWal();
       case "shrink":
-        return database.shrinkWal(freeStepBytes);
+        return database.shrinkWal(walShrinkBytes);
       case "suspend":
         return this.#suspendCheckpoints();
     }
@@ -218,7 +219,7 @@ export class StateStore implements StateSource {
   /** Does nothing on a nearly full disk, where even a write to the start of the WAL can fail if the file system copies on write. */
   #restartWal(): void {
     const database = this.#database;
-    if (database.freeBytes() < freeStepBytes) return;
+    if (database.freeBytes() < walShrinkBytes) return;
     database.resetWal("RESTART", truncateWaitMs);
     if (database.pendingWalFrames() > 0) return;
     // SQLite restarts the WAL with the next write, so rewrite the file's header without changing it.

@@ -4,7 +4,7 @@
  */
 import { close, fstatSync, openSync } from "node:fs";
 import { syncDataAsync } from "../../base/disk-sync.js";
-import { freeInSteps, freePauseMs, isLockedElsewhere } from "../../base/free-in-steps.js";
+import { freeInSteps, isLockedElsewhere } from "../../base/free-in-steps.js";
 import { asFailure } from "../sqlite/storage-errors.js";
 import type { CheckpointPart } from "../state/types.js";
 import type { DatabaseFiles } from "./page-reader.js";
@@ -37,6 +37,8 @@ const unsyncedPagesMax = 512;
 
 /** A larger WAL file is shrunk in steps before it is truncated. */
 const truncatedBytesMax = 16 * 1024 * 1024;
+/** Pause between those steps. It is short, because the WAL cannot be truncated before the last one. */
+const shrinkPauseMs = 4;
 
 /** Pause between syncs of the state file during a checkpoint. */
 const syncPauseMs = 2;
@@ -144,7 +146,7 @@ export class Checkpoints {
     if (this.stopped) return;
     const bytes = this.wal.sizeBytes();
     if (bytes >= previousBytes) return then();
-    this.options.checkpointRest("shrink", () => setTimeout(() => this.shrink(then, bytes), freePauseMs));
+    this.options.checkpointRest("shrink", () => setTimeout(() => this.shrink(then, bytes), shrinkPauseMs));
   }
 
   private isDue(): boolean {

@@ -29,15 +29,15 @@ function truncations(): number[] {
 
 function createCopy(): string {
   const path = join(dir, "state-2.db");
-  fs.writeFileSync(path, Buffer.alloc(13 * mebibyte));
+  fs.writeFileSync(path, Buffer.alloc(4 * mebibyte));
   return path;
 }
 
-it("frees a removed copy 4 MiB at a time", async () => {
+it("frees a removed copy 1 MiB at a time", async () => {
   createCopy();
   const files = snapshotFilesIn(dir, silentLogger);
   files.remove("state-2.db");
-  await vi.waitFor(() => expect(truncations()).toEqual([9, 5, 1]));
+  await vi.waitFor(() => expect(truncations()).toEqual([3, 2, 1]));
   await files.settled();
   expect(fs.readdirSync(dir)).toEqual([]);
 });
@@ -56,7 +56,7 @@ it("does not truncate a file that has another hard link", async () => {
   files.remove("state-2.db");
   await vi.waitFor(() => expect(fs.fstatSync).toHaveBeenCalled());
   await files.settled();
-  expect([fs.readdirSync(dir), fs.statSync(join(dir, "link")).size]).toEqual([["link"], 13 * mebibyte]);
+  expect([fs.readdirSync(dir), fs.statSync(join(dir, "link")).size]).toEqual([["link"], 4 * mebibyte]);
 });
 
 it("frees a replaced state file in steps, but only after its last snapshot has been read", async () => {
@@ -76,7 +76,7 @@ it("frees a replaced state file in steps, but only after its last snapshot has b
   await image?.read(new Uint8Array(image.sizeBytes), 0);
   expect(truncations()).toEqual([]);
   await image?.close();
-  await vi.waitFor(() => expect(truncations()).toEqual([5, 1]));
+  await vi.waitFor(() => expect(truncations()).toEqual([8, 7, 6, 5, 4, 3, 2, 1, 0]));
   expect(onFatal).not.toHaveBeenCalled();
 });
 
