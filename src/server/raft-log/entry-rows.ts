@@ -33,6 +33,13 @@ export function checkedEntries(
   return entries;
 }
 
+/** Verifies the rows that follow `start`, and returns the position of the last. */
+export function checkedEnd(rows: Iterable<EntryRow>, start: LogPosition, path: string): LogPosition {
+  let last = start;
+  for (const row of rows) last = checkedEntry(row, last, path);
+  return { index: last.index, term: last.term };
+}
+
 function checkedEntry(row: EntryRow, last: LogPosition, path: string): Entry {
   const { idx: index, term, kind: kindCode, data } = row;
   assertSound(row, path);

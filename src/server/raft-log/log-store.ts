@@ -22,7 +22,7 @@ import {
 import { type CheckStep, Database } from "../sqlite/database.js";
 import { standardPageBytes } from "../sqlite/page-size.js";
 import { isDiskFull, StorageFailure, StorageRefused } from "../sqlite/storage-errors.js";
-import { assertSound, checkedEntries, entriesMissing, kindCodes } from "./entry-rows.js";
+import { assertSound, checkedEnd, checkedEntries, entriesMissing, kindCodes } from "./entry-rows.js";
 import {
   assertIdentity,
   decodeInitialMembers,
@@ -51,6 +51,8 @@ const convertedBytesMax = 16 * 1024 * 1024;
 const checkpointBytes = 16 * 1024 * 1024;
 /** A compaction inserts the remaining entries again only if they have at most this much data. */
 const reinsertedBytesMax = 2 * 1024 * 1024;
+/** SQLite treats a negative LIMIT as none. */
+const noLimit = -1;
 
 export interface LogStoreOptions {
   /** The member's data directory; created if it is missing. */
@@ -63,6 +65,8 @@ export interface LogStoreOptions {
   readonly defersSync?: boolean | undefined;
   /** If true, raft.db has small pages until the store is closed. Worthwhile only for a running member. */
   readonly smallPages?: boolean | undefined;
+  /** Limits the data in `initial.entries`, which may then be only the start of the log. The caller gets the rest with `read`. */
+  readonly loadedBytesMax?: number | undefined;
   /** Disables fsync, so a power failure can lose acknowledged writes. For tests. */
   readonly unsafeNoFsync?: boolean | undefined;
 }
@@ -140,10 +144,10 @@ class SqliteLogStore implements PipelinedLogStore {
     this.#bootstrap(options);
     // Checkpoint the SQLite WAL left by the previous run, so that everything loaded below is durable.
     database.checkpoint("TRUNCATE");
-    this.#initial = this.#load();
+    this.#initial = this.#load(options.loadedBytesMax);
     const { firstIndex, previousTerm, membership, stateFile } = this.#initial;
     this.#base = { firstIndex, previousTerm, membership, stateFile };
-    this.#last = lastPosition(this.#initial);
+    this.#last = this.#verifyAfter(lastPosition(this.#initial));
     this.#ballot = this.#initial.hardState;
     this.#durable = { last: this.#last, ballot: this.#ballot };
     this.#sentinel = new Sentinel(join(options.dir, sentinelFile));
@@ -369,7 +373,7 @@ class SqliteLogStore implements PipelinedLogStore {
     syncDirectory(dir);
   }
 
-  #load(): InitialState {
+  #load(bytesMax: number | undefined): InitialState {
     return this.#database.read(() => {
       const identity = this.#statements.identity.get();
       const hard = this.#statements.hard.get();
@@ -392,6 +396,7 @@ class SqliteLogStore implements PipelinedLogStore {
           this.#statements.entries.iterate(),
           { index: firstIndex - 1, term: previousTerm },
           path,
+          bytesMax,
         ),
         membership,
         initialMembers: decodeInitialMembers(identity.founders),
@@ -399,6 +404,12 @@ class SqliteLogStore implements PipelinedLogStore {
         bootCount: identity.boot + 1,
       };
     });
+  }
+
+  /** Verifies the entries after `start` without keeping them in memory. Returns the end of the log. */
+  #verifyAfter(start: LogPosition): LogPosition {
+    const { path } = this.#database;
+    return this.#database.read(() => checkedEnd(this.#statements.after.iterate(start.index, noLimit), start, path));
   }
 
   #countBoot(): void {

@@ -57,6 +57,8 @@ export class LogCompactor {
       const stepEnd = core.firstIndex + limits.logSlackEntries + excessEntriesMax;
       const index = Math.min(this.target() ?? 0, durableIndex, stepEnd);
       if (index >= this.options.core.firstIndex) this.options.step({ kind: "compact", index });
+      // Continue without waiting for another batch, or an idle member would keep the rest of a long log in memory.
+      if (core.firstIndex > stepEnd) this.applied();
     });
   }
 

@@ -131,12 +131,12 @@ function append(batch: LogBatch): number | Promise<number> {
 }
 
 const handlers = {
-  openLog: (options: LogStoreOptions): Transferred<Packed<InitialState>> => {
+  openLog: (options: LogStoreOptions): Transferred<Packed<InitialState> & { readonly lastIndex: number }> => {
     log = openLogStore({ ...options, defersSync: true, smallPages: true });
     pipeline = new Pipeline(log);
     const entries = packEntries(log.initial.entries);
     log.releaseEntries();
-    return new Transferred({ ...log.initial, entries }, [entries]);
+    return new Transferred({ ...log.initial, entries, lastIndex: log.durableIndex }, [entries]);
   },
   append: ({ entries, ...batch }: Packed<LogBatch>): number | Promise<number> =>
     append({ ...batch, entries: unpackEntries(entries) }),

@@ -16,7 +16,7 @@ import { addNewTables, type RecentMemory, sharedRecentMemory } from "../state/re
 import type { Applied, Compaction, CopyPace, HashResult, StateReader } from "../state/types.js";
 import { CopyPolicy } from "./copy-throttle.js";
 import type { ExportOutcome, HelperWork } from "./helper-thread.js";
-import { packEntries, unpackApplied, unpackEntries, unpackOwnEntries } from "./packed-batches.js";
+import { packEntries, unpackApplied } from "./packed-batches.js";
 import type { RangeWork } from "./range-thread.js";
 import { RangeThreadClient } from "./range-thread-client.js";
 import { ReadPoints } from "./read-points.js";
@@ -33,9 +33,10 @@ import type {
   TimedCheck,
   WorkObserver,
 } from "./runner-interfaces.js";
-import { batchBytes, walFileBytes } from "./storage-work.js";
+import { walFileBytes } from "./storage-work.js";
 import type { StateThreadOptions, StoreWork, Written } from "./store-thread.js";
 import { FailureLatch, ThreadLink } from "./thread-link.js";
+import { loadLog, threadedLog } from "./threaded-log.js";
 import { Checkpoints } from "./wal-checkpoints.js";
 import { WriteBack } from "./write-back.js";
 
@@ -67,13 +68,10 @@ export function openThreads(threads: SpawnedThreads, options: ThreadsOptions): P
   return new Promise((resolve, reject) => {
     threads.latch.onFailure((error) => threads.close(() => reject(error)));
     const { dir, bootstrap, unsafeNoFsync } = options.log;
-    threads.store.call("openLog", { dir, bootstrap, unsafeNoFsync }, (packed) => {
-      const { entries: packedEntries, ...others } = packed;
-      const entries = unpackOwnEntries(packedEntries);
-      const initial = { ...others, entries };
+    loadLog(threads.store, { dir, bootstrap, unsafeNoFsync }, (initial) => {
       openState(threads, options, initial, (state) => {
         threads.latch.onFailure(options.onFatal);
-        const log = threadedLog(threads.store, options.observer, () => entries.splice(0));
+        const log = threadedLog(threads.store, options.observer, () => initial.entries.splice(0));
         resolve({ initial, log, state });
       });
     });
@@ -137,29 +135,6 @@ export class SpawnedThreads {
   close(done: () => void): void {
     this.ranges.close(() => this.helper.close(() => this.store.close(done)));
   }
-}
-
-/** Returns a runner for the log on the store thread. `onFirst` is called at the first append. */
-function threadedLog(link: ThreadLink<StoreWork>, observer: WorkObserver | undefined, onFirst: () => void): LogRunner {
-  let first = true;
-  return {
-    append: (batch, done) => {
-      if (first) onFirst();
-      first = false;
-      const { hardState, truncateFrom, compact, install } = batch;
-      const entries = packEntries(batch.entries);
-      const onAppended = (durationMs: number): void => {
-        observer?.logAppended(durationMs, batchBytes(batch));
-        done();
-      };
-      link.call("append", { hardState, truncateFrom, compact, install, entries }, onAppended, [entries]);
-    },
-    switchStateFile: (file, done) => link.call("switchStateFile", file, () => done()),
-    read: (range, done) => link.call("readLog", range, (packed) => done(unpackEntries(packed))),
-    check: (rowsMax, done) => link.call("checkLog", rowsMax, done),
-    // Nothing to do here. Closing the state runner makes the store thread close the log and then the state.
-    close: (done) => done(),
-  };
 }
 
 interface ThreadedStateOptions {

@@ -323,6 +323,7 @@ describe("corruption", () => {
   ])("of %s is detected when the store is opened", (_what, sql, message) => {
     tamper(sql);
     expect(() => openStore()).toThrow(message);
+    expect(() => openLogStore({ dir, loadedBytesMax: 1 })).toThrow(message);
   });
 
   it.each([
@@ -498,4 +499,15 @@ describe("an unsupported version", () => {
     tamper(`UPDATE log SET kind = 7, crc = ${entryChecksum(5, 2, 7, data)} WHERE idx = 5`);
     expect(() => openStore()).toThrow("log entry 5 has kind 7, which this version of litecd does not support");
   });
+});
+
+it("loads only the start of a log that exceeds loadedBytesMax, and appends after its end", () => {
+  const entries = [entry(1), entry(2), entry(3, 2), entry(4, 3)];
+  openStore().append({ ...emptyBatch, entries });
+  close();
+  const store = openLogStore({ dir, loadedBytesMax: 15 });
+  open.push(store);
+  expect([store.initial.entries, store.durableIndex]).toEqual([entries.slice(0, 2), 4]);
+  store.append({ ...emptyBatch, entries: [entry(5, 3)] });
+  expect(reopen().initial.entries).toEqual([...entries, entry(5, 3)]);
 });

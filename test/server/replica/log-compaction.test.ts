@@ -6,7 +6,7 @@ import { LogCompactor } from "../../../src/server/replica/log-compaction.js";
 const withLearner = { voters: [1n], learners: [2n] };
 const alone = { voters: [1n], learners: [] };
 
-/** Returns the indexes up to which the log is compacted during ten batches. */
+/** Returns the indexes up to which the log is compacted after one batch. */
 function compactions(log: { appliedIndex: number; logBytes?: number; membership: Membership }, pinned?: number) {
   const core = { firstIndex: 1, logBytes: 0, ...log };
   const compacted: number[] = [];
@@ -24,11 +24,11 @@ function compactions(log: { appliedIndex: number; logBytes?: number; membership:
     clock: { monotonicMs: () => 0 },
     observer: undefined,
   });
-  for (let batch = 0; batch < 10; batch += 1) compactor.applied();
+  compactor.applied();
   return compacted;
 }
 
-it("discards the entries of a long pin in several steps", () => {
+it("discards the entries of a long pin in several steps, even if no more batches follow", () => {
   expect(compactions({ appliedIndex: 60_000, membership: withLearner })).toEqual([15_001, 30_002, 45_003]);
 });
 
