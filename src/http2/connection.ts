@@ -10,6 +10,7 @@
  * - Resetting a stream during connection shutdown occasionally hangs the process.
  * - It halves the throughput of small reads.
  */
+
 import type { Duplex } from "node:stream";
 import { ClosedStreams } from "./closed-streams.js";
 import { ControlFrameLimiter, OutputSchedule, ReceiveWindow } from "./flow-control.js";
@@ -30,6 +31,7 @@ import {
 import { type HeaderBlock, HeaderBlockAssembler, headerMemoryBytes } from "./headers.js";
 import { CompressionError, HeaderDecoder } from "./hpack/decoder.js";
 import { HeaderEncoder } from "./hpack/encoder.js";
+import type { OutputBudget } from "./output-budget.js";
 import {
   ConnectionError,
   errorCode,
@@ -52,6 +54,8 @@ export interface ConnectionOptions {
   readonly connectionWindowBytes: number;
   /** Maximum header list size: names, values, and 32 bytes per field. Advertised in SETTINGS. */
   readonly headerListBytesMax: number;
+  /** Shared with other connections. Without it, only flow control limits the output. */
+  readonly outputBudget?: OutputBudget;
   /** Called once, when the peer's first SETTINGS frame arrives. That frame confirms that the peer uses HTTP/2. */
   readonly onFirstSettings?: () => void;
   /** Called on a PING from the peer. The ack is already queued. */
@@ -123,7 +127,7 @@ export abstract class Connection implements StreamHost {
       },
     });
     this.writer = this.socket.writer;
-    this.schedule = new OutputSchedule(this.writer);
+    this.schedule = new OutputSchedule(this.writer, options.outputBudget);
     this.window = new ReceiveWindow(options.connectionWindowBytes, (bytes) => {
       this.writer.number(frameType.windowUpdate, 0, bytes);
     });

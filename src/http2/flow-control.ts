@@ -2,7 +2,9 @@
  * HTTP/2 flow control (RFC 9113 5.2). Streams send frames in round-robin order, limited by the peer's windows and the socket buffer. The
  * receive window sizes are set in `ConnectionOptions`.
  */
+
 import type { FrameWriter } from "./frames.js";
+import type { OutputBudget } from "./output-budget.js";
 import { ConnectionError, errorCode, int31Max, windowBytesDefault } from "./protocol.js";
 import type { Stream } from "./stream.js";
 
@@ -11,16 +13,20 @@ import type { Stream } from "./stream.js";
  * of a long response.
  */
 const socketBufferBytesMax = 256 * 1024;
+/** A stream with less data than this does not wait for the budget, so that other clients' bulk data does not delay a short response. */
+const bulkBytesMin = 4 * 1024;
 
 /** Decides which stream sends next. */
 export class OutputSchedule {
   private readonly writer: FrameWriter;
+  private readonly budget: OutputBudget | undefined;
   /** Streams with data to send, in round-robin order. */
   private readonly ready = new Set<Stream>();
   private windowBytes = windowBytesDefault;
 
-  constructor(writer: FrameWriter) {
+  constructor(writer: FrameWriter, budget: OutputBudget | undefined) {
     this.writer = writer;
+    this.budget = budget;
   }
 
   /** Schedules a stream that has output. The output is sent immediately if flow control allows. */
@@ -29,7 +35,7 @@ export class OutputSchedule {
     // END_STREAM without data does not count against any window.
     if (!stream.hasData) return void stream.sendFrame(0);
     this.ready.add(stream);
-    // If other streams are already waiting, the window or the socket buffer is exhausted, so nothing can be sent now.
+    // If other streams are already waiting, the window, the socket buffer or the budget is exhausted, so nothing can be sent now.
     if (this.ready.size === 1) this.run();
   }
 
@@ -45,14 +51,18 @@ export class OutputSchedule {
     return true;
   }
 
-  /** Sends frames until the window or the socket buffer is exhausted. */
+  /** Sends frames until the window, the socket buffer or the budget is exhausted. */
   run(): void {
     // Deleting a stream from the set and adding it again moves it to the end.
     for (const stream of this.ready) {
       if (this.windowBytes === 0 || this.writer.waitingBytes >= socketBufferBytesMax) return;
+      const budget = stream.unsentBytes < bulkBytesMin ? undefined : this.budget;
+      if (budget?.admits(this) === false) return;
       this.ready.delete(stream);
       if (!stream.canSend) continue;
-      this.windowBytes -= stream.sendFrame(this.windowBytes);
+      const bytes = stream.sendFrame(this.windowBytes);
+      this.windowBytes -= bytes;
+      budget?.spend(bytes);
       if (!stream.canSend) continue;
       if (stream.hasData) this.ready.add(stream);
       else stream.sendFrame(0);

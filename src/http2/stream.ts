@@ -225,6 +225,10 @@ export class Stream {
     this.announcedBytes = parseContentLength(headers);
   }
 
+  get unsentBytes(): number {
+    return this.waitingBytes;
+  }
+
   get hasData(): boolean {
     return this.chunks.length > 0;
   }

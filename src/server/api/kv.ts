@@ -16,11 +16,12 @@ import {
   validatePut,
   validateTxn,
 } from "./kv-validate.js";
-import { type LongReadDependencies, measureRead, runOnWorkerIfLong } from "./local-reads.js";
+import { measureRead, runOnWorkerIfLong, type SlicedReadDependencies } from "./local-reads.js";
 import { putCostBytes, type Quota, txnCostBytes } from "./quota.js";
 import { RangeResponseCache } from "./range/cache.js";
 import { rangeStream } from "./range/stream.js";
 import { range } from "./range/unary.js";
+import { ReadSlices } from "./read-slices.js";
 import { decoded, headerAt, type KvHandlers, withEncoded } from "./types.js";
 
 export function createKv(dependencies: GuardedDependencies, quota: Quota): KvHandlers {
@@ -29,6 +30,7 @@ export function createKv(dependencies: GuardedDependencies, quota: Quota): KvHan
     quota,
     chunkedMutex: new Mutex(),
     workerMutex: new Mutex(),
+    readSlices: new ReadSlices(dependencies.clock),
     responseCache: new RangeResponseCache(dependencies.replica),
   };
   return {
@@ -45,7 +47,7 @@ export function createKv(dependencies: GuardedDependencies, quota: Quota): KvHan
   };
 }
 
-interface KvDependencies extends LongReadDependencies {
+interface KvDependencies extends SlicedReadDependencies {
   readonly quota: Quota;
 }
 
@@ -115,7 +117,10 @@ async function readOnlyTxn(deps: KvDependencies, request: rpc.TxnRequest, contex
   const { replica, guard } = deps;
   if (!isSerializable(request)) await replica.linearizableRead(context);
   const caller = await guard.caller(context);
-  const workerResult = await runOnWorkerIfLong({ deps, context, caller }, { kind: "txn", request });
+  if (deps.readSlices.isUsedUp) await deps.readSlices.next(context);
+  const longRead = runOnWorkerIfLong({ deps, context, caller }, { kind: "txn", request });
+  // An inline read must follow without an await, so that it is counted before the next call checks the slice.
+  const workerResult = longRead === undefined ? undefined : await longRead;
   if (workerResult !== undefined) {
     return withEncoded(
       rpc.TxnResponse,

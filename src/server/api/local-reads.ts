@@ -11,10 +11,15 @@ import type { CallContext } from "../../serving/grpc/handler-types.js";
 import type { Caller } from "../state/auth-types.js";
 import type { EncodedRead, ReadOutcome, StateReader, WholeRead } from "../state/types.js";
 import type { GuardedDependencies, ObservedRead } from "./dependencies.js";
+import type { ReadSlices } from "./read-slices.js";
 
 export interface LongReadDependencies extends GuardedDependencies {
   /** Runs a service's long reads one at a time, because building many large responses at once could exhaust memory. */
   readonly workerMutex: Mutex;
+}
+
+export interface SlicedReadDependencies extends LongReadDependencies {
+  readonly readSlices: ReadSlices;
 }
 
 export interface ReadCall {
@@ -25,18 +30,19 @@ export interface ReadCall {
 
 /** Runs `work` inline. `describe` receives the result, or undefined if `work` throws. */
 export function measureRead<T>(
-  { clock, onRead }: GuardedDependencies,
+  { clock, onRead, readSlices }: SlicedReadDependencies,
   work: () => T,
   describe: (result: T | undefined) => ObservedRead,
 ): T {
-  if (onRead === undefined) return work();
   const startedMs = clock.monotonicMs();
   let result: T | undefined;
   try {
     result = work();
     return result;
   } finally {
-    onRead(describe(result), clock.monotonicMs() - startedMs);
+    const durationMs = clock.monotonicMs() - startedMs;
+    readSlices.count(durationMs);
+    onRead?.(describe(result), durationMs);
   }
 }
 

@@ -22,12 +22,14 @@ import type { Replica } from "../replica/types.js";
 import type { WatchHub } from "../watch/hub.js";
 import type { WatchMessage, WatchStream } from "../watch/stream.js";
 import { chunkBytesMax, encodeInChunks, type WatchOptions } from "../watch/watcher.js";
-import { type Budget, costs, type Work } from "../watch/work-queue.js";
+import { type Budget, costs, type Work, type WorkQueue } from "../watch/work-queue.js";
 import type { GuardedDependencies } from "./dependencies.js";
 import { headerAt, type WatchHandlers } from "./types.js";
 
 /** A response may exceed the request size limit by this much before it is fragmented. Incoming requests get the same allowance. */
 const fragmentSlackBytes = 512 * 1024;
+/** A smaller message is sent without waiting for its turn, so that it is not delayed by other clients' large messages. */
+const pacedBytesMin = 4 * 1024;
 
 export function createWatch(deps: GuardedDependencies): WatchHandlers {
   return {
@@ -63,7 +65,12 @@ async function* watch<Output>(
   try {
     for await (const message of feed.messages()) {
       const response = toWatchResponse(replica, message);
-      if (message.kind !== "events" || message.sizeBytes < chunkBytesMax || message.events.length === 1) {
+      if (message.kind !== "events" || message.sizeBytes < pacedBytesMin) {
+        yield finish(response);
+        continue;
+      }
+      if (message.sizeBytes < chunkBytesMax || message.events.length === 1) {
+        await feed.waitToSend(message.sizeBytes);
         yield finish(response);
         continue;
       }
@@ -71,7 +78,11 @@ async function* watch<Output>(
       const parts = shouldFragment
         ? await feed.perform(fragments(response, fragmentBytes, hub.streamWork))
         : [response];
-      for (const part of parts) yield finish(part, await feed.perform(encodeInChunks(part.events, hub.streamWork)));
+      for (const part of parts) {
+        const chunks = await feed.perform(encodeInChunks(part.events, hub.streamWork));
+        await feed.waitToSend(message.sizeBytes / parts.length);
+        yield finish(part, chunks);
+      }
     }
   } finally {
     feed.close();
@@ -310,20 +321,27 @@ export class WatchFeed {
     while (this.stream.full && !this.options.signal.aborted) await this.taken.wait();
   }
 
+  /** Resolves in a time slice that has room for sending `bytes`. Rejects when the signal aborts. */
+  async waitToSend(bytes: number): Promise<void> {
+    const { sends } = this.options.hub;
+    const cost = costs.byte * bytes;
+    if (!sends.isIdle || sends.spend(cost)) await this.perform(spending(cost, sends), sends);
+  }
+
   /** Runs a long job in time slices. Cancels the job and rejects when the signal aborts. */
-  async perform<Result>(work: Work<Result>): Promise<Result> {
-    const { hub, signal, abortStatus } = this.options;
+  async perform<Result>(work: Work<Result>, queue: WorkQueue = this.options.hub.streamWork): Promise<Result> {
+    const { signal, abortStatus } = this.options;
     let job: Work | undefined;
     let stopListening: (() => void) | undefined;
     try {
       return await new Promise((resolve, reject) => {
         stopListening = onAbort(signal, () => reject(abortErrorOr(signal, abortStatus)));
         job = settlePromise(work, resolve, reject);
-        hub.streamWork.add(job);
+        queue.add(job);
       });
     } finally {
       stopListening?.();
-      if (job !== undefined) hub.streamWork.remove(job);
+      if (job !== undefined) queue.remove(job);
     }
   }
 
@@ -346,6 +364,10 @@ export class WatchFeed {
     if (this.failure !== undefined) throw this.failure.error;
     if (this.options.hub.suspended) throw new WireError(suspended);
   }
+}
+
+function* spending(cost: number, budget: Budget): Work {
+  if (budget.spend(cost)) yield;
 }
 
 function* settlePromise<Result>(

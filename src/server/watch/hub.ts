@@ -40,6 +40,8 @@ export class WatchHub {
    * never wait for this work.
    */
   readonly streamWork: WorkQueue;
+  /** Queue in which large messages wait for their turn to be sent. Encoding one for thousands of streams at once would delay heartbeats. */
+  readonly sends: WorkQueue;
   private readonly deliveries: WorkQueue;
   private readonly options: WatchHubOptions;
   private readonly host: SharedStreamState;
@@ -64,6 +66,7 @@ export class WatchHub {
     const slices = { schedule: options.schedule, sliceCostMax: limits.sliceCostMax };
     this.deliveries = new WorkQueue(slices);
     this.streamWork = new WorkQueue(slices);
+    this.sends = new WorkQueue(slices);
     this.host = {
       source: options.source,
       index: new WatcherIndex(),
@@ -92,6 +95,7 @@ export class WatchHub {
   /** Must be called exactly once for every applied batch, in order. */
   onApplied(batch: readonly Applied[]): void {
     this.deliveries.refill();
+    this.sends.refill();
     for (const { changes } of batch) if (changes !== undefined) this.enqueue(changes);
   }
 

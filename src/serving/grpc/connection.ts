@@ -1,9 +1,11 @@
 /** A client's HTTP/2 connection: its calls, keepalive pings in both directions, and shutdown. */
+
 import type { Socket } from "node:net";
 import { status } from "../../../proto/status.js";
 import { formatRemoteAddress } from "../../base/sockets.js";
 import { timerMsMax } from "../../base/timers.js";
 import type { ParsedHeaders } from "../../http2/headers.js";
+import type { OutputBudget } from "../../http2/output-budget.js";
 import { errorCode } from "../../http2/protocol.js";
 import { ServerConnection } from "../../http2/server.js";
 import type { Stream } from "../../http2/stream.js";
@@ -35,6 +37,7 @@ export interface ConnectionOptions {
   readonly concurrentStreamsMax: number;
   readonly keepalive: KeepaliveLimits;
   readonly load: LoadLimits;
+  readonly outputBudget: OutputBudget;
   readonly leaderWatch: LeaderWatch;
   readonly onFatal: (error: unknown) => void;
 }
@@ -118,6 +121,7 @@ export class Connection extends CallSource {
       streamWindowBytes,
       connectionWindowBytes,
       headerListBytesMax,
+      outputBudget: options.outputBudget,
       concurrentStreamsMax: Math.min(options.concurrentStreamsMax, streamsMax),
       onRequest: (stream, head) => this.handleRequest(stream, head),
       onPing: () => this.handlePing(),

@@ -3,6 +3,7 @@
  * gRPC library, because clients depend on etcd's exact error texts, limits and ping behaviour. For example, the grpc-js server has
  * different error texts for unknown methods, oversized messages and malformed messages.
  */
+
 import type { Socket } from "node:net";
 import { Code, status, WireError, type WireStatus } from "../../../proto/status.js";
 import { goQuote } from "../../base/go-formats.js";
@@ -16,6 +17,7 @@ import {
   statusFields,
 } from "../../grpc/frames.js";
 import type { FieldMap, ParsedHeaders } from "../../http2/headers.js";
+import { OutputBudget } from "../../http2/output-budget.js";
 import type { Stream } from "../../http2/stream.js";
 import type { Clock } from "../../runtime/clock.js";
 import type { Logger } from "../../runtime/logger.js";
@@ -122,6 +124,7 @@ class Http2RpcServer implements RpcServer {
       concurrentStreamsMax: limits.concurrentStreamsMax,
       keepalive: limits.keepalive,
       load: limits.load ?? defaultLoadLimits,
+      outputBudget: new OutputBudget(),
       leaderWatch: this.leaderWatch,
       onFatal,
     };

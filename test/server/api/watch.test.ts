@@ -225,6 +225,27 @@ it("a long message is encoded in chunks, once for all its watchers", async () =>
   expect(WatchResponse.decode(Buffer.concat(first)).events.map(({ kv }) => text(kv?.key))).toEqual(keys);
 });
 
+it("large events are sent over several event-loop iterations, and a small event does not wait for them", async () => {
+  const fixture = openFixture({ watchLimits: { sliceCostMax: 500 } });
+  const streams = [...Array.from({ length: 20 }, () => "large"), "small"].map((key) => {
+    const requests = new Inbox<WatchRequest>();
+    requests.send(watchCreate(key));
+    return fixture.services.watch.watch(requests, fixture.context())[Symbol.asyncIterator]();
+  });
+  await Promise.all(streams.map(next));
+  let iteration = 0;
+  let counter = setImmediate(function count() {
+    iteration += 1;
+    counter = setImmediate(count);
+  });
+  const received = Promise.all(streams.map((stream) => next(stream).then(() => iteration)));
+  const puts = [op.put("large", "x".repeat(100_000)), op.put("small", "x")];
+  await fixture.services.kv.txn(txn({ success: puts }), fixture.context());
+  const iterations = await received.finally(() => clearImmediate(counter));
+  expect(new Set(iterations).size).toBeGreaterThanOrEqual(7);
+  expect(iterations.at(-1)).toBe(iterations[0]);
+});
+
 describe("the stream", () => {
   it("stays open after the client half-closes", async () => {
     const { fixture, requests, responses } = openWatch();

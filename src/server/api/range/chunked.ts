@@ -9,7 +9,7 @@ import { abortError, yieldToEventLoop } from "../../../base/cancellation.js";
 import { Encoded } from "../../../serving/grpc/handler-types.js";
 import { ChunkCursor, encodePairs, firstChunkRequest, splitPairs } from "../../state/range-chunks.js";
 import type { RangeChunk, WorkerRangeResult } from "../../state/types.js";
-import { measureRead, runOnWorkerIfLong } from "../local-reads.js";
+import { measureRead, needsWorker, runOnWorkerIfLong } from "../local-reads.js";
 import { headerAt } from "../types.js";
 import type { RangeCall } from "./plan.js";
 import { readWholeRange } from "./whole.js";
@@ -51,9 +51,11 @@ export async function readFirstChunk(
 ): Promise<{ readonly first: RangeChunk; readonly count: number | undefined }> {
   const { request } = call;
   const chunkRequest = firstChunkRequest(request, keys);
+  // An inline read must follow without an await, so that it is counted before the next call checks its time slice.
+  const isLong =
+    request.revision > 0n && needsWorker(call.deps.replica.state, { kind: "chunk", request: chunkRequest });
   const first =
-    (request.revision > 0n ? await readChunkOnWorkerIfLong(call, chunkRequest) : undefined) ??
-    readMeasuredChunk(call, chunkRequest);
+    (isLong ? await readChunkOnWorkerIfLong(call, chunkRequest) : undefined) ?? readMeasuredChunk(call, chunkRequest);
   // Without a limit, all keys are read, so no separate count is needed.
   if (request.limit <= 0n || !first.more) return { first, count: undefined };
   const { count, revision } = await readWholeRange({ ...call, request: { ...request, limit: 0n, countOnly: true } });

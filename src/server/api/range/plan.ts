@@ -12,10 +12,10 @@
 import { type RangeRequest, RangeRequest_SortOrder, RangeRequest_SortTarget } from "../../../../proto/gen/etcd/rpc.js";
 import type { Mutex } from "../../../base/mutex.js";
 import type { Encoded } from "../../../serving/grpc/handler-types.js";
-import { type LongReadDependencies, needsWorker, type ReadCall } from "../local-reads.js";
+import { needsWorker, type ReadCall, type SlicedReadDependencies } from "../local-reads.js";
 import { type RangeResponseCache, readCached } from "./cache.js";
 
-export interface RangeDependencies extends LongReadDependencies {
+export interface RangeDependencies extends SlicedReadDependencies {
   /** Runs long chunked reads one at a time, because building many large responses at once could exhaust memory. */
   readonly chunkedMutex: Mutex;
   readonly responseCache: RangeResponseCache;
