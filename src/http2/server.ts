@@ -64,6 +64,7 @@ export class ServerConnection extends Connection {
         requestDrainMsMax,
       ),
     );
+    this.endIfDone();
   }
 
   override onStreamDone(stream: Stream): void {

@@ -429,6 +429,20 @@ describe("6.8 GOAWAY", () => {
     await wire.send();
     expect([wire.hasEnded, wire.of(type.headers, 5).length]).toEqual([true, 0]);
   });
+
+  it("from the server ends the connection with the last response, even if its request is still open", async () => {
+    const { wire, server, requests } = await serveConnected();
+    await wire.send(request(1, waitingFields, "more"));
+    server.close();
+    await wire.send();
+    await wire.send(of(type.ping, { flags: ack, payload: wire.of(type.ping)[0]?.payload ?? Buffer.alloc(0) }));
+    expect(wire.hasEnded).toBe(false);
+    requests[0]?.stream.respond([":status", "200"]);
+    requests[0]?.stream.write(Buffer.from("last"));
+    requests[0]?.stream.end(["grpc-status", "14"]);
+    await wire.send();
+    expect([wire.hasEnded, wire.dataOf(1), wire.of(type.headers, 1).length]).toEqual([true, ["last"], 2]);
+  });
 });
 
 describe("a connection that has ended", () => {
