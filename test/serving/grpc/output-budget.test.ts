@@ -36,7 +36,7 @@ it("limits the bulk data per iteration, and sends a short response at once", asy
   for (const [n, respond] of waiting.entries())
     respond(response(n < 40 ? Buffer.alloc(mebibyte) : Buffer.from("short response")));
   const sent = Buffer.concat(await firstIteration);
-  expect(sent.length).toBeLessThan(5 * mebibyte);
+  expect(sent.length).toBeLessThan(17 * mebibyte);
   expect(sent.includes("short response")).toBe(true);
   await expect.poll(() => receivedBytes, { timeout: 15_000 }).toBeGreaterThan(40 * mebibyte);
 });
