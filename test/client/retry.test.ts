@@ -336,6 +336,21 @@ describe("the timeout of a call", () => {
     await expect(late.client.get("k", { timeoutMs: 400 })).rejects.toMatchObject({ code: "TimedOut", attempts: 2 });
   });
 
+  it("does not blame the connection if it expires just before the request is sent", async () => {
+    // Each reading of the clock takes a millisecond, as if the process were descheduled there.
+    let nowMs = 0;
+    const { client } = scripted([], { clock: { now: () => nowMs++ } });
+    await client.get("k");
+    // A signal keeps the calls off the fast path, which does not check the deadline before sending.
+    const { signal } = new AbortController();
+    const outcomes = new Set<string>();
+    for (let timeoutMs = 0.5; timeoutMs < 20; timeoutMs += 1) {
+      const outcome = client.get("k", { timeoutMs, signal }).then(() => "served");
+      outcomes.add(await outcome.catch(({ code }: EtcdError) => code));
+    }
+    expect([...outcomes]).toEqual(["TimedOut", "served"]);
+  });
+
   it("also limits the time to connect", async () => {
     const { transport, client } = scripted([], { connectTimeoutMs: 700, clock: { now: () => 0 } });
     transport.connected = false;

@@ -22,6 +22,8 @@ export class CallScope {
   readonly signal: AbortSignal;
   readonly timeoutMs: number;
   readonly endless: boolean;
+  /** Whether the call has waited for anything before it could send its request, such as a connection or a retry. */
+  hasWaited = false;
   private readonly clock: MonotonicClock;
   private readonly startedMs: number;
   private readonly link: LinkedSignal;
@@ -42,6 +44,7 @@ export class CallScope {
 
   /** Settles like `promise`, or resolves with undefined if the deadline passes or the signal aborts first. */
   within<T>(promise: Promise<T>): Promise<T | undefined> {
+    this.hasWaited = true;
     return new Promise((resolve, reject) => {
       let timer: NodeJS.Timeout | undefined;
       let unsubscribe: (() => void) | undefined;
@@ -66,6 +69,7 @@ export class CallScope {
   }
 
   async sleep(ms: number): Promise<void> {
+    this.hasWaited = true;
     await sleep(Math.min(ms, this.remainingMs()), this.signal);
   }
 

@@ -82,13 +82,14 @@ interface TimeoutCauses {
 interface TimeLimit {
   readonly timeoutMs: number;
   readonly totalMs: number | undefined;
-  readonly everSent: boolean;
+  /** Whether the call tried to reach an endpoint, but never sent its request. False if its time ran out before it could try. */
+  readonly triedInVain: boolean;
 }
 
 /** Builds a timeout error that lists each endpoint's last failure. If several endpoints failed, `cause` is an AggregateError. */
 export function timedOut(
   { called }: RequestDescription,
-  { timeoutMs, totalMs = timeoutMs, everSent }: TimeLimit,
+  { timeoutMs, totalMs = timeoutMs, triedInVain }: TimeLimit,
   details: CallFacts,
   { eligibleEndpoints, lookupFailure, leaderless, cause }: TimeoutCauses,
 ): EtcdError {
@@ -103,8 +104,7 @@ export function timedOut(
   const causes = failed.map((failure) => failure.cause);
   return new EtcdError(text, {
     ...details,
-    // A call that started with no time left never tried to connect, so it reports "TimedOut" rather than "ConnectFailed".
-    code: everSent || timeoutMs <= 0 ? "TimedOut" : "ConnectFailed",
+    code: triedInVain ? "ConnectFailed" : "TimedOut",
     grpcStatus: Code.DEADLINE_EXCEEDED,
     retryable: true,
     cause:

@@ -406,6 +406,7 @@ export class Attempts {
 
   private async connect(endpoint: Endpoint, channel: Channel): Promise<void> {
     const { settings, endpoints } = this.#context;
+    this.scope.hasWaited = true;
     await connectEndpoint(endpoint, {
       channel,
       alternatives: typeof this.target === "object" ? [] : endpoints.alternativesTo(endpoint, this.avoid),
@@ -450,7 +451,9 @@ export class Attempts {
     this.renewAfterTimeout();
     if (error !== undefined && endpoint !== undefined && this.isAtFault(endpoint, error))
       context.markFailed(endpoint, error);
-    const bounds = { timeoutMs: scope.timeoutMs, totalMs: this.options.totalMs, everSent: this.everSent };
+    const wasSent = this.everSent || this.inFlight;
+    const triedInVain = !wasSent && (scope.hasWaited || error !== undefined || this.count > 1);
+    const bounds = { timeoutMs: scope.timeoutMs, totalMs: this.options.totalMs, triedInVain };
     const causes = {
       eligibleEndpoints: this.eligibleEndpoints(),
       lookupFailure: context.endpoints.lookupFailure,
