@@ -8,7 +8,7 @@ import { setTimeout as delay } from "node:timers/promises";
 
 /** Bytes that one step frees. */
 export const freeStepBytes = 1024 * 1024;
-/** Pause between two steps. The file system discards the freed blocks later, so they pile up if the steps come faster than the disk. */
+/** Pause between two steps. Freeing faster delays puts, even if each step is synced. */
 const freePauseMs = 8;
 
 /**

@@ -3,10 +3,7 @@
  * sending a large response to thousands of clients would otherwise block the loop for seconds.
  */
 
-/**
- * Copying this much to sockets takes about 20 ms. It exceeds what one time slice of watch messages produces, so that those do not queue
- * here ahead of other responses.
- */
+/** More than one time slice of watch messages produces, so that those do not queue here ahead of other responses. */
 const iterationBytesMax = 16 * 1024 * 1024;
 
 export interface Sender {

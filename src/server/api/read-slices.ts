@@ -8,7 +8,7 @@ import type { Clock } from "../../runtime/clock.js";
 import type { CallContext } from "../../serving/grpc/handler-types.js";
 
 const sliceMs = 10;
-/** A shorter read is not counted, so that ordinary gets never end a slice. */
+/** A shorter read is not counted, so that a stream of quick gets does not pause. */
 const countedMsMin = 0.1;
 
 export class ReadSlices {
