@@ -25,6 +25,8 @@ export interface Revisions {
   readonly version: number;
 }
 
+type Unlinked = Readonly<Record<"keys" | "leases", number[]>>;
+
 /** Word offsets in the payload of a node. The first two words hold the id of the change that preceded the node's oldest record. */
 const [newestAt, wasLiveAt] = [2, 3];
 /** Word offsets in a record. The position is shifted left by one bit, which is set for a tombstone. */
@@ -56,6 +58,8 @@ export class Memtable extends Slot {
   #end = 0;
   #weight = 0;
   #pairBytes = 0;
+  /** The nodes that {@link Memtable.load} has not linked yet. */
+  #unlinked: Unlinked = { keys: [], leases: [] };
   keyCount = 0;
   changeCount = 0;
 
@@ -72,11 +76,12 @@ export class Memtable extends Slot {
   }
 
   protected override clear(): void {
-    // A slot that was never used is still zero. Not writing to it leaves its pages unallocated.
-    if (this.keys.first() !== 0) this.#words.fill(0, keysHead, this.#nodesAt);
+    // A slot without a first record was never used and is still zero. Not writing to it leaves its pages unallocated.
+    if (this.revisions(this.#nodesAt).mod !== 0) this.#words.fill(0, keysHead, this.#nodesAt);
     this.#end = this.#nodesAt;
     this.#weight = 0;
     this.#pairBytes = 0;
+    this.#unlinked = { keys: [], leases: [] };
     this.keyCount = 0;
     this.changeCount = 0;
   }
@@ -88,7 +93,21 @@ export class Memtable extends Slot {
   }
 
   /** Adds a change that is newer than all earlier ones. Returns false, and changes nothing, if there is no space for it. */
-  add({ key, row, previous, pairBytes }: KeyChange): boolean {
+  add(change: KeyChange): boolean {
+    return this.#add(change, undefined);
+  }
+
+  /** A faster {@link Memtable.add} for rebuilding a memtable. {@link Memtable.finishLoading} must be called before it is read or added to. */
+  load(change: KeyChange): boolean {
+    return this.#add(change, this.#unlinked);
+  }
+
+  finishLoading(): void {
+    this.keys.linkAll(this.#unlinked.keys.splice(0));
+    this.#leases.linkAll(this.#unlinked.leases.splice(0));
+  }
+
+  #add({ key, row, previous, pairBytes }: KeyChange, unlinked: Unlinked | undefined): boolean {
     if (this.#end + recordWords + 2 * nodeWordsMax(leaseBytes + key.length) > this.#words.length) return false;
     const words = this.#words;
     const bucket = this.#bucket(packed.set(key));
@@ -99,18 +118,34 @@ export class Memtable extends Slot {
       this.#integers[node >> 1] = previous;
       words[node + newestAt] = record;
       words[node + wasLiveAt] = row.dead || row.version > 1n ? 1 : 0;
-      if (bucket !== 0) this.keys.locate(packed);
-      this.#end = this.keys.insert(node, packed);
+      // A key without a bucket is linked at once, because only a search can find it again.
+      this.#appendNode(this.keys, bucket === 0 ? undefined : unlinked?.keys);
       if (bucket !== 0) Atomics.store(words, bucket, node);
       this.keyCount += 1;
     } else Atomics.store(words, known + newestAt, record);
-    if (row.lease !== 0n && this.#leases.locate(packed.set(leaseKey(row.lease, key))) === 0) {
-      this.#end = this.#leases.insert(this.#end, packed);
+    if (row.lease !== 0n) {
+      packed.set(leaseKey(row.lease, key));
+      // Only the pair of a key's oldest record can be unlinked. That record directly precedes the key's node.
+      if (known === 0) this.#appendNode(this.#leases, unlinked?.leases);
+      else if (row.lease !== this.#lease(known - recordWords) && this.#leases.locate(packed) === 0) {
+        this.#end = this.#leases.insert(this.#end, packed);
+      }
     }
     this.#weight += known === 0 && row.dead ? deletionWeight : 1;
     this.#pairBytes += pairBytes;
     this.changeCount += 1;
     return true;
+  }
+
+  /** Appends a node for `packed`, which is not in the list. With `unlinked`, the node is added to that array instead of being linked. */
+  #appendNode(list: SkipList, unlinked: number[] | undefined): void {
+    if (unlinked === undefined) {
+      list.locate(packed);
+      this.#end = list.insert(this.#end, packed);
+    } else {
+      unlinked.push(this.#end);
+      this.#end = list.write(this.#end, packed);
+    }
   }
 
   #appendRecord({ id, createRevision, version, lease, dead }: KeyRow, older: number): number {
@@ -184,9 +219,13 @@ export class Memtable extends Slot {
       id: this.id(record),
       createRevision: BigInt(this.#numbers[(record + createdAt) >> 1] ?? 0),
       version: BigInt(this.#numbers[(record + versionAt) >> 1] ?? 0),
-      lease: this.#integers[(record + leaseAt) >> 1] ?? 0n,
+      lease: this.#lease(record),
       dead: this.isDead(record),
     };
+  }
+
+  #lease(record: number): bigint {
+    return this.#integers[(record + leaseAt) >> 1] ?? 0n;
   }
 
   /** Yields the keys at or after `from` that a change has attached to the lease, in byte order. */

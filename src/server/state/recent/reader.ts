@@ -118,13 +118,14 @@ export class RecentReader {
     for (let bytes = 2 ** 20; !loaded.has(name); bytes *= 8) {
       const table = new Memtable(new ArrayBuffer(bytes));
       table.claim({ file: this.#file, position: after });
-      if (addAll(table, changesBetween(this.#parts.revisions, after, through))) loaded.set(name, table);
+      if (loadAll(table, changesBetween(this.#parts.revisions, after, through))) loaded.set(name, table);
     }
     return loaded.get(name) as Memtable;
   }
 }
 
-function addAll(table: Memtable, changes: ReturnType<typeof changesBetween>): boolean {
-  for (const change of changes) if (!table.add(change)) return false;
+function loadAll(table: Memtable, changes: ReturnType<typeof changesBetween>): boolean {
+  for (const change of changes) if (!table.load(change)) return false;
+  table.finishLoading();
   return true;
 }

@@ -6,6 +6,7 @@
  * A node is addressed by the index of its first 32-bit word, and 0 means "no node". It consists of {@link payloadWords} words for the owner
  * of the list, a word with the key's length and the node's height, one link per level, and the key.
  */
+import { radixSort } from "./radix-sort.js";
 
 export const payloadWords = 4;
 const sizeAt = payloadWords;
@@ -60,7 +61,7 @@ export function nodeWordsMax(keyBytes: number): number {
   return (linksAt + heightMax + wordCount(keyBytes) + 1) & ~1;
 }
 
-/** The predecessor of the key on each level, as found by the last {@link SkipList.locate}. */
+/** The predecessor on each level of the node to be linked next. */
 const predecessors = new Int32Array(heightMax);
 
 export class SkipList {
@@ -137,18 +138,50 @@ export class SkipList {
 
   /** Links a node for the key that was just located. The caller has written the payload at `node`. Returns the address after the node. */
   insert(node: number, key: PackedKey): number {
+    const end = this.write(node, key);
+    this.#link(node);
+    return end;
+  }
+
+  /** Like {@link SkipList.insert}, but needs no search. The node is not in the list until it is passed to {@link SkipList.linkAll}. */
+  write(node: number, key: PackedKey): number {
     const words = this.#words;
     const height = heightAt(node);
     const keyAt = node + linksAt + height;
     const count = wordCount(key.bytes);
     words[node + sizeAt] = (key.bytes << heightBits) | height;
     for (let at = 0; at < count; at++) words[keyAt + at] = key.words[at] ?? 0;
-    for (let level = 0; level < height; level++) {
+    return (keyAt + count + 1) & ~1;
+  }
+
+  /** Links written nodes in one pass over the list. Their keys must be distinct, and not in the list yet. */
+  linkAll(nodes: readonly number[]): void {
+    const words = this.#words;
+    const compare = (a: number, b: number): number => this.compareNodes(a, this, b);
+    const sorted = Int32Array.from(nodes);
+    radixSort(sorted, { compare, word: (node, depth) => unsignedKeyWord(words, node, depth) });
+    predecessors.fill(this.#head);
+    for (const node of sorted) {
+      const height = heightAt(node);
+      for (let level = 0; level < height; level++) {
+        let next = words[(predecessors[level] ?? 0) + linksAt + level] ?? 0;
+        for (; next !== 0 && compare(next, node) < 0; next = words[next + linksAt + level] ?? 0) {
+          predecessors[level] = next;
+        }
+      }
+      this.#link(node);
+    }
+  }
+
+  /** Links a node after the predecessors, and makes it the predecessor on its levels. */
+  #link(node: number): void {
+    const words = this.#words;
+    for (let level = 0, height = heightAt(node); level < height; level++) {
       const link = (predecessors[level] ?? 0) + linksAt + level;
       words[node + linksAt + level] = words[link] ?? 0;
       Atomics.store(words, link, node);
+      predecessors[level] = node;
     }
-    return (keyAt + count + 1) & ~1;
   }
 
   /** Returns a negative number if the node's key sorts before `key`, 0 if the keys are equal, and a positive number otherwise. */
@@ -190,6 +223,11 @@ export class SkipList {
 
 function keyAddress(node: number, size: number): number {
   return node + linksAt + (size & ((1 << heightBits) - 1));
+}
+
+function unsignedKeyWord(words: Int32Array, node: number, index: number): number {
+  const size = words[node + sizeAt] ?? 0;
+  return index < wordCount(size >>> heightBits) ? ((words[keyAddress(node, size) + index] ?? 0) ^ signBit) >>> 0 : 0;
 }
 
 /** Derives a node's height from a hash of its address, because the state uses no randomness. */

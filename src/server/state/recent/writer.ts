@@ -90,7 +90,7 @@ export class RecentWriter {
   recover(): void {
     const first = revisionId((this.#committedLag?.indexedRevision ?? 0) + 1, 0);
     if (this.#parts.revisions.hasMoreFrom(first, largeKeysMin)) this.#parts.slots?.grow();
-    if (this.#replay((change) => this.#addToMemtable(change))) return;
+    if (this.#replay((change) => this.#activeTable(change)?.load(change) === true)) return;
     // The large memtables get the same labels as these incomplete ones.
     for (const table of [this.#view.active, this.#view.merging]) table?.unlabel();
     this.discard();
@@ -108,10 +108,12 @@ export class RecentWriter {
     const { indexedRevision, merge } = this.#committedLag;
     const activeFrom = merge?.revision ?? indexedRevision;
     for (const change of changesBetween(revisions, indexedRevision, activeFrom)) if (!add(change)) return false;
+    this.#view.active?.finishLoading();
     if (this.#view.active !== undefined) this.#startMerge(merge?.key);
     for (const change of changesBetween(revisions, activeFrom, meta.number("revision") ?? 1)) {
       if (!add(change)) return false;
     }
+    this.#view.active?.finishLoading();
     return true;
   }
 
@@ -130,7 +132,7 @@ export class RecentWriter {
 
   /** Records a change of a key, which must already be in `rev`. */
   record(change: KeyChange): void {
-    if (!this.#isDirect && !this.#addToMemtable(change)) {
+    if (!this.#isDirect && this.#activeTable(change)?.add(change) !== true) {
       this.mergeAll();
       this.#isDirect = true;
       this.#needsCommit = true;
@@ -138,14 +140,15 @@ export class RecentWriter {
     if (this.#isDirect) this.#parts.stored.put([change]);
   }
 
-  #addToMemtable(change: KeyChange): boolean {
+  /** Returns the memtable for the next change, or undefined if no slot is free. */
+  #activeTable(change: KeyChange): Memtable | undefined {
     const view = this.#view;
     this.#revision = revisionOf(change.row.id);
     if (view.active === undefined) {
       if (view.merging === undefined) this.#indexedRevision = this.#revision - 1;
       view.active = this.#parts.slots?.table(this.#file, this.#revision - 1);
     }
-    return view.active?.add(change) === true;
+    return view.active;
   }
 
   /** Does a batch's share of the merge, and starts the next merge if the active memtable is full. */
