@@ -14,7 +14,9 @@ const countedMsMin = 0.1;
 export class ReadSlices {
   private readonly clock: Clock;
   private readonly queue = new Mutex();
+  private readonly continuations = new Mutex();
   private spentMs = 0;
+  private sliceEnd: Promise<void> | undefined;
 
   constructor(clock: Clock) {
     this.clock = clock;
@@ -26,16 +28,34 @@ export class ReadSlices {
   }
 
   count(durationMs: number): void {
-    if (durationMs >= countedMsMin) this.spentMs += durationMs;
+    if (durationMs < countedMsMin) return;
+    this.spentMs += durationMs;
+    // The timer starts with the slice, so that it is already due when the slice is used up, and the thread never idles.
+    this.sliceEnd ??= yieldToEventLoop(this.clock).then(() => {
+      this.spentMs = 0;
+      this.sliceEnd = undefined;
+    });
   }
 
   /** Resolves in a slice that has time left, in order of arrival. Rejects if the call was cancelled meanwhile. */
   async next(context: Pick<CallContext, "signal">): Promise<void> {
     await this.queue.run(async () => {
-      if (!this.isUsedUp) return;
-      await yieldToEventLoop(this.clock);
-      this.spentMs = 0;
+      if (this.isUsedUp) await this.sliceEnd;
     });
     if (context.signal.aborted) throw abortError(context.signal);
+  }
+
+  /** Runs and counts a later part of a long read. These parts join the queue one at a time, so a new read waits for at most one of them. */
+  continueRead<T>(context: Pick<CallContext, "signal">, work: () => T): Promise<T> {
+    return this.continuations.run(async () => {
+      if (this.isUsedUp) await this.next(context);
+      if (context.signal.aborted) throw abortError(context.signal);
+      const startedMs = this.clock.monotonicMs();
+      try {
+        return work();
+      } finally {
+        this.count(this.clock.monotonicMs() - startedMs);
+      }
+    });
   }
 }

@@ -1,5 +1,7 @@
 /** Many slow reads that are released at once do not run in one event-loop iteration. */
+
 import { afterEach, expect, it, vi } from "vitest";
+import type { RangeRequest } from "../../../proto/gen/etcd/rpc.js";
 import { systemClock } from "../../../src/runtime/clock.js";
 import type { Services } from "../../../src/server/api/types.js";
 import type { CallContext } from "../../../src/serving/grpc/handler-types.js";
@@ -8,23 +10,31 @@ import { all, op, put, range, txn } from "./wire.js";
 
 const openFixture = useFixtures(afterEach);
 
-/** Each read of the state takes `readMs`. `slices` has the number of reads between two yields to the event loop. */
-async function openMember(readMs: number) {
+/** Each read of the state takes `readMs`. `slices` has the number of reads that took time, between two yields to the event loop. */
+async function openMember(readMs: number | ((request: RangeRequest) => number), otherKeys = 0) {
   let nowMs = 0;
   const slices = [0];
-  const after = (delayMs: number, callback: () => void) =>
-    systemClock.after(delayMs, () => {
-      slices.push(0);
-      callback();
-    });
+  // As in an event loop, all timers that are due run in one iteration.
+  const due: (() => void)[] = [];
+  const runDue = (): void => {
+    slices.push(0);
+    for (const callback of due.splice(0)) callback();
+  };
+  const after = (delayMs: number, callback: () => void) => {
+    if (delayMs > 0) return systemClock.after(delayMs, callback);
+    if (due.push(callback) === 1) systemClock.after(0, runDue);
+    return () => undefined;
+  };
   const fixture = openFixture({ clock: { ...systemClock, monotonicMs: () => nowMs, after } });
   await fixture.services.kv.put(put("k"), fixture.context());
+  for (let n = 0; n < otherKeys; n++) await fixture.services.kv.put(put(`k-${n}`), fixture.context());
   const { state } = fixture.replica;
   for (const name of ["range", "rangeChunk", "readTxn"] as const) {
     const read = state[name].bind(state) as (...request: unknown[]) => never;
     vi.spyOn(state, name).mockImplementation((...request: unknown[]) => {
-      nowMs += readMs;
-      slices.push((slices.pop() ?? 0) + 1);
+      const tookMs = typeof readMs === "number" ? readMs : readMs(request[0] as RangeRequest);
+      nowMs += tookMs;
+      if (tookMs > 0) slices.push((slices.pop() ?? 0) + 1);
       return read(...request);
     });
   }
@@ -42,6 +52,39 @@ it.each<[string, (services: Services, key: string, context: CallContext) => Prom
   await Promise.all(Array.from({ length: 100 }, (_, n) => call(fixture.services, `k${n}`, fixture.context())));
   expect(slices.reduce((sum, count) => sum + count)).toBe(100);
   expect(Math.max(...slices)).toBeLessThanOrEqual(15);
+});
+
+it.each<[string, (services: Services, limit: bigint, context: CallContext) => Promise<unknown>]>([
+  ["lists", ({ kv }, limit, context) => kv.range(range("k", "l", { limit }), context)],
+  ["streamed lists", ({ kv }, limit, context) => all(kv.rangeStream(range("k", "l", { limit }), context))],
+])("the later chunks of simultaneous %s run in time slices", async (_what, call) => {
+  const { fixture, slices } = await openMember((request) => (request.key.length > 1 ? 5 : 0), 60);
+  await Promise.all(Array.from({ length: 40 }, (_, n) => call(fixture.services, BigInt(100 + n), fixture.context())));
+  expect(slices.reduce((sum, count) => sum + count)).toBeGreaterThanOrEqual(40);
+  expect(Math.max(...slices)).toBeLessThanOrEqual(2);
+});
+
+it("a get does not wait for all lists that have already started", async () => {
+  const { fixture, slices } = await openMember((request) => (request.key.length > 1 ? 5 : 0), 60);
+  const { kv } = fixture.services;
+  const lists = Array.from({ length: 40 }, (_, n) =>
+    kv.range(range("k", "l", { limit: BigInt(100 + n) }), fixture.context()),
+  );
+  await new Promise<void>((resolve) => systemClock.after(0, resolve));
+  await kv.range(range("k", "", { serializable: true }), fixture.context());
+  expect(slices.reduce((sum, count) => sum + count)).toBeLessThan(10);
+  await Promise.all(lists);
+});
+
+it("slow gets in different event-loop iterations never wait", async () => {
+  const { fixture, slices } = await openMember(6);
+  for (let n = 0; n < 5; n++) {
+    const get = fixture.services.kv.range(range(`k${n}`, "", { serializable: true }), fixture.context());
+    const before = slices.length;
+    await get;
+    expect(slices).toHaveLength(before);
+    await new Promise<void>((resolve) => systemClock.after(0, resolve));
+  }
 });
 
 it("quick gets never wait", async () => {

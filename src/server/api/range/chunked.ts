@@ -123,17 +123,19 @@ function readTimeSliceOnWorker(
 
 /** Appends chunks to `rest` until the time slice ends. If the next chunk is slow, reads only that chunk, on the range thread. */
 async function readTimeSlice(call: RangeCall, cursor: ChunkCursor, rest: Uint8Array[]): Promise<void> {
-  const { clock, replica } = call.deps;
+  const { clock, replica, readSlices } = call.deps;
   const append = (chunk: RangeChunk): void => {
     cursor.advance(chunk);
     rest.push(encodePairs(chunk.pairs));
   };
   const slowChunk = await readChunkOnWorkerIfLong(call, cursor.nextRequest());
   if (slowChunk !== undefined) return append(slowChunk);
-  const endMs = clock.monotonicMs() + timeSliceMs;
-  do {
-    append(replica.state.rangeChunk(cursor.nextRequest(), call.caller));
-  } while (!cursor.isDone && clock.monotonicMs() < endMs);
+  await readSlices.continueRead(call.context, () => {
+    const endMs = clock.monotonicMs() + timeSliceMs;
+    do {
+      append(replica.state.rangeChunk(cursor.nextRequest(), call.caller));
+    } while (!cursor.isDone && clock.monotonicMs() < endMs);
+  });
 }
 
 /** Yields to the event loop, then throws if the call was cancelled. */

@@ -32,7 +32,7 @@ export async function* rangeStream(
 }
 
 async function* streamChunks(call: RangeCall): AsyncGenerator<RangeStreamResponse> {
-  const { deps, request, caller } = call;
+  const { deps, request, context, caller } = call;
   const { first, count } = await readFirstChunk(call, firstChunkKeys);
   const cursor = ChunkCursor.after(request, first, { keys: firstChunkKeys, bytes: deps.limits.requestBytesMax });
   let chunk = first;
@@ -40,7 +40,9 @@ async function* streamChunks(call: RangeCall): AsyncGenerator<RangeStreamRespons
     yield partialResponse(chunk.pairs.map(decodePair));
     await yieldBetweenChunks(call);
     const next = cursor.nextRequest();
-    chunk = (await readChunkOnWorkerIfLong(call, next)) ?? deps.replica.state.rangeChunk(next, caller);
+    chunk =
+      (await readChunkOnWorkerIfLong(call, next)) ??
+      (await deps.readSlices.continueRead(context, () => deps.replica.state.rangeChunk(next, caller)));
     cursor.advance(chunk);
   }
   const ending = {
