@@ -14,7 +14,10 @@ const countedMsMin = 0.1;
 export class ReadSlices {
   private readonly clock: Clock;
   private readonly queue = new Mutex();
-  private readonly continuations = new Mutex();
+  /** The waiting calls of {@link continueRead}, oldest first. Each adds one turn, which may go to another chunk. */
+  private readonly chunks: { readonly keysRead: number; readonly read: () => void }[] = [];
+  private readonly chunkTurns = new Mutex();
+  private oldestCreditMs = 0;
   private spentMs = 0;
   private sliceEnd: Promise<void> | undefined;
 
@@ -39,23 +42,48 @@ export class ReadSlices {
 
   /** Resolves in a slice that has time left, in order of arrival. Rejects if the call was cancelled meanwhile. */
   async next(context: Pick<CallContext, "signal">): Promise<void> {
-    await this.queue.run(async () => {
-      if (this.isUsedUp) await this.sliceEnd;
-    });
+    await this.timeLeft();
     if (context.signal.aborted) throw abortError(context.signal);
   }
 
-  /** Runs and counts a later part of a long read. These parts join the queue one at a time, so a new read waits for at most one of them. */
-  continueRead<T>(context: Pick<CallContext, "signal">, work: () => T): Promise<T> {
-    return this.continuations.run(async () => {
-      if (this.isUsedUp) await this.next(context);
-      if (context.signal.aborted) throw abortError(context.signal);
-      const startedMs = this.clock.monotonicMs();
-      try {
-        return work();
-      } finally {
-        this.count(this.clock.monotonicMs() - startedMs);
-      }
+  private timeLeft(): Promise<void> {
+    return this.queue.run(async () => {
+      if (this.isUsedUp) await this.sliceEnd;
     });
+  }
+
+  /**
+   * Reads a later chunk of a range that has `keysRead` keys so far. These chunks join the queue one at a time, so a new read waits for at
+   * most one of them.
+   */
+  continueRead<T>({ signal }: Pick<CallContext, "signal">, keysRead: number, work: () => T): Promise<T> {
+    return new Promise((resolve, reject) => {
+      const read = (): void => {
+        try {
+          if (signal.aborted) throw abortError(signal);
+          resolve(work());
+        } catch (error) {
+          reject(error);
+        }
+      };
+      this.chunks.push({ keysRead, read });
+      void this.chunkTurns.run(async () => {
+        if (this.isUsedUp) await this.timeLeft();
+        this.readOneChunk();
+      });
+    });
+  }
+
+  /** Half of the time goes to the range with the fewest keys, so that short lists overtake long ones. The other half prevents starvation. */
+  private readOneChunk(): void {
+    const { chunks, clock } = this;
+    const isOldestDue = this.oldestCreditMs > 0;
+    const fewest = chunks.reduce((keys, { keysRead }) => Math.min(keys, keysRead), Number.POSITIVE_INFINITY);
+    const [chunk] = chunks.splice(isOldestDue ? 0 : chunks.findIndex(({ keysRead }) => keysRead === fewest), 1);
+    const startedMs = clock.monotonicMs();
+    chunk?.read();
+    const durationMs = clock.monotonicMs() - startedMs;
+    this.oldestCreditMs += isOldestDue ? -durationMs : durationMs;
+    this.count(durationMs);
   }
 }

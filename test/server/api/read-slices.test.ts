@@ -5,7 +5,7 @@ import type { RangeRequest } from "../../../proto/gen/etcd/rpc.js";
 import { systemClock } from "../../../src/runtime/clock.js";
 import type { Services } from "../../../src/server/api/types.js";
 import type { CallContext } from "../../../src/serving/grpc/handler-types.js";
-import { useFixtures } from "./fixture.js";
+import { type ApiFixture, useFixtures } from "./fixture.js";
 import { all, op, put, range, txn } from "./wire.js";
 
 const openFixture = useFixtures(afterEach);
@@ -74,6 +74,54 @@ it("a get does not wait for all lists that have already started", async () => {
   await kv.range(range("k", "", { serializable: true }), fixture.context());
   expect(slices.reduce((sum, count) => sum + count)).toBeLessThan(10);
   await Promise.all(lists);
+});
+
+/** Adds `count` keys after `prefix`. */
+async function fill(fixture: ApiFixture, prefix: string, count: number): Promise<void> {
+  for (let from = 0; from < count; from += 100) {
+    const success = Array.from({ length: 100 }, (_, n) => op.put(`${prefix}${from + n}`, "v"));
+    await fixture.services.kv.txn(txn({ success }), fixture.context());
+  }
+}
+
+it("a short list overtakes long ones, however slow its chunks are", async () => {
+  let chunks = 0;
+  let startShortList = (): void => undefined;
+  const { fixture } = await openMember(({ limit }) => {
+    chunks += 1;
+    if (limit === 512n) startShortList();
+    return 6;
+  });
+  await fill(fixture, "long", 2500);
+  await fill(fixture, "short", 200);
+  const list = (from: string, to: string) =>
+    fixture.services.kv.range(range(from, to, { serializable: true }), fixture.context());
+  const started = new Promise<void>((resolve) => {
+    startShortList = resolve;
+  });
+  const longLists = Array.from({ length: 30 }, (_, n) => list("long", `m${n}`));
+  await started;
+  const before = chunks;
+  expect((await list("short", "t")).kvs).toHaveLength(200);
+  expect(chunks - before).toBeLessThan(20);
+  for (const { kvs } of await Promise.all(longLists)) expect(kvs).toHaveLength(2500);
+});
+
+it("a long list finishes although short ones keep arriving", async () => {
+  const { fixture } = await openMember(({ limit }) => (limit > 32n ? 6 : 0));
+  await fill(fixture, "long", 2500);
+  await fill(fixture, "short", 100);
+  const list = (from: string, to: string) =>
+    fixture.services.kv.range(range(from, to, { serializable: true }), fixture.context());
+  const shortListsMax = 300;
+  let [shortLists, isDone] = [0, false];
+  const clients = Array.from({ length: 8 }, async () => {
+    while (!isDone && shortLists < shortListsMax) await list("short10", `t${shortLists++}`);
+  });
+  await list("long", "m");
+  isDone = true;
+  expect(shortLists).toBeLessThan(shortListsMax);
+  await Promise.all(clients);
 });
 
 it("slow gets in different event-loop iterations never wait", async () => {

@@ -16,8 +16,8 @@ import { readWholeRange } from "./whole.js";
 
 /** Number of keys in the first chunk. Reading this many is fast even if the values are large. */
 const firstChunkKeys = 32;
-/** How long chunks are read before yielding to the event loop. */
-const timeSliceMs = 5;
+/** A read that has reached either size continues only when it holds `chunkedMutex`. */
+const concurrentMax = { keys: 2000, bytes: 2 ** 20 } as const;
 const attemptsMax = 3;
 
 /**
@@ -69,7 +69,7 @@ function readMeasuredChunk({ deps, caller }: RangeCall, request: RangeRequest): 
 }
 
 /** Returns undefined if the caller must read the chunk inline. */
-export async function readChunkOnWorkerIfLong(call: RangeCall, request: RangeRequest): Promise<RangeChunk | undefined> {
+async function readChunkOnWorkerIfLong(call: RangeCall, request: RangeRequest): Promise<RangeChunk | undefined> {
   const result = await runOnWorkerIfLong(call, { kind: "chunk", request });
   if (result === undefined) return undefined;
   const { head, list, revision } = result;
@@ -89,7 +89,10 @@ async function readOtherChunks(call: RangeCall, first: RangeChunk, offload: bool
   let cursor = ChunkCursor.after(request, first, size);
   let { pairs } = first;
   const rest: Uint8Array[] = [];
-  // Read one time slice before queueing. Most reads finish within that slice, and so never wait behind long reads.
+  const append = async (): Promise<void> => {
+    const chunk = await readNextChunk(call, cursor);
+    rest.push(encodePairs(chunk.pairs));
+  };
   const slice = offload ? await readTimeSliceOnWorker(call, cursor) : undefined;
   if (slice !== undefined) {
     // Check again, because the caller's permissions may have changed since the first chunk.
@@ -99,13 +102,14 @@ async function readOtherChunks(call: RangeCall, first: RangeChunk, offload: bool
     rest.push(slice.pairs);
     cursor = ChunkCursor.after(request, { pairs: last === undefined ? [] : [last], more, revision }, size);
     cursor.taken = pairs.length + slice.taken;
-  } else if (!cursor.isDone) await readTimeSlice(call, cursor, rest);
+  }
+  while (!cursor.isDone && cursor.taken < concurrentMax.keys && totalBytes([...pairs, ...rest]) < concurrentMax.bytes) {
+    await append();
+  }
   if (!cursor.isDone) {
     await deps.chunkedMutex.run(async () => {
-      while (!cursor.isDone) {
-        await yieldBetweenChunks(call);
-        await readTimeSlice(call, cursor, rest);
-      }
+      // The yield's timer runs during the read, so that the thread does not idle.
+      while (!cursor.isDone) await Promise.all([yieldBetweenChunks(call), append()]);
     });
   }
   return { pairs, rest, taken: cursor.taken, more: cursor.more, revision: cursor.position.revision };
@@ -121,21 +125,19 @@ function readTimeSliceOnWorker(
   });
 }
 
-/** Appends chunks to `rest` until the time slice ends. If the next chunk is slow, reads only that chunk, on the range thread. */
-async function readTimeSlice(call: RangeCall, cursor: ChunkCursor, rest: Uint8Array[]): Promise<void> {
-  const { clock, replica, readSlices } = call.deps;
-  const append = (chunk: RangeChunk): void => {
-    cursor.advance(chunk);
-    rest.push(encodePairs(chunk.pairs));
-  };
-  const slowChunk = await readChunkOnWorkerIfLong(call, cursor.nextRequest());
-  if (slowChunk !== undefined) return append(slowChunk);
-  await readSlices.continueRead(call.context, () => {
-    const endMs = clock.monotonicMs() + timeSliceMs;
-    do {
-      append(replica.state.rangeChunk(cursor.nextRequest(), call.caller));
-    } while (!cursor.isDone && clock.monotonicMs() < endMs);
-  });
+/** Reads the cursor's next chunk, and advances the cursor. A slow chunk is read on the range thread. */
+export async function readNextChunk(call: RangeCall, cursor: ChunkCursor): Promise<RangeChunk> {
+  const { deps, context, caller } = call;
+  const request = cursor.nextRequest();
+  const chunk =
+    (await readChunkOnWorkerIfLong(call, request)) ??
+    (await deps.readSlices.continueRead(context, cursor.taken, () => deps.replica.state.rangeChunk(request, caller)));
+  cursor.advance(chunk);
+  return chunk;
+}
+
+function totalBytes(parts: readonly Uint8Array[]): number {
+  return parts.reduce((sum, { length }) => sum + length, 0);
 }
 
 /** Yields to the event loop, then throws if the call was cancelled. */

@@ -7,7 +7,7 @@ import { decodePair } from "../../state/key-value-codec.js";
 import { ChunkCursor, nextChunkKeys, splitPairs } from "../../state/range-chunks.js";
 import { validateRange } from "../kv-validate.js";
 import { headerAt } from "../types.js";
-import { readChunkOnWorkerIfLong, readFirstChunk, yieldBetweenChunks } from "./chunked.js";
+import { readFirstChunk, readNextChunk, yieldBetweenChunks } from "./chunked.js";
 import { canReadInChunks, hasFilter, isInKeyOrder, type RangeCall, type RangeDependencies } from "./plan.js";
 import { readWholeRange } from "./whole.js";
 
@@ -32,18 +32,14 @@ export async function* rangeStream(
 }
 
 async function* streamChunks(call: RangeCall): AsyncGenerator<RangeStreamResponse> {
-  const { deps, request, context, caller } = call;
+  const { deps, request } = call;
   const { first, count } = await readFirstChunk(call, firstChunkKeys);
   const cursor = ChunkCursor.after(request, first, { keys: firstChunkKeys, bytes: deps.limits.requestBytesMax });
   let chunk = first;
   while (!cursor.isDone) {
     yield partialResponse(chunk.pairs.map(decodePair));
     await yieldBetweenChunks(call);
-    const next = cursor.nextRequest();
-    chunk =
-      (await readChunkOnWorkerIfLong(call, next)) ??
-      (await deps.readSlices.continueRead(context, () => deps.replica.state.rangeChunk(next, caller)));
-    cursor.advance(chunk);
+    chunk = await readNextChunk(call, cursor);
   }
   const ending = {
     header: headerAt(deps.replica, first.revision),
