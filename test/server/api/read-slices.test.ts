@@ -86,10 +86,10 @@ async function fill(fixture: ApiFixture, prefix: string, count: number): Promise
 
 it("a short list overtakes long ones, however slow its chunks are", async () => {
   let chunks = 0;
-  let startShortList = (): void => undefined;
+  let startShortList: (() => void) | undefined;
   const { fixture } = await openMember(({ limit }) => {
     chunks += 1;
-    if (limit === 512n) startShortList();
+    if (limit === 512n) startShortList?.();
     return 6;
   });
   await fill(fixture, "long", 2500);
@@ -114,12 +114,13 @@ it("a long list finishes although short ones keep arriving", async () => {
   const list = (from: string, to: string) =>
     fixture.services.kv.range(range(from, to, { serializable: true }), fixture.context());
   const shortListsMax = 300;
-  let [shortLists, isDone] = [0, false];
+  let shortLists = 0;
+  const done = new AbortController();
   const clients = Array.from({ length: 8 }, async () => {
-    while (!isDone && shortLists < shortListsMax) await list("short10", `t${shortLists++}`);
+    while (!done.signal.aborted && shortLists < shortListsMax) await list("short10", `t${shortLists++}`);
   });
   await list("long", "m");
-  isDone = true;
+  done.abort();
   expect(shortLists).toBeLessThan(shortListsMax);
   await Promise.all(clients);
 });

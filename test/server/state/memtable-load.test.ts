@@ -58,10 +58,10 @@ it.each([
     expect(loaded.keys.seek(new PackedKey().set(key))).toBe(node);
     listed.push([hex(key), loaded.id(loaded.find(new PackedKey().set(key), Number.POSITIVE_INFINITY))]);
   }
-  expect(listed).toEqual([...newest].sort(([a], [b]) => (a < b ? -1 : 1)));
+  expect(listed).toEqual([...newest].toSorted(([a], [b]) => (a < b ? -1 : 1)));
   for (const lease of leases.slice(1)) {
     const keys = new Set(changes.filter(({ row }) => row.lease === lease).map(({ key }) => hex(key)));
-    expect([...loaded.keysOfLease(lease, Buffer.alloc(0))].map(hex)).toEqual([...keys].sort());
+    expect([...loaded.keysOfLease(lease, Buffer.alloc(0))].map(hex)).toEqual([...keys].toSorted());
   }
   // The same changes must fit again after a crash.
   const limits = { changesMax: 1e9, pairBytesMax: 1e9, tableBytes: 0, pendingBytes: 0 };

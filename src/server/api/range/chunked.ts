@@ -1,5 +1,5 @@
 /**
- * The chunked strategy: reads a range in chunks at one revision, and yields to the event loop between time slices. Most ranges end within
+ * The chunked strategy: reads a range in chunks at one revision, and yields to the event loop between them. Most ranges end within
  * the first chunk. A chunk at a revision far in the past is slow however few keys it has, so the range thread reads it.
  */
 import { encoded } from "../../../../proto/encoded.js";

@@ -5,8 +5,8 @@
 
 export interface SortKeys {
   /** Returns the key's word at `depth` as an unsigned number, or 0 after the end of the key. */
-  word(node: number, depth: number): number;
-  compare(a: number, b: number): number;
+  readonly word: (node: number, depth: number) => number;
+  readonly compare: (a: number, b: number) => number;
 }
 
 /** Shorter runs, and runs whose keys share this many words, are sorted by comparison. */
@@ -17,7 +17,7 @@ const runMax = 2 ** 21;
 /** Sorts `nodes` in place. The first `depth` words of their keys must be equal. */
 export function radixSort(nodes: Int32Array, keys: SortKeys, depth = 0): void {
   const { length } = nodes;
-  if (length < runMin || length > runMax || depth >= depthMax) return void nodes.sort(keys.compare);
+  if (length < runMin || length > runMax || depth >= depthMax) return nodes.set(nodes.toSorted(keys.compare));
   const entries = new Float64Array(length);
   let isCommon = true;
   for (let at = 0; at < length; at++) {
