@@ -125,6 +125,35 @@ it("a long list finishes although short ones keep arriving", async () => {
   await Promise.all(clients);
 });
 
+const keyOf = (n: number): string => `l${String(n).padStart(4, "0")}`;
+
+it.each([
+  ["2 000 keys", 8000, 1, 2016],
+  ["1 MiB", 400, 20_000, 96],
+])("lists beyond %s continue one at a time", async (_what, keys, valueBytes, firstLongKey) => {
+  const longReads: string[] = [];
+  const { fixture } = await openMember(({ key, rangeEnd }) => {
+    if (Buffer.from(key).toString() >= keyOf(firstLongKey - 1)) longReads.push(Buffer.from(rangeEnd).toString());
+    return 6;
+  });
+  for (let from = 0; from < keys; from += 50) {
+    const success = Array.from({ length: 50 }, (_, n) => op.put(keyOf(from + n), "v".repeat(valueBytes)));
+    await fixture.services.kv.txn(txn({ success }), fixture.context());
+  }
+  await Promise.all(["m", "n"].map((to) => fixture.services.kv.range(range("l", to), fixture.context())));
+  expect(longReads.join("")).toMatch(/^(m{2,}n{2,}|n{2,}m{2,})$/);
+});
+
+it("a list that is cancelled while its next chunk waits reads no further", async () => {
+  const abort = new AbortController();
+  const { fixture, slices } = await openMember(() => {
+    abort.abort();
+    return 10;
+  }, 60);
+  await expect(fixture.services.kv.range(range("k", "l"), fixture.context(abort.signal))).rejects.toThrow();
+  expect(slices).toEqual([1, 0]);
+});
+
 it("slow gets in different event-loop iterations never wait", async () => {
   const { fixture, slices } = await openMember(6);
   for (let n = 0; n < 5; n++) {
