@@ -31,21 +31,39 @@ describe("a range of many keys", () => {
     return fixture;
   }
 
+  /** The clock stands still, so a long range stops at each yield until the test lets it continue, however fast the machine is. */
+  async function openPausing() {
+    const yields: (() => void)[] = [];
+    const after = (delayMs: number, callback: () => void) => {
+      if (delayMs > 0) return systemClock.after(delayMs, callback);
+      yields.push(callback);
+      return () => undefined;
+    };
+    const fixture = await openFilled({ clock: { ...systemClock, monotonicMs: () => 0, after } });
+    /** Runs `work` at each yield of `reading`. */
+    const atEachYield = async <T>(reading: Promise<T>, work: () => Promise<unknown>): Promise<T> => {
+      const reader = { isDone: false };
+      const markDone = () => (reader.isDone = true);
+      reading.then(markDone, markDone);
+      for (; !reader.isDone; await new Promise((resolve) => setImmediate(resolve))) {
+        if (yields.length === 0) continue;
+        await work();
+        for (const resume of yields.splice(0)) resume();
+      }
+      return reading;
+    };
+    return { services: fixture.services, context: fixture.context, atEachYield };
+  }
+
   it("yields to other requests and still reads at a single revision", async () => {
-    // This clock allows only one chunk per time slice, however fast the machine is.
-    let clockReads = 0;
-    const clock = { ...systemClock, monotonicMs: () => 5 * ++clockReads };
-    const { services, context } = await openFilled({ clock });
-    const reader = { isDone: false };
-    const reading = services.kv.rangeEncoded(range("k", "l"), context()).finally(() => (reader.isDone = true));
-    let iterations = 0;
-    while (!reader.isDone) {
+    const { services, context, atEachYield } = await openPausing();
+    let puts = 0;
+    const response = await atEachYield(services.kv.rangeEncoded(range("k", "l"), context()), async () => {
       await services.kv.put(put(keyAt(keys - 1), "new"), context());
-      await new Promise((resolve) => setImmediate(resolve));
-      iterations += 1;
-    }
-    expect(iterations).toBeGreaterThan(3);
-    const response = await reading;
+      puts += 1;
+    });
+    // The first 992 keys are read without a yield, and the others in chunks of 512.
+    expect(puts).toBe(4);
     expect(response).toBeInstanceOf(Encoded);
     const { kvs, more, count, header: head } = merged(response);
     expect([kvs.length, more, count, head]).toEqual([keys, false, BigInt(keys), header(31n)]);
@@ -61,18 +79,19 @@ describe("a range of many keys", () => {
   });
 
   it("survives a concurrent compaction at the latest revision, but fails at an explicit older revision", async () => {
-    const { services, context } = await openFilled();
-    const compactSoon = async () => {
-      const { header: head } = await services.kv.put(put("z"), context());
-      await services.kv.compact({ revision: head?.revision ?? 0n, physical: true }, context());
+    const { services, context, atEachYield } = await openPausing();
+    let compactions = 0;
+    const readAcrossCompaction = (revision: bigint) => {
+      const before = compactions;
+      return atEachYield(services.kv.range(range("k", "l", { revision }), context()), async () => {
+        if (compactions > before) return;
+        compactions += 1;
+        const { header: head } = await services.kv.put(put("z"), context());
+        await services.kv.compact({ revision: head?.revision ?? 0n, physical: true }, context());
+      });
     };
-    const newest = services.kv.range(range("k", "l"), context());
-    await new Promise((resolve) => setImmediate(resolve));
-    await compactSoon();
-    expect(await newest).toMatchObject({ kvs: { length: keys }, count: BigInt(keys) });
-    const old = services.kv.range(range("k", "l", { revision: 32n }), context());
-    await new Promise((resolve) => setImmediate(resolve));
-    await compactSoon();
+    expect(await readAcrossCompaction(0n)).toMatchObject({ kvs: { length: keys }, header: header(32n) });
+    const old = readAcrossCompaction(32n);
     await expect(old).rejects.toMatchObject(like(status.Compacted));
   });
 
@@ -143,13 +162,12 @@ describe("a range of many keys", () => {
   });
 
   it("does not block a shorter range", async () => {
-    const { services, context } = await openFilled();
-    const order: string[] = [];
-    const long = services.kv.range(range("k", "l"), context()).then(() => order.push("long"));
-    await new Promise((resolve) => setImmediate(resolve));
-    const short = services.kv.range(range("k", keyAt(40)), context()).then(() => order.push("short"));
-    await Promise.all([long, short]);
-    expect(order).toEqual(["short", "long"]);
+    const { services, context, atEachYield } = await openPausing();
+    const lengths = new Set<number>();
+    await atEachYield(services.kv.range(range("k", "l"), context()), async () => {
+      lengths.add((await services.kv.range(range("k", keyAt(40)), context())).kvs.length);
+    });
+    expect([...lengths]).toEqual([40]);
   });
 
   it("stops when the caller cancels, and lets the next range proceed", async () => {
