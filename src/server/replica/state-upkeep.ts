@@ -4,12 +4,12 @@
  */
 import { pause } from "../../base/cancellation.js";
 import type { Clock } from "../../runtime/clock.js";
-import type { Applied } from "../state/types.js";
+import type { Applied, StateReader } from "../state/types.js";
 import type { MergeProgress, StateRunner } from "../workers/runner-interfaces.js";
 import type { RunnerCallbacks } from "./runner-callbacks.js";
 
 interface StateUpkeepOptions {
-  readonly state: Pick<StateRunner, "commit" | "mergeStep">;
+  readonly state: Pick<StateRunner, "commit" | "mergeStep"> & { readonly reader: Pick<StateReader, "isScanLoadHigh"> };
   readonly callbacks: RunnerCallbacks;
   readonly clock: Pick<Clock, "after">;
 }
@@ -66,8 +66,9 @@ export class StateUpkeep {
       this.options.state.commit(() => (this.isCommitting = false));
     }
     this.quietSinceMs ??= nowMs;
-    if (this.mayLag && !this.isMerging && (this.isDiskTight || nowMs - this.quietSinceMs >= idleMs))
-      this.mergeWhileIdle();
+    if (this.isMerging) return;
+    if (this.mayLag && (this.isDiskTight || nowMs - this.quietSinceMs >= idleMs)) this.mergeWhileIdle();
+    else if (this.options.state.reader.isScanLoadHigh()) this.mergeForScans();
   }
 
   /** Resolves when every applied batch is committed. Rejects with Stopped. */
@@ -100,6 +101,22 @@ export class StateUpkeep {
       this.isMerging = false;
       const isInterrupted = this.mayLag && !this.isDiskTight;
       if (keysLeft > 0 && !isInterrupted && !this.options.callbacks.closed) this.mergeWhileIdle();
+    });
+  }
+
+  /** Merges until the scan load is reset, which happens when a memtable is completely merged. Writes do not interrupt it. */
+  private mergeForScans(): void {
+    const { callbacks, clock, state } = this.options;
+    const counted = this.changeCount;
+    this.isMerging = true;
+    const next = (): void => {
+      this.isMerging = false;
+      if (!callbacks.closed && state.reader.isScanLoadHigh()) this.mergeForScans();
+    };
+    this.step(({ keysLeft }) => {
+      if (keysLeft === 0) this.isMerging = false;
+      else if (this.changeCount === counted) next();
+      else clock.after(stepMs, next);
     });
   }
 

@@ -18,7 +18,7 @@ export type StoredKeyState = [id: bigint, crt: bigint, ver: bigint, lease: bigin
 export const keyStateColumns = "c.id, c.crt, c.ver, c.lease, c.dead, c.crc";
 
 /** A full row of `cur`. */
-export type StoredKeyRow = [key: Buffer, ...StoredKeyState];
+export type StoredKeyRow = [key: Uint8Array, ...StoredKeyState];
 export const keyColumns = `c.key, ${keyStateColumns}`;
 
 /** A row of the lease index. */
@@ -148,18 +148,19 @@ export class KeyTable {
   }
 
   /** Returns the row if its checksum is valid. Otherwise throws StorageFailure `corrupt`. */
-  checked([key, ...state]: StoredKeyRow): KeyRow & KeyRef {
-    return { ...this.checkedState(key, state), key };
-  }
-
-  /** Like `checked`, for a row that was selected without its key. */
-  checkedState(key: Uint8Array, [id, createRevision, version, lease, dead, crc]: StoredKeyState): KeyRow {
-    const row = { id, createRevision, version, lease, dead: dead !== 0n };
-    const readable = [id, createRevision, version, lease, dead].every((value) => typeof value === "bigint");
+  checked([key, id, createRevision, version, lease, dead, crc]: StoredKeyRow): KeyRow & KeyRef {
+    const row = { id, createRevision, version, lease, dead: dead !== 0n, key };
+    const readable =
+      isInteger(id) && isInteger(createRevision) && isInteger(version) && isInteger(lease) && isInteger(dead);
     // A row written by an older litecd has no checksum until the row is next updated.
     const isIntact = readable && (crc === null || Number(crc) === keyChecksum(key, row));
     if (!isIntact) this.#check.fail("has a wrong checksum");
     return row;
+  }
+
+  /** Like `checked`, for a row that was selected without its key. */
+  checkedState(key: Uint8Array, [id, createRevision, version, lease, dead, crc]: StoredKeyState): KeyRow {
+    return this.checked([key, id, createRevision, version, lease, dead, crc]);
   }
 
   /** Inserts or replaces the rows of keys, which must be in byte order. */
@@ -265,3 +266,8 @@ export const keySql = {
   staged: `SELECT ${keyColumns} FROM young c`,
   moveStaged: `INSERT INTO cur(${columns}) SELECT ${columns} FROM young ORDER BY key`,
 } as const;
+
+/** Corruption can change a value's type. */
+function isInteger(value: unknown): boolean {
+  return typeof value === "bigint";
+}

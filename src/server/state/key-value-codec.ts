@@ -117,6 +117,27 @@ export function decodeKey(kv: Uint8Array): Uint8Array {
   return kv.subarray(varintEnd, varintEnd + length);
 }
 
+/** Like `Buffer.compare` for the keys of two encoded pairs, but without allocating views of them. */
+export function comparePairKeys(a: Uint8Array, b: Uint8Array): number {
+  const length = readVarint(b, 1);
+  return compareKeyAt(a, b, varintEnd, length);
+}
+
+/** Like `Buffer.compare` for the key of an encoded pair and another key. */
+export function comparePairKey(kv: Uint8Array, key: Uint8Array): number {
+  return compareKeyAt(kv, key, 0, key.length);
+}
+
+function compareKeyAt(kv: Uint8Array, other: Uint8Array, otherStart: number, otherLength: number): number {
+  const length = readVarint(kv, 1);
+  const start = varintEnd;
+  for (let at = 0, end = Math.min(length, otherLength, kv.length); at < end; at++) {
+    const difference = (kv[start + at] ?? 0) - (other[otherStart + at] ?? 0);
+    if (difference !== 0) return difference;
+  }
+  return length - otherLength;
+}
+
 function writeBytes(tag: number, bytes: Uint8Array, at: number): number {
   if (bytes.length === 0) return at;
   scratch[at] = tag;

@@ -4,8 +4,17 @@
  */
 import type { Database, Statement } from "../sqlite/database.js";
 import { type KeyRef, type KeyTable, type StoredKeyRow, type StoredKeyState } from "./key-table.js";
-import { decodeKey } from "./key-value-codec.js";
-import { allKeys, type Interval, type Overlay, type RecentKey, type RecentView } from "./recent/view.js";
+import { comparePairKey } from "./key-value-codec.js";
+import {
+  allKeys,
+  type CreatedKey,
+  type IdOverlay,
+  type Interval,
+  type Overlay,
+  type OverlayOptions,
+  type RecentKey,
+  type RecentView,
+} from "./recent/view.js";
 import {
   idList,
   type MissingRow,
@@ -17,8 +26,9 @@ import {
   type StoredRevision,
   unpackChanges,
 } from "./revision-table.js";
-import { comparator, recentKeySelector } from "./scan-order.js";
+import { mergeKeys, recentKeySelector } from "./scan-order.js";
 import { type Filter, needsSort, type ScanOrder, type ScanShape, scanSql } from "./scan-sql.js";
+import { scanInWindows } from "./scan-windows.js";
 
 export type { Interval };
 
@@ -48,7 +58,7 @@ type Parameters = (Uint8Array | bigint | number | Readonly<Record<string, bigint
 
 type CachedScan = "latestKeys" | `${"latest" | "past"}${"" | "Packed" | "Ids"}`;
 
-const noOverlay: Overlay = { live: [], replaced: [], updates: new Map() };
+const noOverlay: Overlay = { live: [], replaced: [] };
 /** With more rows to skip than this, checking each row of the index costs more than checking the rows of the result. */
 const skippedRowsMax = 100;
 const extraRows = 32;
@@ -156,28 +166,25 @@ export class Scanner {
       .iterate({ bound, olderThan, ...lists });
   }
 
-  #overlay({ interval, order, filter, rowsMax }: Scan, bound: bigint | undefined, listsUpdates = false): Overlay {
+  #overlay(scan: Scan, bound: bigint | undefined): Overlay {
     if (this.#recent.isEmpty) return noOverlay;
-    // A step backwards costs a search, so it only pays off if the scan ends early.
-    const descends = order === "keyDescending" && rowsMax >= 0 && rowsMax <= backwardKeysMax;
-    const { live, replaced, updates } = this.#recent.overlay(interval, {
-      revision: bound === undefined ? newest : revisionOf(bound) - 1,
-      descends,
-      // In key order, the keys after the first `rowsMax` recent ones cannot be in the result, so it does not matter if they are stale.
-      keysMax: order === "keyAscending" || descends ? rowsMax : -1,
-      listsUpdates,
-      accepts: recentKeySelector({ order, filter, rowsMax }),
-    });
-    return { live: order === "keyDescending" && !descends ? live.toReversed() : live, replaced, updates };
+    const options = overlayOptions(scan, bound);
+    const { live, replaced } = this.#recent.overlay(scan.interval, options, recentKeySelector(scan));
+    return { live: inScanOrder(live, scan, options), replaced };
   }
 
   #keyRows(scan: Scan): readonly RecentKey[] {
+    const source = { recent: this.#recent, options: overlayOptions(scan, undefined) };
+    return scanInWindows(scan, source, { read: (window) => this.#windowKeyRows(window), bytes: () => 0 });
+  }
+
+  #windowKeyRows(scan: Scan): readonly RecentKey[] {
     const { live, replaced } = this.#overlay(scan, undefined);
     const stored =
       (replaced.length > skippedRowsMax ? this.#currentKeyRows(scan) : undefined) ??
       this.#storedKeyRows(scan, replaced);
     if (live.length === 0) return stored;
-    return [...stored, ...live].toSorted(comparator(scan.order)).slice(0, scan.rowsMax < 0 ? undefined : scan.rowsMax);
+    return mergeKeys(stored, live, scan.order).slice(0, scan.rowsMax < 0 ? undefined : scan.rowsMax);
   }
 
   #storedKeyRows(scan: Scan, replaced: readonly bigint[]): readonly RecentKey[] {
@@ -196,12 +203,22 @@ export class Scanner {
 
   /** Runs a scan in key order. While there are recent changes, the scan must have no filter. */
   #changes(scan: Scan, bound: bigint | undefined): readonly StoredRevision[] {
-    const overlay = this.#overlay(scan, bound, true);
-    const { live, replaced, updates } = overlay;
+    if (this.#recent.isEmpty) return this.#storedChanges(scan, [], bound);
+    const source = { recent: this.#recent, options: overlayOptions(scan, bound) };
+    return scanInWindows(scan, source, {
+      read: (window) => this.#windowChanges(window, bound),
+      bytes: ({ kv }) => kv.length,
+    });
+  }
+
+  #windowChanges(scan: Scan, bound: bigint | undefined): readonly StoredRevision[] {
+    const options = overlayOptions(scan, bound);
+    const overlay = this.#recent.idOverlay(scan.interval, options);
+    const { created, replaced, updates } = overlay;
     const stored =
       updates.size === 0 ? this.#storedChanges(scan, replaced, bound) : this.#updatedChanges(scan, overlay, bound);
-    if (live.length === 0) return stored;
-    const merged = interleave(stored, live, scan);
+    if (created.length === 0) return stored;
+    const merged = interleave(stored, inScanOrder(created, scan, options), scan);
     const ids = merged.filter((item) => typeof item === "bigint");
     const recent = this.#revisions.getAll(ids, scan.bytesMax).values();
     const found: StoredRevision[] = [];
@@ -217,14 +234,17 @@ export class Scanner {
   }
 
   /** Reads the ids first and the changes second. That costs no more than a join, and does not load the changes that are out of date. */
-  #updatedChanges(scan: Scan, { replaced, updates }: Overlay, bound: bigint | undefined): readonly StoredRevision[] {
+  #updatedChanges(scan: Scan, { replaced, updates }: IdOverlay, bound: bigint | undefined): readonly StoredRevision[] {
     const statement = this.#statement<[string | null]>(
       bound === undefined ? "latestIds" : "pastIds",
       shape(scan, replaced),
     );
-    const ids = (statement.get(...scanParameters(scan), named(replaced, bound))?.[0]?.split(",") ?? []).map((text) => {
-      // Corruption can change a value's type.
-      const id = /^\d+$/.test(text) ? BigInt(text) : this.#revisions.missing();
+    const list = statement.get(...scanParameters(scan), named(replaced, bound))?.[0];
+    if (list === undefined || list === null) return [];
+    // Corruption can change a value's type.
+    if (/[^\d,]/.test(list)) this.#revisions.missing();
+    const ids = list.split(",").map((text) => {
+      const id = BigInt(text);
       return updates.get(id) ?? id;
     });
     return this.#revisions.getAll(ids, scan.bytesMax);
@@ -265,6 +285,21 @@ function wholeScan(interval: Interval): Scan {
   return { interval, order: "keyAscending", filter: undefined, rowsMax: -1 };
 }
 
+function overlayOptions({ order, rowsMax }: Scan, bound: bigint | undefined): OverlayOptions {
+  // A step backwards costs a search, so it only pays off if the scan ends early.
+  const descends = order === "keyDescending" && rowsMax >= 0 && rowsMax <= backwardKeysMax;
+  return {
+    revision: bound === undefined ? newest : revisionOf(bound) - 1,
+    descends,
+    // In key order, the keys after the first `rowsMax` recent ones cannot be in the result, so it does not matter if they are stale.
+    keysMax: order === "keyAscending" || descends ? rowsMax : -1,
+  };
+}
+
+function inScanOrder<Key>(keys: readonly Key[], { order }: Scan, { descends }: OverlayOptions): readonly Key[] {
+  return order === "keyDescending" && descends !== true ? keys.toReversed() : keys;
+}
+
 function shape({ interval, order, filter }: Scan, replaced: readonly bigint[]): ScanShape {
   return { interval, order, filter, skips: replaced.length > 0 };
 }
@@ -277,16 +312,22 @@ function named(replaced: readonly bigint[], bound = 0n): Parameters[number] {
 /** Merges the stored changes and the recent keys, up to the scan's limit. A recent key is represented by the id of its change. */
 function interleave(
   stored: readonly StoredRevision[],
-  recent: readonly RecentKey[],
+  created: readonly CreatedKey[],
   { order, rowsMax }: Scan,
 ): readonly (StoredRevision | bigint)[] {
   const sign = order === "keyAscending" ? 1 : -1;
   const merged: (StoredRevision | bigint)[] = [];
   let taken = 0;
-  for (const { key, id } of recent) {
-    for (let next = stored[taken]; next !== undefined && sign * Buffer.compare(decodeKey(next.kv), key) < 0; ) {
-      merged.push(next);
-      next = stored[++taken];
+  for (const { id, keys, node } of created) {
+    if (taken < stored.length) {
+      const key = keys.key(node);
+      for (
+        let next = stored[taken];
+        next !== undefined && sign * comparePairKey(next.kv, key) < 0;
+        next = stored[++taken]
+      ) {
+        merged.push(next);
+      }
     }
     merged.push(id);
     if (rowsMax >= 0 && merged.length >= rowsMax) break;

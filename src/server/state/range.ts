@@ -1,10 +1,10 @@
 /** Executes Range requests with all their options, at the latest or a past revision, and interprets `key` and `range_end`. */
-import { KeyValue } from "../../../proto/gen/etcd/kv.js";
+import type { KeyValue } from "../../../proto/gen/etcd/kv.js";
 import { type RangeRequest, RangeRequest_SortOrder, RangeRequest_SortTarget } from "../../../proto/gen/etcd/rpc.js";
 import { status, WireError } from "../../../proto/status.js";
 import { StorageFailure } from "../sqlite/storage-errors.js";
 import type { KeyRange } from "./auth-types.js";
-import { decodeKey, decodePair, noBytes } from "./key-value-codec.js";
+import { comparePairKeys, decodeKey, decodePair, encodePair, noBytes } from "./key-value-codec.js";
 import type { Interval, KeyOnly, Scan } from "./range-scan.js";
 import { revisionId, type StoredRevision } from "./revision-table.js";
 import type { Filter, ScanOrder } from "./scan-sql.js";
@@ -111,13 +111,13 @@ function getOne(store: StateSource, { revision }: ReadableRevisions, { key }: Ra
  * which checksums would miss because that change is intact. Throws StorageFailure `corrupt`.
  */
 function assertInOrder(pairs: readonly StoredRevision[], interval: Interval): void {
-  let previousKey: Uint8Array | undefined;
+  let previous: Uint8Array | undefined;
   for (const { kv } of pairs) {
-    const key = decodeKey(kv);
-    if (previousKey === undefined ? !contains(interval, key) : Buffer.compare(previousKey, key) >= 0) throwOutOfOrder();
-    previousKey = key;
+    if (previous === undefined ? !contains(interval, decodeKey(kv)) : comparePairKeys(previous, kv) >= 0)
+      throwOutOfOrder();
+    previous = kv;
   }
-  if (previousKey !== undefined && !contains(interval, previousKey)) throwOutOfOrder();
+  if (previous !== undefined && !contains(interval, decodeKey(previous))) throwOutOfOrder();
 }
 
 function throwOutOfOrder(): never {
@@ -158,7 +158,7 @@ function latestSource({ tables: { scanner } }: StateSource, request: RangeReques
     },
     chunk: (limit) => {
       const scan = chunkScan(interval, limit);
-      if (!values) return trimChunk(scanner.latestKeys(scan).map(fromKeyOnly).map(encode), limit);
+      if (!values) return trimChunk(scanner.latestKeys(scan).map(encodeKeyOnly), limit);
       if (interval.kind !== "one") return trimChunk(latest(scan).map(wireForm), limit);
       const found = scanner.latestOne(interval.key);
       return { pairs: found === undefined ? [] : [found.kv], more: false };
@@ -180,7 +180,7 @@ function pastSource({ tables: { scanner } }: StateSource, request: RangeRequest)
     },
     chunk: (limit) => {
       const { pairs, more } = trimChunk(scanner.past(chunkScan(interval, limit), bound).map(wireForm), limit);
-      return { pairs: values ? pairs : pairs.map(decodePair).map(withoutValue).map(encode), more };
+      return { pairs: values ? pairs : pairs.map(decodePair).map(encodeKeyOnly), more };
     },
     count: () => scanner.countPast(interval, bound),
   };
@@ -301,8 +301,16 @@ function decode({ kv }: StoredRevision): KeyValue {
   return decodePair(kv);
 }
 
-function encode(kv: KeyValue): Uint8Array {
-  return KeyValue.encode(kv).finish();
+function encodeKeyOnly({ key, createRevision, modRevision, version, lease }: KeyOnly): Uint8Array {
+  const pair = {
+    key,
+    createRevision: Number(createRevision),
+    modRevision: Number(modRevision),
+    version: Number(version),
+    value: noBytes,
+    lease,
+  };
+  return Buffer.from(encodePair(pair));
 }
 
 function withoutValue(kv: KeyValue): KeyValue {

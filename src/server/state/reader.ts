@@ -108,6 +108,10 @@ export class LocalReader implements StateReader {
     });
   }
 
+  isScanLoadHigh(): boolean {
+    return this.#store.tables.recent.scanLoad?.isHigh === true;
+  }
+
   isLongRead(read: WholeRead): boolean {
     return this.#store.read(() => isLongRead(this.#store, this.#counters, read));
   }

@@ -9,10 +9,11 @@ import { StorageFailure } from "../sqlite/storage-errors.js";
 /** A change id consists of the revision, followed by this many bits for the change's position within the revision. */
 export const positionBits = 20n;
 
+const positions = 2 ** Number(positionBits);
 const idMax = 2n ** 63n - 1n;
 
 /** Maximum number of changes in one revision. */
-export const revisionChangesMax = 2 ** Number(positionBits) - 1;
+export const revisionChangesMax: number = positions - 1;
 
 /** Maximum number of changes fetched per query. */
 const packedRunMax = 1024;
@@ -43,7 +44,9 @@ export const revisionColumns = "r.id, r.prev, r.del, r.crc, r.kv";
 
 /** Returns a change's id, the primary key of `rev`. It is a bigint because a JS number loses precision above 2^53. */
 export function revisionId(revision: number, position: number): bigint {
-  return (BigInt(revision) << positionBits) | BigInt(position);
+  // Each bigint operation allocates, so use a number while it is exact.
+  const id = revision * positions + position;
+  return Number.isSafeInteger(id) ? BigInt(id) : (BigInt(revision) << positionBits) | BigInt(position);
 }
 
 export function revisionOf(id: bigint): number {

@@ -1,10 +1,8 @@
 /** Filters and sorts recently changed keys in the same way as scan-sql.ts does for the rows of the key index. */
 import type { Revisions } from "./recent/memtable.js";
-import type { RecentKey } from "./recent/view.js";
+import type { RecentKey, Selector } from "./recent/view.js";
 import { revisionOf } from "./revision-table.js";
 import { type Filter, needsSort, type ScanOrder, type SortedOrder } from "./scan-sql.js";
-
-type Selector = (revisions: Revisions) => boolean;
 
 interface Selection {
   readonly order: ScanOrder;
@@ -41,7 +39,20 @@ function limitSelector(order: SortedOrder, count: number): Selector {
   };
 }
 
-export function comparator(order: ScanOrder): (a: RecentKey, b: RecentKey) => number {
+/** Merges the keys of the index with the recent ones, which are only sorted by key. */
+export function mergeKeys(stored: readonly RecentKey[], recent: readonly RecentKey[], order: ScanOrder): RecentKey[] {
+  const compare = comparator(order);
+  const merged: RecentKey[] = [];
+  let taken = 0;
+  for (const key of needsSort(order) ? recent.toSorted(compare) : recent) {
+    for (let next = stored[taken]; next !== undefined && compare(next, key) < 0; next = stored[++taken])
+      merged.push(next);
+    merged.push(key);
+  }
+  return merged.concat(stored.slice(taken));
+}
+
+function comparator(order: ScanOrder): (a: RecentKey, b: RecentKey) => number {
   const sign = sortSign(order);
   if (!needsSort(order)) return (a, b) => sign * Buffer.compare(a.key, b.key);
   const field = fieldsOfKey[sortField(order)];

@@ -269,6 +269,8 @@ export interface StateReader {
   readonly rangeOnWorker?: RangeOnWorker | undefined;
   /** Whether a read would block the event loop for more than about 10 ms. */
   isLongRead(read: WholeRead): boolean;
+  /** Whether unmerged keys have slowed down range scans enough to justify a merge of the key index. */
+  isScanLoadHigh(): boolean;
   /**
    * Runs a read to completion on a worker thread. The caller's permissions are checked against the same SQLite commit as the data. Calls
    * `done` with undefined if the worker thread is closed. Absent if the reader has no worker.

@@ -1,7 +1,6 @@
 /** When the replica commits the state, and when and in which steps it merges the key index. */
 import { describe, expect, it } from "vitest";
 import { status } from "../../../proto/status.js";
-import { systemClock } from "../../../src/runtime/clock.js";
 import { RunnerCallbacks } from "../../../src/server/replica/runner-callbacks.js";
 import { StateUpkeep } from "../../../src/server/replica/state-upkeep.js";
 import type { Applied } from "../../../src/server/state/types.js";
@@ -12,15 +11,26 @@ const write = writeOf(1);
 const noChange = [{ changes: undefined }] as unknown as Applied[];
 const minute = 60_000;
 
-/** `commits` and `steps` hold the requests in flight, which the test completes. */
+/** `commits`, `steps` and `pauses` hold the requests in flight, which the test completes. */
 function setUp() {
   const commits: (() => void)[] = [];
   const steps: { readonly keys: number; readonly done: (progress: MergeProgress) => void }[] = [];
   const callbacks = new RunnerCallbacks();
+  const pauses: (() => void)[] = [];
+  const scanLoad = { isHigh: false };
   const upkeep = new StateUpkeep({
-    state: { commit: (done) => void commits.push(done), mergeStep: (keys, done) => void steps.push({ keys, done }) },
+    state: {
+      commit: (done) => void commits.push(done),
+      mergeStep: (keys, done) => void steps.push({ keys, done }),
+      reader: { isScanLoadHigh: () => scanLoad.isHigh },
+    },
     callbacks,
-    clock: systemClock,
+    clock: {
+      after: (_delayMs, done) => {
+        pauses.push(done);
+        return () => undefined;
+      },
+    },
   });
   /** Completes the only step in flight, and returns its size. */
   const finishStep = (keysLeft: number, durationMs = 5): number => {
@@ -33,7 +43,7 @@ function setUp() {
     upkeep.tick(nowMs);
     upkeep.tick(nowMs + minute);
   };
-  return { upkeep, commits, steps, callbacks, finishStep, idleFrom };
+  return { upkeep, commits, steps, pauses, scanLoad, callbacks, finishStep, idleFrom };
 }
 
 describe("the group commit", () => {
@@ -136,6 +146,44 @@ describe("the idle merge", () => {
   });
 });
 
+describe("the merge for scans", () => {
+  it("starts at a tick in spite of writes, and runs one step at a time until the scan load is low", () => {
+    const { upkeep, steps, pauses, scanLoad, finishStep } = setUp();
+    upkeep.applied(write);
+    upkeep.tick(0);
+    expect(steps).toHaveLength(0);
+    scanLoad.isHigh = true;
+    upkeep.tick(100);
+    upkeep.tick(200);
+    finishStep(2000);
+    scanLoad.isHigh = false;
+    finishStep(1000);
+    upkeep.tick(300);
+    expect([steps, pauses]).toEqual([[], []]);
+  });
+
+  it("pauses after a step during which keys were written", () => {
+    const { upkeep, steps, pauses, scanLoad, finishStep } = setUp();
+    scanLoad.isHigh = true;
+    upkeep.tick(0);
+    upkeep.applied(write);
+    finishStep(1000);
+    upkeep.tick(100);
+    expect(steps).toHaveLength(0);
+    pauses.pop()?.();
+    expect(steps).toHaveLength(1);
+  });
+
+  it("ends when the member stops", () => {
+    const { upkeep, steps, callbacks, scanLoad, finishStep } = setUp();
+    scanLoad.isHigh = true;
+    upkeep.tick(0);
+    callbacks.close();
+    finishStep(1000);
+    expect(steps).toHaveLength(0);
+  });
+});
+
 /** Runs `mergeMost`, and counts the merged keys and the pauses. Each step also adds `arriving` keys. */
 async function mergeMost(unmerged: number, arriving: (keys: number) => number) {
   const counts = { merged: 0, steps: 0, pauses: 0 };
@@ -154,7 +202,7 @@ async function mergeMost(unmerged: number, arriving: (keys: number) => number) {
     return () => undefined;
   };
   const upkeep = new StateUpkeep({
-    state: { commit: (done) => done(), mergeStep },
+    state: { commit: (done) => done(), mergeStep, reader: { isScanLoadHigh: () => false } },
     callbacks: new RunnerCallbacks(),
     clock: { after },
   });

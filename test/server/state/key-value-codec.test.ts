@@ -3,6 +3,8 @@
 import { describe, expect, it } from "vitest";
 import { KeyValue } from "../../../proto/gen/etcd/kv.js";
 import {
+  comparePairKey,
+  comparePairKeys,
   decodePair,
   encodePair,
   keyFieldBytes,
@@ -52,6 +54,22 @@ describe("an encoded pair", () => {
   it("may be larger than any pair encoded before", () => {
     const one = { ...tombstonePair(Buffer.from("k"), 7), value: Buffer.alloc(2 ** 21, "v"), lease: -1n };
     expect(Buffer.compare(encodePair(one), KeyValue.encode(toKeyValue(one)).finish())).toBe(0);
+  });
+
+  it("compares by its key alone, in byte order", () => {
+    const key = fc.tuple(fc.constantFrom(1, 127), fc.array(fc.constantFrom(0, 0x7f, 0xff), { maxLength: 3 }));
+    fc.assert(
+      fc.property(pair, key, key, (one, ...parts) => {
+        const [a, b] = parts.map(([length, end]) => Buffer.concat([Buffer.alloc(length, "k"), Buffer.from(end)])) as [
+          Buffer,
+          Buffer,
+        ];
+        const [first, second] = [Buffer.from(encodePair({ ...one, key: a })), encodePair(tombstonePair(b, 7))];
+        const order = Buffer.compare(a, b);
+        expect([comparePairKeys(first, second), comparePairKey(first, b)].map(Math.sign)).toEqual([order, order]);
+      }),
+      { numRuns: 1000 },
+    );
   });
 
   it("starts with its key field", () => {

@@ -44,6 +44,8 @@ export interface RecentMemory {
   readonly pending: readonly ArrayBufferLike[];
   /** One counter, which the writer increments whenever it releases a slot. */
   readonly releases: Int32Array;
+  /** The two counters of scan-load.ts. */
+  readonly scanCounters: Int32Array;
 }
 
 /** Allocates memory that the writing connection shares with the reading connections. */
@@ -54,6 +56,7 @@ export function sharedRecentMemory(limits: RecentLimits = defaultLimits): Recent
     tables,
     pending: sharedSlots(limits.pendingBytes),
     releases: new Int32Array(new SharedArrayBuffer(4)),
+    scanCounters: new Int32Array(new SharedArrayBuffer(8)),
   };
 }
 
@@ -63,7 +66,7 @@ function sharedSlots(bytes: number): ArrayBufferLike[] {
 
 /** Returns memory for a single connection. */
 export function privateRecentMemory(limits: RecentLimits = defaultLimits): RecentMemory {
-  return { limits, tables: [], pending: [], releases: new Int32Array(1) };
+  return { limits, tables: [], pending: [], releases: new Int32Array(1), scanCounters: new Int32Array(2) };
 }
 
 /** Appends the slots that another thread's copy of the memory has gained. `tables` is that copy's whole list. */

@@ -224,6 +224,12 @@ export class Memtable extends Slot {
     };
   }
 
+  /** Like {@link Memtable.row}, with a copy of the node's key. */
+  keyRow(node: number, record: number): KeyRow & { readonly key: Uint8Array } {
+    const { id, createRevision, version, lease, dead } = this.row(record);
+    return { id, createRevision, version, lease, dead, key: this.keys.key(node) };
+  }
+
   #lease(record: number): bigint {
     return this.#integers[(record + leaseAt) >> 1] ?? 0n;
   }

@@ -3,6 +3,7 @@ import { changesBetween, type IndexLag, type LagSource, readLag, readVerifiedLag
 import { fileLabel, type RecentMemory, type Slot } from "./memory.js";
 import { Memtable } from "./memtable.js";
 import { type PendingCounters, PendingRows } from "./pending-rows.js";
+import { ScanLoad } from "./scan-load.js";
 import type { RecentView } from "./view.js";
 
 export interface RecentReaderParts extends LagSource {
@@ -36,6 +37,7 @@ export class RecentReader {
     this.#parts = parts;
     this.#file = fileLabel(parts.file);
     this.#pending = parts.memory?.pending.map((buffer) => new PendingRows(buffer)) ?? [];
+    parts.view.scanLoad = parts.memory && new ScanLoad(parts.memory);
   }
 
   /**

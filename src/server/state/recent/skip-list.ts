@@ -215,8 +215,10 @@ export class SkipList {
     const size = words[node + sizeAt] ?? 0;
     const keyAt = keyAddress(node, size);
     const key = Buffer.allocUnsafe(size >>> heightBits);
-    for (let at = 0; at < key.length; at++)
-      key[at] = ((words[keyAt + (at >> 2)] ?? 0) ^ signBit) >> (24 - 8 * (at & 3));
+    for (let at = 0, word = 0; at < key.length; at++, word <<= 8) {
+      if ((at & 3) === 0) word = (words[keyAt + (at >> 2)] ?? 0) ^ signBit;
+      key[at] = word >>> 24;
+    }
     return key;
   }
 }

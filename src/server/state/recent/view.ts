@@ -7,7 +7,8 @@ import type { KeyRow } from "../../sqlite/checksum.js";
 import { noBytes } from "../key-value-codec.js";
 import type { UncommittedRows } from "../revision-table.js";
 import type { Memtable, Revisions } from "./memtable.js";
-import { PackedKey } from "./skip-list.js";
+import type { ScanLoad } from "./scan-load.js";
+import { PackedKey, type SkipList } from "./skip-list.js";
 
 /** A set of keys: a single key, the range [from, to), or all keys starting at `from`. */
 export type Interval =
@@ -27,8 +28,23 @@ export interface Overlay {
   readonly live: readonly RecentKey[];
   /** The ids in the index rows of live keys that are out of date. */
   readonly replaced: readonly bigint[];
-  /** See {@link OverlayOptions.listsUpdates}. */
+}
+
+/** Like an {@link Overlay}, for a scan that needs only the ids of the changes. */
+export interface IdOverlay {
+  /** The keys that exist now but not in the index, in the requested order. */
+  readonly created: readonly CreatedKey[];
+  /** The ids in the index rows of the keys that have been deleted. */
+  readonly replaced: readonly bigint[];
+  /** Maps the id in the index row of each overwritten key to its latest id. */
   readonly updates: ReadonlyMap<bigint, bigint>;
+}
+
+/** A key is identified by its node, because copying it costs more than the rest of the overlay. Valid only during the read. */
+export interface CreatedKey {
+  readonly id: bigint;
+  readonly keys: SkipList;
+  readonly node: number;
 }
 
 export interface OverlayOptions {
@@ -38,14 +54,10 @@ export interface OverlayOptions {
   readonly descends?: boolean;
   /** The overlay ends after this many live keys. -1 means no limit. */
   readonly keysMax: number;
-  /**
-   * If true, a key that exists both in the index and now is listed only in `updates`, which maps the id in its index row to its latest id.
-   * Cannot be combined with `accepts`.
-   */
-  readonly listsUpdates?: boolean;
-  /** Selects the live keys. */
-  readonly accepts?: ((revisions: Revisions) => boolean) | undefined;
 }
+
+/** Selects the live keys of an {@link Overlay}. */
+export type Selector = (revisions: Revisions) => boolean;
 
 const [packed, packedUnmerged, packedEnd] = [new PackedKey(), new PackedKey(), new PackedKey()];
 
@@ -58,6 +70,8 @@ export class RecentView {
   revision = Number.POSITIVE_INFINITY;
   /** The view's rows that its connection cannot see in SQLite. */
   pending: UncommittedRows | undefined;
+  /** Undefined if no writer has the file open. */
+  scanLoad: ScanLoad | undefined;
 
   get isEmpty(): boolean {
     return this.active === undefined && this.merging === undefined;
@@ -75,54 +89,75 @@ export class RecentView {
     return record === 0 ? undefined : table?.row(record);
   }
 
-  overlay(interval: Interval, { revision, descends, keysMax, listsUpdates, accepts }: OverlayOptions): Overlay {
+  overlay(interval: Interval, { revision, descends, keysMax }: OverlayOptions, accepts?: Selector): Overlay {
     const [live, replaced]: [RecentKey[], bigint[]] = [[], []];
+    this.#visit(this.#cursors(interval, revision, descends), (table, { node, record }, oldest) => {
+      if (oldest.wasLive()) replaced.push(oldest.replacedId());
+      if (!table.isDead(record) && accepts?.(table.revisions(record)) !== false) {
+        live.push(table.keyRow(node, record));
+      }
+      return live.length !== keysMax;
+    });
+    return { live, replaced };
+  }
+
+  idOverlay(interval: Interval, { revision, descends, keysMax }: OverlayOptions): IdOverlay {
+    const [created, replaced]: [CreatedKey[], bigint[]] = [[], []];
     const updates = new Map<bigint, bigint>();
     this.#visit(this.#cursors(interval, revision, descends), (table, { node, record }, oldest) => {
-      const isLive = !table.isDead(record);
-      if (isLive && listsUpdates === true && oldest.wasLive()) updates.set(oldest.replacedId(), table.id(record));
-      else {
+      if (table.isDead(record)) {
         if (oldest.wasLive()) replaced.push(oldest.replacedId());
-        if (isLive && accepts?.(table.revisions(record)) !== false) {
-          live.push(Object.assign(table.row(record), { key: table.keys.key(node) }));
-        }
-      }
-      return live.length + updates.size !== keysMax;
+      } else if (oldest.wasLive()) updates.set(oldest.replacedId(), table.id(record));
+      else created.push({ id: table.id(record), keys: table.keys, node });
+      return created.length + updates.size !== keysMax;
     });
-    return { live, replaced, updates };
+    return { created, replaced, updates };
+  }
+
+  /** Returns the recent key that follows the first `keysMax` of them, including deleted keys. */
+  keyAfter(interval: Interval, { revision, descends, keysMax }: OverlayOptions): Uint8Array | undefined {
+    let found: Uint8Array | undefined;
+    let skipped = 0;
+    this.#visit(this.#cursors(interval, revision, descends), (table, { node }) => {
+      if (skipped++ === keysMax) found = table.keys.key(node);
+      return found === undefined;
+    });
+    return found;
   }
 
   /** Returns every key that the index lacks a change of, including deleted keys. `replacedId` is the id that its index row must have. */
   all(): readonly { readonly row: RecentKey; readonly replacedId: bigint }[] {
     const found: { row: RecentKey; replacedId: bigint }[] = [];
     this.#visit(this.#cursors(allKeys, this.revision), (table, { node, record }, oldest) => {
-      return (
-        found.push({ row: { ...table.row(record), key: table.keys.key(node) }, replacedId: oldest.replacedId() }) > 0
-      );
+      return found.push({ row: table.keyRow(node, record), replacedId: oldest.replacedId() }) > 0;
     });
     return found;
   }
 
   /** Calls `visit` with the latest change of each key, until it returns false. `oldest` is at the key in the older memtable that has it. */
-  #visit([newer, older]: Cursors, visit: (table: Memtable, at: Cursor, oldest: Cursor) => boolean): void {
+  #visit(cursors: Cursors, visit: (table: Memtable, at: Cursor, oldest: Cursor) => boolean): void {
+    const [newer, older] = cursors;
     for (;;) {
       const order = newer.compare(older);
       const latest = order <= 0 ? newer : older;
-      if (latest.table === undefined || !visit(latest.table, latest, order < 0 ? newer : older)) return;
+      if (latest.table === undefined || !visit(latest.table, latest, order < 0 ? newer : older)) break;
       if (order <= 0) newer.advance();
       if (order >= 0) older.advance();
     }
+    this.#countVisits(cursors);
   }
 
   /** Returns the number of keys that were created in the interval up to `revision`, minus the number that were deleted. */
   countDifference(interval: Interval, revision: number): number {
     if (this.isEmpty) return 0;
     let difference = 0;
-    for (const cursor of this.#cursors(interval, revision)) {
+    const cursors = this.#cursors(interval, revision);
+    for (const cursor of cursors) {
       for (; cursor.table !== undefined; cursor.advance()) {
         difference += Number(!cursor.table.isDead(cursor.record)) - Number(cursor.wasLive());
       }
     }
+    this.#countVisits(cursors);
     return difference;
   }
 
@@ -130,11 +165,17 @@ export class RecentView {
   countNewKeys(interval: Interval, keysMax: number): number {
     if (this.isEmpty) return 0;
     let count = 0;
-    for (const cursor of this.#cursors(interval, this.revision)) {
+    const cursors = this.#cursors(interval, this.revision);
+    for (const cursor of cursors) {
       for (; cursor.table !== undefined && count < keysMax; cursor.advance())
         if (cursor.replacedId() === 0n) count += 1;
     }
+    this.#countVisits(cursors);
     return count;
+  }
+
+  #countVisits([newer, older]: Cursors): void {
+    this.scanLoad?.add(newer.visits + older.visits);
   }
 
   /**
@@ -173,12 +214,18 @@ interface CursorBounds {
   readonly descends: boolean;
 }
 
+/** A search in a memtable costs about as much as this many key comparisons. */
+const comparedKeysMax = 32;
+
 /** Visits the keys of a memtable that changed up to a revision, in ascending or descending key order. */
 class Cursor {
   /** Undefined after the last key. */
   table: Memtable | undefined;
   node = 0;
   record = 0;
+  /** Number of keys visited or skipped so far. */
+  visits = 0;
+  #endNode = 0;
   readonly #from: PackedKey;
   readonly #bounds: CursorBounds;
 
@@ -215,14 +262,26 @@ class Cursor {
   }
 
   #moveTo(table: Memtable, first: number): void {
-    const { end, revision, descends } = this.#bounds;
-    const { keys } = table;
-    for (let node = first; node !== 0; node = this.#after(table, node)) {
-      if (descends ? keys.compare(node, this.#from) < 0 : end !== undefined && keys.compare(node, end) >= 0) break;
+    for (let node = first; node !== 0 && this.#contains(table, node); node = this.#after(table, node)) {
+      this.visits += 1;
       this.node = node;
-      this.record = table.record(node, revision);
+      this.record = table.record(node, this.#bounds.revision);
       if (this.record !== 0) return;
     }
     this.table = undefined;
+  }
+
+  /**
+   * A long ascending scan looks up the node after its last one, to avoid comparing every key. The writer may still insert keys before that
+   * node, but their changes are newer than the cursor's revision.
+   */
+  #contains({ keys }: Memtable, node: number): boolean {
+    const { end, descends } = this.#bounds;
+    if (descends) return keys.compare(node, this.#from) >= 0;
+    if (end === undefined) return true;
+    if (this.visits > comparedKeysMax) return node !== this.#endNode;
+    if (keys.compare(node, end) >= 0) return false;
+    if (this.visits === comparedKeysMax) this.#endNode = keys.seek(end);
+    return true;
   }
 }

@@ -18,6 +18,7 @@ import { changesBetween, type IndexLag, type LagSource, readVerifiedLag, withChe
 import { fileLabel, type Slot } from "./memory.js";
 import type { KeyChange, Memtable } from "./memtable.js";
 import type { PendingCounters, PendingRows } from "./pending-rows.js";
+import { ScanLoad } from "./scan-load.js";
 import { PackedKey } from "./skip-list.js";
 import type { RecentView } from "./view.js";
 import type { WriterSlots } from "./writer-slots.js";
@@ -67,6 +68,7 @@ export class RecentWriter {
     this.#parts = parts;
     this.#view = parts.view;
     this.#file = fileLabel(parts.file);
+    parts.view.scanLoad = parts.slots && new ScanLoad(parts.slots.memory);
   }
 
   /** The revision up to which the key index is complete. Infinity if it does not lag. */
@@ -162,6 +164,7 @@ export class RecentWriter {
       if (due >= Math.min(mergedKeysMin, merging.keyCount / 8)) this.#merge(merging, due);
     }
     if (fullness >= 1) this.#startMerge(undefined);
+    this.#view.scanLoad?.setUnmergedKeys(this.unmergedKeys);
   }
 
   /** Shows the batch to the other connections without a commit. Returns false if that is impossible, and the caller must commit. */
@@ -221,6 +224,7 @@ export class RecentWriter {
     this.#indexedRevision = this.#mergeRevision;
     view.merging = undefined;
     view.mergedKey = undefined;
+    view.scanLoad?.reset();
     this.#obsolete.push(table);
     this.#needsCommit = true;
   }
@@ -233,6 +237,7 @@ export class RecentWriter {
     const lag = isEmpty ? undefined : withChecksum({ indexedRevision: this.#indexedRevision, merge }, changeCount);
     writeLag(this.#parts, this.#committedLag, lag);
     this.#committedLag = lag;
+    this.#view.scanLoad?.setUnmergedKeys(this.unmergedKeys);
   }
 
   afterCommit(): void {
