@@ -72,16 +72,20 @@ export function gets(
   };
 }
 
-/** Range reads that each cover all keys of `count` adjacent prefixes. */
+/** Range reads that each cover all keys of `count` adjacent prefixes. With `limit`, they return only the first page. */
 export function ranges(
   { keys, random }: CallsOptions,
-  { count, valueBytes }: { readonly count: number; readonly valueBytes: number },
+  { count, limit, valueBytes }: { readonly count: number; readonly limit?: number; readonly valueBytes: number },
 ): () => Call {
   const [from, to] = [nthPrefix(0), nthPrefix(1)];
-  const request = RangeRequest.fromPartial({ key: Buffer.from(from), rangeEnd: Buffer.from(to) });
+  const request = RangeRequest.fromPartial({
+    key: Buffer.from(from),
+    rangeEnd: Buffer.from(to),
+    limit: BigInt(limit ?? 0),
+  });
   const message = framed(RangeRequest.encode(request).finish());
   const [first, end] = [new KeySlot(message, from), new KeySlot(message, to)];
-  const pairs = Math.floor(keys / prefixes) * count;
+  const pairs = Math.min(Math.floor(keys / prefixes) * count, limit ?? keys);
   const call = { path: "/etcdserverpb.KV/Range", message, responseBytesMin: pairs * valueBytes, writes: false };
   return () => {
     const start = random(prefixes - count + 1);

@@ -23,6 +23,9 @@ import { cappedRows, crashRows, putRows, type WriteOptions } from "./writes.js";
 const valueBytes = 200;
 const largeValueBytes = 1_024;
 const smallStoreKeys = 10_000;
+/** Kubernetes lists objects in pages of this size. */
+const pageKeys = 500;
+const pagedPrefixes = 100;
 const coldStarts = 7;
 const lease = 7n;
 const watching = {
@@ -59,6 +62,12 @@ function readWorkloads(keys: number): readonly Workload[] {
     { name: "linearizable get", inFlight: inFlight.many, calls: get, steadyPuts },
     { name: "linearizable get", inFlight: inFlight.one, calls: get, steadyPuts },
     { ...range(1), steadyPuts },
+    {
+      name: `first ${pageKeys} of ${figure((keys / prefixes) * pagedPrefixes)} keys`,
+      inFlight: inFlight.one,
+      calls: (options) => ranges(options, { count: pagedPrefixes, limit: pageKeys, valueBytes }),
+      steadyPuts,
+    },
   ];
 }
 

@@ -60,12 +60,13 @@ async function validatePut(client: RawClient, { key, value }: Pick<PutRequest, "
 }
 
 /** Checks that the response is complete and contains only requested keys. */
-function validateRange({ key, rangeEnd }: RangeRequest, { kvs, count }: RangeResponse): void {
+function validateRange({ key, rangeEnd, limit }: RangeRequest, { kvs, count }: RangeResponse): void {
   const isRequested = (found: Uint8Array): boolean =>
     rangeEnd.length === 0
       ? Buffer.compare(found, key) === 0
       : Buffer.compare(found, key) >= 0 && Buffer.compare(found, rangeEnd) < 0;
-  ensure(kvs.length > 0 && Number(count) === kvs.length, `the response has ${kvs.length} of ${count} keys`);
+  const expected = limit > 0n && limit < count ? limit : count;
+  ensure(kvs.length > 0 && Number(expected) === kvs.length, `the response has ${kvs.length} of ${count} keys`);
   ensure(
     kvs.every((kv) => isRequested(kv.key) && kv.value.length > 0),
     "the response has a key that was not requested",

@@ -30,6 +30,7 @@ describe("the benchmark", () => {
     ["puts", puts(options, 200)],
     ["gets", gets(options, reading)],
     ["ranges", ranges(options, { count: 5, valueBytes: 200 })],
+    ["pages", ranges(options, { count: 5, limit: 2, valueBytes: 200 })],
     ["transactions", comparingPuts(options, 1_024)],
     ["renewals", renewals(7n)],
   ])("accepts correct responses to %s", async (_, next) => {
