@@ -126,16 +126,16 @@ describe("a scan of unmerged keys", () => {
   });
 });
 
-describe("the scan load", () => {
-  /** Returns the number of counts after which the load is high, or 0 if it stays low. */
-  function countsUntilHigh(reader: StateReader, keys: number): number {
-    for (let counts = 1; counts <= 200; counts++) {
-      reader.range(range(keyAt(0), keyAt(keys), { countOnly: true }));
-      if (reader.isScanLoadHigh()) return counts;
-    }
-    return 0;
+/** Returns the number of counts after which the load is high, or 0 if it stays low. */
+function countsUntilHigh(reader: StateReader, keys: number): number {
+  for (let counts = 1; counts <= 200; counts++) {
+    reader.range(range(keyAt(0), keyAt(keys), { countOnly: true }));
+    if (reader.isScanLoadHigh()) return counts;
   }
+  return 0;
+}
 
+describe("the scan load", () => {
   it("is high on every connection once scans have visited each unmerged key eight times, until the merge is complete", () => {
     const { fixture, reader, change } = open(2000);
     change([0, 400], putSmall);
