@@ -39,11 +39,12 @@ function open(changesMax?: number) {
 const putSmall = (key: string): RequestOp => op.put(key, "1");
 const remove = (key: string): RequestOp => op.del(key);
 
-function results(reader: StateReader, request: RangeRequest): unknown {
+function results(reader: StateReader, request: RangeRequest) {
   const { kvs, count, more } = reader.range(request);
   const chunk = reader.rangeChunk(request);
   return {
-    range: [count, more, kvs.map(({ key, modRevision, value }) => `${text(key)}@${modRevision}=${text(value)}`).join()],
+    count,
+    range: [more, kvs.map(({ key, modRevision, value }) => `${text(key)}@${modRevision}=${text(value)}`).join()],
     chunk: [chunk.more, chunk.pairs.map((pair) => crc32(pair)).join()],
   };
 }
@@ -69,6 +70,7 @@ describe("a scan of unmerged keys", () => {
   });
 
   it("has the same result as after a merge", () => {
+    let longScans = 0;
     fc.assert(
       fc.property(
         fc.array(run, { minLength: 6, maxLength: 6 }),
@@ -76,21 +78,24 @@ describe("a scan of unmerged keys", () => {
         (runs, scans) => {
           using parts = setUp();
           const { fixture, reader, change } = parts;
+          change([0, 1200, 2], putSmall);
           for (const [at, { from, length, step, deletes, merged }] of runs.entries()) {
             change([from, from + length, step], deletes ? remove : (key) => op.put(key, String(at)));
             if (merged > 0 && at < 4) fixture.state.mergeStep(merged);
           }
           const requests = scans.map(({ from, length, back, ...rest }) => {
-            const revision = BigInt(Math.max(reader.revision() - back, 1));
+            const revision = BigInt(Math.max(fixture.reader.revision() - back, 1));
             return range(keyAt(from), length === null ? toEnd : keyAt(from + length), { ...rest, revision });
           });
           const unmerged = requests.map((request) => results(reader, request));
+          longScans += unmerged.filter(({ count }) => count > 200).length;
           fixture.merge();
           expect(unmerged).toEqual(requests.map((request) => results(reader, request)));
         },
       ),
-      { numRuns: 25 },
+      { numRuns: 20, unbiased: true, endOnFailure: true },
     );
+    expect(longScans).toBeGreaterThan(200);
   });
 
   it.each([63, 64, 65, 100])("ends a chunk at its size limit, which key %i reaches", (keys) => {
@@ -120,6 +125,7 @@ describe("a scan of unmerged keys", () => {
     change([0, 4000, 2], putSmall);
     fixture.merge();
     change([1, 4000, 2], putSmall);
+    fixture.state.commit();
     const loads = vi.spyOn(RevisionTable.prototype, "assertChecksum");
     expect(reader.rangeChunk(range("k", toEnd, { limit: 1000n })).pairs).toHaveLength(1000);
     expect(loads.mock.calls.length).toBeLessThan(1300);
