@@ -27,23 +27,10 @@ import {
   unpackChanges,
 } from "./revision-table.js";
 import { mergeKeys, recentKeySelector } from "./scan-order.js";
-import { type Filter, needsSort, type ScanOrder, type ScanShape, scanSql } from "./scan-sql.js";
+import { needsSort, type Scan, type ScanShape, scanSql } from "./scan-sql.js";
 import { scanInWindows } from "./scan-windows.js";
 
 export type { Interval };
-
-export interface Scan {
-  readonly interval: Interval;
-  readonly order: ScanOrder;
-  readonly filter: Filter | undefined;
-  /** Maximum number of rows, or -1 for no limit. */
-  readonly rowsMax: number;
-  /**
-   * Approximate limit on the total size of the key-value pairs. The scan may stop one row after reaching it. Applies only to scans in key
-   * order with a small `rowsMax`.
-   */
-  readonly bytesMax?: number;
-}
 
 /** A key without its value. */
 export interface KeyOnly {

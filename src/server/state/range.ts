@@ -5,9 +5,9 @@ import { status, WireError } from "../../../proto/status.js";
 import { StorageFailure } from "../sqlite/storage-errors.js";
 import type { KeyRange } from "./auth-types.js";
 import { comparePairKeys, decodeKey, decodePair, encodePair, noBytes } from "./key-value-codec.js";
-import type { Interval, KeyOnly, Scan } from "./range-scan.js";
+import type { Interval, KeyOnly } from "./range-scan.js";
 import { revisionId, type StoredRevision } from "./revision-table.js";
-import type { Filter, ScanOrder } from "./scan-sql.js";
+import type { Filter, Scan, ScanOrder } from "./scan-sql.js";
 import type { StateSource } from "./state-tables.js";
 import type { RangeChunk, RangeResult } from "./types.js";
 

@@ -15,6 +15,19 @@ export interface Filter {
   readonly createMax: bigint;
 }
 
+export interface Scan {
+  readonly interval: Interval;
+  readonly order: ScanOrder;
+  readonly filter: Filter | undefined;
+  /** Maximum number of rows, or -1 for no limit. */
+  readonly rowsMax: number;
+  /**
+   * Approximate limit on the total size of the key-value pairs. The scan may stop one row after reaching it. Applies only to scans in key
+   * order with a small `rowsMax`.
+   */
+  readonly bytesMax?: number;
+}
+
 /** The parts of a scan that determine its SQL. */
 export interface ScanShape {
   readonly interval: Interval;

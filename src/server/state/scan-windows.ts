@@ -2,8 +2,9 @@
  * Splits a scan with a limit into windows, which are consecutive intervals with a bounded number of recent keys. Otherwise the scan would
  * have to read both the key index and the recent changes until each alone has enough live keys, however far past the result that is.
  */
-import type { Scan } from "./range-scan.js";
+
 import type { Interval, OverlayOptions, RecentView } from "./recent/view.js";
+import type { Scan } from "./scan-sql.js";
 
 /** A smaller window costs more than it can save. */
 const windowKeysMin = 64;
