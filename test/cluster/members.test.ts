@@ -156,9 +156,13 @@ onLitecdCluster("A cluster whose membership changes", ({ program, flags }) => {
   });
 
   it("transfers leadership to the requested member, but only if the request goes to the leader", async () => {
-    const id = await hexMemberId(newcomer);
-    expect(await retryEtcdctl(initialEndpoints, "move-leader", id)).toContain(`Leadership transferred from`);
-    expect(await leaderAmong(cluster.members)).toBe(newcomer);
+    // Any voter may be the leader by now, including the newcomer, so etcdctl needs all endpoints.
+    const endpoints = [...initialEndpoints, newcomer.endpoint];
+    for (const target of [cluster.member(1), newcomer]) {
+      const id = await hexMemberId(target);
+      expect(await retryEtcdctl(endpoints, "move-leader", id)).toContain("Leadership transferred from");
+      expect(await leaderAmong(cluster.members)).toBe(target);
+    }
     await withClient(cluster.member(1), async (t) => {
       const { header } = await t.status();
       await expect(t.moveLeader({ targetID: header?.memberId ?? 0n })).rejects.toMatchObject(

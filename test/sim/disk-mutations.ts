@@ -27,9 +27,9 @@ export const diskMutations: readonly Mutation[] = [
   },
   {
     name: "name-not-synced",
-    finds: ["failure"],
+    // Without the final sync, the state can also restart behind the compacted log, which violates an invariant.
+    finds: ["failure", "invariant"],
     seeds: 15,
-    finder: 2,
     minutes: 2,
     bug: "the state file pointer refers to a file whose directory entry was never synced",
     only: ["defrag", "power", "cutWrite"],
@@ -45,8 +45,8 @@ export const diskMutations: readonly Mutation[] = [
   {
     name: "copy-not-synced",
     finds: ["failure", "state machine", "invariant"],
-    seeds: 5,
-    finder: 2,
+    seeds: 15,
+    finder: 12,
     minutes: 2,
     bug: "the state file pointer refers to a file whose contents were never synced",
     only: ["defrag", "power", "cutWrite"],
