@@ -45,7 +45,7 @@ type Parameters = (Uint8Array | bigint | number | Readonly<Record<string, bigint
 
 type CachedScan = "latestKeys" | `${"latest" | "past"}${"" | "Packed" | "Ids"}`;
 
-const noOverlay: Overlay = { live: [], replaced: [] };
+const noOverlay: Overlay = { live: [], replaced: [], lastKey: undefined };
 /** With more rows to skip than this, checking each row of the index costs more than checking the rows of the result. */
 const skippedRowsMax = 100;
 const extraRows = 32;
@@ -153,20 +153,22 @@ export class Scanner {
       .iterate({ bound, olderThan, ...lists });
   }
 
-  #overlay(scan: Scan, bound: bigint | undefined): Overlay {
+  #overlay(scan: Scan, bound: bigint | undefined, visitsMax?: number): Overlay {
     if (this.#recent.isEmpty) return noOverlay;
-    const options = overlayOptions(scan, bound);
-    const { live, replaced } = this.#recent.overlay(scan.interval, options, recentKeySelector(scan));
-    return { live: inScanOrder(live, scan, options), replaced };
+    const options = overlayOptions(scan, bound, visitsMax);
+    const { live, replaced, lastKey } = this.#recent.overlay(scan.interval, options, recentKeySelector(scan));
+    return { live: inScanOrder(live, scan), replaced, lastKey };
   }
 
   #keyRows(scan: Scan): readonly RecentKey[] {
-    const source = { recent: this.#recent, options: overlayOptions(scan, undefined) };
-    return scanInWindows(scan, source, { read: (window) => this.#windowKeyRows(window), bytes: () => 0 });
+    return scanInWindows(scan, {
+      overlay: (rest, visitsMax) => this.#overlay(rest, undefined, visitsMax),
+      read: (window, overlay) => this.#windowKeyRows(window, overlay),
+      bytes: () => 0,
+    });
   }
 
-  #windowKeyRows(scan: Scan): readonly RecentKey[] {
-    const { live, replaced } = this.#overlay(scan, undefined);
+  #windowKeyRows(scan: Scan, { live, replaced }: Overlay): readonly RecentKey[] {
     const stored =
       (replaced.length > skippedRowsMax ? this.#currentKeyRows(scan) : undefined) ??
       this.#storedKeyRows(scan, replaced);
@@ -191,21 +193,19 @@ export class Scanner {
   /** Runs a scan in key order. While there are recent changes, the scan must have no filter. */
   #changes(scan: Scan, bound: bigint | undefined): readonly StoredRevision[] {
     if (this.#recent.isEmpty) return this.#storedChanges(scan, [], bound);
-    const source = { recent: this.#recent, options: overlayOptions(scan, bound) };
-    return scanInWindows(scan, source, {
-      read: (window) => this.#windowChanges(window, bound),
-      bytes: ({ kv }) => kv.length,
+    return scanInWindows(scan, {
+      overlay: (rest, visitsMax) => this.#recent.idOverlay(rest.interval, overlayOptions(rest, bound, visitsMax)),
+      read: (window, overlay) => this.#windowChanges(window, overlay, bound),
+      bytes: ({ kv }: StoredRevision) => kv.length,
     });
   }
 
-  #windowChanges(scan: Scan, bound: bigint | undefined): readonly StoredRevision[] {
-    const options = overlayOptions(scan, bound);
-    const overlay = this.#recent.idOverlay(scan.interval, options);
+  #windowChanges(scan: Scan, overlay: IdOverlay, bound: bigint | undefined): readonly StoredRevision[] {
     const { created, replaced, updates } = overlay;
     const stored =
       updates.size === 0 ? this.#storedChanges(scan, replaced, bound) : this.#updatedChanges(scan, overlay, bound);
     if (created.length === 0) return stored;
-    const merged = interleave(stored, inScanOrder(created, scan, options), scan);
+    const merged = interleave(stored, inScanOrder(created, scan), scan);
     const ids = merged.filter((item) => typeof item === "bigint");
     const recent = this.#revisions.getAll(ids, scan.bytesMax).values();
     const found: StoredRevision[] = [];
@@ -272,19 +272,23 @@ function wholeScan(interval: Interval): Scan {
   return { interval, order: "keyAscending", filter: undefined, rowsMax: -1 };
 }
 
-function overlayOptions({ order, rowsMax }: Scan, bound: bigint | undefined): OverlayOptions {
-  // A step backwards costs a search, so it only pays off if the scan ends early.
-  const descends = order === "keyDescending" && rowsMax >= 0 && rowsMax <= backwardKeysMax;
+/** Whether to visit the recent keys backwards. A step backwards costs a search, so it only pays off if the scan ends early. */
+function descends({ order, rowsMax }: Scan): boolean {
+  return order === "keyDescending" && rowsMax >= 0 && rowsMax <= backwardKeysMax;
+}
+
+function overlayOptions(scan: Scan, bound: bigint | undefined, visitsMax: number | undefined): OverlayOptions {
+  const endsEarly = (scan.order === "keyAscending" && scan.rowsMax >= 0) || descends(scan);
   return {
     revision: bound === undefined ? newest : revisionOf(bound) - 1,
-    descends,
-    // In key order, the keys after the first `rowsMax` recent ones cannot be in the result, so it does not matter if they are stale.
-    keysMax: order === "keyAscending" || descends ? rowsMax : -1,
+    descends: descends(scan),
+    keysMax: endsEarly ? scan.rowsMax : -1,
+    visitsMax: endsEarly ? visitsMax : undefined,
   };
 }
 
-function inScanOrder<Key>(keys: readonly Key[], { order }: Scan, { descends }: OverlayOptions): readonly Key[] {
-  return order === "keyDescending" && descends !== true ? keys.toReversed() : keys;
+function inScanOrder<Key>(keys: readonly Key[], scan: Scan): readonly Key[] {
+  return scan.order === "keyDescending" && !descends(scan) ? keys.toReversed() : keys;
 }
 
 function shape({ interval, order, filter }: Scan, replaced: readonly bigint[]): ScanShape {

@@ -2,8 +2,8 @@
  * Splits a scan with a limit into windows, which are consecutive intervals with a bounded number of recent keys. Otherwise the scan would
  * have to read both the key index and the recent changes until each alone has enough live keys, however far past the result that is.
  */
-
-import type { Interval, OverlayOptions, RecentView } from "./recent/view.js";
+import { keyBytesAfter } from "../../base/keys.js";
+import type { Interval, OverlayEnd } from "./recent/view.js";
 import type { Scan } from "./scan-sql.js";
 
 /** A smaller window costs more than it can save. */
@@ -11,39 +11,46 @@ const windowKeysMin = 64;
 
 type KeySpan = Exclude<Interval, { readonly kind: "one" }>;
 
-interface WindowReader<Row> {
-  /** Runs a scan of one window. */
-  read(scan: Scan): readonly Row[];
+interface WindowReader<Overlay, Row> {
+  /** Returns the overlay of the first `visitsMax` recent keys. If the scan's order cannot be split, the overlay must be complete. */
+  overlay(scan: Scan, visitsMax: number): Overlay;
+  /** Runs a scan of the window that the overlay covers. */
+  read(scan: Scan, overlay: Overlay): readonly Row[];
   /** Returns the size that counts towards {@link Scan.bytesMax}. */
   bytes(row: Row): number;
 }
 
-/** `options` are those of the whole scan's overlay. */
-export function scanInWindows<Row>(
+export function scanInWindows<Overlay extends OverlayEnd, Row>(
   scan: Scan,
-  { recent, options }: { readonly recent: RecentView; readonly options: OverlayOptions },
-  reader: WindowReader<Row>,
+  reader: WindowReader<Overlay, Row>,
 ): readonly Row[] {
-  const { rowsMax, bytesMax = Number.POSITIVE_INFINITY } = scan;
-  if (recent.isEmpty || options.keysMax <= 0 || scan.interval.kind === "one") return reader.read(scan);
+  const { rowsMax, bytesMax = Number.POSITIVE_INFINITY, order } = scan;
   let found: readonly Row[] = [];
-  let [rest, bytes]: [KeySpan, number] = [scan.interval, 0];
-  for (let keys = Math.max(Math.ceil(rowsMax / 4), Math.min(rowsMax, windowKeysMin)); ; keys *= 2) {
-    const cut = recent.keyAfter(rest, { ...options, keysMax: keys });
-    const [interval, next] = cut === undefined ? [rest] : split(rest, cut, options.descends === true);
-    const rows = reader.read({ ...scan, interval, rowsMax: rowsMax - found.length, bytesMax: bytesMax - bytes });
-    found = found.length === 0 ? rows : found.concat(rows);
-    if (next === undefined || found.length >= rowsMax) return found;
+  let [rest, bytes] = [scan, 0];
+  for (let keys = Math.max(Math.ceil(rowsMax / 4), windowKeysMin); ; keys *= 2) {
+    const overlay = reader.overlay(rest, keys);
+    if (overlay.lastKey === undefined || rest.interval.kind === "one") {
+      return concat(found, reader.read(rest, overlay));
+    }
+    const [interval, next] = splitAfter(rest.interval, overlay.lastKey, order === "keyDescending");
+    const rows = reader.read({ ...rest, interval }, overlay);
+    found = concat(found, rows);
+    if (found.length >= rowsMax) return found;
     for (const row of rows) {
       if (bytes >= bytesMax) return found;
       bytes += reader.bytes(row);
     }
-    rest = next;
+    rest = { ...scan, interval: next, rowsMax: rowsMax - found.length, bytesMax: bytesMax - bytes };
   }
 }
 
-/** Returns the two parts of an interval in the order of the scan. `cut` is a key in the interval. */
-function split(interval: KeySpan, cut: Uint8Array, descends: boolean): readonly [KeySpan, KeySpan] {
+function concat<Row>(first: readonly Row[], second: readonly Row[]): readonly Row[] {
+  return first.length === 0 ? second : first.concat(second);
+}
+
+/** Returns the two parts of an interval in the order of the scan. The first part ends with `key`. */
+function splitAfter(interval: KeySpan, key: Uint8Array, descends: boolean): readonly [KeySpan, KeySpan] {
+  const cut = descends ? key : keyBytesAfter(key);
   const below: KeySpan = { kind: "between", from: interval.from, to: cut };
   const above: KeySpan = { ...interval, from: cut };
   return descends ? [above, below] : [below, above];

@@ -22,8 +22,13 @@ export interface RecentKey extends KeyRow {
   readonly key: Uint8Array;
 }
 
+export interface OverlayEnd {
+  /** If set, a limit has ended the overlay at this key, and it says nothing about the keys that follow. */
+  readonly lastKey: Uint8Array | undefined;
+}
+
 /** The corrections that a scan of the key index needs. */
-export interface Overlay {
+export interface Overlay extends OverlayEnd {
   /** The recently changed keys that exist, in the requested order. */
   readonly live: readonly RecentKey[];
   /** The ids in the index rows of live keys that are out of date. */
@@ -31,7 +36,7 @@ export interface Overlay {
 }
 
 /** Like an {@link Overlay}, for a scan that needs only the ids of the changes. */
-export interface IdOverlay {
+export interface IdOverlay extends OverlayEnd {
   /** The keys that exist now but not in the index, in the requested order. */
   readonly created: readonly CreatedKey[];
   /** The ids in the index rows of the keys that have been deleted. */
@@ -54,6 +59,8 @@ export interface OverlayOptions {
   readonly descends?: boolean;
   /** The overlay ends after this many live keys. -1 means no limit. */
   readonly keysMax: number;
+  /** The overlay also ends after this many keys, including deleted and rejected ones. */
+  readonly visitsMax?: number | undefined;
 }
 
 /** Selects the live keys of an {@link Overlay}. */
@@ -89,40 +96,31 @@ export class RecentView {
     return record === 0 ? undefined : table?.row(record);
   }
 
-  overlay(interval: Interval, { revision, descends, keysMax }: OverlayOptions, accepts?: Selector): Overlay {
+  overlay(interval: Interval, { revision, descends, keysMax, visitsMax }: OverlayOptions, accepts?: Selector): Overlay {
     const [live, replaced]: [RecentKey[], bigint[]] = [[], []];
-    this.#visit(this.#cursors(interval, revision, descends), (table, { node, record }, oldest) => {
+    let visits = 0;
+    const lastKey = this.#visit(this.#cursors(interval, revision, descends), (table, { node, record }, oldest) => {
       if (oldest.wasLive()) replaced.push(oldest.replacedId());
       if (!table.isDead(record) && accepts?.(table.revisions(record)) !== false) {
         live.push(table.keyRow(node, record));
       }
-      return live.length !== keysMax;
+      return live.length !== keysMax && ++visits !== visitsMax;
     });
-    return { live, replaced };
+    return { live, replaced, lastKey };
   }
 
-  idOverlay(interval: Interval, { revision, descends, keysMax }: OverlayOptions): IdOverlay {
+  idOverlay(interval: Interval, { revision, descends, keysMax, visitsMax }: OverlayOptions): IdOverlay {
     const [created, replaced]: [CreatedKey[], bigint[]] = [[], []];
     const updates = new Map<bigint, bigint>();
-    this.#visit(this.#cursors(interval, revision, descends), (table, { node, record }, oldest) => {
+    let visits = 0;
+    const lastKey = this.#visit(this.#cursors(interval, revision, descends), (table, { node, record }, oldest) => {
       if (table.isDead(record)) {
         if (oldest.wasLive()) replaced.push(oldest.replacedId());
       } else if (oldest.wasLive()) updates.set(oldest.replacedId(), table.id(record));
       else created.push({ id: table.id(record), keys: table.keys, node });
-      return created.length + updates.size !== keysMax;
+      return created.length + updates.size !== keysMax && ++visits !== visitsMax;
     });
-    return { created, replaced, updates };
-  }
-
-  /** Returns the recent key that follows the first `keysMax` of them, including deleted keys. */
-  keyAfter(interval: Interval, { revision, descends, keysMax }: OverlayOptions): Uint8Array | undefined {
-    let found: Uint8Array | undefined;
-    let skipped = 0;
-    this.#visit(this.#cursors(interval, revision, descends), (table, { node }) => {
-      if (skipped++ === keysMax) found = table.keys.key(node);
-      return found === undefined;
-    });
-    return found;
+    return { created, replaced, updates, lastKey };
   }
 
   /** Returns every key that the index lacks a change of, including deleted keys. `replacedId` is the id that its index row must have. */
@@ -134,17 +132,22 @@ export class RecentView {
     return found;
   }
 
-  /** Calls `visit` with the latest change of each key, until it returns false. `oldest` is at the key in the older memtable that has it. */
-  #visit(cursors: Cursors, visit: (table: Memtable, at: Cursor, oldest: Cursor) => boolean): void {
+  /**
+   * Calls `visit` with the latest change of each key. If it returns false, stops and returns that key. `oldest` is at the key in the older
+   * memtable that has it.
+   */
+  #visit(cursors: Cursors, visit: (table: Memtable, at: Cursor, oldest: Cursor) => boolean): Uint8Array | undefined {
     const [newer, older] = cursors;
     for (;;) {
       const order = newer.compare(older);
       const latest = order <= 0 ? newer : older;
-      if (latest.table === undefined || !visit(latest.table, latest, order < 0 ? newer : older)) break;
+      if (latest.table === undefined || !visit(latest.table, latest, order < 0 ? newer : older)) {
+        this.#countVisits(cursors);
+        return latest.table?.keys.key(latest.node);
+      }
       if (order <= 0) newer.advance();
       if (order >= 0) older.advance();
     }
-    this.#countVisits(cursors);
   }
 
   /** Returns the number of keys that were created in the interval up to `revision`, minus the number that were deleted. */
