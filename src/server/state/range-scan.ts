@@ -105,7 +105,7 @@ export class Scanner {
 
   countLatest(interval: Interval): number {
     const stored = this.#count(scanSql.countLatest(interval), intervalParameters(interval));
-    return stored + this.#recent.countDifference(interval, newest);
+    return this.#scanned(stored + this.#recent.countDifference(interval, newest));
   }
 
   /**
@@ -113,7 +113,7 @@ export class Scanner {
    */
   countUpTo(interval: Interval, keysMax: number): number {
     const stored = this.#count(scanSql.countUpTo(interval), [...intervalParameters(interval), keysMax]);
-    return stored + this.#recent.countNewKeys(interval, keysMax - stored);
+    return this.#scanned(stored + this.#recent.countNewKeys(interval, keysMax - stored));
   }
 
   /** Returns the total size of an interval's key-value pairs without loading their values. */
@@ -135,7 +135,7 @@ export class Scanner {
 
   countPast(interval: Interval, bound: bigint): number {
     const stored = this.#count(scanSql.countPast(interval), [...intervalParameters(interval), { bound }]);
-    return stored + this.#recent.countDifference(interval, revisionOf(bound) - 1);
+    return this.#scanned(stored + this.#recent.countDifference(interval, revisionOf(bound) - 1));
   }
 
   /**
@@ -161,11 +161,13 @@ export class Scanner {
   }
 
   #keyRows(scan: Scan): readonly RecentKey[] {
-    return scanInWindows(scan, {
+    const rows = scanInWindows(scan, {
       overlay: (rest, visitsMax) => this.#overlay(rest, undefined, visitsMax),
       read: (window, overlay) => this.#windowKeyRows(window, overlay),
       bytes: () => 0,
     });
+    this.#scanned(rows.length);
+    return rows;
   }
 
   #windowKeyRows(scan: Scan, { live, replaced }: Overlay): readonly RecentKey[] {
@@ -193,11 +195,13 @@ export class Scanner {
   /** Runs a scan in key order. While there are recent changes, the scan must have no filter. */
   #changes(scan: Scan, bound: bigint | undefined): readonly StoredRevision[] {
     if (this.#recent.isEmpty) return this.#storedChanges(scan, [], bound);
-    return scanInWindows(scan, {
+    const rows = scanInWindows(scan, {
       overlay: (rest, visitsMax) => this.#recent.idOverlay(rest.interval, overlayOptions(rest, bound, visitsMax)),
       read: (window, overlay) => this.#windowChanges(window, overlay, bound),
       bytes: ({ kv }: StoredRevision) => kv.length,
     });
+    this.#scanned(rows.length);
+    return rows;
   }
 
   #windowChanges(scan: Scan, overlay: IdOverlay, bound: bigint | undefined): readonly StoredRevision[] {
@@ -261,6 +265,12 @@ export class Scanner {
     return statement
       .all(...parameters)
       .map((row) => (row[0] === null ? this.#revisions.missing() : this.#revisions.checked(row)));
+  }
+
+  /** Reports the size of a scan to the scan load, and returns it. */
+  #scanned(keys: number): number {
+    this.#recent.scanLoad?.scanned(keys);
+    return keys;
   }
 
   #count(sql: string, parameters: Parameters): number {

@@ -142,10 +142,10 @@ function countsUntilHigh(reader: StateReader, keys: number): number {
 }
 
 describe("the scan load", () => {
-  it("is high on every connection once scans have visited each unmerged key eight times, until the merge is complete", () => {
+  it("is high on every connection once scans have visited each unmerged key about eight times, until the merge is complete", () => {
     const { fixture, reader, change } = open(2000);
     change([0, 400], putSmall);
-    expect([countsUntilHigh(reader, 200), fixture.reader.isScanLoadHigh()]).toEqual([16, true]);
+    expect([countsUntilHigh(reader, 200), fixture.reader.isScanLoadHigh()]).toEqual([18, true]);
     fixture.state.mergeStep(300);
     change([500, 510], putSmall);
     expect(reader.isScanLoadHigh()).toBe(true);
@@ -156,7 +156,18 @@ describe("the scan load", () => {
   it("needs a minimum of visits, however few keys are unmerged", () => {
     const { reader, change } = open(2000);
     change([0, 10], putSmall);
-    expect(countsUntilHigh(reader, 10)).toBe(100);
+    expect(countsUntilHigh(reader, 10)).toBe(111);
+  });
+
+  it.each([
+    [11, false],
+    [5, true],
+  ])("with every %ith scanned key unmerged, becomes high: %s", (step, isHigh) => {
+    const { fixture, reader, change } = open(2000);
+    change([0, 1100], putSmall);
+    fixture.merge();
+    change([0, 1100, step], putSmall);
+    expect(countsUntilHigh(reader, 1100) > 0).toBe(isHigh);
   });
 
   it("stays low under gets, and under scans of merged keys", () => {

@@ -4,8 +4,10 @@
  */
 import type { RecentMemory } from "./memory.js";
 
-/** Merging a key costs about as much as this many visits by scans. */
+/** A merge is due after this many visits per unmerged key. */
 const visitsPerKey = 8;
+/** Scans that visit one recent key per this many keys, or fewer, are hardly slower. They do not justify the disk writes of a merge. */
+const keysPerFreeVisit = 10;
 const [visitsAt, visitsMaxAt] = [0, 1];
 
 /** One thread's handle to the counters that all connections share. */
@@ -19,7 +21,7 @@ export class ScanLoad {
     this.#visitsMin = Math.ceil(limits.changesMax / 2);
   }
 
-  /** True if the scans since the last merge have cost more than a merge would. */
+  /** True if the scans since the last merge justify another one. */
   get isHigh(): boolean {
     const visitsMax = Atomics.load(this.#counters, visitsMaxAt);
     return visitsMax > 0 && Atomics.load(this.#counters, visitsAt) >= visitsMax;
@@ -28,6 +30,12 @@ export class ScanLoad {
   /** Call after a scan has visited recent keys. */
   add(visits: number): void {
     if (visits > 0 && !this.isHigh) Atomics.add(this.#counters, visitsAt, visits);
+  }
+
+  /** Call after a scan, with the number of keys that it has read or counted. A load that is already high stays high. */
+  scanned(keys: number): void {
+    const free = Math.min(Math.floor(keys / keysPerFreeVisit), Atomics.load(this.#counters, visitsAt));
+    if (free > 0 && !this.isHigh) Atomics.sub(this.#counters, visitsAt, free);
   }
 
   /** For the writer: call whenever the number of unmerged keys has changed. */
