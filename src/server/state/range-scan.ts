@@ -224,7 +224,7 @@ export class Scanner {
     return found;
   }
 
-  /** Reads the ids first and the changes second. That costs no more than a join, and does not load the changes that are out of date. */
+  /** Reads the ids first and the changes second, so that the changes that are out of date are not loaded. */
   #updatedChanges(scan: Scan, { replaced, updates }: IdOverlay, bound: bigint | undefined): readonly StoredRevision[] {
     const statement = this.#statement<[string | null]>(
       bound === undefined ? "latestIds" : "pastIds",

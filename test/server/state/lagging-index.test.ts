@@ -194,7 +194,8 @@ it("a descending range with a limit reads only as many recent keys as it needs",
   const copies = vi.spyOn(SkipList.prototype, "key");
   const { kvs, count } = fixture.reader.range({ ...range("a", toEnd), sortOrder: 2, limit: 2n });
   expect([kvs.map(({ key }) => text(key)), count]).toEqual([["k199", "k198"], 105]);
-  expect(copies.mock.calls.length).toBeLessThan(5);
+  // Only the key that ends the window is copied.
+  expect(copies).toHaveBeenCalledTimes(1);
 });
 
 it.each([0n, 11n])("a range at revision %i does not load the old values of recently overwritten keys", (revision) => {

@@ -117,7 +117,8 @@ describe("a scan of unmerged keys", () => {
     change([1, 2000, 2], remove);
     const visits = vi.spyOn(Memtable.prototype, "isDead");
     expect(reader.rangeChunk(range("k", toEnd, { limit: 5n, keysOnly })).pairs).toHaveLength(5);
-    expect(visits.mock.calls.length).toBeLessThan(100);
+    // One window, of the smallest size.
+    expect(visits).toHaveBeenCalledTimes(64);
   });
 
   it("loads few values after its result if new and stored keys alternate", () => {

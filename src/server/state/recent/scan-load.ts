@@ -6,7 +6,7 @@ import type { RecentMemory } from "./memory.js";
 
 /** A merge is due after this many visits per unmerged key. */
 const visitsPerKey = 8;
-/** Scans that visit one recent key per this many keys, or fewer, are hardly slower. They do not justify the disk writes of a merge. */
+/** One visit per this many scanned keys is not counted, because a merge of scattered keys writes about a page per key. */
 const keysPerFreeVisit = 10;
 const [visitsAt, visitsMaxAt] = [0, 1];
 
