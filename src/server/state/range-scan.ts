@@ -207,7 +207,7 @@ export class Scanner {
   #windowChanges(scan: Scan, overlay: IdOverlay, bound: bigint | undefined): readonly StoredRevision[] {
     const { created, replaced, updates } = overlay;
     const stored =
-      updates.size === 0 ? this.#storedChanges(scan, replaced, bound) : this.#updatedChanges(scan, overlay, bound);
+      updates.length === 0 ? this.#storedChanges(scan, replaced, bound) : this.#updatedChanges(scan, overlay, bound);
     if (created.length === 0) return stored;
     const merged = interleave(stored, inScanOrder(created, scan), scan);
     const ids = merged.filter((item) => typeof item === "bigint");
@@ -234,11 +234,7 @@ export class Scanner {
     if (list === undefined || list === null) return [];
     // Corruption can change a value's type.
     if (/[^\d,]/.test(list)) this.#revisions.missing();
-    const ids = list.split(",").map((text) => {
-      const id = BigInt(text);
-      return updates.get(id) ?? id;
-    });
-    return this.#revisions.getAll(ids, scan.bytesMax);
+    return this.#revisions.getListed(list, inScanOrder(updates, scan), scan.bytesMax);
   }
 
   /** Caches a scan's statement under a short name, because building and hashing its SQL takes as long as reading several keys. */

@@ -18,6 +18,9 @@ export const revisionChangesMax: number = positions - 1;
 /** Maximum number of changes fetched per query. */
 const packedRunMax = 1024;
 
+/** Minimum length of a decimal id and its comma. */
+const listedIdCharsMin = 8;
+
 /** A row of `rev` whose checksum has been verified. */
 export interface StoredRevision {
   readonly id: bigint;
@@ -35,6 +38,12 @@ export interface UncommittedRows {
   readonly sizeBytes: number;
   id(index: number): bigint;
   row(index: number): StoredRevision;
+}
+
+/** A key's latest change, and the older change that it replaces. */
+export interface IdUpdate {
+  readonly id: bigint;
+  readonly replacedId: bigint;
 }
 
 export type RevisionRow = [id: bigint, prev: bigint | null, del: bigint, crc: bigint, kv: Buffer];
@@ -165,6 +174,33 @@ export class RevisionTable {
       }
     }
     return found;
+  }
+
+  /**
+   * Like {@link RevisionTable.getAll}, for comma-separated ids of which some are replaced. `updates` must be in the order of the list, and may
+   * continue after its end. The list stays text, because converting every id twice would slow a range down.
+   */
+  getListed(list: string, updates: readonly IdUpdate[], bytesMax?: number): readonly StoredRevision[] {
+    const committedEnd = this.#recent.pending?.id(0) ?? idMax;
+    const source = `,${list},`;
+    const uncommitted: bigint[] = [];
+    let [updated, copied] = ["", 1];
+    for (const { id, replacedId } of updates) {
+      const old = `,${replacedId},`;
+      const at = source.indexOf(old, copied - 1);
+      if (at < 0) break;
+      updated += `${source.slice(copied, at + 1)}${id},`;
+      copied = at + old.length;
+      if (id >= committedEnd) uncommitted.push(id);
+    }
+    const ids = (updated + source.slice(copied)).slice(0, -1);
+    if (ids.length > listedIdCharsMin * packedRowsMax)
+      return this.getAll(
+        ids.split(",").map((id) => BigInt(id)),
+        bytesMax,
+      );
+    const readMissing = (): StoredRevision => this.get(uncommitted.shift() ?? this.missing());
+    return unpackChanges(this, this.#listed.get(`[${ids}]`), { bytesMax, readMissing });
   }
 
   /** Returns the total size of the pairs of the given changes. */
@@ -330,13 +366,15 @@ export interface UnpackOptions {
   readonly bytesMax?: number | undefined;
   /** Loads a change whose pair is too large to be packed. By default it is read from the table. */
   readonly readLong?: (id: bigint) => StoredRevision;
+  /** Returns the next change that the query did not find. By default a missing change is corruption. */
+  readonly readMissing?: () => StoredRevision;
 }
 
 /** Unpacks the changes of a packed row. Throws StorageFailure `corrupt` if a change is missing or has a wrong checksum. */
 export function unpackChanges(
   revisions: RevisionTable,
   [pairs, records]: PackedRow = [null, null],
-  { bytesMax = Number.POSITIVE_INFINITY, readLong = (id) => revisions.get(id) }: UnpackOptions = {},
+  { bytesMax = Number.POSITIVE_INFINITY, readLong = (id) => revisions.get(id), readMissing }: UnpackOptions = {},
 ): readonly StoredRevision[] {
   if (records === null) return [];
   const view = new DataView(records.buffer, records.byteOffset, records.length);
@@ -344,9 +382,14 @@ export function unpackChanges(
   let start = 0;
   for (let at = 0, bytes = 0, isLast = false; at < records.length && !isLast; at += recordBytes) {
     const id = view.getBigInt64(at + 4);
-    if (id === 0n) revisions.missing();
-    const length = view.getUint32(at);
     isLast = bytes >= bytesMax;
+    if (id === 0n) {
+      const change = readMissing?.() ?? revisions.missing();
+      found.push(change);
+      bytes += change.kv.length;
+      continue;
+    }
+    const length = view.getUint32(at);
     bytes += length;
     if (length > packedBytesMax || pairs === null) {
       found.push(readLong(id));

@@ -110,6 +110,30 @@ describe("a scan of unmerged keys", () => {
     expect(chunk()).toMatchObject({ pairs: { length: keys }, more: true });
   });
 
+  it.each([40, 40_000])("returns committed and uncommitted overwrites among %i keys", (keys) => {
+    const { fixture, reader, change } = open();
+    for (let from = 0; from < keys; from += keys / 40) change([from, from + keys / 40], putSmall);
+    fixture.merge();
+    change([0, keys, 3], (key) => op.put(key, "committed"));
+    fixture.state.commit();
+    change([0, keys, 13], (key) => op.put(key, "uncommitted"));
+    const values = Array.from({ length: keys }, (_, n) =>
+      n % 13 === 0 ? "uncommitted" : n % 3 === 0 ? "committed" : "1",
+    );
+    const read = (sortOrder: number) =>
+      reader.range(range("k", toEnd, { sortOrder })).kvs.map(({ value }) => text(value));
+    expect(read(0)).toEqual(values);
+    expect(read(2)).toEqual(values.toReversed());
+  });
+
+  it("ends a chunk at its size limit if an uncommitted overwrite reaches it", () => {
+    const { fixture, reader, change } = open();
+    change([0, 20], putSmall);
+    fixture.merge();
+    change([5, 15], (key) => op.put(key, "x".repeat(2 ** 20)));
+    expect(reader.rangeChunk(range("k", toEnd, { limit: 20n }))).toMatchObject({ pairs: { length: 9 }, more: true });
+  });
+
   it.each([false, true])("does not visit the deleted keys after its result (keys only: %s)", (keysOnly) => {
     const { fixture, reader, change } = open();
     change([0, 2000], putSmall);

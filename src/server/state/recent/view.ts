@@ -5,7 +5,7 @@
 import { keyBytesAfter } from "../../../base/keys.js";
 import type { KeyRow } from "../../sqlite/checksum.js";
 import { noBytes } from "../key-value-codec.js";
-import type { UncommittedRows } from "../revision-table.js";
+import type { IdUpdate, UncommittedRows } from "../revision-table.js";
 import type { Memtable, Revisions } from "./memtable.js";
 import type { ScanLoad } from "./scan-load.js";
 import { PackedKey, type SkipList } from "./skip-list.js";
@@ -41,8 +41,8 @@ export interface IdOverlay extends OverlayEnd {
   readonly created: readonly CreatedKey[];
   /** The ids in the index rows of the keys that have been deleted. */
   readonly replaced: readonly bigint[];
-  /** Maps the id in the index row of each overwritten key to its latest id. */
-  readonly updates: ReadonlyMap<bigint, bigint>;
+  /** The keys that have been overwritten, in the requested order. */
+  readonly updates: readonly IdUpdate[];
 }
 
 /** A key is identified by its node, because copying it costs more than the rest of the overlay. Valid only during the read. */
@@ -110,15 +110,14 @@ export class RecentView {
   }
 
   idOverlay(interval: Interval, { revision, descends, keysMax, visitsMax }: OverlayOptions): IdOverlay {
-    const [created, replaced]: [CreatedKey[], bigint[]] = [[], []];
-    const updates = new Map<bigint, bigint>();
+    const [created, replaced, updates]: [CreatedKey[], bigint[], IdUpdate[]] = [[], [], []];
     let visits = 0;
     const lastKey = this.#visit(this.#cursors(interval, revision, descends), (table, { node, record }, oldest) => {
       if (table.isDead(record)) {
         if (oldest.wasLive()) replaced.push(oldest.replacedId());
-      } else if (oldest.wasLive()) updates.set(oldest.replacedId(), table.id(record));
+      } else if (oldest.wasLive()) updates.push({ id: table.id(record), replacedId: oldest.replacedId() });
       else created.push({ id: table.id(record), keys: table.keys, node });
-      return created.length + updates.size !== keysMax && ++visits !== visitsMax;
+      return created.length + updates.length !== keysMax && ++visits !== visitsMax;
     });
     return { created, replaced, updates, lastKey };
   }
