@@ -58,17 +58,17 @@ it.each<[string, (services: Services, limit: bigint, context: CallContext) => Pr
   ["lists", ({ kv }, limit, context) => kv.range(range("k", "l", { limit }), context)],
   ["streamed lists", ({ kv }, limit, context) => all(kv.rangeStream(range("k", "l", { limit }), context))],
 ])("the later chunks of simultaneous %s run in time slices", async (_what, call) => {
-  const { fixture, slices } = await openMember((request) => (request.key.length > 1 ? 5 : 0), 60);
-  await Promise.all(Array.from({ length: 40 }, (_, n) => call(fixture.services, BigInt(100 + n), fixture.context())));
+  const { fixture, slices } = await openMember((request) => (request.key.length > 1 ? 5 : 0), 150);
+  await Promise.all(Array.from({ length: 40 }, (_, n) => call(fixture.services, BigInt(200 + n), fixture.context())));
   expect(slices.reduce((sum, count) => sum + count)).toBeGreaterThanOrEqual(40);
   expect(Math.max(...slices)).toBeLessThanOrEqual(2);
 });
 
 it("a get does not wait for all lists that have already started", async () => {
-  const { fixture, slices } = await openMember((request) => (request.key.length > 1 ? 5 : 0), 60);
+  const { fixture, slices } = await openMember((request) => (request.key.length > 1 ? 5 : 0), 150);
   const { kv } = fixture.services;
   const lists = Array.from({ length: 40 }, (_, n) =>
-    kv.range(range("k", "l", { limit: BigInt(100 + n) }), fixture.context()),
+    kv.range(range("k", "l", { limit: BigInt(200 + n) }), fixture.context()),
   );
   await new Promise<void>((resolve) => systemClock.after(0, resolve));
   await kv.range(range("k", "", { serializable: true }), fixture.context());
@@ -89,11 +89,11 @@ it("a short list overtakes long ones, however slow its chunks are", async () => 
   let startShortList: (() => void) | undefined;
   const { fixture } = await openMember(({ limit }) => {
     chunks += 1;
-    if (limit === 512n) startShortList?.();
+    if (limit === 800n) startShortList?.();
     return 6;
   });
   await fill(fixture, "long", 2500);
-  await fill(fixture, "short", 200);
+  await fill(fixture, "short", 500);
   const list = (from: string, to: string) =>
     fixture.services.kv.range(range(from, to, { serializable: true }), fixture.context());
   const started = new Promise<void>((resolve) => {
@@ -102,15 +102,15 @@ it("a short list overtakes long ones, however slow its chunks are", async () => 
   const longLists = Array.from({ length: 30 }, (_, n) => list("long", `m${n}`));
   await started;
   const before = chunks;
-  expect((await list("short", "t")).kvs).toHaveLength(200);
+  expect((await list("short", "t")).kvs).toHaveLength(500);
   expect(chunks - before).toBeLessThan(20);
   for (const { kvs } of await Promise.all(longLists)) expect(kvs).toHaveLength(2500);
 });
 
 it("a long list finishes although short ones keep arriving", async () => {
-  const { fixture } = await openMember(({ limit }) => (limit > 32n ? 6 : 0));
+  const { fixture } = await openMember(({ limit }) => (limit > 100n ? 6 : 0));
   await fill(fixture, "long", 2500);
-  await fill(fixture, "short", 100);
+  await fill(fixture, "short", 400);
   const list = (from: string, to: string) =>
     fixture.services.kv.range(range(from, to, { serializable: true }), fixture.context());
   const shortListsMax = 300;
@@ -128,8 +128,8 @@ it("a long list finishes although short ones keep arriving", async () => {
 const keyOf = (n: number): string => `l${String(n).padStart(4, "0")}`;
 
 it.each([
-  ["2 000 keys", 8000, 1, 2016],
-  ["1 MiB", 400, 20_000, 96],
+  ["2 000 keys", 12_000, 1, 3100],
+  ["1 MiB", 400, 20_000, 100],
 ])("lists beyond %s continue one at a time", async (_what, keys, valueBytes, firstLongKey) => {
   const longReads: string[] = [];
   const { fixture } = await openMember(({ key, rangeEnd }) => {
@@ -149,7 +149,7 @@ it("a list that is cancelled while its next chunk waits reads no further", async
   const { fixture, slices } = await openMember(() => {
     abort.abort();
     return 10;
-  }, 60);
+  }, 150);
   await expect(fixture.services.kv.range(range("k", "l"), fixture.context(abort.signal))).rejects.toThrow();
   expect(slices).toEqual([1, 0]);
 });

@@ -14,8 +14,8 @@ import { headerAt } from "../types.js";
 import type { RangeCall } from "./plan.js";
 import { readWholeRange } from "./whole.js";
 
-/** Number of keys in the first chunk. Reading this many is fast even if the values are large. */
-const firstChunkKeys = 32;
+/** Number of keys in the first chunk. Most ranges and pages fit in it. If the values are large, the chunk's size limit ends it earlier. */
+const firstChunkKeys = 100;
 /** A read that has reached either size continues only when it holds `chunkedMutex`. */
 const concurrentMax = { keys: 2000, bytes: 2 ** 20 } as const;
 const attemptsMax = 3;

@@ -62,8 +62,8 @@ describe("a range of many keys", () => {
       await services.kv.put(put(keyAt(keys - 1), "new"), context());
       puts += 1;
     });
-    // The first 992 keys are read without a yield, and the others in chunks of 512.
-    expect(puts).toBe(4);
+    // The first 700 keys are read without a yield, and the others in chunks of 400.
+    expect(puts).toBe(6);
     expect(response).toBeInstanceOf(Encoded);
     const { kvs, more, count, header: head } = merged(response);
     expect([kvs.length, more, count, head]).toEqual([keys, false, BigInt(keys), header(31n)]);
