@@ -13,7 +13,6 @@ import type { InitialState } from "../raft-log/types.js";
 import type { ReplicaOptions } from "../replica/options.js";
 import { LocalReplica } from "../replica/replica.js";
 import type { AppliedListener, PeerListener, Peers, Replica } from "../replica/types.js";
-import { StorageFailure } from "../sqlite/storage-errors.js";
 import { needsSpace } from "../state/alarms.js";
 import { decodeCommand } from "../state/command-codec.js";
 import { WatchHub } from "../watch/hub.js";
@@ -54,12 +53,11 @@ export interface CoreOptions {
 }
 
 /**
- * Creates the Raft core at startup. The core takes ownership of the entries in `initial`. Throws StorageFailure `corrupt` if the log does
- * not continue the state.
+ * Creates the Raft core at startup. The core takes ownership of the entries in `initial`. Throws InvariantError if the log and the state
+ * are inconsistent.
  */
 export function createCore(options: CoreOptions): RaftCore {
   const { initial, appliedIndex, electionMs, heartbeatMs, preVote, seed, limits = raftLimits } = options;
-  assertLogContinuesState(initial, appliedIndex);
   const electionTicks = Math.floor(electionMs / heartbeatMs);
   return new RaftCore(
     { id: initial.identity.memberId, electionTicks, heartbeatTicks: 1, preVote, limits, grows: commandNeedsSpace },
@@ -74,15 +72,6 @@ export function createCore(options: CoreOptions): RaftCore {
       bootCount: initial.bootCount,
     },
   );
-}
-
-/** The two files can disagree if one of them was restored on its own, or if the disk lost synced writes. */
-function assertLogContinuesState({ firstIndex, entries, stateFile }: InitialState, appliedIndex: number): void {
-  const lastIndex = firstIndex + entries.length - 1;
-  if (appliedIndex >= firstIndex - 1 && appliedIndex <= lastIndex) return;
-  const log = appliedIndex > lastIndex ? `ends at entry ${lastIndex}` : `starts at entry ${firstIndex}`;
-  const problem = `${stateFile} has applied entry ${appliedIndex}, but the Raft log ${log}`;
-  throw new StorageFailure("corrupt", `${problem}; replace this member`);
 }
 
 function commandNeedsSpace(command: Uint8Array): boolean {

@@ -8,6 +8,7 @@ import type { DurableMode } from "../../runtime/os-integration.js";
 import { openLogStore } from "../raft-log/log-store.js";
 import type { Bootstrap, InitialState, LogStore } from "../raft-log/types.js";
 import { removeStrayStateFiles } from "../sqlite/data-directory-files.js";
+import { StorageFailure } from "../sqlite/storage-errors.js";
 import { openState, type StateOptions, stateBootstrapFromLog } from "../state/open-state.js";
 import type { State } from "../state/types.js";
 import { inlineLog, inlineState, SerialWork } from "../workers/inline-runners.js";
@@ -56,6 +57,19 @@ export function prepareDurable(mode: DurableMode): DurableOpener {
 export async function closeDurable({ log, state }: Durable): Promise<void> {
   await new Promise<void>((resolve) => log.close(resolve));
   await new Promise<void>((resolve) => state.close(resolve));
+}
+
+/**
+ * Throws StorageFailure `corrupt` unless the log continues the state. The files can disagree if one of them was restored on its own, or if
+ * the disk lost synced writes.
+ */
+export function assertLogContinuesState({ initial, state }: Durable): void {
+  const { firstIndex, entries, stateFile } = initial;
+  const [appliedIndex, lastIndex] = [state.reader.appliedIndex(), firstIndex + entries.length - 1];
+  if (appliedIndex >= firstIndex - 1 && appliedIndex <= lastIndex) return;
+  const log = appliedIndex > lastIndex ? `ends at entry ${lastIndex}` : `starts at entry ${firstIndex}`;
+  const problem = `${stateFile} has applied entry ${appliedIndex}, but the Raft log ${log}`;
+  throw new StorageFailure("corrupt", `${problem}; replace this member`);
 }
 
 function openInline(options: DurableOptions): Durable {

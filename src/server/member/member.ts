@@ -40,7 +40,13 @@ import {
   warnOfContradictedFlags,
 } from "./bootstrap.js";
 import { versionRefusal } from "./cluster-version.js";
-import { closeDurable, type DurableOpener, type DurableOptions, prepareDurable } from "./data-directory.js";
+import {
+  assertLogContinuesState,
+  closeDurable,
+  type DurableOpener,
+  type DurableOptions,
+  prepareDurable,
+} from "./data-directory.js";
 import { forceOnce, peerAdmission, recordForceFlag } from "./force-new-cluster.js";
 import { countApplied, KeyCount, observePeers } from "./metrics.js";
 import type { Security } from "./tls-setup.js";
@@ -99,6 +105,7 @@ export async function openMember(given: MemberOptions): Promise<Member> {
   const opened = await openDespiteFullDisk(options);
   let peers: PeerNetwork | undefined;
   try {
+    assertLogContinuesState(opened.durable);
     warnIfRemoved(options, opened.durable);
     assertVersion(opened.durable);
     warnOfContradictedFlags(options.config, options.logger, opened.durable);

@@ -120,7 +120,7 @@ describe("a scan of unmerged keys", () => {
     const values = Array.from({ length: keys }, (_, n) =>
       n % 13 === 0 ? "uncommitted" : n % 3 === 0 ? "committed" : "1",
     );
-    const read = (sortOrder: number) =>
+    const read = (sortOrder: RangeRequest["sortOrder"]) =>
       reader.range(range("k", toEnd, { sortOrder })).kvs.map(({ value }) => text(value));
     expect(read(0)).toEqual(values);
     expect(read(2)).toEqual(values.toReversed());
