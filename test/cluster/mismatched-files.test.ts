@@ -1,6 +1,7 @@
-/** A member refuses to start if its state file and its Raft log are from different times. */
+/** A member refuses to start if its files are from different times. */
 import { copyFileSync, cpSync, readdirSync } from "node:fs";
 import { join } from "node:path";
+import BetterSqlite3 from "better-sqlite3";
 import { expect, it, onTestFinished } from "vitest";
 import { litecd, Member } from "../support/member.js";
 import { rawClient } from "../support/raw-client.js";
@@ -26,4 +27,17 @@ it.each([
   member.launch();
   expect(await member.gone()).toBe(70);
   expect(member.log.trimEnd().split("\n").at(-1)).toMatch(message);
+});
+
+it("exits with code 70 if the state file has lost its members", async () => {
+  const member = await Member.create(litecd, []);
+  onTestFinished(() => member.dispose());
+  await member.start();
+  await member.stop();
+  const database = new BetterSqlite3(join(member.dataDir, "member", "state-1.db"));
+  database.exec("DELETE FROM member");
+  database.close();
+  member.launch();
+  expect(await member.gone()).toBe(70);
+  expect(member.log).toMatch(/has applied entry \d+, but it lists no members; replace this member/);
 });

@@ -60,16 +60,20 @@ export async function closeDurable({ log, state }: Durable): Promise<void> {
 }
 
 /**
- * Throws StorageFailure `corrupt` unless the log continues the state. The files can disagree if one of them was restored on its own, or if
- * the disk lost synced writes.
+ * Throws StorageFailure `corrupt` if the files contradict each other. This happens if one of them was restored on its own, or if the disk
+ * lost synced writes.
  */
-export function assertLogContinuesState({ initial, state }: Durable): void {
+export function assertFilesAgree({ initial, state: { reader } }: Durable): void {
   const { firstIndex, entries, stateFile } = initial;
-  const [appliedIndex, lastIndex] = [state.reader.appliedIndex(), firstIndex + entries.length - 1];
-  if (appliedIndex >= firstIndex - 1 && appliedIndex <= lastIndex) return;
-  const log = appliedIndex > lastIndex ? `ends at entry ${lastIndex}` : `starts at entry ${firstIndex}`;
-  const problem = `${stateFile} has applied entry ${appliedIndex}, but the Raft log ${log}`;
-  throw new StorageFailure("corrupt", `${problem}; replace this member`);
+  const [appliedIndex, lastIndex] = [reader.appliedIndex(), firstIndex + entries.length - 1];
+  const fail = (problem: string): never => {
+    const message = `${stateFile} has applied entry ${appliedIndex}, but ${problem}; replace this member`;
+    throw new StorageFailure("corrupt", message);
+  };
+  if (appliedIndex < firstIndex - 1) fail(`the Raft log starts at entry ${firstIndex}`);
+  if (appliedIndex > lastIndex) fail(`the Raft log ends at entry ${lastIndex}`);
+  // A database that is older than its WAL lacks the pages that were written in between.
+  if (appliedIndex > 0 && reader.members().length === 0) fail("it lists no members");
 }
 
 function openInline(options: DurableOptions): Durable {

@@ -41,7 +41,7 @@ import {
 } from "./bootstrap.js";
 import { versionRefusal } from "./cluster-version.js";
 import {
-  assertLogContinuesState,
+  assertFilesAgree,
   closeDurable,
   type DurableOpener,
   type DurableOptions,
@@ -105,7 +105,7 @@ export async function openMember(given: MemberOptions): Promise<Member> {
   const opened = await openDespiteFullDisk(options);
   let peers: PeerNetwork | undefined;
   try {
-    assertLogContinuesState(opened.durable);
+    assertFilesAgree(opened.durable);
     warnIfRemoved(options, opened.durable);
     assertVersion(opened.durable);
     warnOfContradictedFlags(options.config, options.logger, opened.durable);

@@ -56,7 +56,7 @@ export function readVerifiedLag({ database, meta, revisions }: LagSource): Index
   if (lag === undefined) return undefined;
   meta.verify();
   const { checksum } = withChecksum(lag, revisions.countFrom(revisionId(lag.indexedRevision + 1, 0)));
-  return checksum === lag.checksum ? lag : fail("the changes that its key index lacks do not match its metadata");
+  return checksum === lag.checksum ? lag : fail("its most recent changes do not match their checksum");
 }
 
 /** Replaces the stored record `before` with `lag`. Must be called inside a write transaction. */
