@@ -157,21 +157,10 @@ export class RevisionTable {
    * Throws StorageFailure `corrupt` if a change is missing.
    */
   getAll(ids: readonly bigint[], bytesMax = Number.POSITIVE_INFINITY): readonly StoredRevision[] {
-    const committedEnd = this.#recent.pending?.id(0) ?? idMax;
-    if (ids.length <= packedRowsMax && ids.every((id) => id < committedEnd)) {
-      return unpackChanges(this, this.#listed.get(idList(ids)), { bytesMax });
-    }
-    const found: StoredRevision[] = [];
-    for (let from = 0; from < ids.length; from += packedRowsMax) {
-      const part = ids.slice(from, from + packedRowsMax);
-      const committedIds = part.filter((id) => id < committedEnd);
-      const row = committedIds.length === 0 ? undefined : this.#listed.get(idList(committedIds));
-      const committed = unpackChanges(this, row, { bytesMax }).values();
-      for (const id of part) {
-        const change = id < committedEnd ? committed.next().value : this.get(id);
-        if (change === undefined) return found;
-        found.push(change);
-      }
+    let found: readonly StoredRevision[] = [];
+    for (let from = 0; from < ids.length && found.length === from; from += packedRowsMax) {
+      const row = this.#listed.get(idList(ids.slice(from, from + packedRowsMax)));
+      found = found.concat(unpackChanges(this, row, { bytesMax }));
     }
     return found;
   }
@@ -181,9 +170,7 @@ export class RevisionTable {
    * continue after its end. The list stays text, because converting every id twice would slow a range down.
    */
   getListed(list: string, updates: readonly IdUpdate[], bytesMax?: number): readonly StoredRevision[] {
-    const committedEnd = this.#recent.pending?.id(0) ?? idMax;
     const source = `,${list},`;
-    const uncommitted: bigint[] = [];
     let [updated, copied] = ["", 1];
     for (const { id, replacedId } of updates) {
       const old = `,${replacedId},`;
@@ -191,16 +178,12 @@ export class RevisionTable {
       if (at < 0) break;
       updated += `${source.slice(copied, at + 1)}${id},`;
       copied = at + old.length;
-      if (id >= committedEnd) uncommitted.push(id);
     }
     const ids = (updated + source.slice(copied)).slice(0, -1);
-    if (ids.length > listedIdCharsMin * packedRowsMax)
-      return this.getAll(
-        ids.split(",").map((id) => BigInt(id)),
-        bytesMax,
-      );
-    const readMissing = (): StoredRevision => this.get(uncommitted.shift() ?? this.missing());
-    return unpackChanges(this, this.#listed.get(`[${ids}]`), { bytesMax, readMissing });
+    const fitsOneRow = ids.length <= listedIdCharsMin * packedRowsMax;
+    if (fitsOneRow) return unpackChanges(this, this.#listed.get(`[${ids}]`), { bytesMax });
+    const parsed = ids.split(",").map((id) => BigInt(id));
+    return this.getAll(parsed, bytesMax);
   }
 
   /** Returns the total size of the pairs of the given changes. */
@@ -330,13 +313,14 @@ export class RevisionTable {
  * allocation is negligible at that size.
  */
 const packedBytesMax = 16 * 1024;
+const packedColumnsAfterId = `r.prev, r.del, r.crc,
+  CASE WHEN octet_length(r.kv) > ${packedBytesMax} THEN zeroblob(octet_length(r.kv)) ELSE r.kv END AS kv`;
 /**
  * Use these columns instead of {@link revisionColumns} in a SELECT that is passed to {@link packed}. SQLite loads every column of a
  * subquery that has a LIMIT. To avoid loading large pairs, this SQL replaces each with a zeroblob of the same length, which takes no
  * memory.
  */
-export const packedColumns: string = `r.id, r.prev, r.del, r.crc,
-  CASE WHEN octet_length(r.kv) > ${packedBytesMax} THEN zeroblob(octet_length(r.kv)) ELSE r.kv END AS kv`;
+export const packedColumns: string = `r.id, ${packedColumnsAfterId}`;
 /** Maximum number of changes per packed row. The limit keeps the row below SQLite's maximum value size of about a gigabyte. */
 export const packedRowsMax = 32 * 1024;
 
@@ -357,7 +341,7 @@ export function packed(select: string): string {
 
 /**
  * Size of one record in a packed row. A record holds the pair's length, the id, the previous id, the checksum and the tombstone flag. The
- * id is 0 for a missing change.
+ * length is 0 for a change that was not found, and so is the id unless the query lists it.
  */
 const recordBytes = 29;
 
@@ -366,15 +350,13 @@ export interface UnpackOptions {
   readonly bytesMax?: number | undefined;
   /** Loads a change whose pair is too large to be packed. By default it is read from the table. */
   readonly readLong?: (id: bigint) => StoredRevision;
-  /** Returns the next change that the query did not find. By default a missing change is corruption. */
-  readonly readMissing?: () => StoredRevision;
 }
 
 /** Unpacks the changes of a packed row. Throws StorageFailure `corrupt` if a change is missing or has a wrong checksum. */
 export function unpackChanges(
   revisions: RevisionTable,
   [pairs, records]: PackedRow = [null, null],
-  { bytesMax = Number.POSITIVE_INFINITY, readLong = (id) => revisions.get(id), readMissing }: UnpackOptions = {},
+  { bytesMax = Number.POSITIVE_INFINITY, readLong = (id) => revisions.get(id) }: UnpackOptions = {},
 ): readonly StoredRevision[] {
   if (records === null) return [];
   const view = new DataView(records.buffer, records.byteOffset, records.length);
@@ -382,14 +364,16 @@ export function unpackChanges(
   let start = 0;
   for (let at = 0, bytes = 0, isLast = false; at < records.length && !isLast; at += recordBytes) {
     const id = view.getBigInt64(at + 4);
+    if (id === 0n) revisions.missing();
+    const length = view.getUint32(at);
     isLast = bytes >= bytesMax;
-    if (id === 0n) {
-      const change = readMissing?.() ?? revisions.missing();
-      found.push(change);
+    if (length === 0) {
+      // The query did not find the change, which is either uncommitted or missing.
+      const change = revisions.get(id);
       bytes += change.kv.length;
+      found.push(change);
       continue;
     }
-    const length = view.getUint32(at);
     bytes += length;
     if (length > packedBytesMax || pairs === null) {
       found.push(readLong(id));
@@ -412,7 +396,7 @@ export function idList(ids: readonly bigint[]): string {
 /** The SQL statements for `rev`, exported so that tests can check their query plans. */
 export const revisionSql = {
   get: `SELECT ${revisionColumns} FROM rev r WHERE r.id = ?`,
-  listed: packed(`SELECT ${packedColumns} FROM json_each(?) j LEFT JOIN rev r ON r.id = j.value`),
+  listed: packed(`SELECT j.value AS id, ${packedColumnsAfterId} FROM json_each(?) j LEFT JOIN rev r ON r.id = j.value`),
   listedBytes: "SELECT sum(octet_length(r.kv)) FROM json_each(?) j CROSS JOIN rev r ON r.id = j.value",
   since: `SELECT ${revisionColumns} FROM rev r WHERE r.id >= ? AND r.id < ? ORDER BY r.id`,
   stepEnd: "SELECT max(id) FROM (SELECT id FROM rev WHERE id >= ? AND id < ? ORDER BY id LIMIT +?)",

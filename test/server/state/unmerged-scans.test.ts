@@ -1,4 +1,6 @@
 /** Range scans over many unmerged keys: their results, the work that they do, and when they ask for a merge. */
+import { join } from "node:path";
+import BetterSqlite3 from "better-sqlite3";
 import { afterEach, describe, expect, it, onTestFinished, vi } from "vitest";
 import type { RangeRequest, RequestOp } from "../../../proto/gen/etcd/rpc.js";
 import { crc32 } from "../../../src/server/sqlite/checksum.js";
@@ -132,6 +134,17 @@ describe("a scan of unmerged keys", () => {
     fixture.merge();
     change([5, 15], (key) => op.put(key, "x".repeat(2 ** 20)));
     expect(reader.rangeChunk(range("k", toEnd, { limit: 20n }))).toMatchObject({ pairs: { length: 9 }, more: true });
+  });
+
+  it("names a missing change among uncommitted ones", () => {
+    const { fixture, reader, change } = open();
+    change([0, 20], putSmall);
+    fixture.merge();
+    const database = new BetterSqlite3(join(fixture.dir, fixture.state.file));
+    database.exec("DELETE FROM rev WHERE id = (SELECT min(id) FROM cur)");
+    database.close();
+    change([1, 20], putSmall);
+    expect(() => reader.rangeChunk(range("k", toEnd, { limit: 20n }))).toThrow(/change \d+ is missing/);
   });
 
   it.each([false, true])("does not visit the deleted keys after its result (keys only: %s)", (keysOnly) => {
