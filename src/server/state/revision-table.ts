@@ -313,13 +313,13 @@ export class RevisionTable {
  * allocation is negligible at that size.
  */
 const packedBytesMax = 16 * 1024;
-const packedColumnsAfterId = `r.prev, r.del, r.crc,
-  CASE WHEN octet_length(r.kv) > ${packedBytesMax} THEN zeroblob(octet_length(r.kv)) ELSE r.kv END AS kv`;
 /**
- * Use these columns instead of {@link revisionColumns} in a SELECT that is passed to {@link packed}. SQLite loads every column of a
- * subquery that has a LIMIT. To avoid loading large pairs, this SQL replaces each with a zeroblob of the same length, which takes no
- * memory.
+ * The columns of a change, except its id, that {@link packed} needs. `head` combines three fields, because formatting a number costs about
+ * as much as finding the row. It is a sum, so that a corrupt checksum that is out of range still changes it.
  */
+const packedColumnsAfterId = `r.prev, (octet_length(r.kv) << 33) + ((r.del IS NOT 0) << 32) + r.crc AS head,
+  CASE WHEN octet_length(r.kv) <= ${packedBytesMax} THEN r.kv END AS kv`;
+/** Use these columns instead of {@link revisionColumns} in a SELECT that is passed to {@link packed}. */
 export const packedColumns: string = `r.id, ${packedColumnsAfterId}`;
 /** Maximum number of changes per packed row. The limit keeps the row below SQLite's maximum value size of about a gigabyte. */
 export const packedRowsMax = 32 * 1024;
@@ -331,19 +331,19 @@ export const packedRowsMax = 32 * 1024;
 export type PackedRow = [pairs: Buffer | null, records: Buffer | null];
 
 /**
- * Wraps a SELECT of `id`, `prev`, `del`, `crc` and `kv` so that it returns all changes in one row, in order. One row is faster, because the
+ * Wraps a SELECT of {@link packedColumns} so that it returns all changes in one row, in order. One row is faster, because the
  * driver allocates a Buffer for every blob, and an allocation costs several times as much as SQLite's lookup.
  */
 export function packed(select: string): string {
-  return `SELECT CAST(group_concat(CASE WHEN octet_length(kv) <= ${packedBytesMax} THEN kv END, '') AS BLOB),
-    unhex(group_concat(format('%08x%016llx%016llx%016llx%02x', octet_length(kv), id, prev, crc, del IS NOT 0), '')) FROM (${select})`;
+  return `SELECT CAST(group_concat(kv, '') AS BLOB),
+    unhex(group_concat(format('%016llx%016llx%016llx', head, id, prev), '')) FROM (${select})`;
 }
 
 /**
- * Size of one record in a packed row. A record holds the pair's length, the id, the previous id, the checksum and the tombstone flag. The
- * length is 0 for a change that was not found, and so is the id unless the query lists it.
+ * Size of one record in a packed row. A record holds the pair's length (31 bits), the tombstone flag (1 bit), the checksum, the id and the
+ * previous id. The length is 0 for a change that was not found, and so is the id unless the query lists it.
  */
-const recordBytes = 29;
+const recordBytes = 24;
 
 export interface UnpackOptions {
   /** Size limit for the pairs. After the limit is reached, at most one more change is returned. */
@@ -363,9 +363,10 @@ export function unpackChanges(
   const found: StoredRevision[] = [];
   let start = 0;
   for (let at = 0, bytes = 0, isLast = false; at < records.length && !isLast; at += recordBytes) {
-    const id = view.getBigInt64(at + 4);
+    const id = view.getBigInt64(at + 8);
     if (id === 0n) revisions.missing();
-    const length = view.getUint32(at);
+    const head = view.getUint32(at);
+    const length = head >>> 1;
     isLast = bytes >= bytesMax;
     if (length === 0) {
       // The query did not find the change, which is either uncommitted or missing.
@@ -381,8 +382,8 @@ export function unpackChanges(
     }
     const kv = pairs.subarray(start, start + length);
     start += length;
-    const change = { id, previous: view.getBigInt64(at + 12), deleted: view.getUint8(at + 28) !== 0, kv };
-    revisions.assertChecksum(change, view.getUint32(at + 20) * 2 ** 32 + view.getUint32(at + 24));
+    const change = { id, previous: view.getBigInt64(at + 16), deleted: (head & 1) === 1, kv };
+    revisions.assertChecksum(change, view.getUint32(at + 4));
     found.push(change);
   }
   return found;

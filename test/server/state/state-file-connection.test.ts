@@ -80,6 +80,10 @@ describe("a state store", () => {
     ["prev", "UPDATE rev SET prev = 5 WHERE id >> 20 = 2"],
     ["del", "UPDATE rev SET del = 1 WHERE id >> 20 = 2"],
     ["crc", "UPDATE rev SET crc = crc + 1 WHERE id >> 20 = 2"],
+    ...["1 << 32", "1 << 33", "1 << 50", "-(1 << 33)"].map((added) => [
+      `crc (out of range by ${added})`,
+      `UPDATE rev SET crc = crc + (${added}) WHERE id >> 20 = 2`,
+    ]),
     ["id", "UPDATE rev SET id = id + 1 WHERE id >> 20 = 2"],
   ])("detects a modified %s column", (_column, sql) => {
     const store = openStore();
