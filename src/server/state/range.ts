@@ -38,30 +38,35 @@ export function range(store: StateSource, readable: ReadableRevisions, request: 
  * loop for seconds, which could trigger a leader election. The key-value pairs are returned still encoded, and the remaining keys are not
  * counted.
  */
-export function rangeChunk(store: StateSource, readable: ReadableRevisions, request: RangeRequest): RangeChunk {
+export function rangeChunk(
+  store: StateSource,
+  readable: ReadableRevisions,
+  request: RangeRequest,
+  bytesMax: number = chunkBytesMax,
+): RangeChunk {
   assertReadable(request.revision, readable);
   const limit = effectiveLimit(request);
-  return { ...selectSource(store, readable, request).chunk(limit), revision: readable.revision };
+  return { ...selectSource(store, readable, request).chunk(limit, bytesMax), revision: readable.revision };
 }
 
 /**
- * Maximum bytes per chunk. Limiting the number of keys is not enough: that number is based on the previous chunk, and the next values may
- * be much larger.
+ * Default size limit of a chunk. Limiting the number of keys is not enough: that number is based on the previous chunk, and the next values
+ * may be much larger.
  */
 const chunkBytesMax = 4 * 2 ** 20;
 
-function chunkScan(interval: Interval, limit: number): Scan {
+function chunkScan(interval: Interval, limit: number, bytesMax: number): Scan {
   const rowsMax = limit === limitMax ? -1 : limit + 1;
-  return { interval, order: "keyAscending", filter: undefined, rowsMax, bytesMax: chunkBytesMax };
+  return { interval, order: "keyAscending", filter: undefined, rowsMax, bytesMax };
 }
 
 type Chunk = Omit<RangeChunk, "revision">;
 
 /** Trims the result of a {@link chunkScan} to the limits. The scan returns one extra key-value pair to show that more pairs follow. */
-function trimChunk(found: readonly Uint8Array[], limit: number): Chunk {
+function trimChunk(found: readonly Uint8Array[], limit: number, bytesMax: number): Chunk {
   const length = Math.min(found.length, limit);
   let taken = 0;
-  for (let bytes = 0; taken < length && bytes < chunkBytesMax; taken += 1) bytes += found[taken]?.length ?? 0;
+  for (let bytes = 0; taken < length && bytes < bytesMax; taken += 1) bytes += found[taken]?.length ?? 0;
   const more = taken < found.length;
   return { pairs: more ? found.slice(0, taken) : found, more };
 }
@@ -135,8 +140,8 @@ interface PairSource {
   readonly sorts: boolean;
   /** Whether `fetch` applies the revision filters. */
   readonly filters: boolean;
-  /** Returns at most `limit` encoded pairs in key order. */
-  chunk(limit: number): Chunk;
+  /** Returns at most `limit` encoded pairs in key order. Ends with the pair that reaches `bytesMax`. */
+  chunk(limit: number, bytesMax: number): Chunk;
   count(): number;
 }
 
@@ -156,10 +161,10 @@ function latestSource({ tables: { scanner } }: StateSource, request: RangeReques
       const scan = { interval, order, filter, rowsMax };
       return values ? latest(scan).map(decode) : scanner.latestKeys(scan).map(fromKeyOnly);
     },
-    chunk: (limit) => {
-      const scan = chunkScan(interval, limit);
-      if (!values) return trimChunk(scanner.latestKeys(scan).map(encodeKeyOnly), limit);
-      if (interval.kind !== "one") return trimChunk(latest(scan).map(wireForm), limit);
+    chunk: (limit, bytesMax) => {
+      const scan = chunkScan(interval, limit, bytesMax);
+      if (!values) return trimChunk(scanner.latestKeys(scan).map(encodeKeyOnly), limit, bytesMax);
+      if (interval.kind !== "one") return trimChunk(latest(scan).map(wireForm), limit, bytesMax);
       const found = scanner.latestOne(interval.key);
       return { pairs: found === undefined ? [] : [found.kv], more: false };
     },
@@ -178,8 +183,9 @@ function pastSource({ tables: { scanner } }: StateSource, request: RangeRequest)
       const kvs = scanner.past({ interval, order, filter: undefined, rowsMax }, bound).map(decode);
       return values ? kvs : kvs.map(withoutValue);
     },
-    chunk: (limit) => {
-      const { pairs, more } = trimChunk(scanner.past(chunkScan(interval, limit), bound).map(wireForm), limit);
+    chunk: (limit, bytesMax) => {
+      const found = scanner.past(chunkScan(interval, limit, bytesMax), bound);
+      const { pairs, more } = trimChunk(found.map(wireForm), limit, bytesMax);
       return { pairs: values ? pairs : pairs.map(decodePair).map(encodeKeyOnly), more };
     },
     count: () => scanner.countPast(interval, bound),

@@ -101,10 +101,10 @@ export class LocalReader implements StateReader {
     });
   }
 
-  rangeChunk(request: RangeRequest, caller: Caller = serverCaller): RangeChunk {
+  rangeChunk(request: RangeRequest, caller: Caller = serverCaller, bytesMax?: number): RangeChunk {
     return this.#store.read(() => {
       if (caller !== serverCaller) this.#auth.current().access(caller).assert("read", rangeToAuthorize(request));
-      return rangeChunk(this.#store, this.#counters, request);
+      return rangeChunk(this.#store, this.#counters, request, bytesMax);
     });
   }
 

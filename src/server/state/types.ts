@@ -189,7 +189,7 @@ export interface WorkerRangeResult {
 export type WholeRead =
   | { readonly kind: "range"; readonly request: RangeRequest }
   /** One chunk of a range, as in {@link StateReader.rangeChunk}. */
-  | { readonly kind: "chunk"; readonly request: RangeRequest }
+  | { readonly kind: "chunk"; readonly request: RangeRequest; readonly bytesMax?: number | undefined }
   | { readonly kind: "txn"; readonly request: TxnRequest }
   | { readonly kind: "leaseKeys"; readonly id: bigint }
   /** Lists all leases. The leases whose IDs are in `order` come first. */
@@ -259,9 +259,9 @@ export interface StateReader {
   range(request: RangeRequest, caller?: Caller): RangeResult;
   /**
    * Reads one chunk of a range in key order. The request's sort order and filters are ignored. The result has no count, because counting
-   * would cost as much as scanning the whole range. A chunk with large values ends early, after a few megabytes.
+   * would cost as much as scanning the whole range. A chunk with large values ends early, after `bytesMax` (default: a few megabytes).
    */
-  rangeChunk(request: RangeRequest, caller?: Caller): RangeChunk;
+  rangeChunk(request: RangeRequest, caller?: Caller, bytesMax?: number): RangeChunk;
   /**
    * Reads a range at the latest revision on a worker thread for one time slice, and calls `done` with the result. Returns false if the
    * worker is busy. Absent if the reader has no worker. Does not check permissions.

@@ -33,7 +33,7 @@ export function encodeRead(reader: StateReader, read: WholeRead, caller: Caller)
       return { revision, head, list: encode(rpc.RangeResponse, { kvs: [...kvs] }), items: kvs.length };
     }
     case "chunk": {
-      const { pairs, more, revision } = reader.rangeChunk(read.request, caller);
+      const { pairs, more, revision } = reader.rangeChunk(read.request, caller, read.bytesMax);
       const list = new Uint8Array(encodePairs(pairs));
       return { revision, head: encode(rpc.RangeResponse, { more }), list, items: pairs.length };
     }

@@ -179,3 +179,24 @@ it("ends a chunk of a range early when large values follow small values", async 
     }
   }
 });
+
+it.each([
+  ["the latest revision", 0],
+  ["a recent revision", 1],
+  ["a revision that the range thread reads", changesBackMax + 1],
+])("ends the first chunk of a range at 1 MiB, at %s", async (_what, changesBack) => {
+  const { services, context, replica } = openFixture();
+  for (let n = 0; n < 60; n += 1) await services.kv.put(put(keyAt(n), "x".repeat(40_000)), context());
+  const revision = changesBack === 0 ? 0n : BigInt(replica.state.revision());
+  for (let n = 0; n < changesBack; n += 100) {
+    await services.kv.txn(txn({ success: times(100, (m) => op.put(`other${m}`)) }), context());
+  }
+  const readOnWorker = vi.fn<ReadOnWorker>((read, caller, done) =>
+    done({ kind: "read", result: encodeRead(replica.state, read, caller) }),
+  );
+  Object.assign(replica.state, { readOnWorker });
+  const rangeChunk = vi.spyOn(replica.state, "rangeChunk");
+  expect((await services.kv.range(range("k", "l", { revision }), context())).kvs).toHaveLength(60);
+  expect(rangeChunk.mock.results.map(({ value }) => value.pairs.length)).toEqual([27, 33]);
+  expect(readOnWorker.mock.calls.length > 0).toBe(changesBack > 1);
+});

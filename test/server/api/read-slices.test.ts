@@ -128,8 +128,8 @@ it("a long list finishes although short ones keep arriving", async () => {
 const keyOf = (n: number): string => `l${String(n).padStart(4, "0")}`;
 
 it.each([
-  ["2 000 keys", 12_000, 1, 3100],
-  ["1 MiB", 400, 20_000, 100],
+  ["3 000 keys", 12_000, 1, 3100],
+  ["1 MiB", 400, 40_000, 27],
 ])("lists beyond %s continue one at a time", async (_what, keys, valueBytes, firstLongKey) => {
   const longReads: string[] = [];
   const { fixture } = await openMember(({ key, rangeEnd }) => {

@@ -3,21 +3,21 @@
  * the first chunk. A chunk at a revision far in the past is slow however few keys it has, so the range thread reads it.
  */
 import { encoded } from "../../../../proto/encoded.js";
-import { type RangeRequest, RangeResponse } from "../../../../proto/gen/etcd/rpc.js";
+import { RangeResponse } from "../../../../proto/gen/etcd/rpc.js";
 import { status, WireError } from "../../../../proto/status.js";
 import { abortError, yieldToEventLoop } from "../../../base/cancellation.js";
 import { Encoded } from "../../../serving/grpc/handler-types.js";
 import { ChunkCursor, encodePairs, firstChunkRequest, splitPairs } from "../../state/range-chunks.js";
-import type { RangeChunk, WorkerRangeResult } from "../../state/types.js";
+import type { RangeChunk, WholeRead, WorkerRangeResult } from "../../state/types.js";
 import { measureRead, needsWorker, runOnWorkerIfLong } from "../local-reads.js";
 import { headerAt } from "../types.js";
 import type { RangeCall } from "./plan.js";
 import { readWholeRange } from "./whole.js";
 
-/** Number of keys in the first chunk. Most ranges and pages fit in it. If the values are large, the chunk's size limit ends it earlier. */
+/** Number of keys in the first chunk. Most ranges and pages fit in it. If the values are large, it ends at `concurrentMax.bytes`. */
 const firstChunkKeys = 100;
 /** A read that has reached either size continues only when it holds `chunkedMutex`. */
-const concurrentMax = { keys: 2000, bytes: 2 ** 20 } as const;
+const concurrentMax = { keys: 3000, bytes: 2 ** 20 } as const;
 const attemptsMax = 3;
 
 /**
@@ -28,7 +28,7 @@ export async function readChunked(call: RangeCall, offload: boolean): Promise<En
   const { deps, request } = call;
   for (let attempt = 0; attempt < attemptsMax; attempt += 1) {
     try {
-      const { first, count } = await readFirstChunk(call, firstChunkKeys);
+      const { first, count } = await readFirstChunk(call, firstChunkKeys, concurrentMax.bytes);
       const { pairs, rest, taken, more, revision } = first.more
         ? await readOtherChunks(call, first, offload)
         : { pairs: first.pairs, rest: [], taken: first.pairs.length, more: false, revision: first.revision };
@@ -48,29 +48,31 @@ export async function readChunked(call: RangeCall, offload: boolean): Promise<En
 export async function readFirstChunk(
   call: RangeCall,
   keys: number,
+  bytesMax?: number,
 ): Promise<{ readonly first: RangeChunk; readonly count: number | undefined }> {
   const { request } = call;
-  const chunkRequest = firstChunkRequest(request, keys);
+  const read: ChunkRead = { kind: "chunk", request: firstChunkRequest(request, keys), bytesMax };
   // An inline read must follow without an await, so that it is counted before the next call checks its time slice.
-  const isLong =
-    request.revision > 0n && needsWorker(call.deps.replica.state, { kind: "chunk", request: chunkRequest });
-  const first =
-    (isLong ? await readChunkOnWorkerIfLong(call, chunkRequest) : undefined) ?? readMeasuredChunk(call, chunkRequest);
+  const isLong = request.revision > 0n && needsWorker(call.deps.replica.state, read);
+  const first = (isLong ? await readChunkOnWorkerIfLong(call, read) : undefined) ?? readMeasuredChunk(call, read);
   // Without a limit, all keys are read, so no separate count is needed.
   if (request.limit <= 0n || !first.more) return { first, count: undefined };
   const { count, revision } = await readWholeRange({ ...call, request: { ...request, limit: 0n, countOnly: true } });
   if (request.revision > 0n || revision === first.revision) return { first, count };
-  return { first: { ...readMeasuredChunk(call, { ...chunkRequest, revision: BigInt(revision) }), revision }, count };
+  const pinned = { ...read, request: { ...read.request, revision: BigInt(revision) } };
+  return { first: { ...readMeasuredChunk(call, pinned), revision }, count };
 }
 
-function readMeasuredChunk({ deps, caller }: RangeCall, request: RangeRequest): RangeChunk {
-  const work = (): RangeChunk => deps.replica.state.rangeChunk(request, caller);
+type ChunkRead = Extract<WholeRead, { readonly kind: "chunk" }>;
+
+function readMeasuredChunk({ deps, caller }: RangeCall, { request, bytesMax }: ChunkRead): RangeChunk {
+  const work = (): RangeChunk => deps.replica.state.rangeChunk(request, caller, bytesMax);
   return measureRead(deps, work, (result) => ({ kind: "range", request, result }));
 }
 
 /** Returns undefined if the caller must read the chunk inline. */
-async function readChunkOnWorkerIfLong(call: RangeCall, request: RangeRequest): Promise<RangeChunk | undefined> {
-  const result = await runOnWorkerIfLong(call, { kind: "chunk", request });
+async function readChunkOnWorkerIfLong(call: RangeCall, read: ChunkRead): Promise<RangeChunk | undefined> {
+  const result = await runOnWorkerIfLong(call, read);
   if (result === undefined) return undefined;
   const { head, list, revision } = result;
   return { pairs: [...splitPairs(list)], more: RangeResponse.decode(head).more, revision };
@@ -91,7 +93,7 @@ async function readOtherChunks(call: RangeCall, first: RangeChunk, offload: bool
   const rest: Uint8Array[] = [];
   const append = async (): Promise<void> => {
     const chunk = await readNextChunk(call, cursor);
-    rest.push(encodePairs(chunk.pairs));
+    for (const group of groupIntoChunks(chunk.pairs)) rest.push(encodePairs(group));
   };
   const slice = offload ? await readTimeSliceOnWorker(call, cursor) : undefined;
   if (slice !== undefined) {
@@ -130,7 +132,7 @@ export async function readNextChunk(call: RangeCall, cursor: ChunkCursor): Promi
   const { deps, context, caller } = call;
   const request = cursor.nextRequest();
   const chunk =
-    (await readChunkOnWorkerIfLong(call, request)) ??
+    (await readChunkOnWorkerIfLong(call, { kind: "chunk", request })) ??
     (await deps.readSlices.continueRead(context, cursor.taken, () => deps.replica.state.rangeChunk(request, caller)));
   cursor.advance(chunk);
   return chunk;
