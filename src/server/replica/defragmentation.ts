@@ -160,7 +160,9 @@ export class Defragmentation {
   private async copy(file: string): Promise<number> {
     const { state, dataDir, callbacks } = this.options;
     const path = join(dataDir, file);
-    const copied = await callbacks.wait<StateSummary | ExportFailed>((done) => state.exportTo(path, done));
+    const copied = await callbacks.wait<StateSummary | ExportFailed>((done) =>
+      state.exportTo(path, done, "replacement"),
+    );
     if (copied instanceof ExportFailed) throw toWireError(copied);
     return copied.appliedIndex;
   }

@@ -1,5 +1,5 @@
 /** Copies a database like `VACUUM INTO`, which cannot be slowed down because it never returns to its caller before it is done. */
-import { closeSync, openSync } from "node:fs";
+import { closeSync, fstatSync, openSync } from "node:fs";
 import type BetterSqlite3 from "better-sqlite3";
 import { syncData } from "../../base/disk-sync.js";
 import { errorCode, errorMessage } from "../../base/error-values.js";
@@ -7,8 +7,13 @@ import { StorageFailure } from "./storage-errors.js";
 
 /** Slows down long work on a worker thread. */
 export interface Throttle {
-  /** Call often. Blocks the thread from time to time, by calling `flush` if there is one. Throws to abort the work. */
-  pause(flush?: () => void): void;
+  /**
+   * Call often. Blocks the thread from time to time, by calling `flush` if there is one. `flush` returns the bytes written since its last
+   * call. Throws to abort the work.
+   */
+  pause(flush?: () => number): void;
+  /** True while the work has to run at full speed. */
+  readonly isSuspended: boolean;
 }
 
 /** The copy is only appended to. With a small cache, its pages reach the file as they fill up. */
@@ -20,7 +25,13 @@ const cacheSizeKib = 2048;
  */
 export function copyRows(connection: BetterSqlite3.Database, path: string, throttle: Throttle): void {
   const descriptor = openSync(path, "r+");
-  const flush = (): void => syncData(descriptor);
+  let flushedBytes = 0;
+  const flush = (): number => {
+    syncData(descriptor);
+    const before = flushedBytes;
+    flushedBytes = fstatSync(descriptor).size;
+    return flushedBytes - before;
+  };
   try {
     connection.function("throttle", { directOnly: true }, () => {
       throttle.pause(flush);

@@ -248,6 +248,9 @@ export function defragState(state: State, log: LogStore, dir: string): void {
   state.switchFile(next, () => log.switchStateFile(next));
 }
 
+/** Entries per transaction on a throttled copy: a few milliseconds of work. */
+const throttledEntriesMax = 50;
+
 /**
  * A copy of the state that catches up by applying the same entries as the original. It can then replace the original without a long pause.
  * The copy owns its store.
@@ -269,10 +272,12 @@ export class FollowingCopy implements StateCopy {
 
   apply(entries: readonly Entry[], pace: CopyPace): void {
     this.#write(() => {
-      this.#machine.apply(entries);
-      if (pace === "paused") return;
-      this.#store.checkpoint("most");
-      this.#throttle?.pause();
+      if (pace === "paused") return void this.#machine.apply(entries);
+      const size = this.#throttle?.isSuspended === false ? throttledEntriesMax : entries.length;
+      for (let from = 0; from < entries.length; from += size) {
+        this.#machine.apply(entries.slice(from, from + size));
+        this.#store.endStep(this.#throttle);
+      }
     });
   }
 

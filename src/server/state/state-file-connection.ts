@@ -55,7 +55,9 @@ const walFileBytesMax = 256 * 1024 * 1024;
 /** Bytes that one `shrink` step frees. */
 const walShrinkBytes = 4 * 1024 * 1024;
 /** Keys per step of {@link StateStore.mergeInSteps}. A key changes about one page. */
-const mergeStepKeys = 500;
+const mergeStepKeys = 100;
+/** A throttled copy is checkpointed at this many frames. Its pages are scattered, so a larger sync would delay the Raft log's fsync. */
+const throttledFramesMin = 64;
 
 /** Maximum time that a WAL truncation waits for readers. No entries are applied during the wait. */
 const truncateWaitMs = 50;
@@ -235,12 +237,16 @@ export class StateStore implements StateSource {
     this.#database.setWalSizeLimit(-1);
   }
 
-  /** Merges the key index with a checkpoint every few megabytes, so that no fsync has much to write. For a file without other connections. */
+  /** Merges the key index in small steps. For a file without other connections. */
   mergeInSteps(throttle?: Throttle): void {
-    while (this.writer.mergeStep(mergeStepKeys) > 0) {
-      this.checkpoint("most");
-      throttle?.pause();
-    }
+    while (this.writer.mergeStep(mergeStepKeys) > 0) this.endStep(throttle);
+  }
+
+  /** Call between the transactions on a copy. Checkpoints often, so that no fsync has much to write. */
+  endStep(throttle: Throttle | undefined): void {
+    const framesMin = throttle?.isSuspended === false ? throttledFramesMin : checkpointFramesMin;
+    if (this.#database.pendingWalFrames() >= framesMin) this.#database.checkpoint("PASSIVE");
+    throttle?.pause();
   }
 
   /**

@@ -8,7 +8,7 @@ const mebibyte = 1024 * 1024;
 const averageMs = 5000;
 /** A member that has applied nothing for this long has no writes to protect. */
 const idleMs = 10_000;
-/** The assumed speed of a throttled copy: 64 MiB/s. */
+/** The speed limit of a throttled copy, and its assumed speed: 64 MiB/s. */
 const copiedBytesPerMs = (64 * mebibyte) / 1000;
 /** The Raft log retains the entries that are applied during a defragmentation, which fails once they exceed twice this size. */
 const retainedBytesMax = 128 * mebibyte;
@@ -22,7 +22,7 @@ export class CopyPolicy {
   readonly signals: CopySignals = new Int32Array(new SharedArrayBuffer(2 * Int32Array.BYTES_PER_ELEMENT));
   private appliedMs = Number.NEGATIVE_INFINITY;
   private recentBytes = 0;
-  /** The expected end of the last copy, and the bytes applied since its start. */
+  /** The expected end of the last copy, and the bytes applied since its start that the copy still lacks. */
   private endMs = 0;
   private retainedBytes = 0;
 
@@ -30,7 +30,13 @@ export class CopyPolicy {
     this.recentBytes = this.decayed(nowMs) + bytes;
     this.appliedMs = nowMs;
     this.retainedBytes += bytes;
-    Atomics.store(this.signals, hurryAt, this.hasRoom(nowMs) ? 0 : 1);
+    this.signal(nowMs);
+  }
+
+  /** Call when entries are applied to the copy. The Raft log no longer retains them. */
+  caughtUp(bytes: number, nowMs: number): void {
+    this.retainedBytes -= bytes;
+    this.signal(nowMs);
   }
 
   /** Returns whether to throttle the copy: not without writes, nor if so many arrive that a slow copy might not catch up with them. */
@@ -44,6 +50,10 @@ export class CopyPolicy {
   /** Aborts a throttled copy. */
   stop(): void {
     Atomics.store(this.signals, stopAt, 1);
+  }
+
+  private signal(nowMs: number): void {
+    Atomics.store(this.signals, hurryAt, this.hasRoom(nowMs) ? 0 : 1);
   }
 
   private hasRoom(nowMs: number): boolean {
@@ -60,7 +70,9 @@ export class CopyPolicy {
 const sliceMs = 2;
 const sleepMsMax = 50;
 
-/** A pause lasts until the slice is flushed, or else as long as the slice took. Both are longer on a slower disk. */
+/**
+ * A pause lasts until the slice is flushed and within the speed limit, or else as long as the slice took. Both are longer on a slower disk.
+ */
 export class CopyThrottle implements Throttle {
   private readonly signals: CopySignals;
   private sliceStartMs = performance.now();
@@ -69,14 +81,19 @@ export class CopyThrottle implements Throttle {
     this.signals = signals;
   }
 
-  pause(flush?: () => void): void {
+  get isSuspended(): boolean {
+    return Atomics.load(this.signals, hurryAt) !== 0;
+  }
+
+  pause(flush?: () => number): void {
     const workedMs = performance.now() - this.sliceStartMs;
     if (workedMs < sliceMs) return;
     if (Atomics.load(this.signals, stopAt) !== 0) throw new ExportFailed("the member is stopping");
     limitGarbage();
-    if (Atomics.load(this.signals, hurryAt) === 0) {
-      if (flush === undefined) Atomics.wait(this.signals, stopAt, 0, Math.min(workedMs, sleepMsMax));
-      else flush();
+    if (!this.isSuspended) {
+      const sleepMs =
+        flush === undefined ? workedMs : flush() / copiedBytesPerMs - (performance.now() - this.sliceStartMs);
+      if (sleepMs > 0) Atomics.wait(this.signals, stopAt, 0, Math.min(sleepMs, sleepMsMax));
     }
     this.sliceStartMs = performance.now();
   }

@@ -63,7 +63,7 @@ export interface StateRunner {
    * Writes a consistent, durable copy without free pages. Calls `done` with the copy's summary or with the failure. A failed export leaves
    * nothing behind.
    */
-  exportTo(path: string, done: (result: StateSummary | ExportFailed) => void): void;
+  exportTo(path: string, done: (result: StateSummary | ExportFailed) => void, use?: CopyUse): void;
   /**
    * Merges the rest of the key index, and opens a read point, which pins that SQLite commit. The commit can then be read as a snapshot
    * while later entries are applied.
@@ -134,6 +134,9 @@ export interface TimedCheck extends CheckStep {
 }
 
 export type StateSummary = StateFileSummary;
+
+/** A `replacement` is meant to become the state file. The caller must then call either `open` or `leaveCopy`, even if the export fails. */
+export type CopyUse = "replacement";
 
 /** Entries to apply to a copy. */
 export interface CopyStep {

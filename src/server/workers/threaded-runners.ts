@@ -24,6 +24,7 @@ import type {
   CompactionProgress,
   CompactionStep,
   CopyStep,
+  CopyUse,
   HashOutcome,
   LogRunner,
   MergeProgress,
@@ -260,24 +261,25 @@ class ThreadedState implements StateRunner {
     return walFileBytes(join(this.dir, this.file));
   }
 
-  exportTo(path: string, done: (result: StateSummary | ExportFailed) => void): void {
-    this.commitAndRunOnHelper(() => this.export(path, done));
+  exportTo(path: string, done: (result: StateSummary | ExportFailed) => void, use?: CopyUse): void {
+    this.commitAndRunOnHelper(() => this.export(path, done, use));
   }
 
   holdReadPoint(done: (image: StateImage | undefined) => void): void {
     this.readPoints.hold(done);
   }
 
-  private export(path: string, done: (result: StateSummary | ExportFailed) => void): void {
+  private export(path: string, done: (result: StateSummary | ExportFailed) => void, use: CopyUse | undefined): void {
     const writeBack = new WriteBack(path);
     this.writeBacks.add(writeBack);
     // The WAL grows during the copy. An automatic checkpoint would then move all of it at once, on the thread that applies entries.
     this.options.store.call("checkpoint", "suspend", () => undefined);
     const isThrottled = this.copyPolicy.startCopy(this.reader.size().inUseBytes, performance.now());
     const signals = isThrottled ? this.copyPolicy.signals : undefined;
+    if (isThrottled && use === "replacement") this.checkpoints.postpone();
     this.options.helper.call("exportTo", { path, signals }, (outcome) => {
       this.writeBacks.delete(writeBack);
-      this.checkpoints.truncate(() => undefined);
+      this.checkpoints.copied();
       const report = this.report({ path, writeBack, outcome }, done).finally(() => this.reports.delete(report));
       this.reports.add(report);
     });
@@ -285,6 +287,7 @@ class ThreadedState implements StateRunner {
 
   applyToCopy({ entries, ...step }: CopyStep, done: (failure: ExportFailed | undefined) => void): void {
     const packed = packEntries(entries);
+    this.copyPolicy.caughtUp(packed.byteLength, performance.now());
     const request = { ...step, copy: this.options.opened, entries: packed };
     this.options.helper.call("applyToCopy", request, (failure) => done(exportFailure(failure)), [packed]);
   }
@@ -294,6 +297,7 @@ class ThreadedState implements StateRunner {
   }
 
   leaveCopy(done: () => void): void {
+    this.checkpoints.truncateSoon();
     this.options.helper.call("leaveCopy", undefined, done);
   }
 

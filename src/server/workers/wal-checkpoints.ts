@@ -53,6 +53,8 @@ export class Checkpoints {
   private unsyncedPages = 0;
   /** When the last checkpoint began. */
   private begunMs = Number.NEGATIVE_INFINITY;
+  /** While checkpoints are postponed: the number of uncheckpointed pages at which they resume. */
+  private postponedPagesMax: number | undefined;
   private inProgress = false;
   private stopped = false;
   /** Callbacks of the pending {@link Checkpoints.truncate} calls. */
@@ -88,6 +90,7 @@ export class Checkpoints {
   /** Runs a checkpoint that frees the WAL's disk space, unless a long read is still using the WAL. */
   truncate(done: () => void): void {
     if (this.stopped) return done();
+    this.postponedPagesMax = undefined;
     this.truncations.push(done);
     this.begin();
   }
@@ -97,13 +100,28 @@ export class Checkpoints {
     if (this.truncations.length === 0) this.truncate(() => undefined);
   }
 
+  /**
+   * Postpones all checkpoints until the next truncation. Call this before copying a file that the copy will replace: checkpointing the WAL
+   * that grows meanwhile would saturate the disk for seconds, to no purpose.
+   */
+  postpone(): void {
+    if (this.truncations.length === 0) this.postponedPagesMax = Number.POSITIVE_INFINITY;
+  }
+
+  /** Call when a copy has stopped reading the file. Truncates the WAL, or, if checkpoints are postponed, lets it grow to twice its size. */
+  copied(): void {
+    if (this.postponedPagesMax === undefined) this.truncate(() => undefined);
+    else this.postponedPagesMax = 2 * this.uncheckpointedPages + pagesMax;
+  }
+
   /** Call after each commit, with the number of pages that it wrote. */
   changed(pages: number): void {
     if (this.stopped) return;
     this.uncheckpointedPages += pages;
     this.unsyncedPages += pages;
     if (this.options.syncs && this.unsyncedPages >= unsyncedPagesMax && this.wal.sync()) this.unsyncedPages = 0;
-    this.begin();
+    if (this.uncheckpointedPages > (this.postponedPagesMax ?? Number.POSITIVE_INFINITY)) this.truncateSoon();
+    else this.begin();
   }
 
   /** Starts a checkpoint if one is due. */
@@ -113,14 +131,16 @@ export class Checkpoints {
     this.begunMs = performance.now();
     this.inProgress = true;
     this.uncheckpointedPages = 0;
-    const finish = (): void =>
-      this.options.checkpointRest(truncations > 0 ? "truncate" : "rest", () => {
-        this.inProgress = false;
-        for (const done of this.truncations.splice(0, truncations)) done();
-        if (this.truncations.length > 0) this.begin();
-      });
+    const end = (): void => {
+      this.inProgress = false;
+      for (const done of this.truncations.splice(0, truncations)) done();
+      if (this.truncations.length > 0) this.begin();
+    };
+    const finish = (): void => this.options.checkpointRest(truncations > 0 ? "truncate" : "rest", end);
+    if (truncations > 0) return this.checkpointMost(() => this.prepareTruncation(finish));
+    const unlessPostponed = (step: () => void) => (): void => (this.postponedPagesMax === undefined ? step() : end());
     // Run a second pass to leave fewer frames for `checkpointRest`. That final checkpoint blocks the thread that applies entries.
-    this.checkpointMost(() => (truncations > 0 ? this.prepareTruncation(finish) : this.checkpointMost(finish)));
+    this.checkpointMost(unlessPostponed(() => this.checkpointMost(unlessPostponed(finish))));
   }
 
   /** Leaves few frames to checkpoint and few bytes to free, even if a long read has made the WAL very large. */
@@ -150,7 +170,7 @@ export class Checkpoints {
   }
 
   private isDue(): boolean {
-    if (this.uncheckpointedPages < pagesMin) return false;
+    if (this.uncheckpointedPages < pagesMin || this.postponedPagesMax !== undefined) return false;
     return performance.now() - this.begunMs >= intervalMs || this.uncheckpointedPages >= pagesMax;
   }
 

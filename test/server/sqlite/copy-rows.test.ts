@@ -32,10 +32,10 @@ afterEach(() => {
   rmSync(dir, { recursive: true });
 });
 
-function copy(name: string, pause: (flush?: () => void) => void = () => undefined): string {
+function copy(name: string, pause: (flush?: () => number) => void = () => undefined): string {
   const path = join(dir, name);
   writeFileSync(path, "");
-  copyRows(source, path, { pause });
+  copyRows(source, path, { pause, isSuspended: false });
   return path;
 }
 
@@ -124,4 +124,13 @@ it("reports damage that made two keys equal, instead of dropping one of them", (
   writeFileSync(path, readFileSync(path, "latin1").replaceAll("key-0003", "key-0001"), "latin1");
   source = new BetterSqlite3(path);
   expect(() => copy("copy.db")).toThrow(expect.objectContaining({ name: "StorageFailure", reason: "corrupt" }));
+});
+
+it("reports at each flush how much the copy has grown", () => {
+  source.exec("CREATE TABLE large(a); INSERT INTO large SELECT zeroblob(2e6) FROM json_each('[1,2,3,4]')");
+  const flushed: number[] = [];
+  const path = copy("copy.db", (flush) => void flushed.push(flush?.() ?? 0));
+  const total = flushed.reduce((sum, bytes) => sum + bytes);
+  expect(total).toBeGreaterThan(3e6);
+  expect(total).toBeLessThan(statSync(path).size);
 });

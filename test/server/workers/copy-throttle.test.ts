@@ -1,11 +1,13 @@
 /** When and how a copy of the state is throttled. Needs `dist`. */
-import { existsSync } from "node:fs";
+import { existsSync, statSync } from "node:fs";
 import { basename, dirname, join } from "node:path";
 import { afterEach, describe, expect, it, onTestFinished, vi } from "vitest";
 import { ExportFailed } from "../../../src/server/sqlite/storage-errors.js";
+import { readStateSummary } from "../../../src/server/state/inspect-state-file.js";
 import { openCopy } from "../../../src/server/state/open-state.js";
 import { CopyPolicy, CopyThrottle } from "../../../src/server/workers/copy-throttle.js";
 import type { StateSummary } from "../../../src/server/workers/runner-interfaces.js";
+import { Checkpoints } from "../../../src/server/workers/wal-checkpoints.js";
 import { apply, close, newDirectory, openDurable, puts, report } from "./runner-fixture.js";
 
 afterEach(() => void vi.restoreAllMocks());
@@ -37,7 +39,7 @@ function mockedThrottle(policy = new CopyPolicy()) {
   const now = vi.spyOn(performance, "now").mockReturnValue(0);
   const wait = vi.spyOn(Atomics, "wait").mockReturnValue("timed-out");
   const throttle = new CopyThrottle(policy.signals);
-  const pauseAt = (nowMs: number, flush?: () => void): void => {
+  const pauseAt = (nowMs: number, flush?: () => number): void => {
     now.mockReturnValue(nowMs);
     throttle.pause(flush);
   };
@@ -52,7 +54,7 @@ function throttledAfter(periods: readonly (readonly [seconds: number, bytesPerSe
   const { pauseAt } = mockedThrottle(policy);
   return periods.map(([seconds, bytesPerSecond]) => {
     for (let second = 0; second < seconds; second += 1) policy.applied(bytesPerSecond, (nowMs += 1000));
-    const flush = vi.fn();
+    const flush = vi.fn(() => 0);
     pauseAt(nowMs, flush);
     return flush.mock.calls.length > 0;
   });
@@ -62,13 +64,20 @@ describe("the throttle", () => {
   it("flushes after every 2 ms of work, not counting the flush", () => {
     const { now, wait, pauseAt } = mockedThrottle();
     const flushedMs: number[] = [];
-    const flush = (): void => {
+    const flush = (): number => {
       flushedMs.push(performance.now());
       now.mockReturnValue(performance.now() + 10);
+      return 100_000;
     };
     for (const nowMs of [1, 2, 13, 14]) pauseAt(nowMs, flush);
     expect(flushedMs).toEqual([2, 14]);
     expect(wait).not.toHaveBeenCalled();
+  });
+
+  it("sleeps after a flush if the copy is faster than 64 MiB/s", () => {
+    const { wait, pauseAt } = mockedThrottle();
+    pauseAt(2, () => 2 ** 20);
+    expect(wait.mock.calls.map((call) => call[3])).toEqual([expect.closeTo(1000 / 64 - 2)]);
   });
 
   it("sleeps as long as the work took if there is nothing to flush, up to a limit", () => {
@@ -93,6 +102,16 @@ describe("the throttle", () => {
   it("is suspended if the copy is so slow that the retained writes reach their limit", () => {
     const longer = [250, 500_000] as const;
     expect(throttledAfter([longer, longer])).toEqual([true, false]);
+  });
+
+  it("resumes once the copy has caught up with some of the retained writes", () => {
+    const policy = afterWrites(500_000);
+    policy.startCopy(6e9, 60_000);
+    const throttle = new CopyThrottle(policy.signals);
+    policy.applied(140e6, 400_000);
+    expect(throttle.isSuspended).toBe(true);
+    policy.caughtUp(10e6, 400_000);
+    expect(throttle.isSuspended).toBe(false);
   });
 });
 
@@ -120,23 +139,46 @@ describe("a member's copy", () => {
     expect(received).toEqual({ kind: "intact", facts });
   });
 
-  it("is throttled while it catches up and merges, but never while the member is paused", async () => {
+  it.each([
+    { isSuspended: false, applySteps: 12 },
+    { isSuspended: true, applySteps: 1 },
+  ])("catches up and merges in steps, but not while the member is paused: %o", async ({ isSuspended, applySteps }) => {
     const { durable, path, startCopy } = await prepareCopy(false);
     await startCopy();
     await close(durable);
     const pause = vi.fn();
-    const copy = openCopy({ dir: dirname(path), file: basename(path) }, { pause });
+    const copy = openCopy({ dir: dirname(path), file: basename(path) }, { pause, isSuspended });
     try {
-      copy.apply(puts(2002, 600), "paused");
+      copy.apply(puts(2002, 650), "paused");
       copy.makeDurable("paused");
       expect(pause).not.toHaveBeenCalled();
-      copy.apply(puts(2602, 600), "running");
-      expect(pause).toHaveBeenCalledOnce();
+      const walBytes = statSync(`${path}-wal`).size;
+      copy.apply(puts(2652, 600, 3000), "running");
+      expect(pause).toHaveBeenCalledTimes(applySteps);
+      // Frequent checkpoints let SQLite reuse the WAL.
+      expect(statSync(`${path}-wal`).size > walBytes + 1e6).toBe(isSuspended);
       copy.makeDurable("running");
-      expect(pause.mock.calls.length).toBeGreaterThan(1);
+      expect(pause).toHaveBeenCalledTimes(applySteps + 12);
     } finally {
       copy.close();
     }
+    expect(readStateSummary(path)).toMatchObject({ appliedIndex: 3251 });
+  });
+
+  it("leaves the WAL of the file that it replaces alone, until the copy is abandoned", async () => {
+    const { durable, path } = await prepareCopy(true);
+    const truncate = vi.spyOn(Checkpoints.prototype, "truncate");
+    const caughtUp = vi.spyOn(CopyPolicy.prototype, "caughtUp");
+    const { state } = durable;
+    await report((done) => state.exportTo(path, done, "replacement"));
+    const entries = puts(2002, 10, 1000);
+    await apply(durable, entries);
+    await report((done) => state.applyToCopy({ file: basename(path), entries, pace: "running" }, done));
+    expect(caughtUp.mock.calls[0]?.[0]).toBeGreaterThan(10_000);
+    expect(truncate).not.toHaveBeenCalled();
+    await report<void>((done) => state.leaveCopy(done));
+    await vi.waitFor(() => expect(state.walBytes()).toBe(0), { timeout: 20_000 });
+    await close(durable);
   });
 
   it.each([true, false])("is aborted by a shutdown only if it is throttled (%s)", async (isThrottled) => {

@@ -1,8 +1,8 @@
-/** How requests to truncate the WAL are scheduled. */
+/** How truncations of the WAL are scheduled, and how checkpoints are postponed. */
 import { mkdtempSync, rmSync, statSync, truncateSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
-import { expect, it, onTestFinished, vi } from "vitest";
+import { describe, expect, it, onTestFinished, vi } from "vitest";
 import { type CheckpointOptions, Checkpoints } from "../../../src/server/workers/wal-checkpoints.js";
 
 /** `started` holds the last step of each checkpoint, which the test completes. */
@@ -82,4 +82,55 @@ it("calls back pending and later requests once it is stopped", () => {
   checkpoints.stop();
   checkpoints.truncate(done);
   expect(done).toHaveBeenCalledTimes(2);
+});
+
+describe("around a copy", () => {
+  it("truncates the WAL afterwards", () => {
+    const { checkpoints, started } = setUp();
+    checkpoints.copied();
+    expect(started.map(({ part }) => part)).toEqual(["truncate"]);
+  });
+
+  it("postpones all checkpoints until the WAL has doubled after the copy", () => {
+    const most = vi.fn((done: () => void) => done());
+    const { checkpoints, started } = setUp(most);
+    checkpoints.postpone();
+    checkpoints.changed(100_000);
+    checkpoints.copied();
+    checkpoints.changed(100_000);
+    checkpoints.begin();
+    expect(most).not.toHaveBeenCalled();
+    checkpoints.changed(20_000);
+    expect(started.map(({ part }) => part)).toEqual(["truncate"]);
+  });
+
+  it.each([1, 2])("ends a checkpoint that is postponed during pass %i", (passesRun) => {
+    const passes: (() => void)[] = [];
+    const { checkpoints, started } = setUp((done) => passes.push(done));
+    checkpoints.changed(1000);
+    if (passesRun === 2) passes.shift()?.();
+    checkpoints.postpone();
+    passes.shift()?.();
+    expect([passes, started]).toEqual([[], []]);
+    checkpoints.truncateSoon();
+    expect(passes).toHaveLength(1);
+  });
+
+  it("resumes regular checkpoints after a truncation", () => {
+    const { checkpoints, started } = setUp();
+    checkpoints.postpone();
+    checkpoints.truncateSoon();
+    started[0]?.complete();
+    checkpoints.changed(20_000);
+    expect(started.map(({ part }) => part)).toEqual(["truncate", "rest"]);
+  });
+
+  it("does not postpone during a truncation, which turns the automatic checkpoints back on", () => {
+    const { checkpoints, started } = setUp();
+    checkpoints.truncateSoon();
+    checkpoints.postpone();
+    started[0]?.complete();
+    checkpoints.copied();
+    expect(started.map(({ part }) => part)).toEqual(["truncate", "truncate"]);
+  });
 });
