@@ -22,7 +22,10 @@ export class CopyPolicy {
   readonly signals: CopySignals = new Int32Array(new SharedArrayBuffer(2 * Int32Array.BYTES_PER_ELEMENT));
   private appliedMs = Number.NEGATIVE_INFINITY;
   private recentBytes = 0;
-  /** The expected end of the last copy, and the bytes applied since its start that the copy still lacks. */
+  /**
+   * The expected end of the last copy, and the bytes applied since its start. The bytes that the copy has caught up with still count.
+   * Otherwise a copy that is slower than the writes would be throttled again whenever it gains on them, and would never finish.
+   */
   private endMs = 0;
   private retainedBytes = 0;
 
@@ -30,13 +33,7 @@ export class CopyPolicy {
     this.recentBytes = this.decayed(nowMs) + bytes;
     this.appliedMs = nowMs;
     this.retainedBytes += bytes;
-    this.signal(nowMs);
-  }
-
-  /** Call when entries are applied to the copy. The Raft log no longer retains them. */
-  caughtUp(bytes: number, nowMs: number): void {
-    this.retainedBytes -= bytes;
-    this.signal(nowMs);
+    Atomics.store(this.signals, hurryAt, this.hasRoom(nowMs) ? 0 : 1);
   }
 
   /** Returns whether to throttle the copy: not without writes, nor if so many arrive that a slow copy might not catch up with them. */
@@ -50,10 +47,6 @@ export class CopyPolicy {
   /** Aborts a throttled copy. */
   stop(): void {
     Atomics.store(this.signals, stopAt, 1);
-  }
-
-  private signal(nowMs: number): void {
-    Atomics.store(this.signals, hurryAt, this.hasRoom(nowMs) ? 0 : 1);
   }
 
   private hasRoom(nowMs: number): boolean {

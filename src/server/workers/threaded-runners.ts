@@ -287,7 +287,6 @@ class ThreadedState implements StateRunner {
 
   applyToCopy({ entries, ...step }: CopyStep, done: (failure: ExportFailed | undefined) => void): void {
     const packed = packEntries(entries);
-    this.copyPolicy.caughtUp(packed.byteLength, performance.now());
     const request = { ...step, copy: this.options.opened, entries: packed };
     this.options.helper.call("applyToCopy", request, (failure) => done(exportFailure(failure)), [packed]);
   }

@@ -104,14 +104,13 @@ describe("the throttle", () => {
     expect(throttledAfter([longer, longer])).toEqual([true, false]);
   });
 
-  it("resumes once the copy has caught up with some of the retained writes", () => {
-    const policy = afterWrites(500_000);
-    policy.startCopy(6e9, 60_000);
-    const throttle = new CopyThrottle(policy.signals);
-    policy.applied(140e6, 400_000);
-    expect(throttle.isSuspended).toBe(true);
-    policy.caughtUp(10e6, 400_000);
-    expect(throttle.isSuspended).toBe(false);
+  it("stays suspended after that, so that the copy catches up at full speed", () => {
+    expect(
+      throttledAfter([
+        [500, 500_000],
+        [100, 1000],
+      ]),
+    ).toEqual([false, false]);
   });
 });
 
@@ -168,13 +167,11 @@ describe("a member's copy", () => {
   it("leaves the WAL of the file that it replaces alone, until the copy is abandoned", async () => {
     const { durable, path } = await prepareCopy(true);
     const truncate = vi.spyOn(Checkpoints.prototype, "truncate");
-    const caughtUp = vi.spyOn(CopyPolicy.prototype, "caughtUp");
     const { state } = durable;
     await report((done) => state.exportTo(path, done, "replacement"));
     const entries = puts(2002, 10, 1000);
     await apply(durable, entries);
     await report((done) => state.applyToCopy({ file: basename(path), entries, pace: "running" }, done));
-    expect(caughtUp.mock.calls[0]?.[0]).toBeGreaterThan(10_000);
     expect(truncate).not.toHaveBeenCalled();
     await report<void>((done) => state.leaveCopy(done));
     await vi.waitFor(() => expect(state.walBytes()).toBe(0), { timeout: 20_000 });
