@@ -132,6 +132,21 @@ describe.skipIf(noSmallDisk !== undefined)("a nearly full disk (needs root)", ()
     await expect.poll(() => client.put("small", "v").then(() => "written", String)).toBe("written");
   });
 
+  it("has room for a defragmentation under writes if the copy fits, and keeps all of those writes", async () => {
+    const { member, client, disk } = await startWithLowSpace();
+    disk.release(110 * mebibyte);
+    const revision = await whileWriting(client, async () => {
+      await client.put("small", "the copy is throttled only after a write");
+      await client.maintenance.defragment();
+    });
+    await expect.poll(() => disk.freeBytes).toBeGreaterThan(80 * mebibyte);
+    expect(member.log).not.toContain("nearly full");
+    await member.end("SIGKILL");
+    await member.start();
+    expect(await revisionAt(member)).toBeGreaterThanOrEqual(revision);
+    expect(await client.count({ prefix: "large/" })).toBe(storeMebibytes);
+  });
+
   it("is not filled up by a checkpoint that cannot finish", async () => {
     const dir = mkdtempSync(join(tmpdir(), "litecd-checkpoint-"));
     cleanUps.push(() => rmSync(dir, { recursive: true }));

@@ -245,7 +245,7 @@ export const mutations: readonly Mutation[] = [
     only: ["defrag"],
     patches: [
       {
-        file: "src/server/replica/defragmentation.ts",
+        file: "src/server/replica/copy-catch-up.ts",
         find: "const resume = await pauseApplying();",
         replace: "const resume = () => undefined;",
       },

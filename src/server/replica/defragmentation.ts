@@ -12,64 +12,31 @@ import { join } from "node:path";
 import { Code, status, WireError } from "../../../proto/status.js";
 import { pause } from "../../base/cancellation.js";
 import type { Mutex } from "../../base/mutex.js";
-import type { Clock } from "../../runtime/clock.js";
 import type { Logger } from "../../runtime/logger.js";
-import type { RaftCore } from "../raft/core.js";
-import type { Entry } from "../raft/types.js";
 import { nextStateFile } from "../sqlite/data-directory-files.js";
 import { ExportFailed } from "../sqlite/storage-errors.js";
-import type { CopyPace } from "../state/types.js";
 import type { LogRunner, StateRunner, StateSummary } from "../workers/runner-interfaces.js";
 import { workBytes } from "./ballast.js";
+import { type CatchUpOptions, CopyCatchUp, copyFailed, type Pause } from "./copy-catch-up.js";
 import type { ReplicaObserver, ReplicaOptions } from "./options.js";
-import type { RetainedLog } from "./retained-log.js";
-import type { RunnerCallbacks } from "./runner-callbacks.js";
 import type { SnapshotFiles } from "./types.js";
 
-export interface DefragmentationOptions {
-  readonly core: Pick<RaftCore, "appliedIndex" | "firstIndex" | "entries">;
+export interface DefragmentationOptions extends CatchUpOptions {
   readonly state: Pick<StateRunner, "file" | "reader" | "exportTo" | "applyToCopy" | "syncCopy" | "leaveCopy" | "open">;
   readonly log: Pick<LogRunner, "switchStateFile">;
-  readonly retainedLog: Pick<RetainedLog, "neededAfter" | "read">;
-  readonly clock: Pick<Clock, "after" | "monotonicMs">;
   readonly logger: Logger;
   readonly dataDir: string;
   readonly files: Pick<SnapshotFiles, "remove">;
   readonly diskSpace?: ReplicaOptions["diskSpace"];
   /** Held for the whole defragmentation, so that no snapshot is installed in the meantime. */
   readonly lock: Mutex;
-  readonly callbacks: RunnerCallbacks;
-  /** Pauses the applying of entries. Once no apply is in flight, resolves to a function that resumes applying. */
-  readonly pauseApplying: () => Promise<() => void>;
   readonly observer: Pick<ReplicaObserver, "defragmented"> | undefined;
 }
-
-/**
- * Catch-up has two phases. In the first phase, the member keeps applying new entries. That phase ends when at most this many entries are
- * missing from the copy, or when the gap stops shrinking.
- */
-const missingEntriesMax = 50;
-/**
- * Time limit for the second catch-up phase, in which the member pauses applying new entries, in ms. If the copy is still behind after this
- * time, the member resumes and the first phase starts again.
- */
-const catchUpMsMax = 40;
-
-/** The member can rebuild the recent changes of this many entries in a few milliseconds when it switches to the copy. */
-const unmergedEntriesMax = 1000;
 
 /** A replaced state file is freed in steps. The free space grows within this time for as long as that continues. */
 const freeingMs = 500;
 
 const mebibyte = 1024 * 1024;
-
-/**
- * Limits for one transaction on the copy. The limits are smaller while applying is paused, so that `catchUpMsMax` is checked more often.
- */
-const steps = {
-  running: { entriesMax: 1000, bytesMax: 4 * mebibyte },
-  paused: { entriesMax: 100, bytesMax: mebibyte },
-} as const;
 
 export class Defragmentation {
   private readonly options: DefragmentationOptions;
@@ -139,11 +106,9 @@ export class Defragmentation {
     if (callbacks.closed) throw new WireError(status.Stopped);
     // Remove any file left by an earlier attempt. That is safe, because the pointer in raft.db does not refer to this file.
     files.remove(file);
-    let resume: () => void;
-    let pausedMs: number;
+    let paused: Pause;
     try {
-      const copied = await this.copy(file);
-      ({ resume, pausedMs } = await this.catchUpCopy(file, copied));
+      paused = await new CopyCatchUp(this.options, file, await this.copy(file)).run();
     } catch (error) {
       await this.discard(file);
       throw error;
@@ -151,9 +116,9 @@ export class Defragmentation {
     try {
       await this.switchToCopy(file);
     } finally {
-      resume();
+      paused.resume();
     }
-    return clock.monotonicMs() - pausedMs;
+    return clock.monotonicMs() - paused.startedMs;
   }
 
   /** Copies the state to `file` and returns the copy's applied index. */
@@ -163,95 +128,8 @@ export class Defragmentation {
     const copied = await callbacks.wait<StateSummary | ExportFailed>((done) =>
       state.exportTo(path, done, "replacement"),
     );
-    if (copied instanceof ExportFailed) throw toWireError(copied);
+    if (copied instanceof ExportFailed) throw copyFailed(copied);
     return copied.appliedIndex;
-  }
-
-  /** Applies the entries after `from` to the copy. Resolves, with applying paused, once the copy is complete and durable. */
-  private async catchUpCopy(
-    file: string,
-    from: number,
-  ): Promise<{ readonly resume: () => void; readonly pausedMs: number }> {
-    const { core, clock, pauseApplying, callbacks } = this.options;
-    for (let last = from; ; ) {
-      last = await this.narrowGap(file, await this.mergeAndSync(file, last));
-      const pausedMs = clock.monotonicMs();
-      const resume = await pauseApplying();
-      try {
-        while (last < core.appliedIndex && clock.monotonicMs() - pausedMs < catchUpMsMax) {
-          last = await this.step(file, last, "paused");
-        }
-        // Sync the copy before the switch. The log may already have discarded some of the copy's entries, so they could not be replayed
-        // after a crash.
-        if (last === core.appliedIndex) await this.sync("paused");
-        if (callbacks.closed) throw new WireError(status.Stopped);
-      } catch (error) {
-        resume();
-        throw error;
-      }
-      if (last === core.appliedIndex) return { resume, pausedMs };
-      resume();
-    }
-  }
-
-  /**
-   * Catches up, merges the copy's key index and syncs the copy, so that little work is left for the pause. Repeats that as long as many
-   * entries arrive in the meantime, and each round at least halves their number.
-   */
-  private async mergeAndSync(file: string, from: number): Promise<number> {
-    const { core } = this.options;
-    for (let last = from, missing = Infinity; ; ) {
-      last = await this.narrowGap(file, last);
-      await this.sync("running");
-      const gap = core.appliedIndex - last;
-      if (gap <= unmergedEntriesMax || gap > missing / 2) return last;
-      missing = gap;
-    }
-  }
-
-  /** Applies the missing entries to the copy repeatedly, as long as the gap is large and shrinking. */
-  private async narrowGap(file: string, from: number): Promise<number> {
-    const { core } = this.options;
-    let last = from;
-    for (let missing = Infinity; core.appliedIndex - last > missingEntriesMax; ) {
-      const gap = core.appliedIndex - last;
-      if (gap >= missing) return last;
-      missing = gap;
-      for (const end = core.appliedIndex; last < end; ) last = await this.step(file, last, "running");
-    }
-    return last;
-  }
-
-  /** Applies one batch to the copy and returns the copy's new applied index. */
-  private async step(file: string, last: number, pace: keyof typeof steps): Promise<number> {
-    const { state, retainedLog, callbacks } = this.options;
-    const entries = await this.entriesAfter(last, pace);
-    const failure = await callbacks.wait<ExportFailed | undefined>((done) =>
-      state.applyToCopy({ file, entries, pace }, done),
-    );
-    if (failure !== undefined) throw toWireError(failure);
-    const reached = last + entries.length;
-    retainedLog.neededAfter = reached;
-    return reached;
-  }
-
-  /** Prefers the entries in memory, because a read from disk waits for the log's fsync, which would lengthen the pause. */
-  private async entriesAfter(last: number, pace: keyof typeof steps): Promise<readonly Entry[]> {
-    const { core, retainedLog, callbacks } = this.options;
-    const { entriesMax, bytesMax } = steps[pace];
-    const range = { from: last + 1, to: Math.min(core.appliedIndex, last + entriesMax) };
-    if (range.from >= core.firstIndex) return core.entries(range, bytesMax);
-    const entries = await callbacks.wait<readonly Entry[] | undefined>((done) =>
-      retainedLog.read({ ...range, bytesMax }, done),
-    );
-    if (entries === undefined) throw new WireError(tooManyWritesStatus);
-    return entries;
-  }
-
-  private async sync(pace: CopyPace): Promise<void> {
-    const { state, callbacks } = this.options;
-    const failure = await callbacks.wait<ExportFailed | undefined>((done) => state.syncCopy(pace, done));
-    if (failure !== undefined) throw toWireError(failure);
   }
 
   private async switchToCopy(file: string): Promise<void> {
@@ -270,16 +148,4 @@ export class Defragmentation {
     await callbacks.wait<void>((done) => state.leaveCopy(() => done()));
     files.remove(file);
   }
-}
-
-const tooManyWritesStatus = {
-  code: Code.UNAVAILABLE,
-  message:
-    "too many writes during defragmentation: the Raft log no longer has the entries that the new file needs; " +
-    "retry under a lower write load",
-} as const;
-
-function toWireError({ message }: ExportFailed): WireError {
-  const failure = `defragmentation failed, and the member keeps its current state file: ${message}`;
-  return new WireError({ code: Code.UNAVAILABLE, message: failure });
 }

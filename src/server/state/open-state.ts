@@ -273,10 +273,11 @@ export class FollowingCopy implements StateCopy {
   apply(entries: readonly Entry[], pace: CopyPace): void {
     this.#write(() => {
       if (pace === "paused") return void this.#machine.apply(entries);
-      const size = this.#throttle?.isSuspended === false ? throttledEntriesMax : entries.length;
+      const throttle = this.#throttleAt(pace);
+      const size = throttle?.isSuspended === false ? throttledEntriesMax : entries.length;
       for (let from = 0; from < entries.length; from += size) {
         this.#machine.apply(entries.slice(from, from + size));
-        this.#store.endStep(this.#throttle);
+        this.#store.endStep(throttle);
       }
     });
   }
@@ -285,9 +286,13 @@ export class FollowingCopy implements StateCopy {
     this.#write(() => {
       // The member rebuilds the unmerged changes in memory while it switches to the copy. Merging leaves few of them, but takes several
       // times as long per change, so the last ones stay unmerged.
-      if (pace === "running") this.#store.mergeInSteps(this.#throttle);
+      if (pace !== "paused") this.#store.mergeInSteps(this.#throttleAt(pace));
       this.#machine.makeDurable();
     });
+  }
+
+  #throttleAt(pace: CopyPace): Throttle | undefined {
+    return pace === "throttled" ? this.#throttle : undefined;
   }
 
   #write(work: () => void): void {

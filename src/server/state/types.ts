@@ -453,8 +453,11 @@ export interface State {
   close(): void;
 }
 
-/** Whether the original state is still applying entries while a copy catches up, or is paused. */
-export type CopyPace = "running" | "paused";
+/**
+ * How a copy catches up. With `throttled` and `unthrottled`, the original state is still applying entries. With `paused`, it waits for the
+ * copy.
+ */
+export type CopyPace = "throttled" | "unthrottled" | "paused";
 
 /** A copy of the state in a separate file. The copy can replace the original once both have applied the same entries. */
 export interface StateCopy {

@@ -103,8 +103,8 @@ function withExportHook({ state }: Durable, happens: () => Promise<void>): State
           await happens();
           notify();
         };
-        const exportTo: StateRunner["exportTo"] = (path, done) =>
-          target.exportTo(path, (result) => void finish(() => done(result)));
+        const exportTo: StateRunner["exportTo"] = (path, done, use) =>
+          target.exportTo(path, (result) => void finish(() => done(result)), use);
         return exportTo;
       }
       return typeof value === "function" ? (value.bind(target) as unknown) : value;
@@ -116,10 +116,12 @@ describe.each(modes)("defragmentation of a state %s", (mode) => {
   it("includes entries applied during the copy in the new file", async () => {
     const durable = await start(mode);
     await write(durable, 10);
+    const exportTo = vi.spyOn(durable.state, "exportTo");
     const defragmentation = createDefragmentation(durable, {
       state: withExportHook(durable, () => write(durable, 2500)),
     });
     await defragmentation.run();
+    expect(exportTo.mock.calls.map(([, , use]) => use)).toEqual(["replacement"]);
     expect(pauses).toBe(1);
     expect(durable.state.file).toBe("state-2.db");
     expect(durable.state.reader.revision()).toBe(2511);
@@ -226,11 +228,11 @@ describe("defragmentation", () => {
   it("merges in rounds while the backlog halves, does not merge during the pause, and unpins what the copy has", async () => {
     const durable = await start("inline");
     await write(durable, 10);
-    const arrivals = [10_000, 3000, 2000];
+    const arrivals = [10_000, 3000, 2000, 1500];
     const syncs: unknown[] = [];
     const syncCopy: StateRunner["syncCopy"] = (pace, done) => {
       syncs.push([pace, retainedLog.neededAfter]);
-      const arriving = pace === "running" ? write(durable, arrivals.shift() ?? 1) : Promise.resolve();
+      const arriving = pace !== "paused" ? write(durable, arrivals.shift() ?? 1) : Promise.resolve();
       void arriving.then(() => durable.state.syncCopy(pace, done));
     };
     const state = new Proxy(durable.state, {
@@ -239,12 +241,13 @@ describe("defragmentation", () => {
     const defragmentation = createDefragmentation(durable, { state });
     await defragmentation.run();
     expect(syncs).toEqual([
-      ["running", 11],
-      ["running", 10_011],
-      ["running", 13_011],
-      ["paused", 15_011],
+      ["throttled", 11],
+      ["throttled", 10_011],
+      ["throttled", 13_011],
+      ["unthrottled", 15_011],
+      ["paused", 16_511],
     ]);
-    expect(durable.state.reader.revision()).toBe(15_011);
+    expect(durable.state.reader.revision()).toBe(16_511);
   });
 
   it("does not start without disk space for a second file plus a margin", async () => {

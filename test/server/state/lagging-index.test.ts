@@ -99,7 +99,7 @@ describe("plain SQL", () => {
       [fixture.entry({ $case: "txn", value: { compare: [], success: [op.del("f")], failure: [] } })],
       "paused",
     );
-    copy.makeDurable("running");
+    copy.makeDurable("throttled");
     copy.close();
     expect(plainView(join(fixture.dir, "state-2.db"))).toEqual({ ...merged, keys: merged.keys.slice(0, -1) });
   });

@@ -141,7 +141,7 @@ describe("a member's copy", () => {
   it.each([
     { isSuspended: false, applySteps: 12 },
     { isSuspended: true, applySteps: 1 },
-  ])("catches up and merges in steps, but not while the member is paused: %o", async ({ isSuspended, applySteps }) => {
+  ])("catches up and merges in steps, but only at the throttled pace: %o", async ({ isSuspended, applySteps }) => {
     const { durable, path, startCopy } = await prepareCopy(false);
     await startCopy();
     await close(durable);
@@ -152,16 +152,19 @@ describe("a member's copy", () => {
       copy.makeDurable("paused");
       expect(pause).not.toHaveBeenCalled();
       const walBytes = statSync(`${path}-wal`).size;
-      copy.apply(puts(2652, 600, 3000), "running");
+      copy.apply(puts(2652, 600, 3000), "throttled");
       expect(pause).toHaveBeenCalledTimes(applySteps);
       // Frequent checkpoints let SQLite reuse the WAL.
       expect(statSync(`${path}-wal`).size > walBytes + 1e6).toBe(isSuspended);
-      copy.makeDurable("running");
+      copy.makeDurable("throttled");
+      expect(pause).toHaveBeenCalledTimes(applySteps + 12);
+      copy.apply(puts(3252, 600), "unthrottled");
+      copy.makeDurable("unthrottled");
       expect(pause).toHaveBeenCalledTimes(applySteps + 12);
     } finally {
       copy.close();
     }
-    expect(readStateSummary(path)).toMatchObject({ appliedIndex: 3251 });
+    expect(readStateSummary(path)).toMatchObject({ appliedIndex: 3851 });
   });
 
   it("leaves the WAL of the file that it replaces alone, until the copy is abandoned", async () => {
@@ -171,7 +174,7 @@ describe("a member's copy", () => {
     await report((done) => state.exportTo(path, done, "replacement"));
     const entries = puts(2002, 10, 1000);
     await apply(durable, entries);
-    await report((done) => state.applyToCopy({ file: basename(path), entries, pace: "running" }, done));
+    await report((done) => state.applyToCopy({ file: basename(path), entries, pace: "throttled" }, done));
     expect(truncate).not.toHaveBeenCalled();
     await report<void>((done) => state.leaveCopy(done));
     await vi.waitFor(() => expect(state.walBytes()).toBe(0), { timeout: 20_000 });
