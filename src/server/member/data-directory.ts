@@ -3,13 +3,18 @@
  * TypeScript sources directly open both on the main thread ("inline").
  */
 
+import { statfsSync, statSync } from "node:fs";
+import { join } from "node:path";
+import { freeBytesIn } from "../../base/free-space.js";
 import type { Clock } from "../../runtime/clock.js";
 import type { DurableMode } from "../../runtime/os-integration.js";
 import { openLogStore } from "../raft-log/log-store.js";
 import type { Bootstrap, InitialState, LogStore } from "../raft-log/types.js";
+import { markForRemoval } from "../replica/snapshot-files.js";
 import { removeStrayStateFiles } from "../sqlite/data-directory-files.js";
 import { StorageFailure } from "../sqlite/storage-errors.js";
 import { openState, type StateOptions, stateBootstrapFromLog } from "../state/open-state.js";
+import { deferralFreeBytesMin } from "../state/state-file-connection.js";
 import type { State } from "../state/types.js";
 import { inlineLog, inlineState, SerialWork } from "../workers/inline-runners.js";
 import type { WorkObserver } from "../workers/runner-interfaces.js";
@@ -102,7 +107,7 @@ export function openStores(options: DurableOptions): Stores {
  * Returns the options for opening the state. A missing or empty state file is rebuilt from the log, if the log still has its first entry.
  */
 function stateOptions({ dir, unsafeNoFsync }: DurableOptions, initial: InitialState): Omit<StateOptions, "onFailure"> {
-  removeStrayStateFiles(dir, initial.stateFile);
+  removeStrayStateFiles(dir, initial.stateFile, (name) => deferRemoval(dir, name, initial.stateFile));
   return {
     dir,
     file: initial.stateFile,
@@ -111,4 +116,16 @@ function stateOptions({ dir, unsafeNoFsync }: DurableOptions, initial: InitialSt
     unsafeNoFsync,
     groupCommit: true,
   };
+}
+
+/** Deleting a file delays the start by about a second per gigabyte. */
+const deferredBytesMin = 64 * 1024 * 1024;
+
+/** Leaves a large file to be deleted in the background, if the disk has room for another defragmentation even without that file's space. */
+function deferRemoval(dir: string, name: string, stateFile: string): boolean {
+  const sizeOf = (file: string): number => statSync(join(dir, file), { throwIfNoEntry: false })?.size ?? 0;
+  if (sizeOf(name) < deferredBytesMin) return false;
+  if (freeBytesIn(statfsSync(dir)) < sizeOf(stateFile) + deferralFreeBytesMin) return false;
+  markForRemoval(dir, name);
+  return true;
 }

@@ -41,6 +41,19 @@ export function snapshotFilesIn(dir: string, logger: Pick<Logger, "warn">): Loca
   };
 }
 
+/** Renames a file, so that the next call of {@link snapshotFilesIn} deletes it in the background. */
+export function markForRemoval(dir: string, name: string): void {
+  renameSync(join(dir, name), removedPath(dir, Math.max(0, ...removedNumbers(dir)) + 1));
+}
+
+function removedNumbers(dir: string): number[] {
+  return readdirSync(dir).flatMap((name) => (removedName.test(name) ? [Number(/\d+/.exec(name))] : []));
+}
+
+function removedPath(dir: string, number: number): string {
+  return join(dir, `removed-${number}.tmp`);
+}
+
 function createReader(file: FileHandle): FileReader {
   return {
     read: async (target, position) => {
@@ -69,9 +82,9 @@ class Removals {
   constructor(dir: string, logger: Pick<Logger, "warn">) {
     this.dir = dir;
     this.logger = logger;
-    for (const name of readdirSync(dir).filter((found) => removedName.test(found))) {
-      this.count = Math.max(this.count, Number(/\d+/.exec(name)));
-      this.deleteInBackground(join(dir, name));
+    for (const number of removedNumbers(dir)) {
+      this.count = Math.max(this.count, number);
+      this.deleteInBackground(removedPath(dir, number));
     }
   }
 
@@ -87,7 +100,7 @@ class Removals {
   }
 
   private renameAndDelete(path: string): void {
-    const tempPath = join(this.dir, `removed-${this.count + 1}.tmp`);
+    const tempPath = removedPath(this.dir, this.count + 1);
     try {
       renameSync(path, tempPath);
     } catch (error) {

@@ -202,11 +202,15 @@ export function removeDatabase(path: string): void {
 
 /**
  * Deletes all state files except `stateFile`, and returns the deleted names. An unfinished defrag, restore or snapshot install can leave
- * such files behind.
+ * such files behind. If `defers` returns true for a name, it has taken over the deletion of that file.
  */
-export function removeStrayStateFiles(dir: string, stateFile: string): readonly string[] {
+export function removeStrayStateFiles(
+  dir: string,
+  stateFile: string,
+  defers?: (name: string) => boolean,
+): readonly string[] {
   const current = new Set([stateFile, `${stateFile}-wal`, `${stateFile}-shm`, `${stateFile}-journal`]);
   const strays = readdirSync(dir).filter((name) => stateFileOrCompanion.test(name) && !current.has(name));
-  for (const name of strays) rmSync(join(dir, name), { force: true });
+  for (const name of strays) if (defers?.(name) !== true) rmSync(join(dir, name), { force: true });
   return strays;
 }

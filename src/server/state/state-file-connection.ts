@@ -38,6 +38,11 @@ export interface StateStoreOptions {
    * updates the key index with every change.
    */
   readonly recent?: RecentMemory | undefined;
+  /**
+   * Leaves a long WAL from before a crash as it is, unless the disk is short of space. The owner must then run a `truncate` checkpoint if
+   * the WAL has at least {@link checkpointFramesMin} frames.
+   */
+  readonly defersCheckpoint?: boolean | undefined;
   /** Disables fsync. For tests. */
   readonly unsafeNoFsync?: boolean | undefined;
   /** Called with every StorageFailure before it is thrown, because corruption found by a read must also end the process. */
@@ -45,13 +50,15 @@ export interface StateStoreOptions {
 }
 
 /** Minimum number of pending WAL frames for a checkpoint to be worthwhile. A checkpoint takes about 6 ms per thousand frames. */
-const checkpointFramesMin = 1000;
+export const checkpointFramesMin = 1000;
 /** A `rest` checkpoint runs only once the WAL has this many frames. That checkpoint allows SQLite to reset the WAL. */
 const longWalFrames = 20_000;
 /** A commit checkpoints automatically once the WAL has this many pages, so that the WAL cannot grow without bound. */
 const autoCheckpointPages = 32_000;
 /** SQLite truncates a larger WAL file to this size when it resets the WAL. */
 const walFileBytesMax = 256 * 1024 * 1024;
+/** With less free disk space, a member cleans up after a crash before it starts, because its first writes may need the space. */
+export const deferralFreeBytesMin = 2 * 1024 ** 3;
 /** Bytes that one `shrink` step frees. */
 const walShrinkBytes = 4 * 1024 * 1024;
 /** Keys per step of {@link StateStore.mergeInSteps}. A key changes about one page. */
@@ -95,7 +102,7 @@ export class StateStore implements StateSource {
     const { recent } = options;
     this.#slots = mode === "secondary" || recent === undefined ? undefined : new WriterSlots(recent);
     try {
-      if (mode !== "secondary" && this.#database.pendingWalFrames() > 0) this.#database.checkpoint("TRUNCATE");
+      if (mode !== "secondary") this.#checkpointAtOpen();
       this.#access =
         mode === "secondary"
           ? new SnapshotTables(this.#database, recent)
@@ -104,6 +111,14 @@ export class StateStore implements StateSource {
       this.#database.abandon();
       throw error;
     }
+  }
+
+  #checkpointAtOpen(): void {
+    const database = this.#database;
+    const frames = database.pendingWalFrames();
+    const mayDefer = this.#options.defersCheckpoint === true && frames >= checkpointFramesMin;
+    if (mayDefer && database.freeBytes() >= deferralFreeBytesMin) this.#suspendCheckpoints();
+    else if (frames > 0) database.checkpoint("TRUNCATE");
   }
 
   get options(): Pick<StateStoreOptions, "recent" | "unsafeNoFsync"> {

@@ -13,6 +13,7 @@ import { asFailure, ExportFailed, noSpaceForCopy, StorageFailure } from "../sqli
 import type { StateFileCheck } from "../state/inspect-state-file.js";
 import { openStateReader, type StateReaderHandle } from "../state/open-reader.js";
 import { addNewTables, type RecentMemory, sharedRecentMemory } from "../state/recent/memory.js";
+import { checkpointFramesMin } from "../state/state-file-connection.js";
 import type { Applied, Compaction, CopyPace, HashResult, StateReader } from "../state/types.js";
 import { CopyPolicy } from "./copy-throttle.js";
 import type { ExportOutcome, HelperWork } from "./helper-thread.js";
@@ -86,11 +87,11 @@ function openState(
   done: (state: StateRunner) => void,
 ): void {
   const { observer } = options;
-  const stateOptions = { ...options.state(initial), recent: sharedRecentMemory() };
+  const stateOptions = { ...options.state(initial), recent: sharedRecentMemory(), defersCheckpoint: true };
   const { dir, file, recent } = stateOptions;
   const onFailure = (failure: unknown): void => latch.fail(failure);
   const caller = { origin: initial.identity.memberId, boot: initial.bootCount };
-  store.call("openState", { options: stateOptions, caller }, ({ tables }) => {
+  store.call("openState", { options: stateOptions, caller }, ({ tables, pages = 0 }) => {
     addNewTables(recent, tables ?? []);
     const rangeWorker = new RangeThreadClient({
       thread: ranges,
@@ -108,7 +109,9 @@ function openState(
       rangeOnWorker: (...range) => rangeWorker.read(...range),
       readOnWorker: (...range) => rangeWorker.readWhole(...range),
     });
-    done(new ThreadedState({ store, helper, rangeWorker, reader, opened: stateOptions, observer, onFailure }));
+    const state = new ThreadedState({ store, helper, rangeWorker, reader, opened: stateOptions, observer, onFailure });
+    if (pages >= checkpointFramesMin) state.truncateWal();
+    done(state);
   });
 }
 
