@@ -118,10 +118,11 @@ export class CopyCatchUp {
   private async round(): Promise<boolean> {
     const { core } = this.options;
     const [from, end] = [this.last, core.appliedIndex];
-    // A short burst of writes, or a short stall of the copy, is no reason to speed up.
-    const toleratedEntries = Math.max(this.gap / 10, unmergedEntriesMax);
     while (this.last < end) {
-      await this.step(this.pace);
+      const entryBytes = await this.step(this.pace);
+      // A short burst of writes, or a short stall of the copy, is no reason to speed up.
+      const stepEntries = Math.min(runningStep.entriesMax, runningStep.bytesMax / entryBytes);
+      const toleratedEntries = Math.max((end - from) / 10, stepEntries);
       const isTooSlow = core.appliedIndex - end > (this.last - from) / 2 + toleratedEntries;
       if (isTooSlow && this.stage !== "limiting") return false;
     }
@@ -162,8 +163,8 @@ export class CopyCatchUp {
     return undefined;
   }
 
-  /** Applies one batch to the copy. */
-  private async step(pace: CopyPace): Promise<void> {
+  /** Applies one batch to the copy, and returns the average size of its entries. */
+  private async step(pace: CopyPace): Promise<number> {
     const { state, retainedLog, callbacks } = this.options;
     const entries = await this.nextEntries(pace);
     const failure = await callbacks.wait<ExportFailed | undefined>((done) =>
@@ -172,6 +173,7 @@ export class CopyCatchUp {
     if (failure !== undefined) throw copyFailed(failure);
     this.last += entries.length;
     retainedLog.neededAfter = this.last;
+    return entries.reduce((sum, { data }) => sum + data.length, 0) / entries.length;
   }
 
   /** Prefers the entries in memory, because a read from disk waits for the log's fsync, which would lengthen a pause. */

@@ -11,7 +11,6 @@ import type { CopyPace } from "../../../src/server/state/types.js";
 beforeEach(() => void vi.useFakeTimers());
 afterEach(() => void vi.useRealTimers());
 
-const entry: Entry = { index: 0, term: 1, kind: "command", data: new Uint8Array() };
 const copySeconds = 20;
 
 interface Load {
@@ -21,12 +20,14 @@ interface Load {
   readonly mergedPerMs?: number;
   /** The entries that the copy applies while the member is paused. */
   readonly pausedPerMs?: number;
+  readonly entryBytes?: number;
   /** Delays the first step. */
   readonly stallMs?: number;
 }
 
 /** Starts the catch-up of a copy that took `copySeconds`. */
-function start({ perMs, mergedPerMs = 20, pausedPerMs = 10, stallMs = 0 }: Load) {
+function start({ perMs, mergedPerMs = 20, pausedPerMs = 10, entryBytes = 100, stallMs = 0 }: Load) {
+  const entry: Entry = { index: 0, term: 1, kind: "command", data: new Uint8Array(entryBytes) };
   const appliedPerMs = { throttled: 4, unthrottled: 20, paused: pausedPerMs };
   const member = { appliedIndex: perMs * copySeconds * 1000, isPaused: false, pausesMs: [] as number[] };
   const copy = { index: 0, mergedIndex: 0, paces: [] as CopyPace[], failure: undefined as ExportFailed | undefined };
@@ -41,7 +42,7 @@ function start({ perMs, mergedPerMs = 20, pausedPerMs = 10, stallMs = 0 }: Load)
     {
       core: {
         get appliedIndex() {
-          return member.appliedIndex;
+          return Math.floor(member.appliedIndex);
         },
         firstIndex: 1,
         entries: ({ from, to }) => {
@@ -111,6 +112,16 @@ it.each<[string, Load, CopyPace[], boolean]>([
   // Under the highest load, the first attempt at the final pause is too short.
   expect(Math.max(...member.pausesMs)).toBeLessThanOrEqual(isMemberLimited ? 80 : 40);
   expect(copy.index - copy.mergedIndex).toBeLessThan(2000);
+});
+
+it.each([
+  [100, "throttled"],
+  [100_000, "unthrottled"],
+])("tolerates about one step of arrivals: with entries of %i bytes, a stall leaves it %s", async (entryBytes, pace) => {
+  // 800 entries are missing at first, and 800 more arrive during the stall.
+  const { copy, run } = start({ perMs: 0.04, stallMs: 20_000, entryBytes });
+  await run(() => copy.paces.length > 1);
+  expect(copy.paces.slice(0, 2)).toEqual(["throttled", pace]);
 });
 
 it("limits the final pause to about a second, even if the copy cannot catch up in that time", async () => {
