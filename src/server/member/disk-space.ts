@@ -3,6 +3,8 @@
  * received the writes. A nearly full disk affects only this member, so the monitor only notifies the local replica. This file also
  * maintains the ballast, a placeholder file that is deleted to free space when the disk is full.
  */
+import { statSync } from "node:fs";
+import { dirname } from "node:path";
 import { WireError } from "../../../proto/status.js";
 import type { DiskShortage } from "../../base/disk-shortage.js";
 import { isSystemError } from "../../base/system-errors.js";
@@ -20,6 +22,7 @@ import {
   resumeBytes,
   writeBallast,
 } from "../replica/ballast.js";
+import type { ExpectedFile } from "../replica/defragmentation.js";
 import type { LocalReplica } from "../replica/replica.js";
 import type { Replica } from "../replica/types.js";
 import type { Applied } from "../state/types.js";
@@ -52,8 +55,9 @@ const walBytesMin = 1024 * 1024;
 const ballastAfterMs = 10_000;
 
 type WatchedReplica = Pick<Replica, "status" | "state" | "propose" | "maintenance">;
-type DiskListener = Pick<LocalReplica, "diskMeasured" | "limitStateWal">;
-type MeasuredDisk = DiskSpace & DiskShortage;
+type DiskListener = Pick<LocalReplica, "diskMeasured" | "limitStateWal" | "expectedFiles">;
+/** `usable` excludes the space that a running defragmentation still needs. */
+type MeasuredDisk = DiskSpace & DiskShortage & { readonly usable: DiskSpace };
 /**
  * The quota check and the disk check run independently. Raising the NOSPACE alarm can take seconds, and a disk could fill up in that time.
  */
@@ -166,12 +170,13 @@ export class SpaceMonitor {
    */
   private async checkDisks(replica: DiskListener): Promise<void> {
     try {
-      const disks = await Promise.all(this.options.dirs.map((dir) => this.measure(dir)));
+      const disks = await Promise.all(this.options.dirs.map((dir) => this.measure(dir, replica.expectedFiles())));
       const [lowest] = disks
         .filter(({ freeBytes, neededBytes }) => freeBytes < neededBytes)
-        .toSorted((a, b) => reserveBytes(a) - reserveBytes(b));
-      const allowanceBytes = lowest === undefined ? Math.min(...disks.map(reserveBytes)) : Number.POSITIVE_INFINITY;
-      replica.diskMeasured(lowest && { shortage: lowest, reserveBytes: reserveBytes(lowest) }, allowanceBytes);
+        .toSorted((a, b) => reserveBytes(a.usable) - reserveBytes(b.usable));
+      const allowanceBytes =
+        lowest === undefined ? Math.min(...disks.map(({ usable }) => reserveBytes(usable))) : Number.POSITIVE_INFINITY;
+      replica.diskMeasured(lowest && { shortage: lowest, reserveBytes: reserveBytes(lowest.usable) }, allowanceBytes);
       this.intervalsMs.disks = allowanceBytes < smallAllowance.bytes ? smallAllowance.intervalMs : intervalMs;
       // Limit the size of the SQLite WAL. On a small disk, the WAL alone could use up the free space. Writes would then be rejected, and
       // without writes the WAL would never shrink.
@@ -186,18 +191,20 @@ export class SpaceMonitor {
     }
   }
 
-  private async measure(dir: string): Promise<MeasuredDisk> {
+  /** Counts the growth of `expected` files as used. Otherwise they would compete with the member's writes for the last free bytes. */
+  private async measure(dir: string, expected: readonly ExpectedFile[]): Promise<MeasuredDisk> {
     const { logger, onMeasured, measure = diskSpace } = this.options;
+    const growth = growthBytes(expected.filter(({ path }) => dirname(path) === dir));
     let space = await measure(dir);
     const wasLow = this.lowDirs.has(dir);
-    const isLow = space.freeBytes < (wasLow ? resumeBytes(space) : freeBytesMin(space));
+    const isLow = space.freeBytes - growth < (wasLow ? resumeBytes(space) : freeBytesMin(space));
     if (needsBallastSpace(space) && dropBallast(dir)) {
       logger.warn("the disk is nearly full: deleted the ballast (a placeholder file) to free space", { dir });
       // Deleting the ballast must not end the shortage by itself, so report less free space than is needed to resume. The next check
       // decides whether the shortage is over.
       space = { ...space, freeBytes: Math.min((await measure(dir)).freeBytes, resumeBytes(space) - 1) };
     }
-    const neededBytes = isLow ? resumeBytes(space) : Math.ceil(freeBytesMin(space));
+    const neededBytes = growth + (isLow ? resumeBytes(space) : Math.ceil(freeBytesMin(space)));
     const fields = { dir, "free-bytes": space.freeBytes, "needed-bytes": neededBytes };
     if (isLow && !wasLow) logger.warn("the disk is nearly full: free some space or enlarge the disk", fields);
     if (wasLow && !isLow) logger.info("the disk has enough space again", fields);
@@ -205,15 +212,22 @@ export class SpaceMonitor {
     else this.lowDirs.delete(dir);
     const disk = { ...space, dir, neededBytes };
     onMeasured?.(dir, disk);
-    return disk;
+    return { ...disk, usable: { ...space, freeBytes: space.freeBytes - growth } };
   }
 
   private async ensureBallast(disk: MeasuredDisk): Promise<void> {
     const { clock, logger } = this.options;
-    if (clock.monotonicMs() - this.startedMs < ballastAfterMs || !lacksBallast(disk.dir, disk)) return;
+    if (clock.monotonicMs() - this.startedMs < ballastAfterMs || !lacksBallast(disk.dir, disk.usable)) return;
     await writeBallast(disk.dir, disk, this.ended.signal);
     logger.info("created the ballast, a placeholder file that is deleted to free space if the disk fills up", {
       dir: disk.dir,
     });
   }
+}
+
+function growthBytes(files: readonly ExpectedFile[]): number {
+  let sum = 0;
+  for (const { path, bytes } of files)
+    sum += Math.max(0, bytes - (statSync(path, { throwIfNoEntry: false })?.size ?? 0));
+  return sum;
 }

@@ -33,6 +33,11 @@ export interface DefragmentationOptions extends CatchUpOptions {
   readonly observer: Pick<ReplicaObserver, "defragmented"> | undefined;
 }
 
+export interface ExpectedFile {
+  readonly path: string;
+  readonly bytes: number;
+}
+
 /** A replaced state file is freed in steps. The free space grows within this time for as long as that continues. */
 const freeingMs = 500;
 
@@ -42,6 +47,8 @@ export class Defragmentation {
   private readonly options: DefragmentationOptions;
   /** True once a run has deleted a file, whose space may not be free yet. */
   private hasDeletedFile = false;
+  /** The name of the copy while it is being written. */
+  private copyFile: string | undefined;
 
   constructor(options: DefragmentationOptions) {
     this.options = options;
@@ -49,6 +56,18 @@ export class Defragmentation {
 
   get isRunning(): boolean {
     return this.options.retainedLog.neededAfter !== undefined;
+  }
+
+  /** Returns the sizes that the copy and the current file are expected to reach. Empty unless a copy is being written. */
+  expectedFiles(): readonly ExpectedFile[] {
+    const { state, dataDir } = this.options;
+    if (this.copyFile === undefined || this.options.callbacks.closed) return [];
+    const { inUseBytes, allocatedBytes } = state.reader.size();
+    return [
+      { path: join(dataDir, this.copyFile), bytes: inUseBytes },
+      // The pages that were added during the copy are still in the WAL.
+      { path: join(dataDir, state.file), bytes: allocatedBytes },
+    ];
   }
 
   /** Rejects with a WireError if there is no space for a second file or the member stops. The old file then stays in use. */
@@ -108,10 +127,13 @@ export class Defragmentation {
     files.remove(file);
     let paused: Pause;
     try {
+      this.copyFile = file;
       paused = await new CopyCatchUp(this.options, file, await this.copy(file)).run();
     } catch (error) {
       await this.discard(file);
       throw error;
+    } finally {
+      this.copyFile = undefined;
     }
     try {
       await this.switchToCopy(file);

@@ -11,6 +11,7 @@ import { type Caller, serverCaller } from "../state/auth-types.js";
 import { encodeCommand } from "../state/command-codec.js";
 import type { Applied, CommandBody, CommandResponse, StateReader } from "../state/types.js";
 import { type Components, createComponents } from "./component-wiring.js";
+import type { ExpectedFile } from "./defragmentation.js";
 import type { ReplicaLeases } from "./lease-renewal.js";
 import { pinnedBytesFactor } from "./log-compaction.js";
 import type { Maintenance } from "./maintenance.js";
@@ -179,6 +180,11 @@ export class LocalReplica implements Replica {
   limitStateWal(bytesMax: number): void {
     this.components.upkeep.isDiskTight = bytesMax < lagWalBytesMin;
     if (!this.closed && this.stateWalBytes() > bytesMax) this.options.state.truncateWal();
+  }
+
+  /** Returns the files for which a running defragmentation still needs disk space. */
+  expectedFiles(): readonly ExpectedFile[] {
+    return this.components.defragmentation.expectedFiles();
   }
 
   /** Returns the size of the state's WAL. */

@@ -25,6 +25,7 @@ let nowMs: number;
 let timers: (() => void)[];
 let defragmented: number;
 let fatal: unknown[];
+let expectedFiles: { path: string; bytes: number }[];
 let low: Parameters<LocalReplica["diskMeasured"]>[0];
 let allowanceBytes: number | undefined;
 
@@ -32,7 +33,7 @@ beforeEach(() => {
   dir = mkdtempSync(join(tmpdir(), "litecd-space-"));
   space = { freeBytes: 10 * gibibyte, totalBytes: 100 * gibibyte };
   [sizeBytes, leader, alarms, raised, nowMs, timers, defragmented] = [0, 1n, [], 0, 0, [], 0];
-  fatal = [];
+  [fatal, expectedFiles] = [[], []];
 });
 
 afterEach(async () => {
@@ -48,6 +49,7 @@ const replica = {
     alarms: () => alarms,
   },
   limitStateWal: () => undefined,
+  expectedFiles: () => expectedFiles,
   diskMeasured: (measured: typeof low, allowed?: number) => {
     [low, allowanceBytes] = [measured, allowed];
   },
@@ -163,6 +165,26 @@ describe("the disk", () => {
     expect(await lowAt(1.25 * gibibyte)).toBeUndefined();
     expect(await lowAt(gibibyte)).toBeUndefined();
     expect(raised).toBe(0);
+  });
+
+  it("counts the space that a defragmentation still needs as used", async () => {
+    space = { freeBytes: gibibyte + 8 * mebibyte, totalBytes: 100 * gibibyte };
+    const [copy, current] = [join(dir, "state-2.db"), join(dir, "state-1.db")];
+    writeFileSync(current, Buffer.alloc(2 * mebibyte));
+    const expectSizes = async (copyMebibytes: number, currentMebibytes: number): Promise<void> => {
+      expectedFiles = [
+        { path: copy, bytes: copyMebibytes * mebibyte },
+        { path: current, bytes: currentMebibytes * mebibyte },
+      ];
+      await runChecks(2);
+    };
+    await start({ quotaBytes: -1, dirs: [dir, "wal"] }).watchDisks(replica);
+    expect(allowanceBytes).toBe(256 * mebibyte);
+    await expectSizes(8, 1);
+    expect([low, allowanceBytes]).toEqual([undefined, 254 * mebibyte]);
+    await expectSizes(8, 6);
+    const shortage = { dir, freeBytes: space.freeBytes, neededBytes: 1.25 * gibibyte + 12 * mebibyte };
+    expect(low).toMatchObject({ shortage, reserveBytes: 253 * mebibyte });
   });
 
   it("is measured before the member starts, and the fuller of two is reported", async () => {

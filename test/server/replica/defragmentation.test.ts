@@ -1,6 +1,7 @@
 /** Tests online defragmentation: the contents of the new file, when applying is paused, and the failure cases. */
 
 import { readdirSync } from "node:fs";
+import { join } from "node:path";
 import { afterEach, beforeEach, describe, expect, it, vi } from "vitest";
 import { Code, status } from "../../../proto/status.js";
 import { Mutex } from "../../../src/base/mutex.js";
@@ -129,6 +130,24 @@ describe.each(modes)("defragmentation of a state %s", (mode) => {
     await write(durable, 1);
     expect(readdirSync(directory.dir).filter((name) => name.startsWith("state-1"))).toEqual([]);
     expect(fatal).toEqual([]);
+  });
+
+  it("reports the sizes that its files will reach, only while it writes the copy", async () => {
+    const durable = await start(mode);
+    await write(durable, 10);
+    const state = withExportHook(durable, async () => {
+      await write(durable, 500);
+      [during, size] = [defragmentation.expectedFiles(), durable.state.reader.size()];
+    });
+    const defragmentation = createDefragmentation(durable, { state });
+    let [during, size] = [defragmentation.expectedFiles(), durable.state.reader.size()];
+    expect(during).toEqual([]);
+    await defragmentation.run();
+    expect(during).toEqual([
+      { path: join(directory.dir, "state-2.db"), bytes: size.inUseBytes },
+      { path: join(directory.dir, "state-1.db"), bytes: size.allocatedBytes },
+    ]);
+    expect(defragmentation.expectedFiles()).toEqual([]);
   });
 
   it("pins the log entries that the copy needs, and releases them afterwards", async () => {
