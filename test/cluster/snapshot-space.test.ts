@@ -135,15 +135,23 @@ describe.skipIf(noSmallDisk !== undefined)("a nearly full disk (needs root)", ()
   it("has room for a defragmentation under writes if the copy fits, and keeps all of those writes", async () => {
     const { member, client, disk } = await startWithLowSpace();
     disk.release(110 * mebibyte);
-    const revision = await whileWriting(client, async () => {
-      await client.put("small", "the copy is throttled only after a write");
-      await client.maintenance.defragment();
-    });
+    await client.put("small", "the copy is throttled only after a write");
+    // The number of writes is fixed, so that the space they need does not depend on the machine's speed.
+    const write = async (): Promise<void> => {
+      await expect.poll(() => member.log).toContain("starting to defragment");
+      for (let n = 0; n < 100; n += 1) {
+        await client.put(`meanwhile/${n}`, "v");
+        await client.leases.revoke((await client.leases.grant(600, { keepAlive: false })).id);
+      }
+    };
+    await Promise.all([client.maintenance.defragment(), write()]);
+    const revision = await revisionAt(member);
     await expect.poll(() => disk.freeBytes).toBeGreaterThan(80 * mebibyte);
     expect(member.log).not.toContain("nearly full");
     await member.end("SIGKILL");
     await member.start();
-    expect(await revisionAt(member)).toBeGreaterThanOrEqual(revision);
+    expect(await revisionAt(member)).toBe(revision);
+    expect(await client.count({ prefix: "meanwhile/" })).toBe(100);
     expect(await client.count({ prefix: "large/" })).toBe(storeMebibytes);
   });
 
