@@ -1,7 +1,7 @@
 /**
  * Runtime validation of option names for callers without type checking. Without it, a misspelled option would be ignored, so a key might
  * never expire or a wait might never time out. An unknown name that resembles a valid option is an error. Any other unknown name only
- * causes one warning, because applications often pass whole configuration objects.
+ * causes one warning, because applications often pass whole configuration objects. A strict validator refuses those names too.
  */
 
 import { editDistance } from "./did-you-mean.js";
@@ -50,6 +50,7 @@ export class OptionNames<T extends object> {
   /** Cache from an unknown name to the option that was probably meant, or undefined if there is no match. */
   private readonly meant = new Map<string, string | undefined>();
   private readonly writeAdvice: WriteAdvice | undefined;
+  private isStrict = false;
 
   constructor(call: string, names: readonly string[], advice: Readonly<Record<string, string>>, write?: WriteAdvice) {
     this.call = call;
@@ -63,6 +64,13 @@ export class OptionNames<T extends object> {
    */
   forWrite(advice: WriteAdvice): OptionNames<T> {
     return new OptionNames<T>(this.call, [...this.names], this.advice, advice);
+  }
+
+  /** Returns a copy of this validator that throws for every unknown name. */
+  strict(): OptionNames<T> {
+    const copy = new OptionNames<T>(this.call, [...this.names], this.advice, this.writeAdvice);
+    copy.isStrict = true;
+    return copy;
   }
 
   /**
@@ -113,6 +121,7 @@ export class OptionNames<T extends object> {
     if (meant !== undefined && options[meant] === undefined) throw new TypeError(`${shown}: did you mean ${meant}?`);
     const instead = this.writeAdvice && adviceForOption(this.writeAdvice, name, { options, known: this.names });
     if (instead !== undefined) throw new TypeError(`${shown}: ${instead}`);
+    if (this.isStrict) throw new TypeError(`${shown}: its options are ${[...this.names].join(", ")}`);
     const log = client === undefined ? undefined : (Reflect.get(client, logCallback) as WarningLog | undefined);
     if (log !== undefined) warnOnce(log, name, `${shown}: ignoring it`);
   }

@@ -13,6 +13,8 @@ import type {
   DeleteOptions,
   DeleteResult,
   EdgeOptions,
+  GetManyResult,
+  IncrementOptions,
   ListOptions,
   PutOptions,
   PutResult,
@@ -20,6 +22,8 @@ import type {
   ReadOptions,
   Scan,
   ScanOptions,
+  TryPutOptions,
+  TryPutResult,
   UpdateOptions,
 } from "./read-write-types.js";
 import type { ClientState, StatusEvent } from "./status-events.js";
@@ -96,6 +100,11 @@ export interface EtcdClient extends Kv, AsyncDisposable {
 export interface Kv<V = string> {
   /** Reads one key. Resolves with undefined if the key does not exist. */
   get(key: Key, options?: ReadOptions): Promise<KeyValue<V> | undefined>;
+  /**
+   * Reads any number of keys at one revision. The result has one element per key, in the same order. Up to 128 keys normally take one
+   * request. If `timeoutMs` is given, it covers all requests together.
+   */
+  getMany<const Keys extends readonly Key[]>(keys: Keys, options?: ReadOptions): Promise<GetManyResult<V, Keys>>;
   /** Reads a range of keys in a single response. Use `scan` if the range may be large. */
   list(range: KeyRange, options?: ListOptions): Promise<RangeResult<V>>;
   /**
@@ -111,6 +120,11 @@ export interface Kv<V = string> {
   count(range: KeyRange, options?: ReadOptions): Promise<number>;
   /** Creates or overwrites one key. Use `ifRevision` or `ifAbsent` for a conditional write. */
   put(key: Key, value: V, options?: PutOptions): Promise<PutResult<V>>;
+  /**
+   * Writes a key only if it is absent (`ifAbsent`) or unchanged (`ifRevision`). Unlike `put`, does not reject if the condition fails, but
+   * resolves with `succeeded: false` and the key's current entry.
+   */
+  tryPut(key: Key, value: V, options: TryPutOptions): Promise<TryPutResult<V>>;
   /**
    * Attaches the key to another lease, or detaches it, without changing its value. Rejects with code "KeyNotFound" if the key does not
    * exist.
@@ -143,6 +157,14 @@ export interface Kv<V = string> {
     change: (old: V | undefined) => V | undefined | Promise<V | undefined>,
     options?: UpdateOptions,
   ): Promise<KeyValue<V> | undefined>;
+  /**
+   * Atomically adds the integer `by` (default 1) to a counter, and resolves with the new value. A missing key counts as 0. The counter is
+   * stored as a decimal integer, regardless of the codec. A client combines its concurrent increments of a key into one write.
+   *
+   * An increment is never applied twice: if a response is lost, the call rejects with the outcome "unknown". Rejects with a DecodeError if
+   * the key holds any other value, and with a RangeError if the result would not be a safe integer. The key is then unchanged.
+   */
+  increment(key: Key, by?: number, options?: IncrementOptions): Promise<number>;
   /** Watches a range for changes, starting from the current revision or a past one. The watch starts immediately and must be closed. */
   watch(range: KeyRange, options?: WatchOptions): Watch<V>;
   /**

@@ -13,6 +13,7 @@ import type { EtcdClient } from "./client-types.js";
 import { ClusterCalls, type ClusterInfo, MemberSync } from "./cluster.js";
 import { utf8 } from "./codecs.js";
 import { toHeader, toRevision } from "./convert.js";
+import { Increments } from "./increment.js";
 import { withJson } from "./json-form.js";
 import type { Header, RevisionInput } from "./key-value.js";
 import { KvView } from "./kv.js";
@@ -153,7 +154,8 @@ class Client extends KvView<string> implements EtcdClient {
     const renewals = new Renewals(calls);
     const leases = new ClientLeases(checked, renewals);
     const { context } = calls;
-    super(calls, utf8, { leases, spareLeases: new SpareLeases(context, renewals), updates: new UpdateQueues(context) });
+    const state = { spareLeases: new SpareLeases(context, renewals), updates: new UpdateQueues(context) };
+    super(calls, utf8, { ...state, leases, increments: new Increments(state) });
     this.checked = checked;
     this.clientLeases = leases;
     this.leases = leases;

@@ -1,6 +1,7 @@
 /** Codecs, which convert values to and from bytes. */
 import { types } from "node:util";
-import { type Bytes, valueBytes } from "./bytes.js";
+import { optionNames } from "../base/option-names.js";
+import { type Bytes, describeType, valueBytes } from "./bytes.js";
 import { codecError } from "./errors.js";
 
 /**
@@ -72,18 +73,34 @@ interface StandardIssue {
     | undefined;
 }
 
+/** Options of `json`. */
+export interface JsonOptions {
+  /**
+   * Whether to also validate values before they are written. An invalid value makes the write reject with a TypeError, and nothing is sent.
+   * The schema checks the value as a reader would see it, after conversion to JSON. The schema's output is not stored. Defaults to false.
+   */
+  readonly validateWrites?: boolean | undefined;
+}
+
+const knownJsonOptions = optionNames<JsonOptions>()("json()", ["validateWrites"]).strict();
+
+/** Returns a codec for JSON text that validates decoded values and, with `validateWrites`, encoded values too. */
+export function json<T>(schema: StandardSchema<T>, options: JsonOptions): Codec<T>;
 /**
  * Returns a codec for JSON text. If `schema` is given, decoded values are validated and replaced by the schema's output. The schema must be
  * synchronous. Encoding throws a TypeError for a value that JSON cannot represent. Decoding throws a TypeError for invalid JSON or a value
  * that fails validation.
  */
-export function json<T = unknown>(schema?: StandardSchema<T>): Codec<T> {
+export function json<T = unknown>(schema?: StandardSchema<T>): Codec<T>;
+export function json<T>(schema?: StandardSchema<T>, options: JsonOptions = {}): Codec<T> {
+  const writeSchema = validatesWrites(options) ? (schema ?? refuseMissingSchema()) : undefined;
   return {
     encode: (value) => {
       // `JSON.stringify` would silently encode a Promise as `{}`.
       if (types.isPromise(value)) throw new TypeError("cannot encode a Promise as JSON: await it first");
       const text: string | undefined = JSON.stringify(value);
       if (text === undefined) throw new TypeError(`cannot encode a value of type ${typeof value} as JSON`);
+      if (writeSchema !== undefined) validated(writeSchema, JSON.parse(text));
       return encoder.encode(text);
     },
     decode: (value) => {
@@ -92,6 +109,22 @@ export function json<T = unknown>(schema?: StandardSchema<T>): Codec<T> {
     },
     borrows: true,
   };
+}
+
+function validatesWrites(options: JsonOptions): boolean {
+  // Allow `schemas.map(json)`, which passes an index.
+  if (typeof options === "number") return false;
+  if (typeof options !== "object" || options === null) {
+    throw new TypeError(`json() takes options such as { validateWrites: true }, not ${describeType(options)}`);
+  }
+  knownJsonOptions.check(options);
+  const { validateWrites = false } = options;
+  if (typeof validateWrites !== "boolean") throw new TypeError("validateWrites must be true or false");
+  return validateWrites;
+}
+
+function refuseMissingSchema(): never {
+  throw new TypeError("validateWrites needs a schema: use json(schema, { validateWrites: true })");
 }
 
 /** Parses JSON. Replaces any error from `JSON.parse`, because its message quotes the input and could leak a secret. */

@@ -66,7 +66,7 @@ export function deleteRequest(range: KeyRange, options: OpDeleteOptions): rpc.De
 }
 
 /** Validates `ttl` while the request is built. The lease for `ttl` is granted later, once the whole request has been validated. */
-function checkTtl({ ttl, lease }: OpPutOptions): void {
+export function checkTtl({ ttl, lease }: OpPutOptions): void {
   if (lease !== undefined) throw new TypeError("ttl and lease are mutually exclusive: a key can have only one lease");
   if (typeof ttl === "number" && Number.isSafeInteger(ttl) && ttl > 0) return;
   const given = typeof ttl === "number" ? ttl : describeType(ttl);

@@ -246,7 +246,8 @@ export function codecError(why: string): TypeError {
 
 /**
  * A codec could not decode a value. The message identifies the key but never includes the value. `cause` is the codec's own error, which
- * may quote the value. The message includes the text of `cause` only for the built-in `json` codec.
+ * may quote the value. The message includes the text of `cause` only for the built-in `json` codec and for
+ * `increment`.
  */
 export class DecodeError extends EtcdError {
   override readonly name = "DecodeError";
@@ -255,12 +256,16 @@ export class DecodeError extends EtcdError {
   /** The revision that wrote the value. */
   readonly modRevision: bigint;
 
-  constructor({ key, modRevision }: Pick<DecodeError, "key" | "modRevision">, cause: unknown) {
+  constructor(
+    { key, modRevision }: Pick<DecodeError, "key" | "modRevision">,
+    cause: unknown,
+    outcome: Outcome = "applied",
+  ) {
     const why = isError(cause) && safeCodecErrors.has(cause) ? `: ${cause.message}` : "";
     super(`failed to decode the value of ${JSON.stringify(key)} at revision ${modRevision}${why}`, {
       code: "Decode",
       grpcStatus: Code.OK,
-      outcome: "applied",
+      outcome,
       cause,
     });
     this.key = key;

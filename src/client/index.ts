@@ -34,7 +34,7 @@ export type { CallOptions, Target } from "./calls/options.js";
 export { createClient } from "./client.js";
 export type { EtcdClient, Kv } from "./client-types.js";
 export type { ClusterInfo, EndpointInfo } from "./cluster.js";
-export { bytes, type Codec, json, type StandardSchema, utf8 } from "./codecs.js";
+export { bytes, type Codec, type JsonOptions, json, type StandardSchema, utf8 } from "./codecs.js";
 export { formatId } from "./convert.js";
 export {
   type CallAttempt,
@@ -104,6 +104,8 @@ export type {
   DeleteOptions,
   DeleteResult,
   EdgeOptions,
+  GetManyResult,
+  IncrementOptions,
   ListOptions,
   PutOptions,
   PutResult,
@@ -114,6 +116,8 @@ export type {
   ScanPage,
   Sort,
   Span,
+  TryPutOptions,
+  TryPutResult,
   UpdateOptions,
 } from "./read-write-types.js";
 export type { ClientState, StatusEvent } from "./status-events.js";

@@ -9,7 +9,7 @@ import { kvMethods, putAs, rangeAs } from "./calls/rpc-table.js";
 import type { Calls } from "./calls/send-rpc.js";
 import type { Kv } from "./client-types.js";
 import type { Codec } from "./codecs.js";
-import { conditionalDelete, conditionalPut, update } from "./conditional-writes.js";
+import { compareAndPut, conditionalDelete, conflict, type PutAttempt } from "./conditional-writes.js";
 import {
   bindRequest,
   deleteRequest,
@@ -22,10 +22,11 @@ import {
   toRangeResult,
   toSafeNumber,
 } from "./convert.js";
+import { getMany } from "./get-many.js";
+import type { Increments } from "./increment.js";
 import type { KeyValue, RevisionInput } from "./key-value.js";
 import { leasesInPuts, leasesInTxn, writeWithLeases } from "./lease/leased-writes.js";
 import { ttlsIn, writeWithTtls } from "./lease/put-with-ttl.js";
-import type { SpareLeases } from "./lease/spare-leases.js";
 import type { Binding, Leases } from "./lease/types.js";
 import { fullKey, NamespacedCalls } from "./namespace.js";
 import { known, txnOptionNames, withoutLease } from "./option-names.js";
@@ -36,6 +37,8 @@ import type {
   DeleteOptions,
   DeleteResult,
   EdgeOptions,
+  GetManyResult,
+  IncrementOptions,
   ListOptions,
   PutOptions,
   PutResult,
@@ -44,13 +47,15 @@ import type {
   Scan,
   ScanOptions,
   Sort,
+  TryPutOptions,
+  TryPutResult,
   UpdateOptions,
 } from "./read-write-types.js";
 import { fetchRevisionTimes, resolveAtOption, revisionAt } from "./revision-times.js";
 import type { LogEntry } from "./transport/transport.js";
 import { anyCompareFailed, toTxnResult, txnRequest } from "./txn.js";
 import type { Op, TxnResult, TxnSpec } from "./txn-types.js";
-import type { UpdateQueues } from "./update-queue.js";
+import { type UpdateState, update } from "./update.js";
 import { startFollow } from "./watch/follow.js";
 import { startHistory } from "./watch/key-history.js";
 import {
@@ -73,10 +78,16 @@ import type {
 } from "./watch/types.js";
 
 /** State shared by all views of one client. A view is the client itself, or the result of `namespace()` or `as()`. */
-export interface SharedByViews {
+export interface SharedByViews extends UpdateState {
   readonly leases: Leases;
-  readonly spareLeases: SpareLeases;
-  readonly updates: UpdateQueues;
+  readonly increments: Increments;
+}
+
+/** A put of one key. `revision` is the mod revision that the key must have, or undefined for an unconditional put. */
+interface Write {
+  readonly put: rpc.PutRequest;
+  readonly revision: bigint | undefined;
+  readonly called: "put" | "tryPut" | "bind";
 }
 
 /** A view of the keys of a client or namespace, with one codec. */
@@ -105,6 +116,15 @@ export class KvView<V> implements Kv<V> {
     known.get.checkWithRange(key, options, this);
     checkKey(key, "get() takes a single key; use list() to read a range");
     return this.readOne(key, options, "get");
+  }
+
+  async getMany<const Keys extends readonly Key[]>(
+    keys: Keys,
+    options: ReadOptions = {},
+  ): Promise<GetManyResult<V, Keys>> {
+    known.getMany.check(options);
+    // The entries are in the order of the keys, which is the order of the tuple type.
+    return (await getMany({ calls: this.calls, codec: this.codec }, keys, options)) as GetManyResult<V, Keys>;
   }
 
   async list(range: KeyRange, options: ListOptions = {}): Promise<RangeResult<V>> {
@@ -141,20 +161,26 @@ export class KvView<V> implements Kv<V> {
   async put(key: Key, value: V, options: PutOptions = {}, ...extra: unknown[]): Promise<PutResult<V>> {
     known.put.checkArguments(options, extra);
     known.put.check(options, this);
-    const request = putRequest(key, this.codec.encode(value), options);
-    const requiredRevision = expectedRevision(options);
-    const { ttl } = options;
-    if (ttl === undefined) {
-      return writeWithLeases(leasesInPuts([{ options }]), options, (bound) =>
-        this.write(request, requiredRevision, bound),
+    const put = putRequest(key, this.codec.encode(value), options);
+    return this.putResult(
+      await this.writeWithExpiry({ put, revision: expectedRevision(options), called: "put" }, options),
+    );
+  }
+
+  async tryPut(key: Key, value: V, options: TryPutOptions, ...extra: unknown[]): Promise<TryPutResult<V>> {
+    known.tryPut.checkArguments(options, extra);
+    known.tryPut.check(options);
+    const revision = expectedRevision(options ?? {});
+    if (revision === undefined) {
+      throw new TypeError(
+        "tryPut() needs a condition: pass { ifAbsent: true }, or { ifRevision } with the key's modRevision",
       );
     }
-    const ttls = new Map([[ttl, [request.key]]]);
-    const { spareLeases } = this.shared();
-    return writeWithTtls(this.calls, { called: "put", ttls, options, spareLeases }, async (leaseFor, bound) => {
-      const done = await this.write({ ...request, lease: leaseFor(ttl) }, requiredRevision, bound);
-      return { done, used: ttls };
-    });
+    const put = putRequest(key, this.codec.encode(value), options);
+    const attempt = await this.writeWithExpiry({ put, revision, called: "tryPut" }, options);
+    if (attempt.succeeded) return { succeeded: true, ...this.putResult(attempt) };
+    const { header, current } = attempt;
+    return { succeeded: false, header, current: current === undefined ? undefined : toKeyValue(current, this.codec) };
   }
 
   async bind(key: Key, lease: Binding, options: BindOptions = {}, ...extra: unknown[]): Promise<PutResult<V>> {
@@ -162,7 +188,8 @@ export class KvView<V> implements Kv<V> {
     known.bind.checkWithRange(key, withoutLease(options, lease), this);
     const held = typeof lease === "object" ? [lease] : [];
     const request = bindRequest(key, lease, options);
-    return writeWithLeases(held, options, (bound) => this.write(request, options.ifRevision, bound));
+    const write = { put: request, revision: options.ifRevision, called: "bind" } as const;
+    return this.putResult(await writeWithLeases(held, options, (bound) => this.write(write, bound)));
   }
 
   async delete(range: KeyRange, options: DeleteOptions = {}, ...extra: unknown[]): Promise<DeleteResult<V>> {
@@ -227,11 +254,20 @@ export class KvView<V> implements Kv<V> {
   ): Promise<KeyValue<V> | undefined> {
     known.update.checkArguments(options, extra);
     known.update.checkWithRange(key, options, this);
+    checkKey(key, "update() takes a single key, not a range");
     return await update(
       { calls: this.calls, codec: this.codec },
-      { key, change, queues: this.shared().updates },
+      this.shared(),
+      { called: "update", key, change },
       options,
     );
+  }
+
+  async increment(key: Key, by = 1, options: IncrementOptions = {}, ...extra: unknown[]): Promise<number> {
+    known.increment.checkArguments(options, extra);
+    known.increment.checkWithRange(key, options);
+    checkKey(key, "increment() takes a single key, not a range");
+    return await this.shared().increments.add(this.calls, key, by, options);
   }
 
   watch(range: KeyRange, options: WatchOptions = {}): Watch<V> {
@@ -273,12 +309,35 @@ export class KvView<V> implements Kv<V> {
     return new KvView(this.calls, codec, this.shared());
   }
 
-  private async write(put: rpc.PutRequest, revision: bigint | undefined, options: CallOptions): Promise<PutResult<V>> {
-    const { calls, codec } = this;
-    if (revision !== undefined) return conditionalPut({ calls, codec }, { put, revision }, options);
+  /** Writes under the `lease` or `ttl` of the options, if any. */
+  private writeWithExpiry(
+    write: Write & { readonly called: "put" | "tryPut" },
+    options: PutOptions,
+  ): Promise<PutAttempt> {
+    const { ttl } = options;
+    if (ttl === undefined)
+      return writeWithLeases(leasesInPuts([{ options }]), options, (bound) => this.write(write, bound));
+    const { put, called } = write;
+    const ttls = new Map([[ttl, [put.key]]]);
+    const { spareLeases } = this.shared();
+    return writeWithTtls(this.calls, { called, ttls, options, spareLeases }, async (leaseFor, bound) => {
+      const done = await this.write({ ...write, put: { ...put, lease: leaseFor(ttl) } }, bound);
+      return { done, used: done.succeeded ? ttls : new Map() };
+    });
+  }
+
+  private async write({ put, revision, called }: Write, options: CallOptions): Promise<PutAttempt> {
+    const { calls } = this;
+    if (revision !== undefined) return compareAndPut(calls, { put, revision, called }, options);
     const response = await calls.unary(putAs[put.ignoreValue ? "bind" : "put"], put, options);
     rememberPut(calls, put, response.header?.revision ?? 0n);
-    return toPutResult(response, toHeader(response.header), codec);
+    return { succeeded: true, header: toHeader(response.header), response };
+  }
+
+  /** Throws a ConflictError if the put's condition failed. */
+  private putResult(attempt: PutAttempt): PutResult<V> {
+    if (!attempt.succeeded) throw conflict(attempt.current);
+    return toPutResult(attempt.response, attempt.header, this.codec);
   }
 
   private async readOne(

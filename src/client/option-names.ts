@@ -10,6 +10,7 @@ import type {
   BindOptions,
   DeleteOptions,
   EdgeOptions,
+  IncrementOptions,
   ListOptions,
   PutOptions,
   ReadOptions,
@@ -30,6 +31,7 @@ const bounds = ["signal", "timeoutMs", "target", "requireLeader", "metadata"] as
 const call = [...bounds, "retry"] as const;
 const read = [...call, "revision", "at", "minRevision", "consistency"] as const;
 const edge = [...read, "by", "keysOnly"] as const;
+const put = [...call, "lease", "ttl", "ifRevision", "ifAbsent", "previous"] as const;
 const watch = [...call, "previous", "only", "progress", "highWaterMark", "overflow", "maxDisconnectedMs"] as const;
 
 /** The hint for methods that have no `ttl` option. Silently ignoring `ttl` would store a key that never expires. */
@@ -42,7 +44,6 @@ const noTtl = { ttl: "grant a lease with keepAlive: false and pass it as { lease
 const etcdPut = { ignoreLease: 'pass { lease: "keep" }', ignoreValue: "use bind()" };
 
 const withTtl = "to set an expiry, pass { ttl } in seconds";
-const withLease = `to set an expiry, ${noTtl.ttl}`;
 const withBinding = "to set an expiry, pass a lease as the second argument";
 const withIfRevision = "for a conditional write, pass { ifRevision } or use txn()";
 const withCompare = "for a conditional write, add a comparison such as cmp.absent(key) to the transaction's `if`";
@@ -55,6 +56,7 @@ const txnOptions = optionNames<CallOptions>()("txn()", call);
 export const known = {
   call: optionNames<CallOptions>()("the call", call),
   get: optionNames<ReadOptions>()("get()", read),
+  getMany: optionNames<ReadOptions>()("getMany()", read).strict(),
   list: optionNames<ListOptions>()("list()", [...read, "limit", "sort", "keysOnly", "modRevision", "createRevision"]),
   sort: optionNames<Sort>()("sort", ["by", "order"]),
   span: optionNames<Span>()("a revision range", ["min", "max"]),
@@ -62,14 +64,13 @@ export const known = {
   first: optionNames<EdgeOptions>()("first()", edge),
   last: optionNames<EdgeOptions>()("last()", edge),
   count: optionNames<ReadOptions>()("count()", read),
-  put: optionNames<PutOptions>()(
-    "put()",
-    [...call, "lease", "ttl", "ifRevision", "ifAbsent", "previous"],
-    etcdPut,
-  ).forWrite({
+  put: optionNames<PutOptions>()("put()", put, etcdPut).forWrite({
     expiry: withTtl,
     condition: "for a conditional write, pass { ifAbsent: true } or { ifRevision }, or use txn()",
   }),
+  tryPut: optionNames<PutOptions>()("tryPut()", put, etcdPut)
+    .forWrite({ expiry: withTtl, condition: "pass { ifAbsent: true } or { ifRevision }, or use txn()" })
+    .strict(),
   bind: optionNames<BindOptions>()("bind()", [...call, "ifRevision", "previous"], noTtl).forWrite({
     expiry: withBinding,
     condition: withIfRevision,
@@ -77,10 +78,15 @@ export const known = {
   delete: optionNames<DeleteOptions>()("delete()", [...call, "ifRevision", "previous"]).forWrite({
     condition: withIfRevision,
   }),
-  update: optionNames<UpdateOptions>()("update()", [...bounds, "maxAttempts", "lease"], noTtl).forWrite({
-    expiry: withLease,
+  update: optionNames<UpdateOptions>()("update()", [...bounds, "maxAttempts", "lease", "ttl"]).forWrite({
+    expiry: withTtl,
     condition: "for a conditional write, return undefined from the callback to leave the key unchanged",
   }),
+  increment: optionNames<IncrementOptions>()("increment()", [...bounds, "maxAttempts", "ttl"], {
+    retry: "an increment is retried only if it was certainly not applied",
+  })
+    .forWrite({ expiry: withTtl, condition: "for a conditional write, use update()" })
+    .strict(),
   watch: optionNames<WatchOptions>()("watch()", [...watch, "from"]),
   rawWatch: optionNames<RawWatchOptions>()("raw.watch()", [...call, "maxDisconnectedMs"]),
   follow: optionNames<FollowOptions>()("follow()", [...watch, "onCompacted", "pageSize"]),

@@ -1,4 +1,5 @@
 /** Option and result types of reads and writes. */
+import type { Key } from "./bytes.js";
 import type { CallOptions } from "./calls/options.js";
 import type { Header, KeyValue, RevisionInput } from "./key-value.js";
 import type { Lease } from "./lease/types.js";
@@ -15,6 +16,14 @@ export interface RangeResult<V> {
   readonly more: boolean;
 }
 
+/** The result of `getMany`. */
+export interface GetManyResult<V, Keys extends readonly Key[] = readonly Key[]> {
+  /** The revision at which all keys were read. A watch from the next revision misses no change. */
+  readonly revision: bigint;
+  /** One element per requested key, in the same order: the key's entry, or undefined if the key does not exist. */
+  readonly kvs: { -readonly [Position in keyof Keys]: KeyValue<V> | undefined };
+}
+
 /** The result of a put. */
 export interface PutResult<V> {
   /** The response header. Its `revision` is the key's new `modRevision`. */
@@ -22,6 +31,21 @@ export interface PutResult<V> {
   /** The replaced entry. Present only if `previous` was requested and the key existed. */
   readonly previous?: KeyValue<V>;
 }
+
+/** The result of `tryPut`. Check `succeeded` to narrow the type. */
+export type TryPutResult<V> =
+  | (PutResult<V> & {
+      /** The condition held, and the key was written. */
+      readonly succeeded: true;
+    })
+  | {
+      /** The condition failed, and nothing was written. */
+      readonly succeeded: false;
+      /** The response header. */
+      readonly header: Header;
+      /** The key's entry at the time of the comparison, or undefined if the key did not exist. */
+      readonly current: KeyValue<V> | undefined;
+    };
 
 /** The result of a delete. */
 export interface DeleteResult<V> {
@@ -143,6 +167,23 @@ export interface PutOptions extends CallOptions {
   readonly previous?: boolean | undefined;
 }
 
+/** Options of `tryPut`: the options of `put`, with either `ifAbsent` or `ifRevision`. */
+export type TryPutOptions = Omit<PutOptions, "ifAbsent" | "ifRevision"> &
+  (
+    | {
+        /** Writes only if the key does not exist. */
+        readonly ifAbsent: true;
+        /** Cannot be combined with `ifAbsent`. */
+        readonly ifRevision?: undefined;
+      }
+    | {
+        /** Writes only if the key's `modRevision` equals this value. 0n means that the key must not exist. */
+        readonly ifRevision: bigint;
+        /** Cannot be combined with `ifRevision`. */
+        readonly ifAbsent?: undefined;
+      }
+  );
+
 /** Options of `bind`. */
 export interface BindOptions extends CallOptions {
   /** Changes the lease only if the key's `modRevision` equals this value. Otherwise rejects with a ConflictError. */
@@ -170,4 +211,20 @@ export interface UpdateOptions extends Omit<CallOptions, "retry"> {
   readonly maxAttempts?: number | undefined;
   /** The lease to attach the key to. By default, the key keeps its current lease. */
   readonly lease?: Lease | bigint | undefined;
+  /**
+   * Deletes the key this many seconds (an integer) after the write. As with `put`, every write with `ttl` restarts the countdown. Cannot be
+   * combined with `lease`.
+   */
+  readonly ttl?: number | undefined;
+}
+
+/** Options of `increment`. `timeoutMs` covers the whole call, including the wait for this client's earlier increments of the key. */
+export interface IncrementOptions extends Omit<CallOptions, "retry"> {
+  /** The maximum number of compare-and-swap attempts before the call rejects with a ConflictError. Defaults to 100. */
+  readonly maxAttempts?: number | undefined;
+  /**
+   * Deletes the key after this many seconds (an integer). Applies only if the key does not exist or has no lease, so later increments do
+   * not postpone the expiry.
+   */
+  readonly ttl?: number | undefined;
 }

@@ -22,17 +22,27 @@ import { WatchSession } from "./watch/session/resumable-session.js";
 import { rememberCount, rememberKeys } from "./watch/stream/restore-detection.js";
 
 /** Reads a range in a single response. Rejects with a CompactedError if the revision has been compacted, or with another EtcdError. */
-export async function readRange(
+export function readRange(
   calls: Calls,
   request: rpc.RangeRequest,
   options: ReadOptions,
   called: keyof typeof rangeAs,
 ): Promise<rpc.RangeResponse> {
-  const response = await readOnce(calls, request, options, called);
+  return readWith(calls, request, options, (range) => calls.unary(rangeAs[called], range, options));
+}
+
+/** Like `readRange`, with `send` as the RPC. Enforces `minRevision`, and adds the revisions to a CompactedError. */
+export async function readWith<Response extends Pick<rpc.RangeResponse, "header">>(
+  calls: Calls,
+  request: rpc.RangeRequest,
+  options: ReadOptions,
+  send: (request: rpc.RangeRequest) => Promise<Response>,
+): Promise<Response> {
+  const response = await readOnce(calls, request, options, send);
   const { minRevision } = options;
   if (minRevision === undefined || (response.header?.revision ?? 0n) >= minRevision) return response;
   // The member may be lagging. Retry with a linearizable read, which waits for the member to catch up.
-  const fresh = await readOnce(calls, { ...request, serializable: false }, options, called);
+  const fresh = await readOnce(calls, { ...request, serializable: false }, options, send);
   if ((fresh.header?.revision ?? 0n) >= minRevision) return fresh;
   throw new EtcdError(`the store has not reached revision ${minRevision}`, {
     code: "FutureRev",
@@ -43,14 +53,14 @@ export async function readRange(
   });
 }
 
-async function readOnce(
+async function readOnce<Response>(
   calls: Calls,
   request: rpc.RangeRequest,
   options: CallOptions,
-  called: keyof typeof rangeAs,
-): Promise<rpc.RangeResponse> {
+  send: (request: rpc.RangeRequest) => Promise<Response>,
+): Promise<Response> {
   try {
-    return await calls.unary(rangeAs[called], request, options);
+    return await send(request);
   } catch (error) {
     if (!isEtcdError(error, "Compacted")) throw error;
     const { grpcStatus, endpoint, attempts, serverMessage } = error;

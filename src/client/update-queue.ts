@@ -7,11 +7,10 @@ import { Code } from "../../proto/status.js";
 import { after } from "../base/timers.js";
 import { CallScope } from "./calls/call-deadline.js";
 import type { ClientContext } from "./calls/client-context.js";
-import type { CallOptions } from "./calls/options.js";
-import { EtcdError, type EtcdErrorFacts } from "./errors.js";
+import { EtcdError, type EtcdErrorFacts, type Outcome } from "./errors.js";
 
 /** Maximum number of queued updates per key. */
-const waitersMaxDefault = 10_000;
+export const waitersMaxDefault = 10_000;
 /**
  * Time limits for a running callback, which prevent a deadlock when the callback awaits an update that is queued behind it. After `nested`,
  * the updates that arrived since the callback started skip the queue. After `release`, the callback loses its slot.
@@ -26,7 +25,15 @@ export interface UpdateSlot {
   release(): void;
 }
 
-type TimedOptions = CallOptions & { readonly timeoutMs: number };
+/** The limits of a waiting call. */
+interface Wait {
+  /** The SDK method that the application called. Defaults to "update". */
+  readonly called?: string;
+  readonly signal?: AbortSignal | undefined;
+  readonly timeoutMs: number;
+  /** The time from which `timeoutMs` counts. Defaults to the current time. */
+  readonly startedMs?: number;
+}
 
 interface Waiter {
   /** Position in the order of arrival. */
@@ -57,18 +64,15 @@ export class UpdateQueues {
   /**
    * Waits for the key's slot, which the caller must release. Rejects with code "TimedOut", "Aborted", "ClientClosed" or "TooManyRequests".
    */
-  async enter(key: string, { signal, timeoutMs }: TimedOptions): Promise<UpdateSlot> {
+  async enter(key: string, wait: Wait): Promise<UpdateSlot> {
     const queue = this.queues.get(key);
     if (queue === undefined) {
       const empty = new Set<Waiter>();
       this.queues.set(key, empty);
       return this.slot(key, empty);
     }
-    if (queue.size >= this.waitersMax) {
-      const details = { code: "TooManyRequests", grpcStatus: Code.RESOURCE_EXHAUSTED, retryable: true } as const;
-      throw notStarted(`${this.waitersMax} updates of this key are already queued; start fewer at once`, details);
-    }
-    const scope = new CallScope(this.context, { timeoutMs }, signal);
+    if (queue.size >= this.waitersMax) throw queueFull(wait, this.waitersMax);
+    const scope = new CallScope(this.context, wait, wait.signal);
     let slot: UpdateSlot | undefined;
     let wake: (() => void) | undefined;
     const waiter: Waiter = {
@@ -84,18 +88,18 @@ export class UpdateQueues {
     queue.delete(waiter);
     // The slot may have been granted just as the deadline passed. Return the slot anyway, because otherwise it would never be released.
     if (slot !== undefined) return slot;
-    throw waitFailure("for this client's earlier updates of the key", this.context.closing, { signal, timeoutMs });
+    throw waitFailure("for this client's earlier updates of the key", this.context.closing, wait);
   }
 
   /**
    * Waits for the result of an update's callback. Rejects if the call is aborted or times out first. The callback then keeps running, but
    * its result is discarded.
    */
-  async awaitCallback<T>(result: T | Promise<T>, { signal, timeoutMs }: TimedOptions, startedMs: number): Promise<T> {
+  async awaitCallback<T>(result: T | Promise<T>, wait: Wait): Promise<T> {
     if (!(result instanceof Promise)) return result;
-    const scope = new CallScope(this.context, { timeoutMs, startedMs }, signal);
+    const scope = new CallScope(this.context, wait, wait.signal);
     const done = await scope.within(result.then((value: T) => ({ value }))).finally(() => scope.dispose());
-    if (done === undefined) throw waitFailure("for the callback", this.context.closing, { signal, timeoutMs });
+    if (done === undefined) throw waitFailure("for the callback", this.context.closing, wait);
     return done.value;
   }
 
@@ -133,17 +137,30 @@ function start(queue: Set<Waiter>, waiter: Waiter, slot: UpdateSlot): void {
   waiter.start(slot);
 }
 
-function waitFailure(forWhat: string, closing: AbortSignal, { signal, timeoutMs }: CallOptions): EtcdError {
-  if (closing.aborted) return notStarted("the client is closed", { code: "ClientClosed", grpcStatus: Code.CANCELLED });
+export function queueFull({ called = "update" }: Wait, waitersMax: number): EtcdError {
+  return new EtcdError(`${called}: ${waitersMax} ${called}s of this key are already queued; start fewer at once`, {
+    code: "TooManyRequests",
+    grpcStatus: Code.RESOURCE_EXHAUSTED,
+    retryable: true,
+    outcome: "not-applied",
+  });
+}
+
+/** Returns the error for a wait that ended because the client closed, the signal aborted or the deadline passed. */
+export function waitFailure(
+  forWhat: string,
+  closing: AbortSignal,
+  { called = "update", signal, timeoutMs }: Wait,
+  outcome: Outcome = "not-applied",
+): EtcdError {
+  const failure = (reason: string, details: Omit<EtcdErrorFacts, "outcome">): EtcdError =>
+    new EtcdError(`${called}: ${reason}`, { ...details, outcome });
+  if (closing.aborted) return failure("the client is closed", { code: "ClientClosed", grpcStatus: Code.CANCELLED });
   const where = `while waiting ${forWhat}`;
   if (signal?.aborted === true) {
     const details = { code: "Aborted", grpcStatus: Code.CANCELLED, cause: signal.reason as unknown } as const;
-    return notStarted(`aborted by the caller ${where}`, details);
+    return failure(`aborted by the caller ${where}`, details);
   }
   const details = { code: "TimedOut", grpcStatus: Code.DEADLINE_EXCEEDED, retryable: true } as const;
-  return notStarted(`timed out after ${timeoutMs} ms ${where}`, details);
-}
-
-function notStarted(reason: string, details: Omit<EtcdErrorFacts, "outcome">): EtcdError {
-  return new EtcdError(`update: ${reason}`, { ...details, outcome: "not-applied" });
+  return failure(`timed out after ${timeoutMs} ms ${where}`, details);
 }

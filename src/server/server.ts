@@ -69,8 +69,15 @@ export function startServer(options: StartOptions): Promise<RunningServer> {
   return startServerWith(options, "threads");
 }
 
-/** Like `startServer`, with a choice of running storage on worker threads or inline. */
-export async function startServerWith(given: StartOptions, durable: DurableMode): Promise<RunningServer> {
+/**
+ * Like `startServer`, with a choice of running storage on worker threads or inline. `onReady` gives the test server access to the member,
+ * which the public API does not expose.
+ */
+export async function startServerWith(
+  given: StartOptions,
+  durable: DurableMode,
+  onReady?: (member: Member) => void,
+): Promise<RunningServer> {
   // Use an absolute path, because the process may have to change its working directory.
   const options = { ...given, config: { ...given.config, dataDir: resolve(given.config.dataDir) } };
   const { config, logger, signal = new AbortController().signal } = options;
@@ -102,6 +109,7 @@ export async function startServerWith(given: StartOptions, durable: DurableMode)
       if (config.initialCorruptCheck) await member.replica.checkInitially();
       ports.serve();
       logger.info("ready to serve client requests", { urls: ports.clientUrls });
+      onReady?.(member);
       return toRunningServer({ member, ports, version, authentication, space, tracing });
     } catch (error) {
       version.stop();

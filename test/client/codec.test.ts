@@ -8,6 +8,7 @@ import {
   isEtcdError,
   json,
   jsonReplacer,
+  type StandardSchema,
   utf8,
 } from "../../src/client/index.js";
 import { StoreTransport } from "../support/store-transport.js";
@@ -27,6 +28,47 @@ const port = json<Port>({
 function storeClient() {
   return createClient({ endpoints: "store", transport: new StoreTransport() });
 }
+
+describe("validateWrites", () => {
+  /** Accepts `{ port: number }`, quotes an invalid port as some validators do, and adds a default. */
+  const schema: StandardSchema<{ port: unknown; host?: string }> = {
+    "~standard": {
+      validate: (value) => {
+        const given: unknown = Reflect.get(Object(value), "port");
+        if (typeof given === "number") return { value: { port: given, host: "default" } };
+        return { issues: [{ message: `expected a number, not ${JSON.stringify(given)}`, path: ["port"] }] };
+      },
+    },
+  };
+  const codec = json(schema, { validateWrites: true });
+
+  it("rejects an invalid value in every write that uses the codec, without quoting it", async () => {
+    await using client = storeClient();
+    const view = client.as(codec);
+    const invalid = { port: "secret" };
+    const error = new TypeError("the value does not match the schema: port: expected a number, not [redacted]");
+    await expect(view.put("a", invalid)).rejects.toThrow(error);
+    await expect(view.tryPut("a", invalid, { ifAbsent: true })).rejects.toThrow(error);
+    await expect(view.update("a", () => invalid)).rejects.toThrow(error);
+    expect(await client.get("a")).toBeUndefined();
+  });
+
+  it("checks what a reader will see, and stores the value without the schema's defaults", () => {
+    expect(() => codec.encode({ port: Number.NaN })).toThrow("not null");
+    expect(utf8.decode(codec.encode({ port: 1 }))).toBe('{"port":1}');
+  });
+
+  it("is off by default", () => {
+    for (const lenient of [json(schema, {}), ...[schema, schema].map(json)])
+      expect(utf8.decode(lenient.encode({ port: "1" }))).toBe('{"port":"1"}');
+  });
+
+  it("refuses invalid options and a missing schema", () => {
+    for (const options of [true, { validateWrites: "yes" }, { validateWrite: true }, { strict: true }])
+      expect(() => json(schema, options as never)).toThrow(TypeError);
+    expect(() => json(undefined as never, { validateWrites: true })).toThrow("needs a schema");
+  });
+});
 
 describe("the utf8, bytes and json codecs", () => {
   it("round-trip values", () => {

@@ -134,7 +134,8 @@ describe("a put with a ttl", () => {
     cluster.member("one:1").failures.push(lostResponse());
     const put = client.put("a", "1", { ttl: 60, retry: "none" });
     await expect(put).rejects.toMatchObject({ code: "ConnectionLost", outcome: "not-applied" });
-    expect(cluster.member("one:1").calls).toEqual(["LeaseGrant"]);
+    // The grant may have been applied, so the client revokes the lease.
+    await expect.poll(() => cluster.member("one:1").calls).toEqual(["LeaseGrant", "LeaseRevoke"]);
   });
 
   it("recognizes its lease after a lost grant response, and keeps it if the put's outcome is unknown", async () => {

@@ -116,7 +116,6 @@ describe("an unknown option", () => {
   it("is rejected if ignoring it would leave a key without its expiry", async () => {
     const ttl = untyped({ ttl: 60 });
     const advice = 'has no option "ttl": grant a lease with keepAlive: false and pass it as { lease }';
-    await expect(client.update("a", () => "1", ttl)).rejects.toThrow(`update() ${advice}`);
     await expect(client.bind("a", "none", ttl)).rejects.toThrow(`bind() ${advice}`);
     expect(() => op.bind("a", "none", ttl)).toThrow(`op.bind() ${advice}`);
     await expect(stm(client, async (tx) => tx.put("a", "1", ttl))).rejects.toThrow(advice);

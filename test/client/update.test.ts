@@ -188,6 +188,57 @@ onTargets("update", (target) => {
     expect((await client.get("update/leased"))?.lease).toBe(other.id);
   });
 
+  it("moves the key to a fresh lease on every write with a ttl, and reuses two leases", async () => {
+    const before = (await client.leases.list()).length;
+    const leases: (bigint | undefined)[] = [];
+    for (let round = 0; round < 4; round++)
+      leases.push((await client.update("update/ttl", plusOne, { ttl: 600 })).lease);
+    expect(await client.get("update/ttl")).toMatchObject({ value: "4", lease: leases[3] });
+    expect(leases[2]).not.toBe(leases[3]);
+    expect(await client.leases.timeToLive(leases[3] ?? 0n)).toMatchObject({ grantedTtl: 600 });
+    await client.update("update/ttl", () => undefined, { ttl: 900 });
+    expect((await client.leases.list()).length - before).toBe(2);
+    await expect(client.update("update/ttl", plusOne, { ttl: 600, lease: 1n })).rejects.toThrow("mutually exclusive");
+    await expect(client.update("update/ttl", () => undefined, { ttl: 0 })).rejects.toThrow(TypeError);
+  });
+
+  it.each(["succeeds", "declines", "throws", "aborts"])("leaks no lease if it %s after conflicts", async (ending) => {
+    const key = `update/${ending}`;
+    const before = await client.leases.list();
+    const stop = new AbortController();
+    let runs = 0;
+    const change = async (): Promise<string | undefined> => {
+      if (++runs <= 2) await client.put(key, `other ${runs}`);
+      else if (ending === "declines") return undefined;
+      else if (ending === "throws") throw new Error("no");
+      else if (ending === "aborts") stop.abort();
+      return "mine";
+    };
+    const result = await client.update(key, change, { ttl: 600, signal: stop.signal }).catch(() => undefined);
+    const added = async (): Promise<bigint[]> => (await client.leases.list()).filter((id) => !before.includes(id));
+    await expect.poll(added, { timeout: 20_000 }).toEqual(ending === "succeeds" ? [result?.lease] : []);
+  });
+
+  it("replaces a lease that expired while the update was retrying", async () => {
+    let nowMs = 0;
+    await using own = createClient({ endpoints: server.endpoint, clock: { now: () => nowMs } });
+    const before = await client.leases.list();
+    const change = async (value?: string): Promise<string> => {
+      if (value === undefined) await client.put("update/expired", "other");
+      for (const id of await client.leases.list()) if (!before.includes(id)) await client.leases.revoke(id);
+      nowMs += 1000;
+      return "mine";
+    };
+    const { lease = 0n } = await own.update("update/expired", change, { ttl: 600 });
+    expect(await client.leases.timeToLive(lease)).toMatchObject({ grantedTtl: 600 });
+  });
+
+  it("reports an undecodable value as not applied", async () => {
+    await client.put("update/garbage", "{");
+    const updating = client.as(json()).update("update/garbage", () => 1);
+    await expect(updating).rejects.toMatchObject({ code: "Decode", outcome: "not-applied" });
+  });
+
   it("fails after maxAttempts conflicts, with the current key in the error", async () => {
     let others = 0;
     const change = vi.fn(async () => {

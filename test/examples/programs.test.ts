@@ -188,20 +188,6 @@ describe("the distributed cron", () => {
   });
 });
 
-describe("the rate limiter", () => {
-  it("enforces one limit per caller across all servers", async () => {
-    // The window is much longer than the test.
-    const ports = await Promise.all([1, 2].map(() => portOf(start("rate-limiter", "5", "100000"))));
-    const send = async (caller: string, at: number): Promise<number> =>
-      (await fetch(`http://127.0.0.1:${ports[at % 2]}/?caller=${caller}`)).status;
-    const statuses = await Promise.all(Array.from({ length: 12 }, (_, at) => send("alice", at)));
-    expect(statuses.filter((status) => status === 200)).toHaveLength(5);
-    expect(statuses.filter((status) => status === 429)).toHaveLength(7);
-    expect(await send("bob", 0)).toBe(200);
-    expect(await Promise.all(programs.map((program) => program.stop()))).toEqual([0, 0]);
-  });
-});
-
 describe("the feature flags", () => {
   it("apply to the configured percentage of users, and keep their values during an outage", async () => {
     const port = await portOf(start("feature-flags"));

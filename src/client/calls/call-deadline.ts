@@ -77,3 +77,17 @@ export class CallScope {
     this.link.dispose();
   }
 }
+
+/**
+ * Makes `timeoutMs` cover several calls together. The returned function gives the options for the next call, with the time that remains.
+ * Without `timeoutMs`, each call has the client's default timeout.
+ */
+export function sharedDeadline<Options extends { readonly timeoutMs?: number | undefined }>(
+  { settings: { clock } }: ScopeContext,
+  options: Options,
+): () => Options & { readonly totalMs?: number } {
+  const { timeoutMs: totalMs } = options;
+  if (totalMs === undefined) return () => options;
+  const endMs = clock.now() + totalMs;
+  return () => ({ ...options, totalMs, timeoutMs: Math.max(0, endMs - clock.now()) });
+}

@@ -126,9 +126,9 @@ export const kvMethods = {
   compact: method(kv.compact, "write"),
 };
 
-export const rangeAs = named(kvMethods.range, ["get", "list", "first", "last", "count", "scan", "update"]);
+export const rangeAs = named(kvMethods.range, ["get", "list", "first", "last", "count", "scan", "update", "increment"]);
 export const putAs = named(kvMethods.put, ["put", "bind"]);
-export const txnAs = named(kvMethods.txn, ["put", "bind", "delete", "update"]);
+export const txnAs = named(kvMethods.txn, ["put", "tryPut", "bind", "delete", "update", "increment", "getMany"]);
 
 export const leaseMethods = {
   leaseGrant: method(lease.leaseGrant, "write"),
@@ -137,7 +137,7 @@ export const leaseMethods = {
   leaseTimeToLive: method(lease.leaseTimeToLive, "read", "serves"),
   leaseLeases: method(lease.leaseLeases, "read"),
 };
-export const grantAs = named(leaseMethods.leaseGrant, ["put", "txn"]);
+export const grantAs = named(leaseMethods.leaseGrant, ["put", "tryPut", "txn", "update", "increment"]);
 
 export const clusterMethods = {
   memberAdd: method(cluster.memberAdd, "write"),

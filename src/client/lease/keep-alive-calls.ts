@@ -4,6 +4,7 @@ import type { LeaseKeepAliveResponse } from "../../../proto/gen/etcd/rpc.js";
 import { Code } from "../../../proto/status.js";
 import { linkSignals, onAbort } from "../../base/abort.js";
 import { AsyncQueue } from "../../base/async-queue.js";
+import { registerLease } from "../../base/local-leases.js";
 import { timerMsMax } from "../../base/timers.js";
 import { abortedByCaller } from "../calls/call-errors.js";
 import type { CallOptions } from "../calls/options.js";
@@ -44,10 +45,28 @@ export async function* keepAliveResponses(
   id: bigint,
   options: CallOptions,
 ): AsyncGenerator<LeaseKeepAliveResponse> {
-  for await (const { response } of renewing({ calls, renewals }, id, options)) {
-    yield response;
-    if (response.TTL <= 0n) return;
+  const unregister = registerLease({
+    id,
+    endpoints: () => calls.context.endpoints.names(),
+    isKeptAlive: () => true,
+    renew: (bounds) => keepAliveOnce(calls, renewals, id, bounds),
+  });
+  // An abandoned generator never reaches `finally`.
+  const unsubscribe = onAbort(calls.context.closing, unregister);
+  try {
+    for await (const { response } of renewing({ calls, renewals }, id, options)) {
+      yield response;
+      if (response.TTL <= 0n) return;
+    }
+  } finally {
+    unsubscribe();
+    unregister();
   }
+}
+
+/** Registers a lease that a call in flight is granting or using, so that a test server does not expire the lease during the call. */
+export function registerPendingLease(calls: Calls, id: bigint): () => void {
+  return registerLease({ id, endpoints: () => calls.context.endpoints.names(), isKeptAlive: () => true });
 }
 
 async function* renewing(

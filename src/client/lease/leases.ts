@@ -12,6 +12,7 @@
  */
 import { status } from "../../../proto/status.js";
 import { onAbort } from "../../base/abort.js";
+import { registerLease } from "../../base/local-leases.js";
 import { throwIfAborted } from "../../base/stack-traces.js";
 import { timerMsMax } from "../../base/timers.js";
 import type { CallOptions } from "../calls/options.js";
@@ -21,7 +22,7 @@ import { copyBytes, toSafeNumber } from "../convert.js";
 import { publishLeaseLost } from "../diagnostics.js";
 import { EtcdError, isEtcdError, LeaseLostError, type LeaseLostReason } from "../errors.js";
 import { withJson } from "../json-form.js";
-import { keepAliveOnce } from "./keep-alive-calls.js";
+import { keepAliveOnce, registerPendingLease } from "./keep-alive-calls.js";
 import { onLeaseNotFound } from "./leased-writes.js";
 import { randomLeaseId } from "./put-with-ttl.js";
 import { type RenewalHandle, type Renewals } from "./renewals.js";
@@ -42,8 +43,13 @@ export class ClientLeases implements Leases {
     ttlSeconds: number,
     options: CallOptions & { readonly id?: bigint | undefined; readonly keepAlive?: boolean | undefined } = {},
   ): Promise<Lease> {
-    const granted = await this.grantOnce(ttlSeconds, options);
-    return this.hold(granted, options.keepAlive ?? true);
+    const id = options.id ?? randomLeaseId();
+    const unregister = registerPendingLease(this.calls, id);
+    try {
+      return this.hold(await this.grantOnce(id, ttlSeconds, options), options.keepAlive ?? true);
+    } finally {
+      unregister();
+    }
   }
 
   async attach(id: bigint, options: CallOptions = {}): Promise<Lease> {
@@ -81,12 +87,12 @@ export class ClientLeases implements Leases {
 
   /** Grants a lease. The client chooses the ID, so that a grant whose response was lost can be retried without creating a second lease. */
   private async grantOnce(
+    id: bigint,
     ttlSeconds: number,
     options: CallOptions & { readonly id?: bigint | undefined },
   ): Promise<Granted> {
     checkGrantTtl(ttlSeconds);
     const isRandomId = options.id === undefined;
-    const id = options.id ?? randomLeaseId();
     const retry = options.retry ?? (isRandomId ? "idempotent" : "safe");
     try {
       const request = { ID: id, TTL: BigInt(ttlSeconds) };
@@ -151,6 +157,7 @@ class HeldLease implements Lease {
   private suspectSinceMs: number | undefined;
   private timer: NodeJS.Timeout | undefined;
   private lastFailure: unknown;
+  private readonly unregister: () => void;
 
   constructor(parts: LeaseParts, granted: Granted, keepAlive: boolean) {
     this.parts = parts;
@@ -159,6 +166,16 @@ class HeldLease implements Lease {
     this.deadlineMs = granted.sentAtMs + granted.ttl * 1000;
     this.lost = new Promise((resolve) => {
       this.settleLost = resolve;
+    });
+    this.unregister = registerLease({
+      id: this.id,
+      endpoints: () => parts.calls.context.endpoints.names(),
+      isKeptAlive: () => this.renewal !== undefined,
+      renew: (options) => this.refresh(options),
+      elapse: (ms) => {
+        this.deadlineMs -= ms;
+        this.onTimer();
+      },
     });
     onLeaseNotFound(this, () => this.lose("revoked"));
     this.arm();
@@ -226,6 +243,7 @@ class HeldLease implements Lease {
   lose(reason: LeaseLostReason): void {
     if (this.isLost) return;
     clearTimeout(this.timer);
+    this.unregister();
     this.release();
     const error = new LeaseLostError(this.id, reason, this.lastFailure);
     publishLeaseLost({ leaseId: this.id, reason });

@@ -1,9 +1,11 @@
 /**
- * Implements the `ttl` option of puts. The key is attached to a lease that is not kept alive. That lease is either a spare from an earlier
+ * Implements the `ttl` option of writes. The key is attached to a lease that is not kept alive. That lease is either a spare from an earlier
  * put (see spare-leases.ts) or newly granted. If a newly granted lease ends up unused, for example because a condition failed, it is
  * revoked so that it does not leak. A lease that has ever had a key is never revoked.
  */
+import type * as rpc from "../../../proto/gen/etcd/rpc.js";
 import { type Bytes, keyBytes } from "../bytes.js";
+import { sharedDeadline } from "../calls/call-deadline.js";
 import type { AttemptOptions } from "../calls/failover.js";
 import type { CallOptions } from "../calls/options.js";
 import { grantAs, leaseMethods } from "../calls/rpc-table.js";
@@ -12,6 +14,7 @@ import { EtcdError, isEtcdError } from "../errors.js";
 import { fullKey } from "../namespace.js";
 import { putsIn } from "../txn-puts.js";
 import type { Op } from "../txn-types.js";
+import { registerPendingLease } from "./keep-alive-calls.js";
 import { leaseGroup, type SpareLeases } from "./spare-leases.js";
 
 /** Returns the ID of the lease for a TTL in seconds. */
@@ -51,58 +54,133 @@ export async function writeWithTtls<T>(
   { called, ttls, options, spareLeases }: TtlWrite,
   write: (leaseFor: LeaseFor, options: CallOptions) => Promise<{ readonly done: T; readonly used: Ttls }>,
 ): Promise<T> {
-  const { clock } = calls.context.settings;
-  const { timeoutMs: totalMs } = options;
-  const endMs = clock.now() + (totalMs ?? 0);
-  const bounds = (): AttemptOptions =>
-    totalMs === undefined ? options : { ...options, totalMs, timeoutMs: Math.max(0, endMs - clock.now()) };
-  const leases = new Map<number, { readonly id: bigint; readonly group: string; readonly isNew: boolean }>();
+  const bounds = sharedDeadline(calls.context, options);
+  const leases = new Map(
+    [...ttls].map(([ttl, keys]) => [ttl, new TtlLease(calls, { called, ttl, keys, bounds, spareLeases })]),
+  );
+  const ids = new Map<number, bigint>();
   const leaseFor: LeaseFor = (ttl) => {
-    const lease = leases.get(ttl);
-    if (lease === undefined) throw new Error(`no lease was granted for a ttl of ${ttl} s`);
-    return lease.id;
-  };
-  const releaseLeases = async (used: Ttls): Promise<void> => {
-    for (const [ttl, { id, group, isNew }] of leases) {
-      if (used.has(ttl)) spareLeases.add(group, id, "used");
-      else if (isNew) await revoke(calls, id, bounds());
-      else spareLeases.add(group, id, "empty");
-    }
+    const id = ids.get(ttl);
+    if (id === undefined) throw new Error(`no lease was granted for a ttl of ${ttl} s`);
+    return id;
   };
   try {
-    for (const [ttl, keys] of ttls) {
-      const group = leaseGroup(
-        ttl,
-        keys.map((key) => fullKey(calls, key)),
-      );
-      const spare = await spareLeases.take(group, bounds());
-      leases.set(ttl, { id: spare ?? (await grant(calls, called, ttl, bounds())), group, isNew: spare === undefined });
-    }
+    for (const [ttl, lease] of leases) ids.set(ttl, await lease.acquire());
     const { done, used } = await write(leaseFor, bounds());
-    await releaseLeases(used);
+    for (const ttl of used.keys()) leases.get(ttl)?.markUsed();
     return done;
   } catch (error) {
-    if (isEtcdError(error) && error.outcome === "not-applied") await releaseLeases(new Map());
+    for (const lease of leases.values()) lease.writeFailed(error);
     throw error;
+  } finally {
+    for (const lease of leases.values()) await lease.release();
+  }
+}
+
+/** A lease that has waited longer than this for its write is renewed, so that the key gets its full TTL. */
+const staleMsMin = 100;
+
+interface TtlLeaseOptions {
+  readonly called: Called;
+  readonly ttl: number;
+  /** The keys that the write attaches to the lease, without the namespace prefix. */
+  readonly keys: readonly Bytes[];
+  /** Returns the options for the next lease call. */
+  readonly bounds: () => AttemptOptions;
+  readonly spareLeases: SpareLeases;
+}
+
+/** The lease for one TTL of one write, which may take several attempts. The caller must release it. */
+export class TtlLease {
+  private readonly calls: Calls;
+  private readonly options: TtlLeaseOptions;
+  private held: { readonly id: bigint; readonly group: string; readonly isNew: boolean } | undefined;
+  /** When the lease's TTL last started, on the client's clock. */
+  private renewedMs = 0;
+  private state: "empty" | "used" | "unknown" = "empty";
+  private unregister: (() => void) | undefined;
+
+  constructor(calls: Calls, options: TtlLeaseOptions) {
+    this.calls = calls;
+    this.options = options;
+  }
+
+  /** Returns the ID of a lease whose TTL has just started. Later calls return the same lease, unless it has expired. */
+  async acquire(): Promise<bigint> {
+    await this.renewIfStale();
+    if (this.held !== undefined) return this.held.id;
+    const { calls } = this;
+    const { called, ttl, keys, bounds, spareLeases } = this.options;
+    const group = leaseGroup(
+      ttl,
+      keys.map((key) => fullKey(calls, key)),
+    );
+    const spare = await spareLeases.take(group, bounds());
+    const id = spare ?? randomLeaseId();
+    this.unregister?.();
+    this.unregister = registerPendingLease(calls, id);
+    if (spare === undefined) await grant(calls, called, { ID: id, TTL: BigInt(ttl) }, bounds());
+    this.held = { id, group, isNew: spare === undefined };
+    this.renewedMs = this.nowMs();
+    return id;
+  }
+
+  /** Restarts the TTL of an acquired lease that has waited for its write. */
+  async renewIfStale(): Promise<void> {
+    if (this.held === undefined || this.nowMs() - this.renewedMs < staleMsMin) return;
+    if (await this.options.spareLeases.renew(this.held.id, this.options.bounds())) this.renewedMs = this.nowMs();
+    else await this.release();
+  }
+
+  /** Records that the write attached the keys to the lease. */
+  markUsed(): void {
+    this.state = "used";
+  }
+
+  /** Records the write's error. If the write may still be applied, the lease is neither revoked nor reused. */
+  writeFailed(error: unknown): void {
+    if (!isEtcdError(error) || error.outcome !== "not-applied") this.state = "unknown";
+  }
+
+  /** Revokes a newly granted lease that was not used, and records any other lease for reuse. Never rejects. */
+  async release(): Promise<void> {
+    const { held, state } = this;
+    this.held = undefined;
+    this.unregister?.();
+    if (held === undefined || state === "unknown") return;
+    if (state === "used" || !held.isNew) return this.options.spareLeases.add(held.group, held.id, state);
+    const bounds = this.options.bounds();
+    // If the caller has stopped waiting, revoke in the background.
+    if (bounds.signal?.aborted === true || bounds.timeoutMs === 0)
+      void revoke(this.calls, held.id, { metadata: bounds.metadata });
+    else await revoke(this.calls, held.id, bounds);
+  }
+
+  private nowMs(): number {
+    return this.calls.context.settings.clock.now();
   }
 }
 
 /** Grants a lease. The client chooses the ID, so that a grant whose response was lost can be retried. */
-async function grant(calls: Calls, called: Called, ttl: number, options: CallOptions): Promise<bigint> {
-  const ID = randomLeaseId();
+async function grant(
+  calls: Calls,
+  called: Called,
+  request: rpc.LeaseGrantRequest,
+  options: CallOptions,
+): Promise<void> {
   const retry = options.retry ?? "idempotent";
   try {
-    await calls.unary(grantAs[called], { ID, TTL: BigInt(ttl) }, { ...options, retry });
+    await calls.unary(grantAs[called], request, { ...options, retry });
   } catch (error) {
     // An earlier attempt created the lease.
-    if (isEtcdError(error, "LeaseExist") && error.attempts > 1) return ID;
+    if (isEtcdError(error, "LeaseExist") && error.attempts > 1) return;
     if (!isEtcdError(error) || error.outcome === "not-applied") throw error;
+    void revoke(calls, request.ID, { metadata: options.metadata });
     // The grant's outcome is unknown, but the put was never sent. Report "not-applied" to the caller.
     const { message, code, grpcStatus, endpoint, attempts, retryable, serverMessage } = error;
     const details = { code, grpcStatus, endpoint, attempts, retryable, serverMessage, cause: error };
     throw new EtcdError(message, { ...details, outcome: "not-applied" });
   }
-  return ID;
 }
 
 async function revoke(calls: Calls, ID: bigint, options: CallOptions): Promise<void> {

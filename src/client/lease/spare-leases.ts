@@ -17,7 +17,7 @@ import type { CallOptions } from "../calls/options.js";
 import { leaseMethods } from "../calls/rpc-table.js";
 import { Calls } from "../calls/send-rpc.js";
 import { isEtcdError } from "../errors.js";
-import { keepAliveOnce } from "./keep-alive-calls.js";
+import { keepAliveOnce, registerPendingLease } from "./keep-alive-calls.js";
 import { type Renewals } from "./renewals.js";
 
 /** Maximum number of leases tracked per client. Leases of the least recently written keys are evicted first. */
@@ -54,18 +54,39 @@ export class SpareLeases {
   }
 
   /** Returns a freshly renewed empty lease for the caller's exclusive use, or undefined if the caller must grant one. */
-  async take(group: string, { signal, metadata, timeoutMs = Infinity }: CallOptions): Promise<bigint | undefined> {
+  async take(group: string, options: CallOptions): Promise<bigint | undefined> {
     const leases = this.groups.get(group) ?? [];
     const ID = leases.length > 1 ? leases.shift() : undefined;
     if (ID === undefined) return undefined;
     this.count--;
-    // The two calls together use at most half of the put's timeout, leaving the rest for the grant and the write.
-    const options = { signal, metadata, timeoutMs: Math.min(reuseMsMax, timeoutMs / 2) / 2 };
+    const unregister = registerPendingLease(this.calls, ID);
     try {
-      const { TTL, keys } = await this.calls.unary(leaseMethods.leaseTimeToLive, { ID, keys: true }, options);
-      if (TTL < 0n || keys.length > 0) return undefined;
-      const { response } = await keepAliveOnce(this.calls, this.renewals, ID, options);
-      return response.TTL > 0n ? ID : undefined;
+      const isEmpty = await this.check(options, async (bounds) => {
+        const { TTL, keys } = await this.calls.unary(leaseMethods.leaseTimeToLive, { ID, keys: true }, bounds);
+        return TTL >= 0n && keys.length === 0;
+      });
+      return isEmpty && (await this.renew(ID, options)) ? ID : undefined;
+    } finally {
+      unregister();
+    }
+  }
+
+  /** Renews an empty lease. Returns false if the lease has expired or the renewal failed. The caller must then grant a lease. */
+  renew(id: bigint, options: CallOptions): Promise<boolean> {
+    return this.check(
+      options,
+      async (bounds) => (await keepAliveOnce(this.calls, this.renewals, id, bounds)).response.TTL > 0n,
+    );
+  }
+
+  /** Runs one call with a short timeout. Returns false if the call fails. */
+  private async check(
+    { signal, metadata, timeoutMs = Infinity }: CallOptions,
+    call: (bounds: CallOptions) => Promise<boolean>,
+  ): Promise<boolean> {
+    try {
+      // Two calls together use at most half of the put's timeout, leaving the rest for the grant and the write.
+      return await call({ signal, metadata, timeoutMs: Math.min(reuseMsMax, timeoutMs / 2) / 2 });
     } catch (cause) {
       if (!isEtcdError(cause)) throw cause;
       // Do not throw. If the cause is an outage, an abort or a closed client, the caller's next step (granting a lease) also fails and
@@ -75,7 +96,7 @@ export class SpareLeases {
         message: "failed to reuse a lease for a put with a ttl; granting a new lease",
         cause,
       });
-      return undefined;
+      return false;
     }
   }
 

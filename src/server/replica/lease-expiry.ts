@@ -213,6 +213,36 @@ export class LeaseExpiry {
     this.revokeExpired();
   }
 
+  /** Moves the deadlines of these leases `ms` later. */
+  postpone(ids: Iterable<bigint>, ms: number): void {
+    for (const id of ids) {
+      const lease = this.running.get(id);
+      if (lease !== undefined) lease.deadlineMs += ms;
+    }
+  }
+
+  /** Returns the leases that have expired and are not revoked yet, in order of expiry. */
+  overdue(): readonly bigint[] {
+    return this.ordered().filter((id) => {
+      const lease = this.running.get(id);
+      return lease !== undefined && this.isExpired(lease);
+    });
+  }
+
+  /**
+   * Expires a lease without waiting for its deadline or a scan, and resolves when it is revoked. Rejects with NotPrimaryLessor if this
+   * member is not the leader, or loses leadership first.
+   */
+  async expireNow(id: bigint): Promise<void> {
+    if (!this.leading) throw new WireError(status.NotPrimaryLessor);
+    const lease = this.running.get(id);
+    if (lease === undefined) return;
+    lease.deadlineMs = Math.min(lease.deadlineMs, this.options.nowMs());
+    this.expired.add(id);
+    this.revokeExpired();
+    await new Promise((resolve, reject) => lease.waiters.push({ resolve, reject }));
+  }
+
   private revokeExpired(): void {
     for (const id of this.expired) {
       if (this.revoking.size >= revocationsInFlightMax) return;

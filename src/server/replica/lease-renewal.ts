@@ -166,6 +166,21 @@ export class ReplicaLeases implements LeaseClock {
     this.expiry.demote();
   }
 
+  /**
+   * Moves the lease clock forward, for `litecd/testing`. The leases in `keptAlive` keep their remaining time. Returns the leases that have
+   * expired, in order of expiry.
+   */
+  skipTime(ms: number, keptAlive: Iterable<bigint>): readonly bigint[] {
+    this.active.skip(ms);
+    this.expiry.postpone(keptAlive, ms);
+    return this.expiry.overdue();
+  }
+
+  /** See {@link LeaseExpiry.expireNow}. */
+  expireNow(id: bigint): Promise<void> {
+    return this.expiry.expireNow(id);
+  }
+
   /** Called on every Raft tick. */
   tick(): void {
     this.active.tick();
@@ -218,7 +233,7 @@ export class ReplicaLeases implements LeaseClock {
    * Waits for the state's applied index as well as the read index. The read index can be lower, because a sole voter applies entries before
    * the Raft core marks them as committed.
    */
-  private async confirmPrimary(): Promise<void> {
+  async confirmPrimary(): Promise<void> {
     const { core, state, appliedWait } = this.options;
     const { term } = core;
     if (!this.expiry.primary) throw new WireError(status.NotPrimaryLessor);
@@ -287,6 +302,10 @@ export class ActiveClock {
   tick(): void {
     this.activeMs = this.nowMs();
     this.lastTickMs = this.clock.monotonicMs();
+  }
+
+  skip(ms: number): void {
+    this.activeMs += ms;
   }
 
   /** Returns the milliseconds since construction, excluding time for which the process was suspended. */

@@ -53,6 +53,7 @@ async function startLocal(options: TestServerOptions): Promise<TestServer> {
     auth,
     fault: local.faults ?? noFaults,
     client: (own = {}) => clients.make({ ...(auth === undefined ? {} : { auth }), ...own }),
+    advanceTime: (ms, ...extra: unknown[]) => local.time.advance(ms, extra),
     reset: () => resetLocal(local, server),
     close: async () => {
       await clients.close();
@@ -114,6 +115,12 @@ async function useExistingServer(options: TestServerOptions, running: readonly s
     auth: undefined,
     fault: faults ?? noFaults,
     client: (own = {}) => clients.make(own),
+    advanceTime: () =>
+      Promise.reject(
+        new TypeError(
+          "advanceTime() cannot move the clock of an existing server: use startTestServer() without endpoint",
+        ),
+      ),
     reset: removeKeys,
     close: async () => {
       await clients.close();

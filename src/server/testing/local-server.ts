@@ -13,14 +13,17 @@ import { certificateLibrary } from "../../serving/tls/self-signed.js";
 import type { InitialMember, ServerConfig } from "../config/config.js";
 import { defaultConfig } from "../config/parse.js";
 import { choosePorts } from "../dev/directories-and-ports.js";
+import type { LocalReplica } from "../replica/replica.js";
 import { type RunningServer, startServerWith } from "../server.js";
-import { ProxyFaults } from "./proxy.js";
-import type { TcpProxy, TestCertificates, TestMember, TestServerOptions } from "./types.js";
+import { LeaseTime, type TimedMember } from "./advance-time.js";
+import { type MemberProxy, ProxyFaults } from "./proxy.js";
+import type { TestCertificates, TestMember, TestServerOptions } from "./types.js";
 
 export interface LocalServer {
   readonly members: readonly LocalMember[];
   readonly certificates: ServerCertificates | undefined;
   readonly faults: ProxyFaults | undefined;
+  readonly time: LeaseTime;
   close(): Promise<void>;
 }
 
@@ -63,7 +66,13 @@ async function startOnce(options: TestServerOptions): Promise<LocalServer> {
     const logger = options.logger ?? silentLogger;
     members.push(...configs.map((config, at) => new LocalMember({ config, logger, proxy: faults?.proxy(at) })));
     await Promise.all(members.map((member) => member.start()));
-    return { members, certificates, faults, close };
+    return {
+      members,
+      certificates,
+      faults,
+      time: new LeaseTime(members.map((member) => LocalMember.internals(member))),
+      close,
+    };
   } catch (error) {
     await close();
     throw error;
@@ -130,7 +139,7 @@ interface LocalMemberOptions {
   readonly config: ServerConfig;
   readonly logger: Logger;
   /** The proxy in front of the member, if faults are enabled. */
-  readonly proxy: TcpProxy | undefined;
+  readonly proxy: MemberProxy | undefined;
 }
 
 /** An in-process member. It keeps its data and addresses across restarts. */
@@ -138,11 +147,21 @@ class LocalMember implements TestMember {
   private readonly options: LocalMemberOptions;
   private config: ServerConfig;
   private server: RunningServer | undefined;
+  #replica: LocalReplica | undefined;
   private url = "";
 
   constructor(options: LocalMemberOptions) {
     this.options = options;
     this.config = options.config;
+  }
+
+  /** Returns what `advanceTime` needs. This is a static method, so that the members that tests receive do not expose their replicas. */
+  static internals(member: LocalMember): TimedMember {
+    return {
+      endpoint: member.endpoint,
+      replica: () => member.#replica,
+      isBlocked: () => member.options.proxy?.isBlocked === true,
+    };
   }
 
   get name(): string {
@@ -174,7 +193,9 @@ class LocalMember implements TestMember {
     if (this.server !== undefined) return;
     const { logger, proxy } = this.options;
     // Run storage on the main thread. Tests skip fsync, so the Raft log does not need its own thread.
-    this.server = await startServerWith({ config: this.config, logger, onFatal: rethrow }, "inline");
+    this.server = await startServerWith({ config: this.config, logger, onFatal: rethrow }, "inline", ({ replica }) => {
+      this.#replica = replica;
+    });
     [this.url = ""] = this.server.clientUrls;
     // Reuse the same port after a restart.
     this.config = { ...this.config, listenClientUrls: [this.url] };
@@ -185,6 +206,7 @@ class LocalMember implements TestMember {
   async stop(): Promise<void> {
     const { server } = this;
     this.server = undefined;
+    this.#replica = undefined;
     await server?.close();
   }
 }

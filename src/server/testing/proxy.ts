@@ -36,14 +36,24 @@ class DelayedBytes {
 }
 
 /** Starts a proxy on a free port. The proxy forwards to `target`, a URL with a host and a port. The caller must stop the proxy. */
-export async function startTcpProxy(target?: string): Promise<TcpProxy> {
+export function startTcpProxy(target?: string): Promise<TcpProxy> {
+  return startProxy(target);
+}
+
+/** The proxy in front of a test server's member. */
+export interface MemberProxy extends TcpProxy {
+  /** Whether no call can get a response through the proxy. */
+  readonly isBlocked: boolean;
+}
+
+async function startProxy(target?: string): Promise<MemberProxy> {
   const proxy = new BreakableProxy();
   if (target !== undefined) proxy.forwardTo(target);
   await proxy.listen();
   return proxy;
 }
 
-class BreakableProxy implements TcpProxy {
+class BreakableProxy implements MemberProxy {
   endpoint = "";
   repliedBytes = 0;
   private readonly pairs = new Set<Pair>();
@@ -61,6 +71,12 @@ class BreakableProxy implements TcpProxy {
   get swallows(): boolean {
     const { requests, replies } = this.flows;
     return requests === "swallow" || replies === "swallow" || this.admission === "silent";
+  }
+
+  get isBlocked(): boolean {
+    const { requests, replies } = this.flows;
+    if (requests !== "pass" || replies !== "pass") return true;
+    return this.admission !== "all" && this.pairs.size === 0;
   }
 
   forwardTo(target: string): void {
@@ -177,15 +193,15 @@ class BreakableProxy implements TcpProxy {
 
 /** Injects faults between clients and members, using a proxy in front of each member. Call `close` to stop the proxies. */
 export class ProxyFaults implements Faults {
-  private readonly proxies: readonly TcpProxy[];
+  private readonly proxies: readonly MemberProxy[];
 
-  private constructor(proxies: readonly TcpProxy[]) {
+  private constructor(proxies: readonly MemberProxy[]) {
     this.proxies = proxies;
   }
 
   /** Starts `count` proxies. The caller must set each proxy's target with `forwardTo`. */
   static async open(count: number): Promise<ProxyFaults> {
-    return new ProxyFaults(await Promise.all(Array.from({ length: count }, () => startTcpProxy())));
+    return new ProxyFaults(await Promise.all(Array.from({ length: count }, () => startProxy())));
   }
 
   cut(member?: number): void {
@@ -223,7 +239,7 @@ export class ProxyFaults implements Faults {
     }
   }
 
-  proxy(member: number): TcpProxy {
+  proxy(member: number): MemberProxy {
     const proxy = this.proxies[member];
     if (proxy !== undefined) return proxy;
     throw new RangeError(

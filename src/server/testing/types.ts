@@ -50,6 +50,14 @@ export interface TestServer extends AsyncDisposable {
   readonly fault: Faults;
   /** Creates a client with full permissions. The client is closed when the server is closed. */
   client(options?: Partial<ClientOptions>): EtcdClient;
+  /**
+   * Lets `ms` milliseconds pass for leases. When the promise resolves, the expired leases are revoked and their keys are deleted on every
+   * running member. A lease survives if an SDK client in this process keeps it alive and can reach the cluster.
+   *
+   * Nothing else advances: Raft timers, call timeouts, auth tokens, revision timestamps and auto-compaction follow real time. Rejects if
+   * the cluster has no quorum, or if the `endpoint` option selected an existing server.
+   */
+  advanceTime(ms: number): Promise<void>;
   /** Heals all faults, restarts stopped members, and removes keys, leases, alarms, and all users and roles except root. */
   reset(): Promise<void>;
   /** Closes the clients created with `client`, stops the members and deletes their directories. */
