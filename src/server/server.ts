@@ -27,6 +27,7 @@ import { countCalls, readMetricsFrom } from "./member/metrics.js";
 import { openSecurity, type Security } from "./member/tls-setup.js";
 import { observeCalls } from "./metrics/call-latency.js";
 import { observeReads } from "./metrics/replica.js";
+import type { LeaseControl } from "./replica/lease-control.js";
 import { openTracing } from "./tracing/lazy-tracing.js";
 import type { Tracing } from "./tracing/tracing.js";
 import type { AppliedBatch } from "./workers/runner-interfaces.js";
@@ -70,13 +71,13 @@ export function startServer(options: StartOptions): Promise<RunningServer> {
 }
 
 /**
- * Like `startServer`, with a choice of running storage on worker threads or inline. `onReady` gives the test server access to the member,
+ * Like `startServer`, with a choice of running storage on worker threads or inline. `onReady` gives the test server access to the replica,
  * which the public API does not expose.
  */
 export async function startServerWith(
   given: StartOptions,
   durable: DurableMode,
-  onReady?: (member: Member) => void,
+  onReady?: (replica: LeaseControl) => void,
 ): Promise<RunningServer> {
   // Use an absolute path, because the process may have to change its working directory.
   const options = { ...given, config: { ...given.config, dataDir: resolve(given.config.dataDir) } };
@@ -109,7 +110,7 @@ export async function startServerWith(
       if (config.initialCorruptCheck) await member.replica.checkInitially();
       ports.serve();
       logger.info("ready to serve client requests", { urls: ports.clientUrls });
-      onReady?.(member);
+      onReady?.(member.replica);
       return toRunningServer({ member, ports, version, authentication, space, tracing });
     } catch (error) {
       version.stop();

@@ -2,7 +2,7 @@
 import { fork } from "node:child_process";
 import { once } from "node:events";
 import { expect, it, onTestFinished } from "vitest";
-import { type EtcdClient, json } from "../../src/client/index.js";
+import { type EtcdClient, type EtcdError, json } from "../../src/client/index.js";
 import { startTestServer } from "../../src/server/testing/index.js";
 import type { TcpProxy } from "../../src/server/testing/types.js";
 import type { RealEtcd } from "../support/real-etcd.js";
@@ -179,6 +179,33 @@ it("names the cause of an outage, limits its queue, and fails waiting calls when
   expect(await calls.pop()).toBe("TooManyRequests");
   await client.close();
   expect(new Set(await Promise.all(calls))).toEqual(new Set(["ClientClosed"]));
+});
+
+it("applies no increment twice while every member of a cluster restarts", { timeout: 120_000 }, async () => {
+  await using server = await startTestServer({ members: 3 });
+  const values: number[] = [];
+  let unknown = 0;
+  const stop = new AbortController();
+  const callers = oneTo(3).map(async () => {
+    const client = server.client(patient);
+    while (!stop.signal.aborted) {
+      await client.increment("n").then(
+        (value) => values.push(value),
+        ({ outcome }: EtcdError) => (unknown += Number(outcome === "unknown")),
+      );
+    }
+  });
+  for (const member of server.members) {
+    await member.stop();
+    await expect.poll(() => values.length, { timeout: 30_000 }).toBeGreaterThan(values.length + 5);
+    await member.start();
+  }
+  stop.abort();
+  await Promise.all(callers);
+  const total = await server.client(patient).increment("n", 0);
+  expect(new Set(values).size).toBe(values.length);
+  expect(total).toBeGreaterThanOrEqual(values.length);
+  expect(total).toBeLessThanOrEqual(values.length + unknown);
 });
 
 it("needs only permissions on its keys, as do tryPut and getMany", async () => {

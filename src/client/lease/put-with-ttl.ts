@@ -1,7 +1,7 @@
 /**
- * Implements the `ttl` option of writes. The key is attached to a lease that is not kept alive. That lease is either a spare from an earlier
- * put (see spare-leases.ts) or newly granted. If a newly granted lease ends up unused, for example because a condition failed, it is
- * revoked so that it does not leak. A lease that has ever had a key is never revoked.
+ * Implements the `ttl` option of writes. The key is attached to a lease that is not kept alive. That lease is either a spare from an
+ * earlier put (see spare-leases.ts) or newly granted. If a newly granted lease ends up unused, for example because a condition failed, it
+ * is revoked so that it does not leak. A lease that has ever had a key is never revoked.
  */
 import type * as rpc from "../../../proto/gen/etcd/rpc.js";
 import { type Bytes, keyBytes } from "../bytes.js";

@@ -1,12 +1,12 @@
 /**
- * Implements `TestServer.advanceTime`. Only the leader's lease clock moves. Raft timers, request deadlines and the wall clock keep following
- * real time, so an advance cannot cause an election or a timeout. Expired leases are revoked through the log, as usual.
+ * Implements `TestServer.advanceTime`. Only the leader's lease clock moves. Raft timers, request deadlines and the wall clock keep
+ * following real time, so an advance cannot cause an election or a timeout. Expired leases are revoked through the log, as usual.
  */
 import { WireError } from "../../../proto/status.js";
 import { sleep } from "../../base/abort.js";
 import { type LocalLease, localLeases } from "../../base/local-leases.js";
 import { Mutex } from "../../base/mutex.js";
-import type { LocalReplica } from "../replica/replica.js";
+import type { LeaseControl } from "../replica/lease-control.js";
 
 /** Maximum wait for a leader with a quorum, or for the next revocation. */
 const progressMsMax = 10_000;
@@ -20,7 +20,7 @@ export interface TimedMember {
   /** `host:port` for clients. */
   readonly endpoint: string;
   /** Returns undefined while the member is stopped. */
-  replica(): LocalReplica | undefined;
+  replica(): LeaseControl | undefined;
   /** Whether an injected fault prevents all calls to the member. */
   isBlocked(): boolean;
 }
@@ -56,7 +56,7 @@ export class LeaseTime {
   }
 
   /** Returns the holders of this server's leases in this process. */
-  private holders({ state }: LocalReplica): LocalLease[] {
+  private holders({ state }: LeaseControl): LocalLease[] {
     const isOwn = (holder: LocalLease): boolean =>
       holder.id >= generatedIdMin || holder.endpoints().some((name) => this.memberAt(name) !== undefined);
     return [...localLeases].filter((holder) => isOwn(holder) && state.lease(holder.id) !== undefined);
@@ -67,7 +67,7 @@ export class LeaseTime {
   }
 
   /** Renews each lease that is kept alive, through its holder's client. Returns the holders whose renewal failed. */
-  private async findUnreachableHolders(leader: LocalReplica): Promise<ReadonlySet<LocalLease>> {
+  private async findUnreachableHolders(leader: LeaseControl): Promise<ReadonlySet<LocalLease>> {
     const unreachable = new Set<LocalLease>();
     const isDown = (endpoint: string): boolean => {
       const member = this.memberAt(endpoint);
@@ -104,7 +104,7 @@ export class LeaseTime {
   }
 
   /** Waits for a leader that a quorum confirms. `consequence` is for the error message. */
-  private async confirmedLeader(consequence: string): Promise<LocalReplica> {
+  private async confirmedLeader(consequence: string): Promise<LeaseControl> {
     const endMs = performance.now() + progressMsMax;
     for (;;) {
       const running = this.members.flatMap((member) => member.replica() ?? []);

@@ -13,7 +13,7 @@ import { certificateLibrary } from "../../serving/tls/self-signed.js";
 import type { InitialMember, ServerConfig } from "../config/config.js";
 import { defaultConfig } from "../config/parse.js";
 import { choosePorts } from "../dev/directories-and-ports.js";
-import type { LocalReplica } from "../replica/replica.js";
+import type { LeaseControl } from "../replica/lease-control.js";
 import { type RunningServer, startServerWith } from "../server.js";
 import { LeaseTime, type TimedMember } from "./advance-time.js";
 import { type MemberProxy, ProxyFaults } from "./proxy.js";
@@ -147,7 +147,7 @@ class LocalMember implements TestMember {
   private readonly options: LocalMemberOptions;
   private config: ServerConfig;
   private server: RunningServer | undefined;
-  #replica: LocalReplica | undefined;
+  #replica: LeaseControl | undefined;
   private url = "";
 
   constructor(options: LocalMemberOptions) {
@@ -193,7 +193,7 @@ class LocalMember implements TestMember {
     if (this.server !== undefined) return;
     const { logger, proxy } = this.options;
     // Run storage on the main thread. Tests skip fsync, so the Raft log does not need its own thread.
-    this.server = await startServerWith({ config: this.config, logger, onFatal: rethrow }, "inline", ({ replica }) => {
+    this.server = await startServerWith({ config: this.config, logger, onFatal: rethrow }, "inline", (replica) => {
       this.#replica = replica;
     });
     [this.url = ""] = this.server.clientUrls;

@@ -1,7 +1,7 @@
 /** `TestServer.advanceTime`: leases age, and nothing else does. */
 import { describe, expect, it } from "vitest";
 import { lock } from "../../../src/client/concurrency/index.js";
-import { createClient, type EtcdClient } from "../../../src/client/index.js";
+import { createClient, type EtcdClient, type Lease } from "../../../src/client/index.js";
 import { startTcpProxy, startTestServer, type TestServer } from "../../../src/server/testing/index.js";
 import { hourMs } from "../../support/timing.js";
 
@@ -16,6 +16,10 @@ async function leadership(server: TestServer): Promise<{ readonly at: number; re
   );
   const at = statuses.findIndex(({ header, leader }) => header?.memberId === leader);
   return { at, term: statuses[at]?.raftTerm ?? 0n };
+}
+
+function grant(server: TestServer, id: bigint | undefined, keepAlive: boolean): Promise<Lease> {
+  return server.client().leases.grant(600, { id, keepAlive });
 }
 
 async function keys(client: EtcdClient): Promise<string[]> {
@@ -108,8 +112,6 @@ describe("one member", () => {
   it("does not affect another server, even if a lease there has the same ID", async () => {
     await using server = await startTestServer();
     await using other = await startTestServer();
-    const grant = (on: TestServer, id: bigint | undefined, keepAlive: boolean) =>
-      on.client().leases.grant(600, { id, keepAlive });
     const others = [await grant(other, 1n, true), await grant(other, 2n, false), await grant(other, undefined, false)];
     for (const id of [1n, 2n]) await grant(server, id, false);
     await server.advanceTime(hourMs);
@@ -147,7 +149,7 @@ describe("one member", () => {
 describe("three members", { timeout: 60_000 }, () => {
   it("deletes the keys on every member without an election", async () => {
     // With this timeout, only a jump of the Raft clock could cause an election.
-    await using server = await startTestServer({ members: 3, config: { electionTimeoutMs: 20_000 } });
+    await using server = await startTestServer({ members: 3, config: { electionTimeoutMs: 10_000 } });
     const before = await leadership(server);
     const clients = server.endpoints.map((endpoints) => server.client({ endpoints }));
     for (const client of clients) {
