@@ -22,6 +22,8 @@ type RevisionAtCall = (request: { seconds: bigint; milliseconds?: number | undef
 export interface FoundRevision {
   /** 0n if the server has no revision for the time. */
   readonly revision: bigint;
+  /** The last revision that was certainly written before the time. 0n if there is none, or if it is unknown. */
+  readonly lastCertainRevision: bigint;
   /** The earliest time for which the server can find a revision, or undefined if there is no such time. */
   readonly earliest: Date | undefined;
   /** A warning that `revision` may lack some changes made before the requested time. Undefined if there is no such risk. */
@@ -40,7 +42,7 @@ export async function findRevision(
   const response = await call({ seconds, milliseconds: isWholeSecond ? undefined : time.getUTCMilliseconds() });
   const { revision, earliestSeconds, earliestMilliseconds = 0, backupEndMs } = response;
   const earliest = earliestSeconds === 0n ? undefined : new Date(Number(earliestSeconds) * 1000 + earliestMilliseconds);
-  if (revision === 0n) return { revision, earliest, missing: undefined, unordered: undefined };
+  if (revision === 0n) return { revision, lastCertainRevision: 0n, earliest, missing: undefined, unordered: undefined };
   const cause =
     backupEndMs === undefined
       ? "a clock in the cluster was wrong after that time"
@@ -60,6 +62,7 @@ export async function findRevision(
   const unordered = `${revisionsText} included, but may be later than ${format(time)}: written ${reason}`;
   return {
     revision,
+    lastCertainRevision,
     earliest,
     missing: response.uncertain ? missing : undefined,
     unordered: lastCertainRevision < revision ? unordered : undefined,

@@ -41,7 +41,7 @@ export interface ComparisonState {
 }
 
 /** A key that differs. `key` is its name at the destination (`there`). */
-interface KeyDifference {
+export interface KeyDifference {
   readonly difference: Difference;
   readonly key: Uint8Array;
   /** The key-value pair on each side, or undefined if absent. Values are valid only until the next batch is requested. */

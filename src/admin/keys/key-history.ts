@@ -22,7 +22,7 @@ export type HistoryEntry =
       /** The previous value. Undefined if the key did not exist or the value is unknown. */
       readonly before: Uint8Array | undefined;
     })
-  | (Moment & { readonly kind: "deleted"; readonly revision: bigint })
+  | (Moment & { readonly kind: "deleted"; readonly revision: bigint; readonly before: Uint8Array | undefined })
   | { readonly kind: "compacted"; readonly revision: bigint };
 
 /** Yields the changes from the oldest retained revision to the current one. Propagates RPC errors. */
@@ -41,7 +41,7 @@ export async function* readHistory(
 function toHistoryEntry(change: Change<Uint8Array>, before: Uint8Array | undefined): HistoryEntry {
   if (change.type === "compacted") return { kind: "compacted", revision: change.revision };
   const timestamp = pickTimestamp(change);
-  if (change.type === "delete") return { ...timestamp, kind: "deleted", revision: change.modRevision };
+  if (change.type === "delete") return { ...timestamp, kind: "deleted", revision: change.modRevision, before };
   const { value, version, modRevision: revision, lease } = change.kv;
   return { ...timestamp, kind: version === 1 ? "created" : "changed", revision, version, lease, value, before };
 }

@@ -1,5 +1,5 @@
 /**
- * Parses the value of `--at`: a duration, a time of day, ISO 8601, or a time as printed by litectl, `date` or `git log`.
+ * Parses the value of `--at` or `--since`: a duration, a time of day, ISO 8601, or a time as printed by litectl, `date` or `git log`.
  *
  * This module lists the formats explicitly instead of using a natural-language date library. Such libraries silently skip the parts that
  * they cannot parse, such as the time zone in git's format.
@@ -47,13 +47,13 @@ const units = [
  * Parses a time, in the local time zone unless the text names a zone. Throws Failure (exit code 128) for a time that is invalid, ambiguous
  * or in the future.
  */
-export function parseTime(input: string, now: Date): PastTime {
+export function parseTime(input: string, now: Date, flag = "--at"): PastTime {
   const text = input
     .toLowerCase()
     .replace(/\s+/g, " ")
     .trim()
     .replace(/ \(uncertain\)$/, "");
-  const invalid = (reason: string): Error => badArguments(`invalid time ${goQuote(input)} for --at: ${reason}`);
+  const invalid = (reason: string): Error => badArguments(`invalid time ${goQuote(input)} for ${flag}: ${reason}`);
   const fields = formats.map((form) => form.exec(text === "yesterday" ? yesterday(now) : text)?.groups).find(Boolean);
   const past = fields === undefined ? relativeTime(text, now) : calendarTime(fields, now, invalid);
   if (past === undefined || Number.isNaN(past.time.getTime())) throw invalid(examples);

@@ -1,12 +1,14 @@
-/** `diff`: compares the keys of two clusters, or of two revisions of one cluster. etcdctl has no such command. */
+/** `diff`: compares the keys of two clusters, or two revisions or prefixes of one cluster. etcdctl has no such command. */
 
 import * as Args from "@oclif/core/args";
 import * as Flags from "@oclif/core/flags";
-import type { Comparison, ComparisonState } from "../../admin/keys/compare-keys.js";
+import type { Comparison, ComparisonState, KeyDifference } from "../../admin/keys/compare-keys.js";
 import { formatCount } from "../../base/format-numbers.js";
 import { BaseCommand, type Call, toErrorExitCode } from "../base-command.js";
 import { atFlag, integer } from "../command-line/flags.js";
 import { badArguments, ExitCode, quietFailure } from "../failure.js";
+import { decodeFlags, parseDecoding } from "../output/decode-flag.js";
+import type { ValueText } from "../output/value-diff.js";
 import type { Session } from "../session/session.js";
 import { escapeToOneLine } from "../terminal/control-characters.js";
 import { ProgressLine, ProgressMeter } from "../terminal/progress-line.js";
@@ -17,28 +19,36 @@ import {
   moveFlags,
   openDestination,
   parseKeyMove,
+  warnOfUnevenPrefixes,
 } from "../transfer/destination.js";
 
 export default class DiffCommand extends BaseCommand<typeof DiffCommand> {
-  static override summary = "Compares the keys of two clusters, or of two revisions of one cluster";
+  static override summary = "Compares the keys of two clusters, or two revisions or prefixes of one cluster";
   static override description =
     'Lists every key that differs: "-" if missing at the destination, "+" if only there, "~" if the value differs.\n' +
     "The exit code is 0 if there are no differences, 1 if there are some, and 2 or more on error.\n" +
     "Each side is read at a single revision, so concurrent writes may show up as differences.\n" +
-    "With --at or --rev and no destination, compares the cluster's past state with its current state.";
+    "With --at or --rev and no destination, compares the cluster's past state with its current state.\n" +
+    "With only --dest-prefix or --no-dest-prefix, compares two prefixes of one cluster, both at the same revision.\n\n" +
+    '--values adds a line diff below each key: "-" lines are from the source, and "+" lines are from the destination. JSON is\n' +
+    "indented, and a binary value is described. With -w json, --values adds {source_value, dest_value} in base64,\n" +
+    "{source_value_text, dest_value_text} for readable values, and {diff}.";
   static override isDestructive = false;
   static override examples = [
     "litectl diff --endpoints 10.0.0.7:2379 127.0.0.1:2379",
     "litectl diff --at 14:00 --prefix config/",
+    "litectl diff --prefix staging/ --dest-prefix prod/ --values",
   ];
   static override args = { destination: Args.string() };
   static override flags = {
     at: atFlag,
+    ...decodeFlags,
     ...destinationFlags,
     ...moveFlags,
     leases: Flags.boolean({ summary: "also compare lease IDs" }),
     prefix: Flags.string({ summary: "compare only keys with this prefix", default: "" }),
     rev: integer({ summary: "read the source at this revision; 0 is the latest" }),
+    values: Flags.boolean({ summary: "show a line diff of the values" }),
   };
 
   private isDifferent = false;
@@ -54,39 +64,69 @@ export default class DiffCommand extends BaseCommand<typeof DiffCommand> {
 
   protected async execute({ args, flags: values }: Call<typeof DiffCommand>): Promise<void> {
     const isHistorical = values.at !== "" || values.rev !== 0n;
-    const hasDestination = args.length > 0 || values["dest-context"] !== "" || !isHistorical;
-    const missing =
-      "'diff' needs either one destination argument, or --at or --rev to compare with an earlier revision";
-    if (args.length > 1) throw badArguments(missing);
-    const address = hasDestination ? destinationAddress(args[0], values, missing) : undefined;
     const move = parseKeyMove(values);
+    const isRenamed = Buffer.compare(move.prefix, move.destPrefix) !== 0;
+    const hasDestination = args.length > 0 || values["dest-context"] !== "" || !(isHistorical || isRenamed);
+    if (args.length > 1) throw badArguments(missingSideText);
+    const address = hasDestination ? destinationAddress(args[0], values, missingSideText) : undefined;
+    if (!hasDestination) this.refuseDestinationFlags();
+    const decoding = parseDecoding(values.decode);
+    if (decoding !== undefined && !values.values) throw badArguments("--decode needs --values");
     const resolveRevision = await this.revisionResolver({ revision: values.rev, at: values.at });
     await using source = await this.connect("difference");
+    const toText = values.values
+      ? await (await import("../output/value-diff.js")).valueTextFor(source, decoding)
+      : undefined;
     await using other = hasDestination ? await openDestination(source, address, values) : undefined;
-    const plan = { ...move, withLeases: values.leases, revision: await resolveRevision(source) };
+    const plan = { ...move, withLeases: values.leases, revision: await resolveRevision(source), destRevision: 0n };
     const { comparisonReaders } = await import("../session/readable-keys.js");
     const readers = await comparisonReaders(source, other ?? source, move);
+    if (!hasDestination && !isHistorical) {
+      await warnOfUnevenPrefixes(move);
+      const { scanRange } = await import("../../admin/keys/ranges.js");
+      const reading = { ...source.longDeadline(), limit: 1, keysOnly: true };
+      plan.revision = plan.destRevision = (await readers.here.list(scanRange(move.prefix), reading)).header.revision;
+    }
     const diff = await createComparison(source, other ?? source, plan, readers);
-    await report(source, diff);
+    await report(source, diff, toText);
     const { state } = diff;
     await source.print({ kind: "summary", message: formatSummary(state), counts: { ...state } });
     this.isDifferent = state.missing + state.surplus + state.changed > 0;
   }
+
+  private refuseDestinationFlags(): void {
+    const flag = Object.keys(destinationFlags).find((name) => name !== "dest-context" && this.given.has(name));
+    if (flag !== undefined) throw badArguments(`--${flag} needs a destination: add its address or --dest-context`);
+  }
 }
 
-/** Prints the differences as they are found, and shows progress on a terminal. */
-async function report(session: Session, diff: Comparison): Promise<void> {
+const missingSideText =
+  "'diff' needs one destination argument, --at or --rev to compare with an earlier revision, " +
+  "or a --dest-prefix that differs from --prefix";
+
+/** Prints the differences as they are found, and shows progress on a terminal. `toText` is set if values are shown. */
+async function report(session: Session, diff: Comparison, toText: ValueText | undefined): Promise<void> {
   const meter = new ProgressMeter(String);
   using progress = new ProgressLine(() => {
     return `comparing keys: ${meter.text({ done: comparedKeys(diff.state), total: undefined })}`;
   });
   for await (const differences of diff.run()) {
     if (differences.length > 0) progress.clear();
-    for (const { difference, key } of differences) {
-      const isEscaped = session.isHumanReadable && !session.values.hex;
-      await session.print({ kind: "difference", difference, key: isEscaped ? Buffer.from(escapeToOneLine(key)) : key });
-    }
+    for (const difference of differences) await printDifference(session, difference, toText);
   }
+}
+
+async function printDifference(session: Session, found: KeyDifference, toText: ValueText | undefined): Promise<void> {
+  const { difference, key, here, there } = found;
+  const isEscaped = session.isHumanReadable && !session.values.hex;
+  const result = { kind: "difference", difference, key: isEscaped ? Buffer.from(escapeToOneLine(key)) : key } as const;
+  if (toText === undefined) return await session.print(result);
+  const { diffValues, indentedDiff, shownLines } = await import("../output/value-diff.js");
+  const { printReport } = await import("../output/report.js");
+  const diff = diffValues(toText, key, { before: here?.value, after: there?.value });
+  await session.print({ ...result, values: { source: here?.value, dest: there?.value, diff: diff.lines } });
+  if (session.printer.format !== "simple") return;
+  await printReport(session, [{ text: (formatter) => indentedDiff(formatter, shownLines(diff), diff.note), data: {} }]);
 }
 
 function comparedKeys({ same, missing, surplus, changed }: ComparisonState): number {

@@ -5,14 +5,24 @@ import type { WatchResponse } from "../../../proto/gen/etcd/rpc.js";
 import type { ChangeKind, HistoryEntry } from "../../admin/keys/key-history.js";
 import { intervalToKeyRange } from "../../admin/keys/ranges.js";
 import { changeSummary } from "../../admin/values/change-summary.js";
-import { diffLines, diffStyles } from "../../admin/values/line-diff.js";
-import { formatUtc, leaseId } from "../../base/format-numbers.js";
+import type { ReportData } from "../../admin/values/report-json.js";
+import { formatCount, formatUtc, leaseId } from "../../base/format-numbers.js";
 import { rangeToInterval } from "../../base/keys.js";
 import { type CallOptions, type EtcdClient, isEtcdError, type Moment } from "../../client/index.js";
+import { escapeToOneLine } from "../terminal/control-characters.js";
 import { writeStyled } from "../terminal/streams.js";
 import type { PairView } from "./decode-flag.js";
 import { shortTimeText, timeText } from "./format-time.js";
 import { createFormatter, type OutputSettings, type ReportItem, type TextFormatter } from "./report.js";
+import {
+  diffValues,
+  indentedDiff,
+  paintLine,
+  shownLines,
+  textInView,
+  type ValueDiff,
+  type ValueText,
+} from "./value-diff.js";
 
 interface KeyChange {
   readonly kind: ChangeKind;
@@ -43,15 +53,11 @@ function valueChange(
   view: PairView,
   { before, after }: { before: Pair; after: Pair },
 ): string {
-  const [old = "", next = ""] = [before, after].map((pair) => Buffer.from(view(pair).value).toString());
-  const [first, ...lines] = diffLines(old, next);
-  if (first === undefined) {
-    const isSame = Buffer.compare(before.value, after.value) === 0;
-    return `${formatter(isSame ? "(the same value)" : "(the bytes differ, but the displayed value is the same)", "dim")}\n`;
-  }
-  // Omit the first hunk header if the hunk starts at the first line.
-  const shown = /^@@ -[01]\b/.test(first) ? lines : [first, ...lines];
-  return shown.map((line) => `${formatter(line, diffStyles[line[0] as "-"])}\n`).join("");
+  const diff = diffValues(textInView(view), after.key, { before: before.value, after: after.value });
+  if (diff.lines.length === 0) return `${formatter(diff.note, "dim")}\n`;
+  return shownLines(diff)
+    .map((line) => `${paintLine(formatter, line)}\n`)
+    .join("");
 }
 
 type Event = WatchResponse["events"][number];
@@ -138,18 +144,21 @@ interface HistoryView {
 
 /** Builds the report for one change in the history of a key. */
 export function historyReport(entry: HistoryEntry, plan: HistoryView): ReportItem {
-  const { revision, kind } = entry;
-  if (entry.kind === "compacted") {
-    const text = `compacted at revision ${revision}: earlier changes are not available`;
-    return { text: (formatter) => `${formatter(text, "dim")}\n`, data: { revision, change: kind } };
-  }
+  if (entry.kind === "compacted") return compactionReport(entry.revision, "earlier changes are not available");
   const text = (formatter: TextFormatter): string =>
     plan.isHumanReadable ? terminalText(formatter, entry, plan) : plainText(formatter, entry, plan);
-  const { time, uncertain, user, expired } = entry;
-  const timestamp = { time: time && formatUtc(time), uncertain, user, expired_lease: expired };
-  if (entry.kind === "deleted") return { text, data: { revision, change: kind, ...timestamp } };
-  const { version, lease, value } = entry;
-  return { text, data: { revision, change: kind, ...timestamp, version, lease, value } };
+  return { text, data: changeData(entry) };
+}
+
+function compactionReport(revision: bigint, effect: string): ReportItem {
+  const text = `compacted at revision ${revision}: ${effect}`;
+  return { text: (formatter) => `${formatter(text, "dim")}\n`, data: { revision, change: "compacted" } };
+}
+
+function changeData(entry: PastChange): ReportData {
+  const { revision, kind: change, time, uncertain, user, expired } = entry;
+  const data = { revision, change, time: time && formatUtc(time), uncertain, user, expired_lease: expired };
+  return entry.kind === "deleted" ? data : { ...data, version: entry.version, lease: entry.lease, value: entry.value };
 }
 
 type PastChange = Exclude<HistoryEntry, { readonly kind: "compacted" }>;
@@ -166,22 +175,30 @@ function plainText(formatter: TextFormatter, entry: PastChange, plan: HistoryVie
  * cannot be summarized, the value is printed below the line.
  */
 function terminalText(formatter: TextFormatter, entry: PastChange, plan: HistoryView): string {
-  const { time, revision, kind } = entry;
-  const when = time === undefined ? `revision ${revision}` : `${timeText(time)}${uncertaintySuffix(entry)}`;
-  const author = formatAuthor(entry);
-  const start = `${formatter(when, "bold")}${author === undefined ? "" : `, ${formatter(Buffer.from(author))}`}: `;
-  const revisionSuffix = time === undefined ? "" : formatter(`, revision ${revision}`, "dim");
-  if (entry.kind === "deleted") return `${start}${formatter(kind, changeStyles[kind])}${revisionSuffix}\n`;
-  const { lease, before } = entry;
-  const end = `${lease === undefined ? "" : formatter(`, lease ${leaseId(lease)}`, "dim")}${revisionSuffix}\n`;
-  const [old, next] = [before, entry.value].map((value) => value && readable(plan, value));
+  const { kind, before } = entry;
+  const { start, end } = headingParts(formatter, entry, timeText);
+  if (entry.kind === "deleted") return `${start}${formatter(kind, changeStyles[kind])}${end}`;
+  const [old, next] = [before, entry.value].map((value) => value && textInView(plan.view)(plan.key, value));
   const summary = old === undefined || plan.withDifferences ? undefined : changeSummary(old, next ?? "");
   if (summary !== undefined) return `${start}${formatter(Buffer.from(summary))}${end}`;
   return `${start}${formatter(kind, changeStyles[kind])}${end}${valueText(formatter, entry, plan)}`;
 }
 
-function readable({ key, view }: HistoryView, value: Uint8Array): string {
-  return Buffer.from(view({ key, value }).value).toString();
+/** Returns the text around the description of a change: its time and author before it, and its lease and revision after it. */
+function headingParts(
+  formatter: TextFormatter,
+  entry: PastChange,
+  formatTime: (time: Date) => string,
+): Record<"start" | "end", string> {
+  const { time, revision } = entry;
+  const when = time === undefined ? `revision ${revision}` : `${formatTime(time)}${uncertaintySuffix(entry)}`;
+  const author = formatAuthor(entry);
+  const lease = entry.kind === "deleted" || entry.lease === undefined ? "" : `, lease ${leaseId(entry.lease)}`;
+  const details = lease + (time === undefined ? "" : `, revision ${revision}`);
+  return {
+    start: `${formatter(when, "bold")}${author === undefined ? "" : `, ${formatter(escapeToOneLine(Buffer.from(author)))}`}: `,
+    end: `${details === "" ? "" : formatter(details, "dim")}\n`,
+  };
 }
 
 function valueText(
@@ -192,4 +209,50 @@ function valueText(
   const after = { key, value };
   if (!withDifferences || before === undefined) return formatter.block(view(after).value);
   return valueChange(formatter, view, { before: { key, value: before }, after });
+}
+
+interface PrefixView extends Pick<HistoryView, "withDifferences" | "isHumanReadable"> {
+  readonly toText: ValueText;
+  readonly isHex: boolean;
+}
+
+/** Maximum number of diff lines below a change, unless the full diff was requested. */
+const shortDiffLinesMax = 8;
+
+/**
+ * Builds the report for one change in the history of a prefix: `21 December 14:02:11, ada: changed web: replicas 7 → 9, revision 4`. If the
+ * change cannot be summarized, a short diff follows. A pipe gets the time in UTC.
+ */
+export function prefixHistoryReport(entry: HistoryEntry, key: Uint8Array, plan: PrefixView): ReportItem {
+  if (entry.kind === "compacted") {
+    return compactionReport(
+      entry.revision,
+      "up to there, only the last change of each key that still existed is available",
+    );
+  }
+  const { kind, before } = entry;
+  const diff = diffValues(plan.toText, key, { before, after: kind === "deleted" ? undefined : entry.value });
+  const isUpdate = kind === "changed" && before !== undefined;
+  const summary = isUpdate && !plan.withDifferences ? changeSummary(...diff.texts) : undefined;
+  const text = (formatter: TextFormatter): string => {
+    const { start, end } = headingParts(formatter, entry, plan.isHumanReadable ? timeText : formatUtc);
+    const what = `${formatter(kind, changeStyles[kind])} ${formatter(plan.isHex ? key : escapeToOneLine(key), "bold")}`;
+    if (summary !== undefined) return `${start}${what}: ${formatter(escapeToOneLine(Buffer.from(summary)))}${end}`;
+    const lines = plan.withDifferences
+      ? indentedDiff(formatter, shownLines(diff), diff.note)
+      : shortDiff(formatter, diff);
+    return start + what + end + lines;
+  };
+  return { text, data: { key, ...changeData(entry), previous_value: before, summary, diff: diff.lines } };
+}
+
+/** Formats the first changed lines, without context. Removed lines leave at least half of the space to added lines. */
+function shortDiff(formatter: TextFormatter, { lines, note }: ValueDiff): string {
+  const changed = lines.filter((line) => /^[-+]/.test(line));
+  const added = changed.filter((line) => line.startsWith("+")).length;
+  let removedLeft = shortDiffLinesMax - Math.min(added, shortDiffLinesMax / 2);
+  const shown = changed.filter((line) => line.startsWith("+") || removedLeft-- > 0).slice(0, shortDiffLinesMax);
+  const omitted = changed.length - shown.length;
+  const rest = omitted > 0 ? `… and ${formatCount(omitted, "more line")} (use --diff to show all)` : note;
+  return indentedDiff(formatter, shown, rest);
 }

@@ -83,11 +83,13 @@ export const jsonPrinter: Printer = {
   },
   downgrade: ({ response }) => line([header(response.header), ["version", optional.string(response.version)]]),
   summary: ({ counts }) => line(Object.entries(counts).map(([name, count]): JsonMember => [name, `${count}`])),
-  difference: ({ difference, key }) => {
+  difference: ({ difference, key, values }) => {
     return line([
       ["difference", jsonString(difference)],
-      ["key", jsonBytes(key)],
-      ["key_text", maybe(readableText(key), jsonString)],
+      ...bytesAndText("key", key),
+      ...bytesAndText("source_value", values?.source),
+      ...bytesAndText("dest_value", values?.dest),
+      ["diff", maybe(values?.diff, (lines) => jsonArray(lines.map(jsonString)))],
     ]);
   },
   event: ({ level, message, time, facts }) => {
@@ -139,6 +141,14 @@ function keyValue(kv: KeyValue): string {
 
 function maybe<T>(value: T | undefined, json: (value: T) => string): string | undefined {
   return value === undefined ? undefined : json(value);
+}
+
+/** Formats bytes in base64, as etcdctl does, and also as text if they are readable. */
+function bytesAndText(name: string, bytes: Uint8Array | undefined): JsonMember[] {
+  return [
+    [name, maybe(bytes, jsonBytes)],
+    [`${name}_text`, maybe(bytes && readableText(bytes), jsonString)],
+  ];
 }
 
 function rangeMembers(response: rpc.RangeResponse): JsonMember[] {

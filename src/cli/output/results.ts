@@ -48,7 +48,13 @@ export type Result =
    */
   | { readonly kind: "summary"; readonly message: string; readonly counts: Readonly<Record<string, bigint | number>> }
   /** A key that differs between two clusters. */
-  | { readonly kind: "difference"; readonly difference: Difference; readonly key: Uint8Array }
+  | {
+      readonly kind: "difference";
+      readonly difference: Difference;
+      readonly key: Uint8Array;
+      /** The value on each side, if the key exists there, and their line diff. Only the `json` format prints these. */
+      readonly values?: Record<"source" | "dest", Uint8Array | undefined> & { readonly diff: readonly string[] };
+    }
   /** A log line of a long-running command. */
   | {
       readonly kind: "event";

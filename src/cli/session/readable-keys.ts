@@ -57,7 +57,7 @@ function createReader({ client }: Session, intervals: readonly Interval[]): KeyR
  * Returns `everything` (no filter) if all or none of `wanted` is readable, or if the permissions cannot be fetched. The server then allows
  * or denies the read.
  */
-async function readableIntervals(session: Session, wanted: Interval): Promise<readonly Interval[]> {
+export async function readableIntervals(session: Session, wanted: Interval): Promise<readonly Interval[]> {
   const { user, values } = session;
   if (user === "" && values.cert === "" && values["auth-jwt-token"] === "") return everything;
   const intervals = await readableBy(session).catch((error: unknown) => {

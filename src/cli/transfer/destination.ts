@@ -51,6 +51,8 @@ interface ComparisonPlan extends PrefixMapping {
   readonly since?: bigint | undefined;
   /** The revision at which to read the source. 0n or absent means the latest. */
   readonly revision?: bigint;
+  /** The revision at which to read the destination. 0n or absent means the latest. */
+  readonly destRevision?: bigint;
 }
 
 /** Creates a comparison of the source's keys with those at the destination. */
@@ -62,9 +64,10 @@ export async function createComparison(
 ): Promise<Comparison> {
   const { Comparison: ComparisonClass } = await import("../../admin/keys/compare-keys.js");
   const { scanRange } = await import("../../admin/keys/ranges.js");
-  const { prefix, destPrefix, revision = 0n, withLeases = false, since } = plan;
+  const { prefix, destPrefix, revision = 0n, destRevision = 0n, withLeases = false, since } = plan;
   const here = { client: readers.here, range: scanRange(prefix), options: { ...source.longDeadline(), revision } };
-  const there = { client: readers.there, range: scanRange(destPrefix), options: destination.longDeadline() };
+  const options = { ...destination.longDeadline(), revision: destRevision };
+  const there = { client: readers.there, range: scanRange(destPrefix), options };
   return new ComparisonClass(here, there, { rename: (key) => destinationKey(plan, key) ?? key, withLeases, since });
 }
 

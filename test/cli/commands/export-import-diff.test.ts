@@ -342,7 +342,7 @@ describe("invalid arguments", () => {
     [
       ["diff"],
       128,
-      "'diff' needs either one destination argument, or --at or --rev to compare with an earlier revision",
+      "'diff' needs one destination argument, --at or --rev to compare with an earlier revision, or a --dest-prefix that differs from --prefix",
     ],
     [
       ["diff", "a", "--dest-prefix=x", "--no-dest-prefix"],

@@ -57,6 +57,34 @@ describe.each(serverTargets)("a user with partial read permission on $name", ({ 
     expect(records.at(-1)).toMatchObject({ end: true, keys: 3 });
   });
 
+  it("lists the changes of the readable keys in revision order, and none of the others", async () => {
+    const { exitCode, stdout, stderr } = await asAda("history", "--prefix", "", "-w", "json");
+    expect([exitCode, stderr]).toEqual([0, notice]);
+    const changes = stdout.trimEnd().split("\n");
+    expect(changes.map((line) => JSON.parse(line) as unknown)).toMatchObject([
+      { key: "config/a", revision: 3 },
+      { key: "config/b/c", revision: 4 },
+      { key: "one", revision: 5 },
+    ]);
+    expect(await asAda("history", "one", "--from-rev=2")).toMatchObject({
+      stdout: "revision 5: created\nvalue of one\n",
+    });
+    expect(await asAda("history", "--prefix", "secret/")).toMatchObject({
+      exitCode: 1,
+      stdout: "",
+      stderr: expect.stringContaining("permission denied"),
+    });
+  });
+
+  it("compares two readable prefixes of one cluster, and gets an error if one is unreadable", async () => {
+    const { stdout } = await asAda("diff", "--prefix=config/", "--dest-prefix=config/b/");
+    expect(stdout).toContain("3 keys compared: 0 identical, 2 missing, 1 surplus, 0 changed");
+    expect(await asAda("diff", "--prefix=config/", "--dest-prefix=secret/", "--values")).toMatchObject({
+      exitCode: 2,
+      stdout: "",
+    });
+  });
+
   const to = (user: string, ...argv: string[]) => asAda("diff", member.endpoint, `--dest-user=${user}`, ...argv);
 
   it("compares the keys that both users may read", async () => {

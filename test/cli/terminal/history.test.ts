@@ -49,6 +49,12 @@ it("history shows the time and user of a bad write, and revert --at restores the
   expect(await litectl("history", "config/web")).toMatch(
     new RegExp(`^${when}, root: created, revision 2\\n  \\{[^]*\\}\\n${when}, ada: replicas 7 → 99, revision 4\\n$`),
   );
+  expect(await litectl("history", "--prefix", "config/", "--since", before)).toMatch(
+    new RegExp(
+      `^${when}, ada: changed config/web: replicas 7 → 99, revision 4\\n` +
+        `${when}, ada: deleted config/motto, revision 5\\n  -we sell things\\n$`,
+    ),
+  );
 
   expect(await litectl("diff", "--at", before, "--prefix", "config/")).toContain("- config/motto\n~ config/web\n");
   expect(await litectl("revert", "--prefix", "config/", "--at", before, "--dry-run")).toContain(
@@ -74,6 +80,8 @@ it("a newline in a key, value or user name cannot forge a line of output", async
   const before = `${(await eve.put(key, `${forged}\n${forged}`)).header.revision - 1n}`;
   const commands = [
     ["history", key],
+    ["history", "--prefix", "forged/"],
+    ["diff", "--rev", before, "--prefix", "forged/", "--values"],
     ["tree", "forged/"],
     ["find", "forged/*"],
     ["diff", "--rev", before, "--prefix", "forged/"],

@@ -1,0 +1,34 @@
+/** Looks up the time and author of changes. litecd records them, and etcd does not. */
+import { contains, type Interval } from "../../base/keys.js";
+import { type CallOptions, type EtcdClient, isEtcdError, type Moment } from "../../client/index.js";
+import { intervalToKeyRange } from "../keys/ranges.js";
+import type { Position } from "./change.js";
+
+export class MomentReader {
+  private readonly client: EtcdClient;
+  private readonly intervals: readonly Interval[];
+  private isSupported = true;
+
+  /** The user must have permission to read each interval. */
+  constructor(client: EtcdClient, intervals: readonly Interval[]) {
+    this.client = client;
+    this.intervals = intervals;
+  }
+
+  /** Returns the known times and authors by revision. The result is empty if the server records none. Propagates other RPC errors. */
+  async read(changes: readonly Position[], options: CallOptions = {}): Promise<ReadonlyMap<bigint, Moment>> {
+    const found = new Map<bigint, Moment>();
+    for (const interval of this.intervals) {
+      const revisions = changes.filter(({ key }) => contains(interval, key)).map(({ revision }) => revision);
+      if (revisions.length === 0 || !this.isSupported) continue;
+      try {
+        const moments = await this.client.moments(intervalToKeyRange(interval), revisions, options);
+        for (const [revision, moment] of moments) found.set(revision, moment);
+      } catch (error) {
+        if (!isEtcdError(error, "Unsupported")) throw error;
+        this.isSupported = false;
+      }
+    }
+    return found;
+  }
+}
