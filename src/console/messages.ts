@@ -5,6 +5,7 @@
  * surrogate. IDs are hex strings, as litectl prints them. Revisions are numbers.
  */
 import type { KeyPart } from "../base/key-parts.js";
+import type { ClusterResponse, Health } from "./cluster-messages.js";
 
 /** The API methods by name, each with its request and response types. */
 export interface Api {
@@ -17,7 +18,12 @@ export interface Api {
    * page, and any page requested with `isAwaited`, has a shorter time limit so that it appears sooner.
    */
   level: { request: Span & AtRevision & { readonly isAwaited?: boolean }; response: Level };
-  /** Returns the size of each key and the start of its value. */
+  /** Lists the changes under a prefix, newest first, in pages. Omits the changes up to revision `after`. */
+  changes: {
+    request: { readonly prefix: string; readonly after?: number; readonly before?: ChangePosition | undefined };
+    response: ChangePage;
+  };
+  /** Returns the size, last change and lease of each key, and the start of its value. */
   previews: {
     request: AtRevision & { readonly keys: readonly string[] };
     response: { readonly previews: readonly Preview[] };
@@ -49,6 +55,8 @@ export interface Api {
   leases: { request: EmptyRequest; response: LeasesResponse };
   /** Returns one lease with all of its keys, or undefined if it no longer exists. */
   lease: { request: { readonly id: string }; response: { readonly lease: LeaseView | undefined } };
+  /** Returns the remaining TTL of each lease, in seconds. Omits leases that no longer exist. */
+  ttls: { request: { readonly ids: readonly string[] }; response: { readonly ttls: Readonly<Record<string, number>> } };
   /** Lists users and roles. */
   access: { request: EmptyRequest; response: Access };
   /** Returns a single-use URL for downloading a snapshot. */
@@ -69,6 +77,8 @@ export interface Api {
   revert: { request: Revert; response: RevertResponse };
   /** Undoes writes or deletes. Skips keys that changed again afterwards. */
   undo: { request: { readonly steps: readonly Step[] }; response: RevertResponse };
+  /** Revokes a lease, which deletes its keys. Fails if other keys are attached than those of `keysDigest`, unless `force` is set. */
+  revoke: { request: Revoke; response: RevokeResponse };
   /** Copies or renames a key, or all keys under a prefix. */
   relocate: { request: Relocate; response: TransferResult };
   /** Imports keys from a file, in any format that `litectl import` accepts. Only keys with the given prefix are imported. */
@@ -118,11 +128,30 @@ export interface ConsoleInfo {
   readonly linkBase: string | undefined;
 }
 
-export interface Preview {
-  readonly key: string;
-  /** Size of the key plus its value. */
-  readonly bytes: number;
+interface Maskable {
+  /** Set if the value looks like a secret. The page masks such a value until the user clicks it. */
+  readonly isSecret?: true;
+}
+
+export interface ValuePreview extends Maskable {
+  /** The start of the value, as a single line. */
   readonly value: string;
+}
+
+/** A key in a list, with the time and author of its last change. */
+export interface Preview extends ValuePreview, ChangeOrigin {
+  readonly key: string;
+  /** The key's mod revision. */
+  readonly revision: number;
+  /** Size of the key plus its value. 0 for a deleted key. */
+  readonly bytes: number;
+  /** The ID of the key's lease. */
+  readonly lease?: string | undefined;
+}
+
+export interface ChangeSummary extends Maskable {
+  /** A short summary of the change, if there is one. */
+  readonly summary: string | undefined;
 }
 
 export interface WritePermission {
@@ -138,20 +167,30 @@ export interface ChangeOrigin {
    * observed the change.
    */
   readonly doubt?: string | undefined;
+  /** True if the timestamp is the time at which the console observed the change. */
+  readonly isObserved?: boolean;
   /** The user who made the change, or the lease whose expiry caused it. */
   readonly author?: string | undefined;
 }
 
-export interface KeyEvent extends ChangeOrigin {
+export interface KeyEvent extends Preview {
   /** Sequence number, incremented for each event. */
   readonly number: number;
   readonly kind: "created" | "changed" | "deleted";
-  readonly key: string;
+}
+
+export type ChangePosition = Pick<KeyEvent, "revision" | "key">;
+/** For a delete, `value` is the start of the deleted value. */
+export interface PastChange extends ChangePosition, Pick<KeyEvent, "kind">, ChangeOrigin, ValuePreview, ChangeSummary {}
+export interface ChangePage {
+  /** May be empty even if older changes exist. */
+  readonly changes: readonly PastChange[];
+  /** The store's revision. Pass it as `after` to get later changes. */
   readonly revision: number;
-  /** Size of the key plus its value. 0 for a delete. */
-  readonly bytes: number;
-  /** The start of the value, as a single line. */
-  readonly value: string;
+  /** The value to pass as `before` in the next request. Undefined on the last page. */
+  readonly next: ChangePosition | undefined;
+  /** The compact revision, if the page reaches into compacted history. */
+  readonly compacted: number | undefined;
 }
 
 export interface Updates {
@@ -167,28 +206,6 @@ export interface Updates {
   readonly health: Health | undefined;
   /** False while the console's endpoints cannot serve linearizable reads. */
   readonly hasQuorum: boolean;
-}
-
-export interface Health {
-  /** The current problems, most severe first. Empty if the cluster is healthy. */
-  readonly troubles: readonly Alert[];
-  readonly members: number;
-  /** Name of the leader. Empty if there is none. */
-  readonly leader: string;
-  readonly revision: number | undefined;
-  /** Database size of the largest member. */
-  readonly sizeBytes: number | undefined;
-  readonly quotaBytes: number | undefined;
-}
-
-export interface Alert {
-  /** "critical" if client requests are currently failing. */
-  readonly level: "critical" | "warning";
-  /** The problem and its impact. */
-  readonly what: string;
-  readonly remedy: string;
-  /** Shell commands for diagnosing or fixing the problem, in the order to run them. */
-  readonly commands: readonly string[];
 }
 
 /** A prefix and the position to read from. */
@@ -233,18 +250,18 @@ interface FindRequest extends AtRevision {
   readonly from?: string | undefined;
 }
 export interface SearchPage {
-  readonly found: readonly { readonly key: string; readonly value: string }[];
+  readonly found: readonly (Maskable & { readonly key: string; readonly value: string })[];
   /** Number of keys scanned. */
   readonly looked: number;
   readonly next: string | undefined;
 }
 
 /** A value formatted for display. */
-export interface DisplayValue {
+export interface DisplayValue extends Maskable {
   readonly syntax: "JSON" | "YAML" | "text" | "hex";
   /** Description of the value's type and size. */
   readonly about: string;
-  /** The display text. JSON is indented, and a binary value is a hex dump of its first bytes. */
+  /** The display text. JSON is indented, gzip is unpacked, and a binary value is a hex dump of its first bytes. */
   readonly text: string;
   /** The value as stored. Undefined for a binary value, which the console cannot edit. */
   readonly raw: string | undefined;
@@ -268,13 +285,7 @@ export interface KeyResponse {
 }
 
 export interface History {
-  readonly changes: readonly (ChangeOrigin & {
-    readonly kind: KeyEvent["kind"];
-    readonly revision: number;
-    readonly bytes: number;
-    /** A short summary of the change, if there is one. */
-    readonly summary: string | undefined;
-  })[];
+  readonly changes: readonly (ChangeOrigin & ChangeSummary & Pick<KeyEvent, "kind" | "revision" | "bytes">)[];
   /** Number of older changes that were omitted. */
   readonly older: number;
   /** The compact revision. Undefined if the history is complete. */
@@ -292,47 +303,6 @@ export interface Change {
   readonly others: readonly Pick<KeyEvent, "kind" | "key">[];
 }
 
-/** A member's request rate and latencies. Undefined means unknown. */
-export interface Load {
-  readonly callsPerSecond: number | undefined;
-  /** Latency of a linearizable read. */
-  readonly readMs: number | undefined;
-  /** Latency of a disk write (fsync). */
-  readonly fsyncMs: number | undefined;
-}
-
-export interface MemberView extends Load {
-  readonly id: string;
-  readonly name: string;
-  readonly clientUrls: readonly string[];
-  readonly peerUrls: readonly string[];
-  readonly role: string;
-  /** The reason why the member is unreachable. */
-  readonly problem: string | undefined;
-  readonly version: string | undefined;
-  /** Number of log entries by which this member's applied index trails the highest applied index in the cluster. */
-  readonly lag: number | undefined;
-  readonly sizeBytes: number | undefined;
-  readonly inUseBytes: number | undefined;
-  readonly quotaBytes: number | undefined;
-}
-
-/** One sample for the charts. Undefined means unknown. */
-export interface ClusterSample {
-  readonly timeMs: number;
-  readonly callsPerSecond: number | undefined;
-  readonly writesPerSecond: number | undefined;
-  /** Latency of a linearizable read on the slowest member. */
-  readonly readMs: number | undefined;
-  readonly sizeBytes: number | undefined;
-  /** Keyed by member id. */
-  readonly members: Readonly<Record<string, Load>>;
-}
-export interface ClusterResponse {
-  readonly members: readonly MemberView[];
-  readonly moments: readonly ClusterSample[];
-}
-
 export interface LeaseView {
   readonly id: string;
   readonly ttl: number;
@@ -340,11 +310,13 @@ export interface LeaseView {
   /** The attached keys. In the response to `leases`, only the first few are included. */
   readonly keys: readonly string[];
   readonly keyCount: number;
+  /** A hash of the names of all attached keys. */
+  readonly keysDigest: string;
 }
 /** The wait queue of a lock or an election. The first entry is the holder or leader. */
 export interface WaitQueue {
   readonly name: string;
-  readonly claims: readonly { readonly key: string; readonly lease: string; readonly value: string }[];
+  readonly claims: readonly (ValuePreview & { readonly key: string; readonly lease: string })[];
 }
 export interface LeasesResponse {
   readonly leases: readonly LeaseView[];
@@ -352,6 +324,14 @@ export interface LeasesResponse {
   readonly count: number;
   readonly lines: readonly WaitQueue[];
 }
+
+type Revoke = { readonly id: string } & ({ readonly keysDigest: string } | { readonly force: true });
+export type RevokeResponse =
+  | { readonly kind: "done"; readonly keys: number }
+  /** The lease no longer exists. */
+  | { readonly kind: "gone" }
+  /** Keys were attached or detached. `lease` is the current state. */
+  | { readonly kind: "conflict"; readonly lease: LeaseView };
 
 export interface Grant {
   readonly name: string;
@@ -450,7 +430,7 @@ export interface RevisionAtTime {
 }
 
 export interface Differences {
-  readonly differences: readonly (Pick<KeyEvent, "kind" | "key"> & { readonly summary: string | undefined })[];
+  readonly differences: readonly (Pick<KeyEvent, "kind" | "key"> & ChangeSummary)[];
   readonly next: string | undefined;
 }
 

@@ -288,7 +288,7 @@ describe("writing", () => {
   const put = { key: "app/name", value: "store", ifRevision: 0 };
 
   it("is unavailable without --write", async () => {
-    for (const route of ["put", "count", "delete", "revert", "undo", "relocate", "import"]) {
+    for (const route of ["put", "count", "delete", "revert", "undo", "relocate", "import", "revoke"]) {
       expect((await callApi(readOnly, route, { ...put, revision: 99 })).status).toBe(404);
     }
     expect((await client.get("app/name"))?.value).toBe("shop");

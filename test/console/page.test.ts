@@ -96,18 +96,6 @@ describe.skipIf(!hasBrowser).each(servers)("the page of $name", (program) => {
     await page.getByRole("row", { name: "created a/d" }).waitFor();
   });
 
-  it("marks gaps in the list of changes", async () => {
-    const page = await fixture.open("/changes/");
-    await fixture.put({ first: "" });
-    await page.getByRole("row", { name: "created first" }).waitFor();
-    expect(await page.getByText("may be missing").count()).toBe(0);
-    await page.route("**/news", async (route) => {
-      await route.fulfill({ json: { ...(await (await route.fetch()).json()), isWhole: false } });
-    });
-    await page.getByText("Some changes may be missing here").waitFor();
-    await page.unrouteAll({ behavior: "ignoreErrors" });
-  });
-
   it("shows a notice for its full time, even if the previous notice expires while the page is stalled", async () => {
     await fixture.put({ a: "1" });
     const page = await fixture.open("/keys/a");

@@ -1,6 +1,8 @@
 /** The console over TLS for a user with limited permissions: it shows everything that the user may read, despite the denied keys. */
+
 import { afterAll, beforeAll, describe, expect, it } from "vitest";
 import { createClient, type TlsOptions } from "../../src/client/index.js";
+import type { ChangePage, Preview } from "../../src/console/messages.js";
 import { type IssuedCertificate, TestCa } from "../support/certificates.js";
 import { etcdIn, Member, type Program, residentLitecd } from "../support/member.js";
 import { realEtcdDirectory } from "../support/real-etcd.js";
@@ -130,6 +132,13 @@ describe.each(servers)("a user of $name who may read two prefixes and a key", (p
       .toMatchObject([{ key: "zoo/lion", kind: "changed", value: "seen" }]);
     const change = await callApi("change", { key: "zoo/lion", revision: 9 });
     expect(change).toMatchObject({ difference: ["@@ -1 +1 @@", "-zoo/lion", "+seen"], others: [] });
+    const { changes } = (await callApi("changes", { prefix: "" })) as unknown as ChangePage;
+    expect(changes.map(({ key }) => key).toSorted()).toEqual(["app/a", "app/b/c", "motto", "zoo/lion", "zoo/lion"]);
+    const author = program === residentLitecd ? "root" : undefined;
+    expect([changes[0]?.summary, changes[0]?.author]).toEqual(["zoo/lion → seen", author]);
+    expect(await callApi("changes", { prefix: "other/" })).toMatchObject({ changes: [] });
+    const { previews } = await callApi("previews", { keys: ["motto", "zoo/lion"] });
+    expect((previews as Preview[]).map((preview) => preview.author)).toEqual([undefined, author]);
   });
 
   it("gets the server's error for everything else", async () => {

@@ -25,6 +25,7 @@ const admin = "src/admin/";
 const failure = "src/cli/failure.ts";
 /** The layers below litectl's modules. */
 const below = [base, sdk, admin, "proto/", failure];
+const consoleMessages = ["src/console/messages.ts", "src/console/cluster-messages.ts"];
 const raftTypes = "src/server/raft/types.ts";
 const sqlite = "src/server/sqlite/";
 const metrics = "src/serving/metrics/";
@@ -92,15 +93,15 @@ const modules: readonly Module[] = [
   { prefix: "src/cli/", mayImport: [base, admin, "src/cli/"] },
 
   // The page runs in a browser and shares only the message types with its host.
-  { prefix: "src/console/messages.ts", mayImport: [base] },
-  { prefix: "src/console/host/", mayImport: [base, sdk, admin, "proto/", "src/console/messages.ts"] },
+  ...consoleMessages.map((prefix) => ({ prefix, mayImport: [base, ...consoleMessages] })),
+  { prefix: "src/console/host/", mayImport: [base, sdk, admin, "proto/", ...consoleMessages] },
   {
     prefix: "src/console/page/",
     // The page edits and merges values with the same code as litectl.
     mayImport: [
       "src/base/format-numbers.ts",
       "src/base/key-parts.ts",
-      "src/console/messages.ts",
+      ...consoleMessages,
       "src/admin/values/merge.ts",
       "src/admin/values/one-line-json.ts",
     ],

@@ -1,6 +1,7 @@
 /** Decodes values for display: JSON is indented, other text is unchanged, and binary data is described by its size and likely format. */
 import { isUtf8 } from "node:buffer";
 import { gunzipSync } from "node:zlib";
+import { errorMessage } from "../../base/error-values.js";
 import { humanSize } from "../../base/format-numbers.js";
 import { goQuote } from "../../base/go-formats.js";
 import { OperationError } from "../operation-error.js";
@@ -78,21 +79,24 @@ export function describeBinary(value: Uint8Array): string {
   return value.length > 0 && parseProtobufFields(value) !== undefined ? `${size}, looks like protobuf` : size;
 }
 
-function isGzip(value: Uint8Array): boolean {
+export function isGzip(value: Uint8Array): boolean {
   return value[0] === 0x1f && value[1] === 0x8b && value[2] === 0x08;
 }
 
 /** Maximum decompressed size. Without a limit, a 1.5 MiB value (etcd's default maximum) could expand to over 1 GiB. */
 const decompressedBytesMax = 64 * 1024 * 1024;
 
-function decompress({ key, value }: Pair): Uint8Array {
+/** Decompresses a gzip value. If it is damaged or its content exceeds `bytesMax`, returns the reason instead. */
+export function gunzip(value: Uint8Array, bytesMax: number): Uint8Array | string {
   try {
-    return gunzipSync(value, { maxOutputLength: decompressedBytesMax });
+    return gunzipSync(value, { maxOutputLength: bytesMax });
   } catch (error) {
-    const isLarge = error instanceof RangeError;
-    const reason = isLarge ? `the result exceeds ${humanSize(BigInt(decompressedBytesMax))}` : (error as Error).message;
-    throw new OperationError("failed", `failed to decompress the value of ${goQuote(key)}: ${reason}`, {
-      cause: error,
-    });
+    return error instanceof RangeError ? `the result exceeds ${humanSize(BigInt(bytesMax))}` : errorMessage(error);
   }
+}
+
+function decompress({ key, value }: Pair): Uint8Array {
+  const result = gunzip(value, decompressedBytesMax);
+  if (typeof result !== "string") return result;
+  throw new OperationError("failed", `failed to decompress the value of ${goQuote(key)}: ${result}`);
 }

@@ -3,6 +3,7 @@
  * enabled.
  */
 
+import { MomentReader } from "../../admin/changes/moment-reader.js";
 import type { ConnectedCluster } from "../../admin/connected-cluster.js";
 import {
   effectiveUser,
@@ -17,12 +18,13 @@ import { isEtcdError } from "../../client/index.js";
 import type { ApiMethod, ApiRequest, ApiResponse, ConsoleInfo } from "../messages.js";
 import { find, getPreviews, listLevel, measureSizes, search } from "./handlers/browse.js";
 import { ChangeFeed } from "./handlers/change-feed.js";
+import { listChanges } from "./handlers/change-list.js";
 import { ClusterMonitor } from "./handlers/cluster-monitor.js";
 import type { Downloads } from "./handlers/downloads.js";
 import { handleFavourites } from "./handlers/favourites.js";
 import { compareWithRevision, getRevisionAt } from "./handlers/historical-reads.js";
 import { getChange, getHistory, getKey } from "./handlers/key-details.js";
-import { getLease, listLeases } from "./handlers/leases.js";
+import { getLease, getTtls, listLeases, revokeLease } from "./handlers/leases.js";
 import { getAccess, getWritePermission } from "./handlers/users-and-roles.js";
 import { Quorum } from "./quorum-fallback.js";
 import type { RequestContext, Scope } from "./request-context.js";
@@ -58,7 +60,8 @@ export async function createHandlers(config: HandlerOptions): Promise<Handlers> 
   const canWrite = config.whyReadOnly === "";
   const quorum = new Quorum(cluster);
   const writable = canWrite ? cachedWritableRanges(cluster, quorum) : () => Promise.resolve([]);
-  const scope: Scope = { cluster, separator, readable: await readableBy(cluster), writable };
+  const readable = await readableBy(cluster);
+  const scope: Scope = { cluster, separator, readable, writable, moments: new MomentReader(client, readable) };
   const feed = new ChangeFeed(client, scope.readable, quorum);
   const monitor = new ClusterMonitor(cluster, () => void feed[Symbol.asyncDispose]()); // after a restore, the next request restarts the feed
   // Start the monitor and the change feed immediately, so that the page has the cluster's health when it loads and misses no change.
@@ -72,6 +75,7 @@ export async function createHandlers(config: HandlerOptions): Promise<Handlers> 
       if (quorum.isLost || monitor.isQuorumInDoubt) void quorum.probe();
       return { ...(await feed.since(request)), health: monitor.health, hasQuorum: !quorum.isLost };
     },
+    changes: (context, request) => listChanges(context, request, (revision) => feed.observedAt(revision)),
     cluster: (_, { since }) => monitor.since(since),
     snapshot: (context) => downloads.snapshot(context),
     download: (context, request) => downloads.value(context, request),
@@ -109,6 +113,7 @@ const readHandlers: HandlerTable = {
   compare: compareWithRevision,
   leases: listLeases,
   lease: getLease,
+  ttls: getTtls,
   access: getAccess,
   favourites: handleFavourites,
 };
@@ -125,12 +130,23 @@ const serializableReads = new Set<ApiMethod>([
   "download",
 ]);
 /** Reads that need a quorum. */
-const quorumReads = new Set<ApiMethod>(["history", "change", "at", "leases", "lease", "access", "export", "count"]);
+const quorumReads = new Set<ApiMethod>([
+  "history",
+  "change",
+  "changes",
+  "at",
+  "leases",
+  "lease",
+  "ttls",
+  "access",
+  "export",
+  "count",
+]);
 
 async function loadWriteHandlers(): Promise<HandlerTable> {
   const { put, count, remove, revert, undo } = await import("./handlers/writes.js");
   const { relocate, importFile } = await import("./handlers/copy-move-import.js");
-  return { put, count, delete: remove, revert, undo, relocate, import: importFile };
+  return { put, count, delete: remove, revert, undo, relocate, import: importFile, revoke: revokeLease };
 }
 
 /** Cache TTL for the user's write permissions. On some servers, every request for permissions appends an entry to the Raft log. */

@@ -1,29 +1,49 @@
-/** Formats values for display: JSON, YAML, text, Kubernetes objects and hex dumps. */
+/** Formats values for display: JSON, YAML, text, Kubernetes objects, gzip and hex dumps. Also flags values that look like secrets. */
 
-import { describeBinary, isText, shownValue } from "../../admin/values/decode-for-display.js";
+import { constants, gunzipSync } from "node:zlib";
+import { changeSummary } from "../../admin/values/change-summary.js";
+import { describeBinary, gunzip, isGzip, isText, shownValue } from "../../admin/values/decode-for-display.js";
 import { kubernetesObject } from "../../admin/values/kubernetes.js";
+import { looksLikeSecret } from "../../admin/values/secrets.js";
 import { detectSyntax, syntaxProblem } from "../../admin/values/syntax.js";
 import { humanSize } from "../../base/format-numbers.js";
-import type { DisplayValue } from "../messages.js";
+import type { ChangeSummary, DisplayValue, ValuePreview } from "../messages.js";
 
 /** Maximum number of bytes in the hex dump of a binary value. */
 const hexBytesMax = 4_096;
 /** Larger values are not checked for YAML syntax: parsing takes seconds and blocks all other requests. */
 const yamlBytesMax = 64 * 1024;
+/** Maximum size of an unpacked gzip value, which the browser must hold and render. */
+const unpackedBytesMax = 8_000_000;
 
-export async function formatForDisplay(value: Uint8Array): Promise<DisplayValue> {
+export async function formatForDisplay(key: string, value: Uint8Array): Promise<DisplayValue> {
+  const content = isGzip(value) ? gunzip(value, unpackedBytesMax) : value;
+  if (typeof content === "string") {
+    const stored = await formatContent(value);
+    return { ...stored, about: `${stored.about}, not unpacked: ${content}`, ...secretFlag(key, value) };
+  }
+  const shown = { ...(await formatContent(content)), ...secretFlag(key, content) };
+  // The editor would save the text without compressing it, so a gzip value has no editable form.
+  return content === value
+    ? shown
+    : { ...shown, about: `${shown.about}, unpacked from ${formatSize(value)} of gzip`, raw: undefined };
+}
+
+/** Returns the field that makes the page mask a value, if one of the values looks like a secret. */
+export function secretFlag(key: string, ...values: readonly Uint8Array[]): Pick<ValuePreview, "isSecret"> {
+  // The patterns are ASCII, so Latin-1 finds them in text and in binary formats such as protobuf alike.
+  return values.some((value) => looksLikeSecret(key, Buffer.from(value).toString("latin1"))) ? { isSecret: true } : {};
+}
+
+async function formatContent(value: Uint8Array): Promise<DisplayValue> {
   if (isText(value)) {
     const raw = Buffer.from(value).toString();
     const syntax = value.length <= yamlBytesMax ? await detectSyntax(raw) : await detectLargeJson(raw);
-    const text = syntax === "JSON" ? indentJson(value) : raw;
+    const text = syntax === "JSON" ? displayText(value) : raw;
     return { syntax: syntax ?? "text", about: `${syntax ?? "text"}, ${formatSize(value)}`, text, raw };
   }
-  const about = describeBinary(value);
-  if (kubernetesObject(value) !== undefined) {
-    const text = Buffer.from(shownValue({ key: new Uint8Array(), value }, "k8s", false)).toString();
-    return { syntax: "JSON", about, text, raw: undefined };
-  }
-  return { syntax: "hex", about, text: hexDump(value), raw: undefined };
+  const syntax = kubernetesObject(value) === undefined ? "hex" : "JSON";
+  return { syntax, about: describeBinary(value), text: displayText(value), raw: undefined };
 }
 
 async function detectLargeJson(text: string): Promise<"JSON" | undefined> {
@@ -31,8 +51,10 @@ async function detectLargeJson(text: string): Promise<"JSON" | undefined> {
   return isJson ? "JSON" : undefined;
 }
 
-function indentJson(value: Uint8Array): string {
-  return Buffer.from(shownValue({ key: new Uint8Array(), value }, "json", false)).toString();
+function displayText(value: Uint8Array): string {
+  const decoding = isText(value) ? "json" : kubernetesObject(value) && "k8s";
+  if (decoding === undefined) return hexDump(value);
+  return Buffer.from(shownValue({ key: new Uint8Array(), value }, decoding, false)).toString();
 }
 
 function formatSize(value: Uint8Array): string {
@@ -55,10 +77,43 @@ function hexDump(value: Uint8Array): string {
 // oxlint-disable-next-line no-control-regex -- control characters are what is looked for
 const unreadable = /[\ufffd\u0000-\u0008]/;
 
-/** Returns the start of a value as a single line. */
-export function previewValue(value: Uint8Array): string {
-  const beginning = value.subarray(0, 120);
+const previewBytes = 120;
+/** A preview is checked for secrets up to here, because some formats are recognized by text that follows the shown part. */
+const inspectedBytes = 1_024;
+
+/** Returns the start of a value as a single line. Reads only the start, so the cost does not depend on the value's size. */
+export function previewValue(key: string, value: Uint8Array): ValuePreview {
+  const start = (isGzip(value) ? unpackStart(value) : value).subarray(0, inspectedBytes);
   // Streaming mode drops a multi-byte character that is cut off at the end.
-  const text = new TextDecoder().decode(beginning, { stream: true });
-  return unreadable.test(text) ? describeBinary(value) : text.replaceAll(/\s+/g, " ");
+  const text = new TextDecoder().decode(start.subarray(0, previewBytes), { stream: true });
+  // The description of a binary value discloses nothing.
+  if (unreadable.test(text)) return { value: describeBinary(value) };
+  return { value: text.replaceAll(/\s+/g, " "), ...secretFlag(key, start) };
+}
+
+/** Unpacks the start of a gzip value, which yields at most about 1 MB. Returns a damaged value unchanged. */
+function unpackStart(value: Uint8Array): Uint8Array {
+  try {
+    const start = gunzipSync(value.subarray(0, inspectedBytes), { finishFlush: constants.Z_SYNC_FLUSH });
+    return start.length === 0 ? value : start;
+  } catch {
+    return value;
+  }
+}
+
+/** A change gets a summary only if the old and new values together have at most this many bytes. */
+const summarizedBytesMax = 16 * 1024;
+
+/** Returns a short summary of a change, if there is a short way to describe it. */
+export function summarizeChange(
+  key: string,
+  { before, after }: Record<"before" | "after", Uint8Array | undefined>,
+): ChangeSummary {
+  const [old, next] = [before, after].map((value) => {
+    return value !== undefined && isGzip(value) ? gunzip(value, summarizedBytesMax) : value;
+  });
+  if (typeof old !== "object" || typeof next !== "object" || old.length + next.length > summarizedBytesMax)
+    return { summary: undefined };
+  const summary = changeSummary(displayText(old), displayText(next));
+  return summary === undefined ? { summary } : { summary, ...secretFlag(key, old, next) };
 }

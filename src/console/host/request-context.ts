@@ -1,5 +1,6 @@
 /** The context that every request handler receives (the cluster and the user's permissions), and error formatting for the page. */
 import { Code } from "../../../proto/status.js";
+import type { MomentReader } from "../../admin/changes/moment-reader.js";
 import type { ConnectedCluster } from "../../admin/connected-cluster.js";
 import { deadlineText, errorText } from "../../admin/error-text.js";
 import { OperationError } from "../../admin/operation-error.js";
@@ -22,6 +23,8 @@ export interface Scope {
   readonly separator: string;
   /** The key ranges that the user may read, in key order. */
   readonly readable: readonly Interval[];
+  /** Looks up the time and author of changes to readable keys. */
+  readonly moments: MomentReader;
   /** Returns the key ranges that the user may write through this console. */
   readonly writable: () => Promise<readonly Interval[]>;
 }

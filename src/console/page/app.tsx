@@ -78,7 +78,7 @@ function OtherView({ route: { view, name } }: { readonly route: Route }): JSX.El
     case "keys":
       return <></>;
     case "changes":
-      return <ChangesView />;
+      return <ChangesView prefix={name} />;
     case "cluster":
       return <ClusterView />;
     case "leases":

@@ -1,7 +1,8 @@
 /** The page header: cluster name, read-only badge, navigation, health status and alert banner. */
 import type { JSX } from "preact";
 import { useEffect, useRef, useState } from "preact/hooks";
-import type { Alert, ConsoleInfo, Health } from "../messages.js";
+import type { Alert, Health } from "../cluster-messages.js";
+import type { ConsoleInfo } from "../messages.js";
 import { pollUpdates, takeStaleFlag } from "./api-client.js";
 import { Icon } from "./controls/icon.js";
 import { Menu } from "./controls/menu.js";

@@ -1,7 +1,7 @@
-/** Loads and caches value previews for the visible keys. */
+/** Loads and caches the previews of the visible keys, and the remaining TTLs of their leases. */
 import { useRef, useState } from "preact/hooks";
 import type { Preview } from "../messages.js";
-import { liveUpdates, useChannel, usePast, useRequest } from "./hooks.js";
+import { liveUpdates, useChannel, usePast, usePollCounter, useRequest } from "./hooks.js";
 
 const cachedMax = 20_000;
 
@@ -48,9 +48,9 @@ export function usePreviews(): Previews {
     if (revision !== undefined) return;
     if (!isWhole || cache.current.size > cachedMax) shrink();
     if (!isWhole) return want(visible.current);
-    for (const { key, bytes, value } of events) {
-      cache.current.set(key, { key, bytes, value });
-      if (wanted.keys.includes(key)) updatedByEvent.current.add(key);
+    for (const event of events) {
+      cache.current.set(event.key, event);
+      if (wanted.keys.includes(event.key)) updatedByEvent.current.add(event.key);
     }
     if (events.some(({ key }) => visible.current.includes(key))) rerender({});
   });
@@ -60,4 +60,20 @@ export function usePreviews(): Previews {
     if (missing.some((key) => !wanted.keys.includes(key))) want(missing);
   };
   return { getPreview: (key) => cache.current.get(key), setVisible, problem };
+}
+
+const ttlPollMs = 3_000;
+
+/**
+ * Returns the remaining TTL of the previews' leases, by lease ID. Polls for them, because renewing a lease causes no event. Returns none
+ * for a past revision.
+ */
+export function useTtls(previews: readonly (Preview | undefined)[]): Readonly<Record<string, number>> {
+  const ids = [...new Set(previews.flatMap((preview) => preview?.lease ?? []))].toSorted();
+  const isWanted = usePast().past === undefined && ids.length > 0;
+  const { response, problem } = useRequest("ttls", isWanted ? { ids } : undefined, usePollCounter(ttlPollMs));
+  // Keep the last TTLs while those of other rows are loading, so that the column does not flicker during scrolling.
+  const last = useRef(response);
+  last.current = problem === "" ? (response ?? last.current) : undefined;
+  return last.current?.ttls ?? {};
 }

@@ -58,7 +58,7 @@ export function pageUrl(context: string | undefined, base = location.origin + lo
 /** Converts a link to another user's console into a link to this console. Returns undefined if the text is not a console link. */
 export function toLocalLink(text: string): string | undefined {
   const [, query = "", hash] =
-    /^https?:\/\/[^\s?#]+(\?context=[\w.-]+)?(#\/(?:keys|below|leases)\/\S*)$/.exec(text.trim()) ?? [];
+    /^https?:\/\/[^\s?#]+(\?context=[\w.-]+)?(#\/(?:keys|below|changes|leases)\/\S*)$/.exec(text.trim()) ?? [];
   return hash === undefined ? undefined : location.pathname + (query || location.search) + hash;
 }
 

@@ -9,7 +9,7 @@ import type { Measurement, MemberLoad } from "../../../admin/members/load-sample
 import { memberName } from "../../../admin/members/member-name.js";
 import { hexId } from "../../../base/format-numbers.js";
 import { shellQuote } from "../../../base/shell-quote.js";
-import type { Alert } from "../../messages.js";
+import type { Alert } from "../../cluster-messages.js";
 
 /** The active alarms, or the error message if they could not be listed. */
 export type Alarms = readonly { readonly alarm: string; readonly member: string }[] | string;

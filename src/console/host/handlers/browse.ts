@@ -8,14 +8,16 @@ import { compileGlob, type Glob } from "../../../admin/keys/glob.js";
 import { borrowed, intervalToKeyRange } from "../../../admin/keys/ranges.js";
 import { matchIn, Search } from "../../../admin/keys/search.js";
 import { Tree } from "../../../admin/keys/tree.js";
+import { leaseId } from "../../../base/format-numbers.js";
 import { byteText, byteTextToBytes } from "../../../base/go-formats.js";
 import { keyPartAt } from "../../../base/key-parts.js";
 import { type Interval, type KeyText, keyAfter, keyText, prefixInterval } from "../../../base/keys.js";
 import { mapConcurrently } from "../../../base/map-concurrently.js";
 import { bytes, type ScanPage } from "../../../client/index.js";
 import type { ApiRequest, ApiResponse, Branch, Level, SearchPage, Sizes, Span } from "../../messages.js";
-import { previewValue } from "../format-values.js";
+import { previewValue, secretFlag } from "../format-values.js";
 import { asByteText, asKeyText, type RequestContext, readableBelow } from "../request-context.js";
+import { withOrigins } from "./historical-reads.js";
 
 /** Time and size limits of one response. */
 const limits = { ms: 250, branches: 5_000, found: 200 };
@@ -81,18 +83,23 @@ export async function measureSizes(context: RequestContext, span: ApiRequest<"si
   return { parts: [...sums.values()], next };
 }
 
-/** Returns each key's size and the first bytes of its value. Keys that do not exist are omitted. */
+/** Returns each key's size, last change and lease, and the first bytes of its value. Keys that do not exist are omitted. */
 export async function getPreviews(
-  context: RequestContext,
+  { scope, client, options }: RequestContext,
   { keys, revision = 0 }: ApiRequest<"previews">,
 ): Promise<ApiResponse<"previews">> {
-  const previews = await mapConcurrently(keys, async (key) => {
-    const kv = await context.client.as(bytes).get(byteTextToBytes(key), { ...context.options, revision });
-    return kv === undefined
-      ? []
-      : [{ key, bytes: kv.keyBytes.length + kv.value.length, value: previewValue(kv.value) }];
+  const found = await mapConcurrently(keys, async (key) => {
+    const kv = await client.as(bytes).get(byteTextToBytes(key), { ...options, revision });
+    if (kv === undefined) return [];
+    const [size, lease] = [
+      kv.keyBytes.length + kv.value.length,
+      kv.lease === undefined ? undefined : leaseId(kv.lease),
+    ];
+    return [{ key, revision: Number(kv.modRevision), bytes: size, lease, ...previewValue(key, kv.value) }];
   });
-  return { previews: previews.flat() };
+  const previews = found.flat();
+  // Timestamps cannot be read without a quorum.
+  return { previews: options.consistency === "serializable" ? previews : await withOrigins(scope, previews, options) };
 }
 
 interface Scan {
@@ -146,15 +153,24 @@ export async function search(
   const pattern = !isInValues && /[*?[]/.test(text) ? compileGlob(text, context.scope.separator) : anywhere;
   const value = isInValues ? expression : undefined;
   const searcher = new Search(context.client, { prefix: "", pattern, value, matchMsMax });
-  const found: { key: string; value: string }[] = [];
+  const found: Found[] = [];
   const span = { prefix: asKeyText(pattern.start), from: startKey({ from }), withValues: isInValues, revision };
   const next = await scan(context, span, async ({ kvs }) => {
     for (const { key, match } of await searcher.matchPage(kvs)) {
-      found.push({ key: byteText(key), value: match === undefined ? "" : match.before + match.text + match.after });
+      const excerpt = match === undefined ? "" : match.before + match.text + match.after;
+      const value = match && kvs.find(({ keyBytes }) => Buffer.compare(keyBytes, key) === 0)?.value;
+      found.push(toFound(byteText(key), excerpt, value));
     }
     return found.length < limits.found ? "more" : "enough";
   });
   return { found, looked: searcher.state.done, next };
+}
+
+type Found = SearchPage["found"][number];
+
+/** An excerpt can lack the name that marks it as a secret, so the whole value is checked. */
+function toFound(key: string, excerpt: string, value: Uint8Array | undefined): Found {
+  return { key, value: excerpt, ...(excerpt === "" || value === undefined ? {} : secretFlag(key, value)) };
 }
 
 /** Number of characters shown before a match in a value. */
@@ -169,7 +185,7 @@ export async function find(
   { words, among, from, revision }: ApiRequest<"find">,
 ): Promise<SearchPage> {
   const expressions = words.map((word) => new RegExp(escapeRegExp(word), "iu"));
-  const found: { key: string; value: string }[] = [];
+  const found: Found[] = [];
   let looked = 0;
   const span = { prefix: "", from: startKey({ from }), withValues: among === "values", revision };
   const next = await scan(context, span, async ({ kvs }) => {
@@ -178,7 +194,7 @@ export async function find(
       const key = byteText(keyBytes);
       const missing = expressions.filter((expression) => !expression.test(key));
       const text = among === "names" ? (missing.length === 0 ? "" : undefined) : excerptWith(missing, value);
-      if (text !== undefined) found.push({ key, value: text });
+      if (text !== undefined) found.push(toFound(key, text, value));
     }
     return found.length < limits.found ? "more" : "enough";
   });

@@ -3,16 +3,18 @@
  * events.
  */
 import { setTimeout as delay } from "node:timers/promises";
+import { MomentReader } from "../../../admin/changes/moment-reader.js";
 import { summarizeEvent } from "../../../admin/keys/key-history.js";
 import { borrowed, intervalToKeyRange } from "../../../admin/keys/ranges.js";
+import { leaseId } from "../../../base/format-numbers.js";
 import { byteText } from "../../../base/go-formats.js";
-import { contains, type Interval } from "../../../base/keys.js";
+import type { Interval } from "../../../base/keys.js";
 import { type EtcdClient, isEtcdError, isHistoryGone, type Watch, type WatchEvent } from "../../../client/index.js";
-import type { ApiRequest, KeyEvent, Updates } from "../../messages.js";
+import type { ApiRequest, ChangeOrigin, KeyEvent, Updates } from "../../messages.js";
 import { previewValue } from "../format-values.js";
 import type { Quorum } from "../quorum-fallback.js";
-import { asKeyText, describeError } from "../request-context.js";
-import { toChangeOrigin } from "./historical-reads.js";
+import { describeError } from "../request-context.js";
+import { withOrigins } from "./historical-reads.js";
 
 const bufferedEventsMax = 5_000;
 /** Maximum number of events in one response. */
@@ -38,7 +40,7 @@ export class ChangeFeed implements AsyncDisposable {
   private readonly buffer: KeyEvent[] = [];
   /** Events whose timestamps were already requested from the server. */
   private readonly timestamped = new WeakSet<KeyEvent>();
-  private hasServerTimestamps = true;
+  private readonly moments: MomentReader;
   /** Sequence number of the last event. */
   private last = 0;
   /** The buffer contains every event after this sequence number. */
@@ -59,6 +61,7 @@ export class ChangeFeed implements AsyncDisposable {
     this.quorum = quorum;
     this.client = client;
     this.intervals = intervals;
+    this.moments = new MomentReader(client, intervals);
   }
 
   /** Returns the events after sequence number `since`. Waits briefly if there are none. */
@@ -88,27 +91,24 @@ export class ChangeFeed implements AsyncDisposable {
     const unknown = events.filter((event) => !this.timestamped.has(event));
     // Fetching timestamps needs a quorum. Skip the fetch during an outage, because it would delay the response that reports the outage to
     // the page.
-    if (unknown.length === 0 || !this.hasServerTimestamps || this.quorum.isLost) return events;
-    for (const interval of this.intervals) {
-      const inInterval = unknown.filter(({ key }) => contains(interval, asKeyText(key)));
-      if (inInterval.length === 0) continue;
-      try {
-        const known = await this.client.moments(
-          intervalToKeyRange(interval),
-          inInterval.map(({ revision }) => revision),
-        );
-        for (const event of inInterval) {
-          const timestamp = known.get(BigInt(event.revision));
-          this.timestamped.add(event);
-          if (timestamp?.time !== undefined) Object.assign(event, toChangeOrigin(timestamp));
-        }
-      } catch (error) {
-        // Return the events anyway, with their arrival times.
-        if (!isEtcdError(error)) throw error;
-        if (error.code === "Unsupported") this.hasServerTimestamps = false;
+    if (this.quorum.isLost) return events;
+    try {
+      for (const [at, dated] of (await withOrigins({ moments: this.moments }, unknown, {})).entries()) {
+        const event = unknown[at] as KeyEvent;
+        this.timestamped.add(event);
+        if (dated.timeMs !== undefined) Object.assign(event, dated, { isObserved: false });
       }
+    } catch (error) {
+      // Return the events anyway, with their arrival times.
+      if (!isEtcdError(error)) throw error;
     }
     return events;
+  }
+
+  /** Returns the time at which the feed received a revision, or undefined if the revision is not buffered. */
+  observedAt(revision: number): ChangeOrigin | undefined {
+    const event = this.buffer.findLast((buffered) => buffered.revision === revision);
+    return event?.isObserved === true ? { timeMs: event.timeMs, doubt: event.doubt, isObserved: true } : undefined;
   }
 
   async [Symbol.asyncDispose](): Promise<void> {
@@ -190,7 +190,8 @@ export class ChangeFeed implements AsyncDisposable {
   }
 
   private append(event: WatchEvent<Uint8Array>): void {
-    const isPut = event.type === "put";
+    const kv = event.type === "put" ? event.kv : undefined;
+    const key = byteText(event.type === "put" ? event.kv.keyBytes : event.keyBytes);
     const { kind, revision } = summarizeEvent(event);
     this.buffer.push({
       kind,
@@ -198,9 +199,11 @@ export class ChangeFeed implements AsyncDisposable {
       number: ++this.last,
       timeMs: Date.now(),
       doubt: "time observed by the console",
-      key: byteText(isPut ? event.kv.keyBytes : event.keyBytes),
-      bytes: isPut ? event.kv.keyBytes.length + event.kv.value.length : 0,
-      value: isPut ? previewValue(event.kv.value) : "",
+      isObserved: true,
+      key,
+      bytes: kv === undefined ? 0 : kv.keyBytes.length + kv.value.length,
+      lease: kv?.lease === undefined ? undefined : leaseId(kv.lease),
+      ...(kv === undefined ? { value: "" } : previewValue(key, kv.value)),
     });
     if (this.buffer.length > bufferedEventsMax) this.completeAfter = this.buffer.shift()?.number ?? this.completeAfter;
   }

@@ -9,7 +9,7 @@ import { describeLostQuorum, metricsAt } from "../../../admin/members/leader-fro
 import { LoadSampler, type Measurement, type MemberLoad } from "../../../admin/members/load-sampler.js";
 import { memberName } from "../../../admin/members/member-name.js";
 import { hexId } from "../../../base/format-numbers.js";
-import type { ClusterResponse, ClusterSample, Health, Load, MemberView } from "../../messages.js";
+import type { ClusterResponse, ClusterSample, Health, Load, MemberView } from "../../cluster-messages.js";
 import { describeError } from "../request-context.js";
 import { type Alarms, buildAlerts, lockedOutAlert, unreachableAlert } from "./alerts.js";
 

@@ -2,14 +2,20 @@
 
 import { Comparison, type Difference } from "../../../admin/keys/compare-keys.js";
 import { intervalToKeyRange } from "../../../admin/keys/ranges.js";
-import { changeSummary } from "../../../admin/values/change-summary.js";
 import { leaseId } from "../../../base/format-numbers.js";
 import { byteText } from "../../../base/go-formats.js";
 import { findRevision } from "../../../base/revision-at.js";
-import { isEtcdError, type Moment } from "../../../client/index.js";
-import type { ApiRequest, ChangeOrigin, Differences, KeyEvent, RevisionAtTime } from "../../messages.js";
-import { formatForDisplay } from "../format-values.js";
-import { asKeyText, type RequestContext, readableBelow } from "../request-context.js";
+import { type CallOptions, isEtcdError, type Moment } from "../../../client/index.js";
+import type {
+  ApiRequest,
+  ChangeOrigin,
+  ChangePosition,
+  Differences,
+  KeyEvent,
+  RevisionAtTime,
+} from "../../messages.js";
+import { summarizeChange } from "../format-values.js";
+import { asKeyText, type RequestContext, readableBelow, type Scope } from "../request-context.js";
 
 function format(time: Date): string {
   return time.toLocaleString("en-GB", { dateStyle: "medium", timeStyle: "medium" });
@@ -39,8 +45,6 @@ export async function getRevisionAt(
 
 /** Time and size limits of one response. */
 const limits = { ms: 250, found: 200 };
-/** A change gets a summary only if the old and new values together have at most this many bytes. */
-const summarizedMax = 16 * 1024;
 
 export async function compareWithRevision(
   { scope, client, options }: RequestContext,
@@ -54,8 +58,12 @@ export async function compareWithRevision(
     const comparison = new Comparison(then, { client, range, options });
     for await (const found of comparison.run()) {
       for (const { difference, key, here, there } of found) {
-        const summary = await summarizeChange(here?.value, there?.value);
-        differences.push({ kind: kinds[difference], key: byteText(key), summary });
+        const name = byteText(key);
+        differences.push({
+          kind: kinds[difference],
+          key: name,
+          ...summarizeChange(name, { before: here?.value, after: there?.value }),
+        });
       }
       if (performance.now() < endMs && differences.length < limits.found) continue;
       return { differences, next: byteText(Buffer.concat([comparison.position, Uint8Array.of(0)])) };
@@ -70,13 +78,15 @@ const kinds: Readonly<Record<Difference, KeyEvent["kind"]>> = {
   changed: "changed",
 };
 
-/** Returns a short summary of a change, or undefined if there is no short way to describe it. */
-export async function summarizeChange(
-  before: Uint8Array | undefined,
-  after: Uint8Array | undefined,
-): Promise<string | undefined> {
-  if (before === undefined || after === undefined || before.length + after.length > summarizedMax) return undefined;
-  return changeSummary((await formatForDisplay(before)).text, (await formatForDisplay(after)).text);
+/** Adds the server's time and author to each change, if they are known. */
+export async function withOrigins<T extends ChangePosition>(
+  { moments }: Pick<Scope, "moments">,
+  changes: readonly T[],
+  options: CallOptions,
+): Promise<(T & ChangeOrigin)[]> {
+  const positions = changes.map(({ revision, key }) => ({ revision: BigInt(revision), key: asKeyText(key) }));
+  const known = await moments.read(positions, options);
+  return changes.map((change) => ({ ...change, ...toChangeOrigin(known.get(BigInt(change.revision)) ?? {}) }));
 }
 
 export function toChangeOrigin({ time, uncertain, user, expired }: Moment): ChangeOrigin {

@@ -8,9 +8,9 @@ import { byteText, byteTextToBytes } from "../../../base/go-formats.js";
 import { contains, type Interval } from "../../../base/keys.js";
 import { bytes, CompactedError, type KeyValue } from "../../../client/index.js";
 import type { ApiRequest, Change, History, KeyResponse, KeyView } from "../../messages.js";
-import { formatForDisplay } from "../format-values.js";
+import { formatForDisplay, summarizeChange } from "../format-values.js";
 import { asKeyText, type RequestContext } from "../request-context.js";
-import { summarizeChange, toChangeOrigin } from "./historical-reads.js";
+import { toChangeOrigin } from "./historical-reads.js";
 import { getWritePermission } from "./users-and-roles.js";
 
 export async function getKey(context: RequestContext, { key, revision }: ApiRequest<"key">): Promise<KeyResponse> {
@@ -26,7 +26,7 @@ export async function getKey(context: RequestContext, { key, revision }: ApiRequ
 export async function toKeyView(context: RequestContext, kv: KeyValue<Uint8Array>): Promise<KeyView> {
   return {
     key: byteText(kv.keyBytes),
-    value: await formatForDisplay(kv.value),
+    value: await formatForDisplay(byteText(kv.keyBytes), kv.value),
     createRevision: Number(kv.createRevision),
     modRevision: Number(kv.modRevision),
     version: kv.version,
@@ -59,9 +59,9 @@ export async function getHistory(
       compacted = revision;
       continue;
     }
-    const [size, summary] =
-      past.kind === "deleted" ? [0, undefined] : [past.value.length, await summarizeChange(past.before, past.value)];
-    changes.push({ ...toChangeOrigin(past), kind: past.kind, revision, bytes: size, summary });
+    const after = past.kind === "deleted" ? undefined : past.value;
+    const summary = summarizeChange(key, { before: past.before, after });
+    changes.push({ ...toChangeOrigin(past), kind: past.kind, revision, bytes: after?.length ?? 0, ...summary });
     if (changes.length <= changesMax) continue;
     changes.shift();
     older++;
@@ -79,7 +79,7 @@ export async function getChange(context: RequestContext, { key, revision }: ApiR
     valueAt(context, key, revision - 1),
     otherKeysChangedAt(context, key, revision),
   ]);
-  const [value, old] = [after && (await formatForDisplay(after)), before && (await formatForDisplay(before))];
+  const [value, old] = [after && (await formatForDisplay(key, after)), before && (await formatForDisplay(key, before))];
   const lines = before === undefined ? undefined : diffLines(old?.text ?? "", value?.text ?? "");
   const left = (lines?.length ?? 0) - linesMax;
   return {

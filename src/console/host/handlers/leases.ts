@@ -1,11 +1,12 @@
-/** Lists leases with their keys. Also lists the wait queues of locks and elections, which are derived from the leased keys. */
+/** Lists and revokes leases. Also lists the wait queues of locks and elections, which are derived from the leased keys. */
 
+import { createHash } from "node:crypto";
 import { leaseId } from "../../../base/format-numbers.js";
-import { byteText, byteTextToBytes, parseInteger } from "../../../base/go-formats.js";
+import { byteText, byteTextToBytes, InputError, parseInteger } from "../../../base/go-formats.js";
 import { prefixInterval } from "../../../base/keys.js";
 import { mapConcurrently } from "../../../base/map-concurrently.js";
-import { bytes, type LeaseInfo } from "../../../client/index.js";
-import type { ApiRequest, ApiResponse, LeasesResponse, LeaseView, WaitQueue } from "../../messages.js";
+import { bytes, isEtcdError, type LeaseInfo } from "../../../client/index.js";
+import type { ApiRequest, ApiResponse, LeasesResponse, LeaseView, RevokeResponse, WaitQueue } from "../../messages.js";
 import { previewValue } from "../format-values.js";
 import { asKeyText, type RequestContext, readableBelow } from "../request-context.js";
 
@@ -35,19 +36,61 @@ export async function getLease(
   { client, options }: RequestContext,
   { id }: ApiRequest<"lease">,
 ): Promise<ApiResponse<"lease">> {
-  const info = await client.leases.timeToLive(parseInteger(id, { base: 16, sign: "signed" }), {
-    ...options,
-    keys: true,
-  });
+  const info = await client.leases.timeToLive(parseLeaseId(id), { ...options, keys: true });
   return { lease: info && toLeaseView(info, info.keys.length) };
+}
+
+/** Throws InputError for an invalid lease id, or for too many. */
+export async function getTtls(
+  { client, options }: RequestContext,
+  { ids }: ApiRequest<"ttls">,
+): Promise<ApiResponse<"ttls">> {
+  if (ids.length > leasesMax) throw new InputError(`too many leases in one request: the maximum is ${leasesMax}`);
+  const infos = await mapConcurrently(ids, (id) => client.leases.timeToLive(parseLeaseId(id), options));
+  return {
+    ttls: Object.fromEntries(infos.flatMap((info) => (info === undefined ? [] : [[leaseId(info.id), info.ttl]]))),
+  };
+}
+
+/**
+ * Revokes a lease if it still has the keys that the user confirmed. etcd's API has no conditional revoke, so a key that is attached right
+ * after the check is deleted too. Throws InputError unless the request has exactly one of `keysDigest` and `force: true`.
+ */
+export async function revokeLease(
+  { client, options }: RequestContext,
+  request: ApiRequest<"revoke">,
+): Promise<RevokeResponse> {
+  const { keysDigest, force }: { readonly id: string; readonly keysDigest?: unknown; readonly force?: unknown } =
+    request;
+  const isValid = force === undefined ? typeof keysDigest === "string" : force === true && keysDigest === undefined;
+  if (!isValid) throw new InputError('a revoke request must have either "keysDigest" or "force": true');
+  const id = parseLeaseId(request.id);
+  const info = await client.leases.timeToLive(id, { ...options, keys: true });
+  if (info === undefined) return { kind: "gone" };
+  const lease = toLeaseView(info, info.keys.length);
+  if (force === undefined && lease.keysDigest !== keysDigest) return { kind: "conflict", lease };
+  try {
+    await client.leases.revoke(id, options);
+    return { kind: "done", keys: lease.keyCount };
+  } catch (error) {
+    if (!isEtcdError(error, "LeaseNotFound")) throw error;
+    return { kind: "gone" };
+  }
+}
+
+function parseLeaseId(id: string): bigint {
+  return parseInteger(id, { base: 16, sign: "signed" });
 }
 
 /**
  * Converts a lease to the form that the page displays. Sorts the lease's keys, because servers return them in a different order each time.
  */
 function toLeaseView({ id, ttl, grantedTtl, keys }: LeaseInfo, listedMax: number): LeaseView {
-  const listed = keys.toSorted((one, other) => Buffer.compare(one, other)).slice(0, listedMax);
-  return { id: leaseId(id), ttl, grantedTtl, keys: listed.map(byteText), keyCount: keys.length };
+  const sorted = keys.toSorted((one, other) => Buffer.compare(one, other));
+  const hash = createHash("sha256");
+  for (const key of sorted) hash.update(`${key.length}:`).update(key);
+  const listed = sorted.slice(0, listedMax).map(byteText);
+  return { id: leaseId(id), ttl, grantedTtl, keys: listed, keyCount: keys.length, keysDigest: hash.digest("hex") };
 }
 
 /** Returns the names of the locks and elections that use this lease. Their keys have the form `<name>/<lease id in hex>`. */
@@ -67,7 +110,7 @@ async function readQueue({ scope, client, options }: RequestContext, name: strin
   return {
     name,
     claims: claims.map(({ keyBytes, lease = 0n, value }) => {
-      return { key: byteText(keyBytes), lease: leaseId(lease), value: previewValue(value) };
+      return { key: byteText(keyBytes), lease: leaseId(lease), ...previewValue(byteText(keyBytes), value) };
     }),
   };
 }

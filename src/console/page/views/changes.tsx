@@ -1,19 +1,30 @@
-/** The Changes view: a live list of the latest changes under a prefix. */
+/** The Changes view: the changes under a prefix, newest first, with their time, author and value. It updates live. */
 import type { JSX } from "preact";
-import { useEffect, useRef, useState } from "preact/hooks";
-import type { KeyEvent, Updates } from "../../messages.js";
-import { pollUpdates } from "../api-client.js";
+import { useEffect, useState } from "preact/hooks";
+import type { PastChange } from "../../messages.js";
+import { type ChangeRows, rowsMax, useChangeList } from "../change-list.js";
 import { ErrorMessage } from "../controls/dialog.js";
 import { KeyLink } from "../controls/names.js";
-import { formatTime, printable } from "../format.js";
+import { counted, formatTime, printable } from "../format.js";
 import { useFreezeOnHover } from "../hooks.js";
+import { navigate } from "../route.js";
+import { MaskedText } from "../secrets.js";
 import { waitingText } from "./history.js";
 
-const shownMax = 300;
+/** Debounce delay while the user types a prefix. */
+const debounceMs = 200;
 
-export function ChangesView(): JSX.Element {
-  const [below, setBelow] = useState("");
-  const [isPaused, setPaused] = useState(false);
+/** The prefix is part of the route, so that a filtered list can be bookmarked and shared. */
+export function ChangesView({ prefix }: { readonly prefix: string }): JSX.Element {
+  const [typed, setTyped] = useState<string>();
+  useEffect(() => {
+    if (typed === undefined) return undefined;
+    const timer = setTimeout(() => {
+      navigate({ view: "changes", kind: "key", name: typed }, "replace");
+      setTyped((latest) => (latest === typed ? undefined : latest));
+    }, debounceMs);
+    return () => clearTimeout(timer);
+  }, [typed]);
   return (
     <main class="page">
       <div class="title">
@@ -21,134 +32,122 @@ export function ChangesView(): JSX.Element {
         <p class="tools">
           <input
             type="search"
-            value={below}
+            value={typed ?? prefix}
             placeholder="Filter by prefix"
             aria-label="Filter by prefix"
             spellcheck={false}
-            onInput={(event) => setBelow(event.currentTarget.value)}
+            onInput={(event) => setTyped(event.currentTarget.value)}
           />
-          <button type="button" onClick={() => setPaused(!isPaused)}>
-            {isPaused ? "Resume" : "Pause"}
-          </button>
         </p>
       </div>
-      <ChangeList key={below} below={below} isPaused={isPaused} />
+      <ChangeList key={prefix} prefix={prefix} />
     </main>
   );
 }
 
-interface ListProps {
-  readonly below: string;
-  readonly isPaused: boolean;
-}
-
-/** A change, or a marker for missed changes. */
-type ChangeRow = KeyEvent | { readonly kind: "gap"; readonly number: number };
-
-/** Prepends the new events to the rows, newest first. */
-function withUpdates(
-  lines: readonly ChangeRow[],
-  { events, isWhole, until }: Updates,
-  isFirst: boolean,
-): readonly ChangeRow[] {
-  const isMissing = !isWhole && !isFirst && lines[0]?.kind !== "gap";
-  if (events.length === 0 && !isMissing) return lines;
-  return [...events.toReversed(), ...(isMissing ? [{ kind: "gap", number: -until } as const] : []), ...lines].slice(
-    0,
-    shownMax,
-  );
-}
-
-/** Polls for changes. While polling is paused, the console's host process buffers the events. */
-function useChanges({ below, isPaused }: ListProps): {
-  readonly lines: readonly ChangeRow[];
-  readonly problem: string;
-} {
-  const [lines, setLines] = useState<readonly ChangeRow[]>([]);
-  const [problem, setProblem] = useState("");
-  const since = useRef(0);
-  useEffect(() => {
-    if (isPaused) return undefined;
-    const abort = new AbortController();
-    const onUpdates: Parameters<typeof pollUpdates>[1] = (updates, requestError) => {
-      setProblem(updates?.problem ?? requestError);
-      if (updates === undefined) return;
-      const isFirst = since.current === 0;
-      since.current = updates.until;
-      setLines((old) => withUpdates(old, updates, isFirst));
-    };
-    void pollUpdates({ since: since.current, below }, onUpdates, abort.signal);
-    return () => abort.abort();
-  }, [below, isPaused]);
-  return { lines, problem };
-}
-
-export function ChangeList(props: ListProps): JSX.Element {
-  const { lines, problem } = useChanges(props);
-  const { shown, pointer } = useFreezeOnHover(lines);
-  const newest = shown.find(({ kind }) => kind !== "gap")?.number ?? 0;
-  const waiting = lines.filter(({ number }) => number > newest).length;
-  const events = shown.filter((line) => line.kind !== "gap");
-  const hasAuthors = events.some(({ author }) => author !== undefined);
+export function ChangeList({ prefix }: { readonly prefix: string }): JSX.Element {
+  const { rows, problem, isLoadingOlder, isPaused, setPaused, loadOlder } = useChangeList(prefix);
+  const { shown: frozen, pointer } = useFreezeOnHover(rows);
+  // A paused list grows only at its end, so no row moves under the pointer.
+  const shown = isPaused ? rows : frozen;
+  const waiting = rows?.changes.filter(({ revision }) => revision > (shown?.revision ?? 0)).length ?? 0;
   return (
     <>
-      <p class="facts">
-        {props.isPaused ? "Paused" : waiting > 0 ? waitingText(waiting) : `Live, showing the last ${shownMax} changes`}
-      </p>
+      <div class="toolbar">
+        <span class="note">{isPaused ? "Paused" : waiting > 0 ? waitingText(waiting) : "Live, newest first"}</span>
+        <button type="button" onClick={() => setPaused(!isPaused)}>
+          {isPaused ? "Resume" : "Pause"}
+        </button>
+      </div>
       <ErrorMessage text={problem} />
-      {shown.length === 0 ? (
-        <p class="empty">No changes since the console started watching.</p>
+      {shown !== undefined && shown.changes.length > 0 && <ChangeTable rows={shown} pointer={pointer} />}
+      {shown === undefined || isLoadingOlder ? (
+        problem === "" && <p class="note older">Reading the history …</p>
       ) : (
-        <table class="card changes" {...pointer}>
-          <thead>
-            <tr>
-              <th>Time</th>
-              {hasAuthors && <th class="wide">By</th>}
-              <th>Change</th>
-              <th>Key</th>
-              <th class="figure wide">Revision</th>
-              <th class="wide">Value</th>
-            </tr>
-          </thead>
-          <tbody>
-            {shown.map((line) => (
-              <ChangeTableRow key={line.number} line={line} hasAuthors={hasAuthors} />
-            ))}
-          </tbody>
-        </table>
+        <ListEnd rows={shown} prefix={prefix} onOlder={loadOlder} />
       )}
-      {events.some(({ doubt }) => doubt !== undefined) && (
+      {shown?.changes.some(({ doubt }) => doubt !== undefined) && (
         <p class="note">* Approximate time: no reliable server timestamp is available for this change.</p>
       )}
     </>
   );
 }
 
-function ChangeTableRow({ line, hasAuthors }: { readonly line: ChangeRow; readonly hasAuthors: boolean }): JSX.Element {
-  if (line.kind === "gap") {
-    return (
-      <tr class="gap">
-        <td colSpan={hasAuthors ? 6 : 5}>
-          Some changes may be missing here: the console was idle, or changes arrived too quickly. Open a key's history
-          to see all of its changes.
-        </td>
-      </tr>
-    );
-  }
-  const { timeMs, doubt, author, kind, key, revision, value } = line;
+interface ListEndProps {
+  readonly rows: ChangeRows;
+  readonly prefix: string;
+  readonly onOlder: () => void;
+}
+
+function ListEnd({ rows: { changes, next, compacted }, prefix, onOlder }: ListEndProps): JSX.Element {
   return (
-    <tr class="new">
-      <td class="faint" title={doubt}>
-        {timeMs === undefined ? "–" : formatTime(timeMs)}
-        {doubt === undefined ? "" : "*"}
-      </td>
+    <>
+      {changes.length === 0 && <p class="empty">There are no changes{prefix === "" ? "" : " under this prefix"}.</p>}
+      {compacted !== undefined && (
+        <p class="note older">
+          History was compacted at r{compacted}. Up to there, only the last change of each key that still existed is
+          available.
+        </p>
+      )}
+      {next !== undefined && changes.length < rowsMax && (
+        <p class="older">
+          <button type="button" onClick={onOlder}>
+            Show older changes
+          </button>
+        </p>
+      )}
+      {next !== undefined && changes.length >= rowsMax && (
+        <p class="note older">
+          Showing the last {counted(changes.length, "change")}. For older ones, use a longer prefix, or{" "}
+          <code>litectl history --prefix</code>.
+        </p>
+      )}
+    </>
+  );
+}
+
+interface TableProps {
+  readonly rows: ChangeRows;
+  readonly pointer: ReturnType<typeof useFreezeOnHover>["pointer"];
+}
+
+function ChangeTable({ rows: { changes, openedAt }, pointer }: TableProps): JSX.Element {
+  const hasTimes = changes.some(({ timeMs }) => timeMs !== undefined);
+  const hasAuthors = changes.some(({ author }) => author !== undefined);
+  const row = ({ timeMs, doubt, author, kind, key, revision, summary, value, isSecret }: PastChange): JSX.Element => (
+    <tr key={`${revision} ${key}`} class={revision > openedAt ? "new" : undefined}>
+      {hasTimes && (
+        <td class="faint" title={doubt}>
+          {timeMs === undefined ? "–" : formatTime(timeMs)}
+          {doubt === undefined ? "" : "*"}
+        </td>
+      )}
       {hasAuthors && <td class="wide">{printable(author ?? "")}</td>}
       <td class={kind}>{kind}</td>
       <td class="long">
         <KeyLink name={key} />
       </td>
       <td class="figure faint wide">{revision}</td>
-      <td class="start rest wide">{printable(value)}</td>
+      <td class="start rest wide">
+        <MaskedText name={key} isSecret={isSecret}>
+          {kind === "deleted" ? value !== "" && <del>{printable(value)}</del> : printable(summary ?? value)}
+        </MaskedText>
+      </td>
     </tr>
+  );
+  return (
+    <table class="card changes" {...pointer}>
+      <thead>
+        <tr>
+          {hasTimes && <th>Time</th>}
+          {hasAuthors && <th class="wide">By</th>}
+          <th>Change</th>
+          <th>Key</th>
+          <th class="figure wide">Revision</th>
+          <th class="wide">Value</th>
+        </tr>
+      </thead>
+      <tbody>{changes.map(row)}</tbody>
+    </table>
   );
 }

@@ -4,7 +4,7 @@
  */
 import type { JSX } from "preact";
 import { useRef } from "preact/hooks";
-import type { ClusterResponse, ClusterSample, Load, MemberView } from "../../messages.js";
+import type { ClusterResponse, ClusterSample, Load, MemberView } from "../../cluster-messages.js";
 import { callApi, download } from "../api-client.js";
 import { ErrorMessage } from "../controls/dialog.js";
 import { Icon } from "../controls/icon.js";

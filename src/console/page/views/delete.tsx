@@ -10,7 +10,9 @@ import { counted, number, printable } from "../format.js";
 import { useAbout, useRequest } from "../hooks.js";
 
 /** To delete more keys than this, the user must type the prefix or the cluster name. */
-const oneClickKeysMax = 100;
+export const oneClickKeysMax = 100;
+/** A longer list of names scrolls. */
+const unscrolledMax = 10;
 
 interface DeleteProps extends PartList {
   /** The prefix that contains the selection, or the selected key or prefix itself. */
@@ -80,16 +82,24 @@ function deletedText([first, second]: PartList["parts"], within: string, keys: n
   return within === "" ? counted(keys, "key") : `${counted(keys, "key")} under ${printable(within)}`;
 }
 
-function FirstNames({ count: { keys, first } }: { readonly count: Count }): JSX.Element {
+/** Lists the first of the `count` keys that a dialog is about to delete. */
+export function KeyNames({ names, count }: { readonly names: readonly string[]; readonly count: number }): JSX.Element {
   const nameText = useNameText();
+  // A list that scrolls must be reachable with the keyboard. A short list must not take the dialog's initial focus.
+  return (
+    <ul class="names" aria-label="Keys to delete" tabIndex={names.length > unscrolledMax ? 0 : undefined}>
+      {names.map((name) => (
+        <li key={name}>{nameText(name)}</li>
+      ))}
+      {count > names.length && <li class="note">and {number(count - names.length)} more</li>}
+    </ul>
+  );
+}
+
+function FirstNames({ count: { keys, first } }: { readonly count: Count }): JSX.Element {
   return (
     <>
-      <ul class="names">
-        {first.map((name) => (
-          <li key={name}>{nameText(name)}</li>
-        ))}
-        {keys > first.length && <li class="note">and {number(keys - first.length)} more</li>}
-      </ul>
+      <KeyNames names={first} count={keys} />
       <p class="note">
         You can undo this delete until the history is compacted. Undo does not restore locks, or keys whose lease has
         expired.

@@ -10,6 +10,7 @@ import { Icon } from "../controls/icon.js";
 import { KeyLink } from "../controls/names.js";
 import { counted, formatTime, number, printable, size } from "../format.js";
 import { useFreezeOnHover, usePast, useRequest } from "../hooks.js";
+import { MaskedBlock, MaskedText } from "../secrets.js";
 import { Difference, Value } from "../value.js";
 
 interface HistoryProps {
@@ -63,6 +64,7 @@ function Entries({ name, changes, newest, onTake }: EntriesProps): JSX.Element {
         return (
           <li key={revision}>
             <Entry
+              name={name}
               change={change}
               isOpen={opened === revision}
               isTicked={ticked.includes(revision)}
@@ -84,6 +86,7 @@ export function waitingText(count: number): string {
 }
 
 interface EntryProps {
+  readonly name: string;
   readonly change: History["changes"][number];
   readonly isOpen: boolean;
   readonly isTicked: boolean;
@@ -91,8 +94,8 @@ interface EntryProps {
   readonly onToggle: () => void;
 }
 
-function Entry({ change, isOpen, isTicked, onOpen, onToggle }: EntryProps): JSX.Element {
-  const { kind, revision, bytes, summary, timeMs, doubt, author } = change;
+function Entry({ name, change, isOpen, isTicked, onOpen, onToggle }: EntryProps): JSX.Element {
+  const { kind, revision, bytes, summary, isSecret, timeMs, doubt, author } = change;
   return (
     <div class="entry">
       <label>
@@ -106,7 +109,11 @@ function Entry({ change, isOpen, isTicked, onOpen, onToggle }: EntryProps): JSX.
             </span>
           )}
           {author !== undefined && `${printable(author)} · `}
-          <span class={summary === undefined ? kind : "summary"}>{printable(summary ?? kind)}</span>
+          <span class={summary === undefined ? kind : "summary"}>
+            <MaskedText name={name} isSecret={isSecret} isInControl>
+              {printable(summary ?? kind)}
+            </MaskedText>
+          </span>
           <span class="faint"> · r{revision}</span>
         </span>
         <span class="size">{kind === "deleted" ? "" : size(bytes)}</span>
@@ -130,10 +137,12 @@ function Comparison({
     <div class="change" role="group" aria-label={`r${from} and r${to}`}>
       <ErrorMessage text={before.problem || after.problem} />
       {before.response !== undefined && after.response !== undefined && (
-        <Difference
-          before={{ label: `r${from}`, value: before.response.value }}
-          after={{ label: `r${to}`, value: after.response.value }}
-        />
+        <MaskedBlock name={name} isSecret={before.response.value?.isSecret ?? after.response.value?.isSecret}>
+          <Difference
+            before={{ label: `r${from}`, value: before.response.value }}
+            after={{ label: `r${to}`, value: after.response.value }}
+          />
+        </MaskedBlock>
       )}
     </div>
   );
@@ -149,14 +158,16 @@ function ChangePanel({ name, change: { revision }, onTake }: ChangeProps): JSX.E
   const { before, value, others } = response;
   return (
     <div class="change">
-      {before !== undefined && (
-        <Difference before={{ label: "Before", value: before }} after={{ label: `r${revision}`, value }} />
-      )}
-      {before === undefined && value !== undefined && (
-        <div class="card">
-          <Value text={value.text} stored={value.raw} syntax={value.syntax} label={`Value at r${revision}`} />
-        </div>
-      )}
+      <MaskedBlock name={name} isSecret={before?.isSecret ?? value?.isSecret}>
+        {before !== undefined && (
+          <Difference before={{ label: "Before", value: before }} after={{ label: `r${revision}`, value }} />
+        )}
+        {before === undefined && value !== undefined && (
+          <div class="card">
+            <Value text={value.text} stored={value.raw} syntax={value.syntax} label={`Value at r${revision}`} />
+          </div>
+        )}
+      </MaskedBlock>
       <Others others={others} />
       <p class="tools">
         {onTake !== undefined && value?.raw !== undefined && (

@@ -12,6 +12,7 @@ import { createDraft, drafts, draftsChanged } from "../drafts.js";
 import { counted, duration, printable } from "../format.js";
 import { liveUpdates, useAbout, useChannel, usePast, usePollCounter, useRequest } from "../hooks.js";
 import { leaseRoute, routeHash } from "../route.js";
+import { MaskedBlock, setRevealed, useIsMasked } from "../secrets.js";
 import { useEditor, Value } from "../value.js";
 import { copyNames, PartActions } from "./actions.js";
 import { EditPanel } from "./edit.js";
@@ -125,15 +126,21 @@ function Tools({ name, response: { kv, canWrite }, isEditing, onEdit }: ToolsPro
 function ValueCard({ kv: { key, value } }: { readonly kv: KeyView }): JSX.Element {
   const revision = usePast().past?.revision;
   const [mode, setMode] = useState<"formatted" | "as stored">("formatted");
-  const { about, text, raw, syntax } = value;
+  const { about, text, raw, syntax, isSecret } = value;
+  const isMasked = useIsMasked({ name: key, isSecret });
   return (
     <div class="card">
       <div class="caption">
         <span>{printable(about)}</span>
-        {raw !== undefined && raw !== text && (
+        {!isMasked && raw !== undefined && raw !== text && (
           <Switch label="Display format" modes={["formatted", "as stored"]} mode={mode} onMode={setMode} />
         )}
         <span class="tools">
+          {isSecret === true && (
+            <button type="button" class="quiet" onClick={() => setRevealed(key, isMasked)}>
+              <Icon name="eye" /> {isMasked ? "Show" : "Hide"}
+            </button>
+          )}
           {raw !== undefined && (
             <button type="button" class="quiet" onClick={() => copy(raw, "The value")}>
               <Icon name="copy" /> Copy value
@@ -151,7 +158,9 @@ function ValueCard({ kv: { key, value } }: { readonly kv: KeyView }): JSX.Elemen
           </button>
         </span>
       </div>
-      <Value text={mode === "formatted" ? text : (raw ?? text)} stored={raw} syntax={syntax} label="Value" />
+      <MaskedBlock name={key} isSecret={isSecret}>
+        <Value text={mode === "formatted" ? text : (raw ?? text)} stored={raw} syntax={syntax} label="Value" />
+      </MaskedBlock>
     </div>
   );
 }

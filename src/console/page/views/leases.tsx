@@ -4,11 +4,14 @@ import { useState } from "preact/hooks";
 import type { LeaseView as Lease, LeasesResponse, WaitQueue } from "../../messages.js";
 import { ErrorMessage } from "../controls/dialog.js";
 import { Icon } from "../controls/icon.js";
+import { LastChange } from "../controls/last-change.js";
 import { KeyLink, Name } from "../controls/names.js";
 import { List } from "../controls/virtual-list.js";
 import { counted, duration, number, printable } from "../format.js";
-import { useFreezeOnHover, usePollCounter, useRequest } from "../hooks.js";
+import { useAbout, useFreezeOnHover, usePollCounter, useRequest } from "../hooks.js";
+import { usePreviews } from "../previews.js";
 import { keyRoute, leaseRoute, navigate, routeHash } from "../route.js";
+import { RevokeDialog } from "./revoke-lease.js";
 
 const pollMs = 3_000;
 /** Number of keys shown in a lease's table row. */
@@ -54,9 +57,11 @@ function WaitQueuePanel({ line: { name, claims } }: { readonly line: WaitQueue }
         <Name text={name} />
       </h3>
       <ol class="claims">
-        {claims.map(({ key, lease, value }, at) => (
+        {claims.map(({ key, lease, value, isSecret }, at) => (
           <li key={key}>
-            <a href={routeHash(keyRoute(key))}>{value === "" ? `lease ${lease}` : printable(value)}</a>{" "}
+            <a href={routeHash(keyRoute(key))}>
+              {value === "" || isSecret === true ? `lease ${lease}` : printable(value)}
+            </a>{" "}
             <span class={at === 0 ? "badge good" : "badge"}>{at === 0 ? "holder" : "waiting"}</span>
           </li>
         ))}
@@ -119,13 +124,23 @@ function LeaseTable({ shown: { leases, count }, latest, pointer }: TableProps): 
 export function LeaseView({ id }: { readonly id: string }): JSX.Element {
   const { response, problem } = useRequest("lease", { id }, usePollCounter(pollMs));
   const lease = response?.lease;
+  const { canWrite } = useAbout();
+  const [revoking, setRevoking] = useState<Lease>();
   return (
     <main class="page filling">
       <div class="title">
         <h1>
           <a href={routeHash(leaseRoute(""))}>Leases</a> / {printable(id)}
         </h1>
+        {canWrite && lease !== undefined && (
+          <p class="tools">
+            <button type="button" onClick={() => setRevoking(lease)}>
+              Revoke …
+            </button>
+          </p>
+        )}
       </div>
+      {revoking !== undefined && <RevokeDialog lease={revoking} onClose={() => setRevoking(undefined)} />}
       {lease !== undefined && (
         <p class="facts">
           <span>
@@ -146,6 +161,7 @@ export function LeaseView({ id }: { readonly id: string }): JSX.Element {
 
 function LeaseKeys({ lease: { keys } }: { readonly lease: Lease }): JSX.Element {
   const [cursor, setCursor] = useState<string>();
+  const { getPreview, setVisible } = usePreviews();
   const chosen = cursor === undefined ? -1 : keys.indexOf(cursor);
   if (keys.length === 0) return <p class="empty">No keys are attached to this lease.</p>;
   const line = (key: string, at: number, id: string): JSX.Element => (
@@ -161,6 +177,7 @@ function LeaseKeys({ lease: { keys } }: { readonly lease: Lease }): JSX.Element 
     >
       <Icon name="key" />
       <Name text={key} />
+      <LastChange preview={getPreview(key)} />
     </div>
   );
   return (
@@ -173,6 +190,7 @@ function LeaseKeys({ lease: { keys } }: { readonly lease: Lease }): JSX.Element 
         label="Keys of the lease"
         {...{ chosen, line }}
         onStep={(at) => setCursor(keys[at])}
+        onSeen={setVisible}
         onKeyDown={({ key }) => key === "Enter" && cursor !== undefined && navigate(keyRoute(cursor))}
       />
     </div>

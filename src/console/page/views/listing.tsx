@@ -1,18 +1,20 @@
-/** A sortable table of the direct children of a prefix, with sizes, value previews and multiple selection. */
+/** A sortable table of the direct children of a prefix, with sizes, value previews, last changes, TTLs and multiple selection. */
 import type { JSX } from "preact";
 import { useLayoutEffect, useMemo, useState } from "preact/hooks";
 import type { KeyPart } from "../../../base/key-parts.js";
 import type { Branch, Preview } from "../../messages.js";
 import { ErrorMessage } from "../controls/dialog.js";
 import { Icon } from "../controls/icon.js";
+import { LastChange } from "../controls/last-change.js";
 import { Name } from "../controls/names.js";
 import { notify } from "../controls/notices.js";
 import { List } from "../controls/virtual-list.js";
-import { counted, number, printable, size } from "../format.js";
+import { counted, duration, number, printable, size } from "../format.js";
 import type { KeyTree } from "../key-tree.js";
 import { type Entry, isSameEntry } from "../key-tree-level.js";
-import { usePreviews } from "../previews.js";
+import { usePreviews, useTtls } from "../previews.js";
 import { navigate, partRoute, routeHash } from "../route.js";
+import { MaskedText } from "../secrets.js";
 import { gapText } from "./tree.js";
 
 /** Maximum number of selected rows. To act on more keys, the user can use the menu of the whole prefix. */
@@ -88,6 +90,13 @@ export function Listing(props: ListingProps): JSX.Element {
   const entries = useEntries(props, order);
   const { chosen, step, toggle, act } = useCursor(entries, props);
   const { getPreview, setVisible, problem } = usePreviews();
+  const [seen, setSeen] = useState<readonly string[]>([]);
+  const ttls = useTtls(seen.map(getPreview));
+  const onSeen = (rows: readonly Entry[]): void => {
+    const keys = rows.flatMap(({ kind, name }) => (kind === "key" ? [name] : []));
+    setVisible(keys);
+    setSeen(keys);
+  };
   const level = tree.getLevel(prefix);
   if (level?.isRead === true && entries.length === 0)
     return <p class="empty">There are no keys{prefix === "" ? "" : " under this prefix"}.</p>;
@@ -95,8 +104,8 @@ export function Listing(props: ListingProps): JSX.Element {
     <Line
       key={at}
       {...props}
-      {...{ id, at, entry }}
-      preview={getPreview(entry.name)}
+      {...{ id, at, entry, ttls }}
+      preview={entry.kind === "key" ? getPreview(entry.name) : undefined}
       isChosen={at === chosen}
       onToggle={toggle}
     />
@@ -115,7 +124,7 @@ export function Listing(props: ListingProps): JSX.Element {
         {...{ chosen, head, order, line }}
         onStep={step}
         onKeyDown={act}
-        onSeen={(seen) => setVisible(seen.flatMap(({ kind, name }) => (kind === "key" ? [name] : [])))}
+        onSeen={onSeen}
       />
       <ErrorMessage text={problem} />
     </div>
@@ -155,6 +164,12 @@ function TableHeader({ entries, order, isMeasuring, selection, onSelect, onOrder
       <span role="columnheader">
         {order === "Size" && isMeasuring ? "Value (sizes are being measured …)" : "Value"}
       </span>
+      <span role="columnheader" class="extra">
+        Last change
+      </span>
+      <span role="columnheader" class="extra size">
+        TTL
+      </span>
     </div>
   );
 }
@@ -164,11 +179,12 @@ interface LineProps extends ListingProps {
   readonly at: number;
   readonly entry: Entry;
   readonly preview: Preview | undefined;
+  readonly ttls: Readonly<Record<string, number>>;
   readonly isChosen: boolean;
   readonly onToggle: (at: number, event: MouseEvent) => void;
 }
 
-function Line({ id, at, entry, preview, isChosen, prefix, tree, selection, onToggle }: LineProps): JSX.Element {
+function Line({ id, at, entry, preview, ttls, isChosen, prefix, tree, selection, onToggle }: LineProps): JSX.Element {
   const common = { id, role: "row", "aria-rowindex": at + 2, class: isChosen ? "line cursor" : "line" } as const;
   if (entry.kind === "gap")
     return (
@@ -181,6 +197,7 @@ function Line({ id, at, entry, preview, isChosen, prefix, tree, selection, onTog
     );
   const [name, isSelected] = [entry.name.slice(prefix.length), selection.has(entry.name)];
   const bytes = tree.getBytes(prefix, entry) ?? preview?.bytes;
+  const ttl = ttls[preview?.lease ?? ""];
   return (
     <div {...common} aria-selected={isSelected}>
       <span role="gridcell" class="mark" onClick={(event) => onToggle(at, event)}>
@@ -198,11 +215,22 @@ function Line({ id, at, entry, preview, isChosen, prefix, tree, selection, onTog
       <span role="gridcell" class={entry.kind === "key" ? "start" : "count"}>
         {valueCell(entry, preview)}
       </span>
+      <span role="gridcell" class="extra">
+        <LastChange preview={preview} />
+      </span>
+      <span role="gridcell" class="extra size" title={preview?.lease && `Lease ${preview.lease}`}>
+        {ttl === undefined ? preview?.lease && "leased" : duration(ttl)}
+      </span>
     </div>
   );
 }
 
-function valueCell({ kind, keys }: Branch, preview: Preview | undefined): JSX.Element | string {
+function valueCell({ kind, name, keys }: Branch, preview: Preview | undefined): JSX.Element | string {
   if (kind === "prefix") return keys === 0 ? "" : counted(keys, "key");
-  return preview?.value === "" ? <i>empty</i> : printable(preview?.value ?? "");
+  if (preview?.value === "") return <i>empty</i>;
+  return (
+    <MaskedText name={name} isSecret={preview?.isSecret} isInControl>
+      {printable(preview?.value ?? "")}
+    </MaskedText>
+  );
 }

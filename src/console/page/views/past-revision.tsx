@@ -9,6 +9,7 @@ import { KeyLink, useNameText } from "../controls/names.js";
 import { notify, revertText } from "../controls/notices.js";
 import { formatTime, number, printable } from "../format.js";
 import { type Past, runWithRetry, usePast } from "../hooks.js";
+import { MaskedText } from "../secrets.js";
 
 /** The banner that is shown while a past revision is being viewed, with a button that returns to the current revision. */
 export function PastBar(): JSX.Element {
@@ -134,13 +135,17 @@ export function ComparisonPanel({ prefix, past: { revision, canRevert }, mayWrit
             </tr>
           </thead>
           <tbody>
-            {differences.map(({ key, kind, summary }) => (
+            {differences.map(({ key, kind, summary, isSecret }) => (
               <tr key={key}>
                 <td class={kind}>{kind}</td>
                 <td class="long">
                   <KeyLink name={key} />
                 </td>
-                <td class="start rest">{printable(summary ?? "")}</td>
+                <td class="start rest">
+                  <MaskedText name={key} isSecret={isSecret}>
+                    {printable(summary ?? "")}
+                  </MaskedText>
+                </td>
               </tr>
             ))}
           </tbody>

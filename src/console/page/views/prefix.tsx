@@ -54,7 +54,7 @@ export function PrefixPanel({ prefix, tree, onNew }: PanelProps): JSX.Element {
         )}
       </div>
       {mode === "Contents" && <Listing prefix={prefix} tree={tree} selection={selection} onSelect={select} />}
-      {mode === "Latest changes" && <ChangeList below={prefix} isPaused={false} />}
+      {mode === "Latest changes" && <ChangeList prefix={prefix} />}
       {mode === "Changed since" && past !== undefined && (
         <ComparisonPanel prefix={prefix} past={past} mayWrite={granted !== "none"} />
       )}

@@ -4,15 +4,17 @@
  */
 import type { JSX } from "preact";
 import { useEffect, useRef, useState } from "preact/hooks";
-import type { SearchPage } from "../../messages.js";
+import type { Preview, SearchPage } from "../../messages.js";
 import { callApi } from "../api-client.js";
 import { Icon } from "../controls/icon.js";
+import { LastChange } from "../controls/last-change.js";
 import { useNameText } from "../controls/names.js";
 import { List } from "../controls/virtual-list.js";
 import { counted, number, printable } from "../format.js";
 import { runWithRetry, usePast } from "../hooks.js";
 import { usePreviews } from "../previews.js";
 import { keyRoute, toLocalLink } from "../route.js";
+import { MaskedText } from "../secrets.js";
 import type { NavigationProps } from "./tree.js";
 
 interface BoxProps {
@@ -139,7 +141,7 @@ export function SearchResults({
   const { keys } = found;
   const chosen = route.kind === "key" ? keys.findIndex(({ key }) => key === route.name) : -1;
   const words = isPattern(text) ? text.split(/[*?]+|\[.*?\]/).filter((word) => word.length > 1) : wordsIn(text);
-  const line = ({ key, value }: Found["keys"][number], at: number, id: string): JSX.Element => (
+  const line = (hit: Found["keys"][number], at: number, id: string): JSX.Element => (
     <div
       key={at}
       id={id}
@@ -148,9 +150,9 @@ export function SearchResults({
       aria-selected={at === chosen}
       aria-posinset={at + 1}
       aria-setsize={keys.length}
-      onClick={() => onEnter(keyRoute(key), "pointer")}
+      onClick={() => onEnter(keyRoute(hit.key), "pointer")}
     >
-      <Hit name={key} value={value || (getPreview(key)?.value ?? "")} words={words} />
+      <Hit hit={hit} preview={getPreview(hit.key)} words={words} />
     </div>
   );
   return (
@@ -168,18 +170,22 @@ export function SearchResults({
         {...{ chosen, line }}
         onStep={(at) => onBrowse(keyRoute(keys[at]?.key ?? ""), "replace")}
         onKeyDown={({ key }) => key === "Enter" && chosen !== -1 && onEnter(route, "keyboard")}
-        onSeen={(seen) => setVisible(seen.flatMap(({ key, value }) => (value === "" ? [key] : [])))}
+        onSeen={(seen) => setVisible(seen.map(({ key }) => key))}
       />
     </>
   );
 }
 
-function Hit({
-  name,
-  value,
-  words,
-}: Record<"name" | "value", string> & { readonly words: readonly string[] }): JSX.Element {
-  const shown = useNameText()(name);
+interface HitProps {
+  readonly hit: Found["keys"][number];
+  readonly preview: Preview | undefined;
+  readonly words: readonly string[];
+}
+
+function Hit({ hit, preview, words }: HitProps): JSX.Element {
+  const shown = useNameText()(hit.key);
+  // A key that matched by name has no excerpt.
+  const { value, isSecret } = hit.value === "" ? (preview ?? hit) : hit;
   return (
     <>
       <span class="name" title={shown}>
@@ -188,8 +194,11 @@ function Hit({
         </bdi>
       </span>
       <span class="start">
-        <Highlighted text={printable(value)} words={words} />
+        <MaskedText name={hit.key} isSecret={isSecret} isInControl>
+          <Highlighted text={printable(value)} words={words} />
+        </MaskedText>
       </span>
+      <LastChange preview={preview} />
     </>
   );
 }

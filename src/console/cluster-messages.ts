@@ -1,0 +1,64 @@
+/** The messages of the console's API (see messages.ts) that describe the cluster: its health, its members and their load. */
+
+export interface Health {
+  /** The current problems, most severe first. Empty if the cluster is healthy. */
+  readonly troubles: readonly Alert[];
+  readonly members: number;
+  /** Name of the leader. Empty if there is none. */
+  readonly leader: string;
+  readonly revision: number | undefined;
+  /** Database size of the largest member. */
+  readonly sizeBytes: number | undefined;
+  readonly quotaBytes: number | undefined;
+}
+
+export interface Alert {
+  /** "critical" if client requests are currently failing. */
+  readonly level: "critical" | "warning";
+  /** The problem and its impact. */
+  readonly what: string;
+  readonly remedy: string;
+  /** Shell commands for diagnosing or fixing the problem, in the order to run them. */
+  readonly commands: readonly string[];
+}
+
+/** A member's request rate and latencies. Undefined means unknown. */
+export interface Load {
+  readonly callsPerSecond: number | undefined;
+  /** Latency of a linearizable read. */
+  readonly readMs: number | undefined;
+  /** Latency of a disk write (fsync). */
+  readonly fsyncMs: number | undefined;
+}
+
+export interface MemberView extends Load {
+  readonly id: string;
+  readonly name: string;
+  readonly clientUrls: readonly string[];
+  readonly peerUrls: readonly string[];
+  readonly role: string;
+  /** The reason why the member is unreachable. */
+  readonly problem: string | undefined;
+  readonly version: string | undefined;
+  /** Number of log entries by which this member's applied index trails the highest applied index in the cluster. */
+  readonly lag: number | undefined;
+  readonly sizeBytes: number | undefined;
+  readonly inUseBytes: number | undefined;
+  readonly quotaBytes: number | undefined;
+}
+
+/** One sample for the charts. Undefined means unknown. */
+export interface ClusterSample {
+  readonly timeMs: number;
+  readonly callsPerSecond: number | undefined;
+  readonly writesPerSecond: number | undefined;
+  /** Latency of a linearizable read on the slowest member. */
+  readonly readMs: number | undefined;
+  readonly sizeBytes: number | undefined;
+  /** Keyed by member id. */
+  readonly members: Readonly<Record<string, Load>>;
+}
+export interface ClusterResponse {
+  readonly members: readonly MemberView[];
+  readonly moments: readonly ClusterSample[];
+}
