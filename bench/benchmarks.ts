@@ -7,6 +7,7 @@ import { join } from "node:path";
 import { promisify } from "node:util";
 import { etcdIn, litecd, type Program } from "../test/support/member.js";
 import { realEtcdDirectory } from "../test/support/real-etcd.js";
+import { applyColumns, applyRows } from "./apply.js";
 import { consoleRows } from "./console.js";
 import { failoverRows } from "./failover/rows.js";
 import { largeTables } from "./large/tables.js";
@@ -55,6 +56,7 @@ const benchmarks: Readonly<Record<string, (setup: Setup) => Promise<string[]>>> 
   failover: async ({ programs }) => [table(["litecd", "etcd"], await failoverRows(programs, progress))],
   proxy: async ({ programs }) => [table(["litecd", "etcd"], await proxyRows(programs, progress))],
   sdk: async ({ programs }) => [table(["litecd", "etcd3"], await sdkRows(programs[1], progress))],
+  apply: async ({ programs }) => [table(applyColumns, await applyRows(programs, progress))],
   times: async ({ programs: [ours] }) => [table(timesColumns, await timesRows(ours, progress))],
   start: async ({ programs: [, etcd], etcdctl }) => [await startTable(etcd, etcdctl, progress)],
 };

@@ -9,6 +9,7 @@
  * - `failover`: the cost of failures
  * - `sdk`: the SDK, compared with microsoft/etcd3
  * - `start`: startup time
+ * - `apply`: `litectl apply`, compared with `litectl import`
  * - `times`: the cost of revision timestamps
  * - `console`: the web console in a browser
  * - `proxy`: the gRPC proxy

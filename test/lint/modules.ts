@@ -263,18 +263,22 @@ export const packages: Readonly<Record<string, readonly string[]>> = {
   ],
   // An optional peer dependency, needed only by litecd/otel.
   "@opentelemetry/api": ["src/client/otel/"],
+  "@humanwhocodes/momoa": ["src/admin/config/formats/json.ts"],
   "@oclif/core": ["src/cli/"],
   "@peculiar/x509": ["src/serving/tls/self-signed.ts", "src/server/testing/"],
   "better-sqlite3": ["src/server/sqlite/"],
   "cli-table3": ["src/cli/output/table.ts"],
+  "csv-parse": ["src/admin/config/formats/csv.ts"],
   diff: ["src/admin/values/line-diff.ts"],
   inquirer: ["src/cli/terminal/prompts.ts"],
   // A server without JWT authentication never loads jose.
   jose: ["src/server/api/jwt-tokens.ts"],
+  "js-yaml": ["src/admin/config/formats/yaml.ts"],
   "prom-client": ["src/serving/metrics/prometheus-text.ts"],
   "reflect-metadata": ["src/serving/tls/self-signed.ts"],
   "string-width": ["src/cli/terminal/display-width.ts"],
   tinyqueue: ["src/server/replica/"],
+  "toml-eslint-parser": ["src/admin/config/formats/toml.ts"],
   ws: ["src/server/json-gateway/gateway-call.ts", "src/server/json-gateway/gateway.ts"],
   yaml: ["src/admin/values/syntax.ts", "src/server/config/"],
 };

@@ -206,10 +206,14 @@ function firstBatch(changes: readonly KeyChange[]): readonly KeyChange[] {
   });
 }
 
+/** Lists the first few keys for a message. */
+export function listKeys(changes: readonly { readonly key: Uint8Array }[]): string {
+  const names = changes.slice(0, 3).map(({ key }) => goQuote(key));
+  return `${names.join(", ")}${changes.length > names.length ? ` and ${changes.length - names.length} more` : ""}`;
+}
+
 function conflictFailure(conflicts: readonly KeyChange[]): OperationError {
-  const names = conflicts.slice(0, 3).map(({ key }) => goQuote(key));
-  const others = conflicts.length > names.length ? ` and ${conflicts.length - names.length} more` : "";
-  const problem = `${names.join(", ")}${others} changed during the revert, so nothing was written: review the changes and retry`;
+  const problem = `${listKeys(conflicts)} changed during the revert, so nothing was written: review the changes and retry`;
   return new OperationError("failed", problem);
 }
 

@@ -52,6 +52,8 @@ export interface Findings {
   readonly isInOrder: boolean;
   /** A warning about ignored fields or values that may be base64, if any. */
   readonly warning?: string | undefined;
+  /** Set if the input is the output of `consul kv export`. */
+  readonly isConsul?: true;
 }
 
 /** A record with its 1-based line number. */
@@ -179,6 +181,7 @@ class ExportReader {
   /** Whether there are records before the export's header or after its end record. */
   private hasExtraRecords = false;
   private isEmpty = true;
+  private isConsul = false;
   private isInOrder = true;
   private lastKey: Uint8Array = new Uint8Array();
 
@@ -211,6 +214,7 @@ class ExportReader {
   private parse(text: string, container: Container): ExportRecord {
     const given = parseFields(text, container === "line" ? undefined : "has an object that is not valid JSON");
     const members = isConsulKey(given, container) ? fromConsul(given) : given;
+    this.isConsul ||= members !== given;
     const isEtcd = !this.isExport && isEtcdKey(members, container);
     const record = isEtcd ? etcdKey(members, text) : recordFromFields(members);
     for (const name of ignoredFields(members, record.kind)) if (this.ignored.size < ignoredMax) this.ignored.add(name);
@@ -261,6 +265,7 @@ class ExportReader {
       edit: this.end === undefined ? documentEdit : this.detectEdit(this.end),
       isInOrder: this.isInOrder,
       warning: this.warning(),
+      ...(this.isConsul ? { isConsul: true } : {}),
     };
   }
 

@@ -304,7 +304,7 @@ function neededPermission({ path, args, rangeFlag, given }: FailedCommand): Need
 const readOrWrite = "lacks read or write permission on one of the keys";
 /** Describes the missing permission for commands and groups whose command line does not determine a single key range. */
 const lackByCommand: ReadonlyMap<string, string> = new Map([
-  ...["copy", "edit", "import", "move", "revert", "txn"].map((command) => [command, readOrWrite] as const),
+  ...["apply", "copy", "edit", "import", "move", "revert", "txn"].map((command) => [command, readOrWrite] as const),
   ["export", "lacks read permission on one of the keys"],
   ["diff", "lacks read permission on the compared keys, or the destination's user does"],
   ["make-mirror", "lacks read permission on the keys, or the destination's user lacks read or write permission"],

@@ -6,11 +6,11 @@ import * as Flags from "@oclif/core/flags";
 import type { DeleteRangeRequest } from "../../../proto/gen/etcd/rpc.js";
 import { formatCount } from "../../base/format-numbers.js";
 import { goQuote } from "../../base/go-formats.js";
-import { shellQuote } from "../../base/shell-quote.js";
 import { BaseCommand, type Call } from "../base-command.js";
 import { keyRange } from "../command-line/argument-checks.js";
 import type { FlagValues } from "../command-line/flags.js";
 import { badArguments } from "../failure.js";
+import { revertCommand } from "../session/revert-command.js";
 import type { Session } from "../session/session.js";
 import { writeError, writeOut } from "../terminal/streams.js";
 import { checkRangeFlags, checkSingleKey } from "./get.js";
@@ -66,19 +66,9 @@ export default class Del extends BaseCommand<typeof Del> {
 }
 
 /** Returns a hint with the command that restores the deleted prefix. */
-function restoreHint({ context, endpoints, given }: Session, prefix: string, revision: bigint): string {
-  // Omit `--endpoints` if ETCDCTL_ENDPOINTS is set, because setting both is an error.
-  const hasEndpointsFlag = given.has("endpoints") && process.env["ETCDCTL_ENDPOINTS"] === undefined;
-  const endpointFlags = hasEndpointsFlag ? ["--endpoints", endpoints.join(",")] : [];
-  const targetFlags = context === undefined ? endpointFlags : ["--context", context.name];
-  const flags = ["--to", String(revision), ...targetFlags];
-  const words = [
-    "litectl",
-    "revert",
-    "--prefix",
-    ...(prefix.startsWith("-") ? [...flags, "--", prefix] : [prefix, ...flags]),
-  ];
-  return `Until the next compaction, you can restore the keys, except for locks and keys whose lease has ended. To do so, run: ${words.map(shellQuote).join(" ")}`;
+function restoreHint(session: Session, prefix: string, revision: bigint): string {
+  const command = revertCommand(session, prefix, ["--to", String(revision)]);
+  return `Until the next compaction, you can restore the keys, except for locks and keys whose lease has ended. To do so, run: ${command}`;
 }
 
 /** Delay before a range deletion without `--range`, so that the user can interrupt it. */

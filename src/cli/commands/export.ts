@@ -1,7 +1,8 @@
-/** `export`: writes the keys at one revision as JSON Lines, for `import` into another cluster. etcdctl has no such command. */
+/** `export`: writes the keys at one revision as JSON Lines for `import`, or as configuration for `apply`. etcdctl has no such command. */
 
 import * as Args from "@oclif/core/args";
 import * as Flags from "@oclif/core/flags";
+import { exportFormats, formatByName } from "../../admin/config/detect-format.js";
 import type { ExportState } from "../../admin/transfer/export.js";
 import { isStandardOutput } from "../../base/file-names.js";
 import { formatCount } from "../../base/format-numbers.js";
@@ -11,23 +12,29 @@ import { atFlag, type FlagValues, integer } from "../command-line/flags.js";
 import { badArguments } from "../failure.js";
 import type { Session } from "../session/session.js";
 import { ProgressLine, ProgressMeter } from "../terminal/progress-line.js";
-import { writeOut } from "../terminal/streams.js";
+import { writeError, writeOut } from "../terminal/streams.js";
+import { checkPrefixEnd, parseFormatFlag } from "../transfer/config-flags.js";
 
 export default class ExportCommand extends BaseCommand<typeof ExportCommand> {
-  static override summary = "Exports keys and their leases as JSON Lines";
+  static override summary = "Exports keys as JSON Lines, YAML, JSON, .env or a folder";
   static override description =
     "Writes all keys, or those with a prefix, to the file or to stdout (-). The keys are read at a single revision.\n" +
-    "Each line is a JSON object. The last line is a hash of the other lines, so that 'import' can detect edits.\n" +
-    "The file appears only when complete, and only its owner can read it. Output to a pipe is streamed.";
+    "The file appears only when complete, and only its owner can read it.\n\n" +
+    "The default format, jsonl, is for backups and migrations. It includes leases, and is streamed. Each line is a JSON\n" +
+    "object. The last line is a hash of the other lines, so that 'import' can detect edits.\n\n" +
+    "The formats yaml, json, env and dir are for 'apply'. Their names are relative to --prefix, and keys with a lease are\n" +
+    "left out. dir writes one file per key to a new or empty folder. If a format cannot hold a key, the export fails.";
   static override isDestructive = false;
   static override examples = [
     "litectl export backup.jsonl",
+    "litectl export --prefix /config/ --format yaml > config.yaml",
     "litectl export --prefix /config/ | jq -r 'select(.key) | .key'",
   ];
   static override args = { filename: Args.string() };
   static override flags = {
     at: atFlag,
     auth: Flags.boolean({ summary: "also export users and roles, without passwords" }),
+    format: Flags.string({ summary: "jsonl, yaml, json, env or dir", default: "jsonl" }),
     prefix: Flags.string({ summary: "export only keys with this prefix", default: "" }),
     rev: integer({ summary: "export the keys as of this revision" }),
     times: Flags.boolean({
@@ -39,15 +46,30 @@ export default class ExportCommand extends BaseCommand<typeof ExportCommand> {
     const [path] = args;
     if (args.length > 1) throw badArguments("'export' takes at most one file name");
     if (values.rev < 0n) throw badArguments("--rev must not be negative");
+    const format = parseFormatFlag(values.format, exportFormats) ?? "jsonl";
+    const file = path === undefined || isStandardOutput(path) ? undefined : path;
+    const prefix = byteTextToBytes(values.prefix);
+    if (format !== "jsonl") {
+      if (values.auth || values.times) throw badArguments("--auth and --times require --format jsonl");
+      if (format === "dir" && file === undefined) throw badArguments("--format dir needs the name of a folder");
+      checkPrefixEnd(prefix);
+    }
+    const named = this.given.has("format") ? undefined : formatByName(file ?? "");
+    if (named !== undefined && named !== "json")
+      await writeError(`Warning: ${file} is written as JSON Lines. To write a configuration file, set --format.`);
     const resolveRevision = await this.revisionResolver({ revision: values.rev, at: values.at });
     await using session = await this.connect("summary");
     const plan = { ...values, rev: await resolveRevision(session) };
-    if (path === undefined || isStandardOutput(path)) {
+    if (format !== "jsonl") {
+      const { exportConfig } = await import("../transfer/export-config.js");
+      return await exportConfig(session, { prefix, revision: plan.rev, format, path: file });
+    }
+    if (file === undefined) {
       await run(session, plan, { sink: writeOut, onSignal: "dies" });
       return;
     }
     const { writeLines } = await import("../transfer/export.js");
-    const state = await writeLines(path, (sink) => run(session, plan, { sink, onSignal: "ends-itself" }));
+    const state = await writeLines(file, (sink) => run(session, plan, { sink, onSignal: "ends-itself" }));
     const { keys, leases, revision } = state;
     const message = `Exported ${formatCount(keys, "key")} and ${formatCount(leases, "lease")} at revision ${revision} to ${path}`;
     await session.print({ kind: "summary", message, counts: { keys, leases, revision } });

@@ -1,15 +1,17 @@
-/** `import`: writes the keys of an `export` to a cluster. etcdctl has no such command. */
+/** `import`: writes the keys of an export or a configuration file to a cluster. etcdctl has no such command. */
 
 import * as Args from "@oclif/core/args";
 import * as Flags from "@oclif/core/flags";
+import { inputFormats } from "../../admin/config/detect-format.js";
 import type { ImportPlan } from "../../admin/transfer/import.js";
 import { BaseCommand, type Call } from "../base-command.js";
 import { type FlagValues, integer } from "../command-line/flags.js";
 import { badArguments, badFeature } from "../failure.js";
+import { inputFormatFlag, parseFormatFlag } from "../transfer/config-flags.js";
 import { moveFlags, parseKeyMove, warnOfUnevenPrefixes } from "../transfer/destination.js";
 
 export default class Import extends BaseCommand<typeof Import> {
-  static override summary = "Imports the output of 'export' or 'get -w json'";
+  static override summary = "Imports an export or a configuration file";
   static override description =
     "Reads the file or stdin and writes the keys in transactions. Keys that already exist unchanged count as imported, so you\n" +
     "can rerun an interrupted import. The whole input is checked first. If it is incomplete, or --existing refuses a key,\n" +
@@ -18,6 +20,7 @@ export default class Import extends BaseCommand<typeof Import> {
     "Also accepts the output of 'etcdctl get --prefix -w json' or the JSON gateway, even if indented or reduced to the list\n" +
     "of keys. That output has no TTLs, so keys with a lease need --no-leases. Output of --keys-only, --count-only or --limit\n" +
     "is rejected. Output of 'consul kv export' is accepted if every \"flags\" field is 0.\n\n" +
+    "YAML, JSON, TOML, .env, CSV and folders are read as by 'apply', and their keys are placed below --prefix.\n\n" +
     '-w json counts keys as "written" (new), "unchanged", "replaced", "kept" (skipped by --existing) or "expired" (lease\n' +
     'expired). It also counts "auth" (users and roles) and "leases". With --dry-run, the counts show what would happen.';
   static override examples = [
@@ -33,23 +36,28 @@ export default class Import extends BaseCommand<typeof Import> {
       summary: "what to do if a key exists and differs: refuse, skip or overwrite",
       default: "refuse",
     }),
+    format: inputFormatFlag,
     "max-txn-ops": integer({ summary: "maximum operations per transaction", default: 128n, sign: "unsigned" }),
     "no-leases": Flags.boolean({ summary: "import keys without leases, so that they never expire" }),
-    prefix: Flags.string({ summary: "import only keys with this prefix", default: "" }),
+    prefix: Flags.string({
+      summary: "import only keys with this prefix; for a configuration file, the prefix of its keys",
+      default: "",
+    }),
     "remaining-ttl": Flags.boolean({ summary: "give leases their remaining TTL instead of their full TTL" }),
     "skip-hash-check": Flags.boolean({ summary: "do not warn if the export was filtered or edited" }),
   };
 
   protected async execute({ args, flags: values }: Call<typeof Import>): Promise<void> {
-    const [path] = args;
+    const [path = "-"] = args;
     if (args.length > 1) throw badArguments("'import' takes at most one file name");
-    if ((path ?? "-") === "-" && process.stdin.isTTY)
+    if (path === "-" && process.stdin.isTTY)
       throw badArguments("'import' needs input: give a file name, or pipe an export to stdin");
     const plan = parsePlan(values);
+    const format = parseFormatFlag(values.format, inputFormats);
     await warnOfUnevenPrefixes(plan.move);
     await using session = await this.connect("summary");
     const { importFrom } = await import("../transfer/import.js");
-    await importFrom(session, path, { plan, hash: values["skip-hash-check"] ? "skip" : "check" });
+    await importFrom(session, path, { plan, format, hash: values["skip-hash-check"] ? "skip" : "check" });
   }
 }
 

@@ -38,6 +38,9 @@ export default class Revert extends BaseCommand<typeof Revert> {
     }),
     prefix: Flags.boolean({ summary: "revert all keys with this prefix" }),
     to: integer({ summary: "revision to revert to" }),
+    until: integer({
+      summary: "with --prefix, revert only the changes up to this revision, and skip keys changed after it",
+    }),
   };
 
   protected async execute({ args, flags: values }: Call<typeof Revert>): Promise<void> {
@@ -49,10 +52,12 @@ export default class Revert extends BaseCommand<typeof Revert> {
       "no-leases": ignoresLeases,
       at,
       to,
+      until,
     } = values;
     if (name === undefined || args.length !== 1 || (name === "" && !isPrefix))
       throw badArguments("'revert' takes one argument: the key or prefix");
     if (deletesNew && !isPrefix) throw badArguments("--delete-new requires --prefix");
+    if (this.given.has("until") && !isPrefix) throw badArguments("--until requires --prefix");
     const resolveRevision = await this.revisionResolver({ revision: to, at, flag: "--to" });
     if (at === "" && to <= 0n)
       throw badArguments("'revert' needs --to with a revision of 1 or more, or --at with a time");
@@ -61,10 +66,13 @@ export default class Revert extends BaseCommand<typeof Revert> {
       sendsLargeRequests: true,
     });
     const revision = await resolveRevision(session);
+    if (this.given.has("until") && until <= revision)
+      throw badArguments(`--until must be later than revision ${revision}`);
     if (!isPrefix) return await revertOne(session, { key: byteTextToBytes(name), revision, isDryRun, ignoresLeases });
     const plan = {
       prefix: byteTextToBytes(name),
       revision,
+      ...(until > 0n ? { until } : {}),
       deletesNew,
       ignoresLeases,
       isDryRun,

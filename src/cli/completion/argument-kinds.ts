@@ -1,4 +1,5 @@
 /** Defines how each command argument and flag value is completed: with fixed words, file names, or names fetched from the cluster. */
+import { exportFormats, inputFormats } from "../../admin/config/detect-format.js";
 import { decodings } from "../output/decode-flag.js";
 import { formats } from "../output/formats.js";
 
@@ -72,6 +73,7 @@ const valueKinds: Readonly<Record<string, WordKind>> = {
   "dest-context": { kind: "contexts" },
   decode: words(...decodings),
   existing: words("refuse", "skip", "overwrite"),
+  file: files,
   for: words("changed", "deleted", "exists", "value="),
   lease: cluster("leases"),
   member: cluster("members"),
@@ -85,8 +87,9 @@ const valueKinds: Readonly<Record<string, WordKind>> = {
 };
 
 /** Returns the kind of a flag's value. Flags that end in `cert`, `key` or `cacert` take files. */
-export function valueKind(flag: string, isBoolean: boolean): WordKind {
+export function valueKind(command: string, flag: string, isBoolean: boolean): WordKind {
   if (isBoolean) return words("true", "false");
   if (/(?:^|-)(?:cert|key|cacert)$/u.test(flag)) return files;
+  if (flag === "format") return words(...(command === "export" ? exportFormats : inputFormats));
   return valueKinds[flag] ?? nothing;
 }

@@ -83,7 +83,7 @@ async function completeAt(config: Config, found: ResolvedLine, position: CursorP
     case "flag":
       return startingWith(found.line.partial, flagCandidates(found.table));
     case "value": {
-      const kind = valueKind(position.flag, found.table[position.flag]?.type === "boolean");
+      const kind = valueKind(found.path.join(" "), position.flag, found.table[position.flag]?.type === "boolean");
       const { candidates, ...rest } = await completeWord(kind, found, position.partial);
       return { candidates: candidates.map(({ word, note }) => ({ word: position.lead + word, note })), ...rest };
     }

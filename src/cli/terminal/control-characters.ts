@@ -6,6 +6,8 @@ const bidiControls = /[\u202a-\u202e\u2066-\u2069]/g;
 
 /** Escapes control characters as \xNN, except line feeds and tabs, so that the text cannot control a terminal. */
 export function escapeControls(bytes: Uint8Array): string {
+  const decoded = Buffer.from(bytes.buffer, bytes.byteOffset, bytes.byteLength).toString("latin1");
+  if (/^[ -~\n\t]*$/.test(decoded)) return decoded;
   let text = "";
   for (const character of utf8Characters(bytes)) {
     const code = typeof character === "number" ? character : (character.codePointAt(0) ?? 0);

@@ -27,7 +27,8 @@ export async function writeLines<T>(path: string, work: (sink: Sink) => Promise<
   }
 }
 
-function toFailure(error: unknown, given: string): unknown {
+/** Converts a system error to a Failure (exit code 1). Returns any other error unchanged. */
+export function toFailure(error: unknown, given: string): unknown {
   if (!isSystemError(error)) return error;
   const { syscall, path = given, dest } = error;
   const where = dest === undefined ? path : `${path} to ${dest}`;

@@ -338,7 +338,7 @@ describe("invalid arguments", () => {
       "--auth cannot be used with a different destination prefix: import keys and users separately",
     ],
     [["import", "/nowhere"], 1, "open /nowhere: no such file or directory"],
-    [["import", "/"], 1, "open /: is a directory"],
+    [["import", "/", "--format=jsonl"], 128, "/ is a folder, so it cannot have --format jsonl"],
     [
       ["diff"],
       128,

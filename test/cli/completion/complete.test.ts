@@ -300,9 +300,11 @@ describe("argument and flag kinds", () => {
   });
 
   it("are files or directories for flags with such names", () => {
-    expect(valueKind("cert", false)).toEqual({ kind: "files" });
-    expect(valueKind("dest-cacert", false)).toEqual({ kind: "files" });
-    expect(valueKind("data-dir", false)).toEqual({ kind: "directories" });
-    expect(valueKind("rev", false)).toEqual({ kind: "nothing" });
+    expect(valueKind("apply", "format", false)).toMatchObject({ words: expect.arrayContaining(["toml"]) });
+    expect(valueKind("export", "format", false)).toMatchObject({ words: ["jsonl", "yaml", "json", "env", "dir"] });
+    expect(valueKind("get", "cert", false)).toEqual({ kind: "files" });
+    expect(valueKind("get", "dest-cacert", false)).toEqual({ kind: "files" });
+    expect(valueKind("get", "data-dir", false)).toEqual({ kind: "directories" });
+    expect(valueKind("get", "rev", false)).toEqual({ kind: "nothing" });
   });
 });

@@ -1,0 +1,117 @@
+/** The keys and values of a configuration file, their limits, and the error that the file's readers throw. */
+import { goQuote } from "../../base/go-formats.js";
+import { type KeyText, keyBytes } from "../../base/keys.js";
+
+/** A file is parsed in memory, so these limits bound the time and memory that any input can take. */
+export const limits = {
+  /** Applies to a file, and separately to the sum of its keys and values. */
+  bytes: 256 * 2 ** 20,
+  keys: 1_000_000,
+  /** Lines and list items. A parser needs several hundred bytes of memory for each. */
+  items: 3_000_000,
+  /** Levels of maps, lists and folders. */
+  depth: 64,
+  /** The data that YAML aliases may add to a file. */
+  aliasBytes: 16 * 2 ** 20,
+} as const;
+
+/** A 1-based line number, or the path of a file inside a folder. */
+export type Origin = number | string;
+
+export interface ConfigEntry {
+  readonly name: KeyText;
+  readonly value: Uint8Array;
+  readonly origin: Origin;
+}
+
+/** A problem in a configuration file. The message must not quote a value, which may be a secret. */
+export class ConfigError extends Error {
+  override readonly name = "ConfigError";
+  readonly origin: Origin | undefined;
+
+  constructor(origin: Origin | undefined, problem: string) {
+    super(origin === undefined ? problem : `${formatOrigin(origin)}: ${problem}`);
+    this.origin = origin;
+  }
+}
+
+export function formatOrigin(origin: Origin): string {
+  return typeof origin === "number" ? `line ${origin}` : `file ${goQuote(origin)}`;
+}
+
+/** Quotes a key for a message. */
+export function quoteName(name: KeyText): string {
+  const shownMax = 200;
+  return `${goQuote(keyBytes(name.slice(0, shownMax)))}${name.length > shownMax ? "…" : ""}`;
+}
+
+export function formatMebibytes(bytes: number): string {
+  return `${bytes / 2 ** 20} MiB`;
+}
+
+export function tooDeep(origin: Origin | undefined): ConfigError {
+  return new ConfigError(origin, `the nesting is deeper than ${limits.depth} levels`);
+}
+
+/** Collects entries within the limits. The methods throw ConfigError. */
+export class EntryList {
+  readonly warnings: string[] = [];
+  private readonly entries: ConfigEntry[] = [];
+  private bytes = 0;
+
+  add(entry: ConfigEntry): void {
+    this.checkSpace(entry.name.length + entry.value.length, entry.origin);
+    this.bytes += entry.name.length + entry.value.length;
+    if (this.entries.push(entry) > limits.keys)
+      throw new ConfigError(entry.origin, `there are more than ${limits.keys} keys`);
+  }
+
+  /** Throws unless `bytes` more fit within the limit. */
+  checkSpace(bytes: number, origin: Origin): void {
+    if (this.bytes + bytes > limits.bytes)
+      throw new ConfigError(origin, `the keys and values take more than ${formatMebibytes(limits.bytes)}`);
+  }
+
+  /** Returns the entries in key order. Throws if two entries have the same key. */
+  sorted(): readonly ConfigEntry[] {
+    const entries = this.entries.toSorted(({ name: one }, { name: other }) => (one < other ? -1 : one > other ? 1 : 0));
+    for (const [at, entry] of entries.entries()) {
+      const first = entries[at - 1];
+      if (first?.name === entry.name) throw duplicateName(entry.name, { first: first.origin, second: entry.origin });
+    }
+    return entries;
+  }
+}
+
+export function duplicateName(name: KeyText, { first, second }: { first: Origin; second: Origin }): ConfigError {
+  return new ConfigError(second, `${quoteName(name)} is already set in ${formatOrigin(first)}: remove one of the two`);
+}
+
+/** Converts text to the name of an entry. Throws ConfigError if an escape sequence has put half of a character in the text. */
+export function toName(text: string, origin: Origin): KeyText {
+  return /^[ -~]*$/.test(text) ? text : toBytes(text, origin).toString("latin1");
+}
+
+/** Decodes a name as UTF-8. Returns undefined if the name is not valid UTF-8. */
+export function nameText(name: KeyText): string | undefined {
+  if (/^[ -~]*$/.test(name)) return name;
+  const bytes = Buffer.from(keyBytes(name));
+  const text = bytes.toString();
+  return bytes.equals(Buffer.from(text)) ? text : undefined;
+}
+
+/** Like `toName`, for a value. */
+export function toBytes(text: string, origin: Origin): Buffer {
+  if (/\p{Surrogate}/u.test(text)) throw new ConfigError(origin, "a lone UTF-16 surrogate is not a character");
+  return Buffer.from(text);
+}
+
+/** Whether a name begins or ends with a space or an invisible character. Without quotes, that is probably a slip or a pasted character. */
+export function hasInvisibleEdge(name: string): boolean {
+  return /^[\s\p{Cf}]|[\s\p{Cf}]$/u.test(name);
+}
+
+export function invisibleEdgeError(name: string, origin: Origin): ConfigError {
+  const problem = `the name ${quoteName(toName(name, origin))} begins or ends with a space or an invisible character`;
+  return new ConfigError(origin, `${problem}: remove that character, or put the name in double quotes`);
+}

@@ -1,0 +1,67 @@
+/** Decodes a configuration file, and checks its size before a parser sees it. */
+import { isUtf8 } from "node:buffer";
+import { utf8Chunks } from "../../base/text-encoding.js";
+import { ConfigError, formatMebibytes, limits } from "./entries.js";
+
+/** Returns the text of a file in UTF-8, or in UTF-16 with a byte order mark. All line endings become line feeds. Throws ConfigError. */
+export async function readFileText(chunks: AsyncIterable<Uint8Array>): Promise<string> {
+  const parts: Buffer[] = [];
+  let size = 0;
+  for await (const chunk of utf8Chunks(chunks)) {
+    size += chunk.length;
+    checkFileBytes(size);
+    parts.push(chunk);
+  }
+  const bytes = Buffer.concat(parts);
+  const text = bytes.toString().replace(/\r\n?/g, "\n");
+  const lineOf = (character: string): number => text.slice(0, text.indexOf(character)).split("\n").length;
+  if (text.includes("\0"))
+    throw new ConfigError(lineOf("\0"), "the file is binary, or is UTF-16 without a byte order mark: save it as UTF-8");
+  if (!isUtf8(bytes)) throw new ConfigError(lineOf("\ufffd"), "the text is not valid UTF-8: save the file as UTF-8");
+  if (text.trim() === "") throw new ConfigError(undefined, "the file is empty");
+  checkItemCount(text);
+  return text;
+}
+
+/** Throws ConfigError if `readFileText` would refuse the text for its size. */
+export function checkTextSize(text: string): void {
+  checkFileBytes(Buffer.byteLength(text));
+  checkItemCount(text);
+}
+
+function checkFileBytes(size: number): void {
+  if (size > limits.bytes) throw new ConfigError(undefined, `the file is larger than ${formatMebibytes(limits.bytes)}`);
+}
+
+/** Estimates the number of items from the separators outside quotes. A line feed ends a quotation, since the quote may be an apostrophe. */
+function checkItemCount(text: string): void {
+  let [count, quote] = [0, ""];
+  for (let at = 0; at < text.length && text.length > limits.items; at++) {
+    const character = text[at];
+    if (character === "\n") quote = "";
+    if (quote === "") {
+      if (character === '"' || character === "'") quote = character;
+      else if (character === "," ? text[at + 1] !== "\n" : character === "\n" || character === "[") count++;
+    } else if (character === quote) quote = "";
+    else if (character === "\\" && quote === '"') at++;
+  }
+  if (count > limits.items)
+    throw new ConfigError(undefined, `the file has more than ${limits.items} lines and list items`);
+}
+
+/** Adds the probable cause to a syntax error, if its line has a mark of text that was copied from a web page or a chat. */
+export function withPasteHint(error: unknown, text: string): unknown {
+  if (!(error instanceof ConfigError) || typeof error.origin !== "number") return error;
+  const line = text.split("\n", error.origin).at(-1) ?? "";
+  const [, found] = pasteMarks.find(([pattern]) => pattern.test(line)) ?? [];
+  const isSyntaxError = /^line \d+: (?:invalid|expected|the first row)/.test(error.message);
+  return found === undefined || !isSyntaxError
+    ? error
+    : new ConfigError(undefined, `${error.message} (the line has ${found})`);
+}
+
+const pasteMarks: readonly (readonly [RegExp, string])[] = [
+  [/^```/, "a Markdown code fence"],
+  [/\u00a0/, "a no-break space"],
+  [/[\u2018\u2019\u201c\u201d]/, "typographic quotes"],
+];

@@ -1,0 +1,154 @@
+/**
+ * Reads and writes a folder with one file per key. A file's path is the key, and its content is the value, byte for byte. Links are never
+ * followed. Paths are handled as latin1 strings, because file names need not be valid UTF-8.
+ *
+ * A segment that cannot be a file name is escaped: the name begins with "%", and each "%XX" after that is a byte. A file and a folder for
+ * the same segment are told apart by escaping the file's name, or by a final "%" if the name is escaped already.
+ */
+import * as fs from "node:fs";
+import { setImmediate as nextTick } from "node:timers/promises";
+import { errorCode } from "../../../base/error-values.js";
+import { byteText, byteTextToBytes, goQuote } from "../../../base/go-formats.js";
+import { type KeyText, keyBytes, keyText } from "../../../base/keys.js";
+import { type ConfigEntry, ConfigError, type EntryList, limits, nameText, tooDeep } from "../entries.js";
+import { type Branch, buildTree, cannotHold } from "../key-tree.js";
+
+/** An export is written to this folder inside the target, and then moved up. The folder therefore marks an incomplete export. */
+const stagingName = ".litectl-export";
+/** Hidden files that are skipped without a warning. */
+const expectedHidden = /^\.(?:git.*|keep|DS_Store)$/;
+const skippedShownMax = 5;
+
+function systemPath(path: KeyText): Buffer {
+  return Buffer.from(path, "latin1");
+}
+
+/** Adds the files below `folder`, which is byte text. Throws ConfigError or a system error. */
+export function readFolder(folder: string, entries: EntryList): void {
+  const root = keyText(byteTextToBytes(folder));
+  const skipped: string[] = [];
+  const visit = (directory: KeyText, parent: KeyText, depth: number): void => {
+    for (const fileName of fs.readdirSync(systemPath(`${root}/${directory}`), "latin1").toSorted()) {
+      const path = directory + fileName;
+      const origin = byteText(keyBytes(path));
+      if (fileName === stagingName) throw new ConfigError(origin, "an export to this folder did not finish: repeat it");
+      if (fileName.startsWith(".")) {
+        if (!expectedHidden.test(fileName)) skipped.push(goQuote(origin));
+        continue;
+      }
+      const name = parent + unescapeName(fileName, origin);
+      const file = systemPath(`${root}/${path}`);
+      const stats = fs.lstatSync(file);
+      if (stats.isFile()) {
+        entries.checkSpace(stats.size, origin);
+        entries.add({ name, value: readWithoutLinks(file), origin });
+      } else if (!stats.isDirectory()) {
+        const kind = stats.isSymbolicLink() ? "symbolic links are not followed" : "this is not a regular file";
+        throw new ConfigError(origin, `${kind}: replace it with a file, or remove it`);
+      } else if (depth < limits.depth) visit(`${path}/`, `${name}/`, depth + 1);
+      else throw tooDeep(origin);
+    }
+  };
+  visit("", "", 1);
+  if (skipped.length === 0) return;
+  const others = skipped.length > skippedShownMax ? ` and ${skipped.length - skippedShownMax} more` : "";
+  entries.warnings.push(`hidden files are skipped: ${skipped.slice(0, skippedShownMax).join(", ")}${others}`);
+}
+
+function readWithoutLinks(file: Buffer): Buffer {
+  const descriptor = fs.openSync(file, fs.constants.O_RDONLY | fs.constants.O_NOFOLLOW | fs.constants.O_NONBLOCK);
+  try {
+    return fs.readFileSync(descriptor);
+  } finally {
+    fs.closeSync(descriptor);
+  }
+}
+
+function unescapeName(fileName: KeyText, origin: string): KeyText {
+  if (!fileName.startsWith("%")) return fileName;
+  const escaped = fileName.slice(1).replace(/%$/, "");
+  if (/%(?![\da-f]{2})/i.test(escaped))
+    throw new ConfigError(origin, 'a name that begins with "%" is escaped: write each "%" of the key as "%25"');
+  return escaped.replace(/%(..)/g, (_, digits: string) => String.fromCharCode(Number.parseInt(digits, 16)));
+}
+
+/** Control characters and path separators, and on Windows the other characters that file names cannot have. */
+const forbidden = process.platform === "win32" ? /[^ -~\x80-\xff]|[/\\:*?"<>|]|[. ]$/ : /[^ -~\x80-\xff]|[/\\]/;
+
+function escapeName(segment: KeyText): KeyText {
+  const unsafe = new RegExp(`%|${forbidden.source}${nameText(segment) === undefined ? "|[^ -~]" : ""}`, "g");
+  return `%${segment.replace(unsafe, (byte) => `%${byte.charCodeAt(0).toString(16).padStart(2, "0").toUpperCase()}`)}`;
+}
+
+function needsEscape(segment: KeyText): boolean {
+  return /^(?:[.%]|$)/.test(segment) || forbidden.test(segment) || nameText(segment) === undefined;
+}
+
+/**
+ * Writes the entries to `folder`, which must be absent or contain only hidden files. Only the owner can read the new files. If the export
+ * fails or `signal` aborts, no file is left. Throws ConfigError or a system error.
+ */
+export async function writeFolder(folder: string, entries: readonly ConfigEntry[], signal: AbortSignal): Promise<void> {
+  const root = keyText(byteTextToBytes(folder));
+  const isNew = !fs.existsSync(systemPath(root));
+  if (isNew) fs.mkdirSync(systemPath(root), 0o700);
+  else if (fs.readdirSync(systemPath(root), "latin1").some((name) => !name.startsWith(".")))
+    throw new ConfigError(undefined, "the folder is not empty: delete its files, or choose a new folder");
+  const staging = `${root}/${stagingName}`;
+  const moved: KeyText[] = [];
+  const remove = (path: KeyText): void => fs.rmSync(systemPath(path), { recursive: true, force: true });
+  try {
+    remove(staging);
+    fs.mkdirSync(systemPath(staging), 0o700);
+    let count = 0;
+    for (const _ of writeBranches(staging, buildTree(entries))) {
+      if (++count % 1_000 === 0) await nextTick();
+      signal.throwIfAborted();
+    }
+    for (const name of fs.readdirSync(systemPath(staging), "latin1")) {
+      fs.renameSync(systemPath(`${staging}/${name}`), systemPath(`${root}/${name}`));
+      moved.push(`${root}/${name}`);
+    }
+    fs.rmdirSync(systemPath(staging));
+  } catch (error) {
+    for (const path of [...moved, staging]) remove(path);
+    if (isNew) fs.rmdirSync(systemPath(root));
+    throw error;
+  }
+}
+
+/** Creates the files and folders of a tree, and yields after each file. Nothing that exists is opened, so no link can redirect a write. */
+function* writeBranches(directory: KeyText, tree: ReadonlyMap<KeyText, Branch>): Generator<void> {
+  for (const [segment, branch] of tree) {
+    const { entry, children } = branch;
+    const isEscaped = needsEscape(segment);
+    const name = isEscaped ? escapeName(segment) : segment;
+    if (entry !== undefined) {
+      const fileName = children === undefined ? name : isEscaped ? `${name}%` : escapeName(segment);
+      const options = { flag: "wx", mode: 0o600 };
+      create(branch, () => fs.writeFileSync(systemPath(`${directory}/${fileName}`), entry.value, options));
+      yield;
+    }
+    if (children === undefined) continue;
+    create(branch, () => fs.mkdirSync(systemPath(`${directory}/${name}`), 0o700));
+    yield* writeBranches(`${directory}/${name}`, children);
+  }
+}
+
+const nameProblems: Readonly<Record<string, string>> = {
+  EEXIST: "this file system does not distinguish its name from that of another key",
+  ENAMETOOLONG: "its name is too long for this file system",
+};
+
+/** Runs `act`. If the file system refuses the name, throws ConfigError for the branch's first key. */
+function create(branch: Branch, act: () => void): void {
+  try {
+    act();
+  } catch (error) {
+    const problem = nameProblems[errorCode(error)];
+    if (problem === undefined) throw error;
+    let first: Branch | undefined = branch;
+    while (first?.children !== undefined && first.entry === undefined) first = first.children.values().next().value;
+    throw first?.entry === undefined ? error : cannotHold(first.entry, problem);
+  }
+}

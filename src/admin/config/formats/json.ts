@@ -1,0 +1,56 @@
+/** Reads and writes nested JSON. The reader also accepts comments and trailing commas. */
+import { parse, type ValueNode } from "@humanwhocodes/momoa";
+import { addDocument, base64Name, type DocumentNode } from "../document.js";
+import { type ConfigEntry, ConfigError, type EntryList, limits, nameText, toName, tooDeep } from "../entries.js";
+import { buildTree, cannotHold, type NestedMap, nest, toScalar } from "../key-tree.js";
+
+export function read(text: string, entries: EntryList): void {
+  addDocument(toNode(parseJson(text), text, 1), entries);
+}
+
+function parseJson(text: string): ValueNode {
+  try {
+    return parse(text, { mode: "jsonc", allowTrailingCommas: true }).body;
+  } catch (error) {
+    if (error instanceof RangeError) throw tooDeep(undefined); // the parser is recursive
+    if (!(error instanceof Error && "line" in error && "column" in error)) throw error;
+    // The parser's message may quote a value.
+    const problem = error.message.includes("end of input") ? "the file ends too early" : "unexpected text";
+    throw new ConfigError(Number(error.line), `invalid JSON: ${problem} at column ${Number(error.column)}`);
+  }
+}
+
+function toNode(node: ValueNode, text: string, depth: number): DocumentNode {
+  if (depth > limits.depth + 1) throw tooDeep(node.loc.start.line);
+  if (node.type === "String") return { kind: "string", text: node.value };
+  if (node.type === "Null") return { kind: "null" };
+  if (node.type === "Array")
+    return { kind: "list", items: node.elements.map(({ value }) => toNode(value, text, depth + 1)) };
+  if (node.type !== "Object") return { kind: "bare", text: text.slice(node.loc.start.offset, node.loc.end.offset) };
+  const members = node.members.map(({ name, value }) => {
+    const { line } = name.loc.start;
+    return { name: toName("value" in name ? name.value : name.name, line), line, node: toNode(value, text, depth + 1) };
+  });
+  return { kind: "map", members };
+}
+
+export function write(entries: readonly ConfigEntry[]): string {
+  const binary = entries.find(({ name }) => nameText(name) === undefined);
+  if (binary !== undefined) throw cannotHold(binary, "a name in JSON must be valid UTF-8");
+  return `${formatMap(nest(buildTree(entries)), "")}\n`;
+}
+
+function formatMap(map: NestedMap, indent: string): string {
+  const inner = `${indent}  `;
+  const members = Array.from(map, ([name, child]) => {
+    const value = child instanceof Map ? formatMap(child, inner) : formatValue(child.value);
+    return `${inner}${JSON.stringify(nameText(name))}: ${value}`;
+  });
+  return members.length === 0 ? "{}" : `{\n${members.join(",\n")}\n${indent}}`;
+}
+
+function formatValue(value: Uint8Array): string {
+  const scalar = toScalar(value);
+  if (!(scalar instanceof Uint8Array)) return JSON.stringify(scalar);
+  return `{ "${base64Name}": "${Buffer.from(scalar).toString("base64")}" }`;
+}

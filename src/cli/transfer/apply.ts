@@ -1,0 +1,136 @@
+/** Runs `apply`: prints the plan, asks for confirmation, writes the changes, and prints how to undo them. */
+import type { InputFormat } from "../../admin/config/detect-format.js";
+import { ConfigError, limits } from "../../admin/config/entries.js";
+import { Planner, type Step } from "../../admin/config/plan.js";
+import { type Batch, defaultRequestBytesMax, divide, PlanWriter } from "../../admin/config/write-plan.js";
+import { formatCount } from "../../base/format-numbers.js";
+import { byteText } from "../../base/go-formats.js";
+import { abortOnInterrupt, reraiseSignal } from "../../base/signals.js";
+import { ExitCode, Failure, quietFailure } from "../failure.js";
+import { printNote, printReport } from "../output/report.js";
+import { valueTextFor } from "../output/value-diff.js";
+import { revertCommand } from "../session/revert-command.js";
+import type { Session } from "../session/session.js";
+import { ProgressLine, ProgressMeter } from "../terminal/progress-line.js";
+import { requireConfirmation } from "../terminal/prompts.js";
+import { writeError } from "../terminal/streams.js";
+import { type Input, loadConfig, openInput } from "./input.js";
+import { changeReport, planText, resultText } from "./plan-report.js";
+
+export interface ApplyOptions {
+  readonly path: string;
+  readonly format: InputFormat | undefined;
+  readonly prefix: Uint8Array;
+  readonly prunes: boolean;
+  readonly isDryRun: boolean;
+  /** Whether to prompt before writing. */
+  readonly asks: boolean;
+  readonly showsValues: boolean;
+}
+
+/** Maximum number of changes that are listed at a terminal, except in a dry run. */
+const listedMax = 1_000;
+
+/** Returns the number of changes in the plan. Throws OperationError or an RPC error. */
+export async function applyConfig(session: Session, options: ApplyOptions): Promise<number> {
+  await using input = await openInput(options.path, options.format, limits.bytes);
+  const planner = await makePlan(session, input, options);
+  const { counts, steps } = planner;
+  const bytesMax = Number(session.values["max-request-bytes"]) || defaultRequestBytesMax;
+  const batches = await divide(session, steps, bytesMax).catch((error: unknown) => {
+    throw error instanceof ConfigError ? new Failure(ExitCode.InvalidInput, `${input.name}: ${error.message}`) : error;
+  });
+  const data = { ...counts, transactions: batches.length };
+  const text = (): string => planText(counts, { ...options, transactions: batches.length });
+  if (options.isDryRun || steps.length === 0) {
+    await printReport(session, [{ text, data: { ...data, ...(options.isDryRun ? { dry_run: true } : {}) } }]);
+    return steps.length;
+  }
+  if (session.printer.format === "simple") await printReport(session, [{ text, data }]);
+  const deletions = counts.deleted === 0 ? "" : `, which delete ${formatCount(counts.deleted, "key")}`;
+  const description =
+    steps.length === 1 && counts.deleted === 0 ? "Apply this change" : `Apply these changes${deletions}`;
+  await requireConfirmation({ description, isConfirmed: !options.asks });
+  const { transactions, last: revision, undo } = await write(session, planner, { batches, prefix: options.prefix });
+  const result = (): string => `${resultText(steps.length, revision)}${undoText(undo)}\n`;
+  await printReport(session, [{ text: result, data: { ...data, transactions, revision, undo } }]);
+  return steps.length;
+}
+
+/** Reads the input, compares it with the cluster, and prints each change. */
+async function makePlan(session: Session, input: Input, options: ApplyOptions): Promise<Planner> {
+  const { prefix, prunes, isDryRun, showsValues } = options;
+  const entries = await loadConfig(input, prefix);
+  const toText = showsValues ? await valueTextFor(session, undefined) : undefined;
+  const planner = new Planner(session, entries, { prefix, prunes });
+  const meter = new ProgressMeter(String);
+  using _ = new ProgressLine(() => `comparing keys: ${meter.text({ done: planner.done, total: entries.length })}`);
+  let allowance = session.isHumanReadable && !isDryRun ? listedMax : Number.POSITIVE_INFINITY;
+  for await (const changes of planner.run()) {
+    if (changes.length === 0) continue;
+    // An empty file is more often the result of a failed command than a wish to delete everything.
+    if (entries.length === 0) {
+      const problem = `${input.name} has no keys, so --prune would delete every key below the prefix`;
+      throw new Failure(ExitCode.InvalidInput, `${problem}: if that is intended, use 'del --prefix'`);
+    }
+    const listed = changes.slice(0, Math.max(0, allowance));
+    allowance -= changes.length;
+    if (listed.length > 0)
+      await printReport(
+        session,
+        listed.map((change) => changeReport(session, change, toText)),
+      );
+  }
+  if (allowance < 0) await printNote(session, `and ${-allowance} more; --dry-run lists every change`);
+  return planner;
+}
+
+/** Writes the plan. After a failure or an interruption, reports on stderr what was written. */
+async function write(
+  session: Session,
+  { steps, revision, isPrefixReadable }: Planner,
+  { batches, prefix }: { readonly batches: readonly Batch[]; readonly prefix: Uint8Array },
+): Promise<{ readonly transactions: number; readonly last: bigint; readonly undo: string }> {
+  const writer = new PlanWriter(session, batches, revision);
+  const { written } = writer;
+  const undo = (): string => {
+    const deletesNew = steps.some(({ modRevision }) => modRevision === 0n) ? ["--delete-new"] : [];
+    const flags = ["--to", String(written.first - 1n), "--until", String(written.last), ...deletesNew];
+    return revertCommand(
+      session,
+      byteText(prefix.length > 0 && isPrefixReadable ? prefix : commonPrefix(steps)),
+      flags,
+    );
+  };
+  const reportIncomplete = async (): Promise<void> => {
+    if (written.keys === 0 && !written.isUncertain) return await writeError("Nothing was written.");
+    const unknown = written.isUncertain ? ", and the outcome of a further request is unknown" : "";
+    await writeError(
+      `${written.keys} of ${formatCount(steps.length, "change")} were written${unknown}. Run the command again to finish.`,
+    );
+    if (written.keys > 0) await writeError(undoText(undo()));
+  };
+  const stop = abortOnInterrupt();
+  const meter = new ProgressMeter(String);
+  const progress = (): string => `applying changes: ${meter.text({ done: written.keys, total: steps.length })}`;
+  try {
+    await ProgressLine.during(progress, () => writer.run(stop), "ends-itself");
+    if (written.keys < steps.length) throw quietFailure(ExitCode.Interrupted);
+  } catch (error) {
+    await reportIncomplete();
+    if (stop.aborted) reraiseSignal(stop);
+    throw error;
+  }
+  return { ...written, undo: undo() };
+}
+
+function undoText(command: string): string {
+  return `To undo this, until the next compaction: ${command}`;
+}
+
+/** Returns the longest prefix of all keys. The steps must be in key order. */
+function commonPrefix(steps: readonly Step[]): Uint8Array {
+  const [first = new Uint8Array(), last = first] = [steps[0]?.key, steps.at(-1)?.key];
+  const length = first.findIndex((byte, at) => byte !== last[at]);
+  return length === -1 ? first : first.subarray(0, length);
+}

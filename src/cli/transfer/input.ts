@@ -1,0 +1,137 @@
+/** Opens the input of `import` or `apply` and determines its format. The input is a file, a folder or stdin. */
+import { randomUUID } from "node:crypto";
+import { createReadStream } from "node:fs";
+import { type FileHandle, open, stat, unlink } from "node:fs/promises";
+import { tmpdir } from "node:os";
+import { join } from "node:path";
+import { detectFormat, type InputFormat } from "../../admin/config/detect-format.js";
+import { formatMebibytes } from "../../admin/config/entries.js";
+import type { Config, ConfigSource } from "../../admin/config/read-config.js";
+import { OperationError } from "../../admin/operation-error.js";
+import { fileName } from "../../base/file-names.js";
+import { openFailure } from "../../base/system-errors.js";
+import { asFailure, badArguments, ExitCode, Failure } from "../failure.js";
+import { standardInput, writeError } from "../terminal/streams.js";
+
+/** An input that can be read more than once. */
+export interface Input extends ConfigSource, AsyncDisposable {
+  /** False if the input is read as an export only because no other format was recognized. */
+  readonly isRecognized: boolean;
+}
+
+/**
+ * Opens `path`, or stdin for `-`. The caller must dispose of the input. Throws Failure if the input cannot be opened, or is a pipe with more
+ * than `pipeBytesMax` bytes.
+ */
+export async function openInput(
+  path: string,
+  given: InputFormat | undefined,
+  pipeBytesMax = Number.POSITIVE_INFINITY,
+): Promise<Input> {
+  const spool = new Spool(pipeBytesMax);
+  try {
+    const chunks = await openChunks(path, spool);
+    if (given !== undefined && (given === "dir") !== (chunks === undefined))
+      throw badArguments(
+        `${path} is ${chunks === undefined ? "a" : "not a"} folder, so it cannot have --format ${given}`,
+      );
+    const format = chunks === undefined ? "dir" : await detectFormat(path, chunks(), given);
+    return {
+      name: path === "-" ? "the input on stdin" : path,
+      format: format ?? "jsonl",
+      isRecognized: format !== undefined,
+      chunks: chunks ?? async function* () {},
+      [Symbol.asyncDispose]: () => spool[Symbol.asyncDispose](),
+    };
+  } catch (error) {
+    await spool[Symbol.asyncDispose]();
+    if (path === "-") throw error;
+    throw asFailure(error) ?? new Failure(ExitCode.Error, openFailure(path, error), { cause: error });
+  }
+}
+
+/** Returns undefined for a folder. */
+async function openChunks(path: string, spool: Spool): Promise<ConfigSource["chunks"] | undefined> {
+  if (path === "-") return await spool.fill(standardInput.chunks());
+  const name = fileName(path);
+  const stats = await stat(name);
+  if (stats.isDirectory()) return undefined;
+  const chunks = (): AsyncIterable<Uint8Array> => createReadStream(name, { highWaterMark: chunkBytes });
+  return stats.isFile() ? chunks : await spool.fill(chunks());
+}
+
+/** Reads the input into memory with its keys below `prefix`, and prints its warnings. Throws OperationError. */
+export async function loadConfig(input: Input, prefix: Uint8Array): Promise<Config["entries"]> {
+  const { readConfig } = await import("../../admin/config/read-config.js");
+  const { entries, warnings } = await readConfig(input, prefix).catch((error: unknown) => {
+    throw withFormatAdvice(error, input);
+  });
+  for (const warning of warnings) await writeError(`Warning: ${warning}`);
+  return entries;
+}
+
+/** If an input of unknown format has an invalid line, it may be no export. Adds how to state its format. */
+export function withFormatAdvice(error: unknown, { isRecognized }: Input): unknown {
+  if (isRecognized || !(error instanceof OperationError) || !/invalid export: line \d/.test(error.message))
+    return error;
+  const advice = "If this is a configuration file, set --format to yaml, json, toml, env or csv";
+  return new OperationError(error.kind, `${error.message}. ${advice}`);
+}
+
+const chunkBytes = 256 * 1024;
+
+const spoolMemoryBytes = 32 * 1024 * 1024;
+
+/** Buffers piped input so that it can be read twice. The first `spoolMemoryBytes` stay in memory, and the rest goes to a temporary file. */
+class Spool implements AsyncDisposable {
+  private readonly start: Uint8Array[] = [];
+  private readonly bytesMax: number;
+  private file: FileHandle | undefined;
+
+  constructor(bytesMax: number) {
+    this.bytesMax = bytesMax;
+  }
+
+  async fill(chunks: AsyncIterable<Uint8Array>): Promise<ConfigSource["chunks"]> {
+    let size = 0;
+    for await (const chunk of chunks) {
+      size += chunk.length;
+      if (size > this.bytesMax)
+        throw new Failure(ExitCode.InvalidInput, `the input is larger than ${formatMebibytes(this.bytesMax)}`);
+      if (size <= spoolMemoryBytes) this.start.push(Uint8Array.from(chunk));
+      else await this.spill(chunk);
+    }
+    return () => this.read();
+  }
+
+  async [Symbol.asyncDispose](): Promise<void> {
+    await this.file?.close();
+  }
+
+  private async spill(chunk: Uint8Array): Promise<void> {
+    try {
+      if (this.file === undefined) {
+        const path = join(tmpdir(), `litectl-import-${randomUUID()}`);
+        this.file = await open(path, "wx+", 0o600);
+        // Unlink immediately, so that no file is left behind even if the process is killed.
+        await unlink(path);
+      }
+      await this.file.appendFile(chunk);
+    } catch (error) {
+      const problem =
+        `cannot buffer the input in a temporary file (${openFailure(tmpdir(), error)}): ` +
+        "use a regular file, or set TMPDIR";
+      throw new Failure(ExitCode.Error, problem, { cause: error });
+    }
+  }
+
+  private async *read(): AsyncGenerator<Uint8Array> {
+    yield* this.start;
+    for (let position = 0; this.file !== undefined; ) {
+      const { buffer, bytesRead } = await this.file.read(Buffer.alloc(chunkBytes), 0, chunkBytes, position);
+      if (bytesRead === 0) return;
+      position += bytesRead;
+      yield buffer.subarray(0, bytesRead);
+    }
+  }
+}

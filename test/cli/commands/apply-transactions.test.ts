@@ -1,0 +1,192 @@
+/** Tests how `apply` writes: server limits, concurrent writers, lost responses, interruptions and permissions. */
+import { spawn } from "node:child_process";
+import { once } from "node:events";
+import { mkdtemp, rm, writeFile } from "node:fs/promises";
+import { tmpdir } from "node:os";
+import { join } from "node:path";
+import { text } from "node:stream/consumers";
+import { afterAll, beforeAll, describe, expect, it } from "vitest";
+import { Planner } from "../../../src/admin/config/plan.js";
+import { defaultRequestBytesMax, divide, PlanWriter } from "../../../src/admin/config/write-plan.js";
+import { bytes, createClient, type EtcdClient, EtcdError } from "../../../src/client/index.js";
+import { litectl as built, Member } from "../../support/member.js";
+import { litectl } from "../captured.js";
+import { serverTargets } from "../servers.js";
+import { toClusterCalls } from "../transfer/cluster-calls.js";
+import { onServers } from "./on-servers.js";
+
+let directory: string;
+beforeAll(async () => {
+  directory = await mkdtemp(join(tmpdir(), "litectl-apply-"));
+});
+afterAll(() => rm(directory, { recursive: true, force: true }));
+
+const names = (count: number): string[] => Array.from({ length: count }, (_, at) => `k${String(at).padStart(6, "0")}`);
+
+/** Writes a file with `count` keys, and returns the arguments that apply it. */
+async function applying(endpoint: string, count: number, value = "v"): Promise<string[]> {
+  const path = join(directory, "config.env");
+  await writeFile(
+    path,
+    names(count)
+      .map((name) => `${name}=${value}\n`)
+      .join(""),
+  );
+  return ["apply", "-f", path, "--prefix", "c/", "--endpoints", endpoint];
+}
+
+async function transactions(client: EtcdClient): Promise<number> {
+  const { kvs } = await client.list({ prefix: "c/" }, { keysOnly: true });
+  return new Set(kvs.map(({ modRevision }) => modRevision)).size;
+}
+
+const undoWords = (output: string): string[] => /litectl (revert .*)/.exec(output)?.[1]?.split(" ") ?? [];
+
+describe.each(serverTargets)("with $name", ({ program }) => {
+  it.each([
+    { server: [], keys: 128, size: 1, flags: [], count: 1 },
+    { server: [], keys: 129, size: 1, flags: [], count: 2 },
+    { server: [], keys: 128, size: 12_000, flags: [], count: 1 },
+    { server: [], keys: 3, size: 1_000_000, flags: [], count: 3 },
+    { server: ["--max-txn-ops=1000"], keys: 1_000, size: 1, flags: [], count: 1 },
+    { server: ["--max-txn-ops=40"], keys: 100, size: 1, flags: [], count: 4 },
+    {
+      server: ["--max-request-bytes=8000000"],
+      keys: 2,
+      size: 3_000_000,
+      flags: ["--max-request-bytes=8000000"],
+      count: 1,
+    },
+  ])("plans and uses $count transactions for $keys values of $size bytes with $server", async (plan) => {
+    await using member = await Member.create(program);
+    await member.start(plan.server);
+    await using client = createClient({ endpoints: member.endpoint });
+    const { stdout } = await litectl([
+      ...(await applying(member.endpoint, plan.keys, "x".repeat(plan.size))),
+      ...plan.flags,
+    ]);
+    expect(stdout).toContain(plan.count === 1 ? "in one transaction" : `in ${plan.count} transactions (not atomic`);
+    expect([await client.count({ all: true }), await transactions(client)]).toEqual([plan.keys, plan.count]);
+    await litectl(undoWords(stdout));
+    expect(await client.count({ all: true })).toBe(0);
+  });
+
+  it("does not split a transaction that it promised, but splits the batches of a larger plan", async () => {
+    await using member = await Member.create(program);
+    await member.start(["--max-request-bytes=50000"]);
+    await using client = createClient({ endpoints: member.endpoint });
+    const { exitCode, stderr } = await litectl(await applying(member.endpoint, 100, "x".repeat(1_000)));
+    expect([exitCode, await client.count({ all: true })]).toEqual([1, 0]);
+    expect(stderr).toMatch(/^Nothing was written.\n.*pass the server's limit as --max-request-bytes/s);
+    await litectl(await applying(member.endpoint, 200, "x".repeat(1_000)));
+    expect(await client.count({ all: true })).toBe(200);
+  });
+
+  it("reports what it wrote when interrupted, and finishes when run again", async () => {
+    await using member = await Member.create(program);
+    await member.start(["--max-txn-ops=2"]);
+    await using client = createClient({ endpoints: member.endpoint });
+    const argv = await applying(member.endpoint, 100_000);
+    const child = spawn(built.command, [...built.args, ...argv], { stdio: ["ignore", "ignore", "pipe"] });
+    const [report, closed] = [text(child.stderr), once(child, "close")];
+    await expect.poll(() => client.count({ all: true }), { timeout: 60_000 }).toBeGreaterThan(0);
+    child.kill("SIGINT");
+    expect(await closed).toEqual([null, "SIGINT"]);
+    const count = await client.count({ all: true });
+    expect(await report).toMatch(
+      new RegExp(`^${count} of 100000 changes were written. Run the command again.*\n.*litectl revert`),
+    );
+    const { stdout } = await litectl(await applying(member.endpoint, count + 100));
+    expect(stdout).toMatch(/Applied 100 changes/);
+  });
+
+  it("needs only the permissions for what it does", async () => {
+    await using member = await Member.create(program);
+    await member.start();
+    await using client = createClient({ endpoints: member.endpoint });
+    const { auth } = client.raw;
+    const grants = {
+      root: undefined,
+      checker: { permType: 0, key: Buffer.from("c/"), rangeEnd: Buffer.from("c0") },
+      owner: { permType: 2, key: Buffer.from("c/k"), rangeEnd: Buffer.from("c/l") },
+    } as const;
+    for (const [name, perm] of Object.entries(grants)) {
+      await auth.roleAdd({ name });
+      await auth.userAdd({ name, password: "hunter2" });
+      await auth.userGrantRole({ user: name, role: name });
+      if (perm !== undefined) await auth.roleGrantPermission({ name, perm });
+    }
+    await auth.authEnable({});
+    const argv = await applying(member.endpoint, 3);
+    const as = (user: string, ...flags: string[]) => litectl([...argv, "--user", `${user}:hunter2`, ...flags]);
+    expect(await as("checker", "--dry-run", "--exit-code", "--prune")).toMatchObject({ exitCode: 1, stderr: "" });
+    expect((await as("checker")).stderr).toMatch(/^Nothing was written.*permission denied/s);
+    expect((await as("owner", "--prune", "--yes")).stderr).toContain("permission denied");
+    const { stdout } = await as("owner");
+    expect(stdout).toMatch(/Applied 3 changes.* --user owner\n$/s);
+    await litectl([...undoWords(stdout), "--password", "hunter2"]);
+    expect((await as("checker", "--dry-run")).stdout).toContain("3 to create");
+  });
+});
+
+onServers((server) => {
+  /** Plans to store "new" in the keys with pruning, and returns a writer whose transactions pass through `send`. */
+  async function planned(keys: readonly string[], send = (txn: () => Promise<unknown>) => txn()): Promise<PlanWriter> {
+    const cluster = toClusterCalls(server.client);
+    const entries = keys.map((key) => ({ name: `c/${key}`, value: Buffer.from("new"), origin: 1 }));
+    const planner = new Planner(cluster, entries, { prefix: Buffer.from("c/"), prunes: true });
+    for await (const _ of planner.run());
+    const store = server.client.as(bytes);
+    const txn = (...args: Parameters<typeof store.txn>) => send(() => store.txn(...args));
+    const client = { as: () => ({ txn, getMany: store.getMany.bind(store) }) } as unknown as EtcdClient;
+    const batches = await divide(cluster, planner.steps, defaultRequestBytesMax);
+    return new PlanWriter(toClusterCalls(client), batches, planner.revision);
+  }
+  const never = new AbortController().signal;
+
+  it.each([
+    ["created", "c/b", (client: EtcdClient) => client.put("c/b", "theirs")],
+    ["changed", "c/a", (client: EtcdClient) => client.put("c/a", "theirs")],
+    ["deleted", "c/a", (client: EtcdClient) => client.delete("c/a")],
+    ["given a lease", "c/extra", (client: EtcdClient) => client.put("c/extra", "old", { ttl: 600 })],
+  ])("writes nothing if a key was %s after the plan", async (_, key, interfere) => {
+    for (const name of ["c/a", "c/extra"]) await server.client.put(name, "old");
+    const writer = await planned(["a", "b"]);
+    await interfere(server.client);
+    const pairs = await server.pairs();
+    await expect(writer.run(never)).rejects.toThrow(`"${key}" changed after the plan was made`);
+    expect([await server.pairs(), writer.written.keys]).toEqual([pairs, 0]);
+  });
+
+  it("deletes nothing unless every put of a large plan has succeeded", async () => {
+    await server.client.put("c/a", "old");
+    const writer = await planned(names(256));
+    await server.client.put("c/k000200", "theirs");
+    await expect(writer.run(never)).rejects.toThrow('"c/k000200" changed');
+    expect([writer.written.keys, await server.client.count({ all: true })]).toEqual([128, 130]);
+    expect((await server.client.get("c/a"))?.value).toBe("old");
+  });
+
+  const lost = new EtcdError("the connection was lost", { code: "ConnectionLost", grpcStatus: 14, outcome: "unknown" });
+
+  it.each([[["a", "b"]], [["b"]], [["a", "c"]]])(
+    "finds out that a transaction to %j committed if its response is lost",
+    async (keys) => {
+      await server.client.put("c/a", "old");
+      const { header } = await server.client.put("c/b", "new");
+      const writer = await planned(keys, (txn) => txn().then(() => Promise.reject(lost)));
+      await writer.run(never);
+      expect(writer.written).toMatchObject({
+        transactions: 1,
+        first: header.revision + 1n,
+        last: header.revision + 1n,
+      });
+    },
+  );
+
+  it("reports an unknown outcome if the request may still arrive", async () => {
+    const writer = await planned(["a"], () => Promise.reject(lost));
+    await expect(writer.run(never)).rejects.toBe(lost);
+    expect(writer.written).toMatchObject({ keys: 0, isUncertain: true });
+  });
+});
