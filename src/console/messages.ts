@@ -53,8 +53,11 @@ export interface Api {
   cluster: { request: { readonly since: number }; response: ClusterResponse };
   /** Lists leases with their keys, and the holders and waiters of locks and elections. */
   leases: { request: EmptyRequest; response: LeasesResponse };
-  /** Returns one lease with all of its keys, or undefined if it no longer exists. */
-  lease: { request: { readonly id: string }; response: { readonly lease: LeaseView | undefined } };
+  /** Returns one lease with all of its keys, or undefined if it no longer exists. Revoking it needs write permission on those keys. */
+  lease: {
+    request: { readonly id: string };
+    response: { readonly lease: LeaseView | undefined; readonly canRevoke: boolean };
+  };
   /** Returns the remaining TTL of each lease, in seconds. Omits leases that no longer exist. */
   ttls: { request: { readonly ids: readonly string[] }; response: { readonly ttls: Readonly<Record<string, number>> } };
   /** Lists users and roles. */

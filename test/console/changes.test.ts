@@ -86,12 +86,13 @@ describe.skipIf(!hasBrowser).each(servers)("changes in the console of $name", (p
     expect(await page.locator(".changes .key").allInnerTexts()).toEqual(["kept/c", "kept/a", "kept/b"]);
   });
 
+  const when = (revision: bigint): string => (isLitecd ? String.raw`(?:\d+ \w+ )?\d\d:\d\d` : `r${revision}`);
+
   it("shows the last change and the TTL of each key in a list, and keeps them up to date", async () => {
     const { header } = await fixture.client.put("list/plain", "one");
     await using lease = await fixture.client.leases.grant(86_400, { keepAlive: false });
     await fixture.client.put("list/leased", "two", { lease });
     const page = await fixture.open("/below/list/");
-    const when = (revision: bigint): string => (isLitecd ? String.raw`(?:\d+ \w+ )?\d\d:\d\d` : `r${revision}`);
     await row(new RegExp(`one ${when(header.revision)}$`)).waitFor();
     await row(new RegExp(`two ${when(header.revision + 1n)} (?:23 h 59 min|1 d)$`)).waitFor();
     await fixture.audit();

@@ -141,6 +141,25 @@ describe.each(servers)("a user of $name who may read two prefixes and a key", (p
     expect((previews as Preview[]).map((preview) => preview.author)).toEqual([undefined, author]);
   });
 
+  it("can revoke a lease only if all of its keys are writable", async () => {
+    const endpoint = `https://${member.endpoint}`;
+    await using client = createClient({ endpoints: endpoint, tls, auth: { username: "root", password: "secret" } });
+    await using writing = await startConsole(endpoint, [
+      ...tlsFlags(await testCa.issue()),
+      "--user=ada:secret",
+      "--write",
+    ]);
+    await using lease = await client.leases.grant(600);
+    const id = lease.id.toString(16);
+    await client.put("zoo/guest", "", { lease });
+    expect(await callApi("lease", { id }, writing)).toMatchObject({ canRevoke: true });
+    await client.put("app/guest", "", { lease });
+    expect(await callApi("lease", { id }, writing)).toMatchObject({ canRevoke: false });
+    expect(await callApi("revoke", { id, force: true }, writing)).toEqual({
+      error: expect.stringMatching(/permission denied$/),
+    });
+  });
+
   it("gets the server's error for everything else", async () => {
     expect(await callApi("key", { key: "other/x" })).toEqual({ error: "etcdserver: permission denied" });
     expect((await callApi("snapshot", {}))["error"]).toMatch(/^(?:etcdserver|auth): permission denied$/);

@@ -29,8 +29,8 @@ describe.skipIf(!hasBrowser).each(variants)("on $program.name with $hand.name, a
     await page.getByText("2 keys of 3").waitFor();
     // Matches in names rank above matches in values, regardless of key order.
     await expect
-      .poll(() => page.getByRole("option").allInnerTexts())
-      .toEqual(["shop/database\ndb1", "app/note\nsee the database of the shop"]);
+      .poll(() => page.getByRole("option").locator(".name, .start").allInnerTexts())
+      .toEqual(["shop/database", "db1", "app/note", "see the database of the shop"]);
     expect(await page.getByRole("option").first().locator("mark").allInnerTexts()).toEqual(["sho", "datab"]);
     await hand.open(page.getByRole("listbox"), page.getByRole("option").first());
     await fixture.textbox("Value", "db1").waitFor();

@@ -41,17 +41,14 @@ async function forwards(source: ChangeSource, from = 1n, retainedPerScan?: numbe
 async function backwards(source: ChangeSource, countMax: number): Promise<string[]> {
   const [span, revision] = [await wholeSpan(source), await currentRevision(source)];
   const found: string[] = [];
-  for (let before: Position | undefined = span.before; before !== undefined; ) {
-    const request = { span: { ...span, before }, revision, countMax, toRow: label };
-    const { rows, next, compacted }: Awaited<ReturnType<typeof readLatestChanges<string>>> = await readLatestChanges(
-      source,
-      request,
-    );
-    expect(rows.length).toBeLessThanOrEqual(countMax);
-    found.push(...rows, ...(next === undefined && compacted !== undefined ? [`${compacted} compacted`] : []));
-    before = next;
+  const read = (before: Position) =>
+    readLatestChanges(source, { span: { ...span, before }, revision, countMax, toRow: label });
+  for (let page = await read(span.before); ; page = await read(page.next)) {
+    expect(page.rows.length).toBeLessThanOrEqual(countMax);
+    found.push(...page.rows);
+    if (page.next === undefined)
+      return [...(page.compacted ? [`${page.compacted} compacted`] : []), ...found.toReversed()];
   }
-  return found.toReversed();
 }
 
 describe.each(serverTargets)("the change log of $name", ({ program }) => {

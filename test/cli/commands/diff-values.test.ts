@@ -31,8 +31,14 @@ onServers((server) => {
     const lines = (await run(...prefixes, "--values", "-w", "json")).stdout.trimEnd().split("\n");
     expect(lines.map((line) => JSON.parse(line) as unknown)).toEqual([
       {
-        ...{ difference: "changed", key: btoa("/prod/a"), key_text: "/prod/a", diff: ["@@ -1 +1 @@", "-1", "+2"] },
-        ...{ source_value: btoa("1"), source_value_text: "1", dest_value: btoa("2"), dest_value_text: "2" },
+        difference: "changed",
+        key: btoa("/prod/a"),
+        key_text: "/prod/a",
+        diff: ["@@ -1 +1 @@", "-1", "+2"],
+        source_value: btoa("1"),
+        source_value_text: "1",
+        dest_value: btoa("2"),
+        dest_value_text: "2",
       },
       {
         difference: "surplus",
@@ -62,9 +68,10 @@ onServers((server) => {
     expect((await run(...prefixes, "--values", server.endpoint)).stdout).toContain("~ /prod/a\n  -2\n  +3\n");
   });
 
+  const write = (value: number) =>
+    server.client.txn({ then: ["/staging/a", "/prod/a"].map((key) => op.put(key, `${value}`)) });
+
   it("reads both prefixes at one revision while they are being written", async () => {
-    const write = (value: number) =>
-      server.client.txn({ then: ["/staging/a", "/prod/a"].map((key) => op.put(key, `${value}`)) });
     await write(0);
     const done = new AbortController();
     const writers = Array.from({ length: 8 }, async (_, at) => {

@@ -5,6 +5,8 @@ import { bytes } from "../../../src/client/index.js";
 import { timeBetweenWrites } from "../../support/time-between-writes.js";
 import { onServers } from "./on-servers.js";
 
+const lines = (word: string): string => Array.from({ length: 10 }, (_, at) => `${word} ${at}`).join("\n");
+
 onServers((server) => {
   const { run, output, jsonLines } = server;
   /** The first revision of the test. */
@@ -45,7 +47,6 @@ onServers((server) => {
   });
 
   it("shortens a long diff unless --diff is given", async () => {
-    const lines = (word: string): string => Array.from({ length: 10 }, (_, at) => `${word} ${at}`).join("\n");
     await server.client.put("long/a", lines("old"));
     await server.client.put("long/a", lines("new"));
     expect((await listed("long/")).split("#1 changed long/a\n")[1]).toBe(

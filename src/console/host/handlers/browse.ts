@@ -156,10 +156,10 @@ export async function search(
   const found: Found[] = [];
   const span = { prefix: asKeyText(pattern.start), from: startKey({ from }), withValues: isInValues, revision };
   const next = await scan(context, span, async ({ kvs }) => {
+    const values = new Map(isInValues ? kvs.map((kv) => [keyText(kv.keyBytes), kv.value]) : []);
     for (const { key, match } of await searcher.matchPage(kvs)) {
       const excerpt = match === undefined ? "" : match.before + match.text + match.after;
-      const value = match && kvs.find(({ keyBytes }) => Buffer.compare(keyBytes, key) === 0)?.value;
-      found.push(toFound(byteText(key), excerpt, value));
+      found.push(toFound(byteText(key), excerpt, values.get(keyText(key))));
     }
     return found.length < limits.found ? "more" : "enough";
   });

@@ -3,7 +3,7 @@
 import { createHash } from "node:crypto";
 import { leaseId } from "../../../base/format-numbers.js";
 import { byteText, byteTextToBytes, InputError, parseInteger } from "../../../base/go-formats.js";
-import { prefixInterval } from "../../../base/keys.js";
+import { contains, keyText, prefixInterval } from "../../../base/keys.js";
 import { mapConcurrently } from "../../../base/map-concurrently.js";
 import { bytes, isEtcdError, type LeaseInfo } from "../../../client/index.js";
 import type { ApiRequest, ApiResponse, LeasesResponse, LeaseView, RevokeResponse, WaitQueue } from "../../messages.js";
@@ -33,11 +33,14 @@ export async function listLeases(context: RequestContext): Promise<LeasesRespons
 
 /** Throws InputError for an invalid lease id. */
 export async function getLease(
-  { client, options }: RequestContext,
+  { scope, client, options }: RequestContext,
   { id }: ApiRequest<"lease">,
 ): Promise<ApiResponse<"lease">> {
   const info = await client.leases.timeToLive(parseLeaseId(id), { ...options, keys: true });
-  return { lease: info && toLeaseView(info, info.keys.length) };
+  const writable = await scope.writable();
+  const isWritable = (key: Uint8Array): boolean => writable.some((interval) => contains(interval, keyText(key)));
+  const canRevoke = writable.length > 0 && info?.keys.every(isWritable) === true;
+  return { lease: info && toLeaseView(info, info.keys.length), canRevoke };
 }
 
 /** Throws InputError for an invalid lease id, or for too many. */

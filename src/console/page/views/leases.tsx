@@ -132,7 +132,7 @@ export function LeaseView({ id }: { readonly id: string }): JSX.Element {
         <h1>
           <a href={routeHash(leaseRoute(""))}>Leases</a> / {printable(id)}
         </h1>
-        {canWrite && lease !== undefined && (
+        {canWrite && response?.canRevoke === true && (
           <p class="tools">
             <button type="button" onClick={() => setRevoking(lease)}>
               Revoke …
