@@ -12,8 +12,9 @@ import {
   type Span,
   startOfRevision,
 } from "./change.js";
+import { loadChanges } from "./load-changes.js";
 import { replayChanges } from "./replay.js";
-import { findRetained, loadRetained } from "./retained.js";
+import { findRetained } from "./retained.js";
 
 /** Returns the store's revision. Needs no permission beyond the source's intervals. Returns 0n if there are no intervals. */
 export async function currentRevision({ client, intervals: [first], options }: ChangeSource): Promise<bigint> {
@@ -70,10 +71,10 @@ async function* changesAfterCompaction(
   while (after.revision <= compactRevision) {
     const selection = { compactRevision, span: { ...span, after }, end: "oldest", countMax } as const;
     const positions = await findRetained(source, selection);
-    yield* loadRetained(source, compactRevision, positions);
+    yield* loadChanges(source, compactRevision, positions);
     after = positions[countMax - 1] ?? startOfRevision(compactRevision + 1n);
   }
-  yield* replayChanges(source, { ...span, after });
+  yield* replayChanges(source, { ...span, after }, { previous: true });
 }
 
 /** Returns the compact revision of a CompactedError. Rethrows any other error, and a compaction that was already handled. */
@@ -134,26 +135,20 @@ async function readPage<Row>(
     : isLastWindow
       ? span.after
       : startOfRevision(start);
-  // One change beyond the page shows whether there is another page.
-  const newest = async (batches: AsyncIterable<readonly KeyChange[]>) => {
-    let entries: readonly { readonly position: Position; readonly row: Row }[] = [];
-    for await (const changes of batches) {
-      const added = changes.slice(-countMax - 1).map((change) => {
-        return { position: { revision: change.revision, key: change.key }, row: toRow(change) };
-      });
-      entries = [...entries, ...added].slice(-countMax - 1);
-    }
-    return entries.toReversed();
-  };
-  const entries = await newest(replayChanges(source, { ...span, after }));
-  const readsRetained = isCompacted && entries.length <= countMax;
-  if (readsRetained) {
-    const selection = { compactRevision, span, end: "newest", countMax: countMax + 1 - entries.length } as const;
-    entries.push(...(await newest(loadRetained(source, compactRevision, await findRetained(source, selection)))));
+  // Newest first. One position beyond the page shows whether there is another page.
+  let positions: readonly Position[] = [];
+  for await (const changes of replayChanges(source, { ...span, after }, { previous: false })) {
+    const newest = changes.slice(-countMax - 1).map((change) => ({ revision: change.revision, key: change.key }));
+    positions = [...newest.toReversed(), ...positions].slice(0, countMax + 1);
   }
-  return {
-    rows: entries.slice(0, countMax).map(({ row }) => row),
-    next: entries.length > countMax ? entries[countMax - 1]?.position : isLastWindow ? undefined : after,
-    compacted: readsRetained ? compactRevision : undefined,
-  };
+  const readsRetained = isCompacted && positions.length <= countMax;
+  if (readsRetained) {
+    const selection = { compactRevision, span, end: "newest", countMax: countMax + 1 - positions.length } as const;
+    positions = [...positions, ...(await findRetained(source, selection)).toReversed()];
+  }
+  const rows: Row[] = [];
+  for await (const changes of loadChanges(source, compactRevision, positions.slice(0, countMax)))
+    rows.push(...changes.map(toRow));
+  const next = positions.length > countMax ? positions[countMax - 1] : isLastWindow ? undefined : after;
+  return { rows, next, compacted: readsRetained ? compactRevision : undefined };
 }

@@ -10,14 +10,20 @@ import { type ChangeSource, comparePositions, isInSpan, type KeyChange, lastRevi
 /**
  * Yields the changes in the span, oldest first, in non-empty batches. The span must not extend beyond the store's revision. Holds one batch
  * of each watch in memory, plus the watch's bounded buffer. Throws CompactedError if a part of the span was compacted.
+ *
+ * `previous` requests the previous values, which costs the server one read for each change.
  */
-export async function* replayChanges(source: ChangeSource, span: Span): AsyncGenerator<readonly KeyChange[]> {
+export async function* replayChanges(
+  source: ChangeSource,
+  span: Span,
+  { previous }: { readonly previous: boolean },
+): AsyncGenerator<readonly KeyChange[]> {
   const until = lastRevision(span);
   if (span.after.revision > until) return;
   // Start one revision early. A server accepts a watch at the compact revision, although it may have dropped that revision's deletes.
   const from = span.after.revision > 1n ? span.after.revision - 1n : 1n;
   const replays = source.intervals.map((interval) => {
-    const watching = { ...source.options, from, previous: true };
+    const watching = { ...source.options, from, previous };
     return new Replay(source.client.as(bytes).watch(intervalToKeyRange(interval), watching), until, source.options);
   });
   try {

@@ -2,11 +2,9 @@
  * Finds the changes that a compaction has retained: the last put of each key that existed at the compact revision. A watch cannot deliver
  * these changes, so they are read with a scan.
  */
-import { keyBytes, keyText } from "../../base/keys.js";
-import { mapConcurrently } from "../../base/map-concurrently.js";
-import { bytes } from "../../client/index.js";
+import { keyText } from "../../base/keys.js";
 import { borrowed, intervalToKeyRange } from "../keys/ranges.js";
-import { type ChangeSource, comparePositions, isInSpan, type KeyChange, type Position, type Span } from "./change.js";
+import { type ChangeSource, comparePositions, isInSpan, type Position, type Span } from "./change.js";
 
 interface Selection {
   readonly compactRevision: bigint;
@@ -37,23 +35,4 @@ export async function findRetained(
     }
   }
   return select(found);
-}
-
-/** Number of values that are held in memory at once. */
-const valuesPerBatch = 64;
-
-/** Yields the retained changes at the positions, in batches. Throws CompactedError after a further compaction. */
-export async function* loadRetained(
-  { client, options }: ChangeSource,
-  compactRevision: bigint,
-  positions: readonly Position[],
-): AsyncGenerator<readonly KeyChange[]> {
-  const load = async ({ revision, key }: Position): Promise<readonly KeyChange[]> => {
-    const after = await client.as(bytes).get(keyBytes(key), { ...options, revision: compactRevision });
-    if (after === undefined) return [];
-    return [{ kind: after.version === 1 ? "created" : "changed", revision, key, after, before: undefined }];
-  };
-  for (let at = 0; at < positions.length; at += valuesPerBatch) {
-    yield (await mapConcurrently(positions.slice(at, at + valuesPerBatch), load)).flat();
-  }
 }

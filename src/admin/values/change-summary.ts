@@ -12,7 +12,11 @@ const setting = /^\s*(?:- )?"?(?<name>[\w./@-]+)"?\s*[:=]\s*(?<value>.*?),?$/;
  * are displayed, with JSON indented.
  */
 export function changeSummary(before: string, after: string): string | undefined {
-  const lines = diffLines(before, after);
+  return summarizeDiff(diffLines(before, after));
+}
+
+/** Like `changeSummary`, for the result of `diffLines`. */
+export function summarizeDiff(lines: readonly string[]): string | undefined {
   const [removed, added] = ["-", "+"].map((mark) =>
     lines.filter((line) => line.startsWith(mark)).map((line) => line.slice(1)),
   );

@@ -4,7 +4,7 @@
 import type { WatchResponse } from "../../../proto/gen/etcd/rpc.js";
 import type { ChangeKind, HistoryEntry } from "../../admin/keys/key-history.js";
 import { intervalToKeyRange } from "../../admin/keys/ranges.js";
-import { changeSummary } from "../../admin/values/change-summary.js";
+import { changeSummary, summarizeDiff } from "../../admin/values/change-summary.js";
 import type { ReportData } from "../../admin/values/report-json.js";
 import { formatCount, formatUtc, leaseId } from "../../base/format-numbers.js";
 import { rangeToInterval } from "../../base/keys.js";
@@ -233,7 +233,7 @@ export function prefixHistoryReport(entry: HistoryEntry, key: Uint8Array, plan: 
   const { kind, before } = entry;
   const diff = diffValues(plan.toText, key, { before, after: kind === "deleted" ? undefined : entry.value });
   const isUpdate = kind === "changed" && before !== undefined;
-  const summary = isUpdate && !plan.withDifferences ? changeSummary(...diff.texts) : undefined;
+  const summary = isUpdate && !plan.withDifferences ? summarizeDiff(diff.lines) : undefined;
   const text = (formatter: TextFormatter): string => {
     const { start, end } = headingParts(formatter, entry, plan.isHumanReadable ? timeText : formatUtc);
     const what = `${formatter(kind, changeStyles[kind])} ${formatter(plan.isHex ? key : escapeToOneLine(key), "bold")}`;

@@ -21,8 +21,6 @@ export async function valueTextFor(output: OutputSettings, decoding: Decoding | 
 }
 
 export interface ValueDiff {
-  /** The texts that were compared. An absent value has an empty text. */
-  readonly texts: readonly [before: string, after: string];
   /** The unified diff, with hunk headers. */
   readonly lines: readonly string[];
   /** Explains a diff without lines. Empty if there are lines. */
@@ -35,14 +33,11 @@ export function diffValues(
   key: Uint8Array,
   { before, after }: Record<"before" | "after", Uint8Array | undefined>,
 ): ValueDiff {
-  const texts = [before ? toText(key, before) : "", after ? toText(key, after) : ""] as const;
-  const lines = diffLines(...texts);
-  if (lines.length > 0) return { texts, lines, note: "" };
-  if (before === undefined || after === undefined)
-    return { texts, lines, note: (before ?? after) ? "(empty value)" : "" };
+  const lines = diffLines(before ? toText(key, before) : "", after ? toText(key, after) : "");
+  if (lines.length > 0) return { lines, note: "" };
+  if (before === undefined || after === undefined) return { lines, note: (before ?? after) ? "(empty value)" : "" };
   const isSame = Buffer.compare(before, after) === 0;
   return {
-    texts,
     lines,
     note: isSame ? "(the same value)" : "(the bytes differ, but the displayed value is the same)",
   };
