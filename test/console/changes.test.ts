@@ -1,5 +1,6 @@
 /** The Changes view, and the last change and TTL of the keys in a list. */
 import { describe, expect, it } from "vitest";
+import { mapConcurrently } from "../../src/base/map-concurrently.js";
 import { residentLitecd } from "../support/member.js";
 import { putAll, startConsole } from "./console.js";
 import { ConsoleFixture, hasBrowser, servers } from "./fixture.js";
@@ -56,7 +57,7 @@ describe.skipIf(!hasBrowser).each(servers)("changes in the console of $name", (p
     expect(await names()).toHaveLength(200);
   });
 
-  it("reloads the list if live updates were missed", async () => {
+  it("catches up if live updates were missed", async () => {
     const page = await fixture.open("/changes/missed/");
     await page.getByText("There are no changes under this prefix.").waitFor();
     await page.route("**/news", async (route) => {
@@ -67,6 +68,24 @@ describe.skipIf(!hasBrowser).each(servers)("changes in the console of $name", (p
     await page.waitForRequest("**/news");
     await fixture.put({ "missed/a": "" });
     await row("created missed/a").waitFor();
+    await page.unrouteAll({ behavior: "ignoreErrors" });
+  });
+
+  it("reaches back in a long history although the live updates keep overflowing", async () => {
+    await fixture.put({ "quiet/a": "" });
+    await mapConcurrently(Array.from({ length: 1_100 }), () => fixture.client.put("noise", ""));
+    const page = await fixture.open("/cluster/");
+    await page.route("**/news", async (route) => {
+      await route.fulfill({ json: { ...(await (await route.fetch()).json()), isWhole: false } });
+    });
+    // Hold each page of changes until another update has arrived.
+    await page.route("**/changes", async (route) => {
+      await page.waitForResponse("**/news");
+      await page.waitForRequest("**/news");
+      await route.continue();
+    });
+    await fixture.go("/changes/quiet/");
+    await row("created quiet/a").waitFor({ timeout: 60_000 });
     await page.unrouteAll({ behavior: "ignoreErrors" });
   });
 

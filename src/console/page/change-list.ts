@@ -47,8 +47,10 @@ class Loader {
 
   async load(signal: AbortSignal): Promise<void> {
     while (this.outdated !== undefined || this.lacksOlder) {
-      const { rows, outdated, prefix } = this;
-      this.outdated = undefined;
+      const { rows, prefix } = this;
+      // Older changes come first, because a busy cluster would otherwise keep them from ever loading.
+      const outdated = this.outdated === "newer" && this.lacksOlder ? undefined : this.outdated;
+      if (outdated !== undefined) this.outdated = undefined;
       try {
         if (rows === undefined || outdated === "all") {
           const page = await callApi("changes", { prefix }, signal);
@@ -106,8 +108,7 @@ export function useChangeList(prefix: string): ChangeList {
   const hasUpdate = useRef(false);
   useChannel(liveUpdates, ({ events, isWhole }) => {
     if (isPaused) return;
-    if (!isWhole) refresh("all");
-    else if (!hasUpdate.current || events.some(({ key }) => key.startsWith(prefix))) refresh("newer");
+    if (!isWhole || !hasUpdate.current || events.some(({ key }) => key.startsWith(prefix))) refresh("newer");
     hasUpdate.current = true;
   });
   const setPaused = (pauses: boolean): void => {
