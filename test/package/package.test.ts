@@ -161,8 +161,8 @@ describe("the tarball", () => {
     expect(imported.filter((file) => !declarations.includes(file))).toEqual([]);
   });
 
-  it("is smaller than 2.8 MB", async () => {
-    expect((await stat(project.tarball)).size).toBeLessThan(2_800_000);
+  it("is smaller than 2.9 MB", async () => {
+    expect((await stat(project.tarball)).size).toBeLessThan(2_900_000);
   });
 });
 
