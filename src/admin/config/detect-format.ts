@@ -39,9 +39,8 @@ export async function detectFormat(
   if (isExport(start, fields)) return "jsonl";
   const named = formatByName(path);
   if (named !== undefined) return named;
-  // A broken export must not be mistaken for configuration, so JSON is recognized only if it is indented or is just "{}".
-  if (/^\{(?:\s*\}\s*$|[ \t\r]*\n(?!\s*"(?:key|value)(?:_base64)?"|\s*"lease_id"|\s*"format": *"litectl))/.test(start))
-    return "json";
+  // A broken export must not be mistaken for configuration, so JSON is recognized only as one object that is indented or empty.
+  if (/^\{(?:\s*\}\s*$|[ \t\r]*\n)/.test(start) && !/\n\}\s*\{/.test(start)) return "json";
   const firstContent = /^(?![ \t]*(?:#|$)).*/m.exec(start.slice(0, startBytesMin))?.[0] ?? "";
   return /^(?:---\s*$|%YAML|(?:"[^"]*"|'[^']*'|[^=,;\t{["'][^=,;\t]*):(?: |$))/.test(firstContent) ? "yaml" : undefined;
 }

@@ -101,7 +101,8 @@ function storedValue(node: Exclude<DocumentNode, MapNode>, position: Position): 
     case "null":
       throw new ConfigError(
         line,
-        `${quoteName(name)} is null or has no value, which is ambiguous: write "" for an empty value, "null" for that word, or remove the entry`,
+        `${quoteName(name)} is null or has no value, which is ambiguous: write "" for an empty value, {} for no keys, ` +
+          'or put the value in quotes if it is "null" or begins with "#"',
       );
   }
 }

@@ -7,8 +7,9 @@ export const limits = {
   /** Applies to a file, and separately to the sum of its keys and values. */
   bytes: 256 * 2 ** 20,
   keys: 1_000_000,
-  /** Lines and list items. A parser needs several hundred bytes of memory for each. */
-  items: 3_000_000,
+  /** Lines, list items and fields. Each parser needs at most about 2 GiB of memory at its limit. */
+  items: { yaml: 10_000_000, json: 2_000_000, toml: 500_000, env: 5_000_000, csv: 5_000_000 },
+  tomlStringLength: 100_000,
   /** Levels of maps, lists and folders. */
   depth: 64,
   /** The data that YAML aliases may add to a file. */
@@ -35,7 +36,7 @@ export class ConfigError extends Error {
   }
 }
 
-export function formatOrigin(origin: Origin): string {
+function formatOrigin(origin: Origin): string {
   return typeof origin === "number" ? `line ${origin}` : `file ${goQuote(origin)}`;
 }
 
@@ -84,7 +85,8 @@ export class EntryList {
 }
 
 export function duplicateName(name: KeyText, { first, second }: { first: Origin; second: Origin }): ConfigError {
-  return new ConfigError(second, `${quoteName(name)} is already set in ${formatOrigin(first)}: remove one of the two`);
+  const where = `${typeof first === "number" ? "on" : "in"} ${formatOrigin(first)}`;
+  return new ConfigError(second, `${quoteName(name)} is already set ${where}: remove one of the two`);
 }
 
 /** Converts text to the name of an entry. Throws ConfigError if an escape sequence has put half of a character in the text. */

@@ -50,6 +50,6 @@ const writers: Readonly<
 /** Returns the text of a file that `apply` reads back as the same entries. Throws ConfigError if the format cannot hold them. */
 export async function formatConfig(format: TextExportFormat, entries: readonly ConfigEntry[]): Promise<string> {
   const text = (await writers[format]()).write(entries);
-  checkTextSize(text);
+  checkTextSize(format, text);
   return text;
 }

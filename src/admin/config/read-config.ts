@@ -6,12 +6,14 @@ import { OperationError } from "../operation-error.js";
 import { type Findings, readExport } from "../transfer/import-reader.js";
 import type { InputFormat, TextFormat } from "./detect-format.js";
 import { type ConfigEntry, ConfigError, EntryList, quoteName } from "./entries.js";
-import { readFileText, withPasteHint } from "./file-text.js";
+import { readFileText, withProbableCause } from "./file-text.js";
 
 export interface ConfigSource {
   /** The path of the file or folder, or a description of the stream. */
   readonly name: string;
   readonly format: InputFormat;
+  /** Set if the user named the format, so that content that resembles another format is not ambiguous. */
+  readonly isFormatGiven?: boolean;
   /** The content of a file or stream. Not used for a folder. */
   readonly chunks: () => AsyncIterable<Uint8Array>;
 }
@@ -22,8 +24,10 @@ export interface Config {
   readonly warnings: readonly string[];
 }
 
+type TextReader = (text: string, entries: EntryList, source: ConfigSource) => void;
+
 /** Each parser is loaded only for its own format. */
-const readers: Readonly<Record<TextFormat, () => Promise<{ read: (text: string, entries: EntryList) => void }>>> = {
+const readers: Readonly<Record<TextFormat, () => Promise<{ read: TextReader }>>> = {
   yaml: () => import("./formats/yaml.js"),
   json: () => import("./formats/json.js"),
   toml: () => import("./formats/toml.js"),
@@ -33,14 +37,14 @@ const readers: Readonly<Record<TextFormat, () => Promise<{ read: (text: string, 
 
 /** Reads the source and places its keys below `prefix`. Throws OperationError with the file and line of the first problem. */
 export async function readConfig(source: ConfigSource, prefix: Uint8Array): Promise<Config> {
-  const { name, format, chunks } = source;
+  const { name, format } = source;
   const list = new EntryList();
   try {
     let entries: readonly ConfigEntry[];
     if (format === "jsonl") entries = await readExportedKeys(source, keyText(prefix), list);
     else {
       if (format === "dir") (await import("./formats/folder.js")).readFolder(name, list);
-      else await readText(format, chunks(), list);
+      else await readText(format, source, list);
       entries = placeBelow(keyText(prefix), list);
     }
     return { entries, warnings: list.warnings.map((warning) => `${name}: ${warning}`) };
@@ -51,12 +55,12 @@ export async function readConfig(source: ConfigSource, prefix: Uint8Array): Prom
   }
 }
 
-async function readText(format: TextFormat, chunks: AsyncIterable<Uint8Array>, list: EntryList): Promise<void> {
-  const [{ read }, text] = await Promise.all([readers[format](), readFileText(chunks)]);
+async function readText(format: TextFormat, source: ConfigSource, list: EntryList): Promise<void> {
+  const [{ read }, text] = await Promise.all([readers[format](), readFileText(format, source.chunks())]);
   try {
-    read(text, list);
+    read(text, list, source);
   } catch (error) {
-    throw withPasteHint(error, text);
+    throw withProbableCause(error, text);
   }
 }
 

@@ -1,11 +1,10 @@
 /** Divides a plan into transactions and writes them. Each transaction requires that its keys still have the revisions that the plan saw. */
-import { goQuote } from "../../base/go-formats.js";
 import { bytes, cmp, isEtcdError, type Op, op } from "../../client/index.js";
 import type { ClusterCalls } from "../connected-cluster.js";
 import { isSameValue } from "../keys/compare-and-swap.js";
 import { isRequestTooLarge, listKeys } from "../keys/revert.js";
 import { OperationError } from "../operation-error.js";
-import { ConfigError } from "./entries.js";
+import { type ConfigEntry, ConfigError, quoteName } from "./entries.js";
 import type { Step } from "./plan.js";
 
 export type Batch = readonly Step[];
@@ -25,6 +24,13 @@ function stepBytes({ key, entry }: Step): number {
 
 const sizeAdvice = "pass the server's limit as --max-request-bytes";
 
+/** Throws ConfigError if the entry cannot fit in a request. */
+export function checkEntrySize({ name, value, origin }: ConfigEntry, bytesMax: number): void {
+  if (name.length + value.length < bytesMax) return;
+  const problem = `the value of ${quoteName(name)} has ${value.length} bytes, but a request is limited to ${bytesMax}`;
+  throw new ConfigError(origin, `${problem}: if the server accepts more, ${sizeAdvice}`);
+}
+
 /**
  * Returns the transactions for a plan: a single one if the server accepts it. Otherwise the deletions come last, so that a renamed key is
  * never missing. Only reads from the cluster. Throws ConfigError if a value cannot fit in a request.
@@ -32,17 +38,8 @@ const sizeAdvice = "pass the server's limit as --max-request-bytes";
 export async function divide(cluster: ClusterCalls, steps: Batch, bytesMax: number): Promise<readonly Batch[]> {
   const [first] = steps;
   if (first === undefined) return [];
-  let total = headerBytes;
-  for (const step of steps) {
-    total += stepBytes(step);
-    const { key, entry } = step;
-    if (entry === undefined || key.length + entry.value.length < bytesMax) continue;
-    throw new ConfigError(
-      entry.origin,
-      `the value of ${goQuote(key)} has ${entry.value.length} bytes, ` +
-        `but a request is limited to ${bytesMax}: if the server accepts more, ${sizeAdvice}`,
-    );
-  }
+  for (const { entry } of steps) if (entry !== undefined) checkEntrySize(entry, bytesMax);
+  const total = steps.reduce((sum, step) => sum + stepBytes(step), headerBytes);
   if (total <= bytesMax && (await acceptsOps(cluster, first.key, steps.length))) return [steps];
   let opsMax = Math.min(defaultOpsMax, steps.length);
   while (!(await acceptsOps(cluster, first.key, opsMax))) opsMax = Math.ceil(opsMax / 2);

@@ -95,6 +95,8 @@ export class Import implements Disposable {
   };
   /** The numbers of imported users and roles. */
   readonly authCounts = { user: 0, role: 0 };
+  /** The number of keys that were skipped because they are outside the prefix. */
+  outsideCount = 0;
   /** The first key, role or user that exists at the destination and differs. */
   firstConflict = "";
   private readonly plan: ImportPlan;
@@ -170,7 +172,10 @@ export class Import implements Disposable {
 
   private async takeKey(record: KeyRecord, line: number): Promise<void> {
     const key = destinationKey(this.plan.move, record.key);
-    if (key === undefined) return;
+    if (key === undefined) {
+      this.outsideCount++;
+      return;
+    }
     if (key.length === 0) throw lineError(line, emptyKey);
     const lease = this.leases.destinationId(record.lease);
     if (lease === "unknown") {

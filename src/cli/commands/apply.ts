@@ -18,7 +18,8 @@ export default class Apply extends BaseCommand<typeof Apply> {
     "path segments below --prefix, lists are stored as JSON, and scalars are stored as written.\n\n" +
     'Prints a plan: "+" creates a key, "~" changes it and "-" deletes it. Unchanged keys are not written. At a terminal, asks\n' +
     "before it writes. A write fails if its key has changed since the plan. All writes form one transaction if they fit the\n" +
-    "server's limits; otherwise an interrupted run can be repeated. Afterwards, prints the command that undoes the changes.\n\n" +
+    "server's limits; otherwise an interrupted run can be repeated. Afterwards, prints the command that undoes the changes.\n" +
+    "Requests are limited to 1.5 MiB, a server's default. If your server has another limit, set --max-request-bytes.\n\n" +
     '-w json prints {key, action} per change, with "before" and "after" if values are shown. "action" is create, change or\n' +
     'delete. The last line is {created, changed, deleted, unchanged, kept, transactions}, with "dry_run", or with\n' +
     '"revision" and "undo" if anything was written.';
@@ -65,7 +66,9 @@ export default class Apply extends BaseCommand<typeof Apply> {
     if (prunes && prefix.length === 0) throw badArguments("--prune requires --prefix");
     const isUnconfirmed = !isDryRun && !values.yes;
     if (prunes && isUnconfirmed && !canPrompt())
-      throw badArguments("--prune requires --yes when there is no terminal to ask at: preview with --dry-run");
+      throw badArguments(
+        "--prune requires --yes unless stdin and stdout are a terminal; to preview the plan, use --dry-run",
+      );
     const asks = isUnconfirmed && canPrompt();
     const showsValues = this.given.has("values") ? values.values : isDryRun || asks;
     await using session = await this.connect("report");

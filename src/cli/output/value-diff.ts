@@ -23,7 +23,7 @@ export async function valueTextFor(output: OutputSettings, decoding: Decoding | 
 export interface ValueDiff {
   /** The unified diff, with hunk headers. */
   readonly lines: readonly string[];
-  /** Explains a diff without lines. Empty if there are lines. */
+  /** Explains a diff that has no lines, or only an empty one. Otherwise empty. */
   readonly note: string;
 }
 
@@ -33,7 +33,10 @@ export function diffValues(
   key: Uint8Array,
   { before, after }: Record<"before" | "after", Uint8Array | undefined>,
 ): ValueDiff {
-  const lines = diffLines(before ? toText(key, before) : "", after ? toText(key, after) : "");
+  const [old, next] = [before ? toText(key, before) : "", after ? toText(key, after) : ""];
+  const lines = diffLines(old, next);
+  if (before && after && (`${old}\n` === next || old === `${next}\n`))
+    return { lines, note: `(${next.length > old.length ? "adds" : "removes"} a final line feed)` };
   if (lines.length > 0) return { lines, note: "" };
   if (before === undefined || after === undefined) return { lines, note: (before ?? after) ? "(empty value)" : "" };
   const isSame = Buffer.compare(before, after) === 0;

@@ -1,8 +1,8 @@
 /** Runs `apply`: prints the plan, asks for confirmation, writes the changes, and prints how to undo them. */
 import type { InputFormat } from "../../admin/config/detect-format.js";
-import { ConfigError, limits } from "../../admin/config/entries.js";
+import { limits } from "../../admin/config/entries.js";
 import { Planner, type Step } from "../../admin/config/plan.js";
-import { type Batch, defaultRequestBytesMax, divide, PlanWriter } from "../../admin/config/write-plan.js";
+import { type Batch, divide, PlanWriter } from "../../admin/config/write-plan.js";
 import { formatCount } from "../../base/format-numbers.js";
 import { byteText } from "../../base/go-formats.js";
 import { abortOnInterrupt, reraiseSignal } from "../../base/signals.js";
@@ -14,7 +14,7 @@ import type { Session } from "../session/session.js";
 import { ProgressLine, ProgressMeter } from "../terminal/progress-line.js";
 import { requireConfirmation } from "../terminal/prompts.js";
 import { writeError } from "../terminal/streams.js";
-import { type Input, loadConfig, openInput } from "./input.js";
+import { type Input, loadConfig, openInput, withRequestLimit } from "./input.js";
 import { changeReport, planText, resultText } from "./plan-report.js";
 
 export interface ApplyOptions {
@@ -36,17 +36,14 @@ export async function applyConfig(session: Session, options: ApplyOptions): Prom
   await using input = await openInput(options.path, options.format, limits.bytes);
   const planner = await makePlan(session, input, options);
   const { counts, steps } = planner;
-  const bytesMax = Number(session.values["max-request-bytes"]) || defaultRequestBytesMax;
-  const batches = await divide(session, steps, bytesMax).catch((error: unknown) => {
-    throw error instanceof ConfigError ? new Failure(ExitCode.InvalidInput, `${input.name}: ${error.message}`) : error;
-  });
+  const batches = await withRequestLimit(session, input, (bytesMax) => divide(session, steps, bytesMax));
   const data = { ...counts, transactions: batches.length };
   const text = (): string => planText(counts, { ...options, transactions: batches.length });
   if (options.isDryRun || steps.length === 0) {
     await printReport(session, [{ text, data: { ...data, ...(options.isDryRun ? { dry_run: true } : {}) } }]);
     return steps.length;
   }
-  if (session.printer.format === "simple") await printReport(session, [{ text, data }]);
+  if (session.printer.format !== "json") await printReport(session, [{ text, data }]);
   const deletions = counts.deleted === 0 ? "" : `, which delete ${formatCount(counts.deleted, "key")}`;
   const description =
     steps.length === 1 && counts.deleted === 0 ? "Apply this change" : `Apply these changes${deletions}`;
@@ -95,7 +92,9 @@ async function write(
   const { written } = writer;
   const undo = (): string => {
     const deletesNew = steps.some(({ modRevision }) => modRevision === 0n) ? ["--delete-new"] : [];
-    const flags = ["--to", String(written.first - 1n), "--until", String(written.last), ...deletesNew];
+    // A request with an unknown outcome may commit at any revision after the plan.
+    const span = written.isUncertain ? ["--to", revision] : ["--to", written.first - 1n, "--until", written.last];
+    const flags = [...span.map(String), ...deletesNew];
     return revertCommand(
       session,
       byteText(prefix.length > 0 && isPrefixReadable ? prefix : commonPrefix(steps)),
@@ -108,7 +107,7 @@ async function write(
     await writeError(
       `${written.keys} of ${formatCount(steps.length, "change")} were written${unknown}. Run the command again to finish.`,
     );
-    if (written.keys > 0) await writeError(undoText(undo()));
+    await writeError(undoText(undo(), written.isUncertain ? "every change below the prefix since the plan" : "this"));
   };
   const stop = abortOnInterrupt();
   const meter = new ProgressMeter(String);
@@ -124,8 +123,8 @@ async function write(
   return { ...written, undo: undo() };
 }
 
-function undoText(command: string): string {
-  return `To undo this, until the next compaction: ${command}`;
+function undoText(command: string, what = "this"): string {
+  return `To undo ${what}, until the next compaction: ${command}`;
 }
 
 /** Returns the longest prefix of all keys. The steps must be in key order. */

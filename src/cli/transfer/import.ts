@@ -4,6 +4,7 @@
  */
 import type { InputFormat } from "../../admin/config/detect-format.js";
 import type { ConfigEntry } from "../../admin/config/entries.js";
+import { checkEntrySize } from "../../admin/config/write-plan.js";
 import {
   checkRecords,
   conflictFailure,
@@ -20,7 +21,7 @@ import type { Session } from "../session/session.js";
 import { ProgressLine, ProgressMeter } from "../terminal/progress-line.js";
 import { writeError } from "../terminal/streams.js";
 import { checkPrefixEnd } from "./config-flags.js";
-import { loadConfig, openInput, withFormatAdvice } from "./input.js";
+import { loadConfig, openInput, withFormatAdvice, withRequestLimit } from "./input.js";
 
 /** The records of an import, and what was found while reading them. */
 interface Input {
@@ -41,6 +42,7 @@ export async function importFrom(session: Session, path: string, { plan, hash, f
   await using source = await openInput(path, format);
   if (source.format !== "jsonl") checkPrefixEnd(plan.move.destPrefix);
   const entries = source.format === "jsonl" ? undefined : await loadConfig(source, plan.move.prefix);
+  await withRequestLimit(session, source, (bytesMax) => entries?.forEach((entry) => checkEntrySize(entry, bytesMax)));
   const onEnd = (findings: Findings): void => {
     input.findings = findings;
   };
@@ -80,6 +82,12 @@ async function importRecords(session: Session, plan: ImportPlan, input: Input): 
   }
   if (!isPrechecked) await review(plan, input);
   if (work.counts.conflict > 0) throw conflictFailure(work);
+  if (work.done === 0 && work.outsideCount > 0) {
+    const advice = "to add a prefix to the keys of an export, use --dest-prefix";
+    await writeError(
+      `Warning: no key of ${input.name} begins with --prefix, which selects the keys to import; ${advice}`,
+    );
+  }
   const { conflict: _, ...counts } = {
     ...work.counts,
     auth: work.authCounts.user + work.authCounts.role,

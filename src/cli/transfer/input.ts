@@ -5,12 +5,14 @@ import { type FileHandle, open, stat, unlink } from "node:fs/promises";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { detectFormat, type InputFormat } from "../../admin/config/detect-format.js";
-import { formatMebibytes } from "../../admin/config/entries.js";
+import { ConfigError, formatMebibytes } from "../../admin/config/entries.js";
 import type { Config, ConfigSource } from "../../admin/config/read-config.js";
+import { defaultRequestBytesMax } from "../../admin/config/write-plan.js";
 import { OperationError } from "../../admin/operation-error.js";
 import { fileName } from "../../base/file-names.js";
 import { openFailure } from "../../base/system-errors.js";
 import { asFailure, badArguments, ExitCode, Failure } from "../failure.js";
+import type { Session } from "../session/session.js";
 import { standardInput, writeError } from "../terminal/streams.js";
 
 /** An input that can be read more than once. */
@@ -37,8 +39,9 @@ export async function openInput(
       );
     const format = chunks === undefined ? "dir" : await detectFormat(path, chunks(), given);
     return {
-      name: path === "-" ? "the input on stdin" : path,
+      name: path === "-" ? "stdin" : path,
       format: format ?? "jsonl",
+      isFormatGiven: given !== undefined,
       isRecognized: format !== undefined,
       chunks: chunks ?? async function* () {},
       [Symbol.asyncDispose]: () => spool[Symbol.asyncDispose](),
@@ -70,12 +73,36 @@ export async function loadConfig(input: Input, prefix: Uint8Array): Promise<Conf
   return entries;
 }
 
-/** If an input of unknown format has an invalid line, it may be no export. Adds how to state its format. */
-export function withFormatAdvice(error: unknown, { isRecognized }: Input): unknown {
-  if (isRecognized || !(error instanceof OperationError) || !/invalid export: line \d/.test(error.message))
-    return error;
-  const advice = "If this is a configuration file, set --format to yaml, json, toml, env or csv";
-  return new OperationError(error.kind, `${error.message}. ${advice}`);
+/** Runs `work` with the request size limit, and adds the input's name to a ConfigError. */
+export async function withRequestLimit<T>(
+  { values }: Session,
+  { name }: Input,
+  work: (bytesMax: number) => T | Promise<T>,
+): Promise<T> {
+  try {
+    return await work(Number(values["max-request-bytes"]) || defaultRequestBytesMax);
+  } catch (error) {
+    throw error instanceof ConfigError ? new Failure(ExitCode.InvalidInput, `${name}: ${error.message}`) : error;
+  }
+}
+
+/** If a line of an export is invalid, the input may be no export. Adds what to do in that case. */
+export function withFormatAdvice(error: unknown, { name, isRecognized }: Input): unknown {
+  if (!(error instanceof OperationError)) return error;
+  const [, problem] = /invalid export: (line \d.*)/s.exec(error.message) ?? [];
+  if (problem === undefined) return error;
+  if (!isRecognized) {
+    const advice = "for a configuration file, set --format to yaml, json, toml, env or csv";
+    return new OperationError(
+      error.kind,
+      `cannot detect the format of ${name}: ${advice}. It is not a valid export: ${problem}`,
+    );
+  }
+  if (!problem.includes("is not an export record")) return error;
+  return new OperationError(
+    error.kind,
+    `${error.message}. A configuration file must be a single map of names to values.`,
+  );
 }
 
 const chunkBytes = 256 * 1024;

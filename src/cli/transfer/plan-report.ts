@@ -16,7 +16,7 @@ export function changeReport(
 ): ReportItem {
   const action = after === undefined ? "delete" : before === undefined ? "create" : "change";
   const text = (pen: TextFormatter): string => {
-    if (output.printer.format !== "simple") return "";
+    if (output.printer.format === "json") return "";
     const [mark, colour] = marks[action];
     const lease = before?.lease === undefined ? "" : " (keeps its lease)";
     const heading = `${pen(mark, colour)} ${pen(output.values.hex ? key : escapeToOneLine(key), "bold")}${lease}\n`;

@@ -53,7 +53,9 @@ describe("reading a folder", () => {
 
   it.each([
     [{ a: "1", "%a": "2" }, 'file "a": "a" is already set in file "%a"'],
-    [{ "%5%z": "1" }, 'file "%5%z": a name that begins with "%" is escaped'],
+    [{ "%5%z": "1" }, 'file "%5%z": a name that begins with "%" must be an escaped name'],
+    [{ "%TEMP%": "1" }, "must be an escaped name"],
+    [{ "%zz": "1" }, "must be an escaped name"],
     [{ a: "1", ".litectl-export/b": "2" }, "an export to this folder did not finish"],
     [{ [`${"d/".repeat(64)}a`]: "1" }, "deeper than 64 levels"],
   ])("refuses %j", async (files, problem) => {

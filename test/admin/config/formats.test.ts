@@ -100,6 +100,16 @@ describe("the mapping", () => {
     expect(await pairs(format, text)).toEqual(result);
   });
 
+  it("reads JSON that resembles an export if the format is given", async () => {
+    const source = {
+      name: "file",
+      format: "json",
+      isFormatGiven: true,
+      chunks: chunksOf('{"key":"a","value":"b"}'),
+    } as const;
+    expect(pairsIn(await readConfig(source, Buffer.alloc(0)))).toEqual({ key: "a", value: "b" });
+  });
+
   it("places the keys below the prefix, and warns if they seem to have it already", async () => {
     expect(await read("yaml", "a: 1", "/c/")).toMatchObject({ entries: [{ name: "/c/a" }], warnings: [] });
     for (const name of ["/c/a", "/a"]) {
@@ -111,9 +121,9 @@ describe("the mapping", () => {
 
 describe("a reader", () => {
   it.each<[TextFormat, string, string]>([
-    ["yaml", "a:\n  b: SECRET\na/b: SECRET", 'line 3: "a/b" is already set in line 2'],
-    ["yaml", "a: {b: 1}\n\na: {c: 2}", 'line 3: "a" is already set in line 1'],
-    ["yaml", "a: [{b: 1,\n  b: 2}]", 'line 2: "b" is already set in line 1'],
+    ["yaml", "a:\n  b: SECRET\na/b: SECRET", 'line 3: "a/b" is already set on line 2'],
+    ["yaml", "a: {b: 1}\n\na: {c: 2}", 'line 3: "a" is already set on line 1'],
+    ["yaml", "a: [{b: 1,\n  b: 2}]", 'line 2: "b" is already set on line 1'],
     ["yaml", "a: 1\nb:\nc: 2", 'line 2: "b" is null or has no value'],
     ["yaml", "a:\n  colour: #fff", 'line 2: "a/colour" is null or has no value'],
     ["yaml", "a: 1\n---\nb: 2\nc: 3", "line 3: a second YAML document"],
@@ -130,18 +140,22 @@ describe("a reader", () => {
     ["yaml", "a:\n\tb: SECRET", "line 2: invalid YAML: tab characters"],
     ["yaml", "- a", "line 1: expected a map of names to values, but found a list"],
     ["yaml", "'': a", "line 1: a key cannot be empty"],
-    ["json", '{"a": 1,\n"a": 1}', 'line 2: "a" is already set in line 1'],
+    ["json", '{"a": 1,\n"a": 1}', 'line 2: "a" is already set on line 1'],
     ["json", '{\n"a": null}', 'line 2: "a" is null'],
     ["json", '{\n"a": SECRET}', "line 2: invalid JSON: unexpected text at column 6"],
     ["json", '{\n"a": "\\ud800"}', "line 2: a lone UTF-16 surrogate"],
     ["json", '{"a": 1}\n{"b": 2}', "line 2: invalid JSON"],
     ["json", '{"a":\n1', "line 2: invalid JSON: the file ends too early"],
     ["json", '```json\n{"a": 1}\n```', "(the line has a Markdown code fence)"],
+    ["json", '{"kye":"a","value":"SECRET"}', "line 1: the file looks like a misspelled or indented line of an export"],
+    ["json", '{"Key":"a","Value":"SECRET","version":1,}', "line 1: the file looks like a misspelled"],
+    ["json", '{"error":"SECRET","code":3,"message":"x"}', "line 1: the file looks like an error response"],
+    ["yaml", "a: 1\nv: @SECRET@", "(the line has a value that begins with @"],
     ["toml", "a = 1\na = 2", "line 2: invalid TOML"],
-    ["toml", '"a/b" = 1\n[a]\nb = 2', 'line 3: "a/b" is already set in line 1'],
+    ["toml", '"a/b" = 1\n[a]\nb = 2', 'line 3: "a/b" is already set on line 1'],
     ["toml", "a = 1\nb = 007", "line 2: invalid TOML"],
     ["toml", "a\u00a0= 1", "(the line has a no-break space)"],
-    ["env", 'A="1\n2"\nA=3', 'line 3: "A" is already set in line 1'],
+    ["env", 'A="1\n2"\nA=3', 'line 3: "A" is already set on line 1'],
     ["env", "A=1\nSECRET", "line 2: expected NAME=value"],
     ["env", 'A=1\nB="SECRET', "line 2: the value has no closing quote"],
     ["env", "A='SECRET'x", "line 1: the value continues after its closing quote"],
@@ -150,7 +164,7 @@ describe("a reader", () => {
     ["env", 'A="\\\\$(SECRET)"', 'line 1: the value has a "$"'],
     ["env", "A=`SECRET`", "line 1: the value has a backquote"],
     ["env", "A=SECRET\\\nB=1", "line 1: the value has a final backslash"],
-    ["csv", '\nkey,value\na,"1\n2"\n# c\n\na,3', 'line 7: "a" is already set in line 3'],
+    ["csv", '\nkey,value\na,"1\n2"\n# c\n\na,3', 'line 7: "a" is already set on line 3'],
     ["csv", "a,SECRET\nb,2", "line 1: the first row must be a header"],
     ["csv", "key,value,ttl\na,1,60", 'line 1: the column "ttl" cannot be stored'],
     ["csv", "key,value,value\na,1,2", 'line 1: the column "value" cannot be stored'],
@@ -181,7 +195,7 @@ describe("the limits", () => {
   ])("allow 64 levels of %s and no more", async (format, text) => {
     expect((await read(format, text(64))).entries).toHaveLength(1);
     for (const levels of [65, 10_000])
-      await expect(read(format, text(levels))).rejects.toThrow("deeper than 64 levels");
+      await expect(read(format, text(levels))).rejects.toThrow("line 1: the nesting is deeper than 64 levels");
   });
 
   it.each([
@@ -209,10 +223,18 @@ describe("the limits", () => {
     );
   });
 
-  it("count list items, but not commas in strings", async () => {
-    const items = "1,".repeat(limits.items);
-    await expect(read("json", `{"a":[${items}1]}`)).rejects.toThrow("more than 3000000 lines and list items");
-    expect((await read("yaml", `a: "\\"${items}"`)).entries).toHaveLength(1);
+  it.each<[TextFormat, (items: number) => string]>([
+    ["yaml", (items) => `a:\n${"- - - 1\n".repeat(items / 4)}`],
+    ["json", (items) => `{"a":[${"{},".repeat(items / 2)}1]}`],
+    ["toml", (items) => "a.b.c.d = 1\n".repeat(items / 4 + 1)],
+    ["csv", (items) => `key;value${";".repeat(items)}`],
+  ])("count the items of %s before parsing", async (format, text) => {
+    const items = limits.items[format];
+    await expect(read(format, text(items))).rejects.toThrow(`more than ${items} lines, list items and fields`);
+  });
+
+  it("do not count commas in strings", async () => {
+    expect((await read("json", `{"a": "\\"${",".repeat(limits.items.json + 1)}"}`)).entries).toHaveLength(1);
   });
 
   it("allow a million keys and no more", () => {
@@ -232,8 +254,9 @@ describe("the limits", () => {
     expect((await read(format, text("x".repeat(length)))).entries[0]?.value).toHaveLength(length);
   });
 
-  it("name the cause if a TOML string is too long", async () => {
-    await expect(read("toml", `a = "${"x".repeat(1_500_000)}"`)).rejects.toThrow("longer than 100 000 characters");
+  it.each(['"', "'", '"""', "'''"])("name the line of a TOML string in %s that is too long", async (quote) => {
+    const text = `# it's ${"[".repeat(70)}\na = ${quote}${"x".repeat(100_001)}${quote}`;
+    await expect(read("toml", text)).rejects.toThrow("line 2: the string is longer than 100000 characters");
   });
 });
 
@@ -245,7 +268,7 @@ describe("an export as input", () => {
     expect(await pairs("jsonl", lines, "/")).toEqual({ "/c/a": "1", "/d/b": "2" });
     await expect(read("jsonl", lines, "/c/")).rejects.toThrow('file: line 2: "/d/b" is outside the prefix "/c/"');
     await expect(read("jsonl", lines, "/e/")).rejects.toThrow('line 1: "/c/a" is outside');
-    await expect(read("jsonl", `${lines}\n${lines}`)).rejects.toThrow('line 3: "/c/a" is already set in line 1');
+    await expect(read("jsonl", `${lines}\n${lines}`)).rejects.toThrow('line 3: "/c/a" is already set on line 1');
   });
 
   it("is placed below the prefix if it comes from Consul and no key is there", async () => {
@@ -289,7 +312,7 @@ describe("format detection", () => {
     ["-", "# comment\n\ndb:\n  host: a", "yaml"],
     ["-", '{\n  "db": 1\n}', "json"],
     ["-", "{}\n", "json"],
-    ["-", '{\n  "key": "a",\n  "value": "b"\n}', undefined],
+    ["-", '{\n  "key": "a"\n}\n{\n  "key": "b"\n}', undefined],
     ["-", '{"name":"a","value":"b"}', undefined],
     ["-", "MESSAGE=hello: world", undefined],
     ["notes.txt", "key,value", undefined],

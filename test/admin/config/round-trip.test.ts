@@ -40,6 +40,16 @@ it.each([
   await fc.assert(property, { numRuns: 2_000 });
 });
 
+it.each([[["key", "value"]], [["Value"]], [["code", "message"]], [["$config", "key", "value"]]])(
+  "reads back the JSON of the keys %j from stdin",
+  async (names) => {
+    const store = names.map((name) => [name, Buffer.from("a")] as const);
+    const text = await formatConfig("json", toEntries(store));
+    expect(await detectFormat("-", chunksOf(text)())).toBe("json");
+    expect(asStore((await read("json", text, prefix)).entries)).toEqual(store);
+  },
+);
+
 it("reads back what it wrote as a folder, and writes nothing outside the folder", async () => {
   const [parent, name] = [join(directory, "a"), join(directory, "a", "out")];
   await writeFolder(parent, [], new AbortController().signal);

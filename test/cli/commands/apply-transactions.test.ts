@@ -9,6 +9,7 @@ import { afterAll, beforeAll, describe, expect, it } from "vitest";
 import { Planner } from "../../../src/admin/config/plan.js";
 import { defaultRequestBytesMax, divide, PlanWriter } from "../../../src/admin/config/write-plan.js";
 import { bytes, createClient, type EtcdClient, EtcdError } from "../../../src/client/index.js";
+import { startTcpProxy } from "../../../src/server/testing/proxy.js";
 import { litectl as built, Member } from "../../support/member.js";
 import { litectl } from "../captured.js";
 import { serverTargets } from "../servers.js";
@@ -98,6 +99,21 @@ describe.each(serverTargets)("with $name", ({ program }) => {
     );
     const { stdout } = await litectl(await applying(member.endpoint, count + 100));
     expect(stdout).toMatch(/Applied 100 changes/);
+  });
+
+  it("prints an undo command that covers a request with an unknown outcome", async () => {
+    await using member = await Member.create(program);
+    await member.start(["--max-txn-ops=2"]);
+    await using client = createClient({ endpoints: member.endpoint });
+    await using proxy = await startTcpProxy(`http://${member.endpoint}`);
+    const argv = [...(await applying(proxy.endpoint, 100_000)), "--command-timeout=5s"];
+    const child = spawn(built.command, [...built.args, ...argv], { stdio: ["ignore", "ignore", "pipe"] });
+    const report = text(child.stderr);
+    await expect.poll(() => client.count({ all: true }), { timeout: 60_000 }).toBeGreaterThan(0);
+    proxy.flow({ replies: "swallow" });
+    expect(await report).toContain("the outcome of a further request is unknown");
+    await litectl([...undoWords(await report).slice(0, -1), member.endpoint]);
+    expect(await client.count({ all: true })).toBe(0);
   });
 
   it("needs only the permissions for what it does", async () => {

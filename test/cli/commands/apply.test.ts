@@ -65,6 +65,19 @@ onServers((server) => {
       expect(await revision()).toBe(start);
     });
 
+    it("is also shown with -w table, and explains a change of only the final line feed", async () => {
+      await fill({ a: "v" });
+      const output = await server.output(
+        "apply",
+        "-f",
+        await file("lf.yaml", "a: |\n  v\n"),
+        "--values",
+        "-w",
+        "table",
+      );
+      expect(output).toMatch(/^~ a\n {3}v\n {2}\+\n {2}\(adds a final line feed\)\nPlan: .*\nApplied/);
+    });
+
     it("exits with 1 for drift, 0 without, and more for an error", async () => {
       const apply = await drifted();
       const check = async (...flags: string[]) =>
@@ -227,6 +240,20 @@ onServers((server) => {
       await server.output(command, ...(command === "apply" ? ["-f"] : []), path, "--prefix", "c/");
       expect(await server.pairs()).toEqual([name === "a.env" ? "c/HOST=pg" : "c/db/host=pg"]);
     });
+  });
+
+  it("import writes nothing if a value of a configuration file is too large", async () => {
+    const result = await server.run("import", await file("large.yaml", `a: 1\nb: ${"x".repeat(1_600_000)}`));
+    expect(result).toMatchObject({
+      exitCode: 3,
+      stderr: expect.stringContaining('large.yaml: line 2: the value of "b"'),
+    });
+    expect(await server.pairs()).toEqual([]);
+  });
+
+  it("import warns if --prefix selects no key of an export", async () => {
+    const result = await server.run("import", await file("one.jsonl", '{"key":"a","value":"1"}'), "--prefix", "c/");
+    expect(result).toMatchObject({ exitCode: 0, stderr: expect.stringMatching(/no key of .* use --dest-prefix/) });
   });
 
   it("import treats the keys of a configuration file like those of an export", async () => {

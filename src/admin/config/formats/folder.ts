@@ -28,7 +28,8 @@ export function readFolder(folder: string, entries: EntryList): void {
   const root = keyText(byteTextToBytes(folder));
   const skipped: string[] = [];
   const visit = (directory: KeyText, parent: KeyText, depth: number): void => {
-    for (const fileName of fs.readdirSync(systemPath(`${root}/${directory}`), "latin1").toSorted()) {
+    const fileNames = new Set(fs.readdirSync(systemPath(`${root}/${directory}`), "latin1").toSorted());
+    for (const fileName of fileNames) {
       const path = directory + fileName;
       const origin = byteText(keyBytes(path));
       if (fileName === stagingName) throw new ConfigError(origin, "an export to this folder did not finish: repeat it");
@@ -36,7 +37,7 @@ export function readFolder(folder: string, entries: EntryList): void {
         if (!expectedHidden.test(fileName)) skipped.push(goQuote(origin));
         continue;
       }
-      const name = parent + unescapeName(fileName, origin);
+      const name = parent + unescapeName(fileName, fileNames, origin);
       const file = systemPath(`${root}/${path}`);
       const stats = fs.lstatSync(file);
       if (stats.isFile()) {
@@ -64,11 +65,15 @@ function readWithoutLinks(file: Buffer): Buffer {
   }
 }
 
-function unescapeName(fileName: KeyText, origin: string): KeyText {
+function unescapeName(fileName: KeyText, siblings: ReadonlySet<KeyText>, origin: string): KeyText {
   if (!fileName.startsWith("%")) return fileName;
   const escaped = fileName.slice(1).replace(/%$/, "");
-  if (/%(?![\da-f]{2})/i.test(escaped))
-    throw new ConfigError(origin, 'a name that begins with "%" is escaped: write each "%" of the key as "%25"');
+  // An export escapes a name only for one of these reasons.
+  const hasReason = escaped.includes("%") || needsEscape(escaped) || (siblings.has(escaped) && !fileName.endsWith("%"));
+  if (!hasReason || /%(?![\da-f]{2})/i.test(escaped)) {
+    const advice = 'remove that "%", or keep it and write each "%" of the key as "%25" after it';
+    throw new ConfigError(origin, `a name that begins with "%" must be an escaped name: ${advice}`);
+  }
   return escaped.replace(/%(..)/g, (_, digits: string) => String.fromCharCode(Number.parseInt(digits, 16)));
 }
 

@@ -3,16 +3,36 @@ import { parse, type ValueNode } from "@humanwhocodes/momoa";
 import { addDocument, base64Name, type DocumentNode } from "../document.js";
 import { type ConfigEntry, ConfigError, type EntryList, limits, nameText, toName, tooDeep } from "../entries.js";
 import { buildTree, cannotHold, type NestedMap, nest, toScalar } from "../key-tree.js";
+import { checkParserStack } from "../parser-stack.js";
 
-export function read(text: string, entries: EntryList): void {
-  addDocument(toNode(parseJson(text), text, 1), entries);
+export function read(text: string, entries: EntryList, { isFormatGiven }: { readonly isFormatGiven?: boolean }): void {
+  const root = toNode(parseJson(text), text, 1);
+  const isFlat = root.kind === "map" && root.members.every(({ node }) => node.kind !== "map");
+  const lookalike = isFlat && isFormatGiven !== true ? resemblance(root.members.map(({ name }) => name)) : undefined;
+  if (lookalike !== undefined)
+    throw new ConfigError(1, `the file looks like ${lookalike}: if it is configuration, pass --format json`);
+  addDocument(root, entries);
+}
+
+/** An export adds an empty map with this name if it would otherwise resemble something else. An empty map has no keys. */
+const markerName = "$config";
+
+/** Returns what an object without nested objects may be, other than configuration. */
+function resemblance(given: readonly string[]): string | undefined {
+  if (given.includes(markerName)) return undefined;
+  const names = given.map((name) => name.toLowerCase().replace(/_base64$/, ""));
+  const found = ["key", "value"].filter((name) => names.includes(name)).length;
+  if (found === 2 || (found === 1 && names.length <= 2))
+    return 'a misspelled or indented line of an export, such as {"key":"a","value":"b"}';
+  const isError = names.includes("code") && names.every((name) => /^(?:code|error|message|details)$/.test(name));
+  return isError && names.length > 1 ? "an error response of the JSON gateway" : undefined;
 }
 
 function parseJson(text: string): ValueNode {
   try {
     return parse(text, { mode: "jsonc", allowTrailingCommas: true }).body;
   } catch (error) {
-    if (error instanceof RangeError) throw tooDeep(undefined); // the parser is recursive
+    if (error instanceof RangeError) checkParserStack(text);
     if (!(error instanceof Error && "line" in error && "column" in error)) throw error;
     // The parser's message may quote a value.
     const problem = error.message.includes("end of input") ? "the file ends too early" : "unexpected text";
@@ -37,7 +57,10 @@ function toNode(node: ValueNode, text: string, depth: number): DocumentNode {
 export function write(entries: readonly ConfigEntry[]): string {
   const binary = entries.find(({ name }) => nameText(name) === undefined);
   if (binary !== undefined) throw cannotHold(binary, "a name in JSON must be valid UTF-8");
-  return `${formatMap(nest(buildTree(entries)), "")}\n`;
+  const map = nest(buildTree(entries));
+  const marker: NestedMap = new Map([[markerName, new Map()]]);
+  const needsMarker = resemblance([...map.keys()]) !== undefined;
+  return `${formatMap(needsMarker ? new Map([...marker, ...map]) : map, "")}\n`;
 }
 
 function formatMap(map: NestedMap, indent: string): string {

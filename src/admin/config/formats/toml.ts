@@ -2,6 +2,7 @@
 import { type AST, ParseError, parseTOML } from "toml-eslint-parser";
 import { addDocument, type DocumentNode, type MapNode } from "../document.js";
 import { ConfigError, type EntryList, limits, toName, tooDeep } from "../entries.js";
+import { checkParserStack } from "../parser-stack.js";
 
 export function read(text: string, entries: EntryList): void {
   const builder = new Builder(text);
@@ -17,14 +18,13 @@ export function read(text: string, entries: EntryList): void {
 }
 
 function parse(text: string): AST.TOMLProgram {
+  // The parser puts both the nesting and the characters of a string on the stack.
+  checkParserStack(text, limits.tomlStringLength);
   try {
     return parseTOML(text, { tomlVersion: "1.1" });
   } catch (error) {
     if (error instanceof ParseError) throw new ConfigError(error.lineNumber, `invalid TOML: ${error.message}`);
-    if (!(error instanceof RangeError)) throw error;
-    // The parser puts both the nesting and the characters of a string on the stack.
-    const problem = `the nesting is deeper than ${limits.depth} levels, or a string is longer than 100 000 characters`;
-    throw new ConfigError(undefined, `${problem}: use YAML, JSON or a folder for long values`);
+    throw error instanceof RangeError ? new ConfigError(undefined, "invalid TOML: a value is too long") : error;
   }
 }
 
