@@ -162,9 +162,8 @@ function addAll(count: number, callers: ReadonlySet<Caller>): number | undefined
 function checkAmount(by: unknown): void {
   if (Number.isSafeInteger(by)) return;
   const given = typeof by === "number" ? by : describeType(by);
-  throw new TypeError(
-    `increment() takes an integer as its second argument, not ${given}: use increment(key, 1, options)`,
-  );
+  const advice = typeof by === "object" && by !== null ? "; pass options third, as in increment(key, 1, options)" : "";
+  throw new TypeError(`increment() takes an integer of type number as its second argument, not ${given}${advice}`);
 }
 
 /** Increments share a batch only if they have the same key and options. */

@@ -1,6 +1,7 @@
 /** The read-modify-write loop behind `update` and `increment`. */
 import type * as rpc from "../../proto/gen/etcd/rpc.js";
 import { linkSignals, sleep } from "../base/abort.js";
+import { formatCount } from "../base/format-numbers.js";
 import { keyText } from "../base/keys.js";
 import { conflictBackoffMs } from "../base/timers.js";
 import { type Key, keyBytes } from "./bytes.js";
@@ -8,7 +9,7 @@ import type { AttemptOptions } from "./calls/failover.js";
 import type { Codec } from "./codecs.js";
 import { compareAndPut, conflict, type PutAttempt, type StoredKey, type View } from "./conditional-writes.js";
 import { checkTtl, putRequest, rangeRequest, toKeyValue } from "./convert.js";
-import { DecodeError, isEtcdError } from "./errors.js";
+import { DecodeError, EtcdError, isEtcdError } from "./errors.js";
 import type { KeyValue } from "./key-value.js";
 import { leasesInPuts, writeWithLeases } from "./lease/leased-writes.js";
 import { TtlLease } from "./lease/put-with-ttl.js";
@@ -81,8 +82,9 @@ export async function update<V>(
 
   const slot = await updates.enter(keyText(fullKey(calls, keyBytes(key))), whole);
   const stop = linkSignals(closing, given.signal);
+  let attempts = 1;
   try {
-    for (let attempts = 1; ; attempts++) {
+    for (; ; attempts++) {
       // Read the key on every attempt. A failed transaction does return the current value, but on a busy key that value is stale after the
       // backoff.
       const [current] = (await readRange(calls, rangeRequest(key, {}), safely(), called)).kvs;
@@ -97,12 +99,30 @@ export async function update<V>(
       // Renew before the read, so that the renewal does not lengthen the time in which another write can come first.
       await expiry?.renewIfStale();
     }
+  } catch (error) {
+    throw attempts > 1 && isEtcdError(error, "TimedOut") ? withContention(error, attempts - 1) : error;
   } finally {
     stop.dispose();
     // Release the lease first, so that the next update of the key can reuse its spare.
     await expiry?.release();
     slot.release();
   }
+}
+
+/** Adds the number of conflicts to a timeout, since they may be its cause. */
+function withContention(error: EtcdError, conflicts: number): EtcdError {
+  const { code, grpcStatus, outcome, endpoint, attempts, retryable, serverMessage, cause } = error;
+  const why = `after ${formatCount(conflicts, "conflict")} with other writers of the key`;
+  return new EtcdError(`${error.message}, ${why}`, {
+    code,
+    grpcStatus,
+    outcome,
+    endpoint,
+    attempts,
+    retryable,
+    serverMessage,
+    cause,
+  });
 }
 
 /** Decodes the entry that an update starts from. Throws a DecodeError with the outcome "not-applied". */

@@ -159,6 +159,20 @@ onTargets({ name: "increment", timeout: 120_000 }, (target) => {
     expect([await third, await proxied.increment("left")]).toEqual([11, 12]);
   });
 
+  it("reports its conflicts if it times out", async () => {
+    using _ = afterResponse("Range", async () => {
+      await client.put("contended", "7");
+      void afterResponse("Txn", async () => proxy.flow({ replies: "hold" }));
+    });
+    const call = proxied.increment("contended", 1, { timeoutMs: waitedOutMs });
+    await expect(call).rejects.toMatchObject({
+      code: "TimedOut",
+      outcome: "not-applied",
+      message: expect.stringContaining("after 1 conflict with other writers"),
+    });
+    proxy.flow({ replies: "pass" });
+  });
+
   it("rejects with a ConflictError after maxAttempts", async () => {
     using _ = afterResponse("Range", () => client.put("busy", "7"));
     await expect(client.increment("busy", 1, { maxAttempts: 1 })).rejects.toMatchObject({ code: "Conflict" });

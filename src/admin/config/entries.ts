@@ -8,7 +8,7 @@ export const limits = {
   bytes: 256 * 2 ** 20,
   keys: 1_000_000,
   /** Lines, list items and fields. Each parser needs at most about 2 GiB of memory at its limit. */
-  items: { yaml: 10_000_000, json: 2_000_000, toml: 500_000, env: 5_000_000, csv: 5_000_000 },
+  items: { yaml: 3_000_000, json: 2_000_000, toml: 500_000, env: 3_000_000, csv: 3_000_000 },
   tomlStringLength: 100_000,
   /** Levels of maps, lists and folders. */
   depth: 64,

@@ -45,6 +45,7 @@ async function startLocal(options: TestServerOptions): Promise<TestServer> {
   const tls = local.certificates?.client;
   const endpoints = local.members.map((member) => member.endpointUrl);
   const clients = new Clients({ endpoints, ...(tls === undefined ? {} : { tls }) });
+  let isClosed = false;
   const server: TestServer = {
     endpoint: new URL(endpoints[0] ?? "").host,
     endpoints,
@@ -53,9 +54,11 @@ async function startLocal(options: TestServerOptions): Promise<TestServer> {
     auth,
     fault: local.faults ?? noFaults,
     client: (own = {}) => clients.make({ ...(auth === undefined ? {} : { auth }), ...own }),
-    advanceTime: (ms, ...extra: unknown[]) => local.time.advance(ms, extra),
+    advanceTime: (ms, ...extra: unknown[]) =>
+      isClosed ? Promise.reject(new Error("advanceTime: the server is closed")) : local.time.advance(ms, extra),
     reset: () => resetLocal(local, server),
     close: async () => {
+      isClosed = true;
       await clients.close();
       await local.close();
     },

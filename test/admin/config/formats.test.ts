@@ -165,6 +165,8 @@ describe("a reader", () => {
     ["env", "A=`SECRET`", "line 1: the value has a backquote"],
     ["env", "A=SECRET\\\nB=1", "line 1: the value has a final backslash"],
     ["csv", '\nkey,value\na,"1\n2"\n# c\n\na,3', 'line 7: "a" is already set on line 3'],
+    ["csv", 'key,value\na,1\n  \n\n""\n,\na,2', 'line 7: "a" is already set on line 2'],
+    ["csv", 'key, value\na, 1\n  \n\n""\n,\na, 2', 'line 7: "a" is already set on line 2'],
     ["csv", "a,SECRET\nb,2", "line 1: the first row must be a header"],
     ["csv", "key,value,ttl\na,1,60", 'line 1: the column "ttl" cannot be stored'],
     ["csv", "key,value,value\na,1,2", 'line 1: the column "value" cannot be stored'],

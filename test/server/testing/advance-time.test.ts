@@ -27,6 +27,12 @@ async function keys(client: EtcdClient): Promise<string[]> {
 }
 
 describe("one member", () => {
+  it("refuses to advance after it is closed", async () => {
+    const server = await startTestServer();
+    await server.close();
+    await expect(server.advanceTime(1)).rejects.toThrow("the server is closed");
+  });
+
   it("expires the leases that are due, in order, and ages the others", async () => {
     await using server = await startTestServer();
     const client = server.client();

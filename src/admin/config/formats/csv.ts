@@ -32,11 +32,11 @@ export function read(text: string, entries: EntryList): void {
   const trim = header.includes(`${delimiter} `) || header.includes(` ${delimiter}`);
   let columns: Columns | undefined;
   let at = headerAt;
-  // The parser drops comments, so skip them here to keep the line number.
+  // The parser drops comments and empty lines, so skip them here to keep the line number.
   const skipComments = (): void => {
     for (; ; at++) {
-      const line = (trim ? lines[at]?.trimStart() : lines[at]) ?? "";
-      if (!line.startsWith("#")) return;
+      const line = trim ? lines[at]?.replace(/^[ \t]+/, "") : lines[at];
+      if (line === undefined || !/^(?:#|$)/.test(line)) return;
       if (!/^#[# ]/.test(line) && line.includes(delimiter))
         throw new ConfigError(at + 1, 'this may be a comment or a key: write "# " before a comment, or quote the key');
     }
@@ -57,9 +57,9 @@ export function read(text: string, entries: EntryList): void {
   skipComments();
 }
 
-/** Returns the header row and all later rows. A blank line is a row. */
+/** Returns the header row and all later rows. */
 function parseRows(lines: readonly string[], { delimiter, trim, headerAt }: Dialect): readonly string[][] {
-  const options = { delimiter, record_delimiter: "\n", trim, relax_column_count: true };
+  const options = { delimiter, record_delimiter: "\n", trim, relax_column_count: true, skip_empty_lines: true };
   try {
     return parse(lines.slice(headerAt).join("\n"), { ...options, comment: "#", comment_no_infix: true });
   } catch (error) {
