@@ -9,20 +9,41 @@ const secretWords = [
   "tokens?",
   "(?:api|access|private|secret|signing|encryption|master|license|client|tls|ssh) ?keys?",
 ];
-/** Matches a name that ends in a secret word, so that `db_password` matches and `password_min_length` does not. */
-const secretName = new RegExp(`(?:^| )(?:${secretWords.join("|")})(?: (?:hash|value|data|base64|b64|txt|json|\\d+))?$`);
-/** Names such as `PGPASSWORD` have no separator before the word. */
-const joinedSecretName = /(?:password|passwd|secret|(?:auth|access|api)token)$/;
+/** Names such as `PGPASSWORD` and `requirepass` have no separator before the word. */
+const joinedSecretWords = [
+  "[a-z]{1,32}(?:password|passwd|secret|apikey)",
+  "[a-z]{0,32}(?:auth|access|api)token",
+  "(?:require|db|store|key|keystore)pass",
+  "masterauth",
+  "(?:root|bind)pw",
+];
+/** Captures the word that follows a secret word, if there is one. */
+const secretWord = new RegExp(`\\b(?:${[...secretWords, ...joinedSecretWords].join("|")})\\b(?= (\\w+)|$)`, "g");
+
+/**
+ * Words that make a name describe a secret instead of holding one, as in `password_min_length` or `secretName`. Any other suffix, such as
+ * `prod` or `base`, leaves the name a secret, because a needless mask does less harm than a missing one.
+ */
+const settingWords = new Set(
+  [
+    "min max length len size count limit rate bucket per policy complexity strength rounds cost attempts",
+    "ttl timeout lifetime age expiry expires expiration interval rotation ms seconds minutes hours days at",
+    "file path dir name names ref url uri endpoint header field prefix issuer audience",
+    "type format algorithm method mode enabled disabled required through",
+    "service server manager provider reset",
+  ].flatMap((line) => line.split(" ")),
+);
 const keyFileName = /\.(?:key|p12|pfx|jks)$/i;
 
 function isSecretName(name: string): boolean {
   const words = name
-    .slice(-64)
-    .replace(/([a-z])([A-Z\d])/g, "$1 $2")
+    .slice(-128)
+    .replace(/(?<=[a-z])(?=[A-Z])|(?<=[A-Za-z])(?=\d)/g, " ")
     .replace(/[^A-Za-z\d]+/g, " ")
     .trim()
     .toLowerCase();
-  return secretName.test(words) || joinedSecretName.test(words);
+  if (settingWords.has(words.slice(words.lastIndexOf(" ") + 1))) return false;
+  return [...words.matchAll(secretWord)].some(([, next = ""]) => !settingWords.has(next));
 }
 
 /** Matches the name of a field in JSON, YAML, TOML, an env file, a query string or XML. The field must have a value. */
@@ -30,10 +51,18 @@ const field =
   /(?<![\w.-])([\w.-]{3,64})\\?["']?[ \t]{0,16}[:=>](?!\s{0,16}(?:""|''|null\b|true\b|false\b|$))\s{0,16}[^\s<,]/g;
 /** Matches the name in a name-value pair, as in the environment of a Kubernetes container. */
 const namedValue = /\b(?:name|key)"?: ?"?([\w.-]{3,64})"?,?\s{1,32}"?value\b|"(?:name|key)":"([\w.-]{3,64})","value"/g;
+/** Matches the name in a line that has only a name, a value and perhaps a comment, as in redis.conf or a netrc file. */
+const directive =
+  /^[ \t]{0,16}([\w.-]{3,64})[ \t]{1,32}(?!(?:""|''|yes|no|on|off|true|false);?$)(?:"[^"\n]+"|'[^'\n]+'|[^\s=:]\S*);?[ \t]{0,32}(?:#|$)/gm;
+/** Matches the name of a command-line option whose value is the next argument. */
+const option = /(?<![\w-])--([\w.-]{3,64})(?:[ \t]{1,16}|", ?")[^\s-]/g;
 
 const secretFormats = [
   /-----BEGIN [A-Z ]{0,24}PRIVATE KEY/,
   /:\/\/[^\s:/@]{0,128}:[^\s/@]{1,256}@/, // a URL with a password
+  // A DSN with a password and without a scheme: `user:password@` before `tcp(host)`, `/database` or `host:port`.
+  /@(?=[a-z\d]{0,16}\(|\/|[\w.-]{1,64}:\d{2,5}\b)(?<=\w:(?!\/\/)\S{1,128}@)/,
+  /\b(?:machine|login)\s{1,16}\S{1,256}\s{1,16}password\s{1,16}\S/, // a netrc entry
   /(?<![\w-])eyJ[\w-]{8,512}\.eyJ/, // a JWT
   /\b(?:Bearer|Basic) (?=[a-z]{0,64}[A-Z\d])[\w+/.=-]{16}/,
   /\$(?:2[aby]\$\d\d|argon2(?:id|i|d)|scrypt)\$/, // a password hash
@@ -51,7 +80,7 @@ export function looksLikeSecret(key: string, text: string): boolean {
   if (text === "") return false;
   if (keyFileName.test(key) || key.split(/[/:]/).some(isSecretName)) return true;
   if (secretFormats.some((format) => format.test(text))) return true;
-  for (const pattern of [field, namedValue]) {
+  for (const pattern of [field, namedValue, directive, option]) {
     for (const [, name, other] of text.matchAll(pattern)) if (isSecretName(name ?? other ?? "")) return true;
   }
   return false;
