@@ -18,7 +18,7 @@ interface Pair {
 }
 
 /**
- * Decodes a value. If `isReadable` is true, also formats it for a terminal. Throws OperationError if the value cannot be
+ * Decodes a value. If `isReadable` is true, also formats it for a terminal. Throws DecompressionError if the value cannot be
  * decompressed.
  */
 export function shownValue(pair: Pair, decoding: Decoding | undefined, isReadable: boolean): Uint8Array {
@@ -98,5 +98,15 @@ export function gunzip(value: Uint8Array, bytesMax: number): Uint8Array | string
 function decompress({ key, value }: Pair): Uint8Array {
   const result = gunzip(value, decompressedBytesMax);
   if (typeof result !== "string") return result;
-  throw new OperationError("failed", `failed to decompress the value of ${goQuote(key)}: ${result}`);
+  throw new DecompressionError(key, result);
+}
+
+/** A gzip value is damaged, or its content is too large. */
+export class DecompressionError extends OperationError {
+  readonly reason: string;
+
+  constructor(key: Uint8Array, reason: string) {
+    super("failed", `failed to decompress the value of ${goQuote(key)}: ${reason}`);
+    this.reason = reason;
+  }
 }

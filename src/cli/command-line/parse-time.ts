@@ -11,7 +11,7 @@ import { badArguments } from "../failure.js";
 import { systemZoneAt } from "./system-time-zone.js";
 
 const examples =
-  "use 14:00, '14:00 UTC', 'yesterday 14:00', '21 December 14:00', 2026-12-21T14:00:30.250Z or '10m ago'";
+  "use 14:00, '14:00 UTC', 'yesterday 14:00', '21 December 14:00', 2026-12-21T14:00:30.250Z, or a duration such as 1d or '10m ago'";
 
 const months = "january february march april may june july august september october november december".split(" ");
 const weekdays = "sunday monday tuesday wednesday thursday friday saturday".split(" ");

@@ -53,11 +53,16 @@ function valueChange(
   view: PairView,
   { before, after }: { before: Pair; after: Pair },
 ): string {
-  const diff = diffValues(textInView(view), after.key, { before: before.value, after: after.value });
-  if (diff.lines.length === 0) return `${formatter(diff.note, "dim")}\n`;
-  return shownLines(diff)
-    .map((line) => `${paintLine(formatter, line)}\n`)
-    .join("");
+  const diff = diffValues(
+    textInView(view),
+    after.key,
+    { before: before.value, after: after.value },
+    { hasDecodeFlag: true },
+  );
+  const lines = shownLines(diff).map((line) => paintLine(formatter, line));
+  if (lines.length === 0 || diff.suggestsDecoding === true)
+    lines.push(formatter(escapeToOneLine(Buffer.from(diff.note)), "dim"));
+  return lines.map((line) => `${line}\n`).join("");
 }
 
 type Event = WatchResponse["events"][number];
@@ -227,17 +232,25 @@ export function prefixHistoryReport(entry: HistoryEntry, key: Uint8Array, plan: 
   if (entry.kind === "compacted") {
     return compactionReport(
       entry.revision,
-      "up to there, only the last change of each key that still existed is available",
+      "older history is incomplete. Each key that existed at that revision is listed once, with its value at that time",
     );
   }
   const { kind, before } = entry;
-  const diff = diffValues(plan.toText, key, { before, after: kind === "deleted" ? undefined : entry.value });
+  const diff = diffValues(
+    plan.toText,
+    key,
+    { before, after: kind === "deleted" ? undefined : entry.value },
+    { hasDecodeFlag: true },
+  );
   const isUpdate = kind === "changed" && before !== undefined;
   const summary = isUpdate && !plan.withDifferences ? summarizeDiff(diff.lines) : undefined;
   const text = (formatter: TextFormatter): string => {
     const { start, end } = headingParts(formatter, entry, plan.isHumanReadable ? timeText : formatUtc);
     const what = `${formatter(kind, changeStyles[kind])} ${formatter(plan.isHex ? key : escapeToOneLine(key), "bold")}`;
-    if (summary !== undefined) return `${start}${what}: ${formatter(escapeToOneLine(Buffer.from(summary)))}${end}`;
+    if (summary !== undefined) {
+      const advice = diff.suggestsDecoding === true ? indentedDiff(formatter, [], diff.note) : "";
+      return `${start}${what}: ${formatter(escapeToOneLine(Buffer.from(summary)))}${end}${advice}`;
+    }
     const lines = plan.withDifferences
       ? indentedDiff(formatter, shownLines(diff), diff.note)
       : shortDiff(formatter, diff);

@@ -1,6 +1,10 @@
 /** Tests `diff --values`, and `diff` of two prefixes of one cluster. */
+
+import { mkdtemp, rm, writeFile } from "node:fs/promises";
+import { tmpdir } from "node:os";
+import { join } from "node:path";
 import { gzipSync } from "node:zlib";
-import { expect, it } from "vitest";
+import { expect, it, onTestFinished } from "vitest";
 import { bytes, op } from "../../../src/client/index.js";
 import { onServers } from "./on-servers.js";
 
@@ -54,9 +58,45 @@ onServers((server) => {
   it("explains a difference that the diff cannot show, and applies --decode", async () => {
     await put({ "/staging/a": gzipSync("1"), "/prod/a": gzipSync("2") });
     expect((await run(...prefixes, "--values")).stdout).toContain(
-      "  (the bytes differ, but the displayed value is the same)\n",
+      "~ /prod/a\n  (binary value changed: 21 B, gzip; use --decode gzip to compare the contents)\n",
     );
     expect((await run(...prefixes, "--values", "--decode=gzip")).stdout).toContain("~ /prod/a\n  -1\n  +2\n");
+  });
+
+  it.each([
+    [Uint8Array.of(0xff), Uint8Array.of(0xfe), [], "binary value changed: 1 B"],
+    [Uint8Array.of(0xff), Uint8Array.of(0xfe), ["--decode=none"], "binary value changed"],
+    [gzipSync(Uint8Array.of(0xff)), gzipSync(Uint8Array.of(0xfe)), ["--decode=gzip"], "binary value changed: 1 B"],
+    [
+      gzipSync("1"),
+      gzipSync("1", { level: 0 }),
+      ["--decode=gzip"],
+      "the bytes differ, but the displayed value is the same",
+    ],
+    ['{"a":1}', '{"a": 1}', [], "the bytes differ, but the displayed value is the same"],
+  ])("distinguishes a changed binary value from a changed encoding (%#)", async (source, dest, flags, note) => {
+    await put({ "/staging/a": source, "/prod/a": dest });
+    expect((await run(...prefixes, "--values", ...flags)).stdout).toContain(`~ /prod/a\n  (${note})\n`);
+  });
+
+  it("marks a damaged gzip value and continues", async () => {
+    await put({ "/staging/a": gzipSync("1"), "/prod/a": gzipSync("hello world").subarray(0, 15) });
+    await put({ "/prod/b": gzipSync("2") });
+    const damaged = "  +(binary, 15 B, gzip; failed to decompress: unexpected end of file)\n";
+    expect(await run(...prefixes, "--values", "--decode=gzip")).toMatchObject({
+      exitCode: 1,
+      stdout: expect.stringContaining(`~ /prod/a\n  -1\n${damaged}+ /prod/b\n  +2\n`),
+    });
+    expect((await run(...prefixes, "--values", "--decode=gzip", "--hex")).stdout).toContain(damaged);
+  });
+
+  it("does not suggest --decode in the plan of apply, which has no such flag", async () => {
+    const folder = await mkdtemp(join(tmpdir(), "litecd-diff-"));
+    onTestFinished(() => rm(folder, { recursive: true }));
+    await writeFile(join(folder, "a"), gzipSync("2"));
+    await put({ "/prod/a": gzipSync("1") });
+    const { stdout } = await run("apply", "-f", folder, "--prefix=/prod/", "--dry-run");
+    expect(stdout).toContain("~ /prod/a\n  (binary value changed: 21 B, gzip)\n");
   });
 
   it("shows values against an earlier revision and against another cluster", async () => {

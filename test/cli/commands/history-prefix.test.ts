@@ -86,6 +86,28 @@ onServers((server) => {
     expect(await listed("odd/a", "--hex")).toMatch(/^#0 created \\x6f\\x64.*\\xff\n {2}\+\\x1b\\x5b\\x32\\x4a\n$/);
   });
 
+  it("reports a change of a gzip value, and suggests --decode", async () => {
+    for (const text of ["1", "2", "33"]) await server.client.as(bytes).put("packed/a", gzipSync(text));
+    const advice = "use --decode gzip to compare the contents";
+    expect((await listed("packed/")).split("#1 ")[1]).toBe(
+      `changed packed/a\n  (binary value changed: 21 B, gzip; ${advice})\n` +
+        `#2 changed packed/a: (binary, 21 B, gzip) → (binary, 22 B, gzip)\n  (${advice})\n`,
+    );
+    expect(await output("history", "packed/a", "--diff")).toContain(`(binary value changed: 21 B, gzip; ${advice})\n`);
+  });
+
+  it("marks a damaged gzip value and continues, for a prefix and for one key", async () => {
+    for (const value of [gzipSync("hello world").subarray(0, 15), gzipSync("good")])
+      await server.client.as(bytes).put("damaged/a", value);
+    const damaged = "(binary, 15 B, gzip; failed to decompress: unexpected end of file)";
+    expect(await listed("damaged/", "--decode=gzip")).toBe(
+      `#0 created damaged/a\n  +${damaged}\n#1 changed damaged/a\n  -${damaged}\n  +good\n`,
+    );
+    expect(await output("history", "damaged/a", "--decode=gzip")).toBe(
+      `revision ${first}: created\n${damaged}\nrevision ${first + 1}: changed\ngood\n`,
+    );
+  });
+
   it("--since starts at a time, for a prefix and for one key, or explains that it needs litecd", async () => {
     await server.client.put("since/a", "1");
     const time = (await timeBetweenWrites()).toISOString();
@@ -123,6 +145,10 @@ onServers((server) => {
     [["a", "--from-rev=0"], "invalid revision 0 for --from-rev: use 1 or more"],
     [["a", "--since=12"], 'invalid time "12" for --since: add a unit, as in 12h, or use --from-rev 12 for a revision'],
     [["a", "--since=soon"], 'invalid time "soon" for --since: use 14:00'],
+    [
+      ["a", "--since=1x"],
+      `invalid time "1x" for --since: use 14:00, '14:00 UTC', 'yesterday 14:00', '21 December 14:00', 2026-12-21T14:00:30.250Z, or a duration such as 1d`,
+    ],
     [["a", "--since="], 'invalid time "" for --since: use 14:00'],
   ])("refuses %j", async (args, message) => {
     const stderr = expect.stringContaining(`Error: ${message}`);
@@ -133,7 +159,7 @@ onServers((server) => {
     for (const value of ["1", "2", "3"]) await server.client.put("old/a", value);
     await server.client.raw.kv.compact({ revision: BigInt(first + 1) });
     expect(await listed("old/")).toBe(
-      `compacted at revision ${first + 1}: up to there, only the last change of each key that still existed is available\n` +
+      `compacted at revision ${first + 1}: older history is incomplete. Each key that existed at that revision is listed once, with its value at that time\n` +
         "#1 changed old/a\n  +2\n#2 changed old/a: 2 → 3\n",
     );
     expect(await output("history", "old/a", `--from-rev=${first}`)).toBe(await output("history", "old/a"));
