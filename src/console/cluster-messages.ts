@@ -61,4 +61,6 @@ export interface ClusterSample {
 export interface ClusterResponse {
   readonly members: readonly MemberView[];
   readonly moments: readonly ClusterSample[];
+  /** Explains why there are no members to show. */
+  readonly note?: string | undefined;
 }

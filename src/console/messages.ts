@@ -56,7 +56,7 @@ export interface Api {
   /** Returns one lease with all of its keys, or undefined if it no longer exists. Revoking it needs write permission on those keys. */
   lease: {
     request: { readonly id: string };
-    response: { readonly lease: LeaseView | undefined; readonly canRevoke: boolean };
+    response: { readonly lease: LeaseView | undefined; readonly canRevoke: boolean } & Pick<LeasesResponse, "note">;
   };
   /** Returns the remaining TTL of each lease, in seconds. Omits leases that no longer exist. */
   ttls: { request: { readonly ids: readonly string[] }; response: { readonly ttls: Readonly<Record<string, number>> } };
@@ -139,6 +139,8 @@ interface Maskable {
 export interface ValuePreview extends Maskable {
   /** The start of the value, as a single line. */
   readonly value: string;
+  /** Set if the text was unpacked from gzip. */
+  readonly isGzip?: true;
 }
 
 /** A key in a list, with the time and author of its last change. */
@@ -194,6 +196,8 @@ export interface ChangePage {
   readonly next: ChangePosition | undefined;
   /** The compact revision, if the page reaches into compacted history. */
   readonly compacted: number | undefined;
+  /** The key ranges under the prefix that the user may read. Undefined if all of its keys are readable. */
+  readonly limits: readonly string[] | undefined;
 }
 
 export interface Updates {
@@ -315,6 +319,8 @@ export interface LeaseView {
   readonly keyCount: number;
   /** A hash of the names of all attached keys. */
   readonly keysDigest: string;
+  /** Set if the lease also has keys that the user may not read. The other fields then cover only the readable keys that were found. */
+  readonly hasHiddenKeys?: true;
 }
 /** The wait queue of a lock or an election. The first entry is the holder or leader. */
 export interface WaitQueue {
@@ -326,6 +332,8 @@ export interface LeasesResponse {
   /** Total number of leases, which can exceed the length of `leases`. */
   readonly count: number;
   readonly lines: readonly WaitQueue[];
+  /** Explains what is missing for lack of permission. */
+  readonly note?: string | undefined;
 }
 
 type Revoke = { readonly id: string } & ({ readonly keysDigest: string } | { readonly force: true });

@@ -7,7 +7,8 @@ import { type IssuedCertificate, TestCa } from "../support/certificates.js";
 import { etcdIn, Member, type Program, residentLitecd } from "../support/member.js";
 import { realEtcdDirectory } from "../support/real-etcd.js";
 import { underTest } from "../support/settings.js";
-import { type RunningConsole, startConsole } from "./console.js";
+import { type RunningConsole, startBrowser, startConsole } from "./console.js";
+import { hasBrowser } from "./fixture.js";
 
 const servers: readonly Program[] = underTest([residentLitecd, etcdIn(realEtcdDirectory)]);
 
@@ -136,7 +137,9 @@ describe.each(servers)("a user of $name who may read two prefixes and a key", (p
     expect(changes.map(({ key }) => key).toSorted()).toEqual(["app/a", "app/b/c", "motto", "zoo/lion", "zoo/lion"]);
     const author = program === residentLitecd ? "root" : undefined;
     expect([changes[0]?.summary, changes[0]?.author]).toEqual(["zoo/lion → seen", author]);
-    expect(await callApi("changes", { prefix: "other/" })).toMatchObject({ changes: [] });
+    expect(await callApi("changes", { prefix: "other/" })).toMatchObject({ changes: [], limits: [] });
+    expect(await callApi("changes", { prefix: "m" })).toMatchObject({ limits: ["motto"] });
+    expect(await callApi("changes", { prefix: "app/b" })).not.toHaveProperty("limits");
     const { previews } = await callApi("previews", { keys: ["motto", "zoo/lion"] });
     expect((previews as Preview[]).map((preview) => preview.author)).toEqual([undefined, author]);
   });
@@ -158,6 +161,48 @@ describe.each(servers)("a user of $name who may read two prefixes and a key", (p
     expect(await callApi("revoke", { id, force: true }, writing)).toEqual({
       error: expect.stringMatching(/permission denied$/),
     });
+  });
+
+  it("sees the readable keys and locks of a lease that also has an unreadable key", async () => {
+    const endpoint = `https://${member.endpoint}`;
+    await using client = createClient({ endpoints: endpoint, tls, auth: { username: "root", password: "secret" } });
+    await using writing = await startConsole(endpoint, [
+      ...tlsFlags(await testCa.issue()),
+      "--user=ada:secret",
+      "--write",
+    ]);
+    await using mixed = await client.leases.grant(600);
+    await using readable = await client.leases.grant(900);
+    const id = mixed.id.toString(16);
+    const keys = ["zoo/guest", `zoo/lock/${id}`];
+    for (const key of [...keys, "other/guest"]) await client.put(key, "", { lease: mixed });
+    await client.put("app/guest", "", { lease: readable });
+    const note = expect.stringMatching(/^You do not have permission to read all leased keys/);
+    const lease = { keys, keyCount: 2, grantedTtl: 600, hasHiddenKeys: true };
+    const listed = await callApi("leases", {});
+    expect(listed).toMatchObject({ leases: [lease, { keys: ["app/guest"] }], lines: [{ name: "zoo/lock" }], note });
+    expect(listed).not.toHaveProperty("leases.1.hasHiddenKeys");
+    expect(await callApi("lease", { id }, writing)).toMatchObject({ lease, canRevoke: false, note });
+    expect(await callApi("lease", { id: readable.id.toString(16) })).not.toHaveProperty("note");
+  });
+
+  it.skipIf(!hasBrowser)("sees an explanation on each page that omits unreadable keys", async () => {
+    const endpoint = `https://${member.endpoint}`;
+    await using client = createClient({ endpoints: endpoint, tls, auth: { username: "root", password: "secret" } });
+    await using lease = await client.leases.grant(600);
+    for (const key of ["zoo/guest", "other/guest"]) await client.put(key, "", { lease });
+    await using browser = await startBrowser();
+    const page = await browser.newPage();
+    page.setDefaultTimeout(15_000);
+    await page.goto(`${running.address}/changes/other/`);
+    await page.getByText("You do not have permission to read any key under this prefix.").waitFor();
+    await page.getByRole("searchbox", { name: "Filter by prefix" }).fill("m");
+    await page.getByText("Showing only: motto").waitFor();
+    await page.getByRole("link", { name: "Leases" }).click();
+    await page.getByText("Only the keys that you may read are shown").waitFor();
+    await page.getByRole("row", { name: "1 + hidden" }).getByRole("link").first().click();
+    await page.getByRole("option", { name: "zoo/guest" }).waitFor();
+    await page.getByText("Only the keys that you may read are shown").waitFor();
   });
 
   it("gets the server's error for everything else", async () => {

@@ -83,11 +83,16 @@ describe.skipIf(!hasBrowser).each(servers)("values in the console of $name", (pr
   it("unpacks gzip in the list, the key's view and its history, and does not offer to edit it", async () => {
     for (const port of [1, 2]) await fixture.client.as(bytes).put("packed/a", gzipSync(`{"port":${port}}`));
     const page = await fixture.open("/below/packed/");
-    await page.getByRole("row", { name: '{"port":2}' }).getByRole("link").click();
+    await page.getByRole("row", { name: 'gzip {"port":2}' }).getByRole("link").click();
     await fixture.textbox("Value", '"port": 2').waitFor();
     await page.getByText("JSON, 10 B, unpacked from 30 B of gzip").waitFor();
     await fixture.button(/port 1 → 2/).waitFor();
     expect(await fixture.button("Edit").count()).toBe(0);
+    await fixture.client.as(bytes).put("packed/b", gzipSync("hello world").subarray(0, 15));
+    await fixture.go("/changes/packed/");
+    await page.getByRole("row", { name: "gzip port 1 → 2" }).waitFor();
+    await page.getByRole("row", { name: "binary, 15 B, damaged gzip" }).waitFor();
+    await fixture.audit();
   });
 });
 
@@ -95,8 +100,20 @@ describe("a gzip value", () => {
   it("is masked if its content looks like a secret", async () => {
     const [before, after] = [gzipSync("password=1"), gzipSync("password=2")];
     expect(await formatForDisplay("a", after)).toMatchObject({ text: "password=2", isSecret: true });
-    expect(previewValue("a", after)).toEqual({ value: "password=2", isSecret: true });
+    expect(previewValue("a", after)).toEqual({ value: "password=2", isGzip: true, isSecret: true });
     expect(summarizeChange("a", { before, after })).toEqual({ summary: "password 1 → 2", isSecret: true });
+  });
+
+  it.each([
+    ["its data", gzipSync("hello world").subarray(0, 15)],
+    ["its checksum", gzipSync("hello world").subarray(0, -4)],
+    ["its last kilobytes", gzipSync("a".repeat(9_000), { level: 0 }).subarray(0, 5_000)],
+  ])("that lacks a part of %s is previewed as damaged", (_, value) => {
+    expect(previewValue("a", value)).toEqual({ value: expect.stringMatching(/^binary, .*B, damaged gzip$/) });
+  });
+
+  it("is previewed by its start if it is too large to verify", () => {
+    expect(previewValue("a", gzipSync(Buffer.alloc(9_000_000, "a")))).toEqual({ value: "a".repeat(120), isGzip: true });
   });
 
   it.each([

@@ -1,7 +1,7 @@
 /** The types of the change log: a change of one key, its position in the log, and the keys and positions to read. */
-import type { Interval, KeyText } from "../../base/keys.js";
-import type { CallOptions, EtcdClient } from "../../client/index.js";
-import type { ChangeKind } from "../keys/key-history.js";
+import { type Interval, type KeyText, keyText } from "../../base/keys.js";
+import type { CallOptions, EtcdClient, WatchEvent } from "../../client/index.js";
+import { type ChangeKind, summarizeEvent } from "../keys/key-history.js";
 
 /** A position in the change log. Changes are ordered by revision, and by key within a revision. */
 export interface Position {
@@ -49,4 +49,18 @@ export function comparePositions(one: Position, other: Position): number {
 
 export function isInSpan({ after, before }: Span, position: Position): boolean {
   return comparePositions(after, position) < 0 && comparePositions(position, before) < 0;
+}
+
+/**
+ * Returns the revision at which to start a watch, which is one revision early. A server accepts a watch at the compact revision, although
+ * it may have dropped that revision's deletes.
+ */
+export function watchStart({ after }: Span): bigint {
+  return after.revision > 1n ? after.revision - 1n : 1n;
+}
+
+export function toKeyChange(event: WatchEvent<Uint8Array>): KeyChange {
+  const [key, after] = event.type === "put" ? [event.kv.keyBytes, event.kv] : [event.keyBytes, undefined];
+  const { kind, revision } = summarizeEvent(event);
+  return { kind, revision, key: keyText(key), after, before: event.previous?.value };
 }

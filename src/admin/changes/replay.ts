@@ -1,11 +1,19 @@
 /** Replays past changes with one watch for each key interval, and merges the watches' events in revision order. */
 import { closeWatchAt } from "../../base/close-watch-at.js";
-import { keyText } from "../../base/keys.js";
-import { bytes, type CallOptions, isEtcdError, type Watch, type WatchEvent } from "../../client/index.js";
-import { summarizeEvent } from "../keys/key-history.js";
+import { bytes, type CallOptions, isEtcdError, type Watch } from "../../client/index.js";
 import { intervalToKeyRange } from "../keys/ranges.js";
 import { OperationError } from "../operation-error.js";
-import { type ChangeSource, comparePositions, isInSpan, type KeyChange, lastRevision, type Span } from "./change.js";
+import {
+  type ChangeSource,
+  comparePositions,
+  isInSpan,
+  type KeyChange,
+  lastRevision,
+  type Span,
+  toKeyChange,
+  watchStart,
+} from "./change.js";
+import { isEtcdProxy, replayThroughProxy } from "./replay-through-proxy.js";
 
 /**
  * Yields the changes in the span, oldest first, in non-empty batches. The span must not extend beyond the store's revision. Holds one batch
@@ -19,9 +27,9 @@ export async function* replayChanges(
   { previous }: { readonly previous: boolean },
 ): AsyncGenerator<readonly KeyChange[]> {
   const until = lastRevision(span);
-  if (span.after.revision > until) return;
-  // Start one revision early. A server accepts a watch at the compact revision, although it may have dropped that revision's deletes.
-  const from = span.after.revision > 1n ? span.after.revision - 1n : 1n;
+  if (span.after.revision > until || source.intervals.length === 0) return;
+  if (await isEtcdProxy(source)) return yield* replayThroughProxy(source, span, { previous });
+  const from = watchStart(span);
   const replays = source.intervals.map((interval) => {
     const watching = { ...source.options, from, previous };
     return new Replay(source.client.as(bytes).watch(intervalToKeyRange(interval), watching), until, source.options);
@@ -112,10 +120,4 @@ class Replay {
       },
     );
   }
-}
-
-function toKeyChange(event: WatchEvent<Uint8Array>): KeyChange {
-  const [key, after] = event.type === "put" ? [event.kv.keyBytes, event.kv] : [event.keyBytes, undefined];
-  const { kind, revision } = summarizeEvent(event);
-  return { kind, revision, key: keyText(key), after, before: event.previous?.value };
 }

@@ -109,7 +109,13 @@ interface EndpointMemberList {
   readonly list: Fetched<MemberListResponse>;
 }
 
-/** Lists the members and fetches the status of each. Throws OperationError if no endpoint returns the member list. */
+/** The endpoint responds, but is a gRPC proxy that lists proxies instead of members. */
+export class ProxyEndpointError extends OperationError {}
+
+/**
+ * Lists the members and fetches the status of each. Throws OperationError if no endpoint returns the member list, and ProxyEndpointError if
+ * a proxy hides it.
+ */
 export async function surveyMembers(probe: Probe): Promise<Survey> {
   const { client, endpoints } = probe.cluster;
   const lists = endpoints.map(async (endpoint): Promise<EndpointMemberList> => {
@@ -124,7 +130,7 @@ export async function surveyMembers(probe: Probe): Promise<Survey> {
   if (members.length > 0 && members.every(({ ID }) => ID === 0n)) {
     const help =
       "Set --endpoints to the address of a member, or start 'litecd grpc-proxy' with --advertise-client-url \"\".";
-    throw new OperationError("failed", `${first} is a gRPC proxy and does not list the cluster's members\n${help}`);
+    throw new ProxyEndpointError("failed", `${first} is a gRPC proxy and does not list the cluster's members\n${help}`);
   }
   const allLists = Promise.all(lists);
   const surveyed = await Promise.all(members.toSorted(byName).map((member) => surveyMember(probe, member, allLists)));

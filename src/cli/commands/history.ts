@@ -53,7 +53,7 @@ export default class History extends BaseCommand<typeof History> {
     const { historyReport, prefixHistoryReport } = await import("../output/change-lines.js");
     const { printNote } = await import("../output/report.js");
     const { keyAfter, keyText, prefixInterval } = await import("../../base/keys.js");
-    const { valueTextFor } = await import("../output/value-diff.js");
+    const { valueTextFor, withFailuresDescribed } = await import("../output/value-diff.js");
     const { printChanges } = await import("../tasks/change-history.js");
     const key = byteTextToBytes(name);
     const style = { withDifferences: flags.diff, isHumanReadable: session.isHumanReadable };
@@ -66,7 +66,7 @@ export default class History extends BaseCommand<typeof History> {
         await printNote(session, from === undefined ? "no changes under this prefix" : noneSince);
       return;
     }
-    const view = await pairView(session, decoding, flags.diff ? "always" : "on-terminal");
+    const view = withFailuresDescribed(await pairView(session, decoding, flags.diff ? "always" : "on-terminal"));
     const report = (entry: HistoryEntry) => historyReport(entry, { ...style, key, view });
     if (from === undefined) return await printWholeHistory(session, key, report);
     const keys = { start: keyText(key), end: keyAfter(keyText(key)) };
@@ -98,10 +98,10 @@ async function printWholeHistory(
   key: Uint8Array,
   report: (entry: HistoryEntry) => ReportItem,
 ): Promise<void> {
-  const { readHistory } = await import("../../admin/keys/key-history.js");
+  const { readWholeHistory } = await import("../../admin/changes/whole-history.js");
   const { printNote, printReport } = await import("../output/report.js");
   let isEmpty = true;
-  for await (const entry of readHistory(session.client, key, session.longDeadline())) {
+  for await (const entry of readWholeHistory(session.client, key, session.longDeadline())) {
     await printReport(session, [report(entry)]);
     isEmpty = false;
   }

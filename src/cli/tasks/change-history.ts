@@ -2,9 +2,9 @@
 import { type ChangeSource, type KeyChange, startOfRevision } from "../../admin/changes/change.js";
 import { currentRevision, readChanges } from "../../admin/changes/change-log.js";
 import { MomentReader } from "../../admin/changes/moment-reader.js";
+import { toEntry } from "../../admin/changes/whole-history.js";
 import type { HistoryEntry } from "../../admin/keys/key-history.js";
 import { type Interval, intersectIntervals, isEmpty, keyBytes } from "../../base/keys.js";
-import type { Moment } from "../../client/index.js";
 import { ExitCode, Failure } from "../failure.js";
 import { printReport, type ReportItem } from "../output/report.js";
 import { readableIntervals } from "../session/readable-keys.js";
@@ -59,9 +59,4 @@ function* inWrites(changes: readonly KeyChange[]): Generator<readonly KeyChange[
     yield changes.slice(start, at + 1);
     [start, size] = [at + 1, 0];
   }
-}
-
-function toEntry({ kind, revision, before, after }: KeyChange, moment: Moment | undefined): HistoryEntry {
-  if (kind === "deleted" || after === undefined) return { ...moment, kind: "deleted", revision, before };
-  return { ...moment, kind, revision, before, version: after.version, lease: after.lease, value: after.value };
 }

@@ -81,23 +81,35 @@ const previewBytes = 120;
 /** A preview is checked for secrets up to here, because some formats are recognized by text that follows the shown part. */
 const inspectedBytes = 1_024;
 
-/** Returns the start of a value as a single line. Reads only the start, so the cost does not depend on the value's size. */
+/** A preview unpacks at most this much of a gzip value. Damage beyond this point is reported only in the key's own view. */
+const verifiedBytesMax = 1_000_000;
+
+/** Returns the start of a value as a single line. The cost is bounded, whatever the value's size. */
 export function previewValue(key: string, value: Uint8Array): ValuePreview {
-  const start = (isGzip(value) ? unpackStart(value) : value).subarray(0, inspectedBytes);
+  const content = isGzip(value) ? unpackStart(value) : value;
+  if (content === undefined) return { value: `binary, ${formatSize(value)}, damaged gzip` };
+  const start = content.subarray(0, inspectedBytes);
   // Streaming mode drops a multi-byte character that is cut off at the end.
   const text = new TextDecoder().decode(start.subarray(0, previewBytes), { stream: true });
   // The description of a binary value discloses nothing.
   if (unreadable.test(text)) return { value: describeBinary(value) };
-  return { value: text.replaceAll(/\s+/g, " "), ...secretFlag(key, start) };
+  const gzipFlag = content === value ? {} : ({ isGzip: true } as const);
+  return { value: text.replaceAll(/\s+/g, " "), ...gzipFlag, ...secretFlag(key, start) };
 }
 
-/** Unpacks the start of a gzip value, which yields at most about 1 MB. Returns a damaged value unchanged. */
-function unpackStart(value: Uint8Array): Uint8Array {
+/** Unpacks a gzip value, or only its start if the content is large. Returns undefined if the value is damaged. */
+function unpackStart(value: Uint8Array): Uint8Array | undefined {
   try {
+    return gunzipSync(value, { maxOutputLength: verifiedBytesMax });
+  } catch (error) {
+    if (!(error instanceof RangeError)) return undefined;
+  }
+  try {
+    // This much input yields at most about 1 MB. It yields nothing if the header is longer.
     const start = gunzipSync(value.subarray(0, inspectedBytes), { finishFlush: constants.Z_SYNC_FLUSH });
     return start.length === 0 ? value : start;
   } catch {
-    return value;
+    return undefined;
   }
 }
 

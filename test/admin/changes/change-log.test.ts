@@ -179,5 +179,5 @@ function withProgress(
     };
     return { watch } as typeof view;
   };
-  return { as, list: client.list.bind(client) } as EtcdClient;
+  return { as, raw: client.raw, list: client.list.bind(client) } as EtcdClient;
 }

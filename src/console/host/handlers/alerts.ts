@@ -51,6 +51,26 @@ export function lockedOutAlert(what: string, target: ClusterTarget): Alert {
   };
 }
 
+/** Returns the alert for a gRPC proxy that responds, but fails a linearizable read. */
+export function proxyOutageAlert(target: ClusterTarget): Alert {
+  return {
+    level: "critical",
+    what: "The gRPC proxy responds, but its members are down or have no quorum: writes are unavailable",
+    remedy: "Check the members, and the network between them and the proxy. Reconnecting automatically.",
+    commands: commandsFor(target, "endpoint health"),
+  };
+}
+
+/** Returns the alerts for a working cluster whose members are hidden by a gRPC proxy. */
+export function buildProxyAlerts(alarms: Alarms, target: ClusterTarget): readonly Alert[] {
+  if (typeof alarms === "string") return [unknownAlarmsAlert(alarms, target)];
+  return alarmAlerts(alarms, commandsToReclaim(undefined), target);
+}
+
+function commandsToReclaim(revision: bigint | undefined): readonly string[] {
+  return ["tree --sort history", `compaction ${revision ?? "REVISION"}`, "defrag --cluster"];
+}
+
 /** Returns the alerts, most severe first. A lost quorum is reported alone, because nothing else can be fixed without a quorum. */
 export function buildAlerts(
   { members, revision }: Pick<Measurement, "members" | "revision">,
@@ -66,7 +86,7 @@ export function buildAlerts(
     })),
   );
   if (quorum.state !== "working") return [outageAlert(quorum, members, target)];
-  const reclaimCommands = ["tree --sort history", `compaction ${revision ?? "REVISION"}`, "defrag --cluster"];
+  const reclaimCommands = commandsToReclaim(revision);
   const raised = typeof alarms === "string" ? [] : alarms;
   const isFull = raised.some(({ alarm }) => alarm === "NOSPACE");
   return [

@@ -1,7 +1,9 @@
 /** The handler behind the Changes view: pages of past changes under a prefix, newest first. */
 import { type KeyChange, type Position, startOfRevision } from "../../../admin/changes/change.js";
 import { currentRevision, readLatestChanges } from "../../../admin/changes/change-log.js";
+import { rangeText } from "../../../admin/keys/readable-keys.js";
 import { InputError } from "../../../base/go-formats.js";
+import { prefixInterval } from "../../../base/keys.js";
 import type { ApiRequest, ChangeOrigin, ChangePage, PastChange } from "../../messages.js";
 import { previewValue, summarizeChange } from "../format-values.js";
 import { asByteText, asKeyText, type RequestContext, readableBelow } from "../request-context.js";
@@ -31,12 +33,15 @@ export async function listChanges(
     { ...source, options: { ...options, ...scope.cluster.longDeadline() } },
     { span: { after: startOfRevision(BigInt(after) + 1n), before: end }, revision, countMax: pageChangesMax, toRow },
   );
+  const wanted = prefixInterval(asKeyText(prefix));
+  const isWhole = source.intervals.some((part) => part.start === wanted.start && part.end === wanted.end);
   const changes = await withOrigins(scope, rows, options);
   return {
     changes: changes.map((row) => (row.timeMs === undefined ? { ...row, ...observedAt(row.revision) } : row)),
     revision: Number(revision),
     next: next && { revision: Number(next.revision), key: asByteText(next.key) },
     compacted: compacted === undefined ? undefined : Number(compacted),
+    limits: isWhole ? undefined : source.intervals.map(rangeText),
   };
 }
 

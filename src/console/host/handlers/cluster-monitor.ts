@@ -8,15 +8,28 @@ import type { ConnectedCluster } from "../../../admin/connected-cluster.js";
 import { describeLostQuorum, metricsAt } from "../../../admin/members/leader-from-metrics.js";
 import { LoadSampler, type Measurement, type MemberLoad } from "../../../admin/members/load-sampler.js";
 import { memberName } from "../../../admin/members/member-name.js";
+import { ProxyEndpointError } from "../../../admin/members/member-reachability.js";
 import { hexId } from "../../../base/format-numbers.js";
-import type { ClusterResponse, ClusterSample, Health, Load, MemberView } from "../../cluster-messages.js";
-import { describeError } from "../request-context.js";
-import { type Alarms, buildAlerts, lockedOutAlert, unreachableAlert } from "./alerts.js";
+import type { Alert, ClusterResponse, ClusterSample, Health, Load, MemberView } from "../../cluster-messages.js";
+import { describeError, isOutage } from "../request-context.js";
+import {
+  type Alarms,
+  buildAlerts,
+  buildProxyAlerts,
+  lockedOutAlert,
+  proxyOutageAlert,
+  unreachableAlert,
+} from "./alerts.js";
 
 const intervalMs = 2_000;
 /** Maximum number of samples retained for the charts: one hour's worth. */
 const samplesMax = 1_800;
 const idleMsMax = 60_000;
+
+const unknownFigures = { members: 0, leader: "", revision: undefined, sizeBytes: undefined, quotaBytes: undefined };
+const proxyNote =
+  "The console is connected to a gRPC proxy, which does not list the cluster's members. " +
+  "To see the members and their load, set --endpoints to the address of a member.";
 
 export class ClusterMonitor implements Disposable {
   private readonly cluster: ConnectedCluster;
@@ -28,6 +41,8 @@ export class ClusterMonitor implements Disposable {
    * `problem` is set.
    */
   private lostQuorum: string | undefined;
+  /** Set while the endpoint is a gRPC proxy that hides the members. The alerts then come from requests through the proxy. */
+  private proxyAlerts: readonly Alert[] | undefined;
   private lastRequestMs = 0;
   private stop: AbortController | undefined;
   private readonly onReplaced: () => void;
@@ -43,6 +58,7 @@ export class ClusterMonitor implements Disposable {
 
   get health(): Health | undefined {
     this.start();
+    if (this.proxyAlerts !== undefined) return { troubles: this.proxyAlerts, ...unknownFigures };
     if (this.latest === undefined) return this.problem === undefined ? undefined : this.unreachableHealth();
     const { measurement, alarms } = this.latest;
     const { members, revision } = measurement;
@@ -80,6 +96,7 @@ export class ClusterMonitor implements Disposable {
           ? members
           : members.map((member) => ({ ...unreachableView(member, this.problem), role })),
       moments: this.samples.filter((sample) => sample.timeMs > timeMs),
+      note: this.proxyAlerts === undefined ? undefined : proxyNote,
     };
   }
 
@@ -94,6 +111,7 @@ export class ClusterMonitor implements Disposable {
     if (this.stop !== undefined) return;
     this.stop = new AbortController();
     this.latest = undefined; // the previous sample may be hours old
+    this.proxyAlerts = undefined;
     void this.run(this.stop.signal);
   }
 
@@ -111,14 +129,36 @@ export class ClusterMonitor implements Disposable {
         const pendingMeasurement = sampler.measure();
         this.record(...(await Promise.all([pendingMeasurement, this.alarms(pendingMeasurement)])));
         this.problem = undefined;
+        this.proxyAlerts = undefined;
       } catch (error) {
         if (signal.aborted) return;
-        this.lostQuorum = await this.findLostQuorum();
-        this.problem = describeError(error).split("\n")[0];
+        if (error instanceof ProxyEndpointError) await this.checkThroughProxy();
+        else await this.recordFailure(error);
         await delay(intervalMs, undefined, { signal }).catch(() => undefined);
       }
       if (performance.now() - this.lastRequestMs > idleMsMax) this[Symbol.dispose]();
     }
+  }
+
+  private async recordFailure(error: unknown): Promise<void> {
+    this.lostQuorum = await this.findLostQuorum();
+    this.problem = describeError(error).split("\n")[0];
+    this.proxyAlerts = undefined;
+  }
+
+  /** Checks the cluster with a linearizable read. An error such as "permission denied" is a response, and so is not an outage. */
+  private async checkThroughProxy(): Promise<void> {
+    const [problem, alarms] = await Promise.all([
+      this.cluster.client.count("health", { timeoutMs: intervalMs }).then(
+        () => undefined,
+        (error: unknown) => (isOutage(error) ? describeError(error) : undefined),
+      ),
+      this.alarms(Promise.resolve({ members: [] })),
+    ]);
+    this.latest = undefined;
+    this.problem = problem;
+    this.proxyAlerts =
+      problem === undefined ? buildProxyAlerts(alarms, this.cluster) : [proxyOutageAlert(this.cluster)];
   }
 
   /**
@@ -132,21 +172,22 @@ export class ClusterMonitor implements Disposable {
   }
 
   /** Returns the active alarms, or the error message if the request fails. Listing alarms needs a quorum. */
-  private async alarms(pendingMeasurement: Promise<Measurement>): Promise<Alarms> {
+  private async alarms(pendingMeasurement: Promise<Pick<Measurement, "members">>): Promise<Alarms> {
     const { maintenance } = this.cluster.client;
     const alarms = await maintenance.alarms({ timeoutMs: intervalMs }).catch(describeError);
     if (typeof alarms === "string") return alarms;
     const { members } = await pendingMeasurement;
     return alarms.map(({ alarm, memberId }) => {
-      return { alarm, member: memberName(members.find(({ id }) => id === memberId) ?? { id: memberId, name: "" }) };
+      const member = memberName(members.find(({ id }) => id === memberId) ?? { id: memberId, name: "" });
+      // The SDK's names are in lower case, and alerts use those of etcd.
+      return { alarm: alarm.toUpperCase(), member };
     });
   }
 
   private unreachableHealth(): Health {
-    const unknown = { revision: undefined, sizeBytes: undefined, quotaBytes: undefined };
     const alert =
       this.lostQuorum === undefined ? unreachableAlert(this.cluster) : lockedOutAlert(this.lostQuorum, this.cluster);
-    return { troubles: [alert], members: 0, leader: "", ...unknown };
+    return { troubles: [alert], ...unknownFigures };
   }
 
   private record(measurement: Measurement, alarms: Alarms): void {

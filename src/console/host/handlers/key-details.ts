@@ -1,6 +1,7 @@
 /** Handlers for a single key: its value, its history, and the other keys that changed in the same revision. */
 import { setTimeout as delay } from "node:timers/promises";
-import { readHistory, summarizeEvent } from "../../../admin/keys/key-history.js";
+import { readWholeHistory } from "../../../admin/changes/whole-history.js";
+import { summarizeEvent } from "../../../admin/keys/key-history.js";
 import { borrowed, intervalToKeyRange } from "../../../admin/keys/ranges.js";
 import { diffLines } from "../../../admin/values/line-diff.js";
 import { leaseId } from "../../../base/format-numbers.js";
@@ -53,7 +54,7 @@ export async function getHistory(
 ): Promise<History> {
   const changes: History["changes"][number][] = [];
   let [older, compacted]: [number, number | undefined] = [0, undefined];
-  for await (const past of readHistory(client, byteTextToBytes(key), options)) {
+  for await (const past of readWholeHistory(client, byteTextToBytes(key), options)) {
     const revision = Number(past.revision);
     if (past.kind === "compacted") {
       compacted = revision;

@@ -5,10 +5,11 @@ import { leaseId } from "../../../base/format-numbers.js";
 import { byteText, byteTextToBytes, InputError, parseInteger } from "../../../base/go-formats.js";
 import { contains, keyText, prefixInterval } from "../../../base/keys.js";
 import { mapConcurrently } from "../../../base/map-concurrently.js";
-import { bytes, isEtcdError, type LeaseInfo } from "../../../client/index.js";
+import { bytes, isEtcdError } from "../../../client/index.js";
 import type { ApiRequest, ApiResponse, LeasesResponse, LeaseView, RevokeResponse, WaitQueue } from "../../messages.js";
 import { previewValue } from "../format-values.js";
 import { asKeyText, type RequestContext, readableBelow } from "../request-context.js";
+import { LeaseReader, type VisibleLease } from "./lease-reader.js";
 
 const leasesMax = 1_000;
 const keysMax = 20;
@@ -16,11 +17,9 @@ const queuesMax = 200;
 const claimsMax = 200;
 
 export async function listLeases(context: RequestContext): Promise<LeasesResponse> {
-  const { client, options } = context;
-  const ids = await client.leases.list(options);
-  const infos = await mapConcurrently(ids.slice(0, leasesMax), (id) =>
-    client.leases.timeToLive(id, { ...options, keys: true }),
-  );
+  const reader = new LeaseReader(context);
+  const ids = await reader.list();
+  const infos = await mapConcurrently(ids.slice(0, leasesMax), (id) => reader.read(id));
   const alive = infos.filter((info) => info !== undefined);
   const names = [...new Set(alive.flatMap(queueNames))].toSorted().slice(0, queuesMax);
   const lines = await mapConcurrently(names, (name) => readQueue(context, name));
@@ -28,19 +27,19 @@ export async function listLeases(context: RequestContext): Promise<LeasesRespons
     leases: alive.toSorted((one, other) => one.ttl - other.ttl).map((info) => toLeaseView(info, keysMax)),
     count: ids.length,
     lines: lines.filter(({ claims }) => claims.length > 0),
+    note: reader.note,
   };
 }
 
 /** Throws InputError for an invalid lease id. */
-export async function getLease(
-  { scope, client, options }: RequestContext,
-  { id }: ApiRequest<"lease">,
-): Promise<ApiResponse<"lease">> {
-  const info = await client.leases.timeToLive(parseLeaseId(id), { ...options, keys: true });
-  const writable = await scope.writable();
+export async function getLease(context: RequestContext, { id }: ApiRequest<"lease">): Promise<ApiResponse<"lease">> {
+  const reader = new LeaseReader(context);
+  const info = await reader.read(parseLeaseId(id));
+  const writable = await context.scope.writable();
   const isWritable = (key: Uint8Array): boolean => writable.some((interval) => contains(interval, keyText(key)));
-  const canRevoke = writable.length > 0 && info?.keys.every(isWritable) === true;
-  return { lease: info && toLeaseView(info, info.keys.length), canRevoke };
+  // The user cannot confirm the deletion of keys that are hidden.
+  const canRevoke = writable.length > 0 && info?.keys.every(isWritable) === true && info.hasHiddenKeys !== true;
+  return { lease: info && toLeaseView(info, info.keys.length), canRevoke, note: reader.note };
 }
 
 /** Throws InputError for an invalid lease id, or for too many. */
@@ -88,16 +87,24 @@ function parseLeaseId(id: string): bigint {
 /**
  * Converts a lease to the form that the page displays. Sorts the lease's keys, because servers return them in a different order each time.
  */
-function toLeaseView({ id, ttl, grantedTtl, keys }: LeaseInfo, listedMax: number): LeaseView {
+function toLeaseView({ id, ttl, grantedTtl, keys, hasHiddenKeys }: VisibleLease, listedMax: number): LeaseView {
   const sorted = keys.toSorted((one, other) => Buffer.compare(one, other));
   const hash = createHash("sha256");
   for (const key of sorted) hash.update(`${key.length}:`).update(key);
   const listed = sorted.slice(0, listedMax).map(byteText);
-  return { id: leaseId(id), ttl, grantedTtl, keys: listed, keyCount: keys.length, keysDigest: hash.digest("hex") };
+  return {
+    id: leaseId(id),
+    ttl,
+    grantedTtl,
+    keys: listed,
+    keyCount: keys.length,
+    keysDigest: hash.digest("hex"),
+    ...(hasHiddenKeys && { hasHiddenKeys }),
+  };
 }
 
 /** Returns the names of the locks and elections that use this lease. Their keys have the form `<name>/<lease id in hex>`. */
-function queueNames({ id, keys }: LeaseInfo): readonly string[] {
+function queueNames({ id, keys }: VisibleLease): readonly string[] {
   const end = `/${id.toString(16)}`;
   return keys.map(byteText).flatMap((key) => (key.endsWith(end) ? [key.slice(0, -end.length)] : []));
 }

@@ -4,6 +4,7 @@ import { useEffect, useState } from "preact/hooks";
 import type { PastChange } from "../../messages.js";
 import { type ChangeRows, rowsMax, useChangeList } from "../change-list.js";
 import { ErrorMessage } from "../controls/dialog.js";
+import { GzipBadge } from "../controls/gzip-badge.js";
 import { KeyLink } from "../controls/names.js";
 import { counted, formatTime, printable } from "../format.js";
 import { useFreezeOnHover } from "../hooks.js";
@@ -79,14 +80,23 @@ interface ListEndProps {
   readonly onOlder: () => void;
 }
 
-function ListEnd({ rows: { changes, next, compacted }, prefix, onOlder }: ListEndProps): JSX.Element {
+function ListEnd({ rows: { changes, next, compacted, limits }, prefix, onOlder }: ListEndProps): JSX.Element {
+  const where = prefix === "" ? "" : " under this prefix";
+  if (limits?.length === 0) return <p class="empty">You do not have permission to read any key{where}.</p>;
   return (
     <>
-      {changes.length === 0 && <p class="empty">There are no changes{prefix === "" ? "" : " under this prefix"}.</p>}
+      {changes.length === 0 && (
+        <p class="empty">There are no changes{limits === undefined ? where : " to the keys that you may read"}.</p>
+      )}
+      {limits !== undefined && (
+        <p class="note older">
+          You do not have permission to read all keys{where}. Showing only: {printable(limits.join(", "))}
+        </p>
+      )}
       {compacted !== undefined && (
         <p class="note older">
-          History was compacted at r{compacted}. Up to there, only the last change of each key that still existed is
-          available.
+          History was compacted at r{compacted}. Older history is incomplete. Each key that existed at that revision is
+          listed once, with its value at that time.
         </p>
       )}
       {next !== undefined && changes.length < rowsMax && (
@@ -114,7 +124,18 @@ interface TableProps {
 function ChangeTable({ rows: { changes, openedAt }, pointer }: TableProps): JSX.Element {
   const hasTimes = changes.some(({ timeMs }) => timeMs !== undefined);
   const hasAuthors = changes.some(({ author }) => author !== undefined);
-  const row = ({ timeMs, doubt, author, kind, key, revision, summary, value, isSecret }: PastChange): JSX.Element => (
+  const row = ({
+    timeMs,
+    doubt,
+    author,
+    kind,
+    key,
+    revision,
+    summary,
+    value,
+    isSecret,
+    isGzip,
+  }: PastChange): JSX.Element => (
     <tr key={`${revision} ${key}`} class={revision > openedAt ? "new" : undefined}>
       {hasTimes && (
         <td class="faint" title={doubt}>
@@ -129,6 +150,7 @@ function ChangeTable({ rows: { changes, openedAt }, pointer }: TableProps): JSX.
       </td>
       <td class="figure faint wide">{revision}</td>
       <td class="start rest wide">
+        <GzipBadge isGzip={isGzip} />
         <MaskedText name={key} isSecret={isSecret}>
           {kind === "deleted" ? value !== "" && <del>{printable(value)}</del> : printable(summary ?? value)}
         </MaskedText>

@@ -17,7 +17,7 @@ const pollMs = 2_000;
 const samplesMax = 1_800;
 
 /** Polls the cluster's state and accumulates the samples, since each request fetches only the new ones. */
-function useCluster(): Pick<ClusterResponse, "members" | "moments"> & { readonly problem: string } {
+function useCluster(): ClusterResponse & { readonly problem: string } {
   const beat = usePollCounter(pollMs);
   const accumulated = useRef<Pick<ClusterResponse, "members" | "moments"> & { beat: number; since: number }>({
     members: [],
@@ -34,14 +34,14 @@ function useCluster(): Pick<ClusterResponse, "members" | "moments"> & { readonly
     );
     Object.assign(accumulated.current, { members: response.members, moments });
   }
-  return { ...accumulated.current, problem };
+  return { ...accumulated.current, note: response?.note, problem };
 }
 
 const perSecond = (value: number): string => `${number(value)}/s`;
 const inMs = (value: number): string => `${number(value)} ms`;
 
 export function ClusterView(): JSX.Element {
-  const { members, moments, problem } = useCluster();
+  const { members, moments, note, problem } = useCluster();
   const isReachable = members.some(({ role }) => role !== "silent");
   const clusterChart = (
     title: string,
@@ -71,6 +71,7 @@ export function ClusterView(): JSX.Element {
         Charts span {duration(timeSpanMs(moments) / 1000)}. Gaps are periods when the console was idle.
       </p>
       <ErrorMessage text={problem} />
+      {note !== undefined && <p class="caution">{note}</p>}
       <div class="tiles">
         {clusterChart("Calls", "callsPerSecond", perSecond)}
         {clusterChart("Writes", "writesPerSecond", perSecond)}

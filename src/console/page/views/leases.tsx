@@ -28,6 +28,7 @@ export function LeasesView(): JSX.Element {
         <h1>Leases and locks</h1>
       </div>
       <ErrorMessage text={problem} />
+      {response?.note !== undefined && <p class="caution">{response.note}</p>}
       <div class="toolbar">
         <h2>Locks and elections</h2>
       </div>
@@ -78,8 +79,8 @@ interface TableProps {
   readonly pointer: ReturnType<typeof useFreezeOnHover>["pointer"];
 }
 
-function LeaseTable({ shown: { leases, count }, latest, pointer }: TableProps): JSX.Element {
-  if (count === 0) return <p class="empty">There are no leases.</p>;
+function LeaseTable({ shown: { leases, count, note }, latest, pointer }: TableProps): JSX.Element {
+  if (count === 0) return <p class="empty">There are no leases{note === undefined ? "" : " that you may see"}.</p>;
   const remainingTtls = new Map(latest.leases.map(({ id, ttl }) => [id, duration(ttl)]));
   return (
     <>
@@ -94,7 +95,7 @@ function LeaseTable({ shown: { leases, count }, latest, pointer }: TableProps): 
           </tr>
         </thead>
         <tbody>
-          {leases.map(({ id, grantedTtl, keys, keyCount }) => (
+          {leases.map(({ id, grantedTtl, keys, keyCount, hasHiddenKeys }) => (
             <tr key={id}>
               <td>
                 <a class="key" href={routeHash(leaseRoute(id))}>
@@ -103,7 +104,10 @@ function LeaseTable({ shown: { leases, count }, latest, pointer }: TableProps): 
               </td>
               <td class="figure">{remainingTtls.get(id) ?? "expired"}</td>
               <td class="figure faint wide">{duration(grantedTtl)}</td>
-              <td class="figure">{number(keyCount)}</td>
+              <td class="figure">
+                {number(keyCount)}
+                {hasHiddenKeys && " + hidden"}
+              </td>
               <td class="rest spaced wide">
                 {keys.slice(0, keysMax).map((key) => (
                   <KeyLink key={key} name={key} />
@@ -147,10 +151,14 @@ export function LeaseView({ id }: { readonly id: string }): JSX.Element {
             expires in <b>{duration(lease.ttl)}</b>
           </span>
           <span>granted for {duration(lease.grantedTtl)}</span>
-          <span>{counted(lease.keyCount, "key")}</span>
+          <span>
+            {counted(lease.keyCount, "key")}
+            {lease.hasHiddenKeys && " + hidden"}
+          </span>
         </p>
       )}
       <ErrorMessage text={problem} />
+      {response?.note !== undefined && <p class="caution">{response.note}</p>}
       {response !== undefined && lease === undefined && (
         <p class="empty">Lease not found. It may have expired or been revoked.</p>
       )}
@@ -159,11 +167,16 @@ export function LeaseView({ id }: { readonly id: string }): JSX.Element {
   );
 }
 
-function LeaseKeys({ lease: { keys } }: { readonly lease: Lease }): JSX.Element {
+function LeaseKeys({ lease: { keys, hasHiddenKeys } }: { readonly lease: Lease }): JSX.Element {
   const [cursor, setCursor] = useState<string>();
   const { getPreview, setVisible } = usePreviews();
   const chosen = cursor === undefined ? -1 : keys.indexOf(cursor);
-  if (keys.length === 0) return <p class="empty">No keys are attached to this lease.</p>;
+  if (keys.length === 0)
+    return (
+      <p class="empty">
+        {hasHiddenKeys ? "No keys that you may read were found." : "No keys are attached to this lease."}
+      </p>
+    );
   const line = (key: string, at: number, id: string): JSX.Element => (
     <div
       key={at}

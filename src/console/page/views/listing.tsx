@@ -4,6 +4,7 @@ import { useLayoutEffect, useMemo, useState } from "preact/hooks";
 import type { KeyPart } from "../../../base/key-parts.js";
 import type { Branch, Preview } from "../../messages.js";
 import { ErrorMessage } from "../controls/dialog.js";
+import { GzipBadge } from "../controls/gzip-badge.js";
 import { Icon } from "../controls/icon.js";
 import { LastChange } from "../controls/last-change.js";
 import { Name } from "../controls/names.js";
@@ -213,6 +214,7 @@ function Line({ id, at, entry, preview, ttls, isChosen, prefix, tree, selection,
         {bytes === undefined ? "" : size(bytes)}
       </span>
       <span role="gridcell" class={entry.kind === "key" ? "start" : "count"}>
+        <GzipBadge isGzip={preview?.isGzip} />
         {valueCell(entry, preview)}
       </span>
       <span role="gridcell" class="extra">

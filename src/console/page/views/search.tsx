@@ -6,6 +6,7 @@ import type { JSX } from "preact";
 import { useEffect, useRef, useState } from "preact/hooks";
 import type { Preview, SearchPage } from "../../messages.js";
 import { callApi } from "../api-client.js";
+import { GzipBadge } from "../controls/gzip-badge.js";
 import { Icon } from "../controls/icon.js";
 import { LastChange } from "../controls/last-change.js";
 import { useNameText } from "../controls/names.js";
@@ -194,6 +195,7 @@ function Hit({ hit, preview, words }: HitProps): JSX.Element {
         </bdi>
       </span>
       <span class="start">
+        <GzipBadge isGzip={preview?.isGzip} />
         <MaskedText name={hit.key} isSecret={isSecret} isInControl>
           <Highlighted text={printable(value)} words={words} />
         </MaskedText>
