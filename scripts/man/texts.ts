@@ -33,7 +33,7 @@ const exitMeanings: Readonly<Record<keyof typeof ExitCode, string>> = {
   Success: "Success, including a get that finds no key.",
   Error: "A server error, a timeout, or a command line that cannot be parsed.",
   BadConnection: "No endpoint is available, authentication failed, or a lease lookup failed.",
-  InvalidInput: "Invalid input on stdin.",
+  InvalidInput: "Invalid input on stdin or in a file.",
   BadFeature: "Unsupported value or output format.",
   Interrupted: "The server cancelled a watch, or a snapshot could not be saved.",
   TimedOut: "The condition of 'wait' was not met in time.",
