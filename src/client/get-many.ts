@@ -3,6 +3,7 @@
  * others read.
  */
 import type * as rpc from "../../proto/gen/etcd/rpc.js";
+import { isError } from "../base/error-values.js";
 import { keyText } from "../base/keys.js";
 import { type Bytes, describeType, type Key, keyBytes } from "./bytes.js";
 import { sharedDeadline } from "./calls/call-deadline.js";
@@ -113,5 +114,5 @@ function readChunk(
 function exceedsLimit(error: unknown): boolean {
   if (!isEtcdError(error)) return false;
   if (error.code === "TooManyOps" || error.code === "RequestTooLarge") return true;
-  return error.cause instanceof Error && parseOversizeError(error.cause.message) !== undefined;
+  return isError(error.cause) && parseOversizeError(error.cause.message) !== undefined;
 }

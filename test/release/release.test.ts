@@ -137,6 +137,12 @@ describe("bundled packages", () => {
     expect(buildSbom("1.2.0", packages)).toEqual(contents);
   });
 
+  it("all have a licence text", () => {
+    const { dependencies } = JSON.parse(readFileSync(join(root, "package.json"), "utf8")) as { dependencies: object };
+    const text = collectLicences(Object.keys(dependencies).map((name) => join(root, "node_modules", name)));
+    for (const name of Object.keys(dependencies)) expect(text).toContain(`${name} `);
+  });
+
   it("have their licences collected, and a missing licence text is an error", () => {
     const text = collectLicences(packages);
     for (const holder of ["Buf Technologies", "Google Inc.", "Einar Otto Stangvik"]) expect(text).toContain(holder);
