@@ -54,7 +54,7 @@ interface Batch {
   endMs: number | undefined;
 }
 
-/** What the increments of a batch have in common. */
+/** The key and options that all increments of a batch share. */
 interface Counter {
   readonly calls: Calls;
   readonly key: Bytes;

@@ -21,7 +21,7 @@ import {
 
 /**
  * Whether watches are served by etcd's gRPC proxy. Every server rejects a watch on an empty range, and only that proxy omits the store's
- * revision from the rejection. The member list cannot tell: litecd's proxy returns the same list, and both can be set to forward it.
+ * revision from the rejection. The member list is no evidence: litecd's proxy returns the same list, and both can be set to forward it.
  */
 export async function isEtcdProxy({ client, options }: ChangeSource): Promise<boolean> {
   const key = Uint8Array.of(1);

@@ -24,7 +24,7 @@ export function formatByName(path: string): TextFormat | undefined {
 
 /**
  * Determines the format of a file or stream, unless one is `given`. An export is recognized by its content, whatever its name. Returns undefined if neither the
- * name nor the content settles the question. Such input is read as an export.
+ * name nor the content identifies a format. Such input is read as an export.
  */
 export async function detectFormat(
   path: string,

@@ -76,7 +76,7 @@ async function acceptsOps(cluster: ClusterCalls, key: Uint8Array, count: number)
   }
 }
 
-/** What a `PlanWriter` has written. */
+/** The progress of a `PlanWriter`. */
 export interface Written {
   keys: number;
   transactions: number;
@@ -175,9 +175,9 @@ export class PlanWriter {
       });
     if (state === undefined || !batch.every(({ entry }, at) => isSameValue(state.kvs[at]?.value, entry?.value)))
       return false;
-    // A deleted key has no revision.
+    // A deleted key has no revision. Deletions are written last, so they follow the first transaction, if there was one.
     const put = state.kvs.find((stored) => stored !== undefined)?.modRevision;
-    this.count(batch, put ?? this.planRevision + 1n, put ?? state.revision);
+    this.count(batch, put ?? (this.written.first || this.planRevision + 1n), put ?? state.revision);
     return true;
   }
 

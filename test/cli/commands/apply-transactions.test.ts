@@ -200,6 +200,15 @@ onServers((server) => {
     },
   );
 
+  it("keeps the undo range at its own first write if the response to a later deletion is lost", async () => {
+    await server.client.put("c/a", "old");
+    let sent = 0;
+    const writer = await planned(names(128), (txn) => (++sent === 1 ? txn() : txn().then(() => Promise.reject(lost))));
+    const { header } = await server.client.put("c/theirs", "after the plan");
+    await writer.run(never);
+    expect(writer.written).toMatchObject({ transactions: 2, first: header.revision + 1n, last: header.revision + 2n });
+  });
+
   it("reports an unknown outcome if the request may still arrive", async () => {
     const writer = await planned(["a"], () => Promise.reject(lost));
     await expect(writer.run(never)).rejects.toBe(lost);

@@ -207,7 +207,7 @@ onServers((server) => {
       expect(await server.pairs()).toEqual(pairs);
     });
 
-    it("reads stdin, and asks for --format if it cannot tell", async () => {
+    it("reads stdin, and asks for --format if the format is not recognized", async () => {
       const apply = `litectl --endpoints ${server.endpoint} apply -f -`;
       await shell(`echo 'a: 1' | ${apply}; echo B=2 | ${apply} --format env`);
       await expect(shell(`echo C=3 | ${apply}`)).rejects.toMatchObject({

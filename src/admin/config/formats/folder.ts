@@ -3,7 +3,7 @@
  * followed. Paths are handled as latin1 strings, because file names need not be valid UTF-8.
  *
  * A segment that cannot be a file name is escaped: the name begins with "%", and each "%XX" after that is a byte. A file and a folder for
- * the same segment are told apart by escaping the file's name, or by a final "%" if the name is escaped already.
+ * the same segment are distinguished by escaping the file's name, or by a final "%" if the name is escaped already.
  */
 import * as fs from "node:fs";
 import { setImmediate as nextTick } from "node:timers/promises";

@@ -17,7 +17,7 @@ export function read(text: string, entries: EntryList, { isFormatGiven }: { read
 /** An export adds an empty map with this name if it would otherwise resemble something else. An empty map has no keys. */
 const markerName = "$config";
 
-/** Returns what an object without nested objects may be, other than configuration. */
+/** Describes the other kind of input that a flat object with these names resembles, if any. */
 function resemblance(given: readonly string[]): string | undefined {
   if (given.includes(markerName)) return undefined;
   const names = given.map((name) => name.toLowerCase().replace(/_base64$/, ""));
