@@ -12,7 +12,7 @@ const bufArgs = [
   "--path",
   "proto/etcd",
   "--path",
-  "proto/litecd",
+  "proto/litecd/times.proto",
   "-o",
   "-#format=json",
 ];

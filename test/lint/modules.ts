@@ -219,7 +219,7 @@ const modules: readonly Module[] = [
   { prefix: "src/server/dev/", mayImport: [base, "src/server/config/"] },
   {
     prefix: "src/server/testing/",
-    mayImport: [base, runtime, "src/serving/", "src/server/", "src/client/index.ts", "proto/"],
+    mayImport: [base, runtime, "src/certificates/", "src/serving/", "src/server/", "src/client/index.ts", "proto/"],
   },
   // The code that assembles a member may import the whole server.
   ...["client-ports.ts", "grpc-methods.ts", "index.ts", "log-output.ts", "main.ts", "member/", "server.ts"].map(
@@ -265,7 +265,7 @@ export const packages: Readonly<Record<string, readonly string[]>> = {
   "@opentelemetry/api": ["src/client/otel/"],
   "@humanwhocodes/momoa": ["src/admin/config/formats/json.ts"],
   "@oclif/core": ["src/cli/"],
-  "@peculiar/x509": ["src/serving/tls/self-signed.ts", "src/server/testing/"],
+  "@peculiar/x509": ["src/certificates/issue.ts"],
   "better-sqlite3": ["src/server/sqlite/"],
   "cli-table3": ["src/cli/output/table.ts"],
   "csv-parse": ["src/admin/config/formats/csv.ts"],
@@ -275,7 +275,7 @@ export const packages: Readonly<Record<string, readonly string[]>> = {
   jose: ["src/server/api/jwt-tokens.ts"],
   "js-yaml": ["src/admin/config/formats/yaml.ts"],
   "prom-client": ["src/serving/metrics/prometheus-text.ts"],
-  "reflect-metadata": ["src/serving/tls/self-signed.ts"],
+  "reflect-metadata": ["src/certificates/issue.ts"],
   "string-width": ["src/cli/terminal/display-width.ts"],
   tinyqueue: ["src/server/replica/"],
   "toml-eslint-parser": ["src/admin/config/formats/toml.ts"],

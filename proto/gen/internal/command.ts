@@ -68,6 +68,9 @@ export interface Command {
     | //
     /** Since member version 3.8. */
     { $case: "timeMark"; value: TimeMark }
+    | //
+    /** Only in clusters created with `litecd init`. No release without this command can create or join such a cluster. */
+    { $case: "trustSet"; value: TrustSet }
     | undefined;
 }
 
@@ -184,6 +187,14 @@ export interface LeaseCheckpoint_Remaining {
   remainingSeconds: bigint;
 }
 
+/** Replaces the trust document, which lists the CA certificates, join tokens and client certificates. It contains no secrets. */
+export interface TrustSet {
+  /** The command fails unless the stored document has this version. The version is 0 at first, and increases by 1 with each change. */
+  expectedVersion: bigint;
+  /** JSON, which the state machine stores without parsing it. */
+  document: string;
+}
+
 function createBaseCommand(): Command {
   return { origin: 0n, boot: 0, sequence: 0n, caller: undefined, body: undefined };
 }
@@ -259,6 +270,9 @@ export const Command: MessageFns<Command> = {
         break;
       case "timeMark":
         TimeMark.encode(message.body.value, writer.uint32(210).fork()).join();
+        break;
+      case "trustSet":
+        TrustSet.encode(message.body.value, writer.uint32(218).fork()).join();
         break;
     }
     return writer;
@@ -445,6 +459,14 @@ export const Command: MessageFns<Command> = {
             message.body = { $case: "timeMark", value: TimeMark.decode(reader, reader.uint32()) };
             continue;
           }
+          case 27: {
+            if (tag !== 218) {
+              break;
+            }
+
+            message.body = { $case: "trustSet", value: TrustSet.decode(reader, reader.uint32()) };
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -568,6 +590,12 @@ export const Command: MessageFns<Command> = {
       case "timeMark": {
         if (object.body?.value !== undefined && object.body?.value !== null) {
           message.body = { $case: "timeMark", value: TimeMark.fromPartial(object.body.value) };
+        }
+        break;
+      }
+      case "trustSet": {
+        if (object.body?.value !== undefined && object.body?.value !== null) {
+          message.body = { $case: "trustSet", value: TrustSet.fromPartial(object.body.value) };
         }
         break;
       }
@@ -1909,6 +1937,78 @@ export const LeaseCheckpoint_Remaining: MessageFns<LeaseCheckpoint_Remaining> = 
     message.remainingSeconds = (object.remainingSeconds !== undefined && object.remainingSeconds !== null)
       ? BigInt(object.remainingSeconds)
       : 0n;
+    return message;
+  },
+};
+
+function createBaseTrustSet(): TrustSet {
+  return { expectedVersion: 0n, document: "" };
+}
+
+export const TrustSet: MessageFns<TrustSet> = {
+  encode(message: TrustSet, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    if (message.expectedVersion !== 0n) {
+      if (BigInt.asUintN(64, message.expectedVersion) !== message.expectedVersion) {
+        throw new globalThis.Error("value provided for field message.expectedVersion of type uint64 too large");
+      }
+      writer.uint32(8).uint64(message.expectedVersion);
+    }
+    if (message.document !== "") {
+      writer.uint32(18).string(message.document);
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): TrustSet {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error("protobuf decode recursion limit exceeded");
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseTrustSet();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 8) {
+              break;
+            }
+
+            message.expectedVersion = reader.uint64() as bigint;
+            continue;
+          }
+          case 2: {
+            if (tag !== 18) {
+              break;
+            }
+
+            message.document = reader.string();
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        reader.skip(tag & 7);
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  create<I extends Exact<DeepPartial<TrustSet>, I>>(base?: I): TrustSet {
+    return TrustSet.fromPartial(base ?? ({} as any));
+  },
+  fromPartial<I extends Exact<DeepPartial<TrustSet>, I>>(object: I): TrustSet {
+    const message = createBaseTrustSet();
+    message.expectedVersion = (object.expectedVersion !== undefined && object.expectedVersion !== null)
+      ? BigInt(object.expectedVersion)
+      : 0n;
+    message.document = object.document ?? "";
     return message;
   },
 };

@@ -31,6 +31,9 @@ export interface Question {
     | { $case: "memberPromote"; value: MemberPromoteQuestion }
     | { $case: "stateMarks"; value: StateMarksQuestion }
     | { $case: "hashKv"; value: HashKvQuestion }
+    | //
+    /** Only in clusters created with `litecd init`. */
+    { $case: "ca"; value: CaQuestion }
     | undefined;
 }
 
@@ -43,6 +46,7 @@ export interface Answer {
     | { $case: "memberChange"; value: MemberChangeAnswer }
     | { $case: "stateMarks"; value: StateMarksAnswer }
     | { $case: "hashKv"; value: HashKvAnswer }
+    | { $case: "ca"; value: CaAnswer }
     | undefined;
 }
 
@@ -143,6 +147,18 @@ export interface HashKvAnswer {
   compactRevision: bigint;
 }
 
+/** Requests the state of a member's CA file during a CA rotation. */
+export interface CaQuestion {
+  withKeys: boolean;
+}
+
+export interface CaAnswer {
+  /** The generation of the CAs that the member has stored and is using. */
+  generation: bigint;
+  /** The private keys of the CAs, in PEM. */
+  keys: string[];
+}
+
 function createBaseQuestion(): Question {
   return { kind: undefined };
 }
@@ -176,6 +192,9 @@ export const Question: MessageFns<Question> = {
         break;
       case "hashKv":
         HashKvQuestion.encode(message.kind.value, writer.uint32(74).fork()).join();
+        break;
+      case "ca":
+        CaQuestion.encode(message.kind.value, writer.uint32(82).fork()).join();
         break;
     }
     return writer;
@@ -266,6 +285,14 @@ export const Question: MessageFns<Question> = {
             message.kind = { $case: "hashKv", value: HashKvQuestion.decode(reader, reader.uint32()) };
             continue;
           }
+          case 10: {
+            if (tag !== 82) {
+              break;
+            }
+
+            message.kind = { $case: "ca", value: CaQuestion.decode(reader, reader.uint32()) };
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -338,6 +365,12 @@ export const Question: MessageFns<Question> = {
         }
         break;
       }
+      case "ca": {
+        if (object.kind?.value !== undefined && object.kind?.value !== null) {
+          message.kind = { $case: "ca", value: CaQuestion.fromPartial(object.kind.value) };
+        }
+        break;
+      }
     }
     return message;
   },
@@ -370,6 +403,9 @@ export const Answer: MessageFns<Answer> = {
         break;
       case "hashKv":
         HashKvAnswer.encode(message.kind.value, writer.uint32(58).fork()).join();
+        break;
+      case "ca":
+        CaAnswer.encode(message.kind.value, writer.uint32(66).fork()).join();
         break;
     }
     return writer;
@@ -444,6 +480,14 @@ export const Answer: MessageFns<Answer> = {
             message.kind = { $case: "hashKv", value: HashKvAnswer.decode(reader, reader.uint32()) };
             continue;
           }
+          case 8: {
+            if (tag !== 66) {
+              break;
+            }
+
+            message.kind = { $case: "ca", value: CaAnswer.decode(reader, reader.uint32()) };
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -501,6 +545,12 @@ export const Answer: MessageFns<Answer> = {
       case "hashKv": {
         if (object.kind?.value !== undefined && object.kind?.value !== null) {
           message.kind = { $case: "hashKv", value: HashKvAnswer.fromPartial(object.kind.value) };
+        }
+        break;
+      }
+      case "ca": {
+        if (object.kind?.value !== undefined && object.kind?.value !== null) {
+          message.kind = { $case: "ca", value: CaAnswer.fromPartial(object.kind.value) };
         }
         break;
       }
@@ -1732,6 +1782,133 @@ export const HashKvAnswer: MessageFns<HashKvAnswer> = {
     message.compactRevision = (object.compactRevision !== undefined && object.compactRevision !== null)
       ? BigInt(object.compactRevision)
       : 0n;
+    return message;
+  },
+};
+
+function createBaseCaQuestion(): CaQuestion {
+  return { withKeys: false };
+}
+
+export const CaQuestion: MessageFns<CaQuestion> = {
+  encode(message: CaQuestion, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    if (message.withKeys !== false) {
+      writer.uint32(8).bool(message.withKeys);
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): CaQuestion {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error("protobuf decode recursion limit exceeded");
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseCaQuestion();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 8) {
+              break;
+            }
+
+            message.withKeys = reader.bool();
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        reader.skip(tag & 7);
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  create<I extends Exact<DeepPartial<CaQuestion>, I>>(base?: I): CaQuestion {
+    return CaQuestion.fromPartial(base ?? ({} as any));
+  },
+  fromPartial<I extends Exact<DeepPartial<CaQuestion>, I>>(object: I): CaQuestion {
+    const message = createBaseCaQuestion();
+    message.withKeys = object.withKeys ?? false;
+    return message;
+  },
+};
+
+function createBaseCaAnswer(): CaAnswer {
+  return { generation: 0n, keys: [] };
+}
+
+export const CaAnswer: MessageFns<CaAnswer> = {
+  encode(message: CaAnswer, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    if (message.generation !== 0n) {
+      if (BigInt.asUintN(64, message.generation) !== message.generation) {
+        throw new globalThis.Error("value provided for field message.generation of type uint64 too large");
+      }
+      writer.uint32(8).uint64(message.generation);
+    }
+    for (const v of message.keys) {
+      writer.uint32(18).string(v!);
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): CaAnswer {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error("protobuf decode recursion limit exceeded");
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseCaAnswer();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 8) {
+              break;
+            }
+
+            message.generation = reader.uint64() as bigint;
+            continue;
+          }
+          case 2: {
+            if (tag !== 18) {
+              break;
+            }
+
+            message.keys.push(reader.string());
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        reader.skip(tag & 7);
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  create<I extends Exact<DeepPartial<CaAnswer>, I>>(base?: I): CaAnswer {
+    return CaAnswer.fromPartial(base ?? ({} as any));
+  },
+  fromPartial<I extends Exact<DeepPartial<CaAnswer>, I>>(object: I): CaAnswer {
+    const message = createBaseCaAnswer();
+    message.generation = (object.generation !== undefined && object.generation !== null)
+      ? BigInt(object.generation)
+      : 0n;
+    message.keys = object.keys?.map((e) => e) || [];
     return message;
   },
 };

@@ -60,6 +60,7 @@ function describeCommand(body: CommandBody): string {
     case "auth":
       return body.value.op === undefined ? "auth:<>" : describeAuth(body.value.op);
     case "downgrade":
+    case "trustSet":
     case "memberAdd":
     case "memberRemove":
     case "memberUpdate":

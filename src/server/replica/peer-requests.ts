@@ -78,6 +78,9 @@ export class PeerRequestHandler {
         const marks = state.stateMarks().map(({ index, hash }) => ({ index: BigInt(index), hash }));
         return { $case: "stateMarks", value: { marks } };
       }
+      // A member that has CAs handles this request before it reaches the replica.
+      case "ca":
+        throw new WireError(status.UnknownMethod);
       case "hashKv": {
         const { hash, compactRevision } = await this.options.hashKv(Number(request.value.revision));
         return { $case: "hashKv", value: { hash, compactRevision: BigInt(compactRevision) } };

@@ -103,6 +103,7 @@ function touchesData(body: CommandBody): boolean {
     case "clusterVersionSet":
     case "timeMark":
     case "downgrade":
+    case "trustSet":
     case "auth":
       return false;
   }
@@ -132,6 +133,7 @@ export function needsSpace(body: CommandBody): boolean {
     case "clusterVersionSet":
     case "timeMark":
     case "downgrade":
+    case "trustSet":
     case "auth":
       return false;
   }

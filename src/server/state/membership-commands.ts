@@ -1,7 +1,7 @@
-/** Applies commands that change cluster membership, the cluster version or the downgrade target. */
+/** Applies commands that change cluster membership, the cluster version, the downgrade target or the trust document. */
 import { DowngradeRequest_DowngradeAction as Action, type DowngradeRequest } from "../../../proto/gen/etcd/rpc.js";
-import type { ClusterVersionSet, MemberPublish } from "../../../proto/gen/internal/command.js";
-import { status, WireError } from "../../../proto/status.js";
+import type { ClusterVersionSet, MemberPublish, TrustSet } from "../../../proto/gen/internal/command.js";
+import { Code, status, WireError } from "../../../proto/status.js";
 import { invariant } from "../../base/invariant.js";
 import type { MembershipChange } from "../raft/types.js";
 import type { StateHash } from "./hash.js";
@@ -102,4 +102,15 @@ export function downgrade({ store, hash }: ClusterParts, { action, version }: Do
       return;
   }
   throw new WireError(status.UnknownMethod);
+}
+
+/** Replaces the trust document. Throws a WireError with the code ABORTED if another change came first. */
+export function setTrust({ store, hash }: ClusterParts, { expectedVersion, document }: TrustSet): void {
+  const { meta } = store.tables;
+  const version = meta.number("trust_version") ?? 0;
+  if (BigInt(version) !== expectedVersion)
+    throw new WireError({ code: Code.ABORTED, message: "tokens or certificates were changed concurrently; try again" });
+  meta.putNumber("trust_version", version + 1);
+  meta.putText("trust", document);
+  hash.record("trust", document);
 }

@@ -53,6 +53,7 @@ export function authorize({ store, auth }: AuthorizeParts, caller: Caller, body:
     case "memberPublish":
     case "clusterVersionSet":
     case "timeMark":
+    case "trustSet":
     case "leaseCheckpoint":
     // A membership change takes effect in Raft before it is applied, so it is too late to reject it here. The member that received the
     // request checked the permission instead.

@@ -198,6 +198,14 @@ export class LocalReader implements StateReader {
     return this.#store.read(() => this.#store.tables.meta.text("downgrade_target"));
   }
 
+  trustVersion(): number {
+    return this.#store.read(() => this.#store.tables.meta.number("trust_version") ?? 0);
+  }
+
+  trustDocument(): string | undefined {
+    return this.#store.read(() => this.#store.tables.meta.text("trust"));
+  }
+
   reliableSeconds(): number {
     return this.#store.read(() => this.#store.tables.meta.number("time_sure") ?? 0);
   }

@@ -13,7 +13,8 @@ import type { Schema, SchemaStep } from "../sqlite/migrations.js";
  * - `young`: earlier releases kept some rows of `cur` here. It is emptied when the file is opened for writing, and remains so that those
  *   releases can still open the file.
  * - `meta`: named values such as applied_index, applied_term, revision, compact_revision, compact_cursor and cluster_id (8 bytes). It also
- *   holds auth_enabled, auth_revision and auth_version. Every auth change increments auth_version.
+ *   holds auth_enabled, auth_revision and auth_version. Every auth change increments auth_version. A cluster created with `litecd init`
+ *   also has trust and trust_version.
  * - `moment` (revision timestamps): each row covers the revisions from its `first` up to the next row's `first`. `time` is when those
  *   revisions were written, in Unix seconds (0 if unknown). Their author is either `user` or the expiry of `lease`. `doubt` is 1 if a clock
  *   was wrong or the time is unknown.

@@ -22,6 +22,7 @@ export type MetaNumber =
   | "auth_enabled"
   | "auth_revision"
   | "auth_version"
+  | "trust_version"
   /** The timestamp for new revisions, in Unix seconds; 0 if unknown. */
   | "time"
   /** The latest timestamp that came from a reliable clock, in Unix seconds. */
@@ -40,7 +41,7 @@ export type MetaNumber =
   | "merge_revision"
   | "lag_checksum";
 
-type MetaText = "cluster_version" | "downgrade_target" | "history_gaps";
+type MetaText = "cluster_version" | "downgrade_target" | "history_gaps" | "trust";
 
 interface MetaRow {
   readonly k: string;

@@ -45,7 +45,7 @@ import { type DecodedCommand, decodeCommand } from "./command-codec.js";
 import { compact } from "./compaction-step.js";
 import type { Counters } from "./counters.js";
 import type { StateHash } from "./hash.js";
-import { changeMembers, downgrade, publishMember, setClusterVersion } from "./membership-commands.js";
+import { changeMembers, downgrade, publishMember, setClusterVersion, setTrust } from "./membership-commands.js";
 import { authorize } from "./permissions.js";
 import {
   assertChangesFit,
@@ -252,6 +252,7 @@ export class CommandMachine {
       case "memberPublish":
       case "clusterVersionSet":
       case "downgrade":
+      case "trustSet":
         this.#applyClusterMetadata(body);
         return emptyOutcome;
       case "timeMark":
@@ -269,7 +270,7 @@ export class CommandMachine {
 
   /** Applies commands that update cluster metadata. */
   #applyClusterMetadata(
-    body: Extract<CommandBody, { $case: "memberPublish" | "clusterVersionSet" | "downgrade" }>,
+    body: Extract<CommandBody, { $case: "memberPublish" | "clusterVersionSet" | "downgrade" | "trustSet" }>,
   ): void {
     const { store, counters, times } = this.#parts;
     switch (body.$case) {
@@ -280,6 +281,8 @@ export class CommandMachine {
         return times.versionSet(store, counters.revision, body.value.version);
       case "downgrade":
         return downgrade(this.#parts, body.value);
+      case "trustSet":
+        return setTrust(this.#parts, body.value);
     }
   }
 

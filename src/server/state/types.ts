@@ -304,6 +304,10 @@ export interface StateReader {
   clusterVersion(): string | undefined;
   /** The member version that a downgrade targets, as x.y.0; undefined if no downgrade is in progress. */
   downgradeTarget(): string | undefined;
+  /** The number of times that the trust document has been set. */
+  trustVersion(): number;
+  /** The CAs, join tokens and client certificates of a cluster created with `litecd init`, as JSON; otherwise undefined. */
+  trustDocument(): string | undefined;
   /** The latest reliable timestamp, in Unix seconds; 0 if there is none. */
   reliableSeconds(): number;
   /**

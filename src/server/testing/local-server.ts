@@ -1,15 +1,20 @@
 /** Runs one or three members in this process, in a temporary directory that is deleted on close. */
-import { webcrypto } from "node:crypto";
 import { mkdtemp, rm, writeFile } from "node:fs/promises";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { performance } from "node:perf_hooks";
-import type * as X509 from "@peculiar/x509";
 import { isError } from "../../base/error-values.js";
+import {
+  createCa,
+  createKey,
+  issueCertificate,
+  type KeyPair,
+  publicKeyOf,
+  type Validity,
+} from "../../certificates/issue.js";
 import { type EtcdClient, isEtcdError } from "../../client/index.js";
 import { type Logger, silentLogger } from "../../runtime/logger.js";
 import type { KeyPairFiles } from "../../serving/tls/config-and-pem-parsing.js";
-import { certificateLibrary } from "../../serving/tls/self-signed.js";
 import type { InitialMember, ServerConfig } from "../config/config.js";
 import { defaultConfig } from "../config/parse.js";
 import { choosePorts } from "../dev/directories-and-ports.js";
@@ -222,19 +227,8 @@ export interface ServerCertificates {
   readonly caFile: string;
 }
 
-const curve = { name: "ECDSA", namedCurve: "P-256", hash: "SHA-256" } as const;
 const hourMs = 3_600_000;
-const loopback = [
-  { type: "ip", value: "127.0.0.1" },
-  { type: "ip", value: "::1" },
-  { type: "dns", value: "localhost" },
-] as const;
-
-interface CertificateAuthority {
-  readonly x509: ReturnType<typeof certificateLibrary>;
-  readonly certificate: X509.X509Certificate;
-  readonly keys: webcrypto.CryptoKeyPair;
-}
+const loopback = ["127.0.0.1", "::1", "localhost"];
 
 const ownerOnly = { mode: 0o600 };
 
@@ -243,9 +237,9 @@ const ownerOnly = { mode: 0o600 };
  * `directory`.
  */
 export async function makeCertificates(directory: string): Promise<ServerCertificates> {
-  const issuer = await createCa();
+  const issuer = await createCa("litecd test CA", validity());
   const [server, root] = await Promise.all([issue(issuer, "litecd-test"), issue(issuer, "root")]);
-  const ca = issuer.certificate.toString("pem");
+  const ca = issuer.cert;
   const files = {
     caFile: join(directory, "ca.pem"),
     certFile: join(directory, "server.pem"),
@@ -260,55 +254,19 @@ export async function makeCertificates(directory: string): Promise<ServerCertifi
   return { client: { ca, ...root }, server: pair, caFile };
 }
 
-async function createCa(): Promise<CertificateAuthority> {
-  const x509 = certificateLibrary();
-  const keys = await makeKeys();
-  const certificate = await x509.X509CertificateGenerator.createSelfSigned({
-    name: "CN=litecd test authority",
-    ...validity(),
-    keys,
-    signingAlgorithm: curve,
-    extensions: [
-      new x509.BasicConstraintsExtension(true, 1, true),
-      new x509.KeyUsagesExtension(x509.KeyUsageFlags.keyCertSign | x509.KeyUsageFlags.cRLSign, true),
-    ],
-  });
-  return { x509, certificate, keys };
-}
-
-async function issue(
-  { x509, certificate, keys }: CertificateAuthority,
-  name: string,
-): Promise<{ cert: string; key: string }> {
-  const own = await makeKeys();
-  const { serverAuth, clientAuth } = x509.ExtendedKeyUsage;
-  const issued = await x509.X509CertificateGenerator.create({
-    subject: `CN=${name}`,
-    issuer: certificate.subject,
-    ...validity(),
-    signingKey: keys.privateKey,
-    publicKey: own.publicKey,
-    signingAlgorithm: curve,
-    extensions: [
-      new x509.ExtendedKeyUsageExtension([serverAuth, clientAuth]),
-      new x509.SubjectAlternativeNameExtension([...loopback]),
-    ],
-  });
-  const key = await webcrypto.subtle.exportKey("pkcs8", own.privateKey);
-  return { cert: issued.toString("pem"), key: x509.PemConverter.encode(key, "PRIVATE KEY") };
-}
-
-function makeKeys(): Promise<webcrypto.CryptoKeyPair> {
-  return webcrypto.subtle.generateKey(curve, true, ["sign", "verify"]);
+async function issue(issuer: KeyPair, commonName: string): Promise<KeyPair> {
+  const key = createKey();
+  const request = { ...validity(), publicKey: publicKeyOf(key), commonName, hosts: loopback };
+  return { cert: await issueCertificate(issuer, { ...request, usages: ["server", "client"] }), key };
 }
 
 /**
  * Returns the validity period for a new certificate. The period starts an hour in the past, to allow for clock skew. Avoids `Date.now`,
  * because a test may fake that clock, whereas OpenSSL checks against the real time.
  */
-function validity(): { notBefore: Date; notAfter: Date } {
+function validity(): Validity {
   const nowMs = performance.timeOrigin + performance.now();
-  return { notBefore: new Date(nowMs - hourMs), notAfter: new Date(nowMs + 24 * hourMs) };
+  return { notBeforeMs: nowMs - hourMs, notAfterMs: nowMs + 24 * hourMs };
 }
 
 /** Prepares a server for the next test: removes keys, leases, alarms, and all users and roles except root. The revision is not reset. */

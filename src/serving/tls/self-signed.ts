@@ -5,7 +5,7 @@ import { chmodSync, existsSync, readFileSync, renameSync, writeFileSync } from "
 import { isIP } from "node:net";
 import { join } from "node:path";
 import { makeDirectories } from "../../base/directories.js";
-import { requirePackage } from "../../base/lazy-packages.js";
+import { certificateLibrary } from "../../certificates/issue.js";
 import type { Logger } from "../../runtime/logger.js";
 import { errorReason, type KeyPairFiles, TlsRefused } from "./config-and-pem-parsing.js";
 
@@ -91,18 +91,6 @@ async function makePair({ hosts, validityYears }: SelfSignedOptions) {
     cert: `${certificate.toString("pem")}\n`,
     key: pem("PRIVATE KEY", Buffer.from(pkcs8).toString("base64")),
   };
-}
-
-/** Loads the optional certificate generation library. If it is missing, throws an error that explains how to install it. */
-export function certificateLibrary(): typeof import("@peculiar/x509") {
-  try {
-    requirePackage("reflect-metadata"); // the x509 library needs this package but does not load it
-    return requirePackage("@peculiar/x509") as typeof import("@peculiar/x509");
-  } catch (error) {
-    throw new Error(`cannot load @peculiar/x509 and reflect-metadata; install both packages (${errorReason(error)})`, {
-      cause: error,
-    });
-  }
 }
 
 function pem(label: string, base64: string): string {

@@ -1,0 +1,76 @@
+/** The file in which each member of a cluster created with `litecd init` stores the cluster's CAs and their private keys. */
+import { createPrivateKey, X509Certificate } from "node:crypto";
+import { readFileSync } from "node:fs";
+import { join } from "node:path";
+import { errorMessage } from "../base/error-values.js";
+import { decodeText } from "../base/text-encoding.js";
+import type { KeyPair } from "./issue.js";
+
+/** One value for the CA of the peer port, and one for the CA of the client port. */
+export interface PerCa<Value> {
+  readonly peer: Value;
+  readonly client: Value;
+}
+
+/** The CA certificates that the members use. They are public, and are also part of the replicated state. */
+export interface Authorities {
+  /** Increases with every change. */
+  readonly generation: number;
+  readonly current: PerCa<string>;
+  /** CAs whose keys the members are fetching, as the first step of a rotation. */
+  readonly next?: PerCa<string> | undefined;
+  /** CAs that a rotation has replaced, and that are still trusted. */
+  readonly previous?: { readonly peer?: PreviousCa | undefined; readonly client: PreviousCa } | undefined;
+}
+
+export interface PreviousCa {
+  readonly cert: string;
+  /** The current CA's certificate, signed by this CA. */
+  readonly bridge: string;
+}
+
+export interface CaFile extends Authorities {
+  /** The private keys of the current and the next CAs. */
+  readonly keys: readonly string[];
+}
+
+const format = "litecd-ca-1";
+
+export function caFilePath(dataDir: string): string {
+  return join(dataDir, "pki", "ca.json");
+}
+
+export function formatCaFile({ generation, current, next, previous, keys }: CaFile): string {
+  return `${JSON.stringify({ format, generation, current, next, previous, keys }, undefined, 2)}\n`;
+}
+
+/** Throws the system error if the file cannot be read, and an Error that names the file if it is not a complete CA file. */
+export function readCaFile(path: string): CaFile {
+  const bytes = readFileSync(path);
+  try {
+    const file = JSON.parse(decodeText(bytes)) as CaFile & { readonly format?: unknown };
+    if (file.format !== format || !Number.isSafeInteger(file.generation))
+      throw new Error(`its format is not ${format}`);
+    currentCa(file, "peer");
+    currentCa(file, "client");
+    return file;
+  } catch (error) {
+    // The message of a JSON syntax error can quote the file, which contains private keys.
+    const reason = error instanceof SyntaxError ? "it is not valid JSON" : errorMessage(error);
+    // oxlint-disable-next-line preserve-caught-error
+    throw new Error(`${path} is not a usable litecd CA file: ${reason}`);
+  }
+}
+
+/** Returns the current CA of a port. Throws if the file lacks its key. */
+export function currentCa({ current, keys }: CaFile, side: keyof PerCa<string>): KeyPair {
+  const key = findKey(current[side], keys);
+  if (key === undefined) throw new Error(`the key of the ${side} CA is missing`);
+  return { cert: current[side], key };
+}
+
+/** Returns the private key that belongs to a certificate. */
+export function findKey(cert: string, keys: readonly string[]): string | undefined {
+  const certificate = new X509Certificate(cert);
+  return keys.find((key) => certificate.checkPrivateKey(createPrivateKey(key)));
+}
