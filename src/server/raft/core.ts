@@ -77,6 +77,8 @@ export interface PeerStatus {
   readonly lastActiveTicks: number;
   /** Whether the peer has reported low disk space. */
   readonly diskLow: boolean;
+  /** Whether a snapshot transfer to the peer was requested and its result is not known yet. */
+  readonly sending: boolean;
 }
 
 const APPENDS_INFLIGHT_MAX = 1;
@@ -183,9 +185,9 @@ export class RaftCore {
   peer(id: MemberId): PeerStatus | undefined {
     const peer = this.role === "leader" ? this.#state.peers.get(id) : undefined;
     if (peer === undefined) return undefined;
-    const { state, match, next, active, lastResponseTick, disk } = peer;
+    const { state, match, next, active, lastResponseTick, disk, sending } = peer;
     const diskLow = disk === "low" || disk === "paused";
-    return { state, match, next, active, lastActiveTicks: this.#state.tickCount - lastResponseTick, diskLow };
+    return { state, match, next, active, lastActiveTicks: this.#state.tickCount - lastResponseTick, diskLow, sending };
   }
   /** Whether a membership change would be rejected because an earlier change, or the leader's no-op entry, is not applied yet. */
   get changePending(): boolean {

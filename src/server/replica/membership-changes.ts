@@ -11,7 +11,7 @@ import type { Answer, Question } from "../../../proto/gen/internal/peer.js";
 import { status, WireError } from "../../../proto/status.js";
 import { abortError, orAborted, pause } from "../../base/cancellation.js";
 import type { Clock } from "../../runtime/clock.js";
-import type { RaftCore } from "../raft/core.js";
+import type { PeerStatus, RaftCore } from "../raft/core.js";
 import type { MembershipChange, RejectReason } from "../raft/types.js";
 import type { Applied, CommandBody, Member, StateReader } from "../state/types.js";
 import type { AppliedWait } from "./applied-wait.js";
@@ -129,6 +129,32 @@ export class MembershipChanges implements MembershipControl {
       // Wait for an earlier change or a leadership transfer to finish.
       await pause(this.options.clock, this.options.limits.heartbeatMs, signal);
     }
+  }
+
+  /**
+   * Returns the cluster status if a change can be proposed right now: this member is the leader, every earlier change is applied, and no
+   * leadership transfer is in progress. The status is valid only until the caller yields.
+   */
+  statusForChange(): ClusterStatus | undefined {
+    const { core } = this.options;
+    if (this.closed || core.role !== "leader" || core.changePending || core.transferring) return undefined;
+    return this.getClusterStatus();
+  }
+
+  /** Returns the leader's view of a peer, or undefined if this member is not the leader or `id` is not one of its peers. */
+  peerStatus(id: bigint): PeerStatus | undefined {
+    return this.options.core.peer(id);
+  }
+
+  /**
+   * Proposes a change that the caller has validated against {@link statusForChange} in the same synchronous step. Resolves to true once
+   * the change is applied locally, and to false if it was not appended and must be validated again. Never retries.
+   */
+  async proposeOnce(prepared: PreparedChange, signal: AbortSignal): Promise<boolean> {
+    const applied = unwrapOutcome(await this.propose(prepared, signal));
+    if (applied?.result.kind === "failed") throw new WireError(applied.result.status);
+    if (applied !== undefined && prepared.change.op === "promote") this.options.observer?.promotionDecided(undefined);
+    return applied !== undefined;
   }
 
   /** Resolves the change whose entry was applied. Returns false if no change with this sequence number is waiting. */

@@ -9,9 +9,9 @@ import type { MembershipChange } from "../raft/types.js";
 import type { CommandBody, Member } from "../state/types.js";
 import type { ReconfigurationRules } from "./options.js";
 
-/** A membership change as requested by a client. */
+/** A requested membership change. The id of an added member is generated unless the request has one. */
 export type ChangeRequest =
-  | { readonly kind: "add"; readonly peerUrls: readonly string[]; readonly learner: boolean }
+  | { readonly kind: "add"; readonly peerUrls: readonly string[]; readonly learner: boolean; readonly id?: bigint }
   | { readonly kind: "remove"; readonly id: bigint }
   | { readonly kind: "update"; readonly id: bigint; readonly peerUrls: readonly string[] }
   | { readonly kind: "promote"; readonly id: bigint };
@@ -82,7 +82,7 @@ export function checkHealth(request: ChangeRequest, cluster: ClusterStatus): voi
 function add(request: Extract<ChangeRequest, { kind: "add" }>, cluster: ClusterStatus): PreparedChange {
   checkHealth(request, cluster);
   const { peerUrls, learner } = request;
-  const id = newMemberId(peerUrls, cluster.nowSeconds);
+  const id = request.id ?? newMemberId(peerUrls, cluster.nowSeconds);
   if (cluster.isRemoved(id)) fail(status.MemberNotFound);
   if (cluster.members.some((member) => member.id === id)) fail(status.MemberExist);
   refuseUsedUrls(cluster.members, peerUrls);
