@@ -95,6 +95,7 @@ export type {
   RawLock,
   RawMaintenance,
   RawTimes,
+  RawTrust,
   RawUnaries,
   RawWatch,
   RawWatchOptions,

@@ -4,6 +4,7 @@ import type * as health from "../../proto/gen/etcd/health.js";
 import type * as lock from "../../proto/gen/etcd/lock.js";
 import type * as rpc from "../../proto/gen/etcd/rpc.js";
 import type * as times from "../../proto/gen/litecd/times.js";
+import type * as trust from "../../proto/gen/litecd/trust.js";
 import type { CallOptions } from "./calls/options.js";
 
 /**
@@ -257,6 +258,36 @@ export interface RawTimes extends RawUnaries<typeof times.TimesDefinition> {
   /** Returns the timestamps and authors of revisions. */
   moments(request: rpc.DeepPartial<times.MomentsRequest>, options?: CallOptions): Promise<times.MomentsResponse>;
 }
+/**
+ * The RPCs of litecd's `Trust` service, which manages a cluster created with `litecd init`. They require the root role. Other litecd
+ * clusters and the gRPC proxy refuse them. On etcd, they reject with an UnsupportedError.
+ */
+export interface RawTrust extends RawUnaries<typeof trust.TrustDefinition> {
+  /** Creates a join token. The token cannot be retrieved later. */
+  tokenCreate(
+    request: rpc.DeepPartial<trust.TokenCreateRequest>,
+    options?: CallOptions,
+  ): Promise<trust.TokenCreateResponse>;
+  /** Revokes a join token. */
+  tokenRevoke(
+    request: rpc.DeepPartial<trust.TokenRevokeRequest>,
+    options?: CallOptions,
+  ): Promise<trust.TokenRevokeResponse>;
+  /** Signs a client certificate for a public key. */
+  certificateIssue(
+    request: rpc.DeepPartial<trust.CertificateIssueRequest>,
+    options?: CallOptions,
+  ): Promise<trust.CertificateIssueResponse>;
+  /** Revokes a client certificate. */
+  certificateRevoke(
+    request: rpc.DeepPartial<trust.CertificateRevokeRequest>,
+    options?: CallOptions,
+  ): Promise<trust.CertificateRevokeResponse>;
+  /** Starts or finishes the replacement of the CAs. Has no default timeout. */
+  rotateCa(request: rpc.DeepPartial<trust.RotateCaRequest>, options?: CallOptions): Promise<trust.RotateCaResponse>;
+  /** Lists the CAs, join tokens and client certificates. */
+  trustStatus(request: trust.TrustStatusRequest, options?: CallOptions): Promise<trust.TrustStatusResponse>;
+}
 
 /** All RPCs, grouped by service. */
 export interface RawClient {
@@ -274,6 +305,8 @@ export interface RawClient {
   readonly lock: RawLock;
   /** The `Times` service: revision timestamps. */
   readonly times: RawTimes;
+  /** The `Trust` service: join tokens, client certificates and CAs. */
+  readonly trust: RawTrust;
   /** The `Election` service: server-side elections. */
   readonly election: RawElection;
   /** The gRPC `Health` service. */

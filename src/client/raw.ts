@@ -13,6 +13,7 @@ import {
   maintenanceMethods,
   streamMethods,
   timesMethods,
+  trustMethods,
 } from "./calls/rpc-table.js";
 import type { Calls } from "./calls/send-rpc.js";
 import { withJson } from "./json-form.js";
@@ -63,6 +64,7 @@ export function rawClient(calls: Calls, renewals: Renewals): RawClient {
       watch: (request = { service: "" }, options) => calls.serverStream(streamMethods.healthWatch, request, options),
     },
     times: unaries(calls, "times", timesMethods),
+    trust: unaries(calls, "trust", trustMethods),
     watch: (request, options = {}) => {
       known.rawWatch.check(options);
       return new SessionWatch(

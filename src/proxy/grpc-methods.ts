@@ -9,6 +9,7 @@ import { HealthDefinition } from "../../proto/gen/etcd/health.js";
 import { LockDefinition } from "../../proto/gen/etcd/lock.js";
 import * as rpc from "../../proto/gen/etcd/rpc.js";
 import { TimesDefinition } from "../../proto/gen/litecd/times.js";
+import { TrustDefinition } from "../../proto/gen/litecd/trust.js";
 import { methodsOf } from "../../proto/methods.js";
 import { Code, WireError } from "../../proto/status.js";
 import { linkSignals } from "../base/abort.js";
@@ -66,6 +67,7 @@ export function proxyMethods(parts: ProxyParts): ReadonlyMap<string, Method> {
   const own = [
     duplex(watchMethod, watch),
     duplex(lease.leaseKeepAlive, (requests, context) => renewals.serve(requests, context)),
+    ...Object.values(methodsOf(TrustDefinition)).map(({ path }) => refuseTrustCall(path)),
     ...(listed === undefined
       ? []
       : [
@@ -79,6 +81,18 @@ export function proxyMethods(parts: ProxyParts): ReadonlyMap<string, Method> {
         ]),
   ];
   return new Map([...definitions.map((each) => forwarder.method(each)), ...own].map((method) => [method.path, method]));
+}
+
+/**
+ * A member would attribute a forwarded Trust call to the proxy's certificate. If that certificate were root's, every client of the proxy
+ * could obtain a join token, and with it the CA keys.
+ */
+function refuseTrustCall(path: string): Method {
+  const message =
+    "litecd: the gRPC proxy does not forward requests for tokens and certificates; connect to a member directly";
+  return unary({ path, requestType: verbatim, responseType: verbatim }, () =>
+    Promise.reject(new WireError({ code: Code.FAILED_PRECONDITION, message })),
+  );
 }
 
 /** Methods whose streams can each have megabytes in flight. */

@@ -1,6 +1,7 @@
 /** Calls through the gRPC proxy: caching, coalescing, namespaces, isolation between users, and the proxy's own endpoints. */
 import { hostname } from "node:os";
 import { afterAll, beforeAll, expect, it } from "vitest";
+import { createClient } from "../../src/client/index.js";
 import { litectl } from "../cli/captured.js";
 import { Cluster, quickTicks } from "../support/cluster.js";
 import { onClusterTargets } from "../support/cluster-targets.js";
@@ -38,6 +39,13 @@ onClusterTargets("calls through the proxy", (target) => {
     expect(await read("kept")).toBe("1");
     fixture.link.flow({ replies: "pass" });
     expect(await linearizable).toBe("2");
+  });
+
+  it("are refused if they belong to the Trust service", async () => {
+    await using proxy = await proxyWith();
+    await using client = createClient({ endpoints: [proxy.endpoint] });
+    await expect(client.raw.trust.tokenCreate({})).rejects.toThrow(/the gRPC proxy does not forward/);
+    await expect(client.raw.trust.trustStatus({})).rejects.toThrow(/connect to a member directly/);
   });
 
   it("get a fresh response as soon as a watch event invalidates the cache, before the TTL expires", async () => {

@@ -6,6 +6,7 @@ import * as health from "../../../proto/gen/etcd/health.js";
 import * as lock from "../../../proto/gen/etcd/lock.js";
 import * as rpc from "../../../proto/gen/etcd/rpc.js";
 import { TimesDefinition } from "../../../proto/gen/litecd/times.js";
+import { TrustDefinition } from "../../../proto/gen/litecd/trust.js";
 import { methodsOf } from "../../../proto/methods.js";
 import { valueBytes } from "../bytes.js";
 import type { Method, MethodFacts } from "../transport/transport.js";
@@ -117,6 +118,7 @@ const auth = methodsOf(rpc.AuthDefinition);
 const locks = methodsOf(lock.LockDefinition);
 const elections = methodsOf(election.ElectionDefinition);
 const times = methodsOf(TimesDefinition);
+const trust = methodsOf(TrustDefinition);
 
 export const kvMethods = {
   range: method(kv.range, "read"),
@@ -202,6 +204,15 @@ export const timesMethods = {
   moments: method(times.moments, "read"),
 };
 
+export const trustMethods = {
+  tokenCreate: method(trust.tokenCreate, "write"),
+  tokenRevoke: method(trust.tokenRevoke, "write"),
+  certificateIssue: method(trust.certificateIssue, "write"),
+  certificateRevoke: method(trust.certificateRevoke, "write"),
+  rotateCa: method(trust.rotateCa, "write"),
+  trustStatus: method(trust.trustStatus, "read"),
+};
+
 export const streamMethods = {
   watch: method(methodsOf(rpc.WatchDefinition).watch, "read"),
   leaseKeepAlive: method(lease.leaseKeepAlive, "write"),
@@ -211,11 +222,12 @@ export const streamMethods = {
   healthWatch: method(methodsOf(health.HealthDefinition).watch, "read", "irrelevant"),
 };
 
-/** RPCs that have no default deadline, because they wait for other clients or for the disk. */
+/** RPCs that have no default deadline, because they wait for other clients, for the disk or for all members. */
 const unboundedPaths = new Set([
   lockMethods.lock.path,
   electionMethods.campaign.path,
   maintenanceMethods.defragment.path,
+  trustMethods.rotateCa.path,
 ]);
 
 export function waitsWithoutLimit(path: string): boolean {
