@@ -1,13 +1,12 @@
 /** Generates litecd's man page from the flag table. */
 
-import { flagSections } from "../../src/server/config/flags.js";
-import { chapters, examples } from "../../src/server/config/help.js";
+import { chapters, documentedFlags, examples } from "../../src/server/config/help.js";
 import { describeArgument, describeFlag, type Flag } from "../../src/serving/flags.js";
 import { bold, header, italic, item, paragraphs, plain, section, seeAlso, subsection, verbatim } from "./roff.js";
 import { litecdDescription } from "./texts.js";
 
 export function litecdPage(): string {
-  const options = Object.entries(flagSections).map(([title, rows]) =>
+  const options = Object.entries(documentedFlags).map(([title, rows]) =>
     subsection(title, Object.entries<Flag>(rows).map(flagItem).join("")),
   );
   const general =
@@ -18,7 +17,7 @@ export function litecdPage(): string {
     section("name", "litecd \\- a key\\-value server with the etcd v3 API\n"),
     section(
       "synopsis",
-      ["litecd", "litecd gateway start", "litecd grpc-proxy start"]
+      ["litecd", "litecd init", "litecd join MEMBER...", "litecd gateway start", "litecd grpc-proxy start"]
         .map((name) => `${bold(name)} [flags]\n`)
         .join(".br\n"),
     ),

@@ -1,13 +1,12 @@
 /** The reference page for the flags of the server, the gateway and the gRPC proxy. */
 import { programs } from "../../src/proxy/flags.js";
-import { flagSections } from "../../src/server/config/flags.js";
-import { chapters } from "../../src/server/config/help.js";
+import { chapters, documentedFlags } from "../../src/server/config/help.js";
 import type { FlagTable } from "../../src/serving/flags.js";
 import { litecdDescription } from "../man/texts.js";
 import { blocks, code, page, paragraphs, table, termTable, text } from "./markdown.js";
 
 export function serverFlagsPage(): string {
-  const sections = Object.entries(flagSections).map(([title, flags]) => blocks(`## ${title}`, flagTable(flags)));
+  const sections = Object.entries(documentedFlags).map(([title, flags]) => blocks(`## ${title}`, flagTable(flags)));
   const proxies = Object.entries(programs).map(([name, { flags }]) =>
     blocks(`## litecd ${name} start`, "See [proxies](../guides/proxies.md).", flagTable(flags)),
   );

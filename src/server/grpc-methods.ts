@@ -4,6 +4,7 @@ import { HealthDefinition } from "../../proto/gen/etcd/health.js";
 import { LockDefinition } from "../../proto/gen/etcd/lock.js";
 import * as rpc from "../../proto/gen/etcd/rpc.js";
 import { TimesDefinition } from "../../proto/gen/litecd/times.js";
+import { TrustDefinition } from "../../proto/gen/litecd/trust.js";
 import { methodsOf } from "../../proto/methods.js";
 import type { Method } from "../serving/grpc/types.js";
 import type { Services } from "./api/types.js";
@@ -32,6 +33,7 @@ const definitions: Readonly<Record<keyof Services, ServiceDefinition>> = {
   election: ElectionDefinition,
   health: HealthDefinition,
   times: TimesDefinition,
+  trust: TrustDefinition,
 };
 
 /** Binds each method to the handler of the same name, or to the handler's `…Encoded` variant if there is one. */

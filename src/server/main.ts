@@ -23,15 +23,17 @@ import { memberEnvironment } from "./config/dev.js";
 import { type ParsedConfig, parseConfig } from "./config/parse.js";
 import { readyText, startupHint } from "./config/startup-hints.js";
 import { type OpenLog, openLog } from "./log-output.js";
+import type { ManagedConfig, ManagedParse } from "./managed/config.js";
 
 /** The part of the server module that `main` uses. */
 export interface Program {
+  /** Resolves with undefined if the command does not start a server. */
   startServer(options: {
     readonly config: ServerConfig;
     readonly logger: Logger;
     readonly onFatal: (error: unknown) => void;
     readonly signal: AbortSignal;
-  }): Promise<StartedServer>;
+  }): Promise<StartedServer | undefined>;
 }
 
 interface StartedServer {
@@ -46,13 +48,7 @@ const loadServer = (): Promise<Program> => import("./index.js");
 /** Runs the program. Resolves after printing help, the version or an error, or when the member has stopped. */
 export async function main(world: World, load: () => Promise<Program> = loadServer): Promise<void> {
   const unread = watchOutputs(world);
-  const parsed = parseConfig({
-    argv: world.argv.slice(2),
-    env: world.env,
-    readFile: (path) => decodeText(readFileSync(path)),
-    defaultHost,
-    isAtTerminal: world.stderr.isTTY === true,
-  });
+  const { parsed, managed } = await parseCommandLine(world);
   switch (parsed.kind) {
     case "help":
     case "version":
@@ -72,9 +68,30 @@ export async function main(world: World, load: () => Promise<Program> = loadServ
       for (const { message, fields } of parsed.warnings) logger.warn(message, fields);
       boundNewSpace();
       growOldSpaceWithBuffers();
-      await runMember(world, { config: parsed.config, logger, load, unread });
+      const loadProgram = managed === undefined ? load : () => loadManaged(world, managed);
+      await runMember(world, {
+        config: parsed.config,
+        logger,
+        load: loadProgram,
+        unread,
+        isManaged: managed !== undefined,
+      });
     }
   }
+}
+
+async function parseCommandLine({ argv, env, stderr }: World): Promise<ManagedParse> {
+  const readFile = (path: string): string => decodeText(readFileSync(path));
+  const sources = { argv: argv.slice(2), env, readFile, defaultHost, isAtTerminal: stderr.isTTY === true };
+  const [command, ...words] = sources.argv;
+  if (command !== "init" && command !== "join") return { parsed: parseConfig(sources) };
+  const { parseManaged } = await import("./managed/config.js");
+  return parseManaged(command, { ...sources, argv: words });
+}
+
+async function loadManaged(world: World, managed: ManagedConfig): Promise<Program> {
+  const { runCommand } = await import("./managed/program.js");
+  return { startServer: (options) => runCommand({ ...options, managed }, (text) => void world.stdout.write(text)) };
 }
 
 /**
@@ -138,26 +155,30 @@ interface Start {
   readonly load: () => Promise<Program>;
   /** Aborts when stdout or stderr is closed. */
   readonly unread: AbortSignal;
+  /** Whether the command is `init` or `join`. */
+  readonly isManaged: boolean;
 }
 
-async function runMember(world: World, { config, logger, load, unread }: Start): Promise<void> {
+async function runMember(world: World, start: Start): Promise<void> {
+  const { config, logger, load, unread, isManaged } = start;
   const onFatal = exitOnUncaughtErrors(world, logger);
   const signal = shutdownSignal(world, unread, logger);
   logger.info("starting litecd", { version: litecdVersion, name: config.name, "data-dir": config.dataDir });
   try {
     const program = await load();
     const server = await program.startServer({ config, logger, onFatal, signal });
+    if (server === undefined) return world.exit(0);
     world.send?.("ready");
     await notifySystemd("ready", { env: world.env, logger });
-    if (allowsPlainText(world, config)) world.stderr.write(readyText(config));
+    if (!isManaged && allowsPlainText(world, config)) world.stderr.write(readyText(config));
     const why = await Promise.race([aborted(signal), server.removed.then(() => "removed" as const)]);
-    if (why === "removed") await warnOfRemoval(logger, config);
+    if (why === "removed") await warnOfRemoval(start);
     await Promise.all([notifySystemd("stopping", { env: world.env, logger }), server.close()]);
   } catch (error) {
     // An aborted start is not a failure.
     if (!signal.aborted || error !== signal.reason) {
-      if (isRemoval(error)) await warnOfRemoval(logger, config);
-      else await reportFailure(world, { config, logger }, error);
+      if (isRemoval(error)) await warnOfRemoval(start);
+      else await reportFailure(world, start, error);
       world.exit(exitCodeFor(error));
       return;
     }
@@ -170,13 +191,9 @@ async function runMember(world: World, { config, logger, load, unread }: Start):
  * Logs a startup or shutdown error, with a hint on how to fix it. If `allowsPlainText` is true, the hint is printed as plain text.
  * Otherwise the hint is a field of the log line.
  */
-async function reportFailure(
-  world: World,
-  { config, logger }: Pick<Start, "config" | "logger">,
-  error: unknown,
-): Promise<void> {
+async function reportFailure(world: World, { config, logger, isManaged }: Start, error: unknown): Promise<void> {
   const text = formatError(error);
-  const advice = startupHint(error, config);
+  const advice = startupHint(error, config, isManaged);
   const hint = advice === "" || allowsPlainText(world, config) ? await hintField(text) : { hint: advice.trim() };
   logger.error("member stopped with an error", { error: text, ...hint });
   if (allowsPlainText(world, config)) world.stderr.write(advice);
@@ -205,9 +222,12 @@ async function runDevCluster(world: World, config: DevConfig, unread: AbortSigna
 }
 
 /** Logs that this member was removed. Uses etcd's messages, because users search for them. */
-async function warnOfRemoval(logger: Logger, { dataDir }: ServerConfig): Promise<void> {
+async function warnOfRemoval({ logger, config: { dataDir }, isManaged }: Start): Promise<void> {
   const error = "the member has been permanently removed from the cluster";
-  logger.warn("server error", { error, ...(await hintField(error)) });
+  const hint = isManaged
+    ? { hint: "to rejoin, empty the data directory and run litecd join again" }
+    : await hintField(error);
+  logger.warn("server error", { error, ...hint });
   logger.warn("data-dir used by this member must be removed", { "data-dir": dataDir });
 }
 

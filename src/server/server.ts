@@ -20,9 +20,16 @@ import type { ServerConfig } from "./config/config.js";
 import { publish } from "./member/assemble.js";
 import { type Authentication, openAuthentication } from "./member/authentication.js";
 import { ClusterVersion, versionRefusal } from "./member/cluster-version.js";
-import { assertUsable } from "./member/directory-checks.js";
+import { assertNotManaged, assertUsable } from "./member/directory-checks.js";
 import { SpaceMonitor } from "./member/disk-space.js";
-import { type AppliedListener, type Member, MemberRemoved, openMember, storageDirectories } from "./member/member.js";
+import {
+  type AppliedListener,
+  type KnownCluster,
+  type Member,
+  MemberRemoved,
+  openMember,
+  storageDirectories,
+} from "./member/member.js";
 import { countCalls, readMetricsFrom } from "./member/metrics.js";
 import { openSecurity, type Security } from "./member/tls-setup.js";
 import { observeCalls } from "./metrics/call-latency.js";
@@ -70,22 +77,39 @@ export function startServer(options: StartOptions): Promise<RunningServer> {
   return startServerWith(options, "threads");
 }
 
-/**
- * Like `startServer`, with a choice of running storage on worker threads or inline. `onReady` gives the test server access to the replica,
- * which the public API does not expose.
- */
+/** Additions to a member that the public API does not expose. */
+export interface Extension {
+  /** Gives the test server access to the replica. */
+  readonly onReady?: (replica: LeaseControl) => void;
+  /** Replaces the TLS flags. */
+  readonly security?: Security;
+  readonly known?: KnownCluster;
+  /** Called before the member starts to take part in its cluster. */
+  readonly attach?: (member: Member) => RunningExtension;
+  /** Delays serving clients. The signal aborts if the start is aborted or the member is removed. */
+  readonly beforeServing?: (member: Member, signal: AbortSignal) => Promise<void>;
+}
+
+export interface RunningExtension {
+  readonly trust: ApiDependencies["trust"];
+  stop(): Promise<void>;
+}
+
+/** Like `startServer`, with a choice of running storage on worker threads or inline. */
 export async function startServerWith(
   given: StartOptions,
   durable: DurableMode,
-  onReady?: (replica: LeaseControl) => void,
+  extension: Extension = {},
 ): Promise<RunningServer> {
   // Use an absolute path, because the process may have to change its working directory.
   const options = { ...given, config: { ...given.config, dataDir: resolve(given.config.dataDir) } };
   const { config, logger, signal = new AbortController().signal } = options;
   assertUsable(config);
+  const { known } = extension;
+  if (known === undefined) assertNotManaged(config);
   const metrics = createMetrics();
   for (const url of allListenUrls(config)) assertSocketPathFits(url);
-  const security = await openSecurity(config, logger);
+  const security = extension.security ?? (await openSecurity(config, logger));
   const authentication = await openAuthentication(config, logger);
   const space = createSpaceMonitor(options, metrics);
   const follower = combineListeners(authentication.follower, space);
@@ -96,22 +120,39 @@ export async function startServerWith(
   });
   const onBatch = tracing === undefined ? undefined : (batch: AppliedBatch) => tracing.batchApplied(batch);
   const reserve = createFileReserve(logger, metrics);
-  const member = await openMember({ ...options, metrics, durable, signal, security, reserve, follower, onBatch });
+  const member = await openMember({
+    ...options,
+    metrics,
+    durable,
+    signal,
+    security,
+    reserve,
+    follower,
+    onBatch,
+    known,
+  });
+  let attached: RunningExtension | undefined;
   try {
     signal.throwIfAborted();
-    const ports = await openPorts({ ...options, security, reserve, authentication, metrics, tracing }, member);
+    attached = extension.attach?.(member);
+    const ports = await openPorts(
+      { ...options, security, reserve, authentication, metrics, tracing, attached },
+      member,
+    );
     const version = createClusterVersion(options, member);
     try {
       await space.watchDisks(member.replica);
       member.start();
       version.start();
-      await publishMember({ ...options, signal }, member, ports);
+      const starting = abortOnRemoval(signal, member);
+      await publishMember({ ...options, signal: starting }, member, ports);
+      await extension.beforeServing?.(member, starting);
       await version.known();
       if (config.initialCorruptCheck) await member.replica.checkInitially();
       ports.serve();
       logger.info("ready to serve client requests", { urls: ports.clientUrls });
-      onReady?.(member.replica);
-      return toRunningServer({ member, ports, version, authentication, space, tracing });
+      extension.onReady?.(member.replica);
+      return toRunningServer({ member, ports, version, authentication, space, tracing, attached });
     } catch (error) {
       version.stop();
       await space.stop();
@@ -119,6 +160,7 @@ export async function startServerWith(
       throw error;
     }
   } catch (error) {
+    await attached?.stop();
     await tracing?.close();
     await authentication.close();
     await member.close();
@@ -149,6 +191,7 @@ interface PortsOptions extends StartOptions {
   readonly authentication: Authentication;
   readonly metrics: Metrics;
   readonly tracing: Tracing | undefined;
+  readonly attached: RunningExtension | undefined;
 }
 
 async function openPorts(options: PortsOptions, member: Member): Promise<ClientPorts> {
@@ -161,6 +204,7 @@ async function openPorts(options: PortsOptions, member: Member): Promise<ClientP
     tokens: authentication.tokens(member.replica),
     passwords: authentication.passwords,
     limits: apiLimits(config),
+    trust: options.attached?.trust,
     logger,
     onCall: countCalls(metrics),
     onRead: (read, durationMs) => {
@@ -180,19 +224,23 @@ async function openPorts(options: PortsOptions, member: Member): Promise<ClientP
 /** Publishes the member's name and client URLs to the cluster. Client connections wait until this has finished. */
 async function publishMember(
   { config, logger, signal }: StartOptions & { readonly signal: AbortSignal },
-  { replica, removed, clock }: Member,
+  { replica, clock }: Member,
   ports: ClientPorts,
 ): Promise<void> {
-  const stopping = new AbortController();
-  void removed.then(() => stopping.abort(new MemberRemoved("removed from the cluster")));
   await publish({
     replica,
     clock,
     logger: logger.in("publish"),
     name: config.name,
     clientUrls: ports.advertised(config.advertiseClientUrls),
-    signal: AbortSignal.any([signal, stopping.signal]),
+    signal,
   });
+}
+
+function abortOnRemoval(signal: AbortSignal, { removed }: Member): AbortSignal {
+  const removal = new AbortController();
+  void removed.then(() => removal.abort(new MemberRemoved("removed from the cluster")));
+  return AbortSignal.any([signal, removal.signal]);
 }
 
 function createClusterVersion({ config, logger, onFatal }: StartOptions, member: Member): ClusterVersion {
@@ -242,9 +290,18 @@ interface RunningParts {
   readonly authentication: Authentication;
   readonly space: SpaceMonitor;
   readonly tracing: Tracing | undefined;
+  readonly attached: RunningExtension | undefined;
 }
 
-function toRunningServer({ member, ports, version, authentication, space, tracing }: RunningParts): RunningServer {
+function toRunningServer({
+  member,
+  ports,
+  version,
+  authentication,
+  space,
+  tracing,
+  attached,
+}: RunningParts): RunningServer {
   space.start(member.replica);
   let closing: Promise<void> | undefined;
   const close = async (): Promise<void> => {
@@ -252,6 +309,7 @@ function toRunningServer({ member, ports, version, authentication, space, tracin
     await space.stop();
     await member.handOver();
     await ports.close();
+    await attached?.stop();
     await tracing?.close();
     await authentication.close();
     await member.close();

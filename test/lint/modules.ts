@@ -228,6 +228,10 @@ const modules: readonly Module[] = [
       mayImport: [base, runtime, "src/serving/", "src/server/", "proto/"],
     }),
   ),
+  {
+    prefix: "src/server/managed/",
+    mayImport: [base, runtime, "src/certificates/", "src/serving/", "src/server/", "proto/"],
+  },
   { prefix: "src/litecd/", mayImport: [runtime, "src/server/main.ts", "src/proxy/main.ts"] },
   // The proxies use the client and the shared network layers, and nothing of the server or the CLI.
   {

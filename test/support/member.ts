@@ -54,8 +54,8 @@ export function inShell({ command, args }: Program): string {
 }
 
 /** Starts a server with these flags. */
-export function launch(program: Program, flags: readonly string[]): ServerProcess {
-  const { command, args, resident } = withProxyIfEnabled(program);
+export function launch(program: Program, flags: readonly string[], mayBeProxied = true): ServerProcess {
+  const { command, args, resident } = mayBeProxied ? withProxyIfEnabled(program) : program;
   return resident === true
     ? startResident(flags)
     : spawn(command, [...args, ...flags], { stdio: ["ignore", "ignore", "pipe"] });
@@ -205,15 +205,16 @@ export class Member {
   }
 }
 
-interface Running {
+export interface Running {
   readonly child: ServerProcess;
   readonly gone: Promise<void>;
   exited: boolean;
   log: string;
 }
 
-function run(program: Program, flags: readonly string[]): Running {
-  const child = launch(program, flags);
+/** Starts a server, and collects the end of its log. */
+export function run(program: Program, flags: readonly string[], mayBeProxied = true): Running {
+  const child = launch(program, flags, mayBeProxied);
   const killOnExit = (): void => void child.kill("SIGKILL");
   process.once("exit", killOnExit);
   const gone = new Promise<void>((resolve) => {
@@ -231,7 +232,12 @@ function run(program: Program, flags: readonly string[]): Running {
   return running;
 }
 
-function readiness(running: Running, msMax: number, lines: readonly string[] = [readyLine]): Promise<void> {
+/** Resolves when the log contains one of `lines`. Rejects if the process exits first. */
+export function readiness(
+  running: Running,
+  msMax: number = readyMsMax,
+  lines: readonly string[] = [readyLine],
+): Promise<void> {
   return new Promise((resolve, reject) => {
     const settle = (problem?: string): void => {
       clearTimeout(timer);

@@ -3,7 +3,7 @@
  * permissions are checked. The leader decides whether a membership change is allowed.
  */
 import type * as rpc from "../../../proto/gen/etcd/rpc.js";
-import { status, WireError } from "../../../proto/status.js";
+import { Code, status, WireError } from "../../../proto/status.js";
 import type { LogFields } from "../../runtime/logger.js";
 import type { CallContext } from "../../serving/grpc/handler-types.js";
 import type { Member } from "../state/types.js";
@@ -42,6 +42,8 @@ export function createCluster(deps: GuardedDependencies): ClusterHandlers {
   };
 }
 
+const useJoin = "this cluster was created with litecd init: to add a member, run litecd join on its machine";
+
 async function memberAdd(
   deps: GuardedDependencies,
   { peerURLs, isLearner }: rpc.MemberAddRequest,
@@ -49,6 +51,8 @@ async function memberAdd(
 ): Promise<rpc.MemberAddResponse> {
   const peerUrls = validPeerUrls(peerURLs);
   const caller = await deps.guard.admin(context);
+  // The id of a managed member is derived from its key, so no server could ever run as the added member.
+  if (deps.trust !== undefined) throw new WireError({ code: Code.FAILED_PRECONDITION, message: useJoin });
   const added = await deps.audit.record(
     { message: "added member", fields: { ...urlFields(peerUrls), "is-learner": isLearner } },
     { caller, context },

@@ -9,7 +9,7 @@ import type { AuditLog } from "./audit-log.js";
 import type { Guard } from "./guard.js";
 import type { Passwords } from "./passwords.js";
 import type { TokenProvider } from "./tokens.js";
-import type { ApiLimits } from "./types.js";
+import type { ApiLimits, TrustHandlers } from "./types.js";
 
 /** The kinds of successful calls that are counted in metrics. */
 export type CountedCall = "range" | "put" | "deleteRange" | "txn" | "leaseGrant" | "leaseRevoke" | "leaseRenew";
@@ -22,6 +22,8 @@ export interface ApiDependencies {
   readonly passwords: Passwords;
   readonly clock: Clock;
   readonly logger: Logger;
+  /** Creates the Trust service. Present only in a cluster that was created with `litecd init`. */
+  readonly trust?: ((deps: GuardedDependencies) => TrustHandlers) | undefined;
   /** Called once for each successful call. */
   readonly onCall?: (call: CountedCall) => void;
   /** Called after each read of the local state, with its duration. */

@@ -11,6 +11,7 @@ import { createLock } from "./lock.js";
 import { createHealth, createMaintenance, ServingStatus } from "./maintenance.js";
 import { Quota } from "./quota.js";
 import { createTimes } from "./revision-timestamps.js";
+import { unmanagedTrust } from "./trust.js";
 import type { Services } from "./types.js";
 import { createWatch } from "./watch.js";
 
@@ -33,5 +34,6 @@ export function createServices(unguarded: ApiDependencies, audit: AuditLog = new
     election: createElection(lockDependencies),
     health: createHealth(serving),
     times: createTimes(deps),
+    trust: deps.trust?.(deps) ?? unmanagedTrust,
   };
 }

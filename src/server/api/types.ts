@@ -8,6 +8,7 @@ import type * as lock from "../../../proto/gen/etcd/lock.js";
 import type * as rpc from "../../../proto/gen/etcd/rpc.js";
 import type { ResponseHeader } from "../../../proto/gen/etcd/rpc.js";
 import type * as times from "../../../proto/gen/litecd/times.js";
+import type * as trust from "../../../proto/gen/litecd/trust.js";
 import { noBytes } from "../../../proto/no-bytes.js";
 import { type Duplex, Encoded, type ServerStream, type Unary } from "../../serving/grpc/handler-types.js";
 import type { Replica } from "../replica/types.js";
@@ -68,6 +69,7 @@ export type LockHandlers = Handlers<lock.LockDefinition>;
 export type ElectionHandlers = Handlers<election.ElectionDefinition>;
 export type HealthHandlers = Handlers<health.HealthDefinition>;
 export type TimesHandlers = Handlers<times.TimesDefinition>;
+export type TrustHandlers = Handlers<trust.TrustDefinition>;
 
 /** All services of the server. The transports depend only on this interface. */
 export interface Services {
@@ -81,6 +83,7 @@ export interface Services {
   readonly election: ElectionHandlers;
   readonly health: HealthHandlers;
   readonly times: TimesHandlers;
+  readonly trust: TrustHandlers;
 }
 
 /** Limits that the services enforce, all set by flags. */

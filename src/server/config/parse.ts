@@ -10,6 +10,7 @@ import { gatesWithoutEffect } from "./feature-gates.js";
 import type { ServerFlag } from "./flag-types.js";
 import { flags, obsoleteFlags } from "./flags.js";
 import { helpText, versionText } from "./help.js";
+import { managedFlags } from "./managed-flags.js";
 import { ConfigError, findTarget, isSwitch, Settings, type Target, withErrorPrefix } from "./settings.js";
 
 /** Inputs of `parseConfig`. */
@@ -61,8 +62,16 @@ export type ParsedConfig =
  * flags and variables are ignored. An error has exit code 2 if the command line is invalid, and 1 otherwise.
  */
 export function parseConfig(sources: ConfigSources): ParsedConfig {
+  const { defaultHost = () => undefined } = sources;
+  return reportingErrors(() =>
+    parseConfigWith(sources, (settings) => withAdvertisedUrls(buildConfig(settings), settings, defaultHost)),
+  );
+}
+
+/** Converts an exception about the configuration to a result. */
+export function reportingErrors(parse: () => ParsedConfig): ParsedConfig {
   try {
-    return parse(sources);
+    return parse();
   } catch (error) {
     if (error instanceof TlsRefused) return { kind: "error", exitCode: 1, message: error.message, warnings: [] };
     if (!(error instanceof ConfigError)) throw error;
@@ -76,9 +85,13 @@ export function defaultConfig(): ServerConfig {
   return buildConfig(new Settings());
 }
 
-function parse({ argv, env, readFile, defaultHost = () => undefined, isAtTerminal }: ConfigSources): ParsedConfig {
+/** Like `parseConfig`, but builds the config with `buildServer`, and throws ConfigError or TlsRefused. */
+export function parseConfigWith(
+  { argv, env, readFile, isAtTerminal }: ConfigSources,
+  buildServer: Build,
+): ParsedConfig {
   const build = (from: Settings): ServerConfig => {
-    const config = withAdvertisedUrls(buildConfig(from), from, defaultHost);
+    const config = buildServer(from);
     const useConsoleFormat = isAtTerminal === true && !from.isSet("log-format");
     return useConsoleFormat ? { ...config, log: { ...config.log, format: "console" } } : config;
   };
@@ -163,6 +176,8 @@ function readArguments(argv: readonly string[], settings: Settings): Request {
     }
     if (!obsoleteFlags.has(name)) setArgument({ name, text }, rest, settings);
   }
+  if (rest[0] === "init" || rest[0] === "join")
+    throw new ConfigError(`${rest[0]} must come first: litecd ${rest[0]} [flags]`);
   if (rest[0] !== undefined)
     throw new ConfigError(`unexpected argument ${JSON.stringify(rest[0])}: litecd takes only flags`);
   return "start";
@@ -185,6 +200,8 @@ function setArgument({ name, text }: Argument, rest: string[], settings: Setting
 }
 
 function unknownFlag(name: string): ConfigError {
+  if (Object.hasOwn(managedFlags, name))
+    return new ConfigError(`--${name} requires litecd init or litecd join (see litecd --help)`, 2);
   const similarFlag = nearestFlag(name);
   const suggestion = similarFlag === undefined ? "" : `; did you mean --${similarFlag}?`;
   return new ConfigError(`unknown flag --${name}${suggestion} (see litecd --help)`, 2);
@@ -211,7 +228,7 @@ function toFlagName(variable: string): string {
   return variable.slice(prefix.length).toLowerCase().replaceAll("_", "-");
 }
 
-function toVariableName(flag: string): string {
+export function toVariableName(flag: string): string {
   return prefix + flag.toUpperCase().replaceAll("-", "_");
 }
 

@@ -35,7 +35,7 @@ function tlsLines({ advertiseClientUrls, clientTls, dataDir }: ServerConfig): re
 const generatedCertificate = "fixtures/client/cert.pem";
 
 /** Returns a hint for a startup error, or an empty string if there is none. */
-export function startupHint(error: unknown, config: ServerConfig): string {
+export function startupHint(error: unknown, config: ServerConfig, isManaged = false): string {
   const { code, port, reason, flag } = error as Readonly<Record<"code" | "port" | "reason" | "flag", unknown>>;
   if (reason === "inUse") {
     return `Another litecd is using ${config.dataDir}: stop it, or choose another directory with --data-dir.\n`;
@@ -45,14 +45,19 @@ export function startupHint(error: unknown, config: ServerConfig): string {
   }
   if (code !== "EADDRINUSE") return "";
   const on = flagsOfPorts(config).find(({ urls }) => urls.some((url) => url.endsWith(`:${String(port)}`)));
-  const where = on === undefined ? "another port" : `another port with ${on.flags}`;
+  const where =
+    on === undefined ? "another port" : `another port with ${isManaged ? (on.managed ?? on.flags) : on.flags}`;
   return `Another program is listening on that port: stop it, or choose ${where}.\n`;
 }
 
 function flagsOfPorts({ listenClientUrls, listenPeerUrls, listenMetricsUrls }: ServerConfig) {
   return [
-    { urls: listenClientUrls, flags: "--listen-client-urls and --advertise-client-urls" },
-    { urls: listenPeerUrls, flags: "--listen-peer-urls, --initial-advertise-peer-urls and --initial-cluster" },
+    { urls: listenClientUrls, flags: "--listen-client-urls and --advertise-client-urls", managed: "--client-port" },
+    {
+      urls: listenPeerUrls,
+      flags: "--listen-peer-urls, --initial-advertise-peer-urls and --initial-cluster",
+      managed: "--peer-port",
+    },
     { urls: listenMetricsUrls, flags: "--listen-metrics-urls" },
   ];
 }

@@ -6,6 +6,7 @@ import type { ServerConfig } from "../config/config.js";
 import { assertDataLocationUsable } from "../offline/data-directory-check.js";
 import { StorageRefused } from "../sqlite/storage-errors.js";
 import { describeSystemError, nearestExisting } from "../sqlite/system-errors.js";
+import { BootstrapRefused } from "./bootstrap.js";
 import { memberDirectory } from "./member.js";
 
 interface FlagDirectory {
@@ -35,6 +36,14 @@ export function assertUsable(config: ServerConfig): void {
     assertWritable(memberDirectory(config));
   });
   if (walDir !== undefined) checkDirectory({ flag: "--wal-dir", directory: walDir }, () => assertWritable(walDir));
+}
+
+/** Throws if the directory belongs to a managed member. With etcd's flags, that member would accept peers and clients without TLS. */
+export function assertNotManaged({ dataDir }: ServerConfig): void {
+  if (!existsSync(join(dataDir, "pki", "member.json"))) return;
+  throw new BootstrapRefused(
+    `${dataDir} belongs to a cluster that was created with litecd init: start it with litecd join`,
+  );
 }
 
 function checkDirectory(target: FlagDirectory, check: () => void): void {

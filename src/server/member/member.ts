@@ -33,6 +33,8 @@ import type { Durable } from "../workers/threaded-runners.js";
 import { assembleMember, createCore, type FirstElectionOptions, startEarlyElection } from "./assemble.js";
 import {
   type BootstrapOptions,
+  type BootstrapPlan,
+  BootstrapRefused,
   bootstrapMember,
   type FirstPeer,
   findFirstPeers,
@@ -62,12 +64,22 @@ export interface MemberOptions {
   /** Notified of each applied batch and each installed snapshot, before the waiting calls get their responses. */
   readonly follower?: AppliedListener;
   readonly security: Security;
+  /** If given, replaces the bootstrap flags. */
+  readonly known?: KnownCluster | undefined;
   /**
    * Rejects connections that would use up the member's reserved file descriptors. If this option is absent, all connections are accepted.
    */
   readonly reserve?: FileReserve;
   /** Aborts the wait for responses from other members. */
   readonly signal: AbortSignal;
+}
+
+/** How a member of a cluster created with `litecd init` finds its cluster. */
+export interface KnownCluster {
+  /** Required if the member has no data. */
+  readonly plan: BootstrapPlan | undefined;
+  /** The peers to connect to if the member has data, but has not received the member list yet. */
+  readonly firstPeers: readonly FirstPeer[];
 }
 
 export interface AppliedListener {
@@ -79,6 +91,8 @@ export interface Member {
   readonly replica: LocalReplica;
   readonly hub: WatchHub;
   readonly peers: PeerNetwork;
+  /** The origin of the member's data (raft-log/origin.ts). */
+  readonly origin: string | undefined;
   readonly clock: Clock;
   /** Resolves when this member has been removed from the cluster. The caller must then close the member. */
   readonly removed: Promise<void>;
@@ -114,7 +128,7 @@ export async function openMember(given: MemberOptions): Promise<Member> {
     peers = await listenForPeers(options, opened.durable, removals, origin);
     const member = assemble(options, opened, peers);
     removals.isRemoved = (id) => member.replica.isRemoved(id);
-    return member;
+    return { ...member, origin };
   } catch (error) {
     await peers?.close();
     await closeDurable(opened.durable);
@@ -236,12 +250,23 @@ async function reopen(options: MemberOptions, opener: DurableOpener, dir: string
   // A member that joined but stopped before it received the member list must request the list again.
   const knowsMembers = durable.state.reader.members().length > 0;
   const { memberId } = durable.initial.identity;
-  return { durable, dir, firstPeers: knowsMembers ? [] : await findFirstPeers(bootstrapOptions(options), memberId) };
+  if (knowsMembers) return { durable, dir, firstPeers: [] };
+  return {
+    durable,
+    dir,
+    firstPeers: options.known?.firstPeers ?? (await findFirstPeers(bootstrapOptions(options), memberId)),
+  };
 }
 
 /** Bootstraps or joins a cluster, and creates the data files. */
 async function initialize(options: MemberOptions, opener: DurableOpener, dir: string): Promise<Opened> {
-  const { bootstrap, firstPeers, origin: joinedOrigin } = await bootstrapMember(bootstrapOptions(options));
+  if (options.known !== undefined && options.known.plan === undefined)
+    throw new BootstrapRefused(`the data in ${dir} was deleted during the start`);
+  const {
+    bootstrap,
+    firstPeers,
+    origin: joinedOrigin,
+  } = options.known?.plan ?? (await bootstrapMember(bootstrapOptions(options)));
   return { durable: await opener.open(durableOptions(options, dir, bootstrap)), dir, firstPeers, joinedOrigin };
 }
 
@@ -294,7 +319,7 @@ function listenForPeers(
   });
 }
 
-function assemble(options: MemberOptions, opened: Opened, peers: PeerNetwork): Member {
+function assemble(options: MemberOptions, opened: Opened, peers: PeerNetwork): Omit<Member, "origin"> {
   const removal = deferred();
   const files = snapshotFilesIn(opened.dir, options.logger);
   const revisionHistory = new RevisionHistoryFile(opened.dir, options.logger);

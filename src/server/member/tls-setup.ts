@@ -2,17 +2,14 @@
 import type { Logger } from "../../runtime/logger.js";
 import { isSecureUrl } from "../../serving/listen/urls.js";
 import type { Admission } from "../../serving/tls/acceptor.js";
-import type { TlsDialer } from "../../serving/tls/dialer.js";
 import { defaultDialer, openTlsFor } from "../../serving/tls/setup.js";
 import type { ServerConfig } from "../config/config.js";
+import type { PeerTls } from "../peer/types.js";
 
 export interface Security {
   /** TLS settings for accepting clients; undefined if no client URL uses TLS. */
   readonly clients: Admission | undefined;
-  readonly peers: {
-    readonly admission: Admission | undefined;
-    readonly dialer: TlsDialer;
-  };
+  readonly peers: PeerTls;
 }
 
 /** Loads the client and peer TLS settings. Rejects with TlsRefused. */

@@ -73,6 +73,7 @@ const packages: Readonly<Record<keyof Services, string>> = {
   election: "v3electionpb.Election",
   health: "grpc.health.v1.Health",
   times: "litecdpb.Times",
+  trust: "litecdpb.Trust",
 };
 
 type AnyUnary = Unary<unknown, unknown>;

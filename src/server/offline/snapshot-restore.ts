@@ -30,6 +30,8 @@ export interface RestoreOptions {
   /** Name of the member to restore; must be in `initialCluster`. */
   readonly name: string;
   readonly clusterToken: string;
+  /** The ids of a single-member cluster. By default, ids are derived from the peer URLs and `clusterToken`. */
+  readonly identity?: Restored;
   readonly hashCheck: "check" | "skip";
   /** Amount to add to the revision. If not 0, all history is also marked as compacted. */
   readonly bumpRevision: bigint;
@@ -134,20 +136,23 @@ function majorMinor(version: string): string {
   return version.split(".", 2).join(".");
 }
 
-function newCluster({ initialCluster, name, clusterToken }: RestoreOptions): { identity: Restored; members: Member[] } {
+function newCluster({ initialCluster, name, clusterToken, identity }: RestoreOptions): {
+  identity: Restored;
+  members: Member[];
+} {
   const self = initialCluster.find((member) => member.name === name);
   if (self === undefined) {
     throw new OfflineRefused("unsupported", `${JSON.stringify(name)} is not a member of the initial cluster`);
   }
   const members = initialCluster.map(({ peerUrls }) => ({
-    id: computeMemberId(peerUrls, clusterToken),
+    id: identity?.memberId ?? computeMemberId(peerUrls, clusterToken),
     name: "",
     peerUrls,
     clientUrls: [],
     learner: false,
   }));
   const clusterId = computeClusterId(initialCluster, clusterToken);
-  return { identity: { clusterId, memberId: computeMemberId(self.peerUrls, clusterToken) }, members };
+  return { identity: identity ?? { clusterId, memberId: computeMemberId(self.peerUrls, clusterToken) }, members };
 }
 
 /**

@@ -31,7 +31,7 @@ export interface LinkContext {
   readonly random: Random;
   readonly logger: Logger;
   readonly electionMs: number;
-  readonly dialer: TlsDialer;
+  readonly dialerFor: (id: MemberId) => TlsDialer;
   readonly observer: PeerObserver | undefined;
   /** Undefined until a listener is attached. */
   readonly listener: () => PeerListener | undefined;
@@ -194,7 +194,7 @@ export class Link {
     const endpoint = this.bulk.endpoint ?? this.urgent.endpoint;
     if (endpoint === undefined) throw new SnapshotSendError("the peer is unreachable");
     await sendSnapshotFile(snapshot, {
-      connection: openConnection(endpoint, this.context.dialer),
+      connection: openConnection(endpoint, this.context.dialerFor(this.id)),
       headers: this.headers(),
       signal: this.end.signal,
       clock: this.context.clock,
@@ -223,12 +223,12 @@ export class Link {
   }
 
   private openLane(name: LaneName): Lane {
-    const { clock, random, dialer, electionMs } = this.context;
+    const { clock, random, dialerFor, electionMs } = this.context;
     return new Lane({
       to: this.id,
       endpoints: () => this.endpoints,
       headers: () => this.headers(),
-      dialer,
+      dialer: dialerFor(this.id),
       limits: name === "urgent" ? urgentLimits : bulkLimits,
       pingTimeoutMs: name === "urgent" ? electionMs * 2 : Math.max(bulkPingTimeoutMs, electionMs * 2),
       connectTimeoutMs,

@@ -60,15 +60,15 @@ export class PeerServer {
     this.keepalive = new Keepalive(options.clock);
   }
 
-  /** Serves a connection. TLS, if any, is already terminated. */
-  serve(socket: Socket): void {
+  /** Serves a connection. TLS, if any, is already terminated. If `provenId` is given, the caller may use no other member id. */
+  serve(socket: Socket, provenId?: MemberId): void {
     const connection = new ServerConnection(socket, {
       streamWindowBytes: flowControlWindowBytes,
       connectionWindowBytes: flowControlWindowBytes,
       headerListBytesMax,
       concurrentStreamsMax: streamsPerConnectionMax,
       onRequest: (stream, { headers }) =>
-        this.dispatch(new IncomingCall(stream, headers, this.messageBytesMax(headers))),
+        this.dispatch(new IncomingCall(stream, headers, this.messageBytesMax(headers)), provenId),
       onClose: () => this.keepalive.forget(connection),
     });
     this.keepalive.watch(connection);
@@ -93,9 +93,11 @@ export class PeerServer {
     return isUnary ? Math.min(requestBytesMax, frameBytesMax) : frameBytesMax;
   }
 
-  private dispatch(call: IncomingCall): void {
+  private dispatch(call: IncomingCall, provenId: MemberId | undefined): void {
     const path = call.headers[":path"];
-    if (path === methods.raft.path) this.serveRaftStream(call);
+    if (provenId !== undefined && (readHello(call.headers).from ?? provenId) !== provenId)
+      this.refuse(call, { kind: "target", reason: `the caller has the key of member ${provenId.toString(16)}` });
+    else if (path === methods.raft.path) this.serveRaftStream(call);
     else if (path === methods.snapshot.path) void this.serveSnapshot(call);
     else if (path === methods.ask.path) void this.serveUnary(call);
     else call.finish({ code: Code.UNIMPLEMENTED, message: `unknown method ${path}` });

@@ -24,10 +24,12 @@
  * so that this member can connect back to an unknown caller.
  */
 import { createServer, type Server, type Socket } from "node:net";
+import type { TLSSocket } from "node:tls";
 import type { Answer, Question } from "../../../proto/gen/internal/peer.js";
 import { invariant } from "../../base/invariant.js";
 import { type Admit, boundUrl, listenAt, socketOptions, withReusePort } from "../../serving/listen/multiplexed-port.js";
 import { type Admission, RefusalLog, TlsAcceptor } from "../../serving/tls/acceptor.js";
+import type { TlsDialer } from "../../serving/tls/dialer.js";
 import { defaultDialer } from "../../serving/tls/setup.js";
 import type { MemberId, Message } from "../raft/types.js";
 import type { OutgoingSnapshot, PeerAddress, PeerListener } from "../replica/types.js";
@@ -35,7 +37,7 @@ import { PeerUrlError, parsePeerUrl, peerUnreachable } from "./client-connection
 import { Link, type LinkContext } from "./link.js";
 import { PeerServer } from "./peer-server.js";
 import { SnapshotSendError } from "./snapshot-chunk-transfer.js";
-import type { PeerNetwork, PeerOptions } from "./types.js";
+import type { PeerNetwork, PeerOptions, PeerTls } from "./types.js";
 
 const frameBytesMaxDefault = 64 * 1024 * 1024;
 /** Number of pings per election timeout. With several pings, one late receipt does not make a link look dead. */
@@ -73,8 +75,9 @@ class PeerTransport implements PeerNetwork {
     const logger = options.logger.in("peer");
     const listener = (): PeerListener | undefined => (this.isClosed ? undefined : this.listener);
     const dialer = options.tls?.dialer ?? defaultDialer(logger);
+    const dialerFor = (id: MemberId): TlsDialer => bindToMember(dialer, id, options.tls?.provenId);
     const unsent = (messages: readonly Message[]): void => this.reportUnsent(messages);
-    this.linkContext = { gate, ownUrls, clock, random, logger, electionMs, dialer, observer, listener, unsent };
+    this.linkContext = { gate, ownUrls, clock, random, logger, electionMs, dialerFor, observer, listener, unsent };
     this.server = new PeerServer({
       gate,
       clock,
@@ -102,7 +105,7 @@ class PeerTransport implements PeerNetwork {
       reusePort: this.options.reusePort === true,
       admit,
       complaints: new RefusalLog(logger.in("peer")),
-      onConnection: (socket) => this.server.serve(socket),
+      onConnection: (socket) => this.server.serve(socket, provenCaller(socket, tls?.provenId)),
     });
     this.schedulePing();
   }
@@ -222,6 +225,23 @@ class PeerTransport implements PeerNetwork {
       this.schedulePing();
     });
   }
+}
+
+/** Returns a dialer that connects only to the member `id`, if ids are bound to certificates. */
+function bindToMember(dialer: TlsDialer, id: MemberId, provenId: PeerTls["provenId"]): TlsDialer {
+  if (provenId === undefined) return dialer;
+  return dialer.withCheck((certificate) => {
+    const found = provenId(certificate);
+    return found === id ? undefined : `the server has the key of member ${found.toString(16)}`;
+  });
+}
+
+/** Returns the only id that the caller may use, or undefined if ids are not bound to certificates. */
+function provenCaller(socket: Socket, provenId: PeerTls["provenId"]): MemberId | undefined {
+  if (provenId === undefined) return undefined;
+  const certificate = (socket as TLSSocket).getPeerX509Certificate();
+  // No member has the id 0.
+  return certificate === undefined ? 0n : provenId(certificate);
 }
 
 function sameUrls(address: PeerAddress, link: Link): boolean {

@@ -1,5 +1,6 @@
 /** Options and interfaces of the peer transport. The replica uses the transport through the `Peers` interface in replica/types.ts. */
 
+import type { X509Certificate } from "node:crypto";
 import type { Clock, Random } from "../../runtime/clock.js";
 import type { Logger } from "../../runtime/logger.js";
 import type { Admit } from "../../serving/listen/multiplexed-port.js";
@@ -13,6 +14,8 @@ export interface PeerTls {
   /** Required to listen on https and unixs URLs. */
   readonly admission: Admission | undefined;
   readonly dialer: TlsDialer;
+  /** Returns the only member id that a certificate's holder may use. If undefined, ids are not bound to certificates. */
+  readonly provenId?: (certificate: X509Certificate) => MemberId;
 }
 
 /** Receives peer traffic events for metrics. Called on the hot path, so every method must return quickly. */

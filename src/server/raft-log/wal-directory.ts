@@ -15,13 +15,15 @@ export interface LogLocation {
   readonly walDir: string | undefined;
   /** Whether the data directory already holds member data. */
   readonly hasData: boolean;
+  /** Whether to leave the disk unchanged. */
+  readonly checksOnly?: boolean;
 }
 
 /**
  * Creates the symlink, or verifies that the existing symlink points to the log. Throws StorageRefused (`misplacedLog`) if the log is
  * missing, is in another directory, or belongs to another member. The error includes instructions for the operator.
  */
-export function prepareWalDirectory({ dir, walDir, hasData }: LogLocation): void {
+export function prepareWalDirectory({ dir, walDir, hasData, checksOnly = false }: LogLocation): void {
   const defaultPath = join(dir, logFile);
   const linked = readLinkTarget(defaultPath);
   const wanted = walDir === undefined ? linked : join(resolve(walDir), logFile);
@@ -38,6 +40,7 @@ export function prepareWalDirectory({ dir, walDir, hasData }: LogLocation): void
       `${wanted} belongs to another member, or to a member whose data directory was deleted; use an empty --wal-dir`,
     );
   }
+  if (checksOnly) return;
   if (linked === wanted) return createDirectory(dirname(wanted));
   // Remove a dangling symlink, or the empty log left by an interrupted start.
   if (linked !== undefined || existsSync(defaultPath)) removeUnusedLog(dir, linked);

@@ -198,8 +198,8 @@ class LocalMember implements TestMember {
     if (this.server !== undefined) return;
     const { logger, proxy } = this.options;
     // Run storage on the main thread. Tests skip fsync, so the Raft log does not need its own thread.
-    this.server = await startServerWith({ config: this.config, logger, onFatal: rethrow }, "inline", (replica) => {
-      this.#replica = replica;
+    this.server = await startServerWith({ config: this.config, logger, onFatal: rethrow }, "inline", {
+      onReady: (replica) => void (this.#replica = replica),
     });
     [this.url = ""] = this.server.clientUrls;
     // Reuse the same port after a restart.

@@ -22,9 +22,13 @@ export interface Admission {
   readonly credentials: Credentials;
   readonly requireCertificate: boolean;
   readonly rule: NameRule;
-  readonly revocation: RevocationList | undefined;
+  readonly revocation: Pick<RevocationList, "problem"> | undefined;
   /** Resolver for checking a client's address against its certificate. If undefined, the check is skipped. */
   readonly names: NameService | undefined;
+  /** Called for each client that is admitted with a certificate. */
+  readonly onAdmitted?: (socket: TLSSocket, certificate: X509Certificate) => void;
+  /** An ALPN protocol that clients may select without a certificate. `serve` takes ownership of their connections. */
+  readonly withoutCertificate?: { readonly protocol: string; readonly serve: (socket: TLSSocket) => void };
 }
 
 /** An admitted TLS connection. */
@@ -73,15 +77,17 @@ export class TlsAcceptor {
   /** Starts TLS on a new connection. Nothing may have been read from the socket yet. */
   accept(plain: Socket): void {
     const { admission, protocols } = this.options;
+    const { requireCertificate, withoutCertificate } = admission;
     const loaded = admission.credentials.current();
     const socket = new TLSSocket(plain, {
       isServer: true,
       secureContext: loaded.context,
-      ALPNProtocols: [...protocols],
-      requestCert: admission.requireCertificate,
+      ALPNProtocols: [...protocols, ...(withoutCertificate === undefined ? [] : [withoutCertificate.protocol])],
+      requestCert: requireCertificate,
       // For a directly created TLSSocket, this option makes Node reject only clients that present no certificate. `verifyClient` validates
       // the certificates that are presented. Under Bun the option would also trigger Bun's own validation, so it is turned off there.
-      rejectUnauthorized: admission.requireCertificate && process.versions["bun"] === undefined,
+      rejectUnauthorized:
+        requireCertificate && withoutCertificate === undefined && process.versions["bun"] === undefined,
     });
     const handshake = this.begin(plain, loaded);
     plain.once("close", handshake.cancelTimeout);
@@ -94,7 +100,11 @@ export class TlsAcceptor {
     socket.once("close", () => this.logRefusal(handshake, undefined));
     socket.once("secure", () => {
       releaseControl(socket);
-      void this.verifyClient(socket, handshake);
+      if (withoutCertificate !== undefined && socket.alpnProtocol === withoutCertificate.protocol) {
+        handshake.isDecided = true;
+        handshake.cancelTimeout();
+        withoutCertificate.serve(socket);
+      } else void this.verifyClient(socket, handshake);
     });
   }
 
@@ -112,7 +122,7 @@ export class TlsAcceptor {
 
   /** Verifies the client's certificate. The handshake has already proven that the client holds the certificate's private key. */
   private async verifyClient(socket: TLSSocket, handshake: Handshake): Promise<void> {
-    const { credentials, requireCertificate } = this.options.admission;
+    const { credentials, requireCertificate, onAdmitted } = this.options.admission;
     const chain = requireCertificate ? getPresentedChain(socket, handshake.loaded) : [];
     const problem = requireCertificate ? await this.checkClient(socket, chain, handshake) : undefined;
     if (problem !== undefined) return this.refuse(handshake, problem);
@@ -121,6 +131,7 @@ export class TlsAcceptor {
     handshake.cancelTimeout();
     credentials.remember(handshake.loaded, chain);
     const [certificate] = chain;
+    if (certificate !== undefined) onAdmitted?.(socket, certificate);
     this.options.onSecured({
       socket,
       plain: handshake.plain,

@@ -25,6 +25,14 @@ export interface CredentialSources {
   /** If undefined, Node's built-in roots are used. */
   readonly ca: NamedFile | undefined;
   readonly protocol: TlsProtocol;
+  /** Returns credentials that exist only in memory. The files are then not read, and only appear in messages. */
+  readonly contents?: () => PemContents;
+}
+
+export interface PemContents {
+  readonly cert: Buffer;
+  readonly key: Buffer;
+  readonly ca: Buffer;
 }
 
 /** The credentials as loaded at one point in time. The same object is used until the files change. */
@@ -75,7 +83,7 @@ export class Credentials {
       this.loaded = this.load(bytes);
       this.bytes = bytes;
       this.lastReloadError = undefined;
-      this.logger.info("reloaded TLS files", { files: this.paths() });
+      if (this.sources.contents === undefined) this.logger.info("reloaded TLS files", { files: this.paths() });
     } catch (error) {
       if (!(error instanceof TlsRefused)) throw error;
       if (error.message !== this.lastReloadError) {
@@ -98,7 +106,8 @@ export class Credentials {
   }
 
   private read(): FileContents {
-    const { pair, ca } = this.sources;
+    const { pair, ca, contents } = this.sources;
+    if (contents !== undefined) return contents();
     return {
       cert: pair === undefined ? undefined : readNamed(pair.cert),
       key: pair === undefined ? undefined : readNamed(pair.key),

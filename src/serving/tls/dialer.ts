@@ -2,6 +2,7 @@
  * Client-side TLS for peer connections: presents this member's certificate and verifies the peer's certificate. The certificate, key and CA
  * files are reloaded for every connection.
  */
+import type { X509Certificate } from "node:crypto";
 import { isIP, type Socket } from "node:net";
 import { connect, type TLSSocket } from "node:tls";
 import { manualVerification, verifyServer } from "../../certificates/verification.js";
@@ -20,6 +21,8 @@ export interface DialerOptions {
   readonly verify: "ca" | "none";
   readonly rule: NameRule;
   readonly revocation: RevocationList | undefined;
+  /** An additional check of the peer's certificate. Returns the problem, if any. */
+  readonly check?: (certificate: X509Certificate) => string | undefined;
 }
 
 /** The protocol to offer through ALPN. */
@@ -30,6 +33,10 @@ export class TlsDialer {
 
   constructor(options: DialerOptions) {
     this.options = options;
+  }
+
+  withCheck(check: NonNullable<DialerOptions["check"]>): TlsDialer {
+    return new TlsDialer({ ...this.options, check });
   }
 
   /** Starts a handshake with `host` (a name or address) over `socket`. Writes are buffered until the handshake completes. */
@@ -58,10 +65,11 @@ export class TlsDialer {
    * covers a member's address does not prove that its holder is a member.
    */
   private checkPeer(secured: TLSSocket): Error | undefined {
-    const { rule, revocation } = this.options;
+    const { rule, revocation, check } = this.options;
     const certificate = secured.getPeerX509Certificate();
     if (certificate === undefined) return new Error("no certificate was presented");
-    const problem = checkNameRule(certificate, rule) ?? revocation?.problem(walkChain(certificate));
+    const problem =
+      checkNameRule(certificate, rule) ?? revocation?.problem(walkChain(certificate)) ?? check?.(certificate);
     return problem === undefined ? undefined : new Error(problem);
   }
 }

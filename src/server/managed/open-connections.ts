@@ -1,0 +1,38 @@
+/** Tracks the TLS connections of a port, so that a certificate that is no longer accepted also loses the connections that it has opened. */
+import type { X509Certificate } from "node:crypto";
+import type { Socket } from "node:net";
+import { formatRemoteAddress } from "../../base/sockets.js";
+import type { Logger } from "../../runtime/logger.js";
+
+export class OpenConnections {
+  readonly #logger: Logger;
+  readonly #certificates = new Map<Socket, X509Certificate>();
+
+  constructor(logger: Logger) {
+    this.#logger = logger;
+  }
+
+  add(socket: Socket, certificate: X509Certificate): void {
+    this.#certificates.set(socket, certificate);
+    socket.once("close", () => this.#certificates.delete(socket));
+  }
+
+  /** Returns the certificate of the TCP connection from `remote`, an address and port. */
+  certificateOf(remote: string): X509Certificate | undefined {
+    for (const [socket, certificate] of this.#certificates) {
+      if (socket.remoteAddress !== undefined && formatRemoteAddress(socket) === remote) return certificate;
+    }
+    return undefined;
+  }
+
+  /** Closes each connection for whose certificate `problem` returns a reason. */
+  closeRejected(problem: (certificate: X509Certificate) => string | undefined): void {
+    for (const [socket, certificate] of this.#certificates) {
+      const reason = problem(certificate);
+      if (reason === undefined) continue;
+      this.#logger.info("closed a connection", { "remote-addr": formatRemoteAddress(socket), reason });
+      this.#certificates.delete(socket);
+      socket.destroy();
+    }
+  }
+}

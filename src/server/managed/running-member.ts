@@ -1,0 +1,93 @@
+/** The background work of a managed member: admitting newcomers, renewing certificates, and following the trust document. */
+import { pause } from "../../base/cancellation.js";
+import type { Logger } from "../../runtime/logger.js";
+import type { ServerConfig } from "../config/config.js";
+import type { Member } from "../member/member.js";
+import { Admissions } from "../replica/admissions.js";
+import type { RunningExtension } from "../server.js";
+import { CaRotation } from "./ca-rotation.js";
+import { CaSync } from "./ca-sync.js";
+import { JoinEndpoint } from "./join-endpoint.js";
+import type { MemberCertificates } from "./member-certificates.js";
+import type { PortSecurity } from "./port-security.js";
+import type { TrustDocument } from "./trust-document.js";
+import { createTrustService } from "./trust-service.js";
+import { TrustStore } from "./trust-store.js";
+
+export interface RunningOptions {
+  readonly config: ServerConfig;
+  readonly certificates: MemberCertificates;
+  readonly ports: PortSecurity;
+  readonly logger: Logger;
+  readonly onFatal: (error: unknown) => void;
+}
+
+const checkIntervalMs = 100;
+/** Interval between attempts to fetch CA keys that no member had. */
+const keyRetryMs = 500;
+/** Interval between searches for connections whose certificates have expired. */
+const sweepIntervalMs = 60_000;
+
+export function runManaged(member: Member, options: RunningOptions): RunningExtension {
+  const { replica, peers, clock, origin } = member;
+  const { config, certificates, ports, onFatal } = options;
+  const logger = options.logger.in("join");
+  const store = new TrustStore(replica);
+  const sync = new CaSync({ replica, peers, certificates, dataDir: config.dataDir, logger: options.logger.in("tls") });
+  const rotation = new CaRotation({ replica, store, sync, certificates, clock });
+  const { electionTimeoutMs: electionMs, heartbeatIntervalMs: heartbeatMs } = config;
+  const admissions = new Admissions({ replica, peers, clock, logger, electionMs, heartbeatMs });
+  const endpoint = new JoinEndpoint({ replica, origin, store, admissions, certificates, clock, logger });
+  const stopping = new AbortController();
+  const { signal } = stopping;
+  ports.attach({
+    trustDocument: () => store.local(),
+    isMember: (id) => replica.state.members().some((known) => known.id === id),
+    serveJoin: (socket) => (signal.aborted ? void socket.destroy() : void endpoint.serve(socket).catch(onFatal)),
+  });
+  peers.attach({
+    ...replica.listener,
+    handleRequest: async (from, request) =>
+      request.kind?.$case === "ca"
+        ? sync.respond(from, request.kind.value)
+        : replica.listener.handleRequest(from, request),
+  });
+  admissions.start();
+
+  /** Runs `step` until the member stops. `step` returns the delay before its next run. */
+  const repeat = async (step: () => Promise<number>): Promise<void> => {
+    try {
+      for (;;) await pause(clock, await step(), signal);
+    } catch (error) {
+      if (!signal.aborted) onFatal(error);
+    }
+  };
+  let swept: { document?: TrustDocument | undefined; generation?: number; atMs: number } = { atMs: 0 };
+  const loops = [
+    repeat(async () => {
+      const wanted = store.local()?.authorities;
+      return wanted === undefined || (await sync.follow(wanted)) ? checkIntervalMs : keyRetryMs;
+    }),
+    repeat(async () => {
+      const now = { document: store.local(), generation: certificates.ca.generation, atMs: clock.monotonicMs() };
+      if (
+        now.document !== swept.document ||
+        now.generation !== swept.generation ||
+        now.atMs - swept.atMs >= sweepIntervalMs
+      ) {
+        swept = now;
+        ports.closeRejected(clock.wallMs());
+      }
+      await certificates.renewIfDue();
+      return checkIntervalMs;
+    }),
+  ];
+  return {
+    trust: (deps) => createTrustService({ ...deps, store, rotation, certificates, clients: ports.clients }),
+    stop: async () => {
+      stopping.abort();
+      admissions.stop();
+      await Promise.all(loops);
+    },
+  };
+}

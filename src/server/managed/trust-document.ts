@@ -1,0 +1,99 @@
+/**
+ * The trust document: the replicated record of a managed cluster's CA certificates, join tokens and client certificates. It contains no
+ * private keys and no secrets. Times are Unix times in seconds.
+ */
+import { X509Certificate } from "node:crypto";
+import type { Authorities, CaFile } from "../../certificates/ca-file.js";
+import { keyDigest } from "../../certificates/issue.js";
+import { type JoinToken, secretDigest } from "./join-token.js";
+
+export interface TrustDocument {
+  readonly authorities: Authorities;
+  /** When the last CA rotation replaced the CAs. */
+  readonly rotatedSeconds?: number | undefined;
+  readonly tokens: readonly TokenRecord[];
+  readonly certificates: readonly CertificateRecord[];
+}
+
+export interface TokenRecord {
+  readonly id: string;
+  readonly secretDigest: string;
+  readonly description: string;
+  readonly createdSeconds: number;
+  /** 0 if the token never expires. */
+  readonly expiresSeconds: number;
+}
+
+export interface CertificateRecord {
+  readonly serial: string;
+  readonly user: string;
+  readonly description: string;
+  readonly expiresSeconds: number;
+  readonly revoked: boolean;
+  /** The {@link caId} of the issuer. */
+  readonly ca: string;
+}
+
+export function caId(cert: string): string {
+  return keyDigest(cert).slice(0, 16);
+}
+
+export function publicPart({ generation, current, next, previous }: CaFile): Authorities {
+  return { generation, current, next, previous };
+}
+
+/** Returns a serial number in lower-case hexadecimal, without colons and leading zeros. */
+export function normalizeSerial(serial: string): string {
+  return serial
+    .toLowerCase()
+    .replaceAll(":", "")
+    .replace(/^0+(?=.)/, "");
+}
+
+export function expirySeconds(cert: string): number {
+  return Date.parse(new X509Certificate(cert).validTo) / 1000;
+}
+
+export function tokenRecord({ id, secret }: JoinToken, details: Omit<TokenRecord, "id" | "secretDigest">): TokenRecord {
+  return { id, secretDigest: secretDigest(secret), ...details };
+}
+
+export function certificateRecord(
+  cert: string,
+  { user, description, issuer }: { readonly user: string; readonly description: string; readonly issuer: string },
+): CertificateRecord {
+  const serial = normalizeSerial(new X509Certificate(cert).serialNumber);
+  return { serial, user, description, expiresSeconds: expirySeconds(cert), revoked: false, ca: caId(issuer) };
+}
+
+export function hasExpired({ expiresSeconds }: TokenRecord | CertificateRecord, nowMs: number): boolean {
+  return expiresSeconds !== 0 && expiresSeconds * 1000 <= nowMs;
+}
+
+/** Expired revocations are retained up to this number, so that one member with a wrong clock cannot undo a revocation. */
+const revocationsRetained = 1000;
+
+/** Drops the records of expired tokens and certificates. */
+export function withoutExpired(document: TrustDocument, nowMs: number): TrustDocument {
+  const revoked = document.certificates.filter((record) => record.revoked);
+  const retained = new Set(
+    revoked.toSorted((a, b) => b.expiresSeconds - a.expiresSeconds).slice(0, revocationsRetained),
+  );
+  return {
+    ...document,
+    tokens: document.tokens.filter((record) => !hasExpired(record, nowMs)),
+    certificates: document.certificates.filter((record) => !hasExpired(record, nowMs) || retained.has(record)),
+  };
+}
+
+/** Replaces the CAs, and drops the tokens and certificates of CAs that are no longer trusted. */
+export function withAuthorities(document: TrustDocument, authorities: Authorities): TrustDocument {
+  const { current, previous } = authorities;
+  const trusted = new Set([current.client, previous?.client.cert ?? current.client].map(caId));
+  return {
+    ...document,
+    authorities,
+    tokens: current.peer === document.authorities.current.peer ? document.tokens : [],
+    certificates: document.certificates.filter(({ ca }) => trusted.has(ca)),
+  };
+}

@@ -1,0 +1,261 @@
+/** The Trust service of a managed member: join tokens, client certificates and CA rotation. Only root may call it. */
+import { createPublicKey, type KeyObject } from "node:crypto";
+import type * as trust from "../../../proto/gen/litecd/trust.js";
+import { Code, status, WireError } from "../../../proto/status.js";
+import { currentCa } from "../../certificates/ca-file.js";
+import { clientValidityMs, issueCertificate, validFor } from "../../certificates/issue.js";
+import type { CallContext } from "../../serving/grpc/handler-types.js";
+import { truncateForLog } from "../api/audit-log.js";
+import type { GuardedDependencies } from "../api/dependencies.js";
+import { headerNow, type TrustHandlers } from "../api/types.js";
+import type { Caller } from "../state/auth-types.js";
+import { type CaRotation, precondition } from "./ca-rotation.js";
+import { createToken, formatToken } from "./join-token.js";
+import type { MemberCertificates } from "./member-certificates.js";
+import type { OpenConnections } from "./open-connections.js";
+import { issuedBy } from "./port-security.js";
+import {
+  type CertificateRecord,
+  caId,
+  certificateRecord,
+  expirySeconds,
+  hasExpired,
+  normalizeSerial,
+  type TokenRecord,
+  type TrustDocument,
+  tokenRecord,
+  withoutExpired,
+} from "./trust-document.js";
+import type { TrustStore } from "./trust-store.js";
+
+export interface TrustParts extends GuardedDependencies {
+  readonly store: TrustStore;
+  readonly rotation: CaRotation;
+  readonly certificates: MemberCertificates;
+  readonly clients: OpenConnections;
+}
+
+interface Call {
+  readonly caller: Caller;
+  readonly context: CallContext;
+}
+
+export function createTrustService(parts: TrustParts): TrustHandlers {
+  const asRoot =
+    <Request, Response>(handle: (parts: TrustParts, request: Request, call: Call) => Promise<Response>) =>
+    async (request: Request, context: CallContext) => {
+      const caller = await requireRoot(parts, context);
+      return { ...(await handle(parts, request, { caller, context })), header: headerNow(parts.replica) };
+    };
+  return {
+    tokenCreate: asRoot(tokenCreate),
+    tokenRevoke: asRoot(tokenRevoke),
+    certificateIssue: asRoot(certificateIssue),
+    certificateRevoke: asRoot(certificateRevoke),
+    rotateCa: asRoot(rotateCa),
+    trustStatus: asRoot(trustStatus),
+  };
+}
+
+/** While authentication is disabled, every client counts as an administrator elsewhere. Here it needs root's certificate. */
+async function requireRoot({ replica, guard }: TrustParts, context: CallContext): Promise<Caller> {
+  await replica.linearizableRead(context);
+  const caller = await guard.admin(context);
+  if (caller.kind !== "user" && context.certificateName !== "root") throw new WireError(status.PermissionDenied);
+  return caller;
+}
+
+async function tokenCreate(parts: TrustParts, request: trust.TokenCreateRequest, call: Call) {
+  const { store, audit, clock } = parts;
+  const { description, ttlMs } = validDetails(request);
+  const nowMs = clock.wallMs();
+  const token = createToken((await store.latest(call.context)).authorities.current.peer);
+  const expiresSeconds = ttlMs === 0 ? 0 : Math.ceil((nowMs + ttlMs) / 1000);
+  const record = tokenRecord(token, { description, createdSeconds: Math.floor(nowMs / 1000), expiresSeconds });
+  const peerCa = store.local()?.authorities.current.peer;
+  await audit.record({ message: "created a join token", fields: { "token-id": token.id } }, call, () =>
+    store.change((document) => {
+      if (document.authorities.current.peer !== peerCa) throw rotating();
+      return withinLimit({ ...document, tokens: [...document.tokens, record] }, nowMs);
+    }, call.context),
+  );
+  return { token: formatToken(token), info: wireToken(record) };
+}
+
+async function tokenRevoke({ store, audit }: TrustParts, { id }: trust.TokenRevokeRequest, call: Call) {
+  // Do not quote an invalid id, which may be a whole token.
+  if (!/^[\da-f]{8}$/.test(id)) throw invalid("a token id has 8 hexadecimal digits; see 'litectl token list'");
+  await audit.record({ message: "revoked a join token", fields: { "token-id": id } }, call, () =>
+    store.change((document) => {
+      const tokens = document.tokens.filter((token) => token.id !== id);
+      if (tokens.length === document.tokens.length)
+        throw notFound(`join token ${id} not found; see 'litectl token list'`);
+      return { ...document, tokens };
+    }, call.context),
+  );
+  return {};
+}
+
+async function certificateIssue(parts: TrustParts, request: trust.CertificateIssueRequest, call: Call) {
+  const { replica, store, audit, certificates, clock } = parts;
+  const { description, ttlMs } = validDetails(request);
+  const { user } = request;
+  if (user !== "" && replica.state.auth().user(user) === undefined) throw new WireError(status.UserNotFound);
+  const nowMs = clock.wallMs();
+  const issuer = currentCa(certificates.ca, "client");
+  const certificate = await issueCertificate(issuer, {
+    ...validFor(ttlMs === 0 ? clientValidityMs : ttlMs, nowMs),
+    publicKey: validPublicKey(request.publicKey),
+    commonName: user === "" ? undefined : user,
+    hosts: [],
+    usages: ["client"],
+  });
+  const record = certificateRecord(certificate, { user, description, issuer: issuer.cert });
+  const fields = { serial: record.serial, "user-name": truncateForLog(user) };
+  const { authorities } = await audit.record({ message: "issued a client certificate", fields }, call, () =>
+    store.change((document) => {
+      if (document.authorities.current.client !== issuer.cert) throw rotating();
+      return withinLimit({ ...document, certificates: [...document.certificates, record] }, nowMs);
+    }, call.context),
+  );
+  return { certificate, ca: issuer.cert, info: wireCertificate(record, caId(authorities.current.client)) };
+}
+
+async function certificateRevoke(parts: TrustParts, request: trust.CertificateRevokeRequest, call: Call) {
+  const { store, audit, clients } = parts;
+  const serial = normalizeSerial(request.serial);
+  if (!/^[\da-f]{1,40}$/.test(serial)) throw invalid("a serial number is hexadecimal; see 'litectl cert list'");
+  const own = clients.certificateOf(call.context.remote);
+  if (!request.force && own !== undefined && normalizeSerial(own.serialNumber) === serial)
+    throw precondition(`certificate ${serial} is the one that you are using; connect with another one, or use --force`);
+  const { certificates, authorities } = await audit.record(
+    { message: "revoked a client certificate", fields: { serial } },
+    call,
+    () =>
+      store.change((document) => {
+        const known = document.certificates.find((record) => record.serial === serial);
+        if (known === undefined && !request.force)
+          throw notFound(
+            `certificate ${serial} not found; see 'litectl cert list', or use --force if it was issued offline`,
+          );
+        const others = document.certificates.filter((record) => record !== known);
+        return {
+          ...document,
+          certificates: [...others, { ...(known ?? unrecorded(serial, document)), revoked: true }],
+        };
+      }, call.context),
+  );
+  const record = certificates.at(-1) as CertificateRecord;
+  return { info: wireCertificate(record, caId(authorities.current.client)) };
+}
+
+/** Returns the record for a certificate that was signed offline. The record lasts as long as the current CA. */
+function unrecorded(serial: string, { authorities: { current } }: TrustDocument): CertificateRecord {
+  const details = { user: "", description: "issued offline", revoked: false };
+  return { ...details, serial, expiresSeconds: expirySeconds(current.client), ca: caId(current.client) };
+}
+
+async function rotateCa(parts: TrustParts, { finish, force }: trust.RotateCaRequest, call: Call) {
+  const { rotation, audit, clients, clock } = parts;
+  if (force && !finish) throw invalid("--force requires --finish");
+  const check = (document: TrustDocument): void => {
+    const own = clients.certificateOf(call.context.remote);
+    if (own !== undefined && !issuedBy([document.authorities.current.client])(own)) {
+      throw precondition(
+        "your own certificate is from the previous CA: get a new one with 'litectl cert issue', and finish with that",
+      );
+    }
+    const stranded = force ? [] : usersWithOldCertificates(document, clock.wallMs());
+    if (stranded.length === 0) return;
+    const names = stranded
+      .slice(0, namesShownMax)
+      .map((user) => (user === "" ? "(no common name)" : JSON.stringify(user)));
+    throw precondition(
+      `these users have certificates only from the previous CA: ${names.join(", ")}${stranded.length > namesShownMax ? ", ..." : ""}; ` +
+        "issue new ones, revoke the old ones, or use --force",
+    );
+  };
+  const change = { message: finish ? "finished the CA rotation" : "replaced the CAs", fields: {} };
+  await audit.record(change, call, () =>
+    finish ? rotation.finish(check, call.context) : rotation.start(call.context),
+  );
+  return {};
+}
+
+const namesShownMax = 10;
+
+function usersWithOldCertificates({ authorities, certificates }: TrustDocument, nowMs: number): readonly string[] {
+  const current = caId(authorities.current.client);
+  const valid = certificates.filter((record) => !record.revoked && !hasExpired(record, nowMs));
+  const renewed = new Set(valid.filter(({ ca }) => ca === current).map(({ user }) => user));
+  return [...new Set(valid.map(({ user }) => user))].filter((user) => !renewed.has(user));
+}
+
+async function trustStatus({ store, clock }: TrustParts, _request: trust.TrustStatusRequest, { context }: Call) {
+  const { authorities, rotatedSeconds = 0, tokens, certificates } = await store.latest(context);
+  const isValid = (record: TokenRecord | CertificateRecord): boolean => !hasExpired(record, clock.wallMs());
+  const currentId = caId(authorities.current.client);
+  return {
+    tokens: tokens.filter(isValid).map(wireToken),
+    certificates: certificates.filter(isValid).map((record) => wireCertificate(record, currentId)),
+    clientCa: authorities.current.client,
+    peerCa: authorities.current.peer,
+    rotationStartedSeconds: BigInt(authorities.previous === undefined ? 0 : rotatedSeconds),
+  };
+}
+
+function wireToken({ id, description, createdSeconds, expiresSeconds }: TokenRecord): trust.JoinToken {
+  return { id, description, createdSeconds: BigInt(createdSeconds), expiresSeconds: BigInt(expiresSeconds) };
+}
+
+function wireCertificate(record: CertificateRecord, currentCaId: string): trust.ClientCertificate {
+  const { serial, user, description, expiresSeconds, revoked, ca } = record;
+  return { serial, user, description, expiresSeconds: BigInt(expiresSeconds), revoked, previousCa: ca !== currentCaId };
+}
+
+const descriptionLengthMax = 200;
+const ttlSecondsMax = 100n * 365n * 24n * 3600n;
+
+function validDetails({ description, ttlSeconds }: { readonly description: string; readonly ttlSeconds: bigint }) {
+  if (description.length > descriptionLengthMax)
+    throw invalid(`the description exceeds ${descriptionLengthMax} characters`);
+  if (ttlSeconds < 0n || ttlSeconds > ttlSecondsMax) throw invalid("the TTL must be between 0 and 100 years");
+  return { description, ttlMs: Number(ttlSeconds) * 1000 };
+}
+
+function validPublicKey(der: Uint8Array): Uint8Array {
+  let key: KeyObject;
+  try {
+    key = createPublicKey({ key: Buffer.from(der), format: "der", type: "spki" });
+  } catch {
+    throw invalid("the public key is not a SubjectPublicKeyInfo in DER");
+  }
+  const { modulusLength = 0, namedCurve = "" } = key.asymmetricKeyDetails ?? {};
+  const isSupported =
+    key.asymmetricKeyType === "rsa" ? modulusLength >= 2048 : ["prime256v1", "secp384r1"].includes(namedCurve);
+  if (!isSupported) throw invalid("the public key must be a P-256 or P-384 key, or an RSA key of at least 2048 bits");
+  return key.export({ type: "spki", format: "der" });
+}
+
+/** Half of the default request size limit, so that revocations and CA rotations always fit. */
+const documentBytesMax = 768 * 1024;
+
+function withinLimit(grown: TrustDocument, nowMs: number): TrustDocument {
+  const document = withoutExpired(grown, nowMs);
+  if (Buffer.byteLength(JSON.stringify(document)) <= documentBytesMax) return document;
+  const message =
+    "too many unexpired certificates and tokens: share certificates, use a shorter TTL, or rotate the CAs";
+  throw new WireError({ code: Code.RESOURCE_EXHAUSTED, message });
+}
+
+function rotating(): WireError {
+  return precondition("the CAs are being replaced; try again");
+}
+
+function invalid(message: string): WireError {
+  return new WireError({ code: Code.INVALID_ARGUMENT, message });
+}
+
+function notFound(message: string): WireError {
+  return new WireError({ code: Code.NOT_FOUND, message });
+}
