@@ -169,6 +169,7 @@ export class SequentialModel {
       case "clusterVersionSet":
       case "timeMark":
       case "downgrade":
+      case "trustSet":
       case "auth":
         return "";
     }

@@ -66,7 +66,7 @@ class FakeProcess implements World {
 
 type StartOptions = Parameters<Program["startServer"]>[0];
 
-type Started = Awaited<ReturnType<Program["startServer"]>>;
+type Started = NonNullable<Awaited<ReturnType<Program["startServer"]>>>;
 const never = new Promise<void>(() => undefined);
 
 /** Returns a program loader whose server is the given stub. */

@@ -12,15 +12,25 @@ import { litecd, type Program, type Running, readiness, run } from "./member.js"
 export class ManagedMember {
   /** The program that the next start runs. */
   program: Program = litecd;
+  readonly name: string;
+  readonly dataDir: string;
+  readonly clientPort: number;
+  readonly peerPort: number;
+  readonly flags: readonly string[];
   #running: Running | undefined;
 
   constructor(
-    readonly name: string,
-    readonly dataDir: string,
-    readonly clientPort: number,
-    readonly peerPort: number,
-    readonly flags: readonly string[],
-  ) {}
+    name: string,
+    dataDir: string,
+    [clientPort = 0, peerPort = 0]: readonly number[],
+    flags: readonly string[],
+  ) {
+    this.name = name;
+    this.dataDir = dataDir;
+    this.clientPort = clientPort;
+    this.peerPort = peerPort;
+    this.flags = flags;
+  }
 
   get clientUrl(): string {
     return `https://127.0.0.1:${this.clientPort}`;
@@ -78,13 +88,15 @@ export class ManagedMember {
 
 /** A cluster in a temporary directory. `flags` apply to every member. */
 export class ManagedCluster implements AsyncDisposable {
+  readonly directory: string;
+  readonly flags: readonly string[];
   readonly members: ManagedMember[] = [];
   readonly #clients: EtcdClient[] = [];
 
-  private constructor(
-    readonly directory: string,
-    readonly flags: readonly string[],
-  ) {}
+  private constructor(directory: string, flags: readonly string[]) {
+    this.directory = directory;
+    this.flags = flags;
+  }
 
   /** Creates the directory, without any members. */
   static async empty(flags: readonly string[] = []): Promise<ManagedCluster> {
@@ -127,9 +139,9 @@ export class ManagedCluster implements AsyncDisposable {
 
   /** Adds a member that is not started yet. */
   async allocate(): Promise<ManagedMember> {
-    const [clientPort = 0, peerPort = 0] = await freePorts(2);
+    const ports = await freePorts(2);
     const name = `m${this.members.length + 1}`;
-    const member = new ManagedMember(name, join(this.directory, name), clientPort, peerPort, this.flags);
+    const member = new ManagedMember(name, join(this.directory, name), ports, this.flags);
     this.members.push(member);
     return member;
   }

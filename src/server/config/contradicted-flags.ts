@@ -27,6 +27,8 @@ export interface StoredCluster {
   /** The members that bootstrapped the cluster. Empty if this member joined later or was restored from a snapshot. */
   readonly initialMembers: readonly KnownMember[];
   readonly removedCount: number;
+  /** Whether the member was started with `litecd join`. */
+  readonly isManaged?: boolean;
 }
 
 export function contradictedFlags(config: ServerConfig, stored: StoredCluster): readonly ConfigWarning[] {
@@ -62,13 +64,17 @@ function isSameMember(named: InitialMember, member: KnownMember): boolean {
   return named.name === member.name || named.peerUrls.some((url) => member.peerUrls.includes(url));
 }
 
-function peerUrls(config: ServerConfig, { memberId, members, logged }: StoredCluster): ConfigWarning | undefined {
+function peerUrls(config: ServerConfig, stored: StoredCluster): ConfigWarning | undefined {
+  const { memberId, members, logged, isManaged = false } = stored;
   const given = formatUrls(config.initialAdvertisePeerUrls);
   if (given === formatUrls([flags["initial-advertise-peer-urls"].defaultText])) return undefined;
   const own = [...members, ...logged].findLast(({ id }) => id === memberId);
   if (own === undefined || formatUrls(own.peerUrls) === given) return undefined;
+  const problem = isManaged
+    ? "other members cannot reach this member at --advertise"
+    : "--initial-advertise-peer-urls is ignored";
   return {
-    message: "--initial-advertise-peer-urls is ignored: the data directory has different peer URLs for this member",
+    message: `${problem}: the data directory has different peer URLs for this member`,
     fields: {
       "peer-urls-in-flag": given,
       "peer-urls-in-data": formatUrls(own.peerUrls),

@@ -146,7 +146,7 @@ export const examples: readonly (readonly [what: string, command: string])[] = [
   ["Start a proxy for thousands of watch clients", "litecd grpc-proxy start --endpoints 10.0.0.1:2379,10.0.0.2:2379"],
   ["Read all settings from a file", "litecd --config-file /etc/litecd/litecd.conf.yml"],
   [
-    "With etcd's flags, start the first of three members; the others use their own names and addresses",
+    "With etcd's flags, start the first of three members; the others use their own addresses",
     "litecd --name m1 --data-dir /var/lib/litecd \\\n" +
       "  --listen-peer-urls http://10.0.0.1:2380 --initial-advertise-peer-urls http://10.0.0.1:2380 \\\n" +
       "  --listen-client-urls http://10.0.0.1:2379 --advertise-client-urls http://10.0.0.1:2379 \\\n" +

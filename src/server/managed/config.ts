@@ -1,5 +1,5 @@
 /** Builds the config of `litecd init` and `litecd join`, which derive the member's name and URLs from `--advertise`. */
-import { isIP, isIPv6 } from "node:net";
+import { isIP, isIPv6, SocketAddress } from "node:net";
 import { resolve } from "node:path";
 import { isWildcard } from "../../serving/listen/multiplexed-port.js";
 import { isSecureUrl, parseHost } from "../../serving/listen/urls.js";
@@ -137,7 +137,8 @@ function advertisedHost({ advertise }: ManagedValues): string {
 /** Returns the canonical form of a host name or IP address, or undefined if the text is neither. */
 function normalizeHost(text: string): string | undefined {
   const bare = /^\[(.*)\]$/.exec(text)?.[1] ?? text;
-  if (isIPv6(bare)) return bare.includes("%") ? undefined : new URL(`https://[${bare}]`).hostname.slice(1, -1);
+  if (isIPv6(bare))
+    return bare.includes("%") ? undefined : new SocketAddress({ address: bare, family: "ipv6" }).address;
   const isName = /^[\w-]{1,63}(\.[\w-]{1,63})*$/.test(text) && !/(^|\.)\d+$/.test(text);
   return isName || isIP(text) !== 0 ? text.toLowerCase() : undefined;
 }

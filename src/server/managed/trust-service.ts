@@ -69,14 +69,14 @@ async function tokenCreate(parts: TrustParts, request: trust.TokenCreateRequest,
   const { store, audit, clock } = parts;
   const { description, ttlMs } = validDetails(request);
   const nowMs = clock.wallMs();
-  const token = createToken((await store.latest(call.context)).authorities.current.peer);
+  const peerCa = (await store.latest(call.context)).authorities.current.peer;
+  const token = createToken(peerCa);
   const expiresSeconds = ttlMs === 0 ? 0 : Math.ceil((nowMs + ttlMs) / 1000);
   const record = tokenRecord(token, { description, createdSeconds: Math.floor(nowMs / 1000), expiresSeconds });
-  const peerCa = store.local()?.authorities.current.peer;
   await audit.record({ message: "created a join token", fields: { "token-id": token.id } }, call, () =>
     store.change((document) => {
       if (document.authorities.current.peer !== peerCa) throw rotating();
-      return withinLimit({ ...document, tokens: [...document.tokens, record] }, nowMs);
+      return withRecords(document, { tokens: [record] }, nowMs);
     }, call.context),
   );
   return { token: formatToken(token), info: wireToken(record) };
@@ -101,24 +101,28 @@ async function certificateIssue(parts: TrustParts, request: trust.CertificateIss
   const { description, ttlMs } = validDetails(request);
   const { user } = request;
   if (user !== "" && replica.state.auth().user(user) === undefined) throw new WireError(status.UserNotFound);
-  const nowMs = clock.wallMs();
-  const issuer = currentCa(certificates.ca, "client");
-  const certificate = await issueCertificate(issuer, {
-    ...validFor(ttlMs === 0 ? clientValidityMs : ttlMs, nowMs),
-    publicKey: validPublicKey(request.publicKey),
-    commonName: user === "" ? undefined : user,
-    hosts: [],
-    usages: ["client"],
-  });
-  const record = certificateRecord(certificate, { user, description, issuer: issuer.cert });
-  const fields = { serial: record.serial, "user-name": truncateForLog(user) };
-  const { authorities } = await audit.record({ message: "issued a client certificate", fields }, call, () =>
-    store.change((document) => {
-      if (document.authorities.current.client !== issuer.cert) throw rotating();
-      return withinLimit({ ...document, certificates: [...document.certificates, record] }, nowMs);
-    }, call.context),
-  );
-  return { certificate, ca: issuer.cert, info: wireCertificate(record, caId(authorities.current.client)) };
+  const issue = async (): Promise<Omit<trust.CertificateIssueResponse, "header">> => {
+    let [certificate, ca] = ["", ""];
+    // Sign as part of the change, because changes run one at a time. Many signatures in a row would delay heartbeats.
+    const changed = await store.change(async (document) => {
+      const nowMs = clock.wallMs();
+      const issuer = currentCa(certificates.ca, "client");
+      if (issuer.cert !== document.authorities.current.client) throw rotating();
+      ca = issuer.cert;
+      certificate = await issueCertificate(issuer, {
+        ...validFor(ttlMs === 0 ? clientValidityMs : ttlMs, nowMs),
+        publicKey: validPublicKey(request.publicKey),
+        commonName: user === "" ? undefined : user,
+        hosts: [],
+        usages: ["client"],
+      });
+      const record = certificateRecord(certificate, { user, description, issuer: ca });
+      return withRecords(document, { certificates: [record] }, nowMs);
+    }, call.context);
+    return { certificate, ca, info: wireCertificate(changed.certificates.at(-1) as CertificateRecord, caId(ca)) };
+  };
+  const change = { message: "issued a client certificate", fields: { "user-name": truncateForLog(user) } };
+  return audit.record(change, call, issue, ({ info }) => ({ serial: info?.serial }));
 }
 
 async function certificateRevoke(parts: TrustParts, request: trust.CertificateRevokeRequest, call: Call) {
@@ -240,8 +244,18 @@ function validPublicKey(der: Uint8Array): Uint8Array {
 /** Half of the default request size limit, so that revocations and CA rotations always fit. */
 const documentBytesMax = 768 * 1024;
 
-function withinLimit(grown: TrustDocument, nowMs: number): TrustDocument {
-  const document = withoutExpired(grown, nowMs);
+/** Appends records to a document, and drops the expired ones. Throws a WireError if the result is too large. */
+function withRecords(
+  before: TrustDocument,
+  added: Partial<Pick<TrustDocument, "tokens" | "certificates">>,
+  nowMs: number,
+): TrustDocument {
+  const { tokens, certificates } = withoutExpired(before, nowMs);
+  const document = {
+    ...before,
+    tokens: [...tokens, ...(added.tokens ?? [])],
+    certificates: [...certificates, ...(added.certificates ?? [])],
+  };
   if (Buffer.byteLength(JSON.stringify(document)) <= documentBytesMax) return document;
   const message =
     "too many unexpired certificates and tokens: share certificates, use a shorter TTL, or rotate the CAs";

@@ -254,13 +254,18 @@ function nowSeconds(clock: Clock): number {
 }
 
 /** Logs a warning for each flag that contradicts the stored data. Call this before the Raft core takes ownership of the log's entries. */
-export function warnOfContradictedFlags(config: ServerConfig, logger: Logger, { initial, state }: Durable): void {
+export function warnOfContradictedFlags(
+  { config, logger }: Pick<BootstrapOptions, "config" | "logger">,
+  { initial, state }: Durable,
+  isManaged: boolean,
+): void {
   const warnings = contradictedFlags(config, {
     ...initial.identity,
     members: state.reader.members(),
     logged: peerAddressesIn(initial.entries),
     initialMembers: initial.initialMembers ?? [],
     removedCount: state.reader.removedMembers().length,
+    isManaged,
   });
   for (const { message, fields } of warnings) logger.warn(message, fields);
 }

@@ -122,7 +122,7 @@ export async function openMember(given: MemberOptions): Promise<Member> {
     assertFilesAgree(opened.durable);
     warnIfRemoved(options, opened.durable);
     assertVersion(opened.durable);
-    warnOfContradictedFlags(options.config, options.logger, opened.durable);
+    warnOfContradictedFlags(options, opened.durable, options.known !== undefined);
     const origin = updateOrigin(options, opened);
     const removals = removalsFromState(opened.durable);
     peers = await listenForPeers(options, opened.durable, removals, origin);

@@ -84,6 +84,7 @@ const commands: Named<CommandBody> = {
   leaseCheckpoint: { leases: [{ id: 7n, remainingSeconds: 50n }], onlyInTerm: 3n },
   auth: { op: { $case: "enable", value: {} } },
   timeMark: { seconds: 1_800_000_000n },
+  trustSet: { expectedVersion: 2n, document: "{}" },
 };
 
 const request = { origin: 1n, boot: 2, sequence: 3 };

@@ -237,6 +237,7 @@ export class Model {
       case "clusterVersionSet":
       case "timeMark":
       case "downgrade":
+      case "trustSet":
       case "auth":
         throw new Error(`the model does not support ${body.$case}`);
     }

@@ -99,6 +99,7 @@ describe("a history applied to both litecd and a real etcd", () => {
       case "clusterVersionSet":
       case "timeMark":
       case "downgrade":
+      case "trustSet":
       case "auth":
         throw new Error(`unexpected command in the history: ${body.$case}`);
     }

@@ -177,6 +177,7 @@ export function writeName(body: CommandBody): WriteName | undefined {
     case "clusterVersionSet":
     case "timeMark":
     case "downgrade":
+    case "trustSet":
     case "auth":
     case "memberAdd":
     case "memberRemove":
