@@ -183,6 +183,6 @@ export async function issue(root: EtcdClient, user: string, ttlSeconds = 0n) {
     user,
     publicKey: publicKeyOf(key),
     ttlSeconds,
-  });
+  }, { timeoutMs: 60_000 });
   return { ca, cert: certificate, key, serial: info?.serial ?? "" };
 }

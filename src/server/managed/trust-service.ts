@@ -108,14 +108,15 @@ async function certificateIssue(parts: TrustParts, request: trust.CertificateIss
       const nowMs = clock.wallMs();
       const issuer = currentCa(certificates.ca, "client");
       if (issuer.cert !== document.authorities.current.client) throw rotating();
-      ca = issuer.cert;
-      certificate = await issueCertificate(issuer, {
+      // After a conflict, reuse the certificate unless the CA has changed.
+      if (ca !== issuer.cert) certificate = await issueCertificate(issuer, {
         ...validFor(ttlMs === 0 ? clientValidityMs : ttlMs, nowMs),
         publicKey: validPublicKey(request.publicKey),
         commonName: user === "" ? undefined : user,
         hosts: [],
         usages: ["client"],
       });
+      ca = issuer.cert;
       const record = certificateRecord(certificate, { user, description, issuer: ca });
       return withRecords(document, { certificates: [record] }, nowMs);
     }, call.context);
