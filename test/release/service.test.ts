@@ -50,6 +50,31 @@ dpkg --purge litecd | tail -n 1
 ls /var/lib/litecd
 `;
 
+/** Follows the instructions in /etc/default/litecd. */
+const joinScript = `
+cd /root
+ip address add 10.0.0.1/32 dev lo
+dpkg --install /srv/*.deb >/dev/null
+sed -i -E '/^#(LITECD_ARGS|ETCD_ADVERTISE|ETCD_TOKEN_FILE)=/s/^#//' /etc/default/litecd
+instructions() { sed -n -E "s/^#   ($1.*)/\\1/p" /etc/default/litecd | sh -e >/srv/log 2>&1 || cat /srv/log; }
+instructions '(install -d|runuser)'
+cp /var/lib/litecd/{join-token,admin.json} .
+instructions 'install -D'
+timeout 60 systemctl enable --now --quiet litecd || journalctl --no-pager --unit litecd
+echo "started: $(systemctl is-active litecd)"
+for part in ca cert key; do jq --raw-output .$part admin.json >$part; done
+ctl() { litectl --endpoints https://10.0.0.1:2379 --cacert ca --cert cert --key key "$@"; }
+ctl put kept yes
+dpkg --install /srv/*.deb >/dev/null
+echo "upgraded: $(systemctl is-active litecd) $(ctl get kept --print-value-only)"
+systemctl stop litecd
+rm -r /var/lib/litecd
+timeout 5 systemctl start litecd
+echo "wiped: $(systemctl is-active litecd) $(systemctl show --value --property NRestarts litecd)"
+systemctl stop litecd
+echo "stopped while waiting: $(systemctl is-active litecd)"
+`;
+
 const hasLintian = isInPath("lintian");
 
 describe.skipIf(reason !== undefined && !hasLintian)("the Debian package", { timeout: 300_000 }, () => {
@@ -71,7 +96,6 @@ describe.skipIf(reason !== undefined && !hasLintian)("the Debian package", { tim
       work,
       out,
     });
-    writeFileSync(join(out, "run"), script);
   }, 900_000);
   afterAll(() => rmSync(folder, { recursive: true, force: true }));
 
@@ -81,9 +105,26 @@ describe.skipIf(reason !== undefined && !hasLintian)("the Debian package", { tim
     expect({ status, errors: stdout.match(/^E: .*/gm) }).toEqual({ status: 0, errors: null });
   });
 
-  it.skipIf(reason !== undefined)(title, () => {
+  function runInContainer(text: string): string[] {
+    writeFileSync(join(folder, "machine/run"), text);
+    rmSync(join(folder, "machine/machine"), { recursive: true, force: true });
     const args = ["--mount", join(root, "test/release/machine.sh"), join(folder, "machine")];
-    expect(execFileSync("unshare", args, { encoding: "utf8" }).split("\n")).toEqual([
+    return execFileSync("unshare", args, { encoding: "utf8" }).split("\n");
+  }
+
+  it.skipIf(reason !== undefined)("runs litecd join, which never bootstraps a wiped member", () => {
+    expect(runInContainer(joinScript)).toEqual([
+      "started: active",
+      "OK",
+      "upgraded: active yes",
+      "wiped: activating 0",
+      "stopped while waiting: inactive",
+      "",
+    ]);
+  });
+
+  it.skipIf(reason !== undefined)(title, () => {
+    expect(runInContainer(script)).toEqual([
       "installed: disabled inactive",
       "upgraded before the first start: disabled inactive",
       "started: enabled active litecd 700",
