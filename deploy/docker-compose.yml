@@ -1,4 +1,4 @@
-# A three-member cluster on one machine, for evaluation or as a template:
+# A three-member cluster on one machine, with etcd's flags and without TLS or authentication. For a new cluster, prefer compose/compose.yml.
 #
 #   docker compose --project-name litecd --file deploy/docker-compose.yml up --detach
 #   litectl --endpoints 127.0.0.1:2379,127.0.0.1:2479,127.0.0.1:2579 endpoint status --write-out table

@@ -3,7 +3,7 @@
  * Generates man/, the reference pages in docs/reference/ and the sample config file from the tables of commands, flags and metrics. Also
  * lists the man pages in package.json, because npm links only the pages listed there: it ignores `directories.man` when installing.
  */
-import { mkdir, readdir, readFile, rm, writeFile } from "node:fs/promises";
+import { copyFile, mkdir, readdir, readFile, rm, writeFile } from "node:fs/promises";
 import { resolve } from "node:path";
 import { pathToFileURL } from "node:url";
 import { build } from "esbuild";
@@ -31,6 +31,8 @@ for (const [file, text] of await referencePages()) await writeFile(`docs/referen
 
 await mkdir("deploy", { recursive: true });
 await writeFile("deploy/litecd.conf.yml", sampleConfig());
+// A chart cannot read files outside its folder, and npm does not pack symbolic links.
+await copyFile("deploy/monitoring/alerts.yml", "deploy/helm/litecd/files/alerts.yml");
 
 const manifest = JSON.parse(await readFile("package.json", "utf8"));
 manifest.man = [...pages.keys()].toSorted((left, right) => (left < right ? -1 : 1)).map((file) => `man/${file}`);

@@ -9,7 +9,8 @@ const versionPatterns = {
   "package-lock.json": /"version": "(.+)"/,
   "src/base/versions.ts": /litecdVersion = "(.+)"/,
   "README.md": /litecd-(\d.+)\.tgz/,
-  "deploy/kubernetes.yml": /image: litecd:(\S+)/,
+  // The chart's version and appVersion must be equal.
+  "deploy/helm/litecd/Chart.yaml": /^version: (\S+)\nappVersion: \1$/m,
 };
 
 /** The Debian package builder and the compilers for both architectures. */
@@ -34,6 +35,7 @@ export function checkClone(folder) {
   }
   for (const [name, pattern] of Object.entries(versionPatterns)) {
     const found = pattern.exec(read(name))?.[1];
+    if (found === undefined) return `${name} has no version, or two different ones: set version ${version}`;
     if (found !== version) return `package.json has version ${version}, but ${name} has ${found}: update it to match`;
   }
   if (extractReleaseNotes(read("CHANGELOG.md"), version) === undefined) {

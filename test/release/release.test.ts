@@ -39,7 +39,7 @@ const clone = {
   "package-lock.json": '{ "version": "1.2.0" }',
   "src/base/versions.ts": 'export const litecdVersion = "1.2.0";',
   "README.md": "npm install ./litecd-1.2.0.tgz",
-  "deploy/kubernetes.yml": "image: litecd:1.2.0",
+  "deploy/helm/litecd/Chart.yaml": "version: 1.2.0\nappVersion: 1.2.0",
   "CHANGELOG.md": changelog,
 };
 const schemas = join(createRequire(import.meta.url).resolve("@cyclonedx/cyclonedx-library"), "../../res/schema");

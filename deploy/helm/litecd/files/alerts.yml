@@ -1,0 +1,163 @@
+# Prometheus alerts for a litecd cluster. They also work for etcd, except those that use litecd_ or nodejs_ metrics.
+# The scrape job must be named etcd or litecd. Runbook: docs/guides/monitoring.md.
+groups:
+  - name: litecd
+    rules:
+      - alert: LitecdMemberDown
+        expr: up{job=~"etcd|litecd"} == 0
+        for: 3m
+        labels:
+          severity: warning
+        annotations:
+          summary: "{{ $labels.instance }} is down"
+          description: The cluster stays available while a quorum is up. Restart or replace this member.
+
+      - alert: LitecdQuorumAtRisk
+        expr: |
+          sum by (job) (up{job=~"etcd|litecd"}) <= floor(count by (job) (up{job=~"etcd|litecd"}) / 2) + 1
+            and count by (job) (up{job=~"etcd|litecd"}) > sum by (job) (up{job=~"etcd|litecd"})
+        for: 3m
+        labels:
+          severity: critical
+        annotations:
+          summary: "{{ $labels.job }} has lost its quorum, or will lose it if one more member fails"
+          description: Without a quorum, writes fail and only stale reads are possible.
+
+      - alert: LitecdNoLeader
+        expr: etcd_server_has_leader == 0
+        for: 1m
+        labels:
+          severity: critical
+        annotations:
+          summary: "{{ $labels.instance }} has no leader"
+          description: The member rejects writes and linearizable reads. Check the network between the members.
+
+      - alert: LitecdManyElections
+        expr: increase(etcd_server_leader_changes_seen_total[15m]) >= 4
+        for: 5m
+        labels:
+          severity: warning
+        annotations:
+          summary: "{{ $labels.instance }} saw {{ $value | humanize }} leader changes in 15 minutes"
+          description: The disks or the network are too slow for --heartbeat-interval and --election-timeout.
+
+      - alert: LitecdHeartbeatsLate
+        expr: increase(etcd_server_heartbeat_send_failures_total[10m]) > 10
+        for: 5m
+        labels:
+          severity: warning
+        annotations:
+          summary: "The leader {{ $labels.instance }} is sending heartbeats late"
+          description: The leader's CPU is overloaded or its machine was paused. Followers may start an election.
+
+      - alert: LitecdDiskSlow
+        expr: histogram_quantile(0.99, rate(etcd_disk_wal_fsync_duration_seconds_bucket[5m])) > 0.5
+        for: 10m
+        labels:
+          severity: warning
+        annotations:
+          summary: "p99 Raft log fsync latency on {{ $labels.instance }} is {{ $value | humanizeDuration }}"
+          description: Every write waits for this fsync. Put the Raft log on a dedicated disk with --wal-dir.
+
+      - alert: LitecdPeerSlow
+        expr: histogram_quantile(0.99, rate(etcd_network_peer_round_trip_time_seconds_bucket[5m])) > 0.15
+        for: 10m
+        labels:
+          severity: warning
+        annotations:
+          summary: "p99 round-trip time from {{ $labels.instance }} to member {{ $labels.To }} is {{ $value | humanizeDuration }}"
+          description: Every write waits for a quorum, so peer latency adds to write latency.
+
+      - alert: LitecdProposalsFail
+        expr: increase(etcd_server_proposals_failed_total[15m]) > 5
+        for: 10m
+        labels:
+          severity: warning
+        annotations:
+          summary: "{{ $value | humanize }} proposals failed on {{ $labels.instance }} in 15 minutes"
+          description: The cluster had no leader or no quorum, or the proposals timed out.
+
+      - alert: LitecdCallsFail
+        expr: |
+          100 * sum by (job, instance, grpc_service, grpc_method) (rate(
+            grpc_server_handled_total{grpc_code=~"Unknown|ResourceExhausted|Internal|Unavailable|DataLoss|DeadlineExceeded"}[5m]))
+            / sum by (job, instance, grpc_service, grpc_method) (rate(grpc_server_handled_total[5m])) > 5
+        for: 10m
+        labels:
+          severity: critical
+        annotations:
+          summary: '{{ $value | printf "%.1f" }}% of {{ $labels.grpc_method }} calls are failing on {{ $labels.instance }}'
+          description: Only server errors are counted, not invalid requests.
+
+      - alert: LitecdSpaceRunsOut
+        expr: |
+          etcd_mvcc_db_total_size_in_bytes / (etcd_server_quota_backend_bytes > 0) > 0.8
+        for: 10m
+        labels:
+          severity: warning
+        annotations:
+          summary: "{{ $labels.instance }} uses {{ $value | humanizePercentage }} of its quota"
+          description: At 100%, the cluster rejects writes. Compact and defragment, or raise --quota-backend-bytes.
+
+      - alert: LitecdDiskFillsUp
+        expr: litecd_disk_free_bytes < 2 * litecd_disk_needed_bytes
+        for: 10m
+        labels:
+          severity: warning
+        annotations:
+          summary: "{{ $labels.instance }} has only {{ $value | humanize1024 }}B free in {{ $labels.dir }}"
+          description: Free up space or enlarge the disk before the member has to pause.
+
+      - alert: LitecdDiskFull
+        expr: litecd_disk_free_bytes < litecd_disk_needed_bytes
+        labels:
+          severity: critical
+        annotations:
+          summary: "The disk of {{ $labels.instance }} is nearly full: {{ $value | humanize1024 }}B free in {{ $labels.dir }}"
+          description: The member pauses, or the cluster rejects writes if no quorum has space. Both recover once space is freed.
+
+      - alert: LitecdSpaceFragmented
+        expr: |
+          etcd_mvcc_db_total_size_in_use_in_bytes / etcd_mvcc_db_total_size_in_bytes < 0.5
+            and etcd_mvcc_db_total_size_in_bytes > 1e8
+        for: 30m
+        labels:
+          severity: info
+        annotations:
+          summary: "Only {{ $value | humanizePercentage }} of the state database on {{ $labels.instance }} is in use"
+          description: Run litectl defrag on one member at a time to reclaim the unused space.
+
+      - alert: LitecdAlarm
+        expr: max by (job, server_id, alarm_type) (etcd_debugging_server_alarms) == 1
+        labels:
+          severity: critical
+        annotations:
+          summary: "Member {{ $labels.server_id }} has an active {{ $labels.alarm_type }} alarm"
+          description: The cluster rejects writes until the NOSPACE or CORRUPT alarm is cleared. Reads still work. See litectl alarm list.
+
+      - alert: LitecdWalGrows
+        expr: litecd_state_wal_size_in_bytes > 512 * 1024 * 1024
+        for: 5m
+        labels:
+          severity: warning
+        annotations:
+          summary: "The write-ahead log of {{ $labels.instance }} has grown to {{ $value | humanize1024 }}B"
+          description: A long read, such as a snapshot or hash, is blocking SQLite checkpoints, or the disk cannot keep up.
+
+      - alert: LitecdEventLoopBusy
+        expr: nodejs_eventloop_lag_p99_seconds{job=~"etcd|litecd"} > 0.1
+        for: 10m
+        labels:
+          severity: warning
+        annotations:
+          summary: "p99 event loop lag on {{ $labels.instance }} is {{ $value | humanizeDuration }}"
+          description: The main thread is overloaded. Check request rates and take a CPU profile (--enable-pprof).
+
+      - alert: LitecdFilesRunOut
+        expr: os_fd_used{job=~"etcd|litecd"} / os_fd_limit{job=~"etcd|litecd"} > 0.8
+        for: 10m
+        labels:
+          severity: warning
+        annotations:
+          summary: "{{ $labels.instance }} has {{ $value | humanizePercentage }} of its file descriptors open"
+          description: Each connection uses a file descriptor. Raise the limit (LimitNOFILE in systemd).

@@ -1,0 +1,35 @@
+{{- $labels := merge (include "litecd.labels" . | fromYaml) (.Values.monitoring.labels | default dict) }}
+{{- if .Values.monitoring.serviceMonitor }}
+---
+apiVersion: monitoring.coreos.com/v1
+kind: ServiceMonitor
+metadata:
+  name: {{ .Release.Name }}
+  namespace: {{ .Release.Namespace | quote }}
+  labels:
+    {{- toYaml $labels | nindent 4 }}
+spec:
+  selector:
+    matchLabels:
+      {{- include "litecd.selector" . | nindent 6 }}
+  endpoints:
+    - port: metrics
+      # The alerts and the dashboard expect this job name.
+      relabelings:
+        - action: replace
+          targetLabel: job
+          replacement: litecd
+{{- end }}
+{{- if .Values.monitoring.prometheusRule }}
+---
+apiVersion: monitoring.coreos.com/v1
+kind: PrometheusRule
+metadata:
+  name: {{ .Release.Name }}
+  namespace: {{ .Release.Namespace | quote }}
+  labels:
+    {{- toYaml $labels | nindent 4 }}
+spec:
+  {{- /* "npm run man" copies the file from deploy/monitoring. All releases share one job name, so group by their Services too. */}}
+  {{- .Files.Get "files/alerts.yml" | replace "by (job" "by (namespace, service, job" | fromYaml | toYaml | nindent 2 }}
+{{- end }}

@@ -1,0 +1,29 @@
+/** Renders the Helm chart. */
+import { execFileSync } from "node:child_process";
+import { fileURLToPath } from "node:url";
+import type { IStatefulSet } from "kubernetes-models/apps/v1";
+import { parseAllDocuments } from "yaml";
+import { isInPath } from "../support/programs.js";
+
+/** Debian has no Helm package, so CI installs it only if micromamba is available. */
+export const hasHelm: boolean = isInPath("helm");
+export const chart: string = fileURLToPath(new URL("../../deploy/helm/litecd", import.meta.url));
+
+export interface Rendered {
+  readonly kind: string;
+  readonly metadata: { readonly name: string; readonly labels: Readonly<Record<string, string>> };
+  readonly spec?: unknown;
+  readonly data?: Readonly<Record<string, string>>;
+}
+
+/** Returns the objects of a release in the namespace "shop". Throws with Helm's message if the values are refused. */
+export function render(values: object = {}, release = "store"): Rendered[] {
+  const input = JSON.stringify({ image: { repository: "example.org/litecd" }, ...values });
+  const args = ["template", release, chart, "--namespace=shop", "--values=-"];
+  const text = execFileSync("helm", args, { input, encoding: "utf8", stdio: "pipe" });
+  return parseAllDocuments(text).map((document) => document.toJS() as Rendered);
+}
+
+export function findStatefulSet(objects: readonly Rendered[]): NonNullable<IStatefulSet["spec"]> {
+  return objects.find(({ kind }) => kind === "StatefulSet")?.spec as NonNullable<IStatefulSet["spec"]>;
+}
