@@ -78,7 +78,7 @@ const sdkOnGrpcJs = [...quickOnBoth, ...sdk].filter((path) =>
 export const nightlyOnly: Suite = {
   name: "toolchains",
   stage: "busy",
-  files: take("package/runtimes release/service network-faults/etcd-library"),
+  files: take("package/runtimes release/service deploy/kubernetes network-faults/etcd-library"),
 };
 
 /**
