@@ -161,3 +161,32 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} has {{ $value | humanizePercentage }} of its file descriptors open"
           description: Each connection uses a file descriptor. Raise the limit (LimitNOFILE in systemd).
+
+      # Only the end of a certificate's lifetime counts, so that short-lived certificates that are renewed in time raise no alert.
+      - alert: LitecdCertificateExpiresSoon
+        expr: |
+          litecd_certificate_expiry_timestamp_seconds - time() < clamp_max(litecd_certificate_lifetime_seconds / 5, 30 * 86400)
+            and litecd_certificate_expiry_timestamp_seconds - time() >= clamp_max(litecd_certificate_lifetime_seconds / 10, 3 * 86400)
+        for: 10m
+        labels:
+          severity: warning
+        annotations:
+          summary: "The {{ $labels.use }} certificate of {{ $labels.instance }} expires in {{ $value | humanizeDuration }}"
+          description: After expiry, new connections fail. litectl doctor names the certificate and the fix.
+
+      - alert: LitecdCertificateExpires
+        expr: litecd_certificate_expiry_timestamp_seconds - time() < clamp_max(litecd_certificate_lifetime_seconds / 10, 3 * 86400)
+        labels:
+          severity: critical
+        annotations:
+          summary: "The {{ $labels.use }} certificate of {{ $labels.instance }} has expired or is about to expire"
+          description: After expiry, new connections fail. litectl doctor names the certificate and the fix.
+
+      - alert: LitecdPeerCertificateRejected
+        expr: litecd_peer_certificate_rejected == 1
+        for: 3m
+        labels:
+          severity: warning
+        annotations:
+          summary: "{{ $labels.instance }} and member {{ $labels.Remote }} cannot connect because of a certificate: {{ $labels.reason }}"
+          description: Run litectl doctor to find out which member has the wrong certificate or CA file.

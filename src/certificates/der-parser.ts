@@ -1,10 +1,15 @@
 /**
- * Parses the certificate fields that Node does not expose: the signature algorithm and usage constraints (RFC 5280). Includes a minimal DER
- * parser for certificates and revocation lists. No I/O.
+ * Parses the certificate fields that Node does not expose: the signature algorithm, exact names and usage constraints (RFC 5280). Includes a
+ * minimal DER parser for certificates and revocation lists. No I/O.
  */
 export interface CertificateFields {
   /** OID, as hex-encoded DER. */
   readonly signatureAlgorithm: string;
+  /** The contents of the distinguished names, as hex-encoded DER. */
+  readonly issuer: string;
+  readonly subject: string;
+  /** The key identifier in the authority key identifier extension, in hexadecimal. */
+  readonly issuerKeyId: string | undefined;
   /** Extended key usage OIDs, as hex-encoded DER. Undefined if the extension is absent, which allows any usage. */
   readonly usages: readonly string[] | undefined;
   /** Path length constraint: the maximum number of intermediate CAs between this certificate and a leaf. */
@@ -16,16 +21,25 @@ export interface CertificateFields {
 /** Extension OIDs under 2.5.29. */
 const extensions = { keyUsage: "551d0f", names: "551d11", constraints: "551d13", policies: "551d20", usages: "551d25" };
 const nameConstraints = "551d1e";
+const authorityKeyId = "551d23";
 const knownExtensionIds: ReadonlySet<string> = new Set(Object.values(extensions));
 
 /** Parses a DER certificate. Throws {@link DerError}. */
 export function parseCertificateFields(certificate: Uint8Array): CertificateFields {
   const [body, algorithm] = parseDerChildren(parseDerValues(certificate)[0], tags.sequence);
-  const found = parseExtensions(parseDerChildren(body, tags.sequence));
+  const fields = parseDerChildren(body, tags.sequence);
+  // The sequences are the signature algorithm, the issuer, the validity, the subject and the public key.
+  const [, issuer, , subject] = fields.filter(({ tag }) => tag === tags.sequence);
+  const found = parseExtensions(fields);
+  const authority = parseExtensionValue(found.get(authorityKeyId));
+  const keyId = authority && parseDerChildren(authority, tags.sequence).find(({ tag }) => tag === 0x80);
   const usages = parseExtensionValue(found.get(extensions.usages));
   const limit = parseExtensionValue(found.get(extensions.constraints));
   return {
     signatureAlgorithm: oidHex(parseDerChildren(algorithm, tags.sequence)[0]),
+    issuer: Buffer.from(issuer?.content ?? []).toString("hex"),
+    subject: Buffer.from(subject?.content ?? []).toString("hex"),
+    issuerKeyId: keyId && Buffer.from(keyId.content).toString("hex"),
     usages: usages === undefined ? undefined : parseDerChildren(usages, tags.sequence).map(oidHex),
     intermediatesMax: limit === undefined ? Number.POSITIVE_INFINITY : parsePathLength(limit),
     hasUnsupportedExtensions: [...found].some(

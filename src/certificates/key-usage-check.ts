@@ -88,12 +88,18 @@ function* pathsFrom(
  * CA's path length constraint.
  */
 function isValidPath(path: readonly ChainCertificate[], purpose: Purpose, nowMs: number): boolean {
-  return path.every(({ certificate, facts: { usages, hasUnsupportedExtensions, intermediatesMax } }, index) => {
-    const allows = usages === undefined || usages.some((id) => id === anyUsage || id === usageFor[purpose]);
+  return path.every(({ certificate, facts }, index) => {
+    const { hasUnsupportedExtensions, intermediatesMax } = facts;
+    const allows = allowsPurpose(facts, purpose);
     return (
       allows && !hasUnsupportedExtensions && isInValidityPeriod(certificate, nowMs) && index - 1 <= intermediatesMax
     );
   });
+}
+
+/** Whether a certificate's extended key usages allow `purpose`. A certificate without that extension allows every purpose. */
+export function allowsPurpose(fields: CertificateFields | undefined, purpose: Purpose): boolean {
+  return fields?.usages?.some((id) => id === anyUsage || id === usageFor[purpose]) ?? true;
 }
 
 function isIssuedBy({ certificate, facts }: ChainCertificate, { certificate: issuer }: ChainCertificate): boolean {

@@ -62,7 +62,7 @@ const modules: readonly Module[] = [
     mayImport: ["src/client/index.ts", base],
   })),
   // Logic shared by litectl and the console.
-  { prefix: admin, mayImport: [base, sdk, "src/client/transport/endpoint-urls.ts", "proto/"] },
+  { prefix: admin, mayImport: [base, sdk, "src/certificates/", "src/client/transport/endpoint-urls.ts", "proto/"] },
   // The modules of litectl, lowest layer first.
   { prefix: "src/cli/terminal/", mayImport: [base, failure] },
   { prefix: "src/cli/command-line/", mayImport: [base, failure] },
@@ -225,7 +225,7 @@ const modules: readonly Module[] = [
   ...["client-ports.ts", "grpc-methods.ts", "index.ts", "log-output.ts", "main.ts", "member/", "server.ts"].map(
     (file) => ({
       prefix: `src/server/${file}`,
-      mayImport: [base, runtime, "src/serving/", "src/server/", "proto/"],
+      mayImport: [base, runtime, "src/certificates/", "src/serving/", "src/server/", "proto/"],
     }),
   ),
   {

@@ -97,6 +97,13 @@ export function freeSpaceAdvice(facts: Facts): string {
   );
 }
 
+/** Returns the last step of replacing a member, as a clause. A managed cluster refuses `member add`. */
+export function rejoinAdvice({ isManaged }: Facts): string {
+  return isManaged === true
+    ? "start it with 'litecd join' and an empty data directory"
+    : "add it again with an empty data directory";
+}
+
 /** The advice to show when a fix needs a quorum but the cluster has lost its quorum. */
 export const restoreQuorumAdvice = "Fixing this requires a quorum, so restart the missing members first.";
 
@@ -138,4 +145,9 @@ export function grouped(count: number | bigint): string {
 
 export function percent(share: number): string {
   return `${Math.round(share * 100)} %`;
+}
+
+/** Formats a Unix time in ms: "2026-06-21 12:00 UTC". */
+export function formatUtc(timeMs: number): string {
+  return `${new Date(timeMs).toISOString().slice(0, 16).replace("T", " ")} UTC`;
 }

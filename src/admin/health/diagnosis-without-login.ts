@@ -5,6 +5,7 @@ import { getDiskShortage, isPaused } from "../members/disk-shortage.js";
 import { diagnoseConnection } from "../members/endpoint-probe.js";
 import { describeLostQuorum, type EndpointMetrics, hasLeader, metricsAt } from "../members/leader-from-metrics.js";
 import { type Finding, unknown } from "./facts-and-findings.js";
+import { peerCertificateCheck, rejectionsAtEndpoint } from "./peer-certificate-check.js";
 import { forceNewClusterAdvice } from "./rules.js";
 
 type NamedFinding = Finding & { readonly name: string };
@@ -23,8 +24,11 @@ export async function findWithoutLogin(
   if (paused.length === 0 && leaderless.length === 0) return undefined;
   const lostQuorum = leaderless.length === 0 ? undefined : describeLostQuorum(reports);
   const leaders = lostQuorum === undefined ? leaderless.map(partitionedFinding) : [noQuorum(lostQuorum)];
+  const certificates = leaderless
+    .flatMap(({ endpoint, metrics }) => rejectionsAtEndpoint(endpoint, metrics))
+    .map((finding) => ({ name: peerCertificateCheck.name, ...finding }));
   return {
-    findings: [...leaders, ...paused, ...reports.flatMap(unreachableFindings)],
+    findings: [...leaders, ...certificates, ...paused, ...reports.flatMap(unreachableFindings)],
     memberCount: Math.max(...reports.map(memberCountAt)),
   };
 }

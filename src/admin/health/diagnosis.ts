@@ -4,13 +4,15 @@ import { findWithoutLogin } from "./diagnosis-without-login.js";
 import { resourceChecks } from "./disk-network-clock-certificate-checks.js";
 import type { Facts, Finding, SkippedCheck } from "./facts-and-findings.js";
 import { gather } from "./gather-facts.js";
+import { peerCertificateCheck } from "./peer-certificate-check.js";
 import { clusterChecks, getQuorum } from "./quorum-membership-consistency-checks.js";
+import { trustChecks } from "./trust-checks.js";
 
 // Re-exported so that callers need only one dynamic import. Each dynamic import adds to the code that every command loads at startup.
 export { separateStoresProblem } from "./separate-stores.js";
 
 /** All checks. */
-export const checks = [...clusterChecks, ...resourceChecks];
+export const checks = [...clusterChecks, ...resourceChecks, peerCertificateCheck, ...trustChecks];
 
 export type Named<T> = T & { readonly name: string };
 

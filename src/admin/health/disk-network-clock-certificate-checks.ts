@@ -15,6 +15,7 @@ import {
   checkEachMember,
   compactionCommand,
   describeLargestPrefixes,
+  formatUtc,
   found,
   freeSpaceAdvice,
   getQuota,
@@ -330,7 +331,7 @@ const dayMs = 86_400_000;
 const certificateDaysMin = 30;
 const certificateDaysCritical = 3;
 
-function certificateExpires({ nowMs, members, ownCertificate }: Facts): Outcome {
+function certificateExpires({ nowMs, members, ownCertificate, isManaged = false }: Facts): Outcome {
   const unseen: SkippedCheck[] = [];
   /** Each distinct certificate, with the URLs that present it. Several URLs often share a certificate or a CA. */
   const usages = new Map<string, { readonly certificate: Certificate; readonly urls: string[] }>();
@@ -339,7 +340,8 @@ function certificateExpires({ nowMs, members, ownCertificate }: Facts): Outcome 
       if (chain.kind === "unknown" && isResponding(member)) {
         unseen.push({ member: memberName(member), why: `${url}: ${chain.why}` });
       }
-      for (const certificate of chain.kind === "known" ? chain.value : []) {
+      for (const [at, presented] of (chain.kind === "known" ? chain.value : []).entries()) {
+        const certificate = isManaged && at === 0 ? withRenewalTime(presented, member) : presented;
         const name = `${certificate.subject} ${certificate.untilMs}`;
         const usage = usages.get(name) ?? { certificate, urls: [] };
         usage.urls.push(url);
@@ -347,29 +349,99 @@ function certificateExpires({ nowMs, members, ownCertificate }: Facts): Outcome 
       }
     }
   }
+  const help = isManaged ? managedRenewalHelp : renewalHelp;
+  const seen = [...usages.values()].map(({ certificate }) => certificate);
   const shown = [...usages.values()].map(({ certificate, urls }) =>
-    expiryFinding(certificate, `at ${listed(urls)}`, nowMs),
+    expiryFinding(
+      certificate,
+      {
+        name: `The certificate ${certificate.subject === "" ? "" : `"${certificate.subject}" `}at ${listed(urls)}`,
+        help: help.member,
+      },
+      nowMs,
+    ),
   );
-  const own = ownCertificate === undefined ? undefined : expiryFinding(ownCertificate, "of --cert", nowMs);
-  return { ...found(...shown, own), unseen };
+  // A CA that a port presents has been reported above.
+  const hidden = members
+    .flatMap((member) => filesFromMetrics(member, isManaged))
+    .filter(({ untilMs, isCa }) => !isCa || !seen.some((one) => one.untilMs === untilMs && one.x509?.ca === true))
+    .map((file) => expiryFinding(file, { name: file.name, help: file.isCa ? help.ca : help.member }, nowMs));
+  const own =
+    ownCertificate &&
+    expiryFinding(
+      ownCertificate,
+      {
+        name: `The certificate "${ownCertificate.subject}" of ${isManaged ? "this client" : "--cert"}`,
+        help: help.own,
+      },
+      nowMs,
+    );
+  return { ...found(...shown, ...hidden, own), unseen };
+}
+
+/**
+ * A managed member's certificate has the start date of its CA, so only the member's metrics give its lifetime. Without them, the
+ * certificate is reported only when it has expired.
+ */
+function withRenewalTime(certificate: Certificate, { metrics }: MemberFacts): Certificate {
+  const seconds =
+    metrics.kind === "known" ? metrics.value.byLabel("litecd_certificate_lifetime_seconds", "use").get("client") : 0;
+  return { ...certificate, fromMs: certificate.untilMs - (seconds ?? 0) * 1_000 };
+}
+
+const overwriteHelp =
+  "Overwrite the certificate file with a renewed certificate. Servers and clients load it for their next connection, " +
+  "without a restart.";
+
+const renewalHelp = {
+  member: overwriteHelp,
+  own: overwriteHelp,
+  ca: "Add a new CA to the file on every member, and issue new certificates from it. Then remove the old CA from the file.",
+};
+
+const managedRenewalHelp = {
+  member:
+    "Members renew their own certificates, so check the member's log and clock. If the certificate is a CA, run 'litectl cert rotate-ca'.",
+  own: "As root, issue a new certificate with 'litectl cert issue'. Then update this client's files or context.",
+  ca: "Run 'litectl cert rotate-ca'.",
+};
+
+/** The files that no port presents, by the label `use` of the expiry metric. */
+const hiddenFiles = [
+  { use: "peer-client", title: "The peer client certificate", flag: "--peer-client-cert-file", isCa: false },
+  { use: "peer-ca", title: "A peer CA", flag: "--peer-trusted-ca-file", isCa: true },
+  { use: "client-ca", title: "A client CA", flag: "--trusted-ca-file", isCa: true },
+] as const;
+
+function filesFromMetrics(member: MemberFacts, isManaged: boolean) {
+  if (member.metrics.kind === "unknown") return [];
+  const expiries = member.metrics.value.byLabel("litecd_certificate_expiry_timestamp_seconds", "use");
+  const lifetimes = member.metrics.value.byLabel("litecd_certificate_lifetime_seconds", "use");
+  return hiddenFiles.flatMap(({ use, title, flag, isCa }) => {
+    const [expiry, lifetime] = [expiries.get(use), lifetimes.get(use)];
+    if (expiry === undefined || lifetime === undefined) return [];
+    const name = `${title} of ${memberName(member)}${isManaged ? "" : ` (${flag})`}`;
+    return [{ name, isCa, fromMs: (expiry - lifetime) * 1_000, untilMs: expiry * 1_000 }];
+  });
 }
 
 /**
  * Returns a finding if a certificate expires soon. A certificate is reported only in the last fifth of its lifetime, so that short-lived
  * certificates do not cause a permanent warning.
  */
-function expiryFinding({ subject, fromMs, untilMs }: Certificate, where: string, nowMs: number): Finding | undefined {
+function expiryFinding(
+  { fromMs, untilMs }: Pick<Certificate, "fromMs" | "untilMs">,
+  { name, help }: { readonly name: string; readonly help: string },
+  nowMs: number,
+): Finding | undefined {
   const leftDays = (untilMs - nowMs) / dayMs;
   const lifeDays = (untilMs - fromMs) / dayMs;
   if (leftDays > Math.min(certificateDaysMin, lifeDays / 5)) return undefined;
-  const date = new Date(untilMs).toISOString().slice(0, 16).replace("T", " ");
   return {
     level: leftDays < Math.min(certificateDaysCritical, lifeDays / 10) ? "critical" : "warning",
-    what: `The certificate "${subject}" ${where} ${leftDays < 0 ? "expired" : "expires"} on ${date} UTC`,
+    what: `${name} ${leftDays < 0 ? "expired" : "expires"} on ${formatUtc(untilMs)}`,
     meaning: "After expiry, new connections that use this certificate fail.",
-    help:
-      "Overwrite the certificate file with a renewed certificate. Servers and clients load it for their next connection, " +
-      "without a restart.",
+    help,
   };
 }
 

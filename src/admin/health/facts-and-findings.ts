@@ -2,6 +2,7 @@
  * The data types of `doctor`. Facts are the data collected from a cluster. Findings are the problems that the checks derive from the facts.
  */
 import type { HashKVResponse, StatusResponse } from "../../../proto/gen/etcd/rpc.js";
+import type { TrustStatusResponse } from "../../../proto/gen/litecd/trust.js";
 import type { PrefixSize } from "../keys/history-size.js";
 import type { Certificate } from "../members/certificates.js";
 import type { Metrics } from "../members/parse-metrics.js";
@@ -43,6 +44,10 @@ export interface Facts {
   readonly keys: Fetched<number> | undefined;
   /** The client certificate of `--cert`, if given. */
   readonly ownCertificate: Certificate | undefined;
+  /** True for a cluster created with `litecd init`. */
+  readonly isManaged?: boolean;
+  /** The CAs and issued certificates of a managed cluster. Only root may read them. */
+  readonly trust?: Fetched<TrustStatusResponse>;
 }
 
 export interface SeparateStores {
@@ -74,7 +79,14 @@ export interface MemberFacts {
   /** How far the member's clock is ahead of the local clock, in ms. Accurate to about a second. */
   readonly clockAheadMs: Fetched<number>;
   /** The certificate chains at the member's https client and peer URLs. */
-  readonly certificates: readonly { readonly url: string; readonly chain: Fetched<readonly Certificate[]> }[];
+  readonly certificates: readonly PortCertificates[];
+}
+
+export interface PortCertificates {
+  readonly url: string;
+  readonly chain: Fetched<readonly Certificate[]>;
+  /** Set for a peer URL. `trustedCas` lists the subjects in the member's CA file, and is empty if they are unknown. */
+  readonly peerPort?: { readonly trustedCas: readonly string[] };
 }
 
 /** A problem that needs attention. */

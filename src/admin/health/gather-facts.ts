@@ -8,7 +8,7 @@ import { status as errors } from "../../../proto/status.js";
 import { type CallOptions, type EtcdClient, isEtcdError } from "../../client/index.js";
 import type { ConnectedCluster } from "../connected-cluster.js";
 import { largestPrefixes } from "../keys/history-size.js";
-import { certificatesAt, ownCertificate } from "../members/certificates.js";
+import { ownCertificate } from "../members/certificates.js";
 import { isPaused } from "../members/disk-shortage.js";
 import { type Page, readPage } from "../members/http-pages.js";
 import {
@@ -29,6 +29,8 @@ import {
   type SeparateStores,
   unknown,
 } from "./facts-and-findings.js";
+import { fetchCertificates, fetchTrust } from "./gather-certificates.js";
+import { reportedRejections } from "./peer-certificate-evidence.js";
 import { findSeparateStores } from "./separate-stores.js";
 
 /** Keys are counted only if there are at least this many leases. */
@@ -72,6 +74,9 @@ async function gatherFrom(probe: Probe, survey: Survey, separateStores: readonly
     quorumEndpoint === undefined
       ? unknown("there is no quorum")
       : await tryFetch(sendProbeWrites(probe, quorumEndpoint));
+  // The check of peer certificates compares the peer traffic in the two scrapes, so they must be apart even without test writes.
+  if (writes.kind === "unknown" && first.some(({ metrics }) => reportedRejections(metrics).length > 0))
+    await delay(writesMsMin);
   const rescraped = await Promise.all(first.map((member) => rescrapeMetrics(probe, member)));
   const hashed = await withHashes(probe, rescraped);
   const queryEndpoint = quorumEndpoint ?? rescraped.find(isResponding)?.endpoint;
@@ -93,6 +98,7 @@ async function gatherFrom(probe: Probe, survey: Survey, separateStores: readonly
         : undefined,
     keys: isMany && callOptions !== undefined ? await tryFetch(countKeys(cluster, callOptions)) : undefined,
     ownCertificate: ownCertificate(cluster.web(cluster.endpoints[0] ?? "")),
+    ...(await fetchTrust(probe, first, quorumEndpoint)),
   };
 }
 
@@ -101,7 +107,7 @@ async function probeMember(probe: Probe, { member, urls, endpoint, status }: Sur
   const silent = unknown("the member is not responding");
   const isVoter = endpoint !== undefined && !isLearner;
   const [certificates, read, page] = await Promise.all([
-    fetchCertificates(probe, [...member.clientURLs, ...member.peerURLs]),
+    fetchCertificates(probe, member),
     isVoter ? tryFetch(timeRead(probe, endpoint)) : silent,
     endpoint === undefined ? undefined : scrapeMetrics(probe, endpoint),
   ]);
@@ -169,19 +175,6 @@ function isShortOfSpace(member: MemberFacts): boolean {
   const isAlarmed =
     member.status.kind === "known" && member.status.value.errors.some((text) => text.includes("NOSPACE"));
   return isAlarmed || (share.kind === "known" && share.value !== undefined);
-}
-
-function fetchCertificates(
-  { cluster, timeoutMs }: Probe,
-  urls: readonly string[],
-): Promise<MemberFacts["certificates"]> {
-  const secure = [...new Set(urls)].filter((url) => url.startsWith("https://"));
-  const { tls } = cluster.web(cluster.endpoints[0] ?? "");
-  return Promise.all(
-    secure.map(async (url) => {
-      return { url, chain: await tryFetch(certificatesAt({ url, tls }, timeoutMs)) };
-    }),
-  );
 }
 
 async function scrapeMetrics(

@@ -15,6 +15,7 @@ import {
   isResponding,
   listed,
   noFindings,
+  rejoinAdvice,
   restoreQuorumAdvice,
   statuses,
   withStatus,
@@ -64,7 +65,7 @@ function noLeader(facts: Facts): Outcome {
   return found(...partitioned);
 }
 
-function clustersDiffer({ clusters }: Facts): Outcome {
+function clustersDiffer({ clusters, isManaged }: Facts): Outcome {
   const [first, ...others] = clusters;
   const otherEndpoints = others.filter(({ clusterId }) => clusterId !== first?.clusterId);
   if (first === undefined || otherEndpoints.length === 0) return noFindings;
@@ -75,12 +76,14 @@ function clustersDiffer({ clusters }: Facts): Outcome {
       "Clients that use all of these endpoints see different keys depending on the endpoint. " +
       `This report covers the cluster of ${first.endpoint}.`,
     help:
-      "Use the endpoints of only one cluster. If these members were meant to form one cluster, check --initial-cluster: " +
-      "they were bootstrapped separately.",
+      "Use the endpoints of only one cluster. If these members were meant to form one cluster, " +
+      (isManaged === true
+        ? "run 'litecd init' on only one of them, and 'litecd join' on the others."
+        : "check --initial-cluster: they were bootstrapped separately."),
   });
 }
 
-function separateStores({ separateStores: pairs = [] }: Facts): Outcome {
+function separateStores({ separateStores: pairs = [], isManaged }: Facts): Outcome {
   const [first, ...more] = pairs;
   if (first === undefined) return noFindings;
   const others = more.map(({ endpoints }) => endpoints.join(" and ")).join("; ");
@@ -94,7 +97,8 @@ function separateStores({ separateStores: pairs = [] }: Facts): Outcome {
       "alone, and a member with existing data ignores --initial-cluster. Using --force-new-cluster can also split a cluster.",
     help:
       "Back up each store with 'litectl snapshot save'. Then keep one store and add the other members to it with " +
-      "'litectl member add', using empty data directories. Alternatively, restore all members from one snapshot.",
+      `'${isManaged === true ? "litecd join" : "litectl member add"}', ` +
+      "using empty data directories. Alternatively, restore all members from one snapshot.",
   });
 }
 
@@ -121,8 +125,11 @@ function memberSilent(facts: Facts): Outcome {
         member: member.name,
         what: `${member.name} is not responding at ${urls}: ${member.status.kind === "unknown" ? member.status.why : ""}`,
         help:
-          `Restart the member and check its log. If its data is lost, run 'litectl member remove ${hexId(member.id)}', ` +
-          "then 'litectl member add'.",
+          facts.isManaged === true
+            ? `Restart the member and check its log. If its data is lost, ${rejoinAdvice(facts)}. If its machine is gone, ` +
+              `run 'litectl member remove ${hexId(member.id)}', then 'litecd join' on a new machine.`
+            : `Restart the member and check its log. If its data is lost, run 'litectl member remove ${hexId(member.id)}', ` +
+              "then 'litectl member add'.",
         helpWithoutQuorum: "Restart the member and check its log.",
       };
     }),
@@ -147,12 +154,17 @@ function impactOfLosing(facts: Facts, { isLearner }: MemberFacts): Pick<Finding,
       };
 }
 
-const joinHelp =
+const managedJoinHelp =
+  "If the member is not running, start it with 'litecd join'. Otherwise check the logs of the member and of the leader. Its disk " +
+  "may be too small for the leader's snapshot.";
+
+const classicJoinHelp =
   "If the member is not running, start it with the settings that 'litectl member add' printed. Otherwise check the " +
   "logs of the member and of the leader. Possible causes are data restored from a different snapshot, or a disk " +
   "that is too small for the leader's snapshot.";
 
-function memberUnstarted({ members }: Facts): Outcome {
+function memberUnstarted({ members, isManaged }: Facts): Outcome {
+  const joinHelp = isManaged === true ? managedJoinHelp : classicJoinHelp;
   return found(
     ...members.map((member): Finding | undefined => {
       if (member.name !== "" || isResponding(member)) return undefined;
@@ -171,7 +183,7 @@ function memberUnstarted({ members }: Facts): Outcome {
   );
 }
 
-function urlUnreachable({ members }: Facts): Outcome {
+function urlUnreachable({ members, isManaged }: Facts): Outcome {
   const wrong = members.filter(isResponding).flatMap((member) => {
     return member.urls.flatMap(({ url, problem }): Finding[] => {
       if (problem === undefined) return [];
@@ -181,7 +193,10 @@ function urlUnreachable({ members }: Facts): Outcome {
           member: memberName(member),
           what: `${memberName(member)} advertises ${url}, which is unreachable from this machine: ${problem}`,
           meaning: "Clients that discover endpoints from the member list cannot reach the member at this URL.",
-          help: "Set --advertise-client-urls to an address that clients can reach, not localhost or 0.0.0.0.",
+          help:
+            isManaged === true
+              ? "Check the network between this machine and the address in the member's --advertise."
+              : "Set --advertise-client-urls to an address that clients can reach, not localhost or 0.0.0.0.",
         },
       ];
     });
@@ -195,7 +210,7 @@ function twoVoters(facts: Facts): Outcome {
     level: "warning",
     what: "The cluster has two voters",
     meaning: "The cluster loses its quorum if either voter fails, so it is less available than a single member.",
-    help: "Add a third member with 'litectl member add'.",
+    help: `Add a third member with '${facts.isManaged === true ? "litecd join" : "litectl member add"}'.`,
     helpWithoutQuorum: restoreQuorumAdvice,
   });
 }
@@ -212,7 +227,10 @@ function learner(facts: Facts): Outcome {
         member: memberName(member),
         what: `${memberName(member)} is a learner and has caught up`,
         meaning: "A learner has the data but does not vote, so it adds no fault tolerance.",
-        help: `Make it a voter with 'litectl member promote ${hexId(member.id)}'.`,
+        help:
+          facts.isManaged === true
+            ? "The cluster promotes a learner automatically. If this finding persists, check the logs of the member and of the leader."
+            : `Make it a voter with 'litectl member promote ${hexId(member.id)}'.`,
         helpWithoutQuorum: restoreQuorumAdvice,
       };
     }),
@@ -244,13 +262,13 @@ function noSpaceHelp(facts: Facts, member: MemberFacts | undefined): AlarmHelp {
 
 const alarmHelp: Readonly<Record<string, (facts: Facts, member: MemberFacts | undefined) => AlarmHelp>> = {
   NOSPACE: noSpaceHelp,
-  CORRUPT: () => ({
+  CORRUPT: (facts) => ({
     meaning:
       "The member's data differs from that of the other members. The cluster refuses all writes to keys and leases " +
       "until the alarm is disarmed.",
     help:
-      "Find the corrupt member with 'litectl endpoint hashkv --cluster', remove it, and add it again with an empty data " +
-      "directory. Then run 'litectl alarm disarm'.",
+      `Find the corrupt member with 'litectl endpoint hashkv --cluster', remove it, and ${rejoinAdvice(facts)}. ` +
+      "Then run 'litectl alarm disarm'.",
   }),
 };
 
@@ -303,9 +321,7 @@ function dataDiffers(facts: Facts): Outcome {
     what: `The data of ${listed(differingNames)} differs from that of ${listed(largestGroup.map(memberName))} at the same revision`,
     meaning:
       "Reads return different results depending on the member. This indicates corruption and does not repair itself.",
-    help:
-      "Back up each member with 'litectl snapshot save'. Then remove the corrupt member and add it again with an empty " +
-      "data directory.",
+    help: `Back up each member with 'litectl snapshot save'. Then remove the corrupt member and ${rejoinAdvice(facts)}.`,
     helpWithoutQuorum: `Back up each member with 'litectl snapshot save'. ${restoreQuorumAdvice}`,
   };
   return { findings: [finding], unseen };

@@ -1,6 +1,7 @@
 /** Reads the certificates that servers present, and this client's own certificate. */
 import { X509Certificate } from "node:crypto";
 import { connect, type DetailedPeerCertificate } from "node:tls";
+import { getLifetime } from "../../certificates/lifetime.js";
 import { type HttpTarget, secureOptions } from "./http-pages.js";
 
 /** A certificate's subject and validity period. Times are in ms since the Unix epoch. */
@@ -8,6 +9,17 @@ export interface Certificate {
   readonly subject: string;
   readonly fromMs: number;
   readonly untilMs: number;
+  readonly x509?: X509Certificate;
+}
+
+export function toCertificate(x509: X509Certificate): Certificate {
+  const { issuedMs, untilMs } = getLifetime(x509);
+  return { subject: commonName(x509.subject) ?? "", fromMs: issuedMs, untilMs, x509 };
+}
+
+/** Returns the common name in a subject or issuer, as Node formats them. */
+export function commonName(name: string | undefined): string | undefined {
+  return /^CN=(.*)$/m.exec(name ?? "")?.[1];
 }
 
 /**
@@ -44,8 +56,7 @@ function toChain(leaf: DetailedPeerCertificate): readonly Certificate[] {
   // A root certificate is its own issuer, so stop at the first certificate that repeats.
   while (certificate?.valid_to !== undefined && !seen.has(certificate.fingerprint256)) {
     seen.add(certificate.fingerprint256);
-    const { valid_from: from, valid_to: until, subject } = certificate;
-    chain.push({ subject: String(subject.CN ?? ""), fromMs: Date.parse(from), untilMs: Date.parse(until) });
+    chain.push(toCertificate(new X509Certificate(certificate.raw)));
     certificate = certificate.issuerCertificate;
   }
   return chain;
@@ -54,11 +65,5 @@ function toChain(leaf: DetailedPeerCertificate): readonly Certificate[] {
 /** Returns the client certificate, or undefined if there is none. Assumes that `checkCertificateFiles` has validated the file. */
 export function ownCertificate({ tls }: HttpTarget): Certificate | undefined {
   const { cert } = secureOptions(tls) as { readonly cert?: string | Buffer };
-  if (cert === undefined) return undefined;
-  const { subject, validFrom, validTo } = new X509Certificate(cert);
-  return {
-    subject: /^CN=(.*)$/m.exec(subject)?.[1] ?? "",
-    fromMs: Date.parse(validFrom),
-    untilMs: Date.parse(validTo),
-  };
+  return cert === undefined ? undefined : toCertificate(new X509Certificate(cert));
 }

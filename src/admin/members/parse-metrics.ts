@@ -24,13 +24,13 @@ export class Metrics {
     return chosen.length === 0 ? undefined : chosen.reduce((sum, [, value]) => sum + value, 0);
   }
 
-  /** Returns the samples of a metric, keyed by the value of one label. */
-  byLabel(name: string, label: string): ReadonlyMap<string, number> {
+  /** Returns the samples of a metric whose labels match `matching`, keyed by the value of one label. */
+  byLabel(name: string, label: string, matching: RegExp = /^/): ReadonlyMap<string, number> {
     const pattern = new RegExp(String.raw`(?:^|,)${label}="((?:[^"\\]|\\.)*)"`);
     const values = new Map<string, number>();
     for (const [labels, value] of this.samples.get(name) ?? []) {
       const text = pattern.exec(labels)?.[1]?.replace(/\\(.)/g, (_, next: string) => (next === "n" ? "\n" : next));
-      if (text !== undefined) values.set(text, value);
+      if (text !== undefined && matching.test(labels)) values.set(text, value);
     }
     return values;
   }

@@ -144,7 +144,7 @@ export function readMetricsFrom(
  * Returns a function that refreshes a gauge family. Each series listed by `present` is set to 1. A series that is no longer listed is set
  * to 0 rather than removed, so that queries can detect the change.
  */
-function presenceGauges<Name extends string>(
+export function presenceGauges<Name extends string>(
   family: Family<Name, Gauge>,
   present: () => readonly Readonly<Record<Name, string>>[],
 ): () => void {

@@ -1,4 +1,5 @@
 /** Definitions of a member's metrics: the etcd metrics that apply to litecd, under the same names, plus a few specific to litecd. */
+import { rejectionsMetric } from "../../base/certificate-rejections.js";
 import { type Collectable, Counter, exponentialBounds, Family, Gauge, Histogram } from "./instruments.js";
 
 interface Definition<Instrument extends Collectable> {
@@ -351,6 +352,21 @@ const definitions = {
     "etcd_network_known_peers",
     ["Local", "Remote"],
     "1 for each known member, including this one.",
+  ),
+  certificateExpirySeconds: gauges(
+    "litecd_certificate_expiry_timestamp_seconds",
+    ["use"],
+    "Unix time of the earliest expiry in each certificate or CA file: client, client-ca, peer, peer-client or peer-ca.",
+  ),
+  certificateLifetimeSeconds: gauges(
+    "litecd_certificate_lifetime_seconds",
+    ["use"],
+    "Time from issue to expiry of the certificate that litecd_certificate_expiry_timestamp_seconds reports.",
+  ),
+  peerCertificateRejected: gauges(
+    rejectionsMetric,
+    ["Remote", "direction", "reason"],
+    "1 while connections with a peer repeatedly fail because of a certificate, otherwise 0.",
   ),
   networkDisconnectedPeers: counters(
     "etcd_network_disconnected_peers_total",

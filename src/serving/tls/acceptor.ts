@@ -29,6 +29,8 @@ export interface Admission {
   readonly onAdmitted?: (socket: TLSSocket, certificate: X509Certificate) => void;
   /** An ALPN protocol that clients may select without a certificate. `serve` takes ownership of their connections. */
   readonly withoutCertificate?: { readonly protocol: string; readonly serve: (socket: TLSSocket) => void };
+  /** Set by the member's metrics. Called with each rejected certificate and the reason that is logged. */
+  onRejected?: (certificate: X509Certificate, problem: string) => void;
 }
 
 /** An admitted TLS connection. */
@@ -125,6 +127,7 @@ export class TlsAcceptor {
     const { credentials, requireCertificate, onAdmitted } = this.options.admission;
     const chain = requireCertificate ? getPresentedChain(socket, handshake.loaded) : [];
     const problem = requireCertificate ? await this.checkClient(socket, chain, handshake) : undefined;
+    if (problem !== undefined && chain[0] !== undefined) this.options.admission.onRejected?.(chain[0], problem);
     if (problem !== undefined) return this.refuse(handshake, problem);
     if (handshake.isDecided || socket.destroyed) return;
     handshake.isDecided = true;

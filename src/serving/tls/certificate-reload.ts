@@ -40,6 +40,11 @@ export interface LoadedCredentials {
   readonly context: SecureContext;
   /** The trusted CA certificates in PEM, or undefined for Node's built-in roots. */
   readonly ca: Buffer | undefined;
+  /** The certificates in the certificate file and in the CA file. A list is empty if there is no such file. */
+  readonly chain: readonly X509Certificate[];
+  readonly trusted: readonly X509Certificate[];
+  /** For a certificate that the member signs itself, the Unix time in ms of its first use. Its start date is that of its CA. */
+  readonly renewedMs: number | undefined;
   /**
    * Certificate chains that clients have presented, keyed by the fingerprint of the leaf certificate. A resumed TLS session includes only
    * the leaf, so the session is verified against the stored chain. A session cannot be resumed after the credentials are reloaded.
@@ -122,10 +127,12 @@ export class Credentials {
       const leaf = checkPair(pair, { cert, key });
       this.warnIfOutsideValidity(pair.cert, leaf.validFrom, leaf.validTo);
     }
-    if (caFile !== undefined && ca !== undefined) parseCertificates(caFile, ca);
+    const chain = pair === undefined || cert === undefined ? [] : parseCertificates(pair.cert, cert);
+    const trusted = caFile === undefined || ca === undefined ? [] : parseCertificates(caFile, ca);
+    const renewedMs = this.sources.contents === undefined ? undefined : this.now();
     const options = { ...secureOptions(protocol), ...definedOptions({ cert, key, ca }) };
     try {
-      return { context: createSecureContext(options), ca, presentedChains: new Map() };
+      return { context: createSecureContext(options), ca, chain, trusted, renewedMs, presentedChains: new Map() };
     } catch (error) {
       throw new TlsRefused(`failed to set up TLS with ${this.paths().join(", ")}: ${errorReason(error)}`);
     }

@@ -29,6 +29,9 @@ export interface DialerOptions {
 export type PeerProtocol = "h2" | "http/1.1";
 
 export class TlsDialer {
+  /** Set by the member's metrics. Called for each connection before its handshake. */
+  onDial: ((socket: TLSSocket, host: string) => void) | undefined;
+  private used: Credentials | undefined;
   private readonly options: DialerOptions;
 
   constructor(options: DialerOptions) {
@@ -36,7 +39,14 @@ export class TlsDialer {
   }
 
   withCheck(check: NonNullable<DialerOptions["check"]>): TlsDialer {
-    return new TlsDialer({ ...this.options, check });
+    const dialer = new TlsDialer({ ...this.options, check });
+    dialer.onDial = (socket, host) => this.onDial?.(socket, host);
+    return dialer;
+  }
+
+  /** Returns the credentials of outgoing connections, or undefined before the first connection. */
+  credentialsInUse(): Credentials | undefined {
+    return this.used;
   }
 
   /** Starts a handshake with `host` (a name or address) over `socket`. Writes are buffered until the handshake completes. */
@@ -52,8 +62,10 @@ export class TlsDialer {
       secureContext: context,
       ALPNProtocols: [protocol],
     });
+    this.used = credentials();
+    this.onDial?.(secured, host);
     if (verify === "none") return secured;
-    // This is the first "secureConnect" listener, so verification runs before any data is read or sent.
+    // This "secureConnect" listener precedes those of the caller, so verification runs before any data is read or sent.
     return secured.once("secureConnect", () => {
       const problem = verifyServer(secured, { host, ca }) ?? this.checkPeer(secured);
       if (problem !== undefined) secured.destroy(problem);

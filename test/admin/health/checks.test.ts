@@ -4,7 +4,19 @@ import { describe, expect, it } from "vitest";
 import { checks, diagnose } from "../../../src/admin/health/diagnosis.js";
 import { type Facts, known, type MemberFacts, unknown } from "../../../src/admin/health/facts-and-findings.js";
 import { diagnosisExitCode, styledText, toReport } from "../../../src/cli/commands/doctor.js";
-import { cluster, dayMs, hash, member, metrics, nowMs, type StatusChange, silent, status } from "./fake-facts.js";
+import {
+  cluster,
+  dayMs,
+  hash,
+  managed,
+  member,
+  metrics,
+  nowMs,
+  rejected,
+  type StatusChange,
+  silent,
+  status,
+} from "./fake-facts.js";
 
 const three = [member(1), member(2), member(3)];
 
@@ -215,6 +227,23 @@ const unhealthyCases: readonly (readonly [check: string, facts: Facts, findings:
     "files-run-out",
     cluster([member(1, { metrics: metrics("os_fd_used 950\nos_fd_limit 1024") })]),
     ["warning files-run-out: m1 has 950 files open, of a maximum of 1,024"],
+  ],
+  [
+    "peer-certificate",
+    cluster([member(1, { metrics: metrics(rejected(2, "dial", "revoked")) }), member(2), member(3)]),
+    [
+      "warning peer-certificate: The peer certificate of m2 (--peer-cert-file) is revoked in --peer-crl-file; m1 rejects it",
+    ],
+  ],
+  [
+    "ca-rotation-open",
+    managed(three, { rotationStartedSeconds: BigInt(nowMs / 1_000) }),
+    ["warning ca-rotation-open: The CA rotation that started on 2026-06-01 12:00 UTC is not finished"],
+  ],
+  [
+    "client-certificate-expires",
+    managed(three, { certificates: [{ user: "ada", expiresSeconds: BigInt((nowMs + dayMs) / 1_000) }] }),
+    ['warning client-certificate-expires: The last client certificate of user "ada" expires on 2026-06-02 12:00 UTC'],
   ],
 ];
 

@@ -1,5 +1,6 @@
 /** Builders of synthetic cluster facts for the tests of `doctor`. Everything is healthy unless a test overrides it. */
 import { type DeepPartial, HashKVResponse, StatusResponse } from "../../../proto/gen/etcd/rpc.js";
+import { TrustStatusResponse } from "../../../proto/gen/litecd/trust.js";
 import { type Facts, known, type MemberFacts, unknown } from "../../../src/admin/health/facts-and-findings.js";
 import { Metrics } from "../../../src/admin/members/parse-metrics.js";
 
@@ -78,4 +79,14 @@ export function cluster(members: readonly MemberFacts[], change: Partial<Facts> 
     ownCertificate: undefined,
     ...change,
   };
+}
+
+/** Returns the facts of a cluster created with `litecd init`. */
+export function managed(members: readonly MemberFacts[], trust: DeepPartial<TrustStatusResponse> = {}): Facts {
+  return cluster(members, { isManaged: true, trust: known(TrustStatusResponse.fromPartial(trust)) });
+}
+
+/** Returns the line with which a member's metrics report a rejected certificate. */
+export function rejected(remote: number | "unknown", direction: "dial" | "accept", reason: string): string {
+  return `litecd_peer_certificate_rejected{Remote="${remote}",direction="${direction}",reason="${reason}"} 1`;
 }

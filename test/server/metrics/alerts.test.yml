@@ -125,3 +125,41 @@ tests:
             exp_annotations:
               summary: "The disk of a is nearly full: 512B free in /d"
               description: The member pauses, or the cluster rejects writes if no quorum has space. Both recover once space is freed.
+  - name: certificates expire or are rejected
+    interval: 1m
+    input_series:
+      # At 30m: 45 of 90 days, 30 of 60 minutes and 31 of 365 days are left. These are healthy.
+      - { series: 'litecd_certificate_expiry_timestamp_seconds{instance="renewed", use="peer"}', values: "3889800x60" }
+      - { series: 'litecd_certificate_lifetime_seconds{instance="renewed", use="peer"}', values: "7776000x60" }
+      - { series: 'litecd_certificate_expiry_timestamp_seconds{instance="hourly", use="peer"}', values: "3600x60" }
+      - { series: 'litecd_certificate_lifetime_seconds{instance="hourly", use="peer"}', values: "3600x60" }
+      - { series: 'litecd_certificate_expiry_timestamp_seconds{instance="a", use="client"}', values: "2680200x60" }
+      - { series: 'litecd_certificate_lifetime_seconds{instance="a", use="client"}', values: "31536000x60" }
+      # 20 of 3650 days, and 2 of 365 days.
+      - { series: 'litecd_certificate_expiry_timestamp_seconds{instance="a", use="peer-ca"}', values: "1729800x60" }
+      - { series: 'litecd_certificate_lifetime_seconds{instance="a", use="peer-ca"}', values: "315360000x60" }
+      - { series: 'litecd_certificate_expiry_timestamp_seconds{instance="b", use="peer"}', values: "174600x60" }
+      - { series: 'litecd_certificate_lifetime_seconds{instance="b", use="peer"}', values: "31536000x60" }
+      - {
+          series: 'litecd_peer_certificate_rejected{instance="a", Remote="7", direction="dial", reason="host"}',
+          values: "1x60",
+        }
+      - {
+          series: 'litecd_peer_certificate_rejected{instance="a", Remote="8", direction="dial", reason="host"}',
+          values: "1x5 0x55",
+        }
+    promql_expr_test:
+      - expr: count by (alertname, instance, use, Remote) (ALERTS{alertstate="firing"})
+        eval_time: 30m
+        exp_samples:
+          - { labels: '{alertname="LitecdCertificateExpires", instance="b", use="peer"}', value: 1 }
+          - { labels: '{alertname="LitecdPeerCertificateRejected", instance="a", Remote="7"}', value: 1 }
+          - { labels: '{alertname="LitecdCertificateExpiresSoon", instance="a", use="peer-ca"}', value: 1 }
+    alert_rule_test:
+      - eval_time: 30m
+        alertname: LitecdCertificateExpiresSoon
+        exp_alerts:
+          - exp_labels: { severity: warning, instance: a, use: peer-ca }
+            exp_annotations:
+              summary: The peer-ca certificate of a expires in 20d 0h 0m 0s
+              description: After expiry, new connections fail. litectl doctor names the certificate and the fix.

@@ -108,6 +108,10 @@ describe("dashboard and rules", () => {
     // A single member has no peer metrics, so create them separately.
     const metrics = createMetrics();
     observePeers(metrics, 1n).roundTrip(2n, 0.001);
+    // A member without TLS has no certificate metrics.
+    metrics.certificateExpirySeconds.labels({ use: "peer" }).set(1);
+    metrics.certificateLifetimeSeconds.labels({ use: "peer" }).set(1);
+    metrics.peerCertificateRejected.labels({ Remote: "2", direction: "dial", reason: "host" }).set(1);
     const linked = parseScrape(await renderMetrics(metrics.all())).shapes;
     const used = new Set([...panelQueries, ...alerts().map(({ expr }) => expr)].flatMap(metricsIn));
     const has = (name: string): boolean => shapes.has(name) || linked.has(name);

@@ -1,0 +1,92 @@
+/** Tests `doctor` and the certificate metrics on a cluster created with `litecd init`. */
+import { writeFileSync } from "node:fs";
+import { join } from "node:path";
+import { afterAll, beforeAll, expect, it, vi } from "vitest";
+import { readPage } from "../../../src/admin/members/http-pages.js";
+import type { Bundle } from "../../../src/certificates/bundle.js";
+import type { EtcdClient } from "../../../src/client/index.js";
+import { parseScrape } from "../../server/metrics/scrape.js";
+import { issue, ManagedCluster } from "../../support/managed.js";
+import { litectl } from "../captured.js";
+
+interface Report {
+  readonly findings: readonly { readonly name: string; readonly what: string; readonly help: string }[];
+  readonly unseen: readonly { readonly name: string }[];
+}
+
+let cluster: ManagedCluster;
+let root: EtcdClient;
+
+beforeAll(async () => {
+  cluster = await ManagedCluster.start(3, ["--unsafe-no-fsync", "--cert-validity=1h"]);
+  root = cluster.connect();
+  await root.raw.auth.userAdd({ name: "ada", options: { noPassword: true } });
+});
+afterAll(() => cluster[Symbol.asyncDispose]());
+
+async function doctor({ ca, cert, key }: Omit<Bundle, "endpoints"> = cluster.admin) {
+  const flags = Object.entries({ cacert: ca, cert, key }).map(([flag, pem]) => {
+    writeFileSync(join(cluster.directory, flag), pem);
+    return `--${flag}=${join(cluster.directory, flag)}`;
+  });
+  const { exitCode, stdout } = await litectl([
+    "doctor",
+    "-w=json",
+    `--endpoints=${cluster.member(0).clientUrl}`,
+    ...flags,
+  ]);
+  const { findings, unseen } = JSON.parse(stdout) as Report;
+  // A busy machine can cause these two findings.
+  return {
+    exitCode,
+    unseen,
+    findings: findings.filter(({ name }) => name !== "network-slow" && name !== "many-elections"),
+  };
+}
+
+it("reports nothing for a healthy cluster, even with short-lived certificates", async () => {
+  expect(await doctor()).toMatchObject({ findings: [], unseen: [] });
+  const { text } = await readPage({ url: cluster.member(0).clientUrl, tls: cluster.admin }, "/metrics", 10_000);
+  const page = parseScrape(text);
+  const hours = ["client", "peer", "client-ca", "peer-ca"].map((use) =>
+    Math.round((page.value("litecd_certificate_lifetime_seconds", { use }) ?? 0) / 3_600),
+  );
+  expect(hours).toEqual([1, 1, 20 * 365 * 24, 20 * 365 * 24]);
+});
+
+it("reports a user's last certificate to root, until the user has a new one", async () => {
+  await issue(root, "ada", 3_600n);
+  expect((await doctor()).findings).toMatchObject([
+    { name: "client-certificate-expires", help: expect.stringContaining("'litectl cert issue ada'") },
+  ]);
+  const renewed = await issue(root, "ada");
+  expect((await doctor()).findings).toEqual([]);
+  const { findings, unseen } = await doctor(renewed);
+  expect(findings).toEqual([]);
+  expect(unseen.map(({ name }) => name)).toEqual(
+    expect.arrayContaining(["ca-rotation-open", "client-certificate-expires"]),
+  );
+});
+
+it("reports a CA rotation until it is finished, and then a member with other CAs", async () => {
+  await root.raw.trust.rotateCa({}, { timeoutMs: 60_000 });
+  const renewed = await issue(root, "root");
+  expect((await doctor()).findings).toMatchObject([
+    { name: "ca-rotation-open", help: expect.stringContaining(`for user "ada". When`) },
+  ]);
+  await cluster.connect(renewed).raw.trust.rotateCa({ finish: true, force: true }, { timeoutMs: 60_000 });
+  expect((await doctor(renewed)).findings).toEqual([]);
+
+  // The third member is replaced by a member of another cluster, which has other CAs.
+  await cluster.member(2).wipe();
+  await cluster.member(2).launch("init").logged();
+  await vi.waitFor(
+    async () =>
+      expect((await doctor(renewed)).findings).toMatchObject([
+        { name: "member-silent", help: expect.stringContaining("'litecd join'") },
+        { name: "peer-certificate", what: expect.stringMatching(/^The peer certificate of m3 was issued by the CA /) },
+        { name: "peer-certificate", what: expect.stringMatching(/^The peer CA file of m3 lacks the CA /) },
+      ]),
+    { timeout: 30_000 },
+  );
+});
