@@ -9,7 +9,9 @@ import { hasNamespaces, type Machine, type MachineProcess, Network } from "../su
 import { realEtcdDirectory } from "../support/real-etcd.js";
 
 const guide = readFileSync(new URL("../../docs/guides/operations.md", import.meta.url), "utf8");
-const [init = "", joinSecond = "", joinThird = "", addContext = ""] = (/```sh\n(.*?)```/s.exec(guide)?.[1] ?? "").split("\n");
+const [init = "", joinSecond = "", joinThird = "", addContext = ""] = (/```sh\n(.*?)```/s.exec(guide)?.[1] ?? "").split(
+  "\n",
+);
 const addresses = [1, 2, 3, 4, 5].map((at) => `10.0.0.${at}`);
 /** Short enough for several renewals, and long enough that a busy machine does not miss one. */
 const shortValidity = "--cert-validity 8s";
@@ -70,14 +72,21 @@ describe.runIf(hasNamespaces).sequential("a cluster created with litecd init", (
   const addHost = async (address: string) => new Host(await network.machine(address), join(directory, address));
   const host = (at: number) => hosts[at] as Host;
   const distribute = (token: string) => hosts.forEach(({ home }) => copyFileSync(token, join(home, "token")));
-  const written = (outcome: "ok" | "failed") => writer.output().split("\n").filter((line) => line.startsWith(outcome));
+  const written = (outcome: "ok" | "failed") =>
+    writer
+      .output()
+      .split("\n")
+      .filter((line) => line.startsWith(outcome));
   async function moreWrites() {
     const before = written("ok").length;
     await expect.poll(() => written("ok").length).toBeGreaterThan(before + 10);
   }
   /** Returns the voters' ids by name. */
   async function voters() {
-    const rows = (await operator.run("litectl member list")).trim().split("\n").map((row) => row.split(", "));
+    const rows = (await operator.run("litectl member list"))
+      .trim()
+      .split("\n")
+      .map((row) => row.split(", "));
     return Object.fromEntries(rows.filter((row) => row.at(-1) === "false").map(([id, , name = ""]) => [name, id]));
   }
 
@@ -153,7 +162,9 @@ describe.runIf(hasNamespaces).sequential("a cluster created with litecd init", (
     expect(await refusal(token.slice(0, -64) + "0".repeat(64))).toContain("the join token is wrong");
     await operator.run(`litectl token revoke ${token.split(".")[2]}`);
     expect(await refusal(token)).toContain("was revoked");
-    expect(await refusal(readFileSync(join(host(0).home, "token"), "utf8").trim())).toContain("the server's CA is not the one");
+    expect(await refusal(readFileSync(join(host(0).home, "token"), "utf8").trim())).toContain(
+      "the server's CA is not the one",
+    );
     expect(Object.keys(await voters())).toHaveLength(5);
   });
 
@@ -174,7 +185,8 @@ describe.runIf(hasNamespaces).sequential("a cluster created with litecd init", (
     await operator.run("litectl role grant-permission reader read writer/ --prefix");
     await operator.run("litectl user grant-role ada reader");
     await operator.run("litectl cert issue ada --output-dir ada");
-    const etcdctl = "etcdctl --endpoints https://10.0.0.1:2379 --cacert ada/ca.pem --cert ada/ada.pem --key ada/ada-key.pem";
+    const etcdctl =
+      "etcdctl --endpoints https://10.0.0.1:2379 --cacert ada/ca.pem --cert ada/ada.pem --key ada/ada-key.pem";
     expect(await operator.run(`${etcdctl} get writer/0`)).toBe("writer/0\n\n");
     expect((await operator.spawn(`${etcdctl} put writer/0 x`).exited).stderr).toContain("permission denied");
     writer.child.stdin.end();

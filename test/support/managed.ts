@@ -179,10 +179,13 @@ export class ManagedCluster implements AsyncDisposable {
 /** Issues a client certificate through the Trust service. An empty `user` gives a certificate without a common name. */
 export async function issue(root: EtcdClient, user: string, ttlSeconds = 0n) {
   const key = createKey();
-  const { certificate, ca, info } = await root.raw.trust.certificateIssue({
-    user,
-    publicKey: publicKeyOf(key),
-    ttlSeconds,
-  }, { timeoutMs: 60_000 });
+  const { certificate, ca, info } = await root.raw.trust.certificateIssue(
+    {
+      user,
+      publicKey: publicKeyOf(key),
+      ttlSeconds,
+    },
+    { timeoutMs: 60_000 },
+  );
   return { ca, cert: certificate, key, serial: info?.serial ?? "" };
 }

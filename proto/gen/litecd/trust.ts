@@ -37,6 +37,8 @@ export interface ClientCertificate {
   revoked: boolean;
   /** True if the issuer is the CA that an unfinished rotation replaces. */
   previousCa: boolean;
+  /** 0 if unknown. */
+  createdSeconds: bigint;
 }
 
 export interface TokenCreateRequest {
@@ -222,7 +224,15 @@ export const JoinToken: MessageFns<JoinToken> = {
 };
 
 function createBaseClientCertificate(): ClientCertificate {
-  return { serial: "", user: "", description: "", expiresSeconds: 0n, revoked: false, previousCa: false };
+  return {
+    serial: "",
+    user: "",
+    description: "",
+    expiresSeconds: 0n,
+    revoked: false,
+    previousCa: false,
+    createdSeconds: 0n,
+  };
 }
 
 export const ClientCertificate: MessageFns<ClientCertificate> = {
@@ -247,6 +257,12 @@ export const ClientCertificate: MessageFns<ClientCertificate> = {
     }
     if (message.previousCa !== false) {
       writer.uint32(48).bool(message.previousCa);
+    }
+    if (message.createdSeconds !== 0n) {
+      if (BigInt.asIntN(64, message.createdSeconds) !== message.createdSeconds) {
+        throw new globalThis.Error("value provided for field message.createdSeconds of type int64 too large");
+      }
+      writer.uint32(56).int64(message.createdSeconds);
     }
     return writer;
   },
@@ -312,6 +328,14 @@ export const ClientCertificate: MessageFns<ClientCertificate> = {
             message.previousCa = reader.bool();
             continue;
           }
+          case 7: {
+            if (tag !== 56) {
+              break;
+            }
+
+            message.createdSeconds = reader.int64() as bigint;
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -337,6 +361,9 @@ export const ClientCertificate: MessageFns<ClientCertificate> = {
       : 0n;
     message.revoked = object.revoked ?? false;
     message.previousCa = object.previousCa ?? false;
+    message.createdSeconds = (object.createdSeconds !== undefined && object.createdSeconds !== null)
+      ? BigInt(object.createdSeconds)
+      : 0n;
     return message;
   },
 };

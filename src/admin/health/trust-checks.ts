@@ -44,12 +44,13 @@ function rotationOpen(trust: TrustStatusResponse): readonly Finding[] {
 
 const noticeMs = 30 * 86_400_000;
 
-/** Reports each holder whose last certificate expires soon. */
+/** Reports each holder whose last certificate expires soon. A short-lived certificate counts only in the last fifth of its lifetime. */
 function clientCertificateExpires(trust: TrustStatusResponse, { nowMs }: Facts): readonly Finding[] {
   return [...byHolder(trust)].flatMap(([holder, held]): readonly Finding[] => {
     const last = held.reduce((latest, one) => (one.expiresSeconds > latest.expiresSeconds ? one : latest));
     const untilMs = Number(last.expiresSeconds) * 1_000;
-    if (untilMs - nowMs > noticeMs) return [];
+    const lifetimeMs = untilMs - Number(last.createdSeconds) * 1_000;
+    if (untilMs - nowMs > Math.min(noticeMs, lifetimeMs / 5)) return [];
     return [
       {
         level: "warning",

@@ -5,6 +5,7 @@
 import { X509Certificate } from "node:crypto";
 import type { Authorities, CaFile } from "../../certificates/ca-file.js";
 import { keyDigest } from "../../certificates/issue.js";
+import { getLifetime } from "../../certificates/lifetime.js";
 import { type JoinToken, secretDigest } from "./join-token.js";
 
 export interface TrustDocument {
@@ -28,6 +29,8 @@ export interface CertificateRecord {
   readonly serial: string;
   readonly user: string;
   readonly description: string;
+  /** Undefined for a certificate that was signed offline. */
+  readonly createdSeconds?: number;
   readonly expiresSeconds: number;
   readonly revoked: boolean;
   /** The {@link caId} of the issuer. */
@@ -62,8 +65,18 @@ export function certificateRecord(
   cert: string,
   { user, description, issuer }: { readonly user: string; readonly description: string; readonly issuer: string },
 ): CertificateRecord {
-  const serial = normalizeSerial(new X509Certificate(cert).serialNumber);
-  return { serial, user, description, expiresSeconds: expirySeconds(cert), revoked: false, ca: caId(issuer) };
+  const parsed = new X509Certificate(cert);
+  const serial = normalizeSerial(parsed.serialNumber);
+  const createdSeconds = getLifetime(parsed).issuedMs / 1000;
+  return {
+    serial,
+    user,
+    description,
+    createdSeconds,
+    expiresSeconds: expirySeconds(cert),
+    revoked: false,
+    ca: caId(issuer),
+  };
 }
 
 export function hasExpired({ expiresSeconds }: TokenRecord | CertificateRecord, nowMs: number): boolean {

@@ -109,13 +109,14 @@ async function certificateIssue(parts: TrustParts, request: trust.CertificateIss
       const issuer = currentCa(certificates.ca, "client");
       if (issuer.cert !== document.authorities.current.client) throw rotating();
       // After a conflict, reuse the certificate unless the CA has changed.
-      if (ca !== issuer.cert) certificate = await issueCertificate(issuer, {
-        ...validFor(ttlMs === 0 ? clientValidityMs : ttlMs, nowMs),
-        publicKey: validPublicKey(request.publicKey),
-        commonName: user === "" ? undefined : user,
-        hosts: [],
-        usages: ["client"],
-      });
+      if (ca !== issuer.cert)
+        certificate = await issueCertificate(issuer, {
+          ...validFor(ttlMs === 0 ? clientValidityMs : ttlMs, nowMs),
+          publicKey: validPublicKey(request.publicKey),
+          commonName: user === "" ? undefined : user,
+          hosts: [],
+          usages: ["client"],
+        });
       ca = issuer.cert;
       const record = certificateRecord(certificate, { user, description, issuer: ca });
       return withRecords(document, { certificates: [record] }, nowMs);
@@ -214,8 +215,16 @@ function wireToken({ id, description, createdSeconds, expiresSeconds }: TokenRec
 }
 
 function wireCertificate(record: CertificateRecord, currentCaId: string): trust.ClientCertificate {
-  const { serial, user, description, expiresSeconds, revoked, ca } = record;
-  return { serial, user, description, expiresSeconds: BigInt(expiresSeconds), revoked, previousCa: ca !== currentCaId };
+  const { serial, user, description, createdSeconds = 0, expiresSeconds, revoked, ca } = record;
+  return {
+    serial,
+    user,
+    description,
+    createdSeconds: BigInt(createdSeconds),
+    expiresSeconds: BigInt(expiresSeconds),
+    revoked,
+    previousCa: ca !== currentCaId,
+  };
 }
 
 const descriptionLengthMax = 200;

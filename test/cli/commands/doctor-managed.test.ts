@@ -54,12 +54,8 @@ it("reports nothing for a healthy cluster, even with short-lived certificates", 
   expect(hours).toEqual([1, 1, 20 * 365 * 24, 20 * 365 * 24]);
 });
 
-it("reports a user's last certificate to root, until the user has a new one", async () => {
-  await issue(root, "ada", 3_600n);
-  expect((await doctor()).findings).toMatchObject([
-    { name: "client-certificate-expires", help: expect.stringContaining("'litectl cert issue ada'") },
-  ]);
-  const renewed = await issue(root, "ada");
+it("does not report a new short-lived client certificate, and skips the checks that need root for other users", async () => {
+  const renewed = await issue(root, "ada", 3_600n);
   expect((await doctor()).findings).toEqual([]);
   const { findings, unseen } = await doctor(renewed);
   expect(findings).toEqual([]);
