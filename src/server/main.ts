@@ -80,8 +80,11 @@ export async function main(world: World, load: () => Promise<Program> = loadServ
   }
 }
 
+function readFile(path: string): string {
+  return decodeText(readFileSync(path));
+}
+
 async function parseCommandLine({ argv, env, stderr }: World): Promise<ManagedParse> {
-  const readFile = (path: string): string => decodeText(readFileSync(path));
   const sources = { argv: argv.slice(2), env, readFile, defaultHost, isAtTerminal: stderr.isTTY === true };
   const [command, ...words] = sources.argv;
   if (command !== "init" && command !== "join") return { parsed: parseConfig(sources) };

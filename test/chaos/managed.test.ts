@@ -171,7 +171,7 @@ describe.runIf(hasNamespaces).sequential("a cluster created with litecd init", (
   it("comes back after all members were off until their certificates had expired", async () => {
     await operator.run("litectl token create --file token");
     distribute(join(operator.home, "token"));
-    await Promise.all(hosts.map((each) => each.server?.stop()));
+    await Promise.all(hosts.map(async (each) => each.server?.stop()));
     const expiryMs = Date.now() + 9000;
     await expect.poll(() => Date.now()).toBeGreaterThan(expiryMs);
     rmSync(host(0).dataDir, { recursive: true });

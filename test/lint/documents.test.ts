@@ -24,8 +24,8 @@ const scripts = Object.keys((JSON.parse(read("package.json")) as { scripts: Reco
 /** Returns the paths in backticks that end in a slash or a source file extension, excluding patterns and placeholders. */
 function pathsIn(text: string): string[] {
   const quoted = [...text.matchAll(/`([\w./-]+(?:\/|\.(?:ts|mjs|json|md)))`/g)].map(([, path]) => path ?? "");
-  // origin.json and admin.json are in a member's data directory.
-  return quoted.filter((path) => !path.startsWith("/") && !/(?:origin|admin)\.json$/.test(path));
+  // These files are in a member's data directory.
+  return quoted.filter((path) => !path.startsWith("/") && !/(?:origin|admin|ca|member)\.json$/.test(path));
 }
 
 /** The anchors that GitHub makes from the headings. */

@@ -3,14 +3,15 @@ import { describe, expect, it } from "vitest";
 import { GuessLimit } from "../../../src/server/managed/guess-limit.js";
 import { withoutExpired } from "../../../src/server/managed/trust-document.js";
 
+const certificate = (expiresSeconds: number, revoked: boolean) => {
+  return { serial: `${expiresSeconds}`, user: "", description: "", ca: "", expiresSeconds, revoked };
+};
+const token = (expiresSeconds: number) => {
+  return { id: "", secretDigest: "", description: "", createdSeconds: 0, expiresSeconds };
+};
+
 describe("dropping expired records", () => {
   const authorities = { generation: 1, current: { peer: "", client: "" } };
-  const certificate = (expiresSeconds: number, revoked: boolean) => {
-    return { serial: `${expiresSeconds}`, user: "", description: "", ca: "", expiresSeconds, revoked };
-  };
-  const token = (expiresSeconds: number) => {
-    return { id: "", secretDigest: "", description: "", createdSeconds: 0, expiresSeconds };
-  };
 
   it("retains revocations, because the clock may be wrong", () => {
     const certificates = [certificate(5, false), certificate(6, true), certificate(11, false)];
