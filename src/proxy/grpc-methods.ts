@@ -84,8 +84,8 @@ export function proxyMethods(parts: ProxyParts): ReadonlyMap<string, Method> {
 }
 
 /**
- * A member would attribute a forwarded Trust call to the proxy's certificate. If that certificate were root's, every client of the proxy
- * could obtain a join token, and with it the CA keys.
+ * A member checks the caller's certificate so that a revocation or a CA rotation does not lock the caller out. In a forwarded call, it
+ * would see the proxy's certificate instead. The proxy's own port may also be plaintext, which would expose join tokens.
  */
 function refuseTrustCall(path: string): Method {
   const message =
