@@ -27,6 +27,8 @@ export function errorText(error: unknown): string {
 /** Returns the underlying cause of a deadline error, such as a refused connection, if the client recorded a cause. */
 export function deadlineCause(error: unknown): string | undefined {
   if (!isEtcdError(error) || errorText(error) !== deadlineText) return undefined;
+  // If several endpoints failed, only the client's own message lists each endpoint with its reason.
+  if (error.cause instanceof AggregateError) return withFlagNames(error.message);
   const endpoint = error.endpoint === undefined ? "" : `${error.endpoint}: `;
   const cause = error.cause instanceof Error ? error.cause.message : "";
   if (error.message === deadlineText && cause === "") return undefined;
