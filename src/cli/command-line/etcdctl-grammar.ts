@@ -81,7 +81,9 @@ export function programName(path: readonly string[]): string | undefined {
 const programNames: ReadonlyMap<string, string> = new Map([
   ["", "etcdctl"],
   ["utl", "etcdutl"],
+  ["cert", "litectl cert"],
   ["context", "litectl context"],
+  ["token", "litectl token"],
 ]);
 
 /** Returns the flags that the command or topic at `path` accepts. Loads the command. */

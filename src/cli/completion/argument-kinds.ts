@@ -11,7 +11,7 @@ export interface Candidate {
 }
 
 /** The kinds of candidates that are fetched from the cluster. */
-export type Source = "keys" | "leases" | "members" | "roles" | "users";
+export type Source = "certificates" | "keys" | "leases" | "members" | "roles" | "tokens" | "users";
 
 /** How to complete an argument or a flag value. */
 export type WordKind =
@@ -54,8 +54,10 @@ const argumentKinds: Readonly<Record<string, WordKind>> = {
   prefix: cluster("keys"),
   range_end: cluster("keys"),
   "role name": cluster("roles"),
+  "serial or file": cluster("certificates"),
   shell: words(...shells),
   to: cluster("keys"),
+  "token ID": cluster("tokens"),
   "transferee-member-id": cluster("members"),
   "user name": cluster("users"),
 };
@@ -66,6 +68,7 @@ export function argumentKind(name = ""): WordKind {
 }
 
 const valueKinds: Readonly<Record<string, WordKind>> = {
+  bundle: files,
   "confirm-context": { kind: "contexts" },
   context: { kind: "contexts" },
   consistency: words("l", "s"),
@@ -90,6 +93,7 @@ const valueKinds: Readonly<Record<string, WordKind>> = {
 export function valueKind(command: string, flag: string, isBoolean: boolean): WordKind {
   if (isBoolean) return words("true", "false");
   if (/(?:^|-)(?:cert|key|cacert)$/u.test(flag)) return files;
+  if (flag === "from" && command.startsWith("context ")) return files;
   if (flag === "format") return words(...(command === "export" ? exportFormats : inputFormats));
   return valueKinds[flag] ?? nothing;
 }

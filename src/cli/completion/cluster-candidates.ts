@@ -1,6 +1,6 @@
 /**
- * Fetches completion candidates from the cluster: keys, members, leases, users and roles. This module is loaded on demand because it
- * imports the client.
+ * Fetches completion candidates from the cluster: keys, members, leases, users, roles, certificates and tokens. This module is loaded on
+ * demand because it imports the client.
  *
  * Keys are completed one level at a time, like paths. A level is the start of a key, up to the first slash after the typed text. For
  * example, if `con` is typed, the level of `config/web/port` is `config/`.
@@ -180,6 +180,14 @@ const sources: Readonly<Record<Source, CandidateFetcher>> = {
   leases: async (raw, _, limit) => {
     const { leases } = await raw.lease.leaseLeases({}, limit);
     return completeList(leases.map(({ ID }) => ({ word: leaseId(ID), note: "" })));
+  },
+  certificates: async (raw, _, limit) => {
+    const valid = (await raw.trust.trustStatus({}, limit)).certificates.filter(({ revoked }) => !revoked);
+    return completeList(valid.map(({ serial, user }) => ({ word: serial, note: named(user)[0]?.word ?? "" })));
+  },
+  tokens: async (raw, _, limit) => {
+    const { tokens } = await raw.trust.trustStatus({}, limit);
+    return completeList(tokens.map(({ id, description }) => ({ word: id, note: named(description)[0]?.word ?? "" })));
   },
   roles: async (raw, _, limit) => completeList((await raw.auth.roleList({}, limit)).roles.flatMap(named)),
   users: async (raw, _, limit) => completeList((await raw.auth.userList({}, limit)).users.flatMap(named)),

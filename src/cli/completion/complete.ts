@@ -130,6 +130,9 @@ async function completeWord(kind: WordKind, found: ResolvedLine, partial: string
       return startingWith(partial, candidates);
     }
     case "cluster":
+      // `cert revoke` takes a serial number or a file.
+      if (kind.source === "certificates" && /[^\da-f]/.test(partial))
+        return { candidates: [], directive: Directive.Files };
       return completeFromCluster(kind.source, found, partial);
     case "files":
       return { candidates: [], directive: Directive.Files };

@@ -61,11 +61,11 @@ function withLineFeed(line: string): string {
 }
 
 /**
- * Returns whether a line is safe to save, meaning that it cannot contain a password. A line with a leading space is not saved, as in other
- * shells. A line with an unknown command is not saved either, because it may be a password typed at the wrong prompt.
+ * Returns whether a line is safe to save, meaning that it cannot contain a password or a join token. A line with a leading space is not
+ * saved, as in other shells. A line with an unknown command is not saved either, because it may be a password typed at the wrong prompt.
  */
 export function isSafeToSave(config: Config, line: string): boolean {
-  if (/^\s|passw|secret|token|credential/i.test(line)) return false;
+  if (/^\s|passw|secret|token|credential|litecd1\./i.test(line)) return false;
   try {
     const { path, words, unknown } = resolveCommand(config, splitShellWords(line));
     if (path.length === 0 || unknown !== undefined) return false;

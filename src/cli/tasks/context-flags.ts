@@ -11,6 +11,10 @@ import { type FlagValue, flagValues, globalFlags } from "../command-line/flags.j
 import { badArguments } from "../failure.js";
 
 export const contextOwnFlags = {
+  from: Flags.string({
+    summary: "bundle with the endpoints and certificates, such as admin.json; - is stdin",
+    default: "",
+  }),
   "password-command": Flags.string({ summary: "command that prints the password of --user", default: "" }),
   protected: Flags.boolean({ summary: "require typing the context's name before deleting or overwriting data" }),
 };
@@ -68,7 +72,7 @@ async function check(context: Context, given: ReadonlyMap<string, FlagValue>): P
   checkCertificateFiles(target, new Map([...given].filter(([, value]) => value !== "")));
 }
 
-function connectionValues({ endpoints, cacert = "", cert = "", key = "" }: Context) {
+export function connectionValues({ endpoints, cacert = "", cert = "", key = "" }: Context) {
   return { ...flagValues(globalFlags, new Map()), endpoints, cacert, cert, key };
 }
 

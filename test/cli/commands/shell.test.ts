@@ -67,6 +67,7 @@ describe("the history", () => {
     [
       ["user add bob:hunter2", "us a bob:hunter2", "get a --user root:hunter2", "get a --user=root:hunter2"],
       ["get a --password hunter2", "put db/password hunter2", "get a --auth-jwt-token x", "put API_SECRET x"],
+      ["tok rev litecd1.ab.cd.ef"],
       ["hunter2", " get a", "put 'a", "usr add bob:hunter2", "make-mirror x --dest-user a:hunter2", ""],
     ].flat(),
   )("does not save %j, which may contain a password", (line) => {

@@ -8,7 +8,8 @@ import { writeOut } from "../../terminal/streams.js";
 
 export default class ContextRemove extends BaseCommand<typeof ContextRemove> {
   static override summary = "Removes a context";
-  static override description = 'Removes a context.\n\n-w json prints {context, outcome: "removed"}.';
+  static override description =
+    'Removes a context, and the certificates and key that were stored for it from a bundle.\n\n-w json prints {context, outcome: "removed"}.';
   static override args = { context: Args.string({ required: true }) };
 
   protected async execute({ args }: Call<typeof ContextRemove>): Promise<void> {
@@ -16,8 +17,9 @@ export default class ContextRemove extends BaseCommand<typeof ContextRemove> {
     if (name === undefined || args.length !== 1)
       throw badArguments("'context remove' takes one argument: the context name");
     const printer = await this.reportPrinter();
-    const { changeContexts, getContext } = await import("../../../admin/connection/contexts.js");
-    await changeContexts(({ contexts, current }) => {
+    const { getContext } = await import("../../../admin/connection/contexts.js");
+    const { changeContextsAndFiles } = await import("../../../admin/credentials/context-files.js");
+    await changeContextsAndFiles(({ contexts, current }) => {
       getContext(name, { contexts });
       const { [name]: _, ...others } = contexts;
       return { ...(current === undefined || current === name ? {} : { current }), contexts: others };

@@ -10,10 +10,11 @@ export default class ContextSet extends BaseCommand<typeof ContextSet> {
   static override summary = "Changes the settings of a context";
   static override description =
     "Takes the flags of 'context add' and changes only the given settings. An empty value clears a setting. Setting\n" +
-    "--user clears the previous --password-command.\n\n" +
+    "--user clears the previous --password-command. --from replaces the certificates and the key, and keeps the endpoints.\n\n" +
     '-w json prints {context, outcome: "set"}.';
   static override examples = [
     "litectl context set prod --endpoints https://10.1.0.7:2379,https://10.1.0.8:2379",
+    "litectl cert issue root --bundle - | litectl context set prod --from -",
     "litectl context set staging --protected=false --cacert ''",
   ];
   static override args = { context: Args.string({ required: true }) };
@@ -24,18 +25,19 @@ export default class ContextSet extends BaseCommand<typeof ContextSet> {
     if (name === undefined || args.length !== 1)
       throw badArguments("'context set' takes one argument: the context name");
     const printer = await this.reportPrinter();
-    const { changeContexts, getContext, readContexts } = await import("../../../admin/connection/contexts.js");
+    const { getContext, readContexts } = await import("../../../admin/connection/contexts.js");
+    const { changeContextsAndFiles } = await import("../../../admin/credentials/context-files.js");
+    const { checkUnchanged, contextFromBundle } = await import("../../tasks/context-bundle.js");
     const before = getContext(name, readContexts());
-    const context = await buildContext(this.given, before);
-    await changeContexts((known) => {
-      // Another process may have changed the context since it was read and validated above.
-      if (JSON.stringify(getContext(name, known)) !== JSON.stringify(before)) {
-        throw badArguments(
-          `another process changed context ${name} at the same time: check its settings and try again`,
-        );
-      }
+    using imported = this.given.has("from")
+      ? await contextFromBundle(this.given, { before, findsEndpoints: false })
+      : undefined;
+    const context = imported?.context ?? (await buildContext(this.given, before));
+    await changeContextsAndFiles((known) => {
+      checkUnchanged(name, known, before);
       return { ...known, contexts: { ...known.contexts, [name]: context } };
     });
+    if (imported?.warning !== undefined) await writeError(imported.warning);
     const isKnown = await recordClusterIdentity(name, context);
     await writeOut(
       printer.print({ kind: "report", text: `Context ${name} set\n`, data: { context: name, outcome: "set" } }),
