@@ -1,7 +1,7 @@
 /** The environment for a guide's console sessions: a temporary home directory, litecd and litectl on PATH, and named terminals. */
-import { chmod, mkdir, mkdtemp, rm, writeFile } from "node:fs/promises";
+import { chmod, copyFile, mkdir, mkdtemp, rm, writeFile } from "node:fs/promises";
 import { tmpdir } from "node:os";
-import { join } from "node:path";
+import { basename, join } from "node:path";
 import { inShell, litecd, litectl, type Program } from "../support/member.js";
 import { type Step, type Substitutions, Terminal } from "./transcript.js";
 
@@ -26,6 +26,11 @@ export class Sandbox implements AsyncDisposable {
       await chmod(file, 0o755);
     }
     return sandbox;
+  }
+
+  /** Copies a file into the home directory, where the terminals start. */
+  async addFile(path: string): Promise<void> {
+    await copyFile(path, join(this.home, basename(path)));
   }
 
   /** Sets a variable in the terminals that open after this call. */

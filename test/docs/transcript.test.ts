@@ -5,6 +5,7 @@ import { fileURLToPath } from "node:url";
 import { expect, it } from "vitest";
 import { computeClusterId, computeMemberId } from "../../src/server/config/bootstrap-checks.js";
 import { freePorts } from "../support/free-ports.js";
+import { ManagedCluster } from "../support/managed.js";
 import { etcdIn, litecd, Member, residentLitecd } from "../support/member.js";
 import { isInstalled } from "../support/programs.js";
 import { realEtcdDirectory } from "../support/real-etcd.js";
@@ -44,6 +45,11 @@ it.for(sessions)("docs/guides/%s shows the real output", { timeout: 300_000 }, a
   if (name === "moving.md")
     return await runMigrationGuide(sandbox, steps, { from: etcdIn(realEtcdDirectory), to: residentLitecd });
   if (name === "operations.md") return await sandbox.run(steps, await operationsAddresses());
+  if (name === "certificates.md") {
+    await using cluster = await ManagedCluster.start(3);
+    await sandbox.addFile(cluster.adminFile);
+    return await sandbox.run(steps, new Substitutions());
+  }
   if (steps[0]?.input?.startsWith("litecd ")) return await sandbox.run(steps, new Substitutions());
   // A guide that does not begin by starting a server assumes one at the default address.
   await using member = await Member.create(litecd);

@@ -48,6 +48,7 @@ export function parseSteps(text: string): Step[] {
 /** Output that varies between runs. If `isStable` is set, a value in the guide must match the same actual value everywhere. */
 const variables: Readonly<Record<string, { readonly pattern: string; readonly isStable: boolean }>> = {
   id: { pattern: String.raw`\b[0-9a-f]{12,16}\b`, isStable: true },
+  token: { pattern: String.raw`(?<=^Token |token revoke )[0-9a-f]{8}\b`, isStable: true },
   number: { pattern: String.raw`\b\d{17,20}\b`, isStable: true },
   sum: { pattern: String.raw`\b\d{5,10}(?=, \d+(?:, -1)?$)`, isStable: true },
   endpoint: { pattern: String.raw`127\.0\.0\.1:\d+`, isStable: true },
