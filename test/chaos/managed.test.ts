@@ -139,7 +139,7 @@ describe.runIf(hasNamespaces).sequential("a cluster created with litecd init", (
     await Promise.all(hosts.map((each) => each.logged("renewed this member's certificates")));
     await operator.run("litectl cert rotate-ca --yes");
     await operator.run("litectl cert issue root --bundle new.json");
-    await operator.run("litectl context add prod --from new.json");
+    await operator.run("litectl context set prod --from new.json");
     await moreWrites();
     writer.child.stdin.write(`${join(operator.home, "new.json")}\n`);
     await expect.poll(() => writer.output()).toContain("switched");
@@ -184,9 +184,8 @@ describe.runIf(hasNamespaces).sequential("a cluster created with litecd init", (
     await operator.run("litectl role add reader");
     await operator.run("litectl role grant-permission reader read writer/ --prefix");
     await operator.run("litectl user grant-role ada reader");
-    await operator.run("litectl cert issue ada --output-dir ada");
-    const etcdctl =
-      "etcdctl --endpoints https://10.0.0.1:2379 --cacert ada/ca.pem --cert ada/ada.pem --key ada/ada-key.pem";
+    await operator.run("litectl cert issue ada");
+    const etcdctl = "etcdctl --endpoints https://10.0.0.1:2379 --cacert ada-ca.crt --cert ada.crt --key ada.key";
     expect(await operator.run(`${etcdctl} get writer/0`)).toBe("writer/0\n\n");
     expect((await operator.spawn(`${etcdctl} put writer/0 x`).exited).stderr).toContain("permission denied");
     writer.child.stdin.end();

@@ -29,8 +29,9 @@ export interface CertificateRecord {
   readonly serial: string;
   readonly user: string;
   readonly description: string;
-  /** Undefined for a certificate that was signed offline. */
+  /** These two are undefined for a certificate that was signed offline. */
   readonly createdSeconds?: number;
+  readonly fingerprint?: string;
   readonly expiresSeconds: number;
   readonly revoked: boolean;
   /** The {@link caId} of the issuer. */
@@ -39,6 +40,11 @@ export interface CertificateRecord {
 
 export function caId(cert: string): string {
   return keyDigest(cert).slice(0, 16);
+}
+
+/** Returns the first 128 bits of a certificate's SHA-256 digest. */
+export function fingerprintOf({ fingerprint256 }: X509Certificate): string {
+  return fingerprint256.replaceAll(":", "").slice(0, 32);
 }
 
 export function publicPart({ generation, current, next, previous }: CaFile): Authorities {
@@ -73,6 +79,7 @@ export function certificateRecord(
     user,
     description,
     createdSeconds,
+    fingerprint: fingerprintOf(parsed),
     expiresSeconds: expirySeconds(cert),
     revoked: false,
     ca: caId(issuer),

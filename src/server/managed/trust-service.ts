@@ -1,5 +1,5 @@
 /** The Trust service of a managed member: join tokens, client certificates and CA rotation. Only root may call it. */
-import { createPublicKey, type KeyObject } from "node:crypto";
+import { createPublicKey, type KeyObject, type X509Certificate } from "node:crypto";
 import type * as trust from "../../../proto/gen/litecd/trust.js";
 import { Code, status, WireError } from "../../../proto/status.js";
 import { currentCa } from "../../certificates/ca-file.js";
@@ -10,15 +10,16 @@ import type { GuardedDependencies } from "../api/dependencies.js";
 import { headerNow, type TrustHandlers } from "../api/types.js";
 import type { Caller } from "../state/auth-types.js";
 import { type CaRotation, precondition } from "./ca-rotation.js";
+import { issuedBy } from "./client-check.js";
 import { createToken, formatToken } from "./join-token.js";
 import type { MemberCertificates } from "./member-certificates.js";
 import type { OpenConnections } from "./open-connections.js";
-import { issuedBy } from "./port-security.js";
 import {
   type CertificateRecord,
   caId,
   certificateRecord,
   expirySeconds,
+  fingerprintOf,
   hasExpired,
   normalizeSerial,
   type TokenRecord,
@@ -164,8 +165,9 @@ function unrecorded(serial: string, { authorities: { current } }: TrustDocument)
 async function rotateCa(parts: TrustParts, { finish, force }: trust.RotateCaRequest, call: Call) {
   const { rotation, audit, clients, clock } = parts;
   if (force && !finish) throw invalid("--force requires --finish");
+  const own = clients.certificateOf(call.context.remote);
+  if (!finish && own !== undefined) assertSurvivesRotation(own, await parts.store.latest(call.context));
   const check = (document: TrustDocument): void => {
-    const own = clients.certificateOf(call.context.remote);
     if (own !== undefined && !issuedBy([document.authorities.current.client])(own)) {
       throw precondition(
         "your own certificate is from the previous CA: get a new one with 'litectl cert issue', and finish with that",
@@ -186,6 +188,15 @@ async function rotateCa(parts: TrustParts, { finish, force }: trust.RotateCaRequ
     finish ? rotation.finish(check, call.context) : rotation.start(call.context),
   );
   return {};
+}
+
+function assertSurvivesRotation(own: X509Certificate, { authorities, certificates }: TrustDocument): void {
+  const ownFingerprint = fingerprintOf(own);
+  if (authorities.previous !== undefined || certificates.some(({ fingerprint }) => fingerprint === ownFingerprint))
+    return;
+  throw precondition(
+    "the cluster has no record of your certificate, so a rotation would end it at once: get one with 'litectl cert issue' first",
+  );
 }
 
 const namesShownMax = 10;

@@ -5,7 +5,14 @@ import { join } from "node:path";
 import { afterAll, beforeAll, describe, expect, it, vi } from "vitest";
 import type { Question } from "../../../proto/gen/internal/peer.js";
 import { currentCa, readCaFile } from "../../../src/certificates/ca-file.js";
-import { createKey, issueCertificate, type KeyPair, publicKeyOf, validFor } from "../../../src/certificates/issue.js";
+import {
+  createClientPair,
+  createKey,
+  issueCertificate,
+  type KeyPair,
+  publicKeyOf,
+  validFor,
+} from "../../../src/certificates/issue.js";
 import type { EtcdClient } from "../../../src/client/index.js";
 import { systemClock } from "../../../src/runtime/clock.js";
 import { silentLogger } from "../../../src/runtime/logger.js";
@@ -147,8 +154,18 @@ describe("a CA rotation", () => {
     expect(await root.raw.trust.trustStatus({})).toMatchObject({ clientCa: old.admin.ca, tokens: [{}] });
     await rmdir(obstacle);
 
+    // Anyone who has the CA key can sign such a certificate.
+    const offline = {
+      ...(await createClientPair(currentCa(caFile(second), "client"), "root", validFor(600_000, Date.now()))),
+      ca: old.admin.ca,
+    };
+    const intruder = cluster.connect(offline, [second]);
+    await expect(intruder.raw.trust.rotateCa({})).rejects.toThrow("no record of your certificate");
+
     await root.raw.trust.rotateCa({}, slow);
     await expect(root.raw.trust.rotateCa({}, slow)).rejects.toThrow("already been replaced");
+    await second.logged("the certificate's CA was replaced");
+    await expect(intruder.raw.trust.tokenCreate({}, { timeoutMs: 1000 })).rejects.toThrow();
     expect((await root.raw.trust.trustStatus({})).tokens).toEqual([]);
     const genuine = { from: idOf(second), key: keyOf(second), issuer: currentCa(caFile(second), "peer") };
     expect(await fetchKeys(genuine)).toMatchObject({ $case: "ca" });
