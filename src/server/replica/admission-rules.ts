@@ -45,7 +45,7 @@ export interface LeaderView {
 export interface Decision {
   readonly kind: "change";
   readonly action: "admit" | "promote" | "lapse" | "replace";
-  readonly member: Pick<Member, "id" | "name">;
+  readonly member: Pick<Member, "id" | "name" | "peerUrls">;
   readonly prepared: PreparedChange;
 }
 
@@ -116,8 +116,8 @@ function lapseIfDue(learner: Member, view: LeaderView): Decision | undefined {
 
 /** A promotion raises the quorum by at most one. A responding quorum plus a responding learner is therefore a quorum afterwards too. */
 function promoteIfReady(learner: Member, { cluster, contact, electionMs }: LeaderView): Decision | undefined {
-  const { steadyMs = 0, isConnected } = contact(learner.id);
-  if (!isConnected || steadyMs < timeouts.steady * electionMs) return undefined;
+  const { steadyMs = 0 } = contact(learner.id);
+  if (steadyMs < timeouts.steady * electionMs) return undefined;
   try {
     const prepared = prepareChange({ kind: "promote", id: learner.id }, cluster);
     return { kind: "change", action: "promote", member: learner, prepared };

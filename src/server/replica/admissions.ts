@@ -8,6 +8,7 @@
  */
 import { WireError } from "../../../proto/status.js";
 import { deadline, orAborted } from "../../base/cancellation.js";
+import { InvariantError } from "../../base/invariant.js";
 import type { Clock } from "../../runtime/clock.js";
 import type { Logger } from "../../runtime/logger.js";
 import {
@@ -25,7 +26,7 @@ import type { Peers, WaitOptions } from "./types.js";
 export type { AdmissionResult, Newcomer };
 
 export interface AdmissionsOptions {
-  readonly replica: Pick<LocalReplica, "status" | "state" | "members" | "linearizableRead">;
+  readonly replica: Pick<LocalReplica, "status" | "members" | "linearizableRead">;
   readonly peers: Pick<Peers, "connectedSinceMs">;
   readonly clock: Clock;
   readonly logger: Logger;
@@ -59,6 +60,8 @@ export class Admissions {
   private readonly transferSeenMs = new Map<bigint, number>();
   /** The newcomers that wait for the learner slot, in order of arrival, each with the `tickedMs` of its last request. */
   private readonly queue = new Map<bigint, number>();
+  /** The last newcomer that this member admitted. Its name is known nowhere else until it has published it. */
+  private lastAdmitted: Decision["member"] | undefined;
 
   constructor(options: AdmissionsOptions) {
     this.options = options;
@@ -122,13 +125,19 @@ export class Admissions {
     this.tickedMs += this.options.heartbeatMs;
     if (!this.isLeader()) return;
     this.observePeers();
+    if (this.options.replica.members.membership.learners.length === 0) return;
+    this.attendToLearners().catch((error: unknown) => {
+      // An invariant violation must stop the member. After any other failure, a later tick decides again. A WireError is routine:
+      // leadership or the quorum was lost, or the disks are full.
+      if (error instanceof InvariantError) throw error;
+      if (!(error instanceof WireError)) this.options.logger.warn("failed to promote or remove a learner", { error });
+    });
+  }
+
+  private async attendToLearners(): Promise<void> {
     const view = this.view();
     const decision = view && decideUpkeep(view);
-    if (decision === undefined) return;
-    this.carryOut(decision).catch((error: unknown) => {
-      // Leadership or the quorum was lost, or the disks are full. A later tick decides again. Any other error must stop the member.
-      if (!(error instanceof WireError)) throw error;
-    });
+    if (decision !== undefined) await this.carryOut(decision);
   }
 
   /** Proposes the change synchronously. Resolves to true once it is applied, and to false if it was not appended. */
@@ -139,8 +148,11 @@ export class Admissions {
     this.queue.delete(member.id);
     this.steadySinceMs.delete(member.id);
     this.transferSeenMs.delete(member.id);
+    if (action === "admit") this.lastAdmitted = member;
+    const { id, name, peerUrls } =
+      member.name === "" && this.lastAdmitted?.id === member.id ? this.lastAdmitted : member;
     const successor = action === "replace" ? { "new-member-id": newcomer?.id } : {};
-    logger.info(logMessages[action], { "member-id": member.id, "member-name": member.name, ...successor });
+    logger.info(logMessages[action], { "member-id": id, "member-name": name, "peer-urls": peerUrls, ...successor });
     return true;
   }
 
@@ -157,7 +169,8 @@ export class Admissions {
   private observePeers(): void {
     const { replica } = this.options;
     this.forgetEarlierTerm();
-    for (const { id } of replica.state.members()) {
+    const { voters, learners } = replica.members.membership;
+    for (const id of [...voters, ...learners]) {
       if (!this.isResponding(id)) this.steadySinceMs.delete(id);
       else if (!this.steadySinceMs.has(id)) this.steadySinceMs.set(id, this.tickedMs);
       if (replica.members.peerStatus(id)?.sending === true) this.transferSeenMs.set(id, this.tickedMs);
@@ -172,11 +185,12 @@ export class Admissions {
     this.transferSeenMs.clear();
   }
 
-  /** Whether the peer has acknowledged an entry in this term, and has missed at most a few heartbeats since its last response. */
+  /** Whether the peer is connected, has acknowledged an entry in this term, and has missed at most a few heartbeats. */
   private isResponding(id: bigint): boolean {
-    const { replica, electionMs, heartbeatMs } = this.options;
+    const { replica, peers, electionMs, heartbeatMs } = this.options;
     const peer = replica.members.peerStatus(id);
-    return peer !== undefined && peer.match > 0 && peer.lastActiveTicks <= Math.max(2, electionMs / heartbeatMs / 3);
+    if (peer === undefined || peers.connectedSinceMs(id) === undefined) return false;
+    return peer.match > 0 && peer.lastActiveTicks <= Math.max(2, electionMs / heartbeatMs / 3);
   }
 
   /** Returns the view on which to decide, or undefined if no change can be proposed now. */

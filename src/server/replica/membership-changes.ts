@@ -12,7 +12,7 @@ import { status, WireError } from "../../../proto/status.js";
 import { abortError, orAborted, pause } from "../../base/cancellation.js";
 import type { Clock } from "../../runtime/clock.js";
 import type { PeerStatus, RaftCore } from "../raft/core.js";
-import type { MembershipChange, RejectReason } from "../raft/types.js";
+import type { Membership, MembershipChange, RejectReason } from "../raft/types.js";
 import type { Applied, CommandBody, Member, StateReader } from "../state/types.js";
 import type { AppliedWait } from "./applied-wait.js";
 import { failureToError } from "./leader-calls.js";
@@ -139,6 +139,11 @@ export class MembershipChanges implements MembershipControl {
     const { core } = this.options;
     if (this.closed || core.role !== "leader" || core.changePending || core.transferring) return undefined;
     return this.getClusterStatus();
+  }
+
+  /** The committed Raft configuration. Unlike the member list, it needs no read of the state file. */
+  get membership(): Membership {
+    return this.options.core.membership;
   }
 
   /** Returns the leader's view of a peer, or undefined if this member is not the leader or `id` is not one of its peers. */
