@@ -47,11 +47,12 @@ async function main(settings: SimOptions): Promise<number> {
 }
 
 function runOptions(settings: SimOptions, seed: number): RunOptions {
-  const { minutes, only, opsPerSecond, clientsMax, trace } = settings;
+  const { minutes, only, join, opsPerSecond, clientsMax, trace } = settings;
   return {
     seed,
     minutes,
     only,
+    join,
     opsPerSecond,
     clientsMax,
     onTrace: trace ? (line) => process.stdout.write(`${line}\n`) : undefined,
@@ -89,6 +90,7 @@ function command(
   clients = settings.clientsMax,
 ): string {
   const parts = [`npm run sim -- --seed ${seed} --minutes ${settings.minutes}`];
+  if (settings.join) parts.push("--join");
   if (settings.opsPerSecond !== 10) parts.push(`--ops ${settings.opsPerSecond}`);
   if (only !== undefined) parts.push(`--only ${only.length === 0 ? "none" : only.join(",")}`);
   if (clients !== undefined) parts.push(`--clients ${clients}`);

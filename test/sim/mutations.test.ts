@@ -8,9 +8,10 @@ describe("the simulator finds a planted bug:", () => {
   it.each(mutations)(
     "$name, within $seeds seeds",
     { timeout: 40 * 60_000 },
-    async ({ name, seeds, finder = 1, minutes, finds, only }) => {
+    async ({ name, seeds, finder = 1, minutes, finds, only, join }) => {
       const bundle = await buildSimulator(name);
       const faults = only === undefined ? [] : ["--only", only.join()];
+      if (join === true) faults.push("--join", "--clients", "0");
       const violationIn = async (range: string): Promise<Outcome["violation"]> =>
         (await simulate(bundle, ["--seeds", range, "--minutes", String(minutes), ...faults])).at(-1)?.violation;
       const violation = (await violationIn(`${finder}..${finder}`)) ?? (await violationIn(`1..${seeds}`));

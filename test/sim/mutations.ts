@@ -4,6 +4,7 @@
  */
 import type { FaultKind } from "./cluster/nemesis.js";
 import { diskMutations } from "./disk-mutations.js";
+import { joinMutations } from "./join-mutations.js";
 import { stateMutations } from "./state-mutations.js";
 
 export interface Patch {
@@ -27,6 +28,8 @@ export interface Mutation {
   readonly minutes: number;
   /** Restricts the faults to those that trigger the bug, if finding it with all faults would take too many seeds. */
   readonly only?: readonly FaultKind[];
+  /** Whether the bug needs the `--join` scenario. The run then has no clients, which makes it faster. */
+  readonly join?: boolean;
   readonly patches: readonly Patch[];
 }
 
@@ -465,4 +468,5 @@ export const mutations: readonly Mutation[] = [
   },
   ...stateMutations,
   ...diskMutations,
+  ...joinMutations,
 ];

@@ -1,12 +1,14 @@
 /** The simulator's command line. */
 import { parseArgs } from "node:util";
-import { type FaultKind, faultKinds } from "./cluster/nemesis.js";
+import { type FaultKind, faultKinds, operatorFaults } from "./cluster/nemesis.js";
 
 export interface SimOptions {
   readonly seeds: { readonly first: number; readonly last: number };
   readonly minutes: number;
   readonly opsPerSecond: number;
   readonly only: readonly FaultKind[] | undefined;
+  /** Run the scenario of cluster/joins.ts. */
+  readonly join: boolean;
   readonly clientsMax: number | undefined;
   readonly trace: boolean;
   readonly shrink: boolean;
@@ -29,6 +31,7 @@ export function readOptions(args: readonly string[]): SimOptions {
       minutes: { type: "string", default: "5" },
       ops: { type: "string", default: "10" },
       only: { type: "string" },
+      join: { type: "boolean", default: false },
       clients: { type: "string" },
       trace: { type: "boolean", default: false },
       shrink: { type: "boolean", default: false },
@@ -38,11 +41,15 @@ export function readOptions(args: readonly string[]): SimOptions {
       json: { type: "boolean", default: false },
     },
   });
+  const only = values.only === undefined ? undefined : parseFaults(values.only);
+  const unsupported = values.join ? only?.find((kind) => operatorFaults.includes(kind)) : undefined;
+  if (unsupported !== undefined) throw new Error(`the fault ${unsupported} cannot be combined with --join`);
   return {
     seeds: parseSeeds(values.seed, values.seeds),
     minutes: Number(values.minutes),
     opsPerSecond: Number(values.ops),
-    only: values.only === undefined ? undefined : parseFaults(values.only),
+    only,
+    join: values.join,
     clientsMax: values.clients === undefined ? undefined : Number(values.clients),
     trace: values.trace,
     shrink: values.shrink,

@@ -15,8 +15,9 @@ import { LockClient, lockPrefix } from "./clients/lock-client.js";
 import { anchorKey, putRequest } from "./clients/requests.js";
 import { WatchClient } from "./clients/watch-client.js";
 import { SimCluster } from "./cluster/cluster.js";
+import { Joins } from "./cluster/joins.js";
 import type { SimMember } from "./cluster/member.js";
-import { type FaultKind, faultKinds, Nemesis } from "./cluster/nemesis.js";
+import { type FaultKind, faultKinds, Nemesis, operatorFaults } from "./cluster/nemesis.js";
 import { Operator } from "./cluster/operator.js";
 import { type Tuning, tune } from "./cluster/tuning.js";
 import { disk, resetFiles } from "./disk/virtual-fs.js";
@@ -30,6 +31,8 @@ export interface RunOptions {
   readonly minutes: number;
   /** The only faults allowed; if undefined, the seed chooses. */
   readonly only: readonly FaultKind[] | undefined;
+  /** Whether the cluster starts with one member and manages its own membership, as with `litecd init` and `litecd join`. */
+  readonly join: boolean;
   readonly opsPerSecond: number;
   /** Maximum number of clients of each kind, for shrinking. */
   readonly clientsMax: number | undefined;
@@ -94,6 +97,7 @@ class Run {
   private readonly cluster: SimCluster;
   private readonly operator: Operator;
   private readonly nemesis: Nemesis;
+  private readonly joins: Joins | undefined;
   private readonly shared: ClientContext;
   private readonly kvClients: KvClient[] = [];
   private readonly watchers: WatchClient[] = [];
@@ -106,10 +110,12 @@ class Run {
     this.world = new World(options.seed);
     this.world.onTrace = options.onTrace;
     const random = this.world.random("run");
-    this.tuning = tune(this.world.random("tuning"), options.opsPerSecond);
+    const tuning = tune(this.world.random("tuning"), options.opsPerSecond);
+    this.tuning = options.join ? { ...tuning, memberCount: 1 } : tuning;
     // `lowDisk` is drawn from a separate random stream, so that it does not change the recorded seeds that find the planted bugs.
     const randomFor = (kind: FaultKind) => (kind === "lowDisk" ? this.world.random("low disk") : random);
-    this.faults = options.only ?? faultKinds.filter((kind) => randomFor(kind).chance(0.3));
+    const faults = options.only ?? faultKinds.filter((kind) => randomFor(kind).chance(0.3));
+    this.faults = options.join ? faults.filter((kind) => !operatorFaults.includes(kind)) : faults;
     const voters = SimCluster.initialMemberIds(this.tuning.memberCount);
     this.raft = new RaftChecks({ voters, learners: [] }, bootstrapIndex, (what) => this.world.tally(what));
     this.history = new HistoryChecks(bootstrapIndex, this.leases, () => this.world.nowMs);
@@ -125,7 +131,9 @@ class Run {
       history: this.history,
       clockFaults: this.faults.includes("clock"),
       cutFaults: this.faults.includes("cutWrite"),
+      onStart: (member, parts, signal) => this.joins?.attach(member, parts, signal),
     });
+    this.joins = options.join ? new Joins(this.cluster) : undefined;
     this.operator = new Operator(this.cluster);
     this.nemesisMs = random.pick([2000, 5000, 15_000]);
     this.nemesis = new Nemesis({
@@ -179,6 +187,7 @@ class Run {
     await this.until("the first write", 30_000, () => this.write(anchorKey));
     this.startClients();
     this.background(this.nemesis.run());
+    if (this.joins !== undefined) this.background(this.joins.run(this.nemesisMs));
     this.background(this.checkBounds());
     await this.world.sleep(this.options.minutes * 60_000);
     this.nemesis.heal();
@@ -266,7 +275,19 @@ class Run {
   private writes = 0;
 
   private async recover(): Promise<void> {
-    const { world, cluster, operator } = this;
+    const { world, cluster, joins } = this;
+    joins?.heal();
+    // A learner that never arrives holds up the others for 30 election timeouts, and there can be several.
+    if (joins === undefined) await this.repairMembership();
+    else await this.until("every machine to be a voter", 5 * settleMs, () => joins.isSettled);
+    await this.until("a write", settleMs, () => this.write(anchorKey));
+    await this.until("the members to converge", settleMs, () => this.allEqual());
+    for (const member of cluster.current) this.compareState(member);
+    world.note("recovered");
+  }
+
+  private async repairMembership(): Promise<void> {
+    const { cluster, operator } = this;
     // Start any member that was added although the operator never got the response.
     const listed = [...this.raft.current.voters, ...this.raft.current.learners];
     for (const id of listed) operator.startJoiner(id);
@@ -281,10 +302,6 @@ class Run {
       }
       return true;
     });
-    await this.until("a write", settleMs, () => this.write(anchorKey));
-    await this.until("the members to converge", settleMs, () => this.allEqual());
-    for (const member of cluster.current) this.compareState(member);
-    world.note("recovered");
   }
 
   /** Checks that members at the same applied index have identical state. Hashing may uncover injected damage, which is allowed. */

@@ -30,12 +30,21 @@ export async function simulate(bundle: string, args: readonly string[]): Promise
 }
 
 /** Simulates two minutes for each of the consecutive seeds, in two processes, and expects no violation. */
-export async function expectNoViolation(bundle: string, seeds: readonly number[]): Promise<Outcome[]> {
+export async function expectNoViolation(
+  bundle: string,
+  seeds: readonly number[],
+  args: readonly string[] = [],
+): Promise<Outcome[]> {
   const halves = [seeds.slice(0, seeds.length / 2), seeds.slice(seeds.length / 2)];
-  const runs = halves.map((half) => simulate(bundle, ["--seeds", `${half[0]}..${half.at(-1)}`, "--minutes", "2"]));
+  const runs = halves.map((half) =>
+    simulate(bundle, ["--seeds", `${half[0]}..${half.at(-1)}`, "--minutes", "2", ...args]),
+  );
   const outcomes = (await Promise.all(runs)).flat();
   const failed = outcomes.find(({ violation }) => violation !== undefined);
-  expect(failed?.violation?.message, `npm run sim -- --seed ${failed?.seed} --minutes 2`).toBeUndefined();
+  expect(
+    failed?.violation?.message,
+    [`npm run sim -- --seed ${failed?.seed} --minutes 2`, ...args].join(" "),
+  ).toBeUndefined();
   expect(outcomes).toHaveLength(seeds.length);
   expect(outcomes.reduce((sum, { counts }) => sum + counts.acknowledged, 0)).toBeGreaterThan(100 * seeds.length);
   return outcomes;

@@ -382,7 +382,7 @@ export class InMemoryCluster {
     };
   }
 
-  private connectedSinceMs(self: bigint, id: bigint): number | undefined {
+  connectedSinceMs(self: bigint, id: bigint): number | undefined {
     const other = this.instances.get(id);
     if (this.claimsUnconnected === self || other?.alive !== true || this.cut.has(linkName(self, id))) return undefined;
     return Math.max(other.startedMs, this.instance(self).startedMs);

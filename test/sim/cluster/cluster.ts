@@ -121,7 +121,7 @@ export class SimCluster {
 /** The initial cluster token. */
 export const clusterToken = "simulated";
 
-function initialMemberUrl(at: number): string {
+export function initialMemberUrl(at: number): string {
   return toPeerUrl(`founder${at + 1}`);
 }
 

@@ -35,6 +35,8 @@ export interface MemberContext {
   readonly clockFaults: boolean;
   /** Whether the power may fail during a member's first start. */
   readonly cutFaults: boolean;
+  /** Called in each new process of a member. `signal` aborts when the process ends. */
+  readonly onStart: (member: SimMember, parts: Running, signal: AbortSignal) => void;
 }
 
 /** `ruined`: the member detected damage on its disk. `removed`: it was removed from the cluster and exited. */
@@ -68,6 +70,8 @@ export class SimMember {
     writesLeft: 0,
     logCommits: 0,
   };
+  /** The name that the member publishes. */
+  name: string;
   state: MemberState = "down";
   /** True if its disk was damaged, in which case it may refuse to run. */
   damaged = false;
@@ -85,6 +89,7 @@ export class SimMember {
   constructor(shared: MemberContext, id: MemberId, bootstrap: Bootstrap) {
     this.shared = shared;
     this.id = id;
+    this.name = name(id);
     this.dir = `/${id.toString(16)}`;
     this.bootstrap = bootstrap;
     this.bootstrapKind = bootstrap.kind;
@@ -142,8 +147,9 @@ export class SimMember {
       const version = new ClusterVersion({ ...parts, ...versionOptions, peers });
       version.start();
       signal.addEventListener("abort", () => version.stop());
+      this.shared.onStart(this, parts, signal);
       const clientUrls = ["http://client.example:2379"];
-      publish({ replica, clock, logger, name: name(this.id), clientUrls, signal }).catch(() => undefined);
+      publish({ replica, clock, logger, name: this.name, clientUrls, signal }).catch(() => undefined);
     } catch (error) {
       // The code that opens the state may already have reported this error.
       if (this.process === process) this.failed(error);

@@ -48,6 +48,17 @@ export const faultKinds = [
 
 export type FaultKind = (typeof faultKinds)[number];
 
+/** Faults that need an operator to change the membership. The `--join` scenario leaves them out. */
+export const operatorFaults: readonly FaultKind[] = [
+  "learner",
+  "replace",
+  "removeLeader",
+  "emptyDisk",
+  "logRot",
+  "stateRot",
+  "lostTail",
+];
+
 export interface NemesisOptions {
   readonly cluster: SimCluster;
   readonly operator: Operator;
