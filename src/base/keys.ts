@@ -89,3 +89,10 @@ export function lowerBound(keys: readonly KeyText[], start: KeyText): number {
   }
   return low;
 }
+
+/**
+ * Returns the first two levels of a key: `/registry/pods/` for `/registry/pods/default/web`. A key without a slash is returned unchanged.
+ */
+export function topLevelPrefix(key: string): string {
+  return /^\/?(?:[^/]*\/){1,2}/.exec(key)?.[0] ?? key;
+}

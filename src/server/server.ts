@@ -12,7 +12,6 @@ import { assertSocketPathFits } from "../serving/listen/multiplexed-port.js";
 import { createMetrics, type Metrics } from "../serving/metrics/definitions.js";
 import { AuditLog } from "./api/audit-log.js";
 import type { ApiDependencies } from "./api/dependencies.js";
-import { quotaBytes } from "./api/quota.js";
 import { createServices } from "./api/services.js";
 import type { ApiLimits } from "./api/types.js";
 import { type ClientPorts, openClientPorts } from "./client-ports.js";
@@ -36,6 +35,7 @@ import { openSecurity, type Security } from "./member/tls-setup.js";
 import { observeCalls } from "./metrics/call-latency.js";
 import { observeReads } from "./metrics/replica.js";
 import type { LeaseControl } from "./replica/lease-control.js";
+import { quotaBytes } from "./state/quota-size.js";
 import { openTracing } from "./tracing/lazy-tracing.js";
 import type { Tracing } from "./tracing/tracing.js";
 import type { AppliedBatch } from "./workers/runner-interfaces.js";
@@ -268,7 +268,8 @@ function createSpaceMonitor({ config, logger, onFatal }: StartOptions, metrics: 
     clock: systemClock,
     logger: logger.in("space"),
     onFatal,
-    quotaBytes: quotaBytes(config.quotaBackendBytes),
+    // With auto-maintenance, the replica enforces the quota.
+    quotaBytes: config.autoMaintenance === undefined ? quotaBytes(config.quotaBackendBytes) : -1,
     onMeasured: (dir, space) => {
       metrics.diskFreeBytes.labels({ dir }).set(space.freeBytes);
       metrics.diskNeededBytes.labels({ dir }).set(space.neededBytes);

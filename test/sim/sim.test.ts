@@ -34,6 +34,8 @@ it(`the simulator finds no violation in seeds ${chosen[0]} to ${chosen.at(-1)}`,
     "starts with a lagging index",
     "starts with a partly merged index",
     "memtable overflows",
+    "pressure compactions",
+    "automatic defragmentations",
   ];
   for (const what of rare) expect(tally(what), what).toBeGreaterThan(0);
 });

@@ -34,6 +34,9 @@ export interface Question {
     | //
     /** Only in clusters created with `litecd init`. */
     { $case: "ca"; value: CaQuestion }
+    | //
+    /** Sent only by members with auto-maintenance. Earlier releases respond with "unknown method". */
+    { $case: "space"; value: SpaceQuestion }
     | undefined;
 }
 
@@ -47,6 +50,7 @@ export interface Answer {
     | { $case: "stateMarks"; value: StateMarksAnswer }
     | { $case: "hashKv"; value: HashKvAnswer }
     | { $case: "ca"; value: CaAnswer }
+    | { $case: "space"; value: SpaceAnswer }
     | undefined;
 }
 
@@ -147,6 +151,25 @@ export interface HashKvAnswer {
   compactRevision: bigint;
 }
 
+/** Requests a member's space limits, and its readiness for a defragmentation. */
+export interface SpaceQuestion {
+}
+
+export interface SpaceAnswer {
+  autoMaintenance: boolean;
+  /** The member's own quota, and the size that its disk can hold within that quota. Negative if there is no limit. */
+  quotaBytes: bigint;
+  budgetBytes: bigint;
+  /** 0 if the member has no leader. */
+  leader: bigint;
+  appliedIndex: bigint;
+  /** Whether the member has paused replication for lack of disk space. */
+  paused: boolean;
+  wantsDefragmentation: boolean;
+  /** Also true while the member checks whether it may start. */
+  defragmenting: boolean;
+}
+
 /** Requests the state of a member's CA file during a CA rotation. */
 export interface CaQuestion {
   withKeys: boolean;
@@ -195,6 +218,9 @@ export const Question: MessageFns<Question> = {
         break;
       case "ca":
         CaQuestion.encode(message.kind.value, writer.uint32(82).fork()).join();
+        break;
+      case "space":
+        SpaceQuestion.encode(message.kind.value, writer.uint32(90).fork()).join();
         break;
     }
     return writer;
@@ -293,6 +319,14 @@ export const Question: MessageFns<Question> = {
             message.kind = { $case: "ca", value: CaQuestion.decode(reader, reader.uint32()) };
             continue;
           }
+          case 11: {
+            if (tag !== 90) {
+              break;
+            }
+
+            message.kind = { $case: "space", value: SpaceQuestion.decode(reader, reader.uint32()) };
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -371,6 +405,12 @@ export const Question: MessageFns<Question> = {
         }
         break;
       }
+      case "space": {
+        if (object.kind?.value !== undefined && object.kind?.value !== null) {
+          message.kind = { $case: "space", value: SpaceQuestion.fromPartial(object.kind.value) };
+        }
+        break;
+      }
     }
     return message;
   },
@@ -406,6 +446,9 @@ export const Answer: MessageFns<Answer> = {
         break;
       case "ca":
         CaAnswer.encode(message.kind.value, writer.uint32(66).fork()).join();
+        break;
+      case "space":
+        SpaceAnswer.encode(message.kind.value, writer.uint32(74).fork()).join();
         break;
     }
     return writer;
@@ -488,6 +531,14 @@ export const Answer: MessageFns<Answer> = {
             message.kind = { $case: "ca", value: CaAnswer.decode(reader, reader.uint32()) };
             continue;
           }
+          case 9: {
+            if (tag !== 74) {
+              break;
+            }
+
+            message.kind = { $case: "space", value: SpaceAnswer.decode(reader, reader.uint32()) };
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -551,6 +602,12 @@ export const Answer: MessageFns<Answer> = {
       case "ca": {
         if (object.kind?.value !== undefined && object.kind?.value !== null) {
           message.kind = { $case: "ca", value: CaAnswer.fromPartial(object.kind.value) };
+        }
+        break;
+      }
+      case "space": {
+        if (object.kind?.value !== undefined && object.kind?.value !== null) {
+          message.kind = { $case: "space", value: SpaceAnswer.fromPartial(object.kind.value) };
         }
         break;
       }
@@ -1782,6 +1839,215 @@ export const HashKvAnswer: MessageFns<HashKvAnswer> = {
     message.compactRevision = (object.compactRevision !== undefined && object.compactRevision !== null)
       ? BigInt(object.compactRevision)
       : 0n;
+    return message;
+  },
+};
+
+function createBaseSpaceQuestion(): SpaceQuestion {
+  return {};
+}
+
+export const SpaceQuestion: MessageFns<SpaceQuestion> = {
+  encode(_: SpaceQuestion, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): SpaceQuestion {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error("protobuf decode recursion limit exceeded");
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseSpaceQuestion();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        reader.skip(tag & 7);
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  create<I extends Exact<DeepPartial<SpaceQuestion>, I>>(base?: I): SpaceQuestion {
+    return SpaceQuestion.fromPartial(base ?? ({} as any));
+  },
+  fromPartial<I extends Exact<DeepPartial<SpaceQuestion>, I>>(_: I): SpaceQuestion {
+    const message = createBaseSpaceQuestion();
+    return message;
+  },
+};
+
+function createBaseSpaceAnswer(): SpaceAnswer {
+  return {
+    autoMaintenance: false,
+    quotaBytes: 0n,
+    budgetBytes: 0n,
+    leader: 0n,
+    appliedIndex: 0n,
+    paused: false,
+    wantsDefragmentation: false,
+    defragmenting: false,
+  };
+}
+
+export const SpaceAnswer: MessageFns<SpaceAnswer> = {
+  encode(message: SpaceAnswer, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    if (message.autoMaintenance !== false) {
+      writer.uint32(8).bool(message.autoMaintenance);
+    }
+    if (message.quotaBytes !== 0n) {
+      if (BigInt.asIntN(64, message.quotaBytes) !== message.quotaBytes) {
+        throw new globalThis.Error("value provided for field message.quotaBytes of type int64 too large");
+      }
+      writer.uint32(16).int64(message.quotaBytes);
+    }
+    if (message.budgetBytes !== 0n) {
+      if (BigInt.asIntN(64, message.budgetBytes) !== message.budgetBytes) {
+        throw new globalThis.Error("value provided for field message.budgetBytes of type int64 too large");
+      }
+      writer.uint32(24).int64(message.budgetBytes);
+    }
+    if (message.leader !== 0n) {
+      if (BigInt.asUintN(64, message.leader) !== message.leader) {
+        throw new globalThis.Error("value provided for field message.leader of type fixed64 too large");
+      }
+      writer.uint32(33).fixed64(message.leader);
+    }
+    if (message.appliedIndex !== 0n) {
+      if (BigInt.asUintN(64, message.appliedIndex) !== message.appliedIndex) {
+        throw new globalThis.Error("value provided for field message.appliedIndex of type uint64 too large");
+      }
+      writer.uint32(40).uint64(message.appliedIndex);
+    }
+    if (message.paused !== false) {
+      writer.uint32(48).bool(message.paused);
+    }
+    if (message.wantsDefragmentation !== false) {
+      writer.uint32(56).bool(message.wantsDefragmentation);
+    }
+    if (message.defragmenting !== false) {
+      writer.uint32(64).bool(message.defragmenting);
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): SpaceAnswer {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error("protobuf decode recursion limit exceeded");
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseSpaceAnswer();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 8) {
+              break;
+            }
+
+            message.autoMaintenance = reader.bool();
+            continue;
+          }
+          case 2: {
+            if (tag !== 16) {
+              break;
+            }
+
+            message.quotaBytes = reader.int64() as bigint;
+            continue;
+          }
+          case 3: {
+            if (tag !== 24) {
+              break;
+            }
+
+            message.budgetBytes = reader.int64() as bigint;
+            continue;
+          }
+          case 4: {
+            if (tag !== 33) {
+              break;
+            }
+
+            message.leader = reader.fixed64() as bigint;
+            continue;
+          }
+          case 5: {
+            if (tag !== 40) {
+              break;
+            }
+
+            message.appliedIndex = reader.uint64() as bigint;
+            continue;
+          }
+          case 6: {
+            if (tag !== 48) {
+              break;
+            }
+
+            message.paused = reader.bool();
+            continue;
+          }
+          case 7: {
+            if (tag !== 56) {
+              break;
+            }
+
+            message.wantsDefragmentation = reader.bool();
+            continue;
+          }
+          case 8: {
+            if (tag !== 64) {
+              break;
+            }
+
+            message.defragmenting = reader.bool();
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        reader.skip(tag & 7);
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  create<I extends Exact<DeepPartial<SpaceAnswer>, I>>(base?: I): SpaceAnswer {
+    return SpaceAnswer.fromPartial(base ?? ({} as any));
+  },
+  fromPartial<I extends Exact<DeepPartial<SpaceAnswer>, I>>(object: I): SpaceAnswer {
+    const message = createBaseSpaceAnswer();
+    message.autoMaintenance = object.autoMaintenance ?? false;
+    message.quotaBytes = (object.quotaBytes !== undefined && object.quotaBytes !== null)
+      ? BigInt(object.quotaBytes)
+      : 0n;
+    message.budgetBytes = (object.budgetBytes !== undefined && object.budgetBytes !== null)
+      ? BigInt(object.budgetBytes)
+      : 0n;
+    message.leader = (object.leader !== undefined && object.leader !== null) ? BigInt(object.leader) : 0n;
+    message.appliedIndex = (object.appliedIndex !== undefined && object.appliedIndex !== null)
+      ? BigInt(object.appliedIndex)
+      : 0n;
+    message.paused = object.paused ?? false;
+    message.wantsDefragmentation = object.wantsDefragmentation ?? false;
+    message.defragmenting = object.defragmenting ?? false;
     return message;
   },
 };

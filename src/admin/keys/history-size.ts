@@ -4,9 +4,9 @@
  */
 import { performance } from "node:perf_hooks";
 import { byteText } from "../../base/go-formats.js";
+import { topLevelPrefix } from "../../base/keys.js";
 import { CompactedError, type EtcdClient, type KeyRange, type KeyValue, type ReadOptions } from "../../client/index.js";
 import { borrowed, type KeyReader } from "./ranges.js";
-import { topLevelPrefix } from "./write-counter.js";
 
 /**
  * Estimates the size of a key with all its retained versions. Assumes that every old value had the size of the current value. Counts at

@@ -1,5 +1,7 @@
 /** Finds the most frequently written key prefixes by watching all keys and counting the events. */
+
 import { byteText, byteTextToBytes } from "../../base/go-formats.js";
+import { topLevelPrefix } from "../../base/keys.js";
 import { isHistoryGone, type RawWatch } from "../../client/index.js";
 import type { ConnectedCluster } from "../connected-cluster.js";
 import { errorText } from "../error-text.js";
@@ -88,11 +90,4 @@ export class WriteCounter implements AsyncDisposable {
     if (count === undefined && this.counts.size >= prefixesMax) this.others++;
     else this.counts.set(part, (count ?? 0) + 1);
   }
-}
-
-/**
- * Returns the first two levels of a key: `/registry/pods/` for `/registry/pods/default/web`. A key without a slash is returned unchanged.
- */
-export function topLevelPrefix(key: string): string {
-  return /^\/?(?:[^/]*\/){1,2}/.exec(key)?.[0] ?? key;
 }

@@ -24,10 +24,10 @@ import {
 import { WakeUp } from "../../base/wake-up.js";
 import type { CallContext } from "../../serving/grpc/handler-types.js";
 import type { SnapshotStream } from "../replica/types.js";
+import { quotaBytes } from "../state/quota-size.js";
 import type { Alarm } from "../state/types.js";
 import { CallOptions } from "./call-options.js";
 import type { GuardedDependencies } from "./dependencies.js";
-import { quotaBytes } from "./quota.js";
 import { type HealthHandlers, headerAt, headerNow, type MaintenanceHandlers } from "./types.js";
 
 export function createMaintenance(deps: GuardedDependencies, serving: ServingStatus): MaintenanceHandlers {
@@ -108,7 +108,7 @@ function currentStatus({ replica, limits }: GuardedDependencies): rpc.StatusResp
     dbSizeInUse: BigInt(inUseBytes),
     isLearner: learner,
     storageVersion: storageVersionFor(replica.state.clusterVersion()),
-    dbSizeQuota: BigInt(quotaBytes(limits.quotaBackendBytes)),
+    dbSizeQuota: BigInt(replica.managedQuota?.quotaBytes ?? quotaBytes(limits.quotaBackendBytes)),
     downgradeInfo: { enabled: target !== undefined, targetVersion: target ?? "" },
   };
 }

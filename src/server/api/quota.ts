@@ -13,27 +13,12 @@ import { status, WireError } from "../../../proto/status.js";
 import type { CallContext } from "../../serving/grpc/handler-types.js";
 import type { Replica } from "../replica/types.js";
 import { serverCaller } from "../state/auth-types.js";
-import type { StateSize } from "../state/types.js";
-import type { ApiDependencies } from "./dependencies.js";
+import { countedBytes, quotaBytes } from "../state/quota-size.js";
+import type { GuardedDependencies } from "./dependencies.js";
 
-/** The quota when none is configured: 2 GiB. */
-export const quotaBytesDefault = 2 * 1024 * 1024 * 1024;
 /** Bytes that a lease grant counts against the quota. */
 export const leaseGrantCostBytes = 64;
 const putOverheadBytes = 256;
-
-/** Returns the effective quota in bytes; negative if the quota is disabled. */
-export function quotaBytes(configuredBytes: number): number {
-  return configuredBytes === 0 ? quotaBytesDefault : configuredBytes;
-}
-
-/** Size difference between an empty litecd database and an empty etcd database (20 KiB). */
-export const emptyTablesBytes = 32 * 1024;
-
-/** Returns the database size that counts against the quota, adjusted so that a small quota holds about as much data as in etcd. */
-export function countedBytes({ allocatedBytes }: Pick<StateSize, "allocatedBytes">): number {
-  return Math.max(0, allocatedBytes - emptyTablesBytes);
-}
 
 export function putCostBytes(put: PutRequest): number {
   return putOverheadBytes + put.key.length + put.value.length;
@@ -69,22 +54,29 @@ const sizeAgeMsMax = 1000;
 
 /** The quota check, shared by all services of a server. Caches the database size, which is slow to read. */
 export class Quota {
-  private readonly deps: ApiDependencies;
+  private readonly deps: GuardedDependencies;
   private readAtMs = Number.NEGATIVE_INFINITY;
   /** The last size read, plus the cost of all writes admitted since. */
   private estimateBytes = 0;
 
-  constructor(deps: ApiDependencies) {
+  constructor(deps: GuardedDependencies) {
     this.deps = deps;
   }
 
   /**
    * Checks whether a write of `costBytes` fits within the quota. If not, raises this member's NOSPACE alarm and rejects with NoSpace. A
-   * cost of 0 always passes.
+   * cost of 0 always passes. With auto-maintenance, the write first waits for compaction to free space.
    */
   async check(costBytes: number, context: CallContext): Promise<void> {
-    if (costBytes === 0 || this.passes(costBytes)) return;
-    const { replica, logger } = this.deps;
+    if (costBytes === 0) return;
+    const { replica, guard, logger } = this.deps;
+    if (replica.managedQuota !== undefined) {
+      if (replica.managedQuota.tryAdmit(costBytes)) return;
+      // A waiting write holds memory and causes compaction, which an unauthenticated client must not be able to do.
+      await guard.user(context);
+      return replica.managedQuota.admit(costBytes, context);
+    }
+    if (this.passes(costBytes)) return;
     if (!isSpaceAlarmRaised(replica)) {
       logger.warn("quota exceeded, raising the NOSPACE alarm", { sizeBytes: this.estimateBytes, costBytes });
       try {

@@ -30,6 +30,7 @@ export function buildConfig(settings: Settings): ServerConfig {
     ...addressConfig(values),
     ...clusterConfig(values, settings),
     ...limitConfig(values),
+    ...autoMaintenanceConfig(values, settings),
     ...tlsConfig(values),
     ...authConfig(values),
     jsonGateway: values["enable-grpc-gateway"],
@@ -47,7 +48,7 @@ const requestBytesUsualMax = 10 * mebibyte;
 export function configWarnings(config: ServerConfig): readonly ConfigWarning[] {
   const { quotaBackendBytes, maxRequestBytes } = config;
   return [
-    ...warnIfAbove("quota-backend-bytes", quotaBackendBytes, quotaBytesUsualMax),
+    ...warnIfAbove("quota-backend-bytes", quotaBackendBytes, config.autoMaintenance ? Infinity : quotaBytesUsualMax),
     ...warnIfAbove("max-request-bytes", maxRequestBytes, requestBytesUsualMax),
     ...tlsWarnings(config),
     ...(config.socketReusePort && !canSharePorts() ? [reusePortWarning] : []),
@@ -179,6 +180,27 @@ function initialCluster(values: FlagValues, settings: Settings): readonly Initia
  * Parses the auto-compaction flags. In periodic mode, the retention is a duration or a number of hours. In revision mode, the retention is
  * a number of revisions.
  */
+/** The retention with `--auto-maintenance`, unless `--auto-compaction-retention` is given. */
+const maintainedRetentionMs = 24 * 3_600_000;
+
+function autoMaintenanceConfig(
+  values: FlagValues,
+  settings: Settings,
+): Partial<Pick<ServerConfig, "autoMaintenance" | "autoCompaction">> {
+  if (!values["auto-maintenance"]) {
+    if (!settings.isSet("auto-maintenance-min-age")) return {};
+    throw new ConfigError("--auto-maintenance-min-age requires --auto-maintenance");
+  }
+  const minAgeMs = values["auto-maintenance-min-age"];
+  if (minAgeMs < 0) throw new ConfigError("--auto-maintenance-min-age must not be negative");
+  const retention: AutoCompaction = settings.isSet("auto-compaction-retention")
+    ? autoCompaction(values)
+    : { kind: "periodic", retentionMs: Math.max(maintainedRetentionMs, minAgeMs) };
+  if (retention.kind === "periodic" && retention.retentionMs < minAgeMs)
+    throw new ConfigError("--auto-compaction-retention must be at least --auto-maintenance-min-age");
+  return { autoMaintenance: { minAgeMs }, autoCompaction: retention };
+}
+
 function autoCompaction(values: FlagValues): AutoCompaction {
   const retention = values["auto-compaction-retention"];
   const count = /^\d+$/.test(retention) ? Number(retention) : undefined;

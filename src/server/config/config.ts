@@ -185,8 +185,18 @@ export interface ServerConfig {
    */
   readonly forceNewCluster: boolean;
 
-  /** Maximum database size, in bytes. 0 means the default of 2 GiB, and a negative value disables the quota. */
+  /** Maximum database size, in bytes. 0 means 2 GiB, or 25% of the disk with `autoMaintenance`. A negative value disables the quota. */
   readonly quotaBackendBytes: number;
+  /**
+   * If set, the member compacts history when space runs out, defragments, and clears the NOSPACE alarm, and the quota counts only pages in
+   * use. The usual retention is set by `autoCompaction`. Default: off.
+   */
+  readonly autoMaintenance?:
+    | {
+        /** History of this period is retained even if space runs out, in ms. */
+        readonly minAgeMs: number;
+      }
+    | undefined;
   /** Defragment after startup if the database has at least this many free bytes. Default: 0 (disabled). */
   readonly bootstrapDefragBytes: number;
   /** Whether the gRPC health service reports NOT_SERVING during defragmentation. Default: false. */

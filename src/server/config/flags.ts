@@ -41,10 +41,22 @@ const member = {
   "max-wals": ignored(integer(5, "Maximum number of WAL files to retain.")),
   "max-snapshots": ignored(integer(5, "Maximum number of snapshot files to retain.")),
   "memory-mlock": ignored(toggle(false, "Lock the database pages in memory.")),
-  "quota-backend-bytes": integer(0, "Maximum database size in bytes; 0 means 2 GiB, negative means no limit.", {
-    min: Number.MIN_SAFE_INTEGER,
-    unit: "bytes",
-  }),
+  "quota-backend-bytes": integer(
+    0,
+    "Maximum database size in bytes; 0 means 2 GiB (with --auto-maintenance, 25% of the disk), negative means no limit.",
+    {
+      min: Number.MIN_SAFE_INTEGER,
+      unit: "bytes",
+    },
+  ),
+  "auto-maintenance": toggle(
+    false,
+    "Compact history, defragment and clear the NOSPACE alarm automatically. The quota then counts only pages in use.",
+  ),
+  "auto-maintenance-min-age": durationWithDays(
+    "1s",
+    "History that --auto-maintenance retains even when space runs out. Above 3s, fast writers can be refused instead of delayed.",
+  ),
   "backend-bbolt-freelist-type": ignored(text("map", "Freelist type of etcd's bbolt storage.")),
   "backend-batch-interval": ignored(duration("0", "Maximum time before a backend batch is committed.")),
   "backend-batch-limit": ignored(integer(0, "Maximum number of operations before a backend batch is committed.")),
@@ -99,7 +111,7 @@ const clustering = {
   "auto-compaction-retention": text(
     "0",
     "History to retain: a duration or a number of hours (periodic mode), or a number of revisions (revision mode). " +
-      "0 disables auto-compaction.",
+      "0 disables auto-compaction. With --auto-maintenance, the default is 24h.",
   ),
   "auto-compaction-mode": lateChoice(
     ["periodic", "revision"],

@@ -10,7 +10,7 @@ import type { DiskShortage } from "../../base/disk-shortage.js";
 import { isSystemError } from "../../base/system-errors.js";
 import type { Clock } from "../../runtime/clock.js";
 import type { Logger } from "../../runtime/logger.js";
-import { countedBytes, isSpaceAlarmRaised, raiseSpaceAlarm } from "../api/quota.js";
+import { isSpaceAlarmRaised, raiseSpaceAlarm } from "../api/quota.js";
 import {
   type DiskSpace,
   diskSpace,
@@ -25,6 +25,7 @@ import {
 import type { ExpectedFile } from "../replica/defragmentation.js";
 import type { LocalReplica } from "../replica/replica.js";
 import type { Replica } from "../replica/types.js";
+import { countedBytes } from "../state/quota-size.js";
 import type { Applied } from "../state/types.js";
 
 export interface SpaceMonitorOptions {

@@ -401,6 +401,8 @@ function memberDependencies(
     reconfiguration: { strict: config.strictReconfigCheck, learnersMax: config.learnersMax },
     leaseCheckpoint: config.leaseCheckpoint,
     autoCompaction: config.autoCompaction,
+    autoMaintenance: config.autoMaintenance,
+    quotaBackendBytes: config.quotaBackendBytes,
     ...corruptionChecks(config),
     dataDir: dir,
     diskSpace: () => diskSpace(dir),

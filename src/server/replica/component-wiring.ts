@@ -29,6 +29,7 @@ import { SlowLeader } from "./slow-leader.js";
 import { SnapshotReceiver } from "./snapshot-receiver.js";
 import { SnapshotSender } from "./snapshot-send-scheduler.js";
 import { SnapshotSource } from "./snapshot-source.js";
+import { AutoMaintenance, spaceReport } from "./space/auto-maintenance.js";
 import { StateUpkeep } from "./state-upkeep.js";
 import { TimeMarks } from "./time-marks.js";
 
@@ -38,6 +39,8 @@ interface ReplicaHooks {
   readonly linearizableRead: () => Promise<void>;
   /** Rejects with NotLeader if this member is not the leader. */
   readonly proposeAsLeader: (body: CommandBody) => Promise<unknown>;
+  /** Proposes a command on behalf of the server, from any member. */
+  readonly propose: (body: CommandBody) => Promise<unknown>;
   /** Proposes a membership change and returns its request id. */
   readonly proposeChange: (change: MembershipChange, body: CommandBody) => number;
   readonly pauseApplying: () => Promise<() => void>;
@@ -143,6 +146,27 @@ export function createComponents(options: ReplicaOptions, retainedLog: RetainedL
     observer,
   });
 
+  const space = {
+    memberId,
+    core,
+    state: reader,
+    peers,
+    limits,
+    quotaBackendBytes: options.quotaBackendBytes ?? 0,
+    diskSpace,
+    revisionHistory,
+    maintenance,
+    defragmentation,
+    lowDisk,
+    proposals,
+    propose: hooks.propose,
+    linearizableRead,
+    clock,
+    logger,
+    onFatal: options.onFatal,
+  };
+  const autoMaintenance = options.autoMaintenance && new AutoMaintenance(space, options.autoMaintenance);
+
   // Leases, membership changes, and the peer requests that they serve.
   const leases = new ReplicaLeases({
     memberId,
@@ -182,6 +206,7 @@ export function createComponents(options: ReplicaOptions, retainedLog: RetainedL
     leases,
     members,
     hashKv,
+    spaceReport: () => spaceReport(space, autoMaintenance),
     requestTimeoutMs,
     clock,
     logger,
@@ -201,6 +226,7 @@ export function createComponents(options: ReplicaOptions, retainedLog: RetainedL
     receiver,
     logCompactor,
     maintenance,
+    autoMaintenance,
     leases,
     transfer,
     members,

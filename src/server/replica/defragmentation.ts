@@ -16,7 +16,7 @@ import type { Logger } from "../../runtime/logger.js";
 import { nextStateFile } from "../sqlite/data-directory-files.js";
 import { ExportFailed } from "../sqlite/storage-errors.js";
 import type { LogRunner, StateRunner, StateSummary } from "../workers/runner-interfaces.js";
-import { workBytes } from "./ballast.js";
+import { type DiskSpace, workBytes } from "./ballast.js";
 import { type CatchUpOptions, CopyCatchUp, copyFailed, type Pause } from "./copy-catch-up.js";
 import type { ReplicaObserver, ReplicaOptions } from "./options.js";
 import type { SnapshotFiles } from "./types.js";
@@ -43,12 +43,22 @@ const freeingMs = 500;
 
 const mebibyte = 1024 * 1024;
 
+/**
+ * Returns the free space that a defragmentation needs, including a margin for writes that arrive during the copy. A small store gets a
+ * smaller margin, so that it can still be defragmented when its bloated file has nearly filled the disk.
+ */
+export function copyBytesNeeded(inUseBytes: number, space: DiskSpace): number {
+  return inUseBytes + Math.min(workBytes(space), inUseBytes + workBytes(space) / 8);
+}
+
 export class Defragmentation {
   private readonly options: DefragmentationOptions;
   /** True once a run has deleted a file, whose space may not be free yet. */
   private hasDeletedFile = false;
   /** The name of the copy while it is being written. */
   private copyFile: string | undefined;
+  /** Number of runs that have succeeded. */
+  finishedCount = 0;
 
   constructor(options: DefragmentationOptions) {
     this.options = options;
@@ -83,6 +93,7 @@ export class Defragmentation {
       this.hasDeletedFile = true;
       const pausedMs = await this.rewrite(nextStateFile(state.file));
       const tookMs = clock.monotonicMs() - startedMs;
+      this.finishedCount += 1;
       observer?.defragmented(tookMs);
       logger.info("finished defragmenting", {
         "size-before-bytes": before,
@@ -107,9 +118,7 @@ export class Defragmentation {
     if (callbacks.closed) throw new WireError(status.Stopped);
     if (space === undefined) return;
     const { inUseBytes } = state.reader.size();
-    // Add a margin for writes that arrive during the copy. A small store gets a smaller margin, so that it can still be defragmented when
-    // its bloated file has nearly filled the disk.
-    const neededBytes = inUseBytes + Math.min(workBytes(space), inUseBytes + workBytes(space) / 8);
+    const neededBytes = copyBytesNeeded(inUseBytes, space);
     if (space.freeBytes >= neededBytes) return;
     if (this.hasDeletedFile && space.freeBytes > previousFreeBytes + mebibyte) {
       await pause(clock, freeingMs);

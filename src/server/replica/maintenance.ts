@@ -60,13 +60,20 @@ export class Maintenance implements ReplicaMaintenance {
   private compactRevision: number;
   /** Number of rows that the next compaction step scans. */
   private stepRows = Infinity;
+  /** The compact revision when physical compaction last finished. */
+  compactedRevision: number;
 
   constructor(options: MaintenanceOptions) {
     this.options = options;
     this.hashes = new CompactionHashes(options.state);
     this.compactRevision = options.state.reader.compactRevision();
+    this.compactedRevision = this.compactRevision;
     // Resume a compaction that a crash interrupted.
     this.compact();
+  }
+
+  get isCompacting(): boolean {
+    return this.compacting;
   }
 
   /** Called when a compaction is applied. Deletes the compacted rows in bounded steps. */
@@ -213,6 +220,7 @@ export class Maintenance implements ReplicaMaintenance {
         return;
       }
       this.compacting = false;
+      this.compactedRevision = compactRevision;
       this.reportCompacted();
       for (const done of this.awaitingCompaction) done();
       this.awaitingCompaction.clear();

@@ -42,6 +42,23 @@ export type AutoCompactionRule =
   | { readonly kind: "periodic"; readonly retentionMs: number }
   | { readonly kind: "revision"; readonly retentionRevisions: number };
 
+/** Settings of `--auto-maintenance`. */
+export interface AutoMaintenanceRule {
+  /** Compaction under pressure retains at least the history of this period. */
+  readonly minAgeMs: number;
+  /** Default: the production values. */
+  readonly defragmentation?: DefragmentationRule | undefined;
+}
+
+export interface DefragmentationRule {
+  /** A defragmentation is worthwhile if at least this share of the state file, and at least `freeBytesMin`, have been free for `delayMs`. */
+  readonly freeShareMin: number;
+  readonly freeBytesMin: number;
+  readonly delayMs: number;
+  /** Minimum time between two automatic defragmentations of a member, whether or not the first succeeded. */
+  readonly intervalMs: number;
+}
+
 export interface ReplicaOptions {
   readonly core: RaftCore;
   readonly identity: Identity;
@@ -65,6 +82,10 @@ export interface ReplicaOptions {
   /** Whether to write the remaining time of long leases to the log every few minutes, so that a new leader does not reset their TTL. */
   readonly leaseCheckpoint: boolean;
   readonly autoCompaction: AutoCompactionRule;
+  /** Off if undefined. */
+  readonly autoMaintenance?: AutoMaintenanceRule | undefined;
+  /** The value of `--quota-backend-bytes`. Default: 0. */
+  readonly quotaBackendBytes?: number | undefined;
   /** Persists the revision samples that periodic auto-compaction uses, so that they survive a restart. */
   readonly revisionHistory?: RevisionHistory | undefined;
   /** Interval between comparisons of the members' stored data. 0 disables them. */

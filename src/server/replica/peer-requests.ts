@@ -1,5 +1,5 @@
 /** Handles unary RPCs from peers. An expected failure is returned as a response with etcd's code and message. */
-import type { Answer, MemberRecord, Question } from "../../../proto/gen/internal/peer.js";
+import type { Answer, MemberRecord, Question, SpaceAnswer } from "../../../proto/gen/internal/peer.js";
 import { Code, status, WireError } from "../../../proto/status.js";
 import { deadline } from "../../base/cancellation.js";
 import { errorMessage } from "../../base/error-values.js";
@@ -20,6 +20,7 @@ interface PeerRequestHandlerOptions {
   readonly members: MembershipChanges;
   /** Hashes this member's stored data at a revision. Rejects with a WireError. */
   readonly hashKv: (revision: number) => Promise<HashResult>;
+  readonly spaceReport: () => SpaceAnswer;
   readonly clock: Clock;
   readonly logger: Logger;
   /** Timeout for a membership change that another member forwarded. */
@@ -74,6 +75,8 @@ export class PeerRequestHandler {
         return this.change({ kind: "update", ...request.value });
       case "memberPromote":
         return this.change({ kind: "promote", ...request.value });
+      case "space":
+        return { $case: "space", value: this.options.spaceReport() };
       case "stateMarks": {
         const marks = state.stateMarks().map(({ index, hash }) => ({ index: BigInt(index), hash }));
         return { $case: "stateMarks", value: { marks } };

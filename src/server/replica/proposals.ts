@@ -104,6 +104,11 @@ export class Proposals {
     return this.waiting.size;
   }
 
+  /** Total size of the pending commands that can add much data. Small commands count only while they wait for a leader. */
+  get pendingBytes(): number {
+    return this.heldBytes + this.inflightBytes;
+  }
+
   /** Returns a new id for a call, a retry or a read. The id is unique until the process restarts. */
   nextSequence(): number {
     this.sequence += 1;

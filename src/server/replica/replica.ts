@@ -20,7 +20,15 @@ import type { ReplicaCounts, ReplicaOptions } from "./options.js";
 import { RaftDriver } from "./raft-driver.js";
 import { getRaftStatus, type RaftStatus } from "./raft-status.js";
 import { RetainedLog } from "./retained-log.js";
-import type { Outcome, PeerListener, ProposeOptions, Replica, ReplicaStatus, WaitOptions } from "./types.js";
+import type {
+  ManagedQuota,
+  Outcome,
+  PeerListener,
+  ProposeOptions,
+  Replica,
+  ReplicaStatus,
+  WaitOptions,
+} from "./types.js";
 
 const leaseScanIntervalMs = 500;
 /** The key index lags only if the disk has space for a WAL of this size. */
@@ -31,6 +39,7 @@ export class LocalReplica implements Replica {
   readonly leases: ReplicaLeases;
   readonly maintenance: Maintenance;
   readonly members: MembershipChanges;
+  readonly managedQuota: ManagedQuota | undefined;
   /** Receives incoming peer traffic. Attach it to the transport. */
   readonly listener: PeerListener;
   private readonly options: ReplicaOptions;
@@ -52,6 +61,7 @@ export class LocalReplica implements Replica {
       step: (event) => this.driver.step(event),
       linearizableRead: () => this.linearizableRead(),
       proposeAsLeader: (body) => this.proposeAsLeader(body),
+      propose: (body) => this.propose(body, { caller: serverCaller }),
       proposeChange: (change, body) => this.proposeChange(change, body),
       pauseApplying: () => this.driver.pauseApplying(),
     });
@@ -59,6 +69,7 @@ export class LocalReplica implements Replica {
     this.leases = this.components.leases;
     this.maintenance = this.components.maintenance;
     this.members = this.components.members;
+    this.managedQuota = this.components.autoMaintenance;
     this.listener = this.createListener();
   }
 
@@ -294,6 +305,7 @@ export class LocalReplica implements Replica {
     const { core, onApplied } = this.options;
     const { leases, reads, appliedWait, links, logCompactor } = this.components;
     this.components.upkeep.applied(batch);
+    this.components.autoMaintenance?.applied(batch);
     onApplied(batch);
     if (changed) links.update();
     appliedWait.advance(core.appliedIndex);
@@ -414,6 +426,7 @@ export class LocalReplica implements Replica {
       leases.scan();
     }
     autoCompactor.tick(nowMs);
+    this.components.autoMaintenance?.tick(nowMs);
     if (leases.primary) divergence.tick(nowMs);
     sender.tick(nowMs);
     removal.tick();
@@ -460,6 +473,7 @@ export class LocalReplica implements Replica {
     removal.stop();
     divergence.close();
     this.components.scrubber.stop();
+    this.components.autoMaintenance?.stop();
     calls.close();
     members.close();
     for (const waiting of [proposals, reads, appliedWait]) waiting.failAll(status.Stopped);

@@ -224,6 +224,19 @@ const definitions = {
     "litecd_disk_writes_refused",
     "Whether this leader is rejecting writes because too few members have free disk space to form a quorum (1) or not (0).",
   ),
+  autoMaintenance: gauge("litecd_auto_maintenance", "Whether this member runs with --auto-maintenance (1) or not (0)."),
+  quotaUsedBytes: gauge(
+    "litecd_quota_used_bytes",
+    "Size that counts against the quota, in bytes: the pages in use with --auto-maintenance, and otherwise the whole state database.",
+  ),
+  quotaMemberBytes: gauge(
+    "litecd_quota_member_bytes",
+    "Quota that this member's flags and disk allow, in bytes. With --auto-maintenance, a majority of the voters sets the enforced quota.",
+  ),
+  quotaDelayedWrites: counter(
+    "litecd_quota_delayed_writes_total",
+    "Total number of writes that had to wait for compaction to free space.",
+  ),
   raftTerm: gauge("litecd_raft_term", "Current Raft term. Increases with every election."),
   stateWalSizeBytes: gauge(
     "litecd_state_wal_size_in_bytes",

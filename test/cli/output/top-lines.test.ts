@@ -1,8 +1,8 @@
 /** Tests how `top` groups keys by prefix and formats a measurement as lines or JSON. */
 import { describe, expect, it } from "vitest";
-import { topLevelPrefix } from "../../../src/admin/keys/write-counter.js";
 import type { Measurement, MemberLoad } from "../../../src/admin/members/load-sampler.js";
 import { reportText } from "../../../src/admin/values/report-json.js";
+import { topLevelPrefix } from "../../../src/base/keys.js";
 import { measurementLines, measurementReport } from "../../../src/cli/output/top-lines.js";
 
 const unknownLoad = {

@@ -227,6 +227,14 @@ const rows: Readonly<Record<Exclude<FlagName, "config-file" | "dev" | "dev-port"
       features: defaults.features.map((one) => ({ ...one, enabled: one.enabled || one.name === "CompactHashCheck" })),
     },
   ],
+  "auto-maintenance": [
+    "--auto-maintenance",
+    { autoMaintenance: { minAgeMs: 1000 }, autoCompaction: { kind: "periodic", retentionMs: 86_400_000 } },
+  ],
+  "auto-maintenance-min-age": [
+    "--auto-maintenance --auto-maintenance-min-age=9s",
+    { autoMaintenance: { minAgeMs: 9000 }, autoCompaction: { kind: "periodic", retentionMs: 86_400_000 } },
+  ],
   "scrub-interval": ["--scrub-interval=9s", { scrubIntervalMs: 9000 }],
   "compaction-batch-limit": ["--compaction-batch-limit=7", { compactionBatchLimit: 7 }],
   "compaction-sleep-interval": ["--compaction-sleep-interval=9s", { compactionSleepIntervalMs: 9000 }],
@@ -251,5 +259,19 @@ describe("a flag changes only its own config fields", () => {
   it.each(Object.entries(rows))("--%s", (name, [line, changes]) => {
     expect(line).toMatch(new RegExp(`--${name}(?:=|$| )`));
     expect(configOf(line)).toEqual({ ...defaults, ...changes });
+  });
+});
+
+describe("--auto-maintenance", () => {
+  it("accepts an explicit retention, including none", () => {
+    expect(configOf("--auto-maintenance --auto-compaction-retention=0").autoCompaction).toEqual({ kind: "off" });
+  });
+
+  it.each([
+    ["--auto-maintenance-min-age=1h", "requires --auto-maintenance"],
+    ["--auto-maintenance --auto-maintenance-min-age=-1s", "negative"],
+    ["--auto-maintenance --auto-maintenance-min-age=2h --auto-compaction-retention=1", "must be at least"],
+  ])("refuses %s", (line, message) => {
+    expect(() => configOf(line)).toThrow(message);
   });
 });

@@ -45,6 +45,8 @@ export type InMemoryClusterOptions = Partial<
 > & {
   /** Whether a killed member refuses connections, like an exited process on a running host. */
   readonly refuses?: boolean;
+  /** Options that differ between members. Called at every start. */
+  readonly forMember?: (id: bigint) => Partial<MemberDependencies>;
   /** Limits of the Raft cores. Defaults to the production limits. */
   readonly raft?: RaftLimits;
   /** Entries between two marks of the rolling hash. */
@@ -185,6 +187,7 @@ export class InMemoryCluster {
         if (instance !== undefined) instance.removed = true;
       },
       onFatal: (error) => this.fatal.push(error),
+      ...this.options.forMember?.(id),
     });
     instance = { ...member, id, core, stores, startedMs: this.nowMs, linked: [], removed: false, alive: true };
     this.instances.set(id, instance);

@@ -16,6 +16,7 @@ import { inlineLog, inlineState, SerialWork } from "../../../src/server/workers/
 import type { StateRunner } from "../../../src/server/workers/runner-interfaces.js";
 import { StateChecks, storedLag } from "../checks/state-checks.js";
 import type { SimProcess } from "../world/process.js";
+import { autoMaintenanceOptions } from "./auto-maintenance.js";
 import type { SimMember } from "./member.js";
 
 /** The parts of a running member. */
@@ -81,6 +82,7 @@ export function assemble(member: SimMember, process: SimProcess, bootstrap: Boot
     onRemoved: () => process.after(0, () => member.removed()),
     onFatal,
     observer: undefined,
+    ...(tuning.hasAutoMaintenance === true ? autoMaintenanceOptions(member, process) : {}),
   });
   const start = (): void => {
     network.attach(member.id, {

@@ -24,6 +24,8 @@ export interface Tuning {
   readonly watchProgressMs: number;
   readonly markIntervalEntries: number;
   readonly leaseCheckpoint: boolean;
+  /** Whether the members run with auto-maintenance. Set by the run. */
+  readonly hasAutoMaintenance?: boolean;
   /** Mean duration of a durable write (`syncMs`) and of applying a batch (`applyMs`), in ms. */
   readonly syncMs: number;
   readonly applyMs: number;

@@ -1,0 +1,28 @@
+/** Checks client certificates against the trust document, after TLS has verified their signatures. */
+import { X509Certificate } from "node:crypto";
+import { fingerprintOf, normalizeSerial, type TrustDocument } from "./trust-document.js";
+
+/** Returns why a certificate is refused, or undefined if it is accepted. */
+export type ClientCheck = (certificate: X509Certificate) => string | undefined;
+
+/**
+ * Refuses revoked certificates. During a CA rotation, also refuses certificates of the previous CA that the cluster has no record of.
+ * Otherwise a leaked key of that CA would give root access until the rotation is finished, and with that access the new keys.
+ */
+export function createClientCheck({ authorities, certificates }: TrustDocument): ClientCheck {
+  const revoked = new Set(certificates.filter((record) => record.revoked).map(({ serial }) => serial));
+  const recorded = new Set(certificates.map(({ fingerprint }) => fingerprint));
+  const currentCa = new X509Certificate(authorities.current.client).publicKey;
+  return (certificate) => {
+    const serial = normalizeSerial(certificate.serialNumber);
+    if (revoked.has(serial)) return `certificate serial ${serial} revoked`;
+    if (recorded.has(fingerprintOf(certificate)) || certificate.verify(currentCa)) return undefined;
+    return "the certificate's CA was replaced";
+  };
+}
+
+/** Returns a test for whether one of these CAs has signed a certificate. */
+export function issuedBy(cas: readonly (string | undefined)[]): (certificate: X509Certificate) => boolean {
+  const issuers = cas.flatMap((ca) => (ca === undefined ? [] : [new X509Certificate(ca).publicKey]));
+  return (certificate) => issuers.some((key) => certificate.verify(key));
+}
