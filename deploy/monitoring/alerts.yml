@@ -91,13 +91,13 @@ groups:
 
       - alert: LitecdSpaceRunsOut
         expr: |
-          etcd_mvcc_db_total_size_in_bytes / (etcd_server_quota_backend_bytes > 0) > 0.8
+          (litecd_quota_used_bytes or etcd_mvcc_db_total_size_in_bytes) / (etcd_server_quota_backend_bytes > 0) > 0.8
         for: 10m
         labels:
           severity: warning
         annotations:
           summary: "{{ $labels.instance }} uses {{ $value | humanizePercentage }} of its quota"
-          description: At 100%, the cluster rejects writes. Compact and defragment, or raise --quota-backend-bytes.
+          description: At 100%, the cluster rejects writes. Delete keys, compact and defragment, or raise --quota-backend-bytes.
 
       - alert: LitecdDiskFillsUp
         expr: litecd_disk_free_bytes < 2 * litecd_disk_needed_bytes
@@ -125,7 +125,7 @@ groups:
           severity: info
         annotations:
           summary: "Only {{ $value | humanizePercentage }} of the state database on {{ $labels.instance }} is in use"
-          description: Run litectl defrag on one member at a time to reclaim the unused space.
+          description: Run litectl defrag on one member at a time. With --auto-maintenance, the log shows why the member has not defragmented.
 
       - alert: LitecdAlarm
         expr: max by (job, server_id, alarm_type) (etcd_debugging_server_alarms) == 1

@@ -44,6 +44,8 @@ export interface MemberView extends Load {
   readonly lag: number | undefined;
   readonly sizeBytes: number | undefined;
   readonly inUseBytes: number | undefined;
+  /** The size that counts against the quota: `inUseBytes` with auto-maintenance, and otherwise `sizeBytes`. */
+  readonly countedBytes: number | undefined;
   readonly quotaBytes: number | undefined;
 }
 

@@ -132,6 +132,11 @@ describe("alerts", () => {
     ],
     [[stuck, stuck, stuck], ["The cluster has no leader: writes are unavailable"]],
     [[{}, { sizeBytes: 90n }], ["m2 uses 90 % of its quota: writes fail at 100 %"]],
+    [[{ sizeBytes: 110n, inUseBytes: 50n, hasAutoMaintenance: true }], []],
+    [
+      [{ sizeBytes: 110n, inUseBytes: 85n, hasAutoMaintenance: true }],
+      ["m1 uses 85 % of its quota: writes fail at 100 %"],
+    ],
   ])("state the problem and its consequence: %#", (members, expected) => {
     expect(alertsFor(members).map(({ what }) => what)).toEqual(expected);
   });

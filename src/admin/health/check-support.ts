@@ -112,9 +112,23 @@ export function highQuotaUsage({ status, metrics }: MemberFacts): Fetched<number
   const quota = getQuota({ status, metrics });
   if (status.kind === "unknown") return status;
   if (quota.kind === "unknown") return quota;
-  const share = Number(status.value.dbSize) / quota.value;
+  const share = Number(countedSize(status.value, metrics)) / quota.value;
   return known(assessQuotaUsage(share) === "normal" ? undefined : share);
 }
+
+/** Whether the member runs with `--auto-maintenance`. Only its metrics report that. */
+export function hasAutoMaintenance({ metrics }: Pick<MemberFacts, "metrics">): boolean {
+  return metrics.kind === "known" && metrics.value.sum("litecd_auto_maintenance") === 1;
+}
+
+/** Returns the size that counts against a member's quota. */
+export function countedSize({ dbSize, dbSizeInUse }: StatusResponse, metrics: MemberFacts["metrics"]): bigint {
+  return hasAutoMaintenance({ metrics }) ? dbSizeInUse : dbSize;
+}
+
+/** The advice for a full store with `--auto-maintenance`, where compaction and defragmentation need no operator. */
+export const deleteKeysAdvice =
+  "Delete keys that you do not need, enlarge the disks, or restart the members with a larger --quota-backend-bytes.";
 
 /** Returns a member's quota in bytes. Servers before 3.6 report the quota only in their metrics. */
 export function getQuota({ status, metrics }: Pick<MemberFacts, "status" | "metrics">): Fetched<number> {

@@ -1,5 +1,6 @@
 /** Runs the `doctor` checks on the facts gathered from a cluster, and collects their findings and the checks that were skipped. */
 import type { ConnectedCluster } from "../connected-cluster.js";
+import { autoMaintenanceChecks } from "./auto-maintenance-checks.js";
 import { findWithoutLogin } from "./diagnosis-without-login.js";
 import { resourceChecks } from "./disk-network-clock-certificate-checks.js";
 import type { Facts, Finding, SkippedCheck } from "./facts-and-findings.js";
@@ -12,7 +13,13 @@ import { trustChecks } from "./trust-checks.js";
 export { separateStoresProblem } from "./separate-stores.js";
 
 /** All checks. */
-export const checks = [...clusterChecks, ...resourceChecks, peerCertificateCheck, ...trustChecks];
+export const checks = [
+  ...clusterChecks,
+  ...resourceChecks,
+  peerCertificateCheck,
+  ...trustChecks,
+  ...autoMaintenanceChecks,
+];
 
 export type Named<T> = T & { readonly name: string };
 

@@ -14,12 +14,15 @@ import {
   type Check,
   checkEachMember,
   compactionCommand,
+  countedSize,
+  deleteKeysAdvice,
   describeLargestPrefixes,
   formatUtc,
   found,
   freeSpaceAdvice,
   getQuota,
   grouped,
+  hasAutoMaintenance,
   highQuotaUsage,
   isResponding,
   listed,
@@ -46,15 +49,17 @@ function spaceLow(facts: Facts): Outcome {
     const quota = getQuota(member);
     if (share === undefined || member.status.kind === "unknown" || quota.kind === "unknown") return undefined;
     const { dbSize, dbSizeInUse } = member.status.value;
+    const usedBytes = countedSize(member.status.value, member.metrics);
+    const isMaintained = hasAutoMaintenance(member);
     const url = shellQuote(member.endpoint ?? "");
     return {
       level: assessQuotaUsage(share) === "critical" ? "critical" : "warning",
       member: memberName(member),
-      what: `${memberName(member)} uses ${percent(share)} of its quota: ${humanSize(dbSize)} of ${humanSize(BigInt(quota.value))}`,
+      what: `${memberName(member)} uses ${percent(share)} of its quota: ${humanSize(usedBytes)} of ${humanSize(BigInt(quota.value))}`,
       meaning: `At 100 % the whole cluster refuses writes.${describeLargestPrefixes(facts)}`,
-      ...(isFragmented(dbSize, dbSizeInUse)
+      ...(!isMaintained && isFragmented(dbSize, dbSizeInUse)
         ? { help: `Run 'litectl defrag --endpoints ${url}' to reclaim ${humanSize(dbSize - dbSizeInUse)}.` }
-        : { help: freeSpaceAdvice(facts), helpWithoutQuorum: restoreQuorumAdvice }),
+        : { help: isMaintained ? deleteKeysAdvice : freeSpaceAdvice(facts), helpWithoutQuorum: restoreQuorumAdvice }),
     };
   });
 }
@@ -96,7 +101,7 @@ function isFragmented(sizeBytes: bigint, inUseBytes: bigint): boolean {
 function fragmented(facts: Facts): Outcome {
   return found(
     ...statuses(facts).map(([member, { dbSize, dbSizeInUse }]): Finding | undefined => {
-      if (!isFragmented(dbSize, dbSizeInUse)) return undefined;
+      if (hasAutoMaintenance(member) || !isFragmented(dbSize, dbSizeInUse)) return undefined;
       return {
         level: "warning",
         member: memberName(member),
@@ -119,6 +124,7 @@ const neverCompactedRevisionsMin = 10_000;
 const retainedRevisionsMax = 20_000_000;
 
 function historyGrows(facts: Facts): Outcome {
+  if (facts.members.some(hasAutoMaintenance)) return noFindings;
   const unseen: SkippedCheck[] = [];
   for (const [member, { header }] of statuses(facts)) {
     const compacted = getCompactRevision(member);

@@ -6,10 +6,12 @@ import { memberName } from "../members/member-name.js";
 import {
   type Check,
   checkEachMember,
+  deleteKeysAdvice,
   describeLargestPrefixes,
   found,
   freeSpaceAdvice,
   grouped,
+  hasAutoMaintenance,
   highestCommitIndex,
   highQuotaUsage,
   isResponding,
@@ -244,6 +246,13 @@ type AlarmHelp = Pick<Finding, "meaning" | "help">;
  * versions of litecd also raised it for a nearly full disk.
  */
 function noSpaceHelp(facts: Facts, member: MemberFacts | undefined): AlarmHelp {
+  // The other members clear the alarm of a member that is removed or down.
+  if ((member !== undefined && isResponding(member) ? [member] : facts.members).some(hasAutoMaintenance)) {
+    return {
+      meaning: `The whole cluster refuses writes until less than 90 % of the quota is in use.${describeLargestPrefixes(facts)}`,
+      help: `${deleteKeysAdvice} The alarm then clears itself.`,
+    };
+  }
   const share = member === undefined ? undefined : highQuotaUsage(member);
   const refusal = "The whole cluster refuses writes until the alarm is disarmed.";
   if (share?.kind === "known" && share.value === undefined) {

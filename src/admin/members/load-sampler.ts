@@ -39,6 +39,8 @@ export interface MemberLoad {
   readonly sizeBytes: bigint | undefined;
   readonly inUseBytes: bigint | undefined;
   readonly quotaBytes: bigint | undefined;
+  /** True if the member runs with `--auto-maintenance`. Its quota then applies to `inUseBytes` instead of `sizeBytes`. */
+  readonly hasAutoMaintenance?: boolean;
 }
 
 export interface Measurement {
@@ -162,6 +164,7 @@ function toMemberLoad(now: MemberSample, before: MemberSample | undefined): Memb
     sizeBytes: known?.dbSize,
     inUseBytes: known?.dbSizeInUse,
     quotaBytes: known === undefined || !quota ? undefined : BigInt(quota),
+    hasAutoMaintenance: now.metrics?.sum("litecd_auto_maintenance") === 1,
   };
 }
 

@@ -137,6 +137,7 @@ const data: readonly Remedy[] = [
     'The database has reached its quota and rejects writes. Look up the current revision ("Revision" in\n' +
       "'litectl endpoint status -w fields'). Then compact, defragment, and disarm the alarm:\n" +
       "  litectl compaction REVISION && litectl defrag --cluster && litectl alarm disarm\n" +
+      "With --auto-maintenance, the server does all three itself: delete keys instead.\n" +
       "To raise the quota, set --quota-backend-bytes on the server. A nearly full disk also causes this error;\n" +
       "run 'litectl doctor' to find the cause.",
   ],

@@ -30,6 +30,12 @@ function withStatus(change: StatusChange): Facts {
   return cluster([member(1, { status: status(1, change) }), member(2), member(3)]);
 }
 
+/** Returns a member that runs with auto-maintenance. */
+function maintained(number: number, change: StatusChange = {}, ownQuotaBytes = 2e9): MemberFacts {
+  const page = `litecd_auto_maintenance 1\nlitecd_quota_member_bytes ${ownQuotaBytes}`;
+  return member(number, { status: status(number, change), metrics: metrics(page) });
+}
+
 function certified(leftDays: number, lifeDays: number): Facts {
   const untilMs = nowMs + leftDays * dayMs;
   const chain = known([{ subject: "etcd", fromMs: untilMs - lifeDays * dayMs, untilMs }]);
@@ -245,6 +251,16 @@ const unhealthyCases: readonly (readonly [check: string, facts: Facts, findings:
     managed(three, { certificates: [{ user: "ada", expiresSeconds: BigInt((nowMs + dayMs) / 1_000) }] }),
     ['warning client-certificate-expires: The last client certificate of user "ada" expires on 2026-06-02 12:00 UTC'],
   ],
+  [
+    "auto-maintenance-partial",
+    cluster([maintained(1), maintained(2), member(3)]),
+    ["warning auto-maintenance-partial: Auto-maintenance is on for some members, but off for m3"],
+  ],
+  [
+    "member-too-small",
+    cluster([maintained(1, { dbSizeInUse: 900_000_000n }, 500_000_000), maintained(2), maintained(3)]),
+    ["warning member-too-small: m1 holds 900 MB, but its disk and flags allow only 500 MB"],
+  ],
 ];
 
 /** Returns a member that was behind, and reached the index `applied` one second later. */
@@ -254,6 +270,13 @@ function laggard(number: number, applied: bigint): MemberFacts {
 }
 
 describe("the checks", () => {
+  it("count only pages in use against the quota with auto-maintenance", () => {
+    expect(findingsIn(cluster([maintained(1, { dbSize: 2_100_000_000n, dbSizeInUse: 100_000_000n })]))).toEqual([]);
+    expect(findingsIn(cluster([maintained(1, { dbSize: 2_100_000_000n, dbSizeInUse: 1_700_000_000n })]))).toEqual([
+      "warning space-low: m1 uses 85 % of its quota: 1.7 GB of 2.0 GB",
+    ]);
+  });
+
   it("each have a test case in this file", () => {
     expect([...new Set(unhealthyCases.map(([name]) => name))]).toEqual(checks.map(({ name }) => name));
   });

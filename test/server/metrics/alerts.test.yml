@@ -163,3 +163,18 @@ tests:
             exp_annotations:
               summary: The peer-ca certificate of a expires in 20d 0h 0m 0s
               description: After expiry, new connections fail. litectl doctor names the certificate and the fix.
+  - name: with auto-maintenance, only pages in use count against the quota
+    interval: 1m
+    input_series:
+      - { series: 'etcd_server_quota_backend_bytes{instance="a"}', values: "1000x40" }
+      - { series: 'etcd_mvcc_db_total_size_in_bytes{instance="a"}', values: "1100x40" }
+      - { series: 'litecd_quota_used_bytes{instance="a"}', values: "600x20 900x20" }
+    alert_rule_test:
+      - { eval_time: 20m, alertname: LitecdSpaceRunsOut, exp_alerts: [] }
+      - eval_time: 35m
+        alertname: LitecdSpaceRunsOut
+        exp_alerts:
+          - exp_labels: { severity: warning, instance: a }
+            exp_annotations:
+              summary: a uses 90% of its quota
+              description: At 100%, the cluster rejects writes. Delete keys, compact and defragment, or raise --quota-backend-bytes.

@@ -88,11 +88,12 @@ export function buildAlerts(
   if (quorum.state !== "working") return [outageAlert(quorum, members, target)];
   const reclaimCommands = commandsToReclaim(revision);
   const raised = typeof alarms === "string" ? [] : alarms;
+  const isMaintained = members.every(({ role, hasAutoMaintenance }) => role === "silent" || hasAutoMaintenance);
   const isFull = raised.some(({ alarm }) => alarm === "NOSPACE");
   return [
-    ...alarmAlerts(raised, reclaimCommands, target),
+    ...alarmAlerts(raised, isMaintained ? undefined : reclaimCommands, target),
     ...unreachableMemberAlerts(quorum, members, target),
-    ...(isFull ? [] : quotaAlerts(members, commandsFor(target, ...reclaimCommands))),
+    ...(isFull ? [] : quotaAlerts(members, reclaimCommands, target)),
     ...(typeof alarms === "string" ? [unknownAlarmsAlert(alarms, target)] : []),
   ];
 }
@@ -128,9 +129,12 @@ function outageAlert(
   };
 }
 
+const deleteKeysRemedy = "Find what uses the space, and delete keys or raise the quota.";
+
+/** `reclaimCommands` is undefined if the members reclaim space by themselves. */
 function alarmAlerts(
   alarms: Exclude<Alarms, string>,
-  reclaimCommands: readonly string[],
+  reclaimCommands: readonly string[] | undefined,
   target: ClusterTarget,
 ): readonly Alert[] {
   return [...new Set(alarms.map(({ alarm }) => alarm))].map((kind): Alert => {
@@ -139,8 +143,12 @@ function alarmAlerts(
       return {
         level: "critical",
         what: `Storage quota exceeded on ${who}: keys can be read and deleted, but not written`,
-        remedy: "Find what uses the space, compact the history, defragment, and then disarm the alarm.",
-        commands: commandsFor(target, ...reclaimCommands, "alarm disarm"),
+        ...(reclaimCommands === undefined
+          ? { remedy: `${deleteKeysRemedy} The alarm then clears itself.`, commands: commandsFor(target, "doctor") }
+          : {
+              remedy: "Find what uses the space, compact the history, defragment, and then disarm the alarm.",
+              commands: commandsFor(target, ...reclaimCommands, "alarm disarm"),
+            }),
       };
     }
     return {
@@ -184,16 +192,22 @@ function unreachableMemberAlerts(
 }
 
 /** Returns the fraction of its quota that a member uses, or 0 if unknown. */
-function quotaUsage({ sizeBytes, quotaBytes }: MemberLoad): number {
-  return Number(sizeBytes ?? 0n) / Number(quotaBytes ?? Infinity);
+function quotaUsage({ sizeBytes, inUseBytes, quotaBytes, hasAutoMaintenance }: MemberLoad): number {
+  return Number((hasAutoMaintenance ? inUseBytes : sizeBytes) ?? 0n) / Number(quotaBytes ?? Infinity);
 }
 
-function quotaAlerts(members: readonly MemberLoad[], commands: readonly string[]): readonly Alert[] {
+function quotaAlerts(
+  members: readonly MemberLoad[],
+  reclaimCommands: readonly string[],
+  target: ClusterTarget,
+): readonly Alert[] {
   const [fullest] = members.toSorted((one, other) => quotaUsage(other) - quotaUsage(one));
   if (fullest === undefined || assessQuotaUsage(quotaUsage(fullest)) === "normal") return [];
   const what = `${memberName(fullest)} uses ${percent(quotaUsage(fullest))} of its quota: writes fail at 100 %`;
+  if (fullest.hasAutoMaintenance)
+    return [{ level: "warning", what, remedy: deleteKeysRemedy, commands: commandsFor(target, "doctor") }];
   const remedy = "Find what uses the space, compact the history, and defragment.";
-  return [{ level: "warning", what, remedy, commands }];
+  return [{ level: "warning", what, remedy, commands: commandsFor(target, ...reclaimCommands) }];
 }
 
 function unknownAlarmsAlert(why: string, target: ClusterTarget): Alert {

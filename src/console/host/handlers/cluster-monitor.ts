@@ -239,6 +239,7 @@ function toMemberView(member: MemberLoad, highestApplied: number): MemberView {
     lag: appliedIndex === undefined ? undefined : highestApplied - Number(appliedIndex),
     sizeBytes: toNumber(sizeBytes),
     inUseBytes: toNumber(inUseBytes),
+    countedBytes: toNumber(member.hasAutoMaintenance ? inUseBytes : sizeBytes),
     quotaBytes: toNumber(quotaBytes),
   };
 }
@@ -257,6 +258,7 @@ function unreachableView({ id, name, clientUrls, peerUrls }: MemberView, problem
     ...unknown,
     ...load,
     inUseBytes: undefined,
+    countedBytes: undefined,
     quotaBytes: undefined,
   };
 }

@@ -142,8 +142,9 @@ function Addresses({ label, urls }: { readonly label: string; readonly urls: rea
   );
 }
 
-function Space({ member: { sizeBytes, inUseBytes, quotaBytes } }: { readonly member: MemberView }): JSX.Element {
-  const percent = sizeBytes === undefined || !quotaBytes ? undefined : (100 * sizeBytes) / quotaBytes;
+function Space({ member }: { readonly member: MemberView }): JSX.Element {
+  const { sizeBytes, inUseBytes, countedBytes, quotaBytes } = member;
+  const percent = countedBytes === undefined || !quotaBytes ? undefined : (100 * countedBytes) / quotaBytes;
   return (
     <div class="chart">
       <p>
