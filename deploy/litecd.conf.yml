@@ -19,7 +19,9 @@
 #listen-peer-urls: "http://localhost:2380"  # URLs to listen on for peer traffic.
 #listen-client-urls: "http://localhost:2379"  # URLs to listen on for client traffic (gRPC and HTTP).
 #listen-client-http-urls: ""  # URLs to listen on for HTTP clients. If set, --listen-client-urls serve only gRPC.
-#quota-backend-bytes: 0  # Maximum database size in bytes; 0 means 2 GiB, negative means no limit.
+#quota-backend-bytes: 0  # Maximum database size in bytes; 0 means 2 GiB (with --auto-maintenance, 25% of the disk), negative means no limit.
+#auto-maintenance: false  # Compact history, defragment and clear the NOSPACE alarm automatically. The quota then counts only pages in use.
+#auto-maintenance-min-age: 1000000000  # History that --auto-maintenance retains even when space runs out. Above 3s, fast writers can be refused instead of delayed.
 #max-txn-ops: 128  # Maximum number of operations in a transaction.
 #max-request-bytes: 1572864  # Maximum request size in bytes. If set above 63 MiB, it must be the same on all members.
 #max-concurrent-streams: 4294967295  # Maximum number of concurrent streams per client connection.
@@ -41,7 +43,7 @@
 #discovery-srv-name: ""  # Suffix of the SRV service names used by --discovery-srv.
 #strict-reconfig-check: true  # Reject membership changes that would cause quorum loss.
 #pre-vote: true  # Run a Raft pre-vote, so that a rejoining member does not disrupt the cluster.
-#auto-compaction-retention: "0"  # History to retain: a duration or a number of hours (periodic mode), or a number of revisions (revision mode). 0 disables auto-compaction.
+#auto-compaction-retention: "0"  # History to retain: a duration or a number of hours (periodic mode), or a number of revisions (revision mode). 0 disables auto-compaction. With --auto-maintenance, the default is 24h.
 #auto-compaction-mode: "periodic"  # Retain history by age ("periodic") or by count ("revision").
 #discovery-config:
 #  token: ""  # Token that identifies the cluster in the discovery service.

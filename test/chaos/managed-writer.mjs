@@ -5,7 +5,7 @@
 import { readFileSync } from "node:fs";
 import { createInterface } from "node:readline";
 import { setTimeout as sleep } from "node:timers/promises";
-import { createClient } from "litecd";
+import { createClient } from "../../dist/lib/index.js";
 
 const [firstBundle, ...endpoints] = process.argv.slice(2);
 const state = { bundle: firstBundle, isWriting: true };

@@ -111,7 +111,10 @@ class Run {
     this.world.onTrace = options.onTrace;
     const random = this.world.random("run");
     // Auto-maintenance depends on the seed alone, so that it does not change the recorded seeds that find the planted bugs.
-    const tuning = { ...tune(this.world.random("tuning"), options.opsPerSecond), hasAutoMaintenance: options.seed % 7 === 0 };
+    const tuning = {
+      ...tune(this.world.random("tuning"), options.opsPerSecond),
+      hasAutoMaintenance: options.seed % 7 === 0,
+    };
     this.tuning = options.join ? { ...tuning, memberCount: 1 } : tuning;
     // `lowDisk` is drawn from a separate random stream, so that it does not change the recorded seeds that find the planted bugs.
     const randomFor = (kind: FaultKind) => (kind === "lowDisk" ? this.world.random("low disk") : random);

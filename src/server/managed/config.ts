@@ -88,6 +88,7 @@ function serverConfig(command: Command, values: ManagedValues, settings: Setting
     "initial-advertise-peer-urls": httpsUrl(host, peerPort),
     "advertise-client-urls": httpsUrl(host, clientPort),
     "client-cert-auth": "true",
+    "auto-maintenance": "true",
     // These two only satisfy the check that an https URL has a certificate.
     "auto-tls": "true",
     "peer-auto-tls": "true",

@@ -96,9 +96,10 @@ export class JoinEndpoint {
     const refusal = this.#checkToken(request, remote, await store.latest(wait)) ?? this.#checkVersion(request);
     if (refusal !== undefined) return refusal;
     if (replica.status().role !== "leader") return this.#redirect();
+    const id = BigInt(`0x${request.memberId}`);
+    if (replica.state.isRemoved(id)) return { kind: "lapsed" };
     const unreachable = await probe(request);
     if (unreachable !== undefined) return { kind: "wait", reason: unreachable };
-    const id = BigInt(`0x${request.memberId}`);
     const result = await admissions.admit({ id, name: request.name, peerUrls: [request.peerUrl] }, wait);
     if (result.kind === "notLeader") return this.#redirect();
     if (result.kind !== "admitted") return result;

@@ -41,6 +41,8 @@ export interface Admitted {
 export type JoinResponse =
   | Admitted
   | { readonly kind: "redirect"; readonly peerUrl: string }
+  /** The newcomer was admitted earlier, missed the response, and has been removed since. It must ask again with a new id. */
+  | { readonly kind: "lapsed" }
   | { readonly kind: "wait"; readonly reason: string }
   | { readonly kind: "refused"; readonly reason: string };
 

@@ -6,12 +6,14 @@ import { setTimeout as sleep } from "node:timers/promises";
 import { isSystemError, systemErrorMessage } from "../../base/system-errors.js";
 import { decodeText } from "../../base/text-encoding.js";
 import { memberVersion } from "../../base/versions.js";
+import { createKey, publicKeyOf } from "../../certificates/issue.js";
 import type { Logger } from "../../runtime/logger.js";
 import { listenAt, parseListenUrl } from "../../serving/listen/multiplexed-port.js";
 import type { ServerConfig } from "../config/config.js";
 import { BootstrapRefused, hasData } from "../member/bootstrap.js";
 import { memberDirectory } from "../member/member.js";
 import type { JoinConfig, TokenSource } from "./config.js";
+import { memberIdOf } from "./files.js";
 import { type Admitted, ExchangeFailed, limitLifetime, probeMessage, receive, send } from "./join-protocol.js";
 import { type RequestOptions, type RequestOutcome, requestJoin } from "./join-request.js";
 import { type JoinToken, parseToken, tokenVariable } from "./join-token.js";
@@ -19,9 +21,13 @@ import { type JoinToken, parseToken, tokenVariable } from "./join-token.js";
 export interface NewcomerOptions {
   readonly config: ServerConfig;
   readonly join: JoinConfig;
-  readonly memberId: bigint;
   readonly logger: Logger;
   readonly signal: AbortSignal;
+}
+
+/** The cluster's response, and the private key of the member id that it admitted. */
+export interface Admission extends Admitted {
+  readonly key: string;
 }
 
 const retryMs = 200;
@@ -33,7 +39,7 @@ const reminderMs = 60_000;
  * Resolves with the cluster's response, or with undefined if `litecd init` has filled the data directory in the meantime. Rejects with
  * BootstrapRefused, the system error for a port in use, or the signal's reason.
  */
-export async function awaitAdmission(given: NewcomerOptions): Promise<Admitted | undefined> {
+export async function awaitAdmission(given: NewcomerOptions): Promise<Admission | undefined> {
   const { config, signal } = given;
   const ended = new AbortController();
   const options = { ...given, signal: AbortSignal.any([signal, ended.signal]) };
@@ -56,19 +62,13 @@ async function awaitData({ config, signal }: NewcomerOptions): Promise<undefined
 }
 
 /** Asks all members at the same time, so that one that is down causes no delay. */
-async function askMembers(options: NewcomerOptions, nonce: string): Promise<Admitted> {
-  const { config, join, memberId, logger, signal } = options;
+async function askMembers(options: NewcomerOptions, nonce: string): Promise<Admission> {
+  const { config, join, logger, signal } = options;
   const { id: tokenId, secret, caDigest } = await awaitToken(options);
   const [peerUrl = ""] = config.initialAdvertisePeerUrls;
-  const request = {
-    tokenId,
-    secret,
-    memberId: memberId.toString(16),
-    name: config.name,
-    peerUrl,
-    memberVersion,
-    nonce,
-  };
+  const fields = { tokenId, secret, name: config.name, peerUrl, memberVersion, nonce };
+  // Never reuse a key from the directory. A member that has lost its Raft log has forgotten its votes, and needs a new id.
+  let currentKey = createKey();
   if (join.peerUrls.length > 0)
     logger.info("asking to join the cluster", { "peer-urls": join.peerUrls, "token-id": tokenId });
   else
@@ -76,12 +76,15 @@ async function askMembers(options: NewcomerOptions, nonce: string): Promise<Admi
       "waiting to join: this member has no data and no other address to ask; a new cluster starts with litecd init",
     );
   const withOtherCa = new Set<string>();
-  const keepAsking = async (url: string): Promise<Admitted> => {
+  const keepAsking = async (url: string): Promise<Admission> => {
     const report = waitLog(logger, url);
     for (let attempt = 1; ; attempt++) {
+      const key = currentKey;
+      const request = { ...fields, memberId: memberIdOf(publicKeyOf(key)).toString(16) };
       const outcome = await askLeader(url, { request, caDigest, signal });
       signal.throwIfAborted();
-      if (outcome.kind === "admitted") return outcome;
+      if (outcome.kind === "admitted") return { ...outcome, key };
+      if (outcome.kind === "lapsed" && key === currentKey) currentKey = createKey();
       if (outcome.kind === "refused")
         throw new BootstrapRefused(`${url} refused to add this member: ${outcome.reason}`);
       if (outcome.kind === "otherCa") withOtherCa.add(url);
@@ -108,6 +111,7 @@ async function askLeader(url: string, options: RequestOptions): Promise<RequestO
 
 function describeWait(outcome: Exclude<RequestOutcome, Admitted>): string {
   if (outcome.kind === "redirect") return "the leader is changing";
+  if (outcome.kind === "lapsed") return "an earlier admission has lapsed";
   return outcome.kind === "otherCa" ? otherCa : outcome.reason;
 }
 

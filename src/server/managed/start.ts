@@ -1,7 +1,7 @@
 /** Starts a managed member: a member of a cluster that was created with `litecd init`. A member without data joins first. */
 import { renameSync } from "node:fs";
 import { pause } from "../../base/cancellation.js";
-import { certificateLibrary, createKey, keyDigest, publicKeyOf } from "../../certificates/issue.js";
+import { certificateLibrary, keyDigest, publicKeyOf } from "../../certificates/issue.js";
 import { systemClock } from "../../runtime/clock.js";
 import { type BootstrapPlan, BootstrapRefused, hasData } from "../member/bootstrap.js";
 import { assertUsable } from "../member/directory-checks.js";
@@ -70,11 +70,10 @@ async function join(
   if (config.forceNewCluster)
     throw new BootstrapRefused(`--force-new-cluster needs data, but ${config.dataDir} has none`);
   prepareWalDirectory({ dir: memberDirectory(config), walDir: config.walDir, hasData: false, checksOnly: true });
-  // Never reuse a key from the directory. A member that has lost its Raft log has forgotten its votes, and needs a new id.
-  const key = createKey();
-  const memberId = memberIdOf(publicKeyOf(key));
-  const admitted = await awaitAdmission({ config, join: managed, memberId, logger: logger.in("join"), signal });
+  const admitted = await awaitAdmission({ config, join: managed, logger: logger.in("join"), signal });
   if (admitted === undefined) return undefined;
+  const { key } = admitted;
+  const memberId = memberIdOf(publicKeyOf(key));
   const firstPeers = admitted.peers.map(fromJsonPeer);
   const files = { member: { key, joining: firstPeers }, ca: admitted.ca };
   await writeMemberFiles(config.dataDir, files);

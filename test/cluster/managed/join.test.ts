@@ -124,6 +124,11 @@ describe("a member that returns", () => {
     expect(await cluster.join(third).gone()).toBe(0);
     expect(third.log).toContain("empty the data directory");
     expect(await voters(root)).toEqual(["m1", "m2"]);
+    const token = parseToken(readFileSync(cluster.tokenFile, "utf8")) as JoinToken;
+    const outcomes = await Promise.all(
+      [first, second].map(({ address }) => ask(address, token, { memberId: after.toString(16) })),
+    );
+    expect(outcomes.map(({ kind }) => kind).toSorted()).toEqual(["lapsed", "redirect"]);
 
     await second.wipe();
     await cluster.join(second).logged("a majority of its members must be running");

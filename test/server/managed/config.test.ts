@@ -36,6 +36,15 @@ describe("a valid command line", () => {
     expect(warnings).toEqual([]);
   });
 
+  it("turns auto-maintenance on, unless it is turned off", () => {
+    expect([init, join].map((line) => valid(line).config.autoMaintenance)).toEqual([
+      expect.anything(),
+      expect.anything(),
+    ]);
+    expect(valid(`${init} --auto-maintenance=false`).config).toMatchObject({ autoCompaction: { kind: "off" } });
+    expect(valid(`${init} --auto-maintenance=false`).config.autoMaintenance).toBeUndefined();
+  });
+
   it("listens only on a loopback address that is advertised", () => {
     const { config } = valid("init --advertise 127.0.0.2 --data-dir d --client-port 1 --peer-port=2");
     expect(config).toMatchObject({ name: "127.0.0.2:2", listenClientUrls: ["https://127.0.0.2:1"] });

@@ -91,13 +91,13 @@ groups:
 
       - alert: LitecdSpaceRunsOut
         expr: |
-          etcd_mvcc_db_total_size_in_bytes / (etcd_server_quota_backend_bytes > 0) > 0.8
+          (litecd_quota_used_bytes or etcd_mvcc_db_total_size_in_bytes) / (etcd_server_quota_backend_bytes > 0) > 0.8
         for: 10m
         labels:
           severity: warning
         annotations:
           summary: "{{ $labels.instance }} uses {{ $value | humanizePercentage }} of its quota"
-          description: At 100%, the cluster rejects writes. Compact and defragment, or raise --quota-backend-bytes.
+          description: At 100%, the cluster rejects writes. Delete keys, compact and defragment, or raise --quota-backend-bytes.
 
       - alert: LitecdDiskFillsUp
         expr: litecd_disk_free_bytes < 2 * litecd_disk_needed_bytes
@@ -125,7 +125,7 @@ groups:
           severity: info
         annotations:
           summary: "Only {{ $value | humanizePercentage }} of the state database on {{ $labels.instance }} is in use"
-          description: Run litectl defrag on one member at a time to reclaim the unused space.
+          description: Run litectl defrag on one member at a time. With --auto-maintenance, the log shows why the member has not defragmented.
 
       - alert: LitecdAlarm
         expr: max by (job, server_id, alarm_type) (etcd_debugging_server_alarms) == 1
@@ -161,3 +161,32 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} has {{ $value | humanizePercentage }} of its file descriptors open"
           description: Each connection uses a file descriptor. Raise the limit (LimitNOFILE in systemd).
+
+      # Only the end of a certificate's lifetime counts, so that short-lived certificates that are renewed in time raise no alert.
+      - alert: LitecdCertificateExpiresSoon
+        expr: |
+          litecd_certificate_expiry_timestamp_seconds - time() < clamp_max(litecd_certificate_lifetime_seconds / 5, 30 * 86400)
+            and litecd_certificate_expiry_timestamp_seconds - time() >= clamp_max(litecd_certificate_lifetime_seconds / 10, 3 * 86400)
+        for: 10m
+        labels:
+          severity: warning
+        annotations:
+          summary: "The {{ $labels.use }} certificate of {{ $labels.instance }} expires in {{ $value | humanizeDuration }}"
+          description: After expiry, new connections fail. litectl doctor names the certificate and the fix.
+
+      - alert: LitecdCertificateExpires
+        expr: litecd_certificate_expiry_timestamp_seconds - time() < clamp_max(litecd_certificate_lifetime_seconds / 10, 3 * 86400)
+        labels:
+          severity: critical
+        annotations:
+          summary: "The {{ $labels.use }} certificate of {{ $labels.instance }} has expired or is about to expire"
+          description: After expiry, new connections fail. litectl doctor names the certificate and the fix.
+
+      - alert: LitecdPeerCertificateRejected
+        expr: litecd_peer_certificate_rejected == 1
+        for: 3m
+        labels:
+          severity: warning
+        annotations:
+          summary: "{{ $labels.instance }} and member {{ $labels.Remote }} cannot connect because of a certificate: {{ $labels.reason }}"
+          description: Run litectl doctor to find out which member has the wrong certificate or CA file.
