@@ -10,7 +10,7 @@ import type { CallOptions } from "./calls/options.js";
 /**
  * The generated definition of a unary RPC.
  *
- * @internal
+ * @hidden
  */
 interface UnaryDefinition {
   readonly requestStream: false;
@@ -19,13 +19,13 @@ interface UnaryDefinition {
 /**
  * The generated decoder of a message type.
  *
- * @internal
+ * @hidden
  */
 type Decodes<Message> = { decode(bytes: Uint8Array): Message };
 /**
  * A unary RPC. Omitted request fields take their protobuf defaults.
  *
- * @internal
+ * @hidden
  */
 type RawUnary<Method> = Method extends {
   readonly requestType: Decodes<infer Req>;

@@ -79,13 +79,13 @@ export interface TxnOp<T extends readonly AnyOp[], E extends readonly AnyOp[]> {
 /**
  * An operation of any kind.
  *
- * @internal
+ * @hidden
  */
 type AnyOp = RangeOp | PutOp | DeleteOp | TxnOp<readonly AnyOp[], readonly AnyOp[]>;
 /**
  * Maps each operation kind to its type.
  *
- * @internal
+ * @hidden
  */
 interface OpOfKind<T extends readonly AnyOp[], E extends readonly AnyOp[]> {
   /** A read. */
@@ -118,7 +118,7 @@ export interface TxnSpec<T extends readonly Op[], E extends readonly Op[] = []> 
 /**
  * Maps an operation type to its result type.
  *
- * @internal
+ * @hidden
  */
 type ResultOf<O, V> = O extends RangeOp
   ? RangeResult<V>

@@ -78,7 +78,7 @@ export function startServer(options: StartOptions): Promise<RunningServer> {
   return startServerWith(options, "threads");
 }
 
-/** Additions to a member that the public API does not expose. */
+/** @internal Additions to a member that the public API does not expose. */
 export interface Extension {
   /** Gives the test server access to the replica. */
   readonly onReady?: (replica: LeaseControl) => void;
@@ -91,12 +91,13 @@ export interface Extension {
   readonly beforeServing?: (member: Member, signal: AbortSignal) => Promise<void>;
 }
 
+/** @internal */
 export interface RunningExtension {
   readonly trust: ApiDependencies["trust"];
   stop(): Promise<void>;
 }
 
-/** Like `startServer`, with a choice of running storage on worker threads or inline. */
+/** @internal Like `startServer`, with a choice of running storage on worker threads or inline. */
 export async function startServerWith(
   given: StartOptions,
   durable: DurableMode,

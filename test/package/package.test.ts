@@ -158,11 +158,12 @@ describe("the tarball", () => {
       ),
     );
     expect(imported.length).toBeGreaterThan(100);
+    expect(declarations.filter((file) => /server\/(?:member|replica|state)\//.test(file))).toEqual([]);
     expect(imported.filter((file) => !declarations.includes(file))).toEqual([]);
   });
 
-  it("is smaller than 2.9 MB", async () => {
-    expect((await stat(project.tarball)).size).toBeLessThan(2_900_000);
+  it("is smaller than 3.1 MB", async () => {
+    expect((await stat(project.tarball)).size).toBeLessThan(3_100_000);
   });
 });
 

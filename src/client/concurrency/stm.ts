@@ -108,7 +108,7 @@ export interface StmEntry<V> {
 /**
  * Options of `put` in an STM transaction.
  *
- * @internal
+ * @hidden
  */
 interface StmPutOptions {
   /** The lease to attach to the key. Default: none. */

@@ -68,7 +68,7 @@ export function parseConfig(sources: ConfigSources): ParsedConfig {
   );
 }
 
-/** Converts an exception about the configuration to a result. */
+/** @internal Converts an exception about the configuration to a result. */
 export function reportingErrors(parse: () => ParsedConfig): ParsedConfig {
   try {
     return parse();
@@ -85,7 +85,7 @@ export function defaultConfig(): ServerConfig {
   return buildConfig(new Settings());
 }
 
-/** Like `parseConfig`, but builds the config with `buildServer`, and throws ConfigError or TlsRefused. */
+/** @internal Like `parseConfig`, but builds the config with `buildServer`, and throws ConfigError or TlsRefused. */
 export function parseConfigWith(
   { argv, env, readFile, isAtTerminal }: ConfigSources,
   buildServer: Build,
@@ -111,6 +111,7 @@ export function parseConfigWith(
   }
 }
 
+/** @internal */
 type Build = (settings: Settings) => ServerConfig;
 
 function fromFlags(env: Environment, settings: Settings, build: Build): ParsedConfig {
