@@ -36,7 +36,7 @@ function rotationOpen(trust: TrustStatusResponse): readonly Finding[] {
       level: "warning",
       what: `The CA rotation that started on ${formatUtc(Number(trust.rotationStartedSeconds) * 1_000)} is not finished`,
       meaning:
-        "The members still accept client certificates of the previous CA, so anyone with that CA's key has root access.",
+        "The members still accept the certificates that 'litectl cert list' shows as previous-ca, and the CAs cannot be rotated again.",
       help: `${reissue}When all clients use certificates of the new CA, run 'litectl cert rotate-ca --finish'.`,
     },
   ];

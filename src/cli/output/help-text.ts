@@ -83,7 +83,7 @@ export function flagLines(flags: FlagTable, columns = Number.POSITIVE_INFINITY):
 /** Returns ` (default …)`, or an empty string if the default means "not set". */
 function defaultText(flag: Flag): string {
   const value = defaultValue(flag) ?? "";
-  if (valueType(flag) === "duration") return ` (default ${formatDuration(value as bigint)})`;
+  if (valueType(flag) === "duration") return ` (default ${durationText(value as bigint)})`;
   if (value === false || value === 0n || String(value) === "") return "";
   return ` (default ${typeof value === "string" ? `"${value}"` : String(value)})`;
 }
@@ -103,3 +103,10 @@ export function aligned(entries: readonly (readonly [name: string, summary: stri
 
 /** Minimum width for the summaries. If fewer columns are left next to the names, each summary is printed below its name. */
 const summaryColumnsMin = 30;
+
+const dayNs = 86_400_000_000_000n;
+
+/** Only flags that accept days have defaults of whole days. */
+function durationText(ns: bigint): string {
+  return ns > 0n && ns % dayNs === 0n ? `${ns / dayNs}d` : formatDuration(ns);
+}

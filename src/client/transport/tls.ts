@@ -312,7 +312,7 @@ export function explainHandshake(error: Error, handshake: Handshake): Explanatio
     const { tls, clientCert } = handshake;
     const refused =
       clientCert === undefined ? "" : ` reject the client certificate ${describeClientCert(tls, clientCert)},`;
-    const hint = `it may use plaintext (http://),${refused} or be shutting down`;
+    const hint = `it may use plaintext (http://),${refused} or be starting or shutting down`;
     return { message: `TLS: the server closed the connection during the handshake: ${hint} [${code}]`, lasting: false };
   }
   // OpenSSL's full message also contains a thread ID, a source location and a line break.

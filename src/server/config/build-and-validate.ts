@@ -15,7 +15,7 @@ import type {
 } from "./config.js";
 import { listFeatures } from "./feature-gates.js";
 import { parseDurationMs, parseUrl } from "./flag-types.js";
-import type { FlagName, FlagValues } from "./flags.js";
+import { type FlagName, type FlagValues, flags } from "./flags.js";
 import { ConfigError, type Settings, withErrorPrefix } from "./settings.js";
 import { tlsConfig, tlsWarnings } from "./tls.js";
 
@@ -176,10 +176,6 @@ function initialCluster(values: FlagValues, settings: Settings): readonly Initia
   return withErrorPrefix("--initial-cluster", 1, () => parseInitialCluster(values["initial-cluster"]));
 }
 
-/**
- * Parses the auto-compaction flags. In periodic mode, the retention is a duration or a number of hours. In revision mode, the retention is
- * a number of revisions.
- */
 /** The retention with `--auto-maintenance`, unless `--auto-compaction-retention` is given. */
 const maintainedRetentionMs = 24 * 3_600_000;
 
@@ -188,7 +184,9 @@ function autoMaintenanceConfig(
   settings: Settings,
 ): Partial<Pick<ServerConfig, "autoMaintenance" | "autoCompaction">> {
   if (!values["auto-maintenance"]) {
-    if (!settings.isSet("auto-maintenance-min-age")) return {};
+    // The sample config file lists the default.
+    const minAge = flags["auto-maintenance-min-age"];
+    if (values["auto-maintenance-min-age"] === minAge.parse(minAge.defaultText)) return {};
     throw new ConfigError("--auto-maintenance-min-age requires --auto-maintenance");
   }
   const minAgeMs = values["auto-maintenance-min-age"];
@@ -201,6 +199,10 @@ function autoMaintenanceConfig(
   return { autoMaintenance: { minAgeMs }, autoCompaction: retention };
 }
 
+/**
+ * Parses the auto-compaction flags. In periodic mode, the retention is a duration or a number of hours. In revision mode, the retention is
+ * a number of revisions.
+ */
 function autoCompaction(values: FlagValues): AutoCompaction {
   const retention = values["auto-compaction-retention"];
   const count = /^\d+$/.test(retention) ? Number(retention) : undefined;

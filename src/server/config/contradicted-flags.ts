@@ -70,15 +70,16 @@ function peerUrls(config: ServerConfig, stored: StoredCluster): ConfigWarning | 
   if (given === formatUrls([flags["initial-advertise-peer-urls"].defaultText])) return undefined;
   const own = [...members, ...logged].findLast(({ id }) => id === memberId);
   if (own === undefined || formatUrls(own.peerUrls) === given) return undefined;
-  const problem = isManaged
-    ? "other members cannot reach this member at --advertise"
-    : "--initial-advertise-peer-urls is ignored";
+  const problem = isManaged ? "--advertise has changed" : "--initial-advertise-peer-urls is ignored";
+  const purpose = isManaged
+    ? "if the other members do not have the new address yet"
+    : "to change this member's peer URLs";
   return {
     message: `${problem}: the data directory has different peer URLs for this member`,
     fields: {
       "peer-urls-in-flag": given,
       "peer-urls-in-data": formatUrls(own.peerUrls),
-      hint: `to change this member's peer URLs, run 'litectl member update ${memberId.toString(16)} --peer-urls ${shellQuote(given)}'`,
+      hint: `${purpose}, run 'litectl member update ${memberId.toString(16)} --peer-urls ${shellQuote(given)}'`,
     },
   };
 }

@@ -179,8 +179,11 @@ function readArguments(argv: readonly string[], settings: Settings): Request {
   }
   if (rest[0] === "init" || rest[0] === "join")
     throw new ConfigError(`${rest[0]} must come first: litecd ${rest[0]} [flags]`);
-  if (rest[0] !== undefined)
-    throw new ConfigError(`unexpected argument ${JSON.stringify(rest[0])}: litecd takes only flags`);
+  if (rest[0] !== undefined) {
+    const advice =
+      rest.length === argv.length ? "the commands are init, join, gateway and grpc-proxy" : "litecd takes only flags";
+    throw new ConfigError(`unexpected argument ${JSON.stringify(rest[0])}: ${advice}`);
+  }
   return "start";
 }
 

@@ -16,7 +16,7 @@ export interface Arguments {
   readonly rest: Pick<ConfigSources, "argv" | "env">;
 }
 
-const ownFlags: Readonly<Record<Command, FlagTable>> = {
+export const ownFlags: Readonly<Record<Command, FlagTable>> = {
   init: { ...commonFlags, ...initFlags },
   join: { ...commonFlags, ...joinFlags },
 };

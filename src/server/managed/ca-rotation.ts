@@ -10,7 +10,7 @@
 import { Code, WireError } from "../../../proto/status.js";
 import { pause } from "../../base/cancellation.js";
 import { type Authorities, currentCa, type PerCa, type PreviousCa } from "../../certificates/ca-file.js";
-import { caValidityMs, createCa, crossSign, type KeyPair, validFor } from "../../certificates/issue.js";
+import { caValidityMs, createCa, crossSign, type KeyPair } from "../../certificates/issue.js";
 import type { Clock } from "../../runtime/clock.js";
 import type { Replica, WaitOptions } from "../replica/types.js";
 import type { Member } from "../state/types.js";
@@ -35,8 +35,15 @@ export function precondition(message: string): WireError {
   return new WireError({ code: Code.FAILED_PRECONDITION, message });
 }
 
+/**
+ * The validity of a CA hardly depends on the clock of the machine that creates it. A wrong clock would otherwise produce CAs that are not
+ * valid yet or have expired, and no member or client could connect to repair that.
+ */
+const caValidFromMs = Date.UTC(2000, 0);
+const earliestNowMs = Date.UTC(2026, 0);
+
 export async function createCas(nowMs: number): Promise<PerCa<KeyPair>> {
-  const validity = validFor(caValidityMs, nowMs);
+  const validity = { notBeforeMs: caValidFromMs, notAfterMs: Math.max(nowMs, earliestNowMs) + caValidityMs };
   return { peer: await createCa("litecd peer CA", validity), client: await createCa("litecd client CA", validity) };
 }
 

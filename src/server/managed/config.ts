@@ -10,6 +10,8 @@ import type { ManagedValues } from "../config/managed-flags.js";
 import { type ConfigSources, type ParsedConfig, parseConfigWith, reportingErrors } from "../config/parse.js";
 import { ConfigError, type Settings } from "../config/settings.js";
 import { type Arguments, type Command, splitArguments } from "./arguments.js";
+import { commandHelp } from "./help.js";
+import { namePattern } from "./join-protocol.js";
 import { tokenVariable } from "./join-token.js";
 
 export interface InitConfig {
@@ -60,7 +62,7 @@ export function parseManaged(command: Command, sources: ConfigSources): ManagedP
       return config;
     });
   });
-  return { parsed, managed };
+  return { parsed: parsed.kind === "help" ? { kind: "help", text: commandHelp(command) } : parsed, managed };
 }
 
 /** Matches the flags that decide how a member finds its cluster, and which certificates it uses and accepts. */
@@ -98,7 +100,8 @@ function serverConfig(command: Command, values: ManagedValues, settings: Setting
   }
   const config = buildConfig(settings);
   checkUrls(command, config);
-  if (config.name === "") throw new ConfigError("--name must not be empty", 2);
+  if (!namePattern.test(config.name))
+    throw new ConfigError("--name must not be empty or contain control characters", 2);
   const { dataDir, walDir, clientTls, peerTls } = config;
   return {
     ...config,

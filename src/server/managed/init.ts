@@ -1,6 +1,6 @@
 /**
  * `litecd init`: creates the data directory of a new cluster's first member. The member is prepared in a staging directory, without
- * listening on any port, and is moved into place last. An interrupted `init` therefore leaves no data, and can be run again.
+ * serving anyone, and is moved into place last. An interrupted `init` therefore leaves no data, and can be run again.
  */
 import { randomBytes } from "node:crypto";
 import { renameSync, rmSync } from "node:fs";
@@ -28,6 +28,7 @@ import { createCas } from "./ca-rotation.js";
 import type { InitConfig } from "./config.js";
 import { deleteMemberDirectory, memberIdOf, writeMemberFiles, writeSecretFile } from "./files.js";
 import { createToken, formatToken } from "./join-token.js";
+import { ProbeListeners } from "./probe-listeners.js";
 import type { ManagedOptions } from "./start.js";
 import { certificateRecord, publicPart, type TrustDocument, tokenRecord, withAuthorities } from "./trust-document.js";
 import { TrustStore } from "./trust-store.js";
@@ -51,6 +52,9 @@ export async function initCluster(options: ManagedOptions, init: InitConfig): Pr
   const dir = memberDirectory(config);
   assertUsable(config);
   if (hasData(dir)) throw new AlreadyInitialized(dataDir);
+  // A port that is in use must fail the command before it creates a cluster that has this port in its URLs.
+  await using listeners = new ProbeListeners("");
+  if (init.serves) await listeners.open(config);
   const ca = await openCas(init);
   const staging = join(dataDir, "init.tmp");
   const staged = { ...config, dataDir: join(staging, "data") };

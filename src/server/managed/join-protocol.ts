@@ -14,6 +14,9 @@ import type { JsonPeer } from "./files.js";
 
 export const joinProtocol = "litecd-join-1";
 
+/** Matches the name of a member. */
+export const namePattern = /^\P{Cc}+$/u;
+
 export interface Greeting {
   readonly ca: string;
 }

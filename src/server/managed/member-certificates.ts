@@ -89,7 +89,7 @@ async function issue(options: CertificateOptions, ca: CaFile): Promise<Issued> {
       commonName: undefined,
       hosts: managed.hosts,
       usages: side === "peer" ? ["server", "client"] : ["server"],
-      // Valid since the CA was created, so that other machines accept the certificate even if this member's clock is ahead.
+      // Valid as early as the CA, so that other machines accept the certificate even if this member's clock is ahead.
       notBeforeMs: Date.parse(new X509Certificate(issuer.cert).validFrom),
       notAfterMs: Math.ceil((atMs + managed.certificateValidityMs) / 1000) * 1000,
     });

@@ -1,22 +1,21 @@
 /** A member without data: waits until a cluster admits it. It never bootstraps, however long that takes. */
 import { randomBytes } from "node:crypto";
 import { readFileSync } from "node:fs";
-import { createServer, type Socket } from "node:net";
 import { setTimeout as sleep } from "node:timers/promises";
 import { isSystemError, systemErrorMessage } from "../../base/system-errors.js";
 import { decodeText } from "../../base/text-encoding.js";
 import { memberVersion } from "../../base/versions.js";
 import { createKey, publicKeyOf } from "../../certificates/issue.js";
 import type { Logger } from "../../runtime/logger.js";
-import { listenAt, parseListenUrl } from "../../serving/listen/multiplexed-port.js";
 import type { ServerConfig } from "../config/config.js";
 import { BootstrapRefused, hasData } from "../member/bootstrap.js";
 import { memberDirectory } from "../member/member.js";
 import type { JoinConfig, TokenSource } from "./config.js";
 import { memberIdOf } from "./files.js";
-import { type Admitted, ExchangeFailed, limitLifetime, probeMessage, receive, send } from "./join-protocol.js";
+import type { Admitted } from "./join-protocol.js";
 import { type RequestOptions, type RequestOutcome, requestJoin } from "./join-request.js";
 import { type JoinToken, parseToken, tokenVariable } from "./join-token.js";
+import { ProbeListeners } from "./probe-listeners.js";
 
 export interface NewcomerOptions {
   readonly config: ServerConfig;
@@ -45,8 +44,8 @@ export async function awaitAdmission(given: NewcomerOptions): Promise<Admission 
   const options = { ...given, signal: AbortSignal.any([signal, ended.signal]) };
   const nonce = randomBytes(16).toString("hex");
   await using listeners = new ProbeListeners(nonce);
-  // A client port that is in use must fail the start before the cluster replaces a member.
-  await listeners.open([...config.listenPeerUrls, ...config.listenClientUrls, ...config.listenClientHttpUrls]);
+  // A port that is in use must fail the start before the cluster replaces a member.
+  await listeners.open(config);
   try {
     return await Promise.race([askMembers(options, nonce), awaitData(options)]);
   } catch (error) {
@@ -145,48 +144,5 @@ export function readToken(source: TokenSource): JoinToken | string {
   } catch (error) {
     if (!isSystemError(error)) throw error;
     return `cannot read the join token from ${source.path}: ${systemErrorMessage(error)}`;
-  }
-}
-
-const probeTimeoutMs = 2000;
-const probeConnectionsMax = 64;
-
-/** Listens on the member's ports until it is admitted, and responds to the leader's probes. */
-class ProbeListeners {
-  readonly #nonce: string;
-  readonly #closers: (() => Promise<void>)[] = [];
-  readonly #sockets = new Set<Socket>();
-
-  constructor(nonce: string) {
-    this.#nonce = nonce;
-  }
-
-  async open(urls: readonly string[]): Promise<void> {
-    const addresses = [...new Set(urls)].map(parseListenUrl);
-    for (const address of addresses) {
-      const server = createServer((socket) => void this.#respond(socket));
-      server.maxConnections = probeConnectionsMax;
-      await listenAt(server, address, addresses);
-      this.#closers.push(() => new Promise((resolve) => void server.close(() => resolve())));
-    }
-  }
-
-  async [Symbol.asyncDispose](): Promise<void> {
-    const closed = this.#closers.map((close) => close());
-    for (const socket of this.#sockets) socket.destroy();
-    await Promise.all(closed);
-  }
-
-  async #respond(socket: Socket): Promise<void> {
-    this.#sockets.add(socket.once("close", () => this.#sockets.delete(socket)));
-    limitLifetime(socket, probeTimeoutMs);
-    try {
-      if ((await receive(socket)) === probeMessage) send(socket, this.#nonce);
-      socket.end();
-    } catch (error) {
-      // Members and clients keep connecting to the address of a member that has lost its data.
-      if (!(error instanceof ExchangeFailed)) throw error;
-      socket.destroy();
-    }
   }
 }

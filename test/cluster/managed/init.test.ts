@@ -18,6 +18,10 @@ describe("litecd init", () => {
     await expect(cluster.connect(await issue(root, "")).get("a")).rejects.toThrow("user name is empty");
     await expect(root.cluster.add(["https://127.0.0.1:1"])).rejects.toThrow("run litecd join");
 
+    const blocked = await cluster.allocate();
+    expect(await blocked.launch("init", [`--client-port=${first.clientPort}`]).gone()).toBe(1);
+    expect([blocked.log.includes("--client-port"), existsSync(blocked.dataDir)]).toEqual([true, false]);
+
     await first.stop();
     expect(await first.launch("init").gone()).toBe(2);
     expect(first.log).toContain("litecd init runs only once");

@@ -96,6 +96,7 @@ describe("an invalid command line", () => {
     [`${init} --tls-san a/b`, "not a host name"],
     [`${init} --listen-client-urls http://0.0.0.0:1`, "only over TLS"],
     [`${init} --name=`, "must not be empty"],
+    [`${init} --name=a\u001b[2J`, "control characters"],
     [`${init} --force`, "unknown flag --force"],
     [`${init} --peer-port`, "requires a value"],
     ...["initial-cluster=a=https://a:1", "cert-file=f", "peer-auto-tls", "client-cert-auth=false", "dev"].map(
@@ -126,9 +127,19 @@ describe("without init or join", () => {
   it.each([
     [["--advertise", "h"], "--advertise requires litecd init or litecd join"],
     [["--data-dir", "d", "init"], "init must come first"],
+    [["int", "--data-dir", "d"], "the commands are init, join"],
   ])("%j is refused", (argv, message) => {
     expect(parseConfig({ argv, env: {}, readFile: () => "" })).toMatchObject({
       message: expect.stringContaining(message),
     });
   });
+});
+
+it.each([
+  ["init", "--snapshot", "--wait-for-token"],
+  ["join", "--wait-for-token", "--snapshot"],
+])("prints the help of %s with only its own flags", (command, own, other) => {
+  const { parsed } = parse(`${command} --help`);
+  expect(parsed).toEqual({ kind: "help", text: expect.stringContaining(own) });
+  expect(parsed).toEqual({ kind: "help", text: expect.not.stringContaining(other) });
 });

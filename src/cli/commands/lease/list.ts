@@ -2,7 +2,6 @@
 
 import { BaseCommand } from "../../base-command.js";
 import { ExitCode } from "../../failure.js";
-import { noDeadline } from "../../session/each-endpoint.js";
 
 export default class LeaseList extends BaseCommand<typeof LeaseList> {
   static override summary = "List all active leases";
@@ -11,7 +10,7 @@ export default class LeaseList extends BaseCommand<typeof LeaseList> {
   protected async execute(): Promise<void> {
     await using session = await this.connect("leaseList");
     try {
-      const response = await session.raw.lease.leaseLeases({}, noDeadline);
+      const response = await session.raw.lease.leaseLeases({}, session.longDeadline());
       await session.print({ kind: "leaseList", response });
     } catch (error) {
       throw session.failure(error, ExitCode.BadConnection);

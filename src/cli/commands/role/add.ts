@@ -3,7 +3,6 @@
 import * as Args from "@oclif/core/args";
 import { BaseCommand, type Call } from "../../base-command.js";
 import { badArguments } from "../../failure.js";
-import { noDeadline } from "../../session/each-endpoint.js";
 
 export default class RoleAdd extends BaseCommand<typeof RoleAdd> {
   static override summary = "Adds a new role";
@@ -14,7 +13,7 @@ export default class RoleAdd extends BaseCommand<typeof RoleAdd> {
     if (name === undefined || args.length !== 1)
       throw badArguments("role add command requires role name as its argument");
     await using session = await this.connect("change");
-    const response = await session.raw.auth.roleAdd({ name }, noDeadline);
+    const response = await session.raw.auth.roleAdd({ name }, session.longDeadline());
     await session.print({ kind: "change", response, message: `Role ${name} created` });
   }
 }

@@ -3,7 +3,6 @@
 import * as Args from "@oclif/core/args";
 import { BaseCommand, type Call } from "../../base-command.js";
 import { badArguments } from "../../failure.js";
-import { noDeadline } from "../../session/each-endpoint.js";
 
 export default class RoleDelete extends BaseCommand<typeof RoleDelete> {
   static override summary = "Deletes a role";
@@ -14,7 +13,7 @@ export default class RoleDelete extends BaseCommand<typeof RoleDelete> {
     if (role === undefined || args.length !== 1)
       throw badArguments("role delete command requires role name as its argument");
     await using session = await this.connect("change");
-    const response = await session.raw.auth.roleDelete({ role }, noDeadline);
+    const response = await session.raw.auth.roleDelete({ role }, session.longDeadline());
     await session.print({ kind: "change", response, message: `Role ${role} deleted` });
   }
 }

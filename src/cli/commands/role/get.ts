@@ -3,7 +3,6 @@
 import * as Args from "@oclif/core/args";
 import { BaseCommand, type Call } from "../../base-command.js";
 import { badArguments } from "../../failure.js";
-import { noDeadline } from "../../session/each-endpoint.js";
 
 export default class RoleGet extends BaseCommand<typeof RoleGet> {
   static override summary = "Gets detailed information of a role";
@@ -15,7 +14,7 @@ export default class RoleGet extends BaseCommand<typeof RoleGet> {
     if (role === undefined || args.length !== 1)
       throw badArguments("role get command requires role name as its argument");
     await using session = await this.connect("roleGet");
-    const response = await session.raw.auth.roleGet({ role }, noDeadline);
+    const response = await session.raw.auth.roleGet({ role }, session.longDeadline());
     await session.print({ kind: "roleGet", response, role });
   }
 }

@@ -5,7 +5,6 @@ import { BaseCommand, type Call } from "../../base-command.js";
 import { permissionFlags, permissionRange } from "../../command-line/argument-checks.js";
 import { badArguments } from "../../failure.js";
 import { revokedText } from "../../output/etcdctl-text.js";
-import { noDeadline } from "../../session/each-endpoint.js";
 
 export default class RoleRevokePermission extends BaseCommand<typeof RoleRevokePermission> {
   static override summary = "Revokes a key from a role";
@@ -23,7 +22,7 @@ export default class RoleRevokePermission extends BaseCommand<typeof RoleRevokeP
     }
     const range = permissionRange(args.slice(1), flags);
     await using session = await this.connect("change");
-    const response = await session.raw.auth.roleRevokePermission({ role, ...range }, noDeadline);
+    const response = await session.raw.auth.roleRevokePermission({ role, ...range }, session.longDeadline());
     await session.print({ kind: "change", response, message: revokedText(role, key, range.rangeEnd) });
   }
 }

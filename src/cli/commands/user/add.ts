@@ -5,7 +5,6 @@ import * as Flags from "@oclif/core/flags";
 import { BaseCommand, type Call } from "../../base-command.js";
 import type { FlagValues } from "../../command-line/flags.js";
 import { badArguments } from "../../failure.js";
-import { noDeadline } from "../../session/each-endpoint.js";
 import { assertValidUtf8, promptForNewPassword, readPassword } from "../../terminal/passwords.js";
 
 export default class UserAdd extends BaseCommand<typeof UserAdd> {
@@ -29,7 +28,7 @@ export default class UserAdd extends BaseCommand<typeof UserAdd> {
     assertValidUtf8(password);
     await using session = await this.connect("change");
     const request = { name, password, options: { noPassword: given["no-password"] } };
-    const response = await session.raw.auth.userAdd(request, noDeadline);
+    const response = await session.raw.auth.userAdd(request, session.longDeadline());
     await session.print({ kind: "change", response, message: `User ${name} created` });
   }
 }

@@ -2,7 +2,6 @@
 
 import { BaseCommand, type Call } from "../../base-command.js";
 import { badArguments } from "../../failure.js";
-import { noDeadline } from "../../session/each-endpoint.js";
 
 export default class UserList extends BaseCommand<typeof UserList> {
   static override summary = "Lists all users";
@@ -11,7 +10,7 @@ export default class UserList extends BaseCommand<typeof UserList> {
   protected async execute({ args }: Call<typeof UserList>): Promise<void> {
     if (args.length > 0) throw badArguments("user list command requires no arguments");
     await using session = await this.connect("userList");
-    const response = await session.raw.auth.userList({}, noDeadline);
+    const response = await session.raw.auth.userList({}, session.longDeadline());
     await session.print({ kind: "userList", response });
   }
 }
