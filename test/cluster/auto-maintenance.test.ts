@@ -76,7 +76,24 @@ describe.concurrent("auto-maintenance", { timeout: 180_000 }, () => {
   });
 
   it.skipIf(noSmallDisk !== undefined)(
-    "takes a quarter of the disk as the default quota",
+    "takes a quarter of a small disk as the default quota, and keeps the Raft log from filling the rest",
+    async ({ expect, onTestFinished }) => {
+      await using cluster = await Cluster.create({ program: litecd, size: 2, flags: ["--auto-maintenance"] });
+      const disks = cluster.members.map(({ dataDir }) => new SmallDisk(dataDir, 64));
+      try {
+        await Promise.all(cluster.members.map((member) => member.start()));
+        const client = connect(onTestFinished, cluster.member(1));
+        await expect.poll(async () => (await client.status()).dbSizeQuota, soon).toBe(BigInt(16 * mebibyte));
+        await overwrite([client], 64 * mebibyte);
+      } finally {
+        await Promise.all(cluster.members.map((member) => member.end("SIGKILL")));
+        for (const disk of disks) disk.remove();
+      }
+    },
+  );
+
+  it.skipIf(noSmallDisk !== undefined)(
+    "compacts deleted keys when the disk is full, even far below the quota",
     async ({ expect, onTestFinished }) => {
       await using cluster = await Cluster.create({ program: litecd, size: 1, flags: ["--auto-maintenance"] });
       const member = cluster.member(1);
@@ -84,7 +101,12 @@ describe.concurrent("auto-maintenance", { timeout: 180_000 }, () => {
       try {
         await member.start();
         const client = connect(onTestFinished, member);
-        await expect.poll(async () => (await client.status()).dbSizeQuota, soon).toBe(BigInt(32 * mebibyte));
+        for (let n = 0; n < 500; n++) await client.put({ key: Buffer.from(`a/${n}`), value });
+        await client.compact({ revision: 500n, physical: true });
+        disk.fill(4 * mebibyte);
+        await expect.poll(() => member.log, soon).toContain("the disk is nearly full");
+        await client.deleteRange({ key: Buffer.from("a/"), rangeEnd: Buffer.from("a0") });
+        await expect.poll(async () => (await client.status()).dbSizeInUse, soon).toBeLessThan(mebibyte);
       } finally {
         await member.end("SIGKILL");
         disk.remove();

@@ -142,8 +142,14 @@ export function getQuota({ status, metrics }: Pick<MemberFacts, "status" | "metr
 /** Returns a sentence that lists the largest prefixes, or an empty string if they are unknown. */
 export function describeLargestPrefixes({ largest }: Facts): string {
   if (largest?.kind !== "known" || largest.value.length === 0) return "";
-  const parts = largest.value.map(({ prefix, bytes }) => `${shellQuote(prefix)} (about ${humanSize(BigInt(bytes))})`);
+  const parts = largest.value.map(({ prefix, bytes }) => `${shortened(prefix)} (about ${humanSize(BigInt(bytes))})`);
   return ` The largest prefixes, including their history, are ${listed(parts)}; see 'litectl tree --sort history'.`;
+}
+
+const prefixLengthMax = 128;
+
+function shortened(prefix: string): string {
+  return prefix.length > prefixLengthMax ? `${shellQuote(prefix.slice(0, prefixLengthMax))}...` : shellQuote(prefix);
 }
 
 /** Joins names into a list: "m1", "m1 and m2", "m1, m2 and m3". */

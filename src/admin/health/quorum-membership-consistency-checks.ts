@@ -249,7 +249,7 @@ function noSpaceHelp(facts: Facts, member: MemberFacts | undefined): AlarmHelp {
   // The other members clear the alarm of a member that is removed or down.
   if ((member !== undefined && isResponding(member) ? [member] : facts.members).some(hasAutoMaintenance)) {
     return {
-      meaning: `The whole cluster refuses writes until less than 90 % of the quota is in use.${describeLargestPrefixes(facts)}`,
+      meaning: `The whole cluster refuses writes that add data until less than 90 % of the quota is in use.${describeLargestPrefixes(facts)}`,
       help: `${deleteKeysAdvice} The alarm then clears itself.`,
     };
   }

@@ -2,6 +2,7 @@
  * Opens everything in a member except its client ports: the data directory, peer connections, Raft core, replica and watch hub. These parts
  * are opened in that order and closed in reverse.
  */
+import { statfsSync } from "node:fs";
 import { join } from "node:path";
 import { pause } from "../../base/cancellation.js";
 import { memberVersion } from "../../base/versions.js";
@@ -438,6 +439,17 @@ function deferred(): { readonly promise: Promise<void>; readonly resolve: () => 
 /** The request timeout is this value plus two election timeouts. */
 const requestTimeoutBaseMs = 5000;
 
+const logBytesUsual = 64 * mebibyte;
+/** With auto-maintenance, the Raft log's share of a small disk. The usual size would leave too little for the quota. */
+const logDiskShare = 1 / 16;
+
+function logBytesMax(config: ServerConfig): number {
+  if (config.autoMaintenance === undefined) return logBytesUsual;
+  const { blocks, bsize } = statfsSync(config.walDir ?? memberDirectory(config));
+  // Some network and FUSE file systems report a size of 0.
+  return blocks === 0 ? logBytesUsual : Math.min(logBytesUsual, Math.floor(blocks * bsize * logDiskShare));
+}
+
 function replicaLimits(config: ServerConfig): ReplicaLimits {
   return {
     heartbeatMs: config.heartbeatIntervalMs,
@@ -446,7 +458,7 @@ function replicaLimits(config: ServerConfig): ReplicaLimits {
     requestBytesMax: config.maxRequestBytes,
     catchUpEntries: config.snapshotCatchUpEntries,
     logSlackEntries: config.snapshotEntries,
-    logBytesMax: 64 * mebibyte,
+    logBytesMax: logBytesMax(config),
     compactionRowsMax: config.compactionBatchLimit,
     compactionSleepMs: config.compactionSleepIntervalMs,
   };

@@ -185,7 +185,9 @@ export class AutoMaintenance implements ManagedQuota {
       return;
     this.alarms.tick(usage, alarmed);
     const isAlarmCause = alarmed.length > 0 && usage.usedBytes >= clearShare * usage.quotaBytes;
-    this.compact(usage, this.delayed.firstBytes ?? (isAlarmCause ? 0 : undefined));
+    // If the disks are full, writes are refused below the quota. Only a compaction makes the copy of a defragmentation small enough.
+    if (core.role === "leader" && core.quorumSpace === "short") this.compact(usage, Infinity);
+    else this.compact(usage, this.delayed.firstBytes ?? (isAlarmCause ? 0 : undefined));
     // The writes may all arrive at other members. An empty write takes their place here, and raises the alarm if it is refused.
     if (usage.usedBytes >= usage.quotaBytes && alarmed.length === 0 && this.delayed.firstBytes === undefined)
       this.admit(0, this.stopped).catch((error: unknown) => this.report(error));
