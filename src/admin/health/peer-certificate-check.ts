@@ -96,7 +96,7 @@ function names(members: readonly (MemberFacts | undefined)[]): readonly string[]
   return [...new Set(members.flatMap((member) => (member === undefined ? [] : [memberName(member)])))];
 }
 
-/** What is wrong with a certificate, for when its contents are not available. */
+/** The problem of a certificate, for when its contents are not available. */
 const problems: Readonly<Record<RejectionReason, string>> = {
   expired: "has expired",
   "not-yet-valid": "is not valid yet",

@@ -92,7 +92,7 @@ function fromMetrics(observer: MemberFacts, members: readonly MemberFacts[]): re
   });
 }
 
-/** What a member's peer port presented. */
+/** The result of a handshake with a member's peer port. */
 export interface PeerPort {
   readonly member: MemberFacts;
   readonly url: string;

@@ -14,7 +14,7 @@ function withTrust(evaluate: (trust: TrustStatusResponse, facts: Facts) => reado
   };
 }
 
-/** Returns the certificates that are not revoked, by holder. Certificates without a common name are told apart by their descriptions. */
+/** Returns the certificates that are not revoked, by holder. Certificates without a common name are distinguished by description. */
 function byHolder({ certificates }: TrustStatusResponse): ReadonlyMap<string, readonly ClientCertificate[]> {
   const holders = new Map<string, ClientCertificate[]>();
   for (const certificate of certificates.filter(({ revoked }) => !revoked)) {

@@ -70,7 +70,7 @@ export function limitLifetime(socket: Socket, timeoutMs: number): () => void {
   return () => clearTimeout(timer);
 }
 
-/** Reads the next message. The sides take turns, so nothing follows it. Rejects with ExchangeFailed. */
+/** Reads the next message. The two sides alternate, so nothing follows it. Rejects with ExchangeFailed. */
 export function receive(socket: Socket): Promise<unknown> {
   return new Promise((resolve, reject) => {
     let received = Buffer.alloc(0);

@@ -13,7 +13,7 @@ import { OpenConnections } from "./open-connections.js";
 import type { TrustDocument } from "./trust-document.js";
 
 /** The parts of the running member that the ports consult. */
-export interface PortAuthority {
+export interface AttachedMember {
   trustDocument(): TrustDocument | undefined;
   isMember(id: bigint): boolean;
   serveJoin(socket: TLSSocket): void;
@@ -25,7 +25,7 @@ export class PortSecurity {
   readonly #peers: OpenConnections;
   readonly #certificates: MemberCertificates;
   /** Undefined while the member is opening its data. */
-  #authority: PortAuthority | undefined;
+  #member: AttachedMember | undefined;
   #checked: { readonly document: TrustDocument; readonly check: ClientCheck } | undefined;
 
   constructor(certificates: MemberCertificates, logger: Logger) {
@@ -51,15 +51,15 @@ export class PortSecurity {
       onAdmitted: (socket, certificate) => this.#peers.add(socket, certificate),
       withoutCertificate: {
         protocol: joinProtocol,
-        serve: (socket) => (this.#authority === undefined ? void socket.destroy() : this.#authority.serveJoin(socket)),
+        serve: (socket) => (this.#member === undefined ? void socket.destroy() : this.#member.serveJoin(socket)),
       },
     };
     const dialer = new TlsDialer({ ...common, credentials: () => admission.credentials, verify: "ca" });
     this.security = { clients, peers: { admission, dialer, provenId } };
   }
 
-  attach(authority: PortAuthority): void {
-    this.#authority = authority;
+  attach(member: AttachedMember): void {
+    this.#member = member;
   }
 
   /** Closes the connections of certificates that have expired, were revoked, or come from a CA that is no longer trusted. */
@@ -71,14 +71,14 @@ export class PortSecurity {
     const isTrusted = issuedBy([current.peer, previous?.peer?.cert]);
     // A member has proven its id with its key, which outlasts its certificates. Its connections stay open, so that no request is lost.
     this.#peers.closeRejected((certificate) =>
-      this.#authority?.isMember(provenId(certificate)) === true || isTrusted(certificate)
+      this.#member?.isMember(provenId(certificate)) === true || isTrusted(certificate)
         ? undefined
         : "the certificate's CA was replaced",
     );
   }
 
   #clientProblem(certificate: X509Certificate): string | undefined {
-    const document = this.#authority?.trustDocument();
+    const document = this.#member?.trustDocument();
     // Only an https metrics port accepts connections before a joining member has its first snapshot.
     if (document === undefined) return "this member has not received the list of revoked certificates yet";
     if (this.#checked?.document !== document) this.#checked = { document, check: createClientCheck(document) };

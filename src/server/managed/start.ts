@@ -34,8 +34,10 @@ export interface ManagedOptions extends StartOptions {
 export async function startManaged(options: ManagedOptions): Promise<RunningServer> {
   const { config, managed, logger } = options;
   const dir = memberDirectory(config);
+  const discarded = `${dir}.discarded`;
   assertUsable(config);
   for (;;) {
+    deleteMemberDirectory(discarded);
     const joined = managed.command === "join" && !hasData(dir) ? await join(options, managed) : undefined;
     const files = joined?.files ?? readMemberFiles(config.dataDir);
     if (managed.command === "join" && joined === undefined) warnOfUselessToken(options, managed, files);
@@ -46,17 +48,10 @@ export async function startManaged(options: ManagedOptions): Promise<RunningServ
       if (!(error instanceof MemberRemoved) || readMemberFiles(config.dataDir).member.joining === undefined)
         throw error;
       logger.warn("this member was removed before it had finished joining; joining again under a new id");
-      discardData(dir);
+      // Rename first, so that an interruption cannot leave a member with a part of its files.
+      renameSync(dir, discarded);
     }
   }
-}
-
-/** Renames the directory first, so that an interruption cannot leave a member with a part of its files. */
-function discardData(dir: string): void {
-  const discarded = `${dir}.discarded`;
-  deleteMemberDirectory(discarded);
-  renameSync(dir, discarded);
-  deleteMemberDirectory(discarded);
 }
 
 /** Returns undefined if `litecd init` has filled the data directory instead. */

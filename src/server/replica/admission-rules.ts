@@ -21,7 +21,7 @@ export type AdmissionResult =
   | { readonly kind: "refused"; readonly reason: string };
 
 /**
- * What the leader has observed of a peer in its current term. Durations are counted in ticks, so that a pause of the leader's own process
+ * The leader's observations of a peer in its current term. Durations are counted in ticks, so that a pause of the leader's own process
  * does not count as silence.
  */
 export interface Contact {

@@ -70,7 +70,19 @@ export async function startRpc(
   return { port, url: `http://127.0.0.1:${port}`, metrics, rpc, fatal, [Symbol.asyncDispose]: close };
 }
 
-const serviceNames = ["kv", "watch", "lease", "cluster", "maintenance", "auth", "lock", "election", "health", "times"];
+const serviceNames = [
+  "kv",
+  "watch",
+  "lease",
+  "cluster",
+  "maintenance",
+  "auth",
+  "lock",
+  "election",
+  "health",
+  "times",
+  "trust",
+];
 
 function withEmptyServices(services: PartialServices): Services {
   // The cast is safe because a test calls only the handlers that it supplies.

@@ -80,7 +80,19 @@ describe("a path", () => {
 
 describe("the method table", () => {
   it("holds every method of all services once", () => {
-    const names = ["kv", "watch", "lease", "cluster", "maintenance", "auth", "lock", "election", "health", "times"];
+    const names = [
+      "kv",
+      "watch",
+      "lease",
+      "cluster",
+      "maintenance",
+      "auth",
+      "lock",
+      "election",
+      "health",
+      "times",
+      "trust",
+    ];
     const table = methodTable(Object.fromEntries(names.map((name) => [name, {}])) as never);
     const counts: Record<string, number> = {};
     for (const path of table.keys()) {
@@ -98,6 +110,7 @@ describe("the method table", () => {
       "v3electionpb.Election": 5,
       "grpc.health.v1.Health": 2,
       "litecdpb.Times": 2,
+      "litecdpb.Trust": 6,
     });
   });
 });

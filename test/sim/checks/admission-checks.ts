@@ -10,7 +10,7 @@ import type { SimCluster } from "../cluster/cluster.js";
 import { Violation } from "../world/world.js";
 import { name } from "./raft-checks.js";
 
-/** What the checks of all members share. */
+/** State that the checks of all members share. */
 export interface JoinRecord {
   /** The name and peer URL of every id that was ever used. */
   readonly identities: Map<MemberId, Newcomer>;
