@@ -48,7 +48,13 @@ const loadServer = (): Promise<Program> => import("./index.js");
 /** Runs the program. Resolves after printing help, the version or an error, or when the member has stopped. */
 export async function main(world: World, load: () => Promise<Program> = loadServer): Promise<void> {
   const unread = watchOutputs(world);
-  const { parsed, managed } = await parseCommandLine(world);
+  const { argv, env, stderr } = world;
+  const sources = { argv: argv.slice(2), env, readFile, defaultHost, isAtTerminal: stderr.isTTY === true };
+  const [command, ...words] = sources.argv;
+  const { parsed, managed }: ManagedParse =
+    command === "init" || command === "join"
+      ? (await import("./managed/config.js")).parseManaged(command, { ...sources, argv: words })
+      : { parsed: parseConfig(sources) };
   switch (parsed.kind) {
     case "help":
     case "version":
@@ -82,14 +88,6 @@ export async function main(world: World, load: () => Promise<Program> = loadServ
 
 function readFile(path: string): string {
   return decodeText(readFileSync(path));
-}
-
-async function parseCommandLine({ argv, env, stderr }: World): Promise<ManagedParse> {
-  const sources = { argv: argv.slice(2), env, readFile, defaultHost, isAtTerminal: stderr.isTTY === true };
-  const [command, ...words] = sources.argv;
-  if (command !== "init" && command !== "join") return { parsed: parseConfig(sources) };
-  const { parseManaged } = await import("./managed/config.js");
-  return parseManaged(command, { ...sources, argv: words });
 }
 
 async function loadManaged(world: World, managed: ManagedConfig): Promise<Program> {
