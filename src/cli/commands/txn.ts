@@ -9,6 +9,7 @@ import { type CommandLine, indexOfName, parseCommandLine } from "../command-line
 import { type FlagTable, flagValues } from "../command-line/flags.js";
 import { splitWords } from "../command-line/split-etcdctl-words.js";
 import { badArguments, ExitCode, Failure } from "../failure.js";
+import { noDeadline } from "../session/each-endpoint.js";
 import { standardInput, writeError, writeOut } from "../terminal/streams.js";
 import { deleteFlags, parseDeletion, rangeDeleteDelayMs } from "./del.js";
 import { getFlags, getRequest } from "./get.js";
@@ -43,7 +44,7 @@ export default class Txn extends BaseCommand<typeof Txn> {
       return await dryRunTxn(session, { compare, success, failure });
     }
     await using session = await this.connect("txn");
-    const response = await session.raw.kv.txn({ compare, success, failure }, session.longDeadline());
+    const response = await session.raw.kv.txn({ compare, success, failure }, noDeadline);
     await session.print({ kind: "txn", response });
   }
 }

@@ -13,6 +13,7 @@ import { formatCount, leaseId } from "../../base/format-numbers.js";
 import { byteText } from "../../base/go-formats.js";
 import { contains, keyText, rangeToInterval } from "../../base/keys.js";
 import { ExitCode, Failure } from "../failure.js";
+import { noDeadline } from "../session/each-endpoint.js";
 import type { Session } from "../session/session.js";
 import { oneLineOnTerminal } from "../terminal/streams.js";
 
@@ -113,7 +114,7 @@ export async function dryRunTxn(session: Session, request: Pick<TxnRequest, "com
   const { compare, success, failure } = request;
   for (const requests of [success, failure]) checkDuplicateKeys(requests);
   const reads = { compare, success: success.map(toRead), failure: failure.map(toRead) };
-  const { header, succeeded, responses } = await session.raw.kv.txn(reads, session.longDeadline());
+  const { header, succeeded, responses } = await session.raw.kv.txn(reads, noDeadline);
   const changes: DryRunReport[] = [];
   for (const [at, { request: change }] of (succeeded ? success : failure).entries()) {
     const { kvs, count } = rangeIn(responses[at]);

@@ -2,6 +2,7 @@
 
 import { BaseCommand } from "../../base-command.js";
 import { ExitCode } from "../../failure.js";
+import { noDeadline } from "../../session/each-endpoint.js";
 
 export default class LeaseList extends BaseCommand<typeof LeaseList> {
   static override summary = "List all active leases";
@@ -10,7 +11,7 @@ export default class LeaseList extends BaseCommand<typeof LeaseList> {
   protected async execute(): Promise<void> {
     await using session = await this.connect("leaseList");
     try {
-      const response = await session.raw.lease.leaseLeases({}, session.longDeadline());
+      const response = await session.raw.lease.leaseLeases({}, noDeadline);
       await session.print({ kind: "leaseList", response });
     } catch (error) {
       throw session.failure(error, ExitCode.BadConnection);

@@ -5,6 +5,7 @@ import * as Flags from "@oclif/core/flags";
 import { BaseCommand, type Call } from "../../base-command.js";
 import { leaseIdArgument } from "../../command-line/argument-checks.js";
 import { badArguments, ExitCode } from "../../failure.js";
+import { noDeadline } from "../../session/each-endpoint.js";
 
 export default class LeaseTimeToLive extends BaseCommand<typeof LeaseTimeToLive> {
   static override summary = "Get lease information";
@@ -20,7 +21,7 @@ export default class LeaseTimeToLive extends BaseCommand<typeof LeaseTimeToLive>
     const ID = leaseIdArgument(text);
     await using session = await this.connect("leaseTimeToLive");
     try {
-      const response = await session.raw.lease.leaseTimeToLive({ ID, keys }, session.longDeadline());
+      const response = await session.raw.lease.leaseTimeToLive({ ID, keys }, noDeadline);
       await session.print({ kind: "leaseTimeToLive", response, withKeys: keys });
     } catch (error) {
       throw session.failure(error, ExitCode.BadConnection);

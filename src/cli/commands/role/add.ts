@@ -3,6 +3,7 @@
 import * as Args from "@oclif/core/args";
 import { BaseCommand, type Call } from "../../base-command.js";
 import { badArguments } from "../../failure.js";
+import { noDeadline } from "../../session/each-endpoint.js";
 
 export default class RoleAdd extends BaseCommand<typeof RoleAdd> {
   static override summary = "Adds a new role";
@@ -13,7 +14,7 @@ export default class RoleAdd extends BaseCommand<typeof RoleAdd> {
     if (name === undefined || args.length !== 1)
       throw badArguments("role add command requires role name as its argument");
     await using session = await this.connect("change");
-    const response = await session.raw.auth.roleAdd({ name }, session.longDeadline());
+    const response = await session.raw.auth.roleAdd({ name }, noDeadline);
     await session.print({ kind: "change", response, message: `Role ${name} created` });
   }
 }

@@ -3,6 +3,7 @@
 import * as Args from "@oclif/core/args";
 import { BaseCommand, type Call } from "../../base-command.js";
 import { badArguments } from "../../failure.js";
+import { noDeadline } from "../../session/each-endpoint.js";
 
 export default class RoleDelete extends BaseCommand<typeof RoleDelete> {
   static override summary = "Deletes a role";
@@ -13,7 +14,7 @@ export default class RoleDelete extends BaseCommand<typeof RoleDelete> {
     if (role === undefined || args.length !== 1)
       throw badArguments("role delete command requires role name as its argument");
     await using session = await this.connect("change");
-    const response = await session.raw.auth.roleDelete({ role }, session.longDeadline());
+    const response = await session.raw.auth.roleDelete({ role }, noDeadline);
     await session.print({ kind: "change", response, message: `Role ${role} deleted` });
   }
 }

@@ -3,6 +3,7 @@
 import * as Args from "@oclif/core/args";
 import { BaseCommand, type Call } from "../../base-command.js";
 import { badArguments } from "../../failure.js";
+import { noDeadline } from "../../session/each-endpoint.js";
 
 export default class RoleGet extends BaseCommand<typeof RoleGet> {
   static override summary = "Gets detailed information of a role";
@@ -14,7 +15,7 @@ export default class RoleGet extends BaseCommand<typeof RoleGet> {
     if (role === undefined || args.length !== 1)
       throw badArguments("role get command requires role name as its argument");
     await using session = await this.connect("roleGet");
-    const response = await session.raw.auth.roleGet({ role }, session.longDeadline());
+    const response = await session.raw.auth.roleGet({ role }, noDeadline);
     await session.print({ kind: "roleGet", response, role });
   }
 }

@@ -4,6 +4,7 @@ import type { Permission } from "../../../../proto/gen/etcd/auth.js";
 import { BaseCommand, type Call } from "../../base-command.js";
 import { permissionFlags, permissionRange } from "../../command-line/argument-checks.js";
 import { badArguments } from "../../failure.js";
+import { noDeadline } from "../../session/each-endpoint.js";
 import { writeLog } from "../../terminal/streams.js";
 
 const types: ReadonlyMap<string, Permission["permType"]> = new Map([
@@ -39,7 +40,7 @@ export default class RoleGrantPermission extends BaseCommand<typeof RoleGrantPer
       );
     }
     const request = { name: role, perm: { permType, ...range } };
-    const response = await session.raw.auth.roleGrantPermission(request, session.longDeadline());
+    const response = await session.raw.auth.roleGrantPermission(request, noDeadline);
     await session.print({ kind: "change", response, message: `Role ${role} updated` });
   }
 }

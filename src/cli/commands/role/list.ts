@@ -2,6 +2,7 @@
 
 import { BaseCommand, type Call } from "../../base-command.js";
 import { badArguments } from "../../failure.js";
+import { noDeadline } from "../../session/each-endpoint.js";
 
 export default class RoleList extends BaseCommand<typeof RoleList> {
   static override summary = "Lists all roles";
@@ -10,7 +11,7 @@ export default class RoleList extends BaseCommand<typeof RoleList> {
   protected async execute({ args }: Call<typeof RoleList>): Promise<void> {
     if (args.length > 0) throw badArguments("role list command requires no arguments");
     await using session = await this.connect("roleList");
-    const response = await session.raw.auth.roleList({}, session.longDeadline());
+    const response = await session.raw.auth.roleList({}, noDeadline);
     await session.print({ kind: "roleList", response });
   }
 }

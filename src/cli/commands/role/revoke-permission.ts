@@ -5,6 +5,7 @@ import { BaseCommand, type Call } from "../../base-command.js";
 import { permissionFlags, permissionRange } from "../../command-line/argument-checks.js";
 import { badArguments } from "../../failure.js";
 import { revokedText } from "../../output/etcdctl-text.js";
+import { noDeadline } from "../../session/each-endpoint.js";
 
 export default class RoleRevokePermission extends BaseCommand<typeof RoleRevokePermission> {
   static override summary = "Revokes a key from a role";
@@ -22,7 +23,7 @@ export default class RoleRevokePermission extends BaseCommand<typeof RoleRevokeP
     }
     const range = permissionRange(args.slice(1), flags);
     await using session = await this.connect("change");
-    const response = await session.raw.auth.roleRevokePermission({ role, ...range }, session.longDeadline());
+    const response = await session.raw.auth.roleRevokePermission({ role, ...range }, noDeadline);
     await session.print({ kind: "change", response, message: revokedText(role, key, range.rangeEnd) });
   }
 }

@@ -5,6 +5,7 @@ import * as Flags from "@oclif/core/flags";
 import { BaseCommand, type Call } from "../../base-command.js";
 import type { FlagValues } from "../../command-line/flags.js";
 import { badArguments } from "../../failure.js";
+import { noDeadline } from "../../session/each-endpoint.js";
 import { assertValidUtf8, promptForNewPassword, readPassword } from "../../terminal/passwords.js";
 
 export default class UserAdd extends BaseCommand<typeof UserAdd> {
@@ -28,7 +29,7 @@ export default class UserAdd extends BaseCommand<typeof UserAdd> {
     assertValidUtf8(password);
     await using session = await this.connect("change");
     const request = { name, password, options: { noPassword: given["no-password"] } };
-    const response = await session.raw.auth.userAdd(request, session.longDeadline());
+    const response = await session.raw.auth.userAdd(request, noDeadline);
     await session.print({ kind: "change", response, message: `User ${name} created` });
   }
 }

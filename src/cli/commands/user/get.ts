@@ -4,6 +4,7 @@ import * as Args from "@oclif/core/args";
 import * as Flags from "@oclif/core/flags";
 import { BaseCommand, type Call } from "../../base-command.js";
 import { badArguments } from "../../failure.js";
+import { noDeadline } from "../../session/each-endpoint.js";
 import { oneLineOnTerminal, writeOut } from "../../terminal/streams.js";
 
 export default class UserGet extends BaseCommand<typeof UserGet> {
@@ -21,13 +22,13 @@ export default class UserGet extends BaseCommand<typeof UserGet> {
     }
     await using session = await this.connect(detail ? "roleGet" : "userGet");
     const { auth } = session.raw;
-    const response = await auth.userGet({ name: user }, session.longDeadline());
+    const response = await auth.userGet({ name: user }, noDeadline);
     if (!detail) return await session.print({ kind: "userGet", response, user });
     // As in etcdctl, the user name and the blank lines are printed as plain text in every output format.
     await writeOut(`User: ${oneLineOnTerminal(user)}\n`);
     for (const role of response.roles) {
       await writeOut("\n");
-      await session.print({ kind: "roleGet", response: await auth.roleGet({ role }, session.longDeadline()), role });
+      await session.print({ kind: "roleGet", response: await auth.roleGet({ role }, noDeadline), role });
     }
   }
 }

@@ -2,6 +2,7 @@
 
 import { BaseCommand, type Call } from "../../base-command.js";
 import { badArguments } from "../../failure.js";
+import { noDeadline } from "../../session/each-endpoint.js";
 
 export default class UserList extends BaseCommand<typeof UserList> {
   static override summary = "Lists all users";
@@ -10,7 +11,7 @@ export default class UserList extends BaseCommand<typeof UserList> {
   protected async execute({ args }: Call<typeof UserList>): Promise<void> {
     if (args.length > 0) throw badArguments("user list command requires no arguments");
     await using session = await this.connect("userList");
-    const response = await session.raw.auth.userList({}, session.longDeadline());
+    const response = await session.raw.auth.userList({}, noDeadline);
     await session.print({ kind: "userList", response });
   }
 }

@@ -4,6 +4,7 @@ import * as Args from "@oclif/core/args";
 import * as Flags from "@oclif/core/flags";
 import { BaseCommand, type Call } from "../../base-command.js";
 import { badArguments } from "../../failure.js";
+import { noDeadline } from "../../session/each-endpoint.js";
 import { assertValidUtf8, promptForNewPassword, readPassword } from "../../terminal/passwords.js";
 
 export default class UserPasswd extends BaseCommand<typeof UserPasswd> {
@@ -24,7 +25,7 @@ export default class UserPasswd extends BaseCommand<typeof UserPasswd> {
     const password = await (interactive ? promptForNewPassword(name) : readPassword());
     assertValidUtf8(password);
     await using session = await this.connect("change");
-    const response = await session.raw.auth.userChangePassword({ name, password }, session.longDeadline());
+    const response = await session.raw.auth.userChangePassword({ name, password }, noDeadline);
     await session.print({ kind: "change", response, message: "Password updated" });
   }
 }

@@ -3,6 +3,7 @@
 import * as Args from "@oclif/core/args";
 import { BaseCommand, type Call } from "../../base-command.js";
 import { badArguments } from "../../failure.js";
+import { noDeadline } from "../../session/each-endpoint.js";
 
 export default class UserRevokeRole extends BaseCommand<typeof UserRevokeRole> {
   static override summary = "Revokes a role from a user";
@@ -14,7 +15,7 @@ export default class UserRevokeRole extends BaseCommand<typeof UserRevokeRole> {
       throw badArguments("user revoke-role requires user name and role name as its argument");
     }
     await using session = await this.connect("change");
-    const response = await session.raw.auth.userRevokeRole({ name: user, role }, session.longDeadline());
+    const response = await session.raw.auth.userRevokeRole({ name: user, role }, noDeadline);
     await session.print({ kind: "change", response, message: `Role ${role} is revoked from user ${user}` });
   }
 }
