@@ -1,6 +1,6 @@
 /** Members with a full or nearly full disk: which operations still work, what clients see, and how the members recover. */
 import { execFile, spawn, spawnSync } from "node:child_process";
-import { existsSync, readdirSync, rmSync, writeFileSync } from "node:fs";
+import { existsSync, readdirSync, rmSync, statSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { promisify } from "node:util";
 import { afterEach, describe, expect, it, onTestFailed } from "vitest";
@@ -212,6 +212,34 @@ describe.skipIf(noSmallDisk !== undefined)(where, () => {
       expect([noSpace.details, status.TooManyRequests.message]).toEqual(expect.arrayContaining([...refusals]));
     }
     expect(await client.deleteRange({ key })).toMatchObject({ deleted: 1n });
+  });
+
+  it("a single member empties the WAL of its Raft log when free space gets low", async () => {
+    const { small } = await start(1);
+    for (let n = 0; n < 12; n += 1) await connectTo(small).put({ key, value: Buffer.alloc(mebibyte, n) });
+    const walBytes = () => statSync(join(small.dataDir, "member", "raft.db-wal")).size;
+    expect(walBytes()).toBeGreaterThan(12 * mebibyte);
+    disk?.fill(24 * mebibyte);
+    await expect.poll(walBytes, soon).toBeLessThan(mebibyte);
+  });
+
+  it("a single member refuses writes instead of exiting if a checkpoint of its Raft log does not fit", async () => {
+    const { small, ballast } = await start(1);
+    rmSync(ballast);
+    const client = connectTo(small);
+    const put = (n: number) => client.put({ key: Buffer.from(`k${n}`), value: Buffer.alloc(mebibyte / 16, n) });
+    // 14 MiB stay in the WAL. SQLite would copy them to raft.db once the WAL has 16 MiB.
+    for (let n = 0; n < 224; n += 1) await put(n);
+    disk?.fill(12 * mebibyte);
+    await expect.poll(() => freeBytesMeasured(small), soon).toBeLessThan(40 * mebibyte);
+    for (let n = 224, refusal: unknown; refusal !== noSpace.details; n += 1) {
+      refusal = await put(n).then(
+        () => undefined,
+        ({ details }) => details,
+      );
+      expect([undefined, noSpace.details, status.TooManyRequests.message]).toContain(refusal);
+    }
+    expect(await client.deleteRange({ key: Buffer.from("k0") })).toMatchObject({ deleted: 1n });
   });
 
   it("a member that resumes pauses again if the entries that it missed do not fit", async () => {

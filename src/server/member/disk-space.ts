@@ -50,13 +50,13 @@ const intervalMs = 500;
  * is below `bytes`, the disks are measured every `intervalMs`, so that the allowance does not limit write throughput.
  */
 const smallAllowance = { bytes: 128 * 1024 * 1024, intervalMs: 50 } as const;
-/** Lowest value for the size limit of the state database's SQLite WAL. A smaller WAL is not worth truncating. */
+/** Lowest value for the size limit of each SQLite WAL. A smaller WAL is not worth truncating. */
 const walBytesMin = 1024 * 1024;
 /** Delay before the ballast file is written, so that writing it does not slow down startup. Short-lived members need no ballast. */
 const ballastAfterMs = 10_000;
 
 type WatchedReplica = Pick<Replica, "status" | "state" | "propose" | "maintenance">;
-type DiskListener = Pick<LocalReplica, "diskMeasured" | "limitStateWal" | "expectedFiles">;
+type DiskListener = Pick<LocalReplica, "diskMeasured" | "limitWals" | "expectedFiles">;
 /** `usable` excludes the space that a running defragmentation still needs. */
 type MeasuredDisk = DiskSpace & DiskShortage & { readonly usable: DiskSpace };
 /**
@@ -175,20 +175,22 @@ export class SpaceMonitor {
       const [lowest] = disks
         .filter(({ freeBytes, neededBytes }) => freeBytes < neededBytes)
         .toSorted((a, b) => reserveBytes(a.usable) - reserveBytes(b.usable));
+      // Limit the size of the SQLite WALs. A checkpoint grows a database by up to the size of its WAL.
+      // On a small disk, a WAL alone could also use up the free space. Writes would then be rejected, and the WAL would never shrink.
+      const spareBytes = Math.min(...disks.map(({ freeBytes, neededBytes }) => freeBytes - neededBytes));
+      const stateFile = replica.limitWals(Math.max(spareBytes / 4, walBytesMin));
       const allowanceBytes =
-        lowest === undefined ? Math.min(...disks.map(({ usable }) => reserveBytes(usable))) : Number.POSITIVE_INFINITY;
+        lowest === undefined ? Math.min(...disks.map((disk) => allowance(disk, stateFile))) : Number.POSITIVE_INFINITY;
       replica.diskMeasured(lowest && { shortage: lowest, reserveBytes: reserveBytes(lowest.usable) }, allowanceBytes);
       this.intervalsMs.disks = allowanceBytes < smallAllowance.bytes ? smallAllowance.intervalMs : intervalMs;
-      // Limit the size of the SQLite WAL. On a small disk, the WAL alone could use up the free space. Writes would then be rejected, and
-      // without writes the WAL would never shrink.
-      const spareBytes = Math.min(...disks.map(({ freeBytes, neededBytes }) => freeBytes - neededBytes));
-      replica.limitStateWal(Math.max(spareBytes / 4, walBytesMin));
       if (lowest === undefined) for (const disk of disks) await this.ensureBallast(disk);
     } catch (error) {
       this.report(error, "failed to check the free disk space");
       this.intervalsMs.disks = intervalMs;
       // Lift the limit on writes (the allowance). Without new measurements, the allowance would run out and block all writes.
-      if (this.lowDirs.size === 0) replica.diskMeasured(undefined);
+      if (this.lowDirs.size > 0) return;
+      replica.diskMeasured(undefined);
+      replica.limitWals(Number.POSITIVE_INFINITY);
     }
   }
 
@@ -224,6 +226,16 @@ export class SpaceMonitor {
       dir: disk.dir,
     });
   }
+}
+
+/**
+ * Returns the bytes of log entries that may be written to `disk` before the next measurement. A checkpoint of the state runs alongside those
+ * writes, so its space is set aside, unless it does not fit and therefore does not run.
+ */
+function allowance({ dir, usable }: MeasuredDisk, stateFile: ExpectedFile | undefined): number {
+  const growth = stateFile !== undefined && dirname(stateFile.path) === dir ? growthBytes([stateFile]) : 0;
+  const freeBytes = growth < usable.freeBytes ? usable.freeBytes - growth : usable.freeBytes;
+  return reserveBytes({ ...usable, freeBytes });
 }
 
 function growthBytes(files: readonly ExpectedFile[]): number {

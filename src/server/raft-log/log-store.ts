@@ -18,6 +18,7 @@ import {
   createDirectory,
   firstStateFile,
   syncDirectory,
+  walFileBytes,
 } from "../sqlite/data-directory-files.js";
 import { type CheckStep, Database } from "../sqlite/database.js";
 import { standardPageBytes } from "../sqlite/page-size.js";
@@ -37,7 +38,14 @@ import {
 } from "./schema.js";
 import { type Ballot, type LogPosition, Sentinel, type SentinelRecord } from "./sentinel.js";
 import { prepareStatements, type Statements } from "./statements.js";
-import type { Bootstrap, InitialState, LogBatch, LogRead, PipelinedLogStore } from "./types.js";
+import {
+  type Bootstrap,
+  checkpointBytes,
+  type InitialState,
+  type LogBatch,
+  type LogRead,
+  type PipelinedLogStore,
+} from "./types.js";
 
 /** File name of the log in the data directory. */
 export const logFile = "raft.db";
@@ -47,8 +55,6 @@ export const sentinelFile = "raft.sentinel";
 const smallPageBytes = 2048;
 /** A log with more data than this keeps its page size at startup, because the conversion would delay the start. */
 const convertedBytesMax = 16 * 1024 * 1024;
-/** WAL size at which a commit runs a checkpoint. */
-const checkpointBytes = 16 * 1024 * 1024;
 /** A compaction inserts the remaining entries again only if they have at most this much data. */
 const reinsertedBytesMax = 2 * 1024 * 1024;
 /** SQLite treats a negative LIMIT as none. */
@@ -240,6 +246,13 @@ class SqliteLogStore implements PipelinedLogStore {
     const done = rows.length < rowsMax;
     this.#checkedTo = done ? 0 : (rows.at(-1)?.idx ?? 0);
     return { rows: rows.length, bytes: rows.reduce((sum, { data }) => sum + data.length, 0), done };
+  }
+
+  limitWal(bytesMax: number): void {
+    const database = this.#database;
+    // SQLite's own checkpoint does not check the free space. It could take the rest of the disk in one step.
+    database.setAutocheckpoint(bytesMax < checkpointBytes ? 0 : checkpointBytes / database.pragma("page_size"));
+    if (walFileBytes(database.path) > bytesMax) database.checkpoint("TRUNCATE");
   }
 
   close(): void {

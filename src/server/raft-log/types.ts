@@ -57,6 +57,9 @@ export interface LogBatch {
   readonly install: SnapshotMeta | undefined;
 }
 
+/** Size of the log's WAL at which a commit runs a checkpoint. */
+export const checkpointBytes = 16 * 1024 * 1024;
+
 /** An inclusive range of indexes. A read returns as many of its entries as fit in `bytesMax`, but at least one. */
 export interface LogRead {
   readonly from: number;
@@ -78,6 +81,11 @@ export interface LogStore {
   read(range: LogRead): readonly Entry[];
   /** Verifies the checksums of up to `rowsMax` entries, continuing where the previous call stopped. Throws StorageFailure `corrupt`. */
   check(rowsMax: number): CheckStep;
+  /**
+   * Empties the WAL if it is larger than `bytesMax`, and if the disk has space for the checkpoint. A limit below {@link checkpointBytes}
+   * also suspends SQLite's own checkpoints, so the caller must then call this method regularly.
+   */
+  limitWal(bytesMax: number): void;
   close(): void;
 }
 

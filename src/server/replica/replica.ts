@@ -3,6 +3,7 @@
  * compaction. Watchers and the transport are injected.
  */
 
+import { join } from "node:path";
 import { status, WireError } from "../../../proto/status.js";
 import type { DiskShortage } from "../../base/disk-shortage.js";
 import { majority } from "../raft/membership.js";
@@ -187,10 +188,20 @@ export class LocalReplica implements Replica {
     };
   }
 
-  /** Truncates the state's WAL if it is larger than `bytesMax`. A low limit also keeps the key index from lagging. */
-  limitStateWal(bytesMax: number): void {
-    this.components.upkeep.isDiskTight = bytesMax < lagWalBytesMin;
-    if (!this.closed && this.stateWalBytes() > bytesMax) this.options.state.truncateWal();
+  /**
+   * Truncates the WALs of the log and the state if they are larger than `bytesMax`. A low limit also keeps the key index from lagging.
+   * Returns the state file with its coming size if a checkpoint is about to grow it. A long read or a defragmentation delays that checkpoint.
+   */
+  limitWals(bytesMax: number): ExpectedFile | undefined {
+    const { log, state, dataDir } = this.options;
+    const { upkeep, maintenance, source, defragmentation } = this.components;
+    upkeep.isDiskTight = bytesMax < lagWalBytesMin;
+    if (this.closed) return undefined;
+    log.limitWal(bytesMax);
+    if (this.stateWalBytes() <= bytesMax) return undefined;
+    state.truncateWal();
+    if (maintenance.longReads + source.openCount > 0 || defragmentation.isRunning) return undefined;
+    return { path: join(dataDir, state.file), bytes: state.reader.size().allocatedBytes };
   }
 
   /** Returns the files for which a running defragmentation still needs disk space. */

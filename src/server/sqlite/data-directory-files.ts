@@ -62,6 +62,11 @@ export function companionPath(path: string, suffix: string): Buffer {
   return Buffer.concat([file, Buffer.from(suffix)]);
 }
 
+/** Returns the size of a database's WAL file. */
+export function walFileBytes(path: string): number {
+  return statSync(companionPath(path, "-wal"), { throwIfNoEntry: false })?.size ?? 0;
+}
+
 /** Returns the target of a symlink, or `path` itself. The native realpath also handles targets whose names are not UTF-8. */
 export function followLink(path: string): string {
   return isLink(path) ? realpathSync.native(path) : path;

@@ -8,6 +8,7 @@ import { join } from "node:path";
 import type { Clock } from "../../runtime/clock.js";
 import type { Entry } from "../raft/types.js";
 import type { LogStore } from "../raft-log/types.js";
+import { walFileBytes } from "../sqlite/data-directory-files.js";
 import { ExportFailed } from "../sqlite/storage-errors.js";
 import { receiveStateFile } from "../state/inspect-state-file.js";
 import type { Applied, CheckpointPart, State } from "../state/types.js";
@@ -29,7 +30,6 @@ import {
   summarizeCopy,
   timedCheck,
   timedMerge,
-  walFileBytes,
 } from "./storage-work.js";
 
 export interface InlineOptions {
@@ -64,6 +64,7 @@ export function inlineLog(store: LogStore, options: InlineOptions): LogRunner {
     switchStateFile: (file, done) => worker.perform(() => store.switchStateFile(file), done),
     read: (range, done) => worker.perform(() => store.read(range), done),
     check: (rowsMax, done) => worker.perform(() => timedCheck(nowMs, () => store.check(rowsMax)), done),
+    limitWal: (bytesMax) => worker.perform(() => store.limitWal(bytesMax), ignore),
     close: (done) => worker.close(() => store.close(), done),
   };
 }

@@ -22,6 +22,8 @@ export interface LogRunner {
   read(range: LogRead, done: (entries: readonly Entry[]) => void): void;
   /** Rereads some entries and verifies their checksums. */
   check(rowsMax: number, done: (step: TimedCheck) => void): void;
+  /** See `LogStore.limitWal`. */
+  limitWal(bytesMax: number): void;
   /**
    * Starts closing the log. The caller must close the state runner next. The log is only guaranteed to be closed, and its work finished,
    * once the state runner has closed.

@@ -1,5 +1,4 @@
 /** The storage operations that the inline runners and the worker threads have in common. */
-import { statSync } from "node:fs";
 import { WireError } from "../../../proto/status.js";
 import { invariant } from "../../base/invariant.js";
 import type { LogBatch } from "../raft-log/types.js";
@@ -58,11 +57,6 @@ export function summarizeCopy(path: string): StateSummary {
   const facts = readStateSummary(path);
   invariant(facts !== undefined, "an exported copy of the state file must contain a state", { path });
   return facts;
-}
-
-/** Returns the size of a database's WAL file. */
-export function walFileBytes(path: string): number {
-  return statSync(`${path}-wal`, { throwIfNoEntry: false })?.size ?? 0;
 }
 
 /** Returns the total size of the entries' data, which metrics report as bytes written. */

@@ -146,6 +146,7 @@ const handlers = {
     return new Transferred(entries, [entries]);
   },
   checkLog: (rowsMax: number): TimedCheck => timedCheck(nowMs, () => opened(log).check(rowsMax)),
+  limitLogWal: (bytesMax: number): void => opened(log).limitWal(bytesMax),
   openState: (request: OpenState): Written<void> => {
     state = openState(request.options);
     ({ caller } = request);

@@ -2,7 +2,7 @@
 
 import type { Entry } from "../raft/types.js";
 import type { LogStoreOptions } from "../raft-log/log-store.js";
-import type { InitialState } from "../raft-log/types.js";
+import { checkpointBytes, type InitialState } from "../raft-log/types.js";
 import { packEntries, unpackEntries, unpackOwnEntries } from "./packed-batches.js";
 import type { LogRunner, WorkObserver } from "./runner-interfaces.js";
 import { batchBytes } from "./storage-work.js";
@@ -37,6 +37,7 @@ export function threadedLog(
   onFirst: () => void,
 ): LogRunner {
   let first = true;
+  let wasLimited = false;
   return {
     append: (batch, done) => {
       if (first) onFirst();
@@ -52,6 +53,12 @@ export function threadedLog(
     switchStateFile: (file, done) => link.call("switchStateFile", file, () => done()),
     read: (range, done) => link.call("readLog", range, (packed) => done(unpackEntries(packed))),
     check: (rowsMax, done) => link.call("checkLog", rowsMax, done),
+    limitWal: (bytesMax) => {
+      // With plenty of disk space, an idle store thread is not woken.
+      const isLimited = bytesMax < checkpointBytes;
+      if (isLimited || wasLimited) link.call("limitLogWal", bytesMax, () => undefined);
+      wasLimited = isLimited;
+    },
     // Nothing to do here. Closing the state runner makes the store thread close the log and then the state.
     close: (done) => done(),
   };

@@ -8,7 +8,7 @@ import { join } from "node:path";
 import type { Entry } from "../raft/types.js";
 import type { LogStoreOptions } from "../raft-log/log-store.js";
 import type { InitialState } from "../raft-log/types.js";
-import { removeDatabase } from "../sqlite/data-directory-files.js";
+import { removeDatabase, walFileBytes } from "../sqlite/data-directory-files.js";
 import { asFailure, ExportFailed, noSpaceForCopy, StorageFailure } from "../sqlite/storage-errors.js";
 import type { StateFileCheck } from "../state/inspect-state-file.js";
 import { openStateReader, type StateReaderHandle } from "../state/open-reader.js";
@@ -35,7 +35,6 @@ import type {
   TimedCheck,
   WorkObserver,
 } from "./runner-interfaces.js";
-import { walFileBytes } from "./storage-work.js";
 import type { StateThreadOptions, StoreWork, Written } from "./store-thread.js";
 import { FailureLatch, ThreadLink } from "./thread-link.js";
 import { loadLog, threadedLog } from "./threaded-log.js";

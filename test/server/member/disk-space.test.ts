@@ -26,6 +26,7 @@ let timers: (() => void)[];
 let defragmented: number;
 let fatal: unknown[];
 let expectedFiles: { path: string; bytes: number }[];
+let stateFile: { path: string; bytes: number } | undefined;
 let low: Parameters<LocalReplica["diskMeasured"]>[0];
 let allowanceBytes: number | undefined;
 
@@ -33,7 +34,7 @@ beforeEach(() => {
   dir = mkdtempSync(join(tmpdir(), "litecd-space-"));
   space = { freeBytes: 10 * gibibyte, totalBytes: 100 * gibibyte };
   [sizeBytes, leader, alarms, raised, nowMs, timers, defragmented] = [0, 1n, [], 0, 0, [], 0];
-  [fatal, expectedFiles] = [[], []];
+  [fatal, expectedFiles, stateFile] = [[], [], undefined];
 });
 
 afterEach(async () => {
@@ -48,7 +49,7 @@ const replica = {
     size: () => ({ allocatedBytes: emptyTablesBytes + sizeBytes, inUseBytes: emptyTablesBytes }),
     alarms: () => alarms,
   },
-  limitStateWal: () => undefined,
+  limitWals: () => stateFile,
   expectedFiles: () => expectedFiles,
   diskMeasured: (measured: typeof low, allowed?: number) => {
     [low, allowanceBytes] = [measured, allowed];
@@ -185,6 +186,18 @@ describe("the disk", () => {
     await expectSizes(8, 6);
     const shortage = { dir, freeBytes: space.freeBytes, neededBytes: 1.25 * gibibyte + 12 * mebibyte };
     expect(low).toMatchObject({ shortage, reserveBytes: 253 * mebibyte });
+  });
+
+  it("keeps space for a checkpoint of the state out of the allowance, if that checkpoint fits", async () => {
+    space = { freeBytes: 2056 * mebibyte, totalBytes: 100 * gibibyte };
+    await start({ quotaBytes: -1, dirs: [dir] }).watchDisks(replica);
+    const allowances = [allowanceBytes];
+    for (const mebibytes of [1024, 2050, 2056]) {
+      stateFile = { path: join(dir, "state-1.db"), bytes: mebibytes * mebibyte };
+      await runChecks(2);
+      allowances.push(allowanceBytes);
+    }
+    expect([low, ...allowances]).toEqual([undefined, 512 * mebibyte, 256 * mebibyte, 0, 512 * mebibyte]);
   });
 
   it("is measured before the member starts, and the fuller of two is reported", async () => {

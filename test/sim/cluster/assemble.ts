@@ -176,6 +176,7 @@ function instrumentLog(member: SimMember, store: LogStore): LogStore {
     switchStateFile: (file) => store.switchStateFile(file),
     read: (range) => store.read(range),
     check: (rowsMax) => store.check(rowsMax),
+    limitWal: (bytesMax) => store.limitWal(bytesMax),
     close: () => store.close(),
   };
 }
