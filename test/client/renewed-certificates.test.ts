@@ -60,7 +60,7 @@ const tlsFaults: readonly TlsFault[] = [
   {
     fault: "a server that does not trust the client certificate",
     present: async () => ({ ...good, ca: untrustedCa.ca }),
-    text: /may reject the client certificate/,
+    text: /the client certificate .* may be revoked, or from an untrusted CA/,
     isLogged: false,
   },
 ];

@@ -82,8 +82,12 @@ describe("a failed handshake names the certificate, the reason and the option", 
     await using client = createClient({ endpoints: stub.endpoint, tls: { ca: trustedCa.ca, cert, key } });
     await expect(client.get("x", { timeoutMs: waitedOutMs })).rejects.toMatchObject({
       code: "ConnectFailed",
-      message: expect.stringContaining("it may reject the client certificate tls.cert"),
+      message: expect.stringMatching(/after the handshake: the client certificate tls\.cert .* from an untrusted CA/),
+      retryable: true,
     });
+    const late = await trustedCa.issue({ validHours: { from: -48, until: -24 } });
+    const { message } = await failure(stub.endpoint, { ca: trustedCa.ca, cert: late.cert, key: late.key });
+    expect(message).toMatch(/the client certificate tls\.cert .* has expired/);
     await using bare = createClient({ endpoints: stub.endpoint, tls: { ca: trustedCa.ca } });
     await expect(bare.get("x")).rejects.toThrow("the server requires a client certificate: set tls.cert and tls.key");
   });

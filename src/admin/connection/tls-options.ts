@@ -3,7 +3,9 @@
 import { readdirSync, readFileSync } from "node:fs";
 import { delimiter, join } from "node:path";
 import { fileName } from "../../base/file-names.js";
+import { milliseconds } from "../../base/go-formats.js";
 import { nodeCrypto } from "../../base/lazy-builtins.js";
+import { type RejectionTimeout, rejectionTimeoutMs } from "../../base/rejection-timeout.js";
 import type { Pem, TlsOptions } from "../../client/index.js";
 import { type ConnectionFlags, serverName } from "./endpoints.js";
 
@@ -11,13 +13,14 @@ import { type ConnectionFlags, serverName } from "./endpoints.js";
  * Returns the TLS options for the flags. Files are passed by path, so that a long-running command picks up renewed certificates, as etcdctl
  * does.
  */
-export function tlsOptions(flags: ConnectionFlags): TlsOptions {
+export function tlsOptions(flags: ConnectionFlags): TlsOptions & RejectionTimeout {
   const { cert, key, cacert } = flags;
   const name = serverName(flags);
   return {
     ...(cert === "" ? {} : { cert: pemSource(cert), key: pemSource(key) }),
     ...(flags["insecure-skip-tls-verify"] ? { insecureSkipVerify: true } : caOptions(cacert)),
     ...(name === undefined ? {} : { serverName: name }),
+    [rejectionTimeoutMs]: milliseconds(flags["dial-timeout"]),
   };
 }
 

@@ -389,14 +389,21 @@ const tlsRemedies: readonly (readonly [finding: RegExp, remedy: string])[] = [
     /may require a client certificate/,
     `${clientCertificateHint}\nIf the endpoint is a peer port (usually 2380), use the client port instead.`,
   ],
-  [/the client certificate /, clientCertificateHint],
+  [
+    /a plaintext \(http:\/\/\) port/,
+    "Check that the server is running and uses TLS on this port. Its log lists rejected connections.",
+  ],
+  [
+    /the client certificate /,
+    "The server's log gives the reason. Pass a valid certificate with --cert and --key, or store one with 'litectl context set'.",
+  ],
   [
     /does not support HTTP\/2/,
     "Check the port in --endpoints (or ETCDCTL_ENDPOINTS). A proxy in front of etcd must support HTTP/2.",
   ],
   [/the server uses TLS/, `Add https:// to the endpoint. ${caHint}`],
   [
-    /does not use TLS|it may use plaintext/,
+    /does not use TLS/,
     "Use http:// in the endpoint, and remove --cacert, --cert, --key and --insecure-transport=false.",
   ],
   [

@@ -46,7 +46,9 @@ async function timeoutLogFields(
   const cause = deadlineCause(failed);
   // `memberCause` fetches the members' metrics. Skip it if the connection failed, because that fetch would fail too.
   const member = isEtcdError(failed, "ConnectFailed") ? undefined : await memberCause(config, argv);
-  return member ?? (cause === undefined ? undefined : { error: cause, hint: deadlineAdvice(error) });
+  return (
+    member ?? (cause === undefined ? undefined : { error: cause, hint: tlsAdvice(cause) ?? deadlineAdvice(error) })
+  );
 }
 
 async function memberCause(

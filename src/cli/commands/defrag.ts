@@ -4,7 +4,7 @@ import * as Flags from "@oclif/core/flags";
 import { formatDuration } from "../../base/go-formats.js";
 import { BaseCommand, type Call } from "../base-command.js";
 import { ExitCode, quietFailure } from "../failure.js";
-import { chosenEndpoints, elapsedNs } from "../session/each-endpoint.js";
+import { chosenEndpoints, elapsedNs, reportTlsFailure } from "../session/each-endpoint.js";
 import type { Session } from "../session/session.js";
 import type { DefragProgress } from "../tasks/defrag-progress.js";
 import { writeError, writeLog, writeOut } from "../terminal/streams.js";
@@ -44,7 +44,8 @@ async function defragment(session: Session, endpoint: string, progress: DefragPr
     progress.done();
     const { message } = session.failure(error, ExitCode.Error);
     await writeError(`Failed to defragment etcd member[${endpoint}]. took ${took()}. (${message})`);
-    if (session.isDeadline(error)) {
+    await reportTlsFailure(error);
+    if (session.isDeadline(error) && !session.isError(error, "ConnectFailed")) {
       await writeLog("info", "the member may still be defragmenting; raise --command-timeout to wait longer");
     }
     return false;

@@ -1,5 +1,7 @@
 /** Support for commands that call each endpoint separately: endpoint selection, timing and deadlines. */
+import { deadlineCause } from "../../admin/error-text.js";
 import { badArguments, ExitCode } from "../failure.js";
+import { isStderrInteractive, writeError, writeLog } from "../terminal/streams.js";
 import type { Session } from "./session.js";
 
 /**
@@ -20,10 +22,17 @@ export async function chosenEndpoints(session: Session, cluster: boolean): Promi
   }
 }
 
+/** Reports the cause of a TLS failure, which etcdctl's message shows only as a timeout. Does nothing for other errors. */
+export async function reportTlsFailure(error: unknown): Promise<void> {
+  const cause = deadlineCause(error);
+  if (!cause?.includes("TLS: ")) return;
+  await (isStderrInteractive() ? writeError(cause) : writeLog("warn", "cannot connect", { error: cause }));
+}
+
 /** Returns the nanoseconds since `startedNs`, a value from `process.hrtime.bigint()`. */
 export function elapsedNs(startedNs: bigint): bigint {
   return process.hrtime.bigint() - startedNs;
 }
 
-/** Options for calls without a deadline. As in etcdctl, such calls wait forever for an unresponsive endpoint. */
+/** Options for calls without a deadline. As in etcdctl, such calls wait forever for an unresponsive endpoint. A TLS rejection ends them. */
 export const noDeadline = { timeoutMs: Number.POSITIVE_INFINITY } as const;

@@ -21,12 +21,15 @@ export function createPrompter(passwordCommand: readonly string[] | undefined): 
 }
 
 const noticeDelayMs = 1_000;
+/** Longer than the default `--dial-timeout`, after which most TLS failures end the command with an error. */
+const scriptNoticeDelayMs = 3_000;
 
 /**
  * Reports on stderr why a client has no connection. The same message is not repeated. The caller must dispose of this object.
  *
  * On a terminal, a notice appears after a short delay. Otherwise the report is a log line in etcdctl's format. That line is written only
- * for problems that need intervention, such as an expired certificate.
+ * for problems that may need intervention: a permanent failure after the client was connected, or a TLS failure that delays the first
+ * connection.
  */
 export class OutageNotice implements Disposable {
   private readonly client: EtcdClient;
@@ -35,7 +38,9 @@ export class OutageNotice implements Disposable {
   private timer: NodeJS.Timeout | undefined;
   private wasConnected = false;
   private reason = "";
-  private lastMessage: string | undefined;
+  /** The messages of the current outage. */
+  private readonly reported = new Set<string>();
+  private readonly startedMs = performance.now();
 
   /** Create this object just before the client is used, because the delay before the first notice starts here. */
   constructor(client: EtcdClient) {
@@ -57,7 +62,7 @@ export class OutageNotice implements Disposable {
   private onStatusEvent(event: StatusEvent): void {
     if (event.type === "connected") {
       this.wasConnected = true;
-      this.lastMessage = undefined;
+      this.reported.clear();
       this.reason = "";
       clearTimeout(this.timer);
       this.timer = undefined;
@@ -65,8 +70,14 @@ export class OutageNotice implements Disposable {
       const { endpoint, cause } = event;
       this.reason = withFlagNames(`${endpoint}: ${cause.message}`);
       if (this.isHumanReadable) this.scheduleNotice();
-      else if (this.wasConnected && "lasting" in cause && cause.lasting === true) this.logForScript();
+      else if (!this.wasConnected) this.logTlsFailure(cause);
+      else if ("lasting" in cause && cause.lasting === true) this.logForScript();
     }
+  }
+
+  /** A command without a deadline keeps waiting if, for example, one endpoint is down and the others reject the certificate. */
+  private logTlsFailure({ message }: Error): void {
+    if (message.startsWith("TLS: ") && performance.now() - this.startedMs >= scriptNoticeDelayMs) this.logForScript();
   }
 
   private scheduleNotice(): void {
@@ -88,8 +99,8 @@ export class OutageNotice implements Disposable {
   }
 
   private report(text: string, write: (text: string) => void): void {
-    if (text === this.lastMessage) return;
-    this.lastMessage = text;
+    if (this.reported.has(text)) return;
+    this.reported.add(text);
     write(text);
   }
 }

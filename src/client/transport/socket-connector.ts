@@ -10,6 +10,7 @@ import { errorCode, errorMessage, toError } from "../../base/error-values.js";
 import { withoutZone } from "../../base/ipv6-zones.js";
 import { nodeTls } from "../../base/lazy-builtins.js";
 import { probePlaintext } from "../../base/plaintext-probe.js";
+import { type RejectionTimeout, rejectionTimeoutMs } from "../../base/rejection-timeout.js";
 import { silent } from "../options.js";
 import type { EndpointUrl } from "./endpoint-urls.js";
 import {
@@ -17,6 +18,7 @@ import {
   explainCloseAfterHandshake,
   explainHandshake,
   HandshakeError,
+  isReset,
   type SharedTlsOptions,
   sharedIdentity,
   startTls,
@@ -26,6 +28,9 @@ import { type ConnectionSettings, type TlsOptions, TransportError } from "./tran
 
 /** Timeout for probing whether a server uses TLS or plaintext. */
 const probeMs = 1_000;
+
+/** Fewer closed connections than this never count as a rejection, however short the timeout is. */
+const closesMin = 3;
 
 /** Sets up the sockets for one address of an endpoint. The same object can be reused for retries. */
 interface Attempt {
@@ -77,10 +82,12 @@ interface AttemptState {
 
 class TlsConnector implements SocketConnector {
   readonly secure = true;
-  private readonly tls: TlsOptions;
+  private readonly tls: TlsOptions & RejectionTimeout;
   private readonly host: string;
   private readonly identity: TlsIdentity;
   private readonly attempts = new Set<AttemptState>();
+  /** The connections that the server has closed right after the handshake, since the last successful connection. */
+  private closes: { readonly count: number; readonly firstMs: number } | undefined;
 
   constructor(tls: SharedTlsOptions, host: string, settings: ConnectionSettings) {
     this.tls = tls;
@@ -113,6 +120,7 @@ class TlsConnector implements SocketConnector {
   }
 
   connected(): void {
+    this.closes = undefined;
     for (const state of this.attempts) {
       state.connected = true;
       state.diagnosis = undefined;
@@ -135,17 +143,30 @@ class TlsConnector implements SocketConnector {
       const secured = await startTls(socket, this.host, { tls: this.tls, material });
       // Keep listening for failures. In TLS 1.3, the server verifies the client's certificate after the client has finished the handshake.
       secured.on("error", (error) => {
-        if (!state.connected) state.diagnosis ??= this.toHandshakeFailure(error, clientCert);
+        if (state.connected) return;
+        state.diagnosis ??= isReset(error)
+          ? this.recordClose(clientCert, error)
+          : this.toHandshakeFailure(error, clientCert);
       });
       secured.once("close", () => {
-        if (!state.connected)
-          state.diagnosis ??= connectError(explainCloseAfterHandshake(this.tls, clientCert), undefined);
+        if (!state.connected) state.diagnosis ??= this.recordClose(clientCert, undefined);
       });
       return secured;
     } catch (error) {
       state.diagnosis = (await this.diagnosePlaintext(error, address)) ?? this.toHandshakeFailure(error, clientCert);
       throw state.diagnosis;
     }
+  }
+
+  /** Counts a connection that the server closed right after the handshake, and returns the error to report. */
+  private recordClose(clientCert: X509Certificate | undefined, cause: Error | undefined): TransportError {
+    const nowMs = performance.now();
+    const { count, firstMs } = this.closes ?? { count: 0, firstMs: nowMs };
+    this.closes = { count: count + 1, firstMs };
+    const timeoutMs = this.tls[rejectionTimeoutMs] ?? Number.POSITIVE_INFINITY;
+    const isRejected = this.closes.count >= closesMin && nowMs - firstMs >= timeoutMs;
+    const { message, lasting } = explainCloseAfterHandshake(this.tls, clientCert);
+    return connectError({ message, lasting: lasting || isRejected }, cause);
   }
 
   /**

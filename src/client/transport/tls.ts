@@ -8,7 +8,7 @@ import type { KeyObject, X509Certificate } from "node:crypto";
 import { readFile, stat } from "node:fs/promises";
 import { isIP, type Socket } from "node:net";
 import type { ConnectionOptions, DetailedPeerCertificate, SecureContext, TLSSocket } from "node:tls";
-import { errorMessage } from "../../base/error-values.js";
+import { errorCode, errorMessage } from "../../base/error-values.js";
 import { nodeCrypto, nodeTls } from "../../base/lazy-builtins.js";
 import { decodeText } from "../../base/text-encoding.js";
 import { manualVerification, verifyServer } from "../../certificates/verification.js";
@@ -308,31 +308,43 @@ export function explainHandshake(error: Error, handshake: Handshake): Explanatio
   if (explanation !== undefined) return { message: `TLS: ${explanation} [${code}]`, lasting: true };
   if (verificationErrorCodes.test(code))
     return { message: `TLS: ${serverCertificate(handshake)}: ${error.message} [${code}]`, lasting: true };
-  if (code === "ECONNRESET" || code === "EPIPE") {
+  if (isReset(error)) {
     const { tls, clientCert } = handshake;
-    const refused =
-      clientCert === undefined ? "" : ` reject the client certificate ${describeClientCert(tls, clientCert)},`;
-    const hint = `it may use plaintext (http://),${refused} or be starting or shutting down`;
-    return { message: `TLS: the server closed the connection during the handshake: ${hint} [${code}]`, lasting: false };
+    const rejection =
+      clientCert === undefined
+        ? ""
+        : `, or a rejection of the client certificate ${describeClientCert(tls, clientCert)}`;
+    const causes = `Possible causes are a restart of the server${rejection === "" ? " or" : ","} a plaintext (http://) port${rejection}`;
+    return {
+      message: `TLS: the server closed the connection during the handshake [${code}]. ${causes}`,
+      lasting: false,
+    };
   }
   // OpenSSL's full message also contains a thread ID, a source location and a line break.
   const reason = "reason" in error && typeof error.reason === "string" ? error.reason : error.message.trim();
   return { message: `TLS: ${reason}${code === "" ? "" : ` [${code}]`}`, lasting: false };
 }
 
+/** Whether the server closed the connection without sending an alert. */
+export function isReset(error: Error): boolean {
+  const code = errorCode(error);
+  return code === "ECONNRESET" || code === "EPIPE";
+}
+
 /**
- * Explains why a server may have closed the connection after the handshake without sending an alert. Some servers verify the client
- * certificate only after the handshake.
+ * Explains why a server may have closed the connection after the handshake without sending an alert. Some servers, including litecd, verify
+ * the client certificate only after the handshake. A server that is shutting down closes the connection in the same way.
  */
 export function explainCloseAfterHandshake(tls: TlsOptions, clientCert: X509Certificate | undefined): Explanation {
+  const closed = "TLS: the server closed the connection after the handshake";
+  if (clientCert === undefined)
+    return { message: `${closed}: it may require a client certificate (tls.cert, tls.key)`, lasting: false };
+  const certificate = `the client certificate ${describeClientCert(tls, clientCert)}`;
+  if (Date.parse(clientCert.validTo) < Date.now())
+    return { message: `${closed}: ${certificate} has expired`, lasting: true };
   const why =
-    tls.cert === undefined
-      ? "it may require a client certificate (tls.cert, tls.key)"
-      : `it may reject the client certificate ${describeClientCert(tls, clientCert)}, for example as revoked`;
-  return {
-    message: `TLS: the server closed the connection after the handshake: ${why}, or be shutting down`,
-    lasting: false,
-  };
+    Date.parse(clientCert.validFrom) > Date.now() ? "is not valid yet" : "may be revoked, or from an untrusted CA";
+  return { message: `${closed}: ${certificate} ${why}`, lasting: false };
 }
 
 function explainServerCertificate(code: string, handshake: Handshake): string | undefined {
@@ -404,9 +416,9 @@ function explainAlert(alert: string, { tls, host, clientCert: certificate }: Han
   return undefined;
 }
 
-/** Describes the client certificate: its option, subject, issuer and validity period. */
+/** Describes the client certificate: its file or option, subject, issuer and validity period. */
 function describeClientCert(tls: TlsOptions, clientCert: X509Certificate | undefined): string {
-  const label = pemLabel(tls, "cert");
+  const label = typeof tls.cert === "object" && "file" in tls.cert ? tls.cert.file : "tls.cert";
   if (clientCert === undefined) return label;
   const { subject, issuer, validFrom: from, validTo: to } = clientCert;
   const names = `${inOneLine(subject) || "unnamed"}, issued by ${inOneLine(issuer) || "an unnamed CA"}`;

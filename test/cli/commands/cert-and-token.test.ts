@@ -155,6 +155,20 @@ describe("cert revoke", () => {
     await expectError(["cert", "revoke", cluster.adminFile], "is the one that you are using");
   });
 
+  it("ends commands that have no deadline, and names the revoked certificate", async () => {
+    await issue("root");
+    await json("cert", "revoke", path("root.crt"));
+    for (const { name } of cluster.members) await json("cert", "list", "--member", name);
+    const revoked = [...direct("root"), "--dial-timeout=1ms"];
+    const cause = new RegExp(`the client certificate ${path("root.crt")} \\(.* may be revoked`);
+    for (const command of ["user list", "endpoint health", "endpoint status", "defrag"]) {
+      const { exitCode, stderr } = await litectl(...revoked, ...command.split(" "));
+      expect(exitCode, command).toBe(1);
+      expect(stderr, command).toMatch(cause);
+      expect(stderr, command).not.toMatch(/--command-timeout/);
+    }
+  });
+
   it("revokes a certificate that was signed offline only by its file, and not by its holder", async () => {
     const { dataDir, clientUrl } = cluster.member(1);
     const offline = ["cert", "issue", "root", "--data-dir", dataDir, "--endpoints", clientUrl.replace("https://", "")];

@@ -224,9 +224,10 @@ describe.each(serverTargets)("with $name", ({ name, program }) => {
         const result = await runRejected([...toArgs(line), "--cert", certFile, "--key", keyFile]);
         expect(withoutLogs(result), kind).toEqual(deadline);
         const cause = loggedCause(result);
-        expect(cause, kind).toContain(`the client certificate --cert (${certFile}) (CN=`);
-        // A server may close the connection without an alert.
-        if (!cause.includes("closed the connection")) expect(cause).toContain(reasons[kind as keyof typeof reasons]);
+        expect(cause, kind).toContain(`the client certificate ${certFile} (CN=`);
+        // If the server closes the connection without an alert, the client can only check the dates.
+        if (!cause.includes("closed the connection") || kind === "expired" || kind === "unripe")
+          expect(cause).toContain(reasons[kind as keyof typeof reasons]);
       }
       const bare = `get k --endpoints https://${endpoint("mutual")} --cacert {ca}`;
       expect(loggedCause(await runRejected(toArgs(bare)))).toMatch(
@@ -272,10 +273,10 @@ describe.each(serverTargets)("with $name", ({ name, program }) => {
         const member = members.get("mutual");
         await member?.stop();
         await member?.start();
-        const revoked = /client certificate --cert \(.*\) \(CN=old, .*revoked/;
+        const revoked = /client certificate \S+ \(CN=old, .*revoked/;
         const late = await runRejected(putting("never", old));
         expect(withoutLogs(late)).toEqual(deadline);
-        expect(loggedCause(late)).toMatch(/client certificate --cert \(.*\) \(CN=old, /);
+        expect(loggedCause(late)).toMatch(/client certificate \S+ \(CN=old, /);
         // A connection that closes early may give a different reason, so retry.
         await expect.poll(async () => loggedCause(await put("never", old)), pollOptions).toMatch(revoked);
         await expect.poll(async () => (await put("second", renewed), printed.stdout), pollOptions).toContain("second");

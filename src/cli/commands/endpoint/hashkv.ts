@@ -4,7 +4,7 @@ import { BaseCommand, type Call } from "../../base-command.js";
 import { atFlag, endpointFlags, integer } from "../../command-line/flags.js";
 import { ExitCode, type Failure } from "../../failure.js";
 import type { EndpointHash } from "../../output/results.js";
-import { chosenEndpoints } from "../../session/each-endpoint.js";
+import { chosenEndpoints, reportTlsFailure } from "../../session/each-endpoint.js";
 import { writeError } from "../../terminal/streams.js";
 
 export default class EndpointHashKv extends BaseCommand<typeof EndpointHashKv> {
@@ -30,6 +30,7 @@ export default class EndpointHashKv extends BaseCommand<typeof EndpointHashKv> {
       } catch (error) {
         failed = session.failure(error, ExitCode.Error);
         await writeError(`Failed to get the hash of endpoint ${endpoint} (${failed.message})`);
+        await reportTlsFailure(error);
       }
     }
     await session.print({ kind: "endpointHash", endpoints });

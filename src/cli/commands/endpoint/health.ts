@@ -5,7 +5,7 @@ import { endpointFlags } from "../../command-line/flags.js";
 import { ExitCode, Failure } from "../../failure.js";
 import { alarmName } from "../../output/etcdctl-text.js";
 import type { EndpointHealth } from "../../output/results.js";
-import { chosenEndpoints, elapsedNs } from "../../session/each-endpoint.js";
+import { chosenEndpoints, elapsedNs, reportTlsFailure } from "../../session/each-endpoint.js";
 import type { Session } from "../../session/session.js";
 import { writeError } from "../../terminal/streams.js";
 
@@ -57,6 +57,7 @@ async function proposalProblem(session: Session, endpoint: string): Promise<stri
     await session.raw.kv.range({ key: Buffer.from("health") }, session.at(endpoint, session.deadline()));
     return undefined;
   } catch (error) {
+    await reportTlsFailure(error);
     return session.isError(error, "PermissionDenied") ? undefined : session.failure(error, ExitCode.Error).message;
   }
 }

@@ -5,7 +5,7 @@ import { BaseCommand, type Call } from "../../base-command.js";
 import { endpointFlags } from "../../command-line/flags.js";
 import { ExitCode, quietFailure } from "../../failure.js";
 import type { EndpointStatus } from "../../output/results.js";
-import { chosenEndpoints } from "../../session/each-endpoint.js";
+import { chosenEndpoints, reportTlsFailure } from "../../session/each-endpoint.js";
 import type { Session } from "../../session/session.js";
 import { isAtTerminal, writeError } from "../../terminal/streams.js";
 
@@ -34,6 +34,7 @@ export default class EndpointStatusList extends BaseCommand<typeof EndpointStatu
         isFailed = true;
         const { message } = session.failure(error, ExitCode.Error);
         await writeError(`Failed to get the status of endpoint ${endpoint} (${message})`);
+        await reportTlsFailure(error);
       }
     }
     const isTable = session.printer.format === "table" && isAtTerminal();
