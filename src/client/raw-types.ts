@@ -305,8 +305,11 @@ export interface RawClient {
   readonly lock: RawLock;
   /** The `Times` service: revision timestamps. */
   readonly times: RawTimes;
-  /** The `Trust` service: join tokens, client certificates and CAs. */
-  readonly trust: RawTrust;
+  /**
+   * The `Trust` service: join tokens, client certificates and CAs. Every client from `createClient` has this member. It is optional so that
+   * other implementations of this interface, such as mocks, can omit it.
+   */
+  readonly trust?: RawTrust;
   /** The `Election` service: server-side elections. */
   readonly election: RawElection;
   /** The gRPC `Health` service. */

@@ -27,6 +27,7 @@ import {
   op,
   type PutResult,
   type RangeResult,
+  type RawClient,
   type Scan,
   type ScanPage,
   type SlowConsumerError,
@@ -203,6 +204,11 @@ describe("events and errors", () => {
       isEtcdError(error, "Compactd");
       expectTypeOf<ConflictError["current"]>().toEqualTypeOf<KeyValue<Uint8Array> | undefined>();
     });
+  });
+
+  it("accept a mock of RawClient that predates the Trust service", () => {
+    type Services = "kv" | "lease" | "cluster" | "maintenance" | "auth" | "lock" | "times" | "election" | "health";
+    expectTypeOf<Pick<RawClient, Services | "watch">>().toExtend<EtcdClient["raw"]>();
   });
 
   it("come from a client that is async disposable", async () => {

@@ -44,8 +44,8 @@ onClusterTargets("calls through the proxy", (target) => {
   it("are refused if they belong to the Trust service", async () => {
     await using proxy = await proxyWith();
     await using client = createClient({ endpoints: [proxy.endpoint] });
-    await expect(client.raw.trust.tokenCreate({})).rejects.toThrow(/the gRPC proxy does not forward/);
-    await expect(client.raw.trust.trustStatus({})).rejects.toThrow(/connect to a member directly/);
+    await expect(client.raw.trust?.tokenCreate({})).rejects.toThrow(/the gRPC proxy does not forward/);
+    await expect(client.raw.trust?.trustStatus({})).rejects.toThrow(/connect to a member directly/);
   });
 
   it("get a fresh response as soon as a watch event invalidates the cache, before the TTL expires", async () => {

@@ -10,7 +10,7 @@ import { createClientPair, createKey, type KeyPair, publicKeyOf, validFor } from
 import type { CallOptions, RawClient } from "../../client/index.js";
 import { OperationError } from "../operation-error.js";
 import { bundleIn, certificateFacts, certificatesIn, type InputFile, readInputFile } from "./certificate-facts.js";
-import { trustCall } from "./trust-calls.js";
+import { trustCall, trustService } from "./trust-calls.js";
 
 export type Credentials = Omit<Bundle, "endpoints">;
 
@@ -24,7 +24,7 @@ export interface IssueRequest {
 /** Creates a key, and has the cluster sign a certificate for it. */
 export async function issueOnline(raw: RawClient, request: IssueRequest, options: CallOptions): Promise<Credentials> {
   const key = createKey();
-  const signing = raw.trust.certificateIssue({ ...request, publicKey: publicKeyOf(key) }, options);
+  const signing = trustService(raw).certificateIssue({ ...request, publicKey: publicKeyOf(key) }, options);
   const { ca, certificate } = await trustCall(signing);
   return { ca, cert: certificate, key };
 }
@@ -92,7 +92,9 @@ export async function isUnrecorded(
   options: CallOptions,
 ): Promise<boolean> {
   const { serial, expires } = certificateFacts(certificate);
-  const { certificates, clientCa, rotationStartedSeconds } = await trustCall(raw.trust.trustStatus({}, options));
+  const { certificates, clientCa, rotationStartedSeconds } = await trustCall(
+    trustService(raw).trustStatus({}, options),
+  );
   if (certificates.some((each) => each.serial === serial)) return false;
   const refuse = (reason: string): OperationError => new OperationError("failed", `certificate ${serial} ${reason}`);
   if (expires.getTime() < Date.now()) throw refuse("has expired, so it need not be revoked");

@@ -1,6 +1,6 @@
 /** Helpers for calls to the Trust service of a cluster that was created with `litecd init`. */
 import { Code } from "../../../proto/status.js";
-import { type CallOptions, isEtcdError, type RawClient } from "../../client/index.js";
+import { type CallOptions, isEtcdError, type RawClient, type RawTrust } from "../../client/index.js";
 import { errorText } from "../error-text.js";
 import { OperationError } from "../operation-error.js";
 
@@ -10,6 +10,12 @@ const refusals: readonly number[] = [
   Code.NOT_FOUND,
   Code.PERMISSION_DENIED,
 ];
+
+/** Returns the Trust service, which every client from `createClient` has. */
+export function trustService({ trust }: RawClient): RawTrust {
+  if (trust === undefined) throw new TypeError("this client has no Trust service");
+  return trust;
+}
 
 /** Awaits a Trust call. Rejects with an OperationError if the server lacks the service or refuses the request. */
 export async function trustCall<Response>(call: Promise<Response>): Promise<Response> {

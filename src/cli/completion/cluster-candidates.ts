@@ -8,6 +8,7 @@
 
 import { type Connection, openConnection } from "../../admin/connection/connection.js";
 import { needsTerminal } from "../../admin/connection/endpoints.js";
+import { trustService } from "../../admin/credentials/trust-calls.js";
 import { deadlineText, errorText } from "../../admin/error-text.js";
 import { hexId, leaseId } from "../../base/format-numbers.js";
 import { byteText, byteTextToBytes } from "../../base/go-formats.js";
@@ -182,11 +183,11 @@ const sources: Readonly<Record<Source, CandidateFetcher>> = {
     return completeList(leases.map(({ ID }) => ({ word: leaseId(ID), note: "" })));
   },
   certificates: async (raw, _, limit) => {
-    const valid = (await raw.trust.trustStatus({}, limit)).certificates.filter(({ revoked }) => !revoked);
+    const valid = (await trustService(raw).trustStatus({}, limit)).certificates.filter(({ revoked }) => !revoked);
     return completeList(valid.map(({ serial, user }) => ({ word: serial, note: named(user)[0]?.word ?? "" })));
   },
   tokens: async (raw, _, limit) => {
-    const { tokens } = await raw.trust.trustStatus({}, limit);
+    const { tokens } = await trustService(raw).trustStatus({}, limit);
     return completeList(tokens.map(({ id, description }) => ({ word: id, note: named(description)[0]?.word ?? "" })));
   },
   roles: async (raw, _, limit) => completeList((await raw.auth.roleList({}, limit)).roles.flatMap(named)),

@@ -4,9 +4,8 @@ import { join } from "node:path";
 import { afterAll, beforeAll, expect, it, vi } from "vitest";
 import { readPage } from "../../../src/admin/members/http-pages.js";
 import type { Bundle } from "../../../src/certificates/bundle.js";
-import type { EtcdClient } from "../../../src/client/index.js";
 import { parseScrape } from "../../server/metrics/scrape.js";
-import { issue, ManagedCluster } from "../../support/managed.js";
+import { issue, type ManagedClient, ManagedCluster } from "../../support/managed.js";
 import { litectl } from "../captured.js";
 
 interface Report {
@@ -15,7 +14,7 @@ interface Report {
 }
 
 let cluster: ManagedCluster;
-let root: EtcdClient;
+let root: ManagedClient;
 
 beforeAll(async () => {
   cluster = await ManagedCluster.start(3, ["--unsafe-no-fsync", "--cert-validity=1h"]);

@@ -13,7 +13,6 @@ import {
   publicKeyOf,
   validFor,
 } from "../../../src/certificates/issue.js";
-import type { EtcdClient } from "../../../src/client/index.js";
 import { systemClock } from "../../../src/runtime/clock.js";
 import { silentLogger } from "../../../src/runtime/logger.js";
 import { memberIdOf } from "../../../src/server/managed/files.js";
@@ -21,10 +20,10 @@ import { openConnection, parsePeerUrl, sendPeerRequest } from "../../../src/serv
 import { helloHeaders } from "../../../src/server/peer/handshake.js";
 import { Credentials } from "../../../src/serving/tls/certificate-reload.js";
 import { TlsDialer } from "../../../src/serving/tls/dialer.js";
-import { issue, ManagedCluster, type ManagedMember } from "../../support/managed.js";
+import { issue, type ManagedClient, ManagedCluster, type ManagedMember } from "../../support/managed.js";
 
 let cluster: ManagedCluster;
-let root: EtcdClient;
+let root: ManagedClient;
 beforeAll(async () => {
   cluster = await ManagedCluster.start(3, ["--election-timeout=3000"]);
   root = cluster.connect();

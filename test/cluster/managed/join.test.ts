@@ -11,7 +11,7 @@ import { joinProtocol } from "../../../src/server/managed/join-protocol.js";
 import { requestJoin } from "../../../src/server/managed/join-request.js";
 import { type JoinToken, parseToken } from "../../../src/server/managed/join-token.js";
 import { freePorts } from "../../support/free-ports.js";
-import { ManagedCluster, type ManagedMember } from "../../support/managed.js";
+import { type ManagedClient, ManagedCluster, type ManagedMember } from "../../support/managed.js";
 
 const voters = async (root: EtcdClient) =>
   (await root.cluster.members())
@@ -30,7 +30,7 @@ function ask(address: string, { id: tokenId, secret, caDigest }: JoinToken, chan
 
 describe("a request to join", () => {
   let cluster: ManagedCluster;
-  let root: EtcdClient;
+  let root: ManagedClient;
   let token: JoinToken;
   let address: string;
   beforeAll(async () => {

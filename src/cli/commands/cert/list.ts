@@ -15,9 +15,9 @@ export default class CertList extends BaseCommand<typeof CertList> {
 
   protected async execute({ args }: Call<typeof CertList>): Promise<void> {
     if (args.length > 0) throw badArguments("'cert list' takes no arguments");
-    const { trustCall } = await import("../../../admin/credentials/trust-calls.js");
+    const { trustCall, trustService } = await import("../../../admin/credentials/trust-calls.js");
     await using session = await this.connect("report");
-    const trust = await trustCall(session.raw.trust.trustStatus({}, session.deadline()));
+    const trust = await trustCall(trustService(session.raw).trustStatus({}, session.deadline()));
     const certificates = trust.certificates.map(
       ({ serial, user, revoked, previousCa, expiresSeconds, description }) => {
         const status = revoked ? "revoked" : previousCa ? "previous-ca" : "valid";

@@ -28,10 +28,10 @@ export default class CertRotateCa extends BaseCommand<typeof CertRotateCa> {
     if (args.length > 0) throw badArguments("'cert rotate-ca' takes no arguments");
     if (force && !finish) throw badArguments("--force needs --finish");
     const { isEtcdError } = await import("../../../client/index.js");
-    const { trustCall } = await import("../../../admin/credentials/trust-calls.js");
+    const { trustCall, trustService } = await import("../../../admin/credentials/trust-calls.js");
     await using session = await this.connect("report");
     // An unreachable or unsuitable cluster fails here, before the prompt and the long timeout.
-    await trustCall(session.raw.trust.trustStatus({}, session.deadline()));
+    await trustCall(trustService(session.raw).trustStatus({}, session.deadline()));
     const description = finish
       ? "Stop accepting the client certificates of the previous CA"
       : "Replace the CAs and revoke all join tokens";
@@ -41,7 +41,7 @@ export default class CertRotateCa extends BaseCommand<typeof CertRotateCa> {
     const holder = await ownHolder(session);
     const options = session.isDeadlineGiven ? session.deadline() : { timeoutMs: defaultTimeoutMs };
     try {
-      await trustCall(session.raw.trust.rotateCa({ finish, force }, options));
+      await trustCall(trustService(session.raw).rotateCa({ finish, force }, options));
     } catch (error) {
       if (isEtcdError(error) && error.outcome === "unknown")
         await writeError("The rotation may be incomplete. It is safe to run this command again.");

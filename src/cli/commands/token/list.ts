@@ -12,9 +12,9 @@ export default class TokenList extends BaseCommand<typeof TokenList> {
 
   protected async execute({ args }: Call<typeof TokenList>): Promise<void> {
     if (args.length > 0) throw badArguments("'token list' takes no arguments");
-    const { trustCall } = await import("../../../admin/credentials/trust-calls.js");
+    const { trustCall, trustService } = await import("../../../admin/credentials/trust-calls.js");
     await using session = await this.connect("report");
-    const status = await trustCall(session.raw.trust.trustStatus({}, session.deadline()));
+    const status = await trustCall(trustService(session.raw).trustStatus({}, session.deadline()));
     const tokens = status.tokens.map(({ id, createdSeconds, expiresSeconds, description }) => {
       const expires = expiresSeconds === 0n ? null : timestamp(expiresSeconds);
       return { id, created: timestamp(createdSeconds), expires, description };

@@ -19,9 +19,9 @@ export default class TokenRevoke extends BaseCommand<typeof TokenRevoke> {
     if (argument === undefined || args.length !== 1)
       throw badArguments("'token revoke' takes one argument: the token ID");
     const id = tokenId(argument === "-" ? decodeText(await standardInput.rest()) : argument);
-    const { trustCall } = await import("../../../admin/credentials/trust-calls.js");
+    const { trustCall, trustService } = await import("../../../admin/credentials/trust-calls.js");
     await using session = await this.connect("report");
-    await trustCall(session.raw.trust.tokenRevoke({ id }, session.deadline()));
+    await trustCall(trustService(session.raw).tokenRevoke({ id }, session.deadline()));
     await session.print({ kind: "report", text: `Token ${id} revoked\n`, data: { id, outcome: "revoked" } });
   }
 }
