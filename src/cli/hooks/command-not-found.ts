@@ -17,10 +17,8 @@ export const hook: Hook<"command_not_found"> = async ({ config, id, argv: [word 
   const similar = familiar === undefined ? suggestions(word, known) : [familiar];
   const hint = similar.length === 0 ? "" : `\n\nDid you mean this?\n${similar.map((name) => `\t${name}\n`).join("")}`;
   const typedName = isStderrInteractive() ? ["litectl", ...path].join(" ") : program;
-  // A long word after `token` is probably a join token.
-  const shown = id === "token" && word.length > 16 ? "********" : word;
   await writeError(
-    `Error: unknown command ${goQuote(shown)} for "${program}"${hint}\nRun '${typedName} --help' for usage.`,
+    `Error: unknown command ${goQuote(word)} for "${program}"${hint}\nRun '${typedName} --help' for usage.`,
   );
 };
 

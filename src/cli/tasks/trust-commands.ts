@@ -3,6 +3,7 @@ import * as Flags from "@oclif/core/flags";
 import type { InputFile } from "../../admin/credentials/certificate-facts.js";
 import type { FlagValue } from "../command-line/flags.js";
 import { badArguments } from "../failure.js";
+import { escapeLineFeeds } from "../terminal/control-characters.js";
 import { oneLineOnTerminal, standardInput } from "../terminal/streams.js";
 
 export const overwriteFlag = Flags.boolean({ summary: "replace existing files" });
@@ -56,9 +57,9 @@ export function formatUser(user: string): string {
   return user === "" ? "no common name" : `user ${oneLineOnTerminal(user)}`;
 }
 
-/** Formats rows as aligned lines, without headings. */
+/** Formats rows as aligned lines, without headings. Each row is one line, also in a pipe. */
 export function formatRows(rows: readonly (readonly string[])[]): string {
-  const cells = rows.map((row) => row.map(oneLineOnTerminal));
+  const cells = rows.map((row) => row.map(escapeLineFeeds));
   const widths = (cells[0] ?? []).map((_, at) => cells.reduce((max, row) => Math.max(max, row[at]?.length ?? 0), 0));
   return cells
     .map(

@@ -46,9 +46,9 @@ export function writeStyled(text: string, to: "stdout" | "stderr" = "stdout"): P
   return writeRaw(process[to], text);
 }
 
-/** Writes a line to stderr. A prompt passes an empty `end`. */
+/** Writes a line to stderr. A prompt passes an empty `end`. Masks join tokens, because an error may quote a misplaced argument. */
 export function writeError(line: string, end = "\n"): Promise<void> {
-  return write(process.stderr, line + end);
+  return write(process.stderr, line.replace(/(litecd1\.)[\da-f.]{64,}/gi, "$1********") + end);
 }
 
 /** Writes a message to stderr in the format of etcdctl's log lines. Scripts that read etcdctl's stderr already skip such lines. */

@@ -65,6 +65,7 @@ afterAll(() => cluster[Symbol.asyncDispose]());
 describe("token", () => {
   it("creates a private file with which a member joins, and context add then finds that member", async () => {
     await expectError(["token", "create", "--file", cluster.tokenFile], "already exists");
+    await expectError(["token", "create", "--overwrite"], "--overwrite needs --file");
     expect(await tokenIds()).toHaveLength(1);
     const created = await json("token", "create", "--file", cluster.tokenFile, "--overwrite", "--ttl", "1d");
     expect(Object.keys(created)).toEqual(["id", "expires", "file"]);
@@ -85,9 +86,15 @@ describe("token", () => {
     const results = [];
     for (const argv of [["revoke", token, "--debug"], ["revoke", token], ["revoke", `x${token}`], [token]])
       results.push(await litectl("token", ...argv));
-    expect(results.map(({ exitCode }) => exitCode)).toEqual([0, 1, 128, 1]);
+    results.push(await litectl("cert", "revoke", token), await litectl("context", "add", "new", "--from", token));
+    expect(results.map(({ exitCode }) => exitCode)).toEqual([0, 1, 128, 1, 128, 1]);
     expect(JSON.stringify([stderr, listed, results])).not.toContain(secret);
     expect(await tokenIds()).not.toContain(id);
+  });
+
+  it("lists a description with a line feed on one line", async () => {
+    await json("token", "create", "--description", "rack 5\n00000000  never expires");
+    expect((await litectl("token", "list")).stdout).toContain("rack 5\\x0a00000000  never expires\n");
   });
 });
 

@@ -23,6 +23,7 @@ export default class TokenCreate extends BaseCommand<typeof TokenCreate> {
   protected async execute({ args, flags }: Call<typeof TokenCreate>): Promise<void> {
     if (args.length > 0) throw badArguments("'token create' takes no arguments");
     refuseEmptyFlags(this.given, ["file"]);
+    if (flags.overwrite && flags.file === "") throw badArguments("--overwrite needs --file");
     const request = { ttlSeconds: flags.ttl === 0n ? 0n : ttlSeconds(flags.ttl), description: flags.description };
     const file = flags.file === "" || isStandardOutput(flags.file) ? undefined : flags.file;
     const { checkDestinations, writeFiles } = await import("../../../admin/credentials/output-files.js");
