@@ -47,10 +47,14 @@ it("reports nothing for a healthy cluster, even with short-lived certificates", 
   expect(await doctor()).toMatchObject({ findings: [], unseen: [] });
   const { text } = await readPage({ url: cluster.member(0).clientUrl, tls: cluster.admin }, "/metrics", 10_000);
   const page = parseScrape(text);
-  const hours = ["client", "peer", "client-ca", "peer-ca"].map((use) =>
-    Math.round((page.value("litecd_certificate_lifetime_seconds", { use }) ?? 0) / 3_600),
-  );
-  expect(hours.map((each) => Math.min(each, 20 * 365 * 24))).toEqual([1, 1, 20 * 365 * 24, 20 * 365 * 24]);
+  const lifetime = (use: string): number => page.value("litecd_certificate_lifetime_seconds", { use }) ?? 0;
+  expect(["client", "peer"].map((use) => Math.round(lifetime(use) / 60))).toEqual([60, 60]);
+  for (const use of ["client-ca", "peer-ca"]) {
+    const expiry = page.value("litecd_certificate_expiry_timestamp_seconds", { use }) ?? 0;
+    expect(Math.round((expiry - Date.now() / 1_000) / 86_400), use).toBe(20 * 365);
+    // A CA is valid from 2000-01-01 and does not record when it was created. The metric leaves out the usual day of backdating.
+    expect(expiry - lifetime(use), use).toBe(Date.UTC(2000, 0, 2) / 1_000);
+  }
 });
 
 it("does not report a new short-lived client certificate, and skips the checks that need root for other users", async () => {
