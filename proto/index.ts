@@ -6,4 +6,5 @@ export * as kv from "./gen/etcd/kv.js";
 export * as lock from "./gen/etcd/lock.js";
 export * as rpc from "./gen/etcd/rpc.js";
 export * as times from "./gen/litecd/times.js";
+export * as trust from "./gen/litecd/trust.js";
 export { Code, type StatusName, status, type WireStatus, watchCancelReason } from "./status.js";

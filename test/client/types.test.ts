@@ -1,6 +1,7 @@
 /** Type tests for the package's root export. `tsc -p test` does the checking, and running the file only shows that it loads. */
 /* oxlint-disable unicorn/no-thenable -- `then` is the name of a transaction's branch */
 import { describe, expect, expectTypeOf, it } from "vitest";
+import type * as proto from "../../proto/index.js";
 import type { LockLostError } from "../../src/client/concurrency/index.js";
 import {
   type Bytes,
@@ -28,6 +29,7 @@ import {
   type PutResult,
   type RangeResult,
   type RawClient,
+  type RawTrust,
   type Scan,
   type ScanPage,
   type SlowConsumerError,
@@ -209,6 +211,10 @@ describe("events and errors", () => {
   it("accept a mock of RawClient that predates the Trust service", () => {
     type Services = "kv" | "lease" | "cluster" | "maintenance" | "auth" | "lock" | "times" | "election" | "health";
     expectTypeOf<Pick<RawClient, Services | "watch">>().toExtend<EtcdClient["raw"]>();
+  });
+
+  it("include the Trust service's messages in litecd/proto", () => {
+    expectTypeOf<ReturnType<RawTrust["trustStatus"]>>().resolves.toEqualTypeOf<proto.trust.TrustStatusResponse>();
   });
 
   it("come from a client that is async disposable", async () => {
