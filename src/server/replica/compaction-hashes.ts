@@ -1,7 +1,7 @@
 /**
  * Serves HashKV at compaction revisions. As in etcd, the hash is computed before the compaction deletes anything, and is cached until the
- * member stops. After a restart, or for a large state, no hash is cached, and HashKV hashes the remaining data instead. The two methods can
- * give different hashes, so the corruption checks never use the cached hashes.
+ * member stops. After a restart, for a large state, or with auto-maintenance, no hash is cached, and HashKV hashes the remaining data
+ * instead. The two methods can give different hashes, so the corruption checks never use the cached hashes.
  */
 import type { Compaction, HashResult } from "../state/types.js";
 import type { StateRunner } from "../workers/runner-interfaces.js";
@@ -18,13 +18,15 @@ type HashCallback = (hash: HashResult | undefined) => void;
 
 export class CompactionHashes {
   private readonly state: Pick<StateRunner, "hashCompaction" | "reader">;
+  private readonly isEnabled: boolean;
   private readonly cached = new Map<number, HashResult>();
   /** Compactions that have not been hashed yet, oldest first. */
   private readonly due: Compaction[] = [];
   private readonly waiting: { readonly revision: number; readonly reply: HashCallback }[] = [];
 
-  constructor(state: Pick<StateRunner, "hashCompaction" | "reader">) {
+  constructor(state: Pick<StateRunner, "hashCompaction" | "reader">, isEnabled: boolean) {
     this.state = state;
+    this.isEnabled = isEnabled;
   }
 
   /** Queues an applied compaction for hashing. The compacted rows must not be deleted until the hash has been computed. */
@@ -44,7 +46,7 @@ export class CompactionHashes {
       this.storeHash(next, hash);
       done();
     };
-    if (this.state.reader.size().inUseBytes > hashedStateBytesMax) onHashed(undefined);
+    if (!this.isEnabled || this.state.reader.size().inUseBytes > hashedStateBytesMax) onHashed(undefined);
     else this.state.hashCompaction(next, onHashed);
   }
 

@@ -139,6 +139,7 @@ export function createComponents(options: ReplicaOptions, retainedLog: RetainedL
     source,
     upkeep,
     defragmentation,
+    hashesCompactions: options.autoMaintenance === undefined,
     callbacks,
     linearizableRead,
     clock,

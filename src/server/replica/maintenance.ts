@@ -30,6 +30,8 @@ export interface MaintenanceOptions {
   readonly upkeep: Pick<StateUpkeep, "commit">;
   readonly linearizableRead: () => Promise<void>;
   readonly limits: Pick<ReplicaLimits, "compactionRowsMax" | "compactionSleepMs">;
+  /** False with auto-maintenance, where writes may be waiting for a compaction. A hash would delay it by seconds per gigabyte. */
+  readonly hashesCompactions: boolean;
   readonly callbacks: RunnerCallbacks;
   readonly defragmentation: Pick<Defragmentation, "run">;
   readonly observer: ReplicaObserver | undefined;
@@ -65,7 +67,7 @@ export class Maintenance implements ReplicaMaintenance {
 
   constructor(options: MaintenanceOptions) {
     this.options = options;
-    this.hashes = new CompactionHashes(options.state);
+    this.hashes = new CompactionHashes(options.state, options.hashesCompactions);
     this.compactRevision = options.state.reader.compactRevision();
     this.compactedRevision = this.compactRevision;
     // Resume a compaction that a crash interrupted.

@@ -103,8 +103,10 @@ export const scanSql = {
   pastIds: (scan: ScanShape): string =>
     `SELECT group_concat(id) FROM (SELECT ${idBeforeSql} AS id FROM cur c WHERE ${currentSql(scan)} AND ${wasLiveSql} ${orderAndLimitSql(scan)})`,
   countPast: (interval: Interval): string => `SELECT count(*) FROM ${pastKeysSql} AND ${intervalSql(interval)}`,
-  pastChanges: `SELECT ${revisionColumns} FROM ${pastKeysSql} AND r.id < @olderThan AND ${notReplacedSql}
-    UNION ALL SELECT ${revisionColumns} FROM json_each(@recent) j CROSS JOIN rev r ON r.id = j.value ORDER BY 1`,
+  /** Orders only the ids. Sorting the changes themselves would load all of their values into memory. */
+  pastChanges: `SELECT ${revisionColumns} FROM rev r WHERE r.id IN (
+      SELECT r.id FROM ${pastKeysSql} AND r.id < @olderThan AND ${notReplacedSql} UNION ALL SELECT value FROM json_each(@recent)
+    ) ORDER BY r.id`,
 } as const;
 
 function orderAndLimitSql({ order }: ScanShape): string {

@@ -106,6 +106,17 @@ describe("compaction under pressure", () => {
     expect(cluster.replica(1n).state.compactRevision()).toBeOneOf([12, 13, 14, 15]);
   });
 
+  it("frees the space without hashing the store first", async () => {
+    await start(1);
+    await cluster.settle(writeMany(1n, 29, () => "k"));
+    await cluster.run(3000);
+    const { state, maintenance } = cluster.replica(1n);
+    const compactRevision = state.compactRevision();
+    expect(compactRevision).toBeGreaterThan(0);
+    // A hash from before the compaction would report the previous compact revision.
+    expect(await cluster.settle(maintenance.hashKv(compactRevision))).toMatchObject({ compactRevision });
+  });
+
   it("delays writers at all members without refusing them, even if live data takes most of the quota", async () => {
     await start(3);
     await cluster.settle(writeMany(1n, 35, (n) => `live${n}`));

@@ -117,6 +117,12 @@ describe("reading the newest state", () => {
     if (sql.includes("JOIN")) expect(sql).not.toMatch(/ = \?/);
   });
 
+  it("reads the changes for a hash by id, without sorting their values in memory", () => {
+    const steps = plan(scanSql.pastChanges);
+    expect(steps[0]).toBe(byId);
+    expect(steps).not.toContain(sort);
+  });
+
   it("finds the keys of a lease through the partial index", () => {
     expect(plan(keySql.ofLease)).toEqual(["SEARCH cur USING COVERING INDEX cur_lease (lease=?)"]);
     expect(plan(keySql.leaseNeighbours).filter((line) => /^(SEARCH|SCAN) cur|TEMP/.test(line))).toEqual(
