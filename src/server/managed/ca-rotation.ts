@@ -20,7 +20,7 @@ import { type TrustDocument, withAuthorities } from "./trust-document.js";
 import type { TrustStore } from "./trust-store.js";
 
 export interface RotationOptions {
-  readonly replica: Pick<Replica, "state" | "linearizableRead">;
+  readonly replica: Pick<Replica, "state">;
   readonly store: TrustStore;
   readonly sync: CaSync;
   readonly certificates: MemberCertificates;
@@ -136,11 +136,11 @@ export class CaRotation {
     { generation }: Authorities,
     { signal, ignoresDown = false }: WaitOptions & { readonly ignoresDown?: boolean },
   ): Promise<readonly Member[]> {
-    const { replica, sync, clock } = this.#options;
+    const { replica, store, sync, clock } = this.#options;
     const endMs = clock.monotonicMs() + stepMsMax;
     for (;;) {
       // A member that has just joined must be included.
-      await replica.linearizableRead({ signal });
+      await store.latest({ signal });
       const members = replica.state.members();
       const generations = await Promise.all(members.map(({ id }) => sync.generationOf(id)));
       const behind = members.filter((_, at) => (generations[at] ?? (ignoresDown ? generation : -1)) < generation);

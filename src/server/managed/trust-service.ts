@@ -59,8 +59,9 @@ export function createTrustService(parts: TrustParts): TrustHandlers {
 }
 
 /** While authentication is disabled, every client counts as an administrator elsewhere. Here it needs root's certificate. */
-async function requireRoot({ replica, guard }: TrustParts, context: CallContext): Promise<Caller> {
-  await replica.linearizableRead(context);
+async function requireRoot({ store, guard }: TrustParts, context: CallContext): Promise<Caller> {
+  // This read also brings the users and roles up to date.
+  await store.latest(context);
   const caller = await guard.admin(context);
   if (caller.kind !== "user" && context.certificateName !== "root") throw new WireError(status.PermissionDenied);
   return caller;
@@ -101,10 +102,12 @@ async function certificateIssue(parts: TrustParts, request: trust.CertificateIss
   const { replica, store, audit, certificates, clock } = parts;
   const { description, ttlMs } = validDetails(request);
   const { user } = request;
+  const publicKey = validPublicKey(request.publicKey);
   if (user !== "" && replica.state.auth().user(user) === undefined) throw new WireError(status.UserNotFound);
   const issue = async (): Promise<Omit<trust.CertificateIssueResponse, "header">> => {
     let [certificate, ca] = ["", ""];
-    // Sign as part of the change, because changes run one at a time. Many signatures in a row would delay heartbeats.
+    // Sign as part of the change, because changes run one at a time. Each signature blocks the event loop for several ms, so
+    // concurrent signatures would add up and delay heartbeats.
     const changed = await store.change(async (document) => {
       const nowMs = clock.wallMs();
       const issuer = currentCa(certificates.ca, "client");
@@ -113,7 +116,7 @@ async function certificateIssue(parts: TrustParts, request: trust.CertificateIss
       if (ca !== issuer.cert)
         certificate = await issueCertificate(issuer, {
           ...validFor(ttlMs === 0 ? clientValidityMs : ttlMs, nowMs),
-          publicKey: validPublicKey(request.publicKey),
+          publicKey,
           commonName: user === "" ? undefined : user,
           hosts: [],
           usages: ["client"],

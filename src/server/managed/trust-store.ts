@@ -1,12 +1,10 @@
 /** Reads the trust document from the replicated state, and changes it through the Raft log. */
-import { Code, WireError } from "../../../proto/status.js";
+import { Code, status, WireError } from "../../../proto/status.js";
+import { errorIfAborted } from "../../base/cancellation.js";
 import { invariant } from "../../base/invariant.js";
 import { Mutex } from "../../base/mutex.js";
 import type { Replica, WaitOptions } from "../replica/types.js";
 import type { TrustDocument } from "./trust-document.js";
-
-/** Each conflict means that a change through another member succeeded. */
-const attemptsMax = 100;
 
 export class TrustStore {
   readonly #replica: Replica;
@@ -33,19 +31,22 @@ export class TrustStore {
 
   /** Returns the document with every change that was acknowledged before the call. Rejects with a WireError. */
   async latest(options: WaitOptions): Promise<TrustDocument> {
-    await this.#replica.linearizableRead(options);
+    await this.#catchUp(options);
     const document = this.local();
     invariant(document !== undefined, "a managed cluster must have a trust document");
     return document;
   }
 
-  /** Replaces the document with the result of `edit`, which runs again after a conflict. Rejects with a WireError, or with `edit`'s error. */
+  /**
+   * Replaces the document with the result of `edit`. After a conflict, which means that a change through another member succeeded, `edit`
+   * runs again. Rejects with a WireError, or with `edit`'s error.
+   */
   change(
     edit: (document: TrustDocument) => TrustDocument | Promise<TrustDocument>,
     options: WaitOptions,
   ): Promise<TrustDocument> {
     return this.#changing.run(async () => {
-      for (let attempt = 1; ; attempt++) {
+      for (;;) {
         await this.latest(options);
         const [before, expectedVersion] = [this.local() as TrustDocument, BigInt(this.#version)];
         const document = await edit(before);
@@ -54,9 +55,22 @@ export class TrustStore {
           await this.#replica.propose({ $case: "trustSet", value }, { signal: options.signal });
           return document;
         } catch (error) {
-          if (!(error instanceof WireError) || error.code !== Code.ABORTED || attempt === attemptsMax) throw error;
+          if (!(error instanceof WireError) || error.code !== Code.ABORTED) throw error;
         }
       }
     });
+  }
+
+  /** Repeats a read that a leader change has interrupted. Clients cannot do that, because they must not repeat a call that writes. */
+  async #catchUp(options: WaitOptions): Promise<void> {
+    for (;;) {
+      const aborted = errorIfAborted(options);
+      if (aborted !== undefined) throw aborted;
+      try {
+        return await this.#replica.linearizableRead(options);
+      } catch (error) {
+        if (!(error instanceof WireError) || error.message !== status.LeaderChanged.message) throw error;
+      }
+    }
   }
 }

@@ -25,7 +25,7 @@ import { issue, type ManagedClient, ManagedCluster, type ManagedMember } from ".
 let cluster: ManagedCluster;
 let root: ManagedClient;
 beforeAll(async () => {
-  cluster = await ManagedCluster.start(3, ["--election-timeout=3000"]);
+  cluster = await ManagedCluster.start(3);
   root = cluster.connect();
 });
 afterAll(() => cluster[Symbol.asyncDispose]());
