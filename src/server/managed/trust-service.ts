@@ -78,7 +78,7 @@ async function tokenCreate(parts: TrustParts, request: trust.TokenCreateRequest,
   await audit.record({ message: "created a join token", fields: { "token-id": token.id } }, call, () =>
     store.change((document) => {
       if (document.authorities.current.peer !== peerCa) throw rotating();
-      return withRecords(document, { tokens: [record] }, nowMs);
+      return withToken(document, record, nowMs);
     }, call.context),
   );
   return { token: formatToken(token), info: wireToken(record) };
@@ -123,7 +123,7 @@ async function certificateIssue(parts: TrustParts, request: trust.CertificateIss
         });
       ca = issuer.cert;
       const record = certificateRecord(certificate, { user, description, issuer: ca });
-      return withRecords(document, { certificates: [record] }, nowMs);
+      return withCertificate(document, record, nowMs);
     }, call.context);
     return { certificate, ca, info: wireCertificate(changed.certificates.at(-1) as CertificateRecord, caId(ca)) };
   };
@@ -132,7 +132,7 @@ async function certificateIssue(parts: TrustParts, request: trust.CertificateIss
 }
 
 async function certificateRevoke(parts: TrustParts, request: trust.CertificateRevokeRequest, call: Call) {
-  const { store, audit, clients } = parts;
+  const { store, audit, clients, clock } = parts;
   const serial = normalizeSerial(request.serial);
   if (!/^[\da-f]{1,40}$/.test(serial)) throw invalid("a serial number is hexadecimal; see 'litectl cert list'");
   const own = clients.certificateOf(call.context.remote);
@@ -148,20 +148,18 @@ async function certificateRevoke(parts: TrustParts, request: trust.CertificateRe
           throw notFound(
             `certificate ${serial} not found; see 'litectl cert list', or use --force if it was issued offline`,
           );
+        if (known === undefined) return withCertificate(document, offlineRevocation(serial, document), clock.wallMs());
         const others = document.certificates.filter((record) => record !== known);
-        return {
-          ...document,
-          certificates: [...others, { ...(known ?? unrecorded(serial, document)), revoked: true }],
-        };
+        return { ...document, certificates: [...others, { ...known, revoked: true }] };
       }, call.context),
   );
   const record = certificates.at(-1) as CertificateRecord;
   return { info: wireCertificate(record, caId(authorities.current.client)) };
 }
 
-/** Returns the record for a certificate that was signed offline. The record lasts as long as the current CA. */
-function unrecorded(serial: string, { authorities: { current } }: TrustDocument): CertificateRecord {
-  const details = { user: "", description: "issued offline", revoked: false };
+/** Returns the record that revokes a certificate that was signed offline. The record lasts as long as the current CA. */
+function offlineRevocation(serial: string, { authorities: { current } }: TrustDocument): CertificateRecord {
+  const details = { user: "", description: "issued offline", revoked: true };
   return { ...details, serial, expiresSeconds: expirySeconds(current.client), ca: caId(current.client) };
 }
 
@@ -265,25 +263,41 @@ function validPublicKey(der: Uint8Array): Uint8Array {
   return key.export({ type: "spki", format: "der" });
 }
 
-/** Half of the default request size limit, so that revocations and CA rotations always fit. */
-const documentBytesMax = 768 * 1024;
+/**
+ * Every change writes the whole document to the Raft log, so its size is limited. Tokens and the certificates of each CA are counted
+ * separately, because a CA rotation needs new tokens, and a new certificate for every old one.
+ */
+const tokenBytesMax = 128 * 1024;
+const certificateBytesMax = 768 * 1024;
+/** Additional space for root's certificates and for revocations, which an administrator needs when other certificates are refused. */
+const reservedBytes = 64 * 1024;
 
-/** Appends records to a document, and drops the expired ones. Throws a WireError if the result is too large. */
-function withRecords(
-  before: TrustDocument,
-  added: Partial<Pick<TrustDocument, "tokens" | "certificates">>,
-  nowMs: number,
-): TrustDocument {
-  const { tokens, certificates } = withoutExpired(before, nowMs);
-  const document = {
-    ...before,
-    tokens: [...tokens, ...(added.tokens ?? [])],
-    certificates: [...certificates, ...(added.certificates ?? [])],
-  };
-  if (Buffer.byteLength(JSON.stringify(document)) <= documentBytesMax) return document;
-  const message =
-    "too many unexpired certificates and tokens: share certificates, use a shorter TTL, or rotate the CAs";
-  throw new WireError({ code: Code.RESOURCE_EXHAUSTED, message });
+/** Appends a token, and drops the expired records. Throws a WireError if there are too many tokens. */
+function withToken(before: TrustDocument, record: TokenRecord, nowMs: number): TrustDocument {
+  const document = withoutExpired(before, nowMs);
+  const tokens = [...document.tokens, record];
+  if (jsonBytes(tokens) > tokenBytesMax) throw exhausted("too many unexpired join tokens: revoke the unused ones");
+  return { ...document, tokens };
+}
+
+/** Appends a certificate, and drops the expired records. Throws a WireError if its CA has too many certificates. */
+function withCertificate(before: TrustDocument, record: CertificateRecord, nowMs: number): TrustDocument {
+  const document = withoutExpired(before, nowMs);
+  const certificates = [...document.certificates, record];
+  const bytesMax = certificateBytesMax + (record.user === "root" || record.revoked ? reservedBytes : 0);
+  if (jsonBytes(certificates.filter(({ ca }) => ca === record.ca)) > bytesMax)
+    throw exhausted(
+      "too many unexpired certificates, including revoked ones: wait until some expire, or run 'litectl cert rotate-ca'",
+    );
+  return { ...document, certificates };
+}
+
+function jsonBytes(value: unknown): number {
+  return Buffer.byteLength(JSON.stringify(value));
+}
+
+function exhausted(message: string): WireError {
+  return new WireError({ code: Code.RESOURCE_EXHAUSTED, message });
 }
 
 function rotating(): WireError {

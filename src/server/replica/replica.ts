@@ -251,7 +251,9 @@ export class LocalReplica implements Replica {
     const { proposals } = this.components;
     const sequence = proposals.nextSequence();
     const data = this.encode(sequence, body, options.caller);
-    if (data.byteLength > this.options.limits.requestBytesMax) throw new WireError(status.RequestTooLarge);
+    // The trust document is not a client's request, and has its own limits.
+    if (data.byteLength > this.options.limits.requestBytesMax && body.$case !== "trustSet")
+      throw new WireError(status.RequestTooLarge);
     if (body.$case === "clusterVersionSet") this.components.timeMarks.versionProposed(sequence);
     const submission = { data, where, options, startedMs: this.options.clock.monotonicMs() };
     return proposals.submit(sequence, submission, this.hasLeader());
