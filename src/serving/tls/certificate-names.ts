@@ -2,6 +2,8 @@
 import type { X509Certificate } from "node:crypto";
 import { isIP, type Socket } from "node:net";
 import type { TLSSocket } from "node:tls";
+// On Node 20, calling `toLegacyObject` before node:tls is loaded leaves that module without `createSecureContext`.
+import "node:tls";
 import type { NameRule } from "./config-and-pem-parsing.js";
 
 /** Returns the Common Name, or undefined if there is none. If there are several Common Names, returns the last, as Go does. */

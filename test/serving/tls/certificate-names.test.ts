@@ -1,5 +1,7 @@
 /** Names in certificates, and the check that a peer connects from an address that its certificate covers. */
+import { execFileSync } from "node:child_process";
 import { X509Certificate } from "node:crypto";
+import { buildSync } from "esbuild";
 import { afterAll, beforeAll, describe, expect, it } from "vitest";
 import { AddressCheck, type NameService, systemNames } from "../../../src/serving/tls/address-check.js";
 import {
@@ -24,6 +26,18 @@ async function certificate(options: CertificateOptions): Promise<X509Certificate
 }
 
 describe("a common name", () => {
+  it("can be read before anything else has loaded node:tls, without breaking that module", async () => {
+    const contents = `
+      import { X509Certificate } from "node:crypto";
+      import { getCommonName } from "./src/serving/tls/certificate-names.js";
+      getCommonName(new X509Certificate(process.env.CERTIFICATE));
+      console.log(typeof require("node:tls").createSecureContext);`;
+    const stdin = { contents, resolveDir: process.cwd() };
+    const input = buildSync({ stdin, bundle: true, platform: "node", write: false }).outputFiles[0]?.text;
+    const env = { CERTIFICATE: (await certificate({ commonName: "alice" })).toString() };
+    expect(execFileSync(process.execPath, { input, env, encoding: "utf8" })).toBe("function\n");
+  });
+
   it("is the certificate's last CN, or undefined if it has none", async () => {
     expect(getCommonName(await certificate({ commonName: "alice" }))).toBe("alice");
     expect(getCommonName(await certificate({ commonName: "alice, CN=bob" }))).toBe("bob");
