@@ -98,11 +98,11 @@ export class JoinEndpoint {
     if (refusal !== undefined) return refusal;
     if (replica.status().role !== "leader") return this.#redirect();
     const id = BigInt(`0x${request.memberId}`);
-    if (replica.state.isRemoved(id)) return { kind: "lapsed" };
     const unreachable = await probe(request);
     if (unreachable !== undefined) return { kind: "wait", reason: unreachable };
     const result = await admissions.admit({ id, name: request.name, peerUrls: [request.peerUrl] }, wait);
     if (result.kind === "notLeader") return this.#redirect();
+    if (replica.state.isRemoved(id)) return { kind: "lapsed" };
     if (result.kind !== "admitted") return result;
     // A CA rotation may have revoked the token in the meantime, and the response would contain the new keys.
     const revoked = this.#checkToken(request, remote, await store.latest(wait));

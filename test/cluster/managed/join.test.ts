@@ -1,9 +1,11 @@
 /** `litecd join`: refusals, newcomers that fail halfway, and returning members. */
+import { once } from "node:events";
 import { existsSync, readFileSync } from "node:fs";
 import { rm, writeFile } from "node:fs/promises";
+import { createServer as createTcpServer } from "node:net";
 import { join } from "node:path";
 import { createServer } from "node:tls";
-import { afterAll, beforeAll, describe, expect, it, vi } from "vitest";
+import { afterAll, beforeAll, describe, expect, it, onTestFinished, vi } from "vitest";
 import { readCaFile } from "../../../src/certificates/ca-file.js";
 import { createCa, createClientPair, validFor } from "../../../src/certificates/issue.js";
 import type { EtcdClient } from "../../../src/client/index.js";
@@ -52,6 +54,26 @@ describe("a request to join", () => {
       reason: expect.stringContaining("reached another server"),
     });
     expect(await root.cluster.members()).toHaveLength(1);
+  });
+
+  it("reports a lapse, not a refusal, if an admitted newcomer is removed while the leader probes it", async () => {
+    const [port] = await freePorts(1);
+    let beforeResponse = async (): Promise<unknown> => undefined;
+    const newcomer = createTcpServer((socket) => {
+      socket.on("error", () => undefined).resume();
+      void beforeResponse().then(() => socket.end(`"${"0".repeat(32)}"\n`));
+    });
+    await once(newcomer.listen(port, "127.0.0.1"), "listening");
+    onTestFinished(() => void newcomer.close());
+    const decision = () =>
+      vi.waitUntil(async () => {
+        const { kind } = await ask(address, token, { memberId: "def", peerUrl: `https://127.0.0.1:${port}` });
+        return kind !== "wait" && kind;
+      }, 30_000);
+    expect(await decision()).toBe("admitted");
+    let removal: Promise<unknown> | undefined;
+    beforeResponse = () => (removal ??= root.cluster.remove(0xdefn));
+    expect(await decision()).toBe("lapsed");
   });
 
   it("is refused for an incompatible version", async () => {
@@ -125,10 +147,8 @@ describe("a member that returns", () => {
     expect(third.log).toContain("empty the data directory");
     expect(await voters(root)).toEqual(["m1", "m2"]);
     const token = parseToken(readFileSync(cluster.tokenFile, "utf8")) as JoinToken;
-    const outcomes = await Promise.all(
-      [first, second].map(({ address }) => ask(address, token, { memberId: after.toString(16) })),
-    );
-    expect(outcomes.map(({ kind }) => kind).toSorted()).toEqual(["lapsed", "redirect"]);
+    const kinds = () => Promise.all([first, second].map(async ({ address }) => (await ask(address, token)).kind));
+    await expect.poll(async () => (await kinds()).toSorted()).toEqual(["redirect", "wait"]);
 
     await second.wipe();
     await cluster.join(second).logged("a majority of its members must be running");
