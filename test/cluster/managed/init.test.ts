@@ -1,6 +1,7 @@
 /** `litecd init`: its files, running it only once, and restoring a snapshot into a new cluster. */
+import { execFileSync } from "node:child_process";
 import { existsSync, readFileSync, statSync } from "node:fs";
-import { copyFile, rm, writeFile } from "node:fs/promises";
+import { copyFile, mkdir, rm, writeFile } from "node:fs/promises";
 import { join } from "node:path";
 import { describe, expect, it, vi } from "vitest";
 import { createClient } from "../../../src/client/index.js";
@@ -40,11 +41,15 @@ describe("litecd init", () => {
     await using cluster = await ManagedCluster.empty();
     const first = await cluster.allocate();
     const walDir = join(cluster.directory, "wal");
+    // A pipe without a reader blocks `init` at the last file that it writes.
+    const pipe = join(first.dataDir, "admin.json");
+    await mkdir(first.dataDir, { mode: 0o700 });
+    execFileSync("mkfifo", [pipe]);
     first.launch("init", [`--wal-dir=${walDir}`]);
-    await vi.waitUntil(() => existsSync(join(walDir, "raft.db")), { interval: 1, timeout: 30_000 });
+    await vi.waitUntil(() => existsSync(join(first.dataDir, "join-token")), 30_000);
     await first.stop();
-    // The kill can come too late to interrupt anything.
-    if (existsSync(join(first.dataDir, "member"))) await Promise.all([first.wipe(), rm(walDir, { recursive: true })]);
+    await rm(pipe);
+    expect([existsSync(join(walDir, "raft.db")), existsSync(join(first.dataDir, "member"))]).toEqual([true, false]);
     await cluster.init(first, [`--wal-dir=${walDir}`]);
     await cluster.connect().put("a", "1");
     expect(existsSync(join(first.dataDir, "init.tmp"))).toBe(false);
