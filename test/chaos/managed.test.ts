@@ -3,7 +3,7 @@ import { copyFileSync, mkdirSync, mkdtempSync, readFileSync, rmSync, writeFileSy
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { fileURLToPath } from "node:url";
-import { afterAll, beforeAll, describe, expect, it } from "vitest";
+import { afterAll, beforeAll, describe, expect, it, vi } from "vitest";
 import { litecd, litectl } from "../support/member.js";
 import { hasNamespaces, type Machine, type MachineProcess, Network } from "../support/namespaces.js";
 import { realEtcdDirectory } from "../support/real-etcd.js";
@@ -13,8 +13,11 @@ const [init = "", joinSecond = "", joinThird = "", addContext = ""] = (/```sh\n(
   "\n",
 );
 const addresses = [1, 2, 3, 4, 5].map((at) => `10.0.0.${at}`);
-/** Short enough for several renewals, and long enough that a busy machine does not miss one. */
-const shortValidity = "--cert-validity 8s";
+/**
+ * A process that is descheduled for half of this time can fail a TLS handshake. While the members have such certificates, the tests
+ * therefore retry everything that opens a connection.
+ */
+const shortValidityMs = 6000;
 
 /** A machine with its own home directory, which also stands in for /var/lib. */
 class Host {
@@ -30,6 +33,10 @@ class Host {
 
   get dataDir(): string {
     return join(this.home, "litecd");
+  }
+
+  get renewals(): number {
+    return this.server?.output().match(/renewed this member's certificates/g)?.length ?? 0;
   }
 
   /** Starts a command line, whose words contain no spaces. */
@@ -121,22 +128,8 @@ describe.runIf(hasNamespaces).sequential("a cluster created with litecd init", (
     expect(Object.keys(await voters()).toSorted()).toEqual(addresses);
   });
 
-  it("replaces each member after it is wiped, the first one too", async () => {
-    const before = await voters();
-    for (const wiped of hosts) {
-      await wiped.server?.stop();
-      rmSync(wiped.dataDir, { recursive: true });
-      await wiped.join(shortValidity);
-      await moreWrites();
-    }
-    const after = await voters();
-    expect(Object.keys(after).toSorted()).toEqual(addresses);
-    expect(Object.values(after).filter((id) => Object.values(before).includes(id))).toEqual([]);
-  });
-
-  it("renews its certificates and rotates its CAs without a failed write", async () => {
+  it("rotates its CAs without a failed write", async () => {
     const failed = written("failed");
-    await Promise.all(hosts.map((each) => each.logged("renewed this member's certificates")));
     await operator.run("litectl cert rotate-ca --yes");
     await operator.run("litectl cert issue root --bundle new.json");
     await operator.run("litectl context set prod --from new.json");
@@ -168,11 +161,37 @@ describe.runIf(hasNamespaces).sequential("a cluster created with litecd init", (
     expect(Object.keys(await voters())).toHaveLength(5);
   });
 
-  it("comes back after all members were off until their certificates had expired", async () => {
+  it("replaces each member after it is wiped, the first one too", async () => {
     await operator.run("litectl token create --file token");
     distribute(join(operator.home, "token"));
+    const before = await voters();
+    for (const wiped of hosts) {
+      await wiped.server?.stop();
+      rmSync(wiped.dataDir, { recursive: true });
+      await wiped.join(`--cert-validity ${shortValidityMs}ms`);
+      await moreWrites();
+    }
+    const after = await vi.waitFor(voters, 60_000);
+    expect(Object.keys(after).toSorted()).toEqual(addresses);
+    expect(Object.values(after).filter((id) => Object.values(before).includes(id))).toEqual([]);
+  });
+
+  it("renews its certificates without a failed write", async () => {
+    const failed = written("failed");
+    await Promise.all(
+      hosts.map(async (each) => {
+        const before = each.renewals;
+        await expect.poll(() => each.renewals).toBeGreaterThan(before);
+      }),
+    );
+    await moreWrites();
+    expect(written("failed")).toEqual(failed);
+  });
+
+  it("comes back after all members were off until their certificates had expired", async () => {
     await Promise.all(hosts.map(async (each) => each.server?.stop()));
-    const expiryMs = Date.now() + 9000;
+    // The expiry time is rounded up to a second.
+    const expiryMs = Date.now() + shortValidityMs + 1000;
     await expect.poll(() => Date.now()).toBeGreaterThan(expiryMs);
     rmSync(host(0).dataDir, { recursive: true });
     await Promise.all(hosts.map((each) => each.join()));
