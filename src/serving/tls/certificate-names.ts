@@ -3,6 +3,7 @@ import type { X509Certificate } from "node:crypto";
 import { isIP, type Socket } from "node:net";
 import type { TLSSocket } from "node:tls";
 // On Node 20, calling `toLegacyObject` before node:tls is loaded leaves that module without `createSecureContext`.
+// oxlint-disable-next-line no-unassigned-import
 import "node:tls";
 import type { NameRule } from "./config-and-pem-parsing.js";
 

@@ -58,10 +58,10 @@ describe("a request to join", () => {
 
   it("reports a lapse, not a refusal, if an admitted newcomer is removed while the leader probes it", async () => {
     const [port] = await freePorts(1);
-    let beforeResponse = async (): Promise<unknown> => undefined;
+    let beforeResponse: (() => Promise<unknown>) | undefined;
     const newcomer = createTcpServer((socket) => {
       socket.on("error", () => undefined).resume();
-      void beforeResponse().then(() => socket.end(`"${"0".repeat(32)}"\n`));
+      void Promise.resolve(beforeResponse?.()).then(() => socket.end(`"${"0".repeat(32)}"\n`));
     });
     await once(newcomer.listen(port, "127.0.0.1"), "listening");
     onTestFinished(() => void newcomer.close());

@@ -6,12 +6,13 @@ import type { TrustDocument } from "../../../src/server/managed/trust-document.j
 import { TrustStore } from "../../../src/server/managed/trust-store.js";
 import type { Replica } from "../../../src/server/replica/types.js";
 
+function failWith(failure: WireStatus | undefined): void {
+  if (failure !== undefined) throw new WireError(failure);
+}
+
 /** Returns a store whose first reads and proposals fail with the given statuses. */
 function createStore({ reads = [], proposals = [] }: { reads?: WireStatus[]; proposals?: WireStatus[] }) {
   const documents = [JSON.stringify({ rotatedSeconds: 0 })];
-  const failWith = (failure: WireStatus | undefined): void => {
-    if (failure !== undefined) throw new WireError(failure);
-  };
   const replica = {
     state: { trustVersion: () => documents.length, trustDocument: () => documents.at(-1) },
     linearizableRead: async () => failWith(reads.shift()),
