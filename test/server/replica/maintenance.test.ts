@@ -76,6 +76,7 @@ function createMaintenance(durable: Durable, more: Partial<Options> = {}): Maint
     },
     linearizableRead: async () => undefined,
     observer: undefined,
+    hashesCompactions: true,
     ...more,
   };
   return new Maintenance({

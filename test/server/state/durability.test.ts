@@ -183,6 +183,7 @@ describe("defragmentation", () => {
       close: () => log.close(),
       read: (wanted) => log.read(wanted),
       check: (rowsMax) => log.check(rowsMax),
+      limitWal: (bytesMax) => log.limitWal(bytesMax),
       switchStateFile: (file) => {
         crashCopies.push(crashed());
         log.switchStateFile(file);
