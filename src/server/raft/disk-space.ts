@@ -17,9 +17,13 @@ import type { Entry, MemberId, QuorumSpace, RaftEvent, RejectReason } from "./ty
 
 export function onDiskSpace(state: RaftState, event: Extract<RaftEvent, { kind: "diskSpace" }>): void {
   const { log } = state;
-  // Subtract the entries that still have to be written or applied, because the measurement does not include them. Do not subtract durable
-  // but uncommitted entries. Committing them may require further appends, which an exhausted allowance would block.
-  const pendingBytes = log.bytesBetween(log.applied, log.commit) + log.bytesBetween(log.stable, log.lastIndex);
+  // Subtract the entries that still have to be written or applied, because the measurement does not include them. A follower does not
+  // subtract durable but uncommitted entries. Committing them may require further appends, which an exhausted allowance would block. The
+  // leader's allowance blocks only commands that add data.
+  const pendingBytes =
+    state.role === "leader"
+      ? log.bytesBetween(log.applied, log.lastIndex)
+      : log.bytesBetween(log.applied, log.commit) + log.bytesBetween(log.stable, log.lastIndex);
   state.reserveBytes = event.reserveBytes;
   state.allowanceBytes = (event.allowanceBytes ?? Number.POSITIVE_INFINITY) - pendingBytes;
 }

@@ -306,11 +306,16 @@ export class Database {
    * does not shrink the WAL.
    */
   #hasSpaceToGrow(): boolean {
+    const growthBytes = this.checkpointGrowthBytes();
+    return growthBytes === 0 || this.freeBytes() > growthBytes;
+  }
+
+  /** Returns the number of bytes that a complete checkpoint would add to the file. */
+  checkpointGrowthBytes(): number {
     // The file is missing once a defragmentation has replaced it.
     const fileBytes = statSync(this.path, { throwIfNoEntry: false })?.size ?? Infinity;
     const read = (name: string): number => Number(this.#connection.pragma(name, { simple: true }));
-    const growthBytes = read("page_count") * read("page_size") - fileBytes;
-    return growthBytes <= 0 || this.freeBytes() > growthBytes;
+    return Math.max(0, read("page_count") * read("page_size") - fileBytes);
   }
 
   /** Returns the free space on the file's disk. */

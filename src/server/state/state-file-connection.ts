@@ -55,6 +55,8 @@ export const checkpointFramesMin = 1000;
 const longWalFrames = 20_000;
 /** A commit checkpoints automatically once the WAL has this many pages, so that the WAL cannot grow without bound. */
 const autoCheckpointPages = 32_000;
+/** Free space that is enough for the writes that arrive during a checkpoint. */
+const writeSpaceBytes = 64 * 1024 * 1024;
 /** SQLite truncates a larger WAL file to this size when it resets the WAL. */
 const walFileBytesMax = 256 * 1024 * 1024;
 /** With less free disk space, a member cleans up after a crash before it starts, because its first writes may need the space. */
@@ -211,14 +213,15 @@ export class StateStore implements StateSource {
   checkpoint(part: CheckpointPart): void {
     const database = this.#database;
     if (part === "most") {
-      if (!database.isWriting && database.pendingWalFrames() >= checkpointFramesMin) database.checkpoint("PASSIVE");
+      const isDue = !database.isWriting && database.pendingWalFrames() >= checkpointFramesMin;
+      if (isDue && this.#leavesSpaceForWrites()) database.checkpoint("PASSIVE");
       return;
     }
     if (this.#readPoints.size > 0) return;
     this.writer.commit();
     switch (part) {
       case "rest":
-        if (database.walFrames().all >= longWalFrames) database.checkpoint("PASSIVE");
+        if (database.walFrames().all >= longWalFrames && this.#leavesSpaceForWrites()) database.checkpoint("PASSIVE");
         return;
       case "truncate":
         database.resetWal("TRUNCATE", truncateWaitMs);
@@ -233,10 +236,22 @@ export class StateStore implements StateSource {
     }
   }
 
+  /**
+   * Whether a checkpoint may grow the file while the WAL keeps its size and writes continue. If not, only `truncate` checkpoints, since it
+   * frees at least as much space as it takes before the next write runs.
+   */
+  #leavesSpaceForWrites(): boolean {
+    const database = this.#database;
+    const growthBytes = database.read(() => database.checkpointGrowthBytes());
+    if (growthBytes === 0) return true;
+    const freeBytes = database.freeBytes();
+    return growthBytes <= freeBytes / 8 || freeBytes - growthBytes >= writeSpaceBytes;
+  }
+
   /** Does nothing on a nearly full disk, where even a write to the start of the WAL can fail if the file system copies on write. */
   #restartWal(): void {
     const database = this.#database;
-    if (database.freeBytes() < walShrinkBytes) return;
+    if (database.freeBytes() < walShrinkBytes || !this.#leavesSpaceForWrites()) return;
     database.resetWal("RESTART", truncateWaitMs);
     if (database.pendingWalFrames() > 0) return;
     // SQLite restarts the WAL with the next write, so rewrite the file's header without changing it.

@@ -66,6 +66,16 @@ describe("exhausting the write allowance between two disk measurements", () => {
     expect(cluster.keys(follower)).toEqual(cluster.keys(leader));
   });
 
+  it("counts the leader's uncommitted entries, which still have to be applied", async () => {
+    const [leader] = await start(3);
+    for (const id of [1n, 2n, 3n]) if (id !== leader) cluster.kill(id);
+    const uncommitted = cluster.replica(leader).propose(putCommand("b", "x".repeat(10_000)));
+    uncommitted.catch(() => undefined);
+    await cluster.run(100);
+    cluster.replica(leader).diskMeasured(undefined, 5000);
+    await expect(propose(leader, putCommand("c"))).rejects.toThrow(status.TooManyRequests.message);
+  });
+
   it("makes a leader refuse puts, but not deletes, until the next measurement", async () => {
     const [leader, follower] = await start(3);
     cluster.replica(leader).diskMeasured(undefined, 1);
