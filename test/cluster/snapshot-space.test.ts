@@ -127,7 +127,8 @@ describe.skipIf(noSmallDisk !== undefined)("a nearly full disk (needs root)", ()
     disk.fill(15 * mebibyte);
     await expect.poll(() => client.put("small", "v").then(() => "written", String)).toContain("space");
     const { header } = await client.delete({ prefix: "large/" });
-    await client.compact(header.revision, { physical: true });
+    // The compaction is still deleting rows when the defragmentation is requested.
+    await client.compact(header.revision);
     await client.maintenance.defragment();
     await expect.poll(() => client.put("small", "v").then(() => "written", String)).toBe("written");
   });
@@ -169,5 +170,21 @@ describe.skipIf(noSmallDisk !== undefined)("a nearly full disk (needs root)", ()
     disk.clear();
     store.checkpoint("truncate");
     expect(statSync(join(dir, "state-1.db-wal")).size).toBe(0);
+  });
+
+  it("is not filled up by a checkpoint that runs alongside writes", async () => {
+    const dir = mkdtempSync(join(tmpdir(), "litecd-checkpoint-"));
+    cleanUps.push(() => rmSync(dir, { recursive: true }));
+    const disk = new SmallDisk(dir, 60);
+    cleanUps.push(() => disk.remove());
+    const store = new StateStore({ dir, file: "state-1.db", mode: "create" });
+    cleanUps.push(() => store.close());
+    store.write(() => store.tables.meta.putText("downgrade_target", large.repeat(5)));
+    disk.fill(6 * mebibyte);
+    store.checkpoint("most");
+    expect(disk.freeBytes).toBe(6 * mebibyte);
+    disk.clear();
+    store.checkpoint("most");
+    expect(statSync(join(dir, "state-1.db")).size).toBeGreaterThan(5 * mebibyte);
   });
 });

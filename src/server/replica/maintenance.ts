@@ -33,12 +33,15 @@ export interface MaintenanceOptions {
   /** False with auto-maintenance, where writes may be waiting for a compaction. A hash would delay it by seconds per gigabyte. */
   readonly hashesCompactions: boolean;
   readonly callbacks: RunnerCallbacks;
-  readonly defragmentation: Pick<Defragmentation, "run">;
+  readonly defragmentation: Pick<Defragmentation, "run" | "hasSpace">;
   readonly observer: ReplicaObserver | undefined;
 }
 
 /** Maximum wait for a quorum to confirm that this member is up to date before it takes a snapshot, in ms. */
 const catchUpBeforeSnapshotMs = 2000;
+
+/** Maximum wait of a defragmentation for a compaction that would make its copy smaller, in ms. */
+const compactionWaitMsMax = 300_000;
 
 /**
  * Target duration of one compaction step, in ms. Puts are blocked during a step. The number of rows per step is adjusted to meet this
@@ -109,9 +112,24 @@ export class Maintenance implements ReplicaMaintenance {
   }
 
   async defragment(): Promise<void> {
-    await this.options.defragmentation.run();
+    const { defragmentation } = this.options;
+    if (this.compacting && !(await defragmentation.hasSpace())) await this.waitForSmallerCopy();
+    await defragmentation.run();
     // The new file records how far compaction had progressed when the copy was made, so resume compaction from that point.
     this.compact();
+  }
+
+  /** A compaction is acknowledged before its rows are deleted. The copy may fit once they are. */
+  private async waitForSmallerCopy(): Promise<void> {
+    const limit = deadline(this.options.clock, compactionWaitMsMax);
+    try {
+      await this.compactionFinished(limit);
+    } catch (error) {
+      // After the timeout, the defragmentation itself reports the lack of space.
+      if (!limit.signal.aborted) throw error;
+    } finally {
+      limit.cancel();
+    }
   }
 
   async openSnapshot(options: WaitOptions): Promise<SnapshotStream> {
