@@ -1,5 +1,5 @@
 /** Issues and revokes the client certificates of a cluster that was created with `litecd init`. */
-import type { X509Certificate } from "node:crypto";
+import { X509Certificate } from "node:crypto";
 import { join } from "node:path";
 import { errorCode, errorMessage } from "../../base/error-values.js";
 import { utf8Path } from "../../base/file-names.js";
@@ -21,11 +21,20 @@ export interface IssueRequest {
   readonly description: string;
 }
 
-/** Creates a key, and has the cluster sign a certificate for it. */
+/** Creates a key, and has the cluster sign a certificate for it. Throws OperationError if the certificate is not valid yet. */
 export async function issueOnline(raw: RawClient, request: IssueRequest, options: CallOptions): Promise<Credentials> {
   const key = createKey();
   const signing = trustService(raw).certificateIssue({ ...request, publicKey: publicKeyOf(key) }, options);
   const { ca, certificate } = await trustCall(signing);
+  const { validFrom } = new X509Certificate(certificate);
+  // Otherwise a renewal would replace a working certificate with one that the other members reject.
+  if (Date.parse(validFrom) > Date.now()) {
+    const problem = `the new certificate was discarded, because it is not valid before ${validFrom}`;
+    throw new OperationError(
+      "failed",
+      `${problem}: correct the clock of the member that signed it, or of this machine`,
+    );
+  }
   return { ca, cert: certificate, key };
 }
 
