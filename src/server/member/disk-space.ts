@@ -175,8 +175,8 @@ export class SpaceMonitor {
       const [lowest] = disks
         .filter(({ freeBytes, neededBytes }) => freeBytes < neededBytes)
         .toSorted((a, b) => reserveBytes(a.usable) - reserveBytes(b.usable));
-      // Limit the size of the SQLite WALs. A checkpoint grows a database by up to the size of its WAL.
-      // On a small disk, a WAL alone could also use up the free space. Writes would then be rejected, and the WAL would never shrink.
+      // Limit the size of the SQLite WALs, because a checkpoint grows a database by up to the size of its WAL. On a small disk, a WAL alone
+      // could also use up the free space. Writes would then be rejected, and without writes the WAL would never shrink.
       const spareBytes = Math.min(...disks.map(({ freeBytes, neededBytes }) => freeBytes - neededBytes));
       const stateFile = replica.limitWals(Math.max(spareBytes / 4, walBytesMin));
       const allowanceBytes =
@@ -229,12 +229,12 @@ export class SpaceMonitor {
 }
 
 /**
- * Returns the bytes of log entries that may be written to `disk` before the next measurement. A checkpoint of the state runs alongside those
- * writes, so its space is set aside, unless it does not fit and therefore does not run.
+ * Returns the bytes of log entries that may be written to `disk` before the next measurement. Space is set aside for a pending checkpoint of
+ * the state, so that a burst of writes does not leave it too little. A long read can delay that checkpoint, so writes keep a share.
  */
 function allowance({ dir, usable }: MeasuredDisk, stateFile: ExpectedFile | undefined): number {
   const growth = stateFile !== undefined && dirname(stateFile.path) === dir ? growthBytes([stateFile]) : 0;
-  const freeBytes = growth < usable.freeBytes ? usable.freeBytes - growth : usable.freeBytes;
+  const freeBytes = Math.max(usable.freeBytes - growth, usable.freeBytes / 4);
   return reserveBytes({ ...usable, freeBytes });
 }
 

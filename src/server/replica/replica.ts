@@ -190,17 +190,15 @@ export class LocalReplica implements Replica {
 
   /**
    * Truncates the WALs of the log and the state if they are larger than `bytesMax`. A low limit also keeps the key index from lagging.
-   * Returns the state file with its coming size if a checkpoint is about to grow it. A long read or a defragmentation delays that checkpoint.
+   * Returns the state file with its coming size if its WAL is still to be truncated.
    */
   limitWals(bytesMax: number): ExpectedFile | undefined {
     const { log, state, dataDir } = this.options;
-    const { upkeep, maintenance, source, defragmentation } = this.components;
-    upkeep.isDiskTight = bytesMax < lagWalBytesMin;
+    this.components.upkeep.isDiskTight = bytesMax < lagWalBytesMin;
     if (this.closed) return undefined;
     log.limitWal(bytesMax);
     if (this.stateWalBytes() <= bytesMax) return undefined;
     state.truncateWal();
-    if (maintenance.longReads + source.openCount > 0 || defragmentation.isRunning) return undefined;
     return { path: join(dataDir, state.file), bytes: state.reader.size().allocatedBytes };
   }
 

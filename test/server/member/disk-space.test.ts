@@ -188,16 +188,22 @@ describe("the disk", () => {
     expect(low).toMatchObject({ shortage, reserveBytes: 253 * mebibyte });
   });
 
-  it("keeps space for a checkpoint of the state out of the allowance, if that checkpoint fits", async () => {
+  it("sets space aside for a checkpoint of the state, but never stops writes for it", async () => {
     space = { freeBytes: 2056 * mebibyte, totalBytes: 100 * gibibyte };
     await start({ quotaBytes: -1, dirs: [dir] }).watchDisks(replica);
     const allowances = [allowanceBytes];
-    for (const mebibytes of [1024, 2050, 2056]) {
+    for (const mebibytes of [1024, 2050, 5000]) {
       stateFile = { path: join(dir, "state-1.db"), bytes: mebibytes * mebibyte };
       await runChecks(2);
       allowances.push(allowanceBytes);
     }
-    expect([low, ...allowances]).toEqual([undefined, 512 * mebibyte, 256 * mebibyte, 0, 512 * mebibyte]);
+    expect([low, ...allowances]).toEqual([
+      undefined,
+      512 * mebibyte,
+      256 * mebibyte,
+      126.5 * mebibyte,
+      126.5 * mebibyte,
+    ]);
   });
 
   it("is measured before the member starts, and the fuller of two is reported", async () => {
