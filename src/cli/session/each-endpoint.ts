@@ -1,5 +1,4 @@
 /** Support for commands that call each endpoint separately: endpoint selection, timing and deadlines. */
-import { deadlineCause } from "../../admin/error-text.js";
 import { badArguments, ExitCode } from "../failure.js";
 import { isStderrInteractive, writeError, writeLog } from "../terminal/streams.js";
 import type { Session } from "./session.js";
@@ -24,6 +23,7 @@ export async function chosenEndpoints(session: Session, cluster: boolean): Promi
 
 /** Reports the cause of a TLS failure, which etcdctl's message shows only as a timeout. Does nothing for other errors. */
 export async function reportTlsFailure(error: unknown): Promise<void> {
+  const { deadlineCause } = await import("../../admin/error-text.js");
   const cause = deadlineCause(error);
   if (!cause?.includes("TLS: ")) return;
   await (isStderrInteractive() ? writeError(cause) : writeLog("warn", "cannot connect", { error: cause }));
