@@ -24,10 +24,10 @@ function connect(onTestFinished: TestContext["onTestFinished"], { endpoint }: Me
 }
 
 /** Overwrites 16 keys from four concurrent writers per client, until `bytes` have been written. */
-async function overwrite(clients: readonly RawClient[], bytes: number): Promise<void> {
+async function overwrite(clients: readonly RawClient[], bytes: number, data = value): Promise<void> {
   let puts = 0;
   const write = async (client: RawClient): Promise<void> => {
-    while (puts * value.length < bytes) await client.put({ key: Buffer.from(`hot/${puts++ % 16}`), value });
+    while (puts * data.length < bytes) await client.put({ key: Buffer.from(`hot/${puts++ % 16}`), value: data });
   };
   await Promise.all(clients.flatMap((client) => [client, client, client, client].map(write)));
 }
@@ -84,7 +84,7 @@ describe.concurrent("auto-maintenance", { timeout: 180_000 }, () => {
         await Promise.all(cluster.members.map((member) => member.start()));
         const client = connect(onTestFinished, cluster.member(1));
         await expect.poll(async () => (await client.status()).dbSizeQuota, soon).toBe(BigInt(16 * mebibyte));
-        await overwrite([client], 64 * mebibyte);
+        await overwrite([client], 64 * mebibyte, randomBytes(100_000));
       } finally {
         await Promise.all(cluster.members.map((member) => member.end("SIGKILL")));
         for (const disk of disks) disk.remove();
@@ -101,12 +101,16 @@ describe.concurrent("auto-maintenance", { timeout: 180_000 }, () => {
       try {
         await member.start();
         const client = connect(onTestFinished, member);
-        for (let n = 0; n < 500; n++) await client.put({ key: Buffer.from(`a/${n}`), value });
-        await client.compact({ revision: 500n, physical: true });
+        for (let n = 0; n < 50; n++) await client.put({ key: Buffer.from(`a/${n}`), value: randomBytes(100_000) });
+        await client.compact({ revision: 50n, physical: true });
+        // A restart empties the WALs, which would otherwise free space when they are truncated.
+        await member.end("SIGTERM");
+        await member.start();
         disk.fill(4 * mebibyte);
         await expect.poll(() => member.log, soon).toContain("the disk is nearly full");
-        await client.deleteRange({ key: Buffer.from("a/"), rangeEnd: Buffer.from("a0") });
-        await expect.poll(async () => (await client.status()).dbSizeInUse, soon).toBeLessThan(mebibyte);
+        const again = connect(onTestFinished, member);
+        await again.deleteRange({ key: Buffer.from("a/"), rangeEnd: Buffer.from("a0") });
+        await expect.poll(async () => (await again.status()).dbSizeInUse, soon).toBeLessThan(mebibyte);
       } finally {
         await member.end("SIGKILL");
         disk.remove();

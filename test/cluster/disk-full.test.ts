@@ -93,6 +93,13 @@ async function freeBytesMeasured(member: Member): Promise<number> {
   return Number(/^litecd_disk_free_bytes\S* (\S+)/m.exec(await httpGet(member, "/metrics"))?.[1]);
 }
 
+/** Fills the disk while the member is suspended. Otherwise the member could start a checkpoint and lose the space for it halfway. */
+function fillAtOnce(small: Member, freeBytes: number): void {
+  small.signal("SIGSTOP");
+  disk?.fill(freeBytes);
+  small.signal("SIGCONT");
+}
+
 const soon = { timeout: 10_000 };
 
 async function pause(small: Member): Promise<void> {
@@ -171,7 +178,7 @@ describe.skipIf(noSmallDisk !== undefined)(where, () => {
     const { small, ballast } = await start(1);
     rmSync(ballast);
     for (let n = 0; n < 10; n += 1) await connectTo(small).put({ key, value: Buffer.alloc(mebibyte, n) });
-    disk?.fill(4 * mebibyte);
+    fillAtOnce(small, 4 * mebibyte);
     await small.end("SIGTERM");
     expect(disk?.freeBytes).toBeGreaterThan(3 * mebibyte);
     await small.start();
@@ -219,7 +226,7 @@ describe.skipIf(noSmallDisk !== undefined)(where, () => {
     for (let n = 0; n < 12; n += 1) await connectTo(small).put({ key, value: Buffer.alloc(mebibyte, n) });
     const walBytes = () => statSync(join(small.dataDir, "member", "raft.db-wal")).size;
     expect(walBytes()).toBeGreaterThan(12 * mebibyte);
-    disk?.fill(24 * mebibyte);
+    fillAtOnce(small, 24 * mebibyte);
     await expect.poll(walBytes, soon).toBeLessThan(mebibyte);
   });
 
@@ -230,7 +237,7 @@ describe.skipIf(noSmallDisk !== undefined)(where, () => {
     const put = (n: number) => client.put({ key: Buffer.from(`k${n}`), value: Buffer.alloc(mebibyte / 16, n) });
     // 14 MiB stay in the WAL. SQLite would copy them to raft.db once the WAL has 16 MiB.
     for (let n = 0; n < 224; n += 1) await put(n);
-    disk?.fill(12 * mebibyte);
+    fillAtOnce(small, 12 * mebibyte);
     await expect.poll(() => freeBytesMeasured(small), soon).toBeLessThan(40 * mebibyte);
     for (let n = 224, refusal: unknown; refusal !== noSpace.details; n += 1) {
       refusal = await put(n).then(
