@@ -74,13 +74,17 @@ const sdkOnGrpcJs = [...quickOnBoth, ...sdk].filter((path) =>
   ),
 );
 
-/** Tests that need large downloads or systemd, or that start many clusters for one peripheral feature. Only the nightly run includes them. */
+/**
+ * Tests that need large downloads or systemd, or that take much CPU time for a peripheral feature or for checking the simulator itself. Only
+ * the nightly run includes them.
+ */
 export const nightlyOnly: Suite = {
   name: "toolchains",
   stage: "busy",
   files: [
     take("package/runtimes release/service deploy/kubernetes network-faults/etcd-library"),
     take("deploy/chart-cluster deploy/compose cli/commands/doctor-certificates"),
+    take("sim/mutations package/runners network-faults/grpc-libraries"),
   ].flat(),
 };
 
