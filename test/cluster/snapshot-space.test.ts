@@ -47,6 +47,18 @@ async function startWithLowSpace(): Promise<{ cluster: Cluster; member: Member; 
   return { cluster, member, client, disk };
 }
 
+/** Opens a state file on a small disk, with 5 MiB in its WAL. */
+function openWithPendingCheckpoint(diskMebibytes: number) {
+  const dir = mkdtempSync(join(tmpdir(), "litecd-checkpoint-"));
+  cleanUps.push(() => rmSync(dir, { recursive: true }));
+  const disk = new SmallDisk(dir, diskMebibytes);
+  cleanUps.push(() => disk.remove());
+  const store = new StateStore({ dir, file: "state-1.db", mode: "create" });
+  cleanUps.push(() => store.close());
+  store.write(() => store.tables.meta.putText("downgrade_target", large.repeat(5)));
+  return { dir, disk, store };
+}
+
 /** Runs `work` concurrently with writes, which must all succeed. Resolves to the last revision written. */
 async function whileWriting(client: EtcdClient, work: () => Promise<void>): Promise<bigint> {
   const run = { isOver: false, revision: 0n };
@@ -127,7 +139,6 @@ describe.skipIf(noSmallDisk !== undefined)("a nearly full disk (needs root)", ()
     disk.fill(15 * mebibyte);
     await expect.poll(() => client.put("small", "v").then(() => "written", String)).toContain("space");
     const { header } = await client.delete({ prefix: "large/" });
-    // The compaction is still deleting rows when the defragmentation is requested.
     await client.compact(header.revision);
     await client.maintenance.defragment();
     await expect.poll(() => client.put("small", "v").then(() => "written", String)).toBe("written");
@@ -157,13 +168,7 @@ describe.skipIf(noSmallDisk !== undefined)("a nearly full disk (needs root)", ()
   });
 
   it("is not filled up by a checkpoint that cannot finish", async () => {
-    const dir = mkdtempSync(join(tmpdir(), "litecd-checkpoint-"));
-    cleanUps.push(() => rmSync(dir, { recursive: true }));
-    const disk = new SmallDisk(dir, 20);
-    cleanUps.push(() => disk.remove());
-    const store = new StateStore({ dir, file: "state-1.db", mode: "create" });
-    cleanUps.push(() => store.close());
-    store.write(() => store.tables.meta.putText("downgrade_target", large.repeat(5)));
+    const { dir, disk, store } = openWithPendingCheckpoint(20);
     disk.fill(2 * mebibyte);
     store.checkpoint("truncate");
     expect(disk.freeBytes).toBe(2 * mebibyte);
@@ -173,13 +178,7 @@ describe.skipIf(noSmallDisk !== undefined)("a nearly full disk (needs root)", ()
   });
 
   it("is not filled up by a checkpoint that runs alongside writes", async () => {
-    const dir = mkdtempSync(join(tmpdir(), "litecd-checkpoint-"));
-    cleanUps.push(() => rmSync(dir, { recursive: true }));
-    const disk = new SmallDisk(dir, 60);
-    cleanUps.push(() => disk.remove());
-    const store = new StateStore({ dir, file: "state-1.db", mode: "create" });
-    cleanUps.push(() => store.close());
-    store.write(() => store.tables.meta.putText("downgrade_target", large.repeat(5)));
+    const { dir, disk, store } = openWithPendingCheckpoint(60);
     disk.fill(6 * mebibyte);
     store.checkpoint("most");
     expect(disk.freeBytes).toBe(6 * mebibyte);

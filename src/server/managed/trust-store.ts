@@ -6,6 +6,10 @@ import { Mutex } from "../../base/mutex.js";
 import type { Replica, WaitOptions } from "../replica/types.js";
 import type { TrustDocument } from "./trust-document.js";
 
+/** Limits on the retries of one call, which may have no deadline. */
+const conflictsMax = 10_000;
+const leaderChangesMax = 10;
+
 export class TrustStore {
   readonly #replica: Replica;
   readonly #changing = new Mutex();
@@ -46,7 +50,7 @@ export class TrustStore {
     options: WaitOptions,
   ): Promise<TrustDocument> {
     return this.#changing.run(async () => {
-      for (;;) {
+      for (let conflicts = 0; ; conflicts++) {
         await this.latest(options);
         const [before, expectedVersion] = [this.local() as TrustDocument, BigInt(this.#version)];
         const document = await edit(before);
@@ -55,7 +59,7 @@ export class TrustStore {
           await this.#replica.propose({ $case: "trustSet", value }, { signal: options.signal });
           return document;
         } catch (error) {
-          if (!(error instanceof WireError) || error.code !== Code.ABORTED) throw error;
+          if (!(error instanceof WireError) || error.code !== Code.ABORTED || conflicts === conflictsMax) throw error;
         }
       }
     });
@@ -63,13 +67,14 @@ export class TrustStore {
 
   /** Repeats a read that a leader change has interrupted. Clients cannot do that, because they must not repeat a call that writes. */
   async #catchUp(options: WaitOptions): Promise<void> {
-    for (;;) {
+    for (let changes = 0; ; changes++) {
       const aborted = errorIfAborted(options);
       if (aborted !== undefined) throw aborted;
       try {
         return await this.#replica.linearizableRead(options);
       } catch (error) {
-        if (!(error instanceof WireError) || error.message !== status.LeaderChanged.message) throw error;
+        const isLeaderChange = error instanceof WireError && error.message === status.LeaderChanged.message;
+        if (!isLeaderChange || changes === leaderChangesMax) throw error;
       }
     }
   }

@@ -6,7 +6,7 @@ import { syncData, syncDataAsync } from "../../base/disk-sync.js";
 import { freeBytesIn } from "../../base/free-space.js";
 import { invariant } from "../../base/invariant.js";
 import { copyRows, type Throttle } from "./copy-rows.js";
-import { companionPath, reserveFreeSpace } from "./data-directory-files.js";
+import { companionPath, followLink, reserveFreeSpace } from "./data-directory-files.js";
 import { isMarkedUnmerged, markUnmerged, migrateDown, type Schema } from "./migrations.js";
 import {
   assertPragma,
@@ -318,9 +318,9 @@ export class Database {
     return Math.max(0, read("page_count") * read("page_size") - fileBytes);
   }
 
-  /** Returns the free space on the file's disk. */
+  /** Returns the free space on the file's disk. With `--wal-dir`, raft.db is a symlink to another disk. */
   freeBytes(): number {
-    return freeBytesIn(statfsSync(dirname(this.path)));
+    return freeBytesIn(statfsSync(dirname(followLink(this.path))));
   }
 
   /**
@@ -396,7 +396,7 @@ export class Database {
     try {
       // SQLite always runs a checkpoint on close. If the disk is too full for that checkpoint, it would use up the remaining space and then
       // fail. Reserve that space while closing, so that it is still free at the next start.
-      using _ = this.#closesLast && !this.#hasSpaceToGrow() ? reserveFreeSpace(this.path) : undefined;
+      using _ = this.#closesLast && !this.#hasSpaceToGrow() ? reserveFreeSpace(followLink(this.path)) : undefined;
       this.#connection.close();
     } catch (error) {
       throw asFailure(error, this.path);

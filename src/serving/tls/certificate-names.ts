@@ -2,12 +2,13 @@
 import type { X509Certificate } from "node:crypto";
 import { isIP, type Socket } from "node:net";
 import type { TLSSocket } from "node:tls";
+import { nodeTls } from "../../base/lazy-builtins.js";
 import type { NameRule } from "./config-and-pem-parsing.js";
 
 /** Returns the Common Name, or undefined if there is none. If there are several Common Names, returns the last, as Go does. */
 export function getCommonName(certificate: X509Certificate): string | undefined {
   // On Node 20, calling `toLegacyObject` before node:tls is loaded leaves that module without `createSecureContext`.
-  process.getBuiltinModule("node:tls");
+  nodeTls();
   const { CN } = certificate.toLegacyObject().subject as { readonly CN?: string | readonly string[] };
   const last = typeof CN === "string" ? CN : CN?.at(-1);
   return last === "" ? undefined : last;

@@ -33,7 +33,7 @@ it("repeats a read after a leader change, but not after a timeout", async () => 
   expect(await store.change(increment, wait)).toEqual({ rotatedSeconds: 1 });
 });
 
-it("outlasts any number of changes through other members, but never repeats a change whose outcome is unknown", async () => {
+it("outlasts hundreds of changes through other members, but never repeats a change whose outcome is unknown", async () => {
   const conflicts = Array.from({ length: 500 }, () => ({ code: Code.ABORTED, message: "conflict" }));
   const store = createStore({ proposals: [status.Timeout, ...conflicts] });
   await expect(store.change(increment, wait)).rejects.toThrow(status.Timeout.message);
@@ -47,4 +47,11 @@ it("skips a change that was cancelled while it was queued", async () => {
   caller.abort();
   expect((await Promise.allSettled(changes)).map((outcome) => outcome.status)).toEqual(["fulfilled", "rejected"]);
   expect(store.local()).toEqual({ rotatedSeconds: 1 });
+});
+
+it("gives up if the leader changes or the conflicts never end", async () => {
+  const flapping = createStore({ reads: Array.from({ length: 100 }, () => status.LeaderChanged) });
+  await expect(flapping.latest(wait)).rejects.toThrow(status.LeaderChanged.message);
+  const conflicts = Array.from({ length: 20_000 }, () => ({ code: Code.ABORTED, message: "conflict" }));
+  await expect(createStore({ proposals: conflicts }).change(increment, wait)).rejects.toThrow("conflict");
 });

@@ -29,6 +29,7 @@ let expectedFiles: { path: string; bytes: number }[];
 let stateFile: { path: string; bytes: number } | undefined;
 let low: Parameters<LocalReplica["diskMeasured"]>[0];
 let allowanceBytes: number | undefined;
+let walBytesMax: number | undefined;
 
 beforeEach(() => {
   dir = mkdtempSync(join(tmpdir(), "litecd-space-"));
@@ -49,7 +50,10 @@ const replica = {
     size: () => ({ allocatedBytes: emptyTablesBytes + sizeBytes, inUseBytes: emptyTablesBytes }),
     alarms: () => alarms,
   },
-  limitWals: () => stateFile,
+  limitWals: (bytesMax: number) => {
+    walBytesMax = bytesMax;
+    return stateFile;
+  },
   expectedFiles: () => expectedFiles,
   diskMeasured: (measured: typeof low, allowed?: number) => {
     [low, allowanceBytes] = [measured, allowed];
@@ -220,9 +224,10 @@ describe("the disk", () => {
     let measure = async () => space;
     await start({ quotaBytes: -1, dirs: [dir], measure: () => measure() }).watchDisks(replica);
     expect([low, allowanceBytes]).toEqual([undefined, 512 * mebibyte]);
+    expect(walBytesMax).toBe(258 * mebibyte);
     measure = () => Promise.reject(Object.assign(new Error("ESTALE"), { errno: -116 }));
     await runChecks(2);
-    expect([low, allowanceBytes]).toEqual([undefined, undefined]);
+    expect([low, allowanceBytes, walBytesMax]).toEqual([undefined, undefined, Infinity]);
   });
 
   it("is measured again after a failed system call, while any other error is fatal", async () => {

@@ -117,6 +117,19 @@ describe.each(modes)("maintenance of a state %s", (mode) => {
     maintenance.close();
   });
 
+  it("lets a defragmentation wait for the compaction that makes its copy fit", async () => {
+    const durable = await start(mode);
+    const maintenance = createMaintenance(durable, {
+      diskSpace: async () => ({ freeBytes: 1024 * 1024, totalBytes: 20 * 1024 * 1024 }),
+    });
+    const compaction = await overwrite(durable, 2, 2500);
+    await expect(maintenance.defragment()).rejects.toThrow("not enough disk space");
+    maintenance.compactionStarted(compaction);
+    await maintenance.defragment();
+    expect(changesLeft(durable)).toBe(1);
+    maintenance.close();
+  });
+
   it("deletes compacted revisions in steps, and reports when it has finished", async () => {
     const durable = await start(mode);
     const maintenance = createMaintenance(durable);
