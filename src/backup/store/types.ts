@@ -1,0 +1,71 @@
+/** The interface of an object store: an S3 bucket or a directory. Names are relative to the store's URL, and use `/` as the separator. */
+
+export interface StoredObject {
+  readonly name: string;
+  readonly sizeBytes: number;
+  /** When the object was written, in Unix ms by the store's clock. */
+  readonly modifiedMs: number;
+}
+
+export interface ListOptions {
+  /** Only names that sort after this one are returned. It includes the folder, and need not exist. */
+  readonly after?: string | undefined;
+  readonly signal: AbortSignal;
+}
+
+export interface UploadOptions {
+  /** An upper bound for the size, from which the size of the parts is chosen. */
+  readonly sizeBytesMax: number;
+  readonly signal: AbortSignal;
+}
+
+/**
+ * Every method retries temporary failures for a bounded time, and rejects with a {@link StoreError} or the signal's reason. A folder is a
+ * prefix that ends in `/`, or the empty string. An object becomes visible only when it is complete and durable.
+ */
+export interface ObjectStore {
+  /** The URL for messages, without a trailing slash. It contains no secret. */
+  readonly url: string;
+  /** Lists the objects directly in a folder, sorted by name. A missing folder is empty. */
+  list(folder: string, options: ListOptions): AsyncIterable<StoredObject>;
+  /** Returns the sorted names of a folder's subfolders, without the folder and without a slash. */
+  folders(folder: string, signal: AbortSignal): Promise<readonly string[]>;
+  put(name: string, bytes: Uint8Array, signal: AbortSignal): Promise<void>;
+  /** Stores a large object in bounded memory. If `chunks` throws, nothing is stored and the same error is thrown. */
+  upload(name: string, chunks: AsyncIterable<Uint8Array>, options: UploadOptions): Promise<void>;
+  /** Reads an object, and resumes after a dropped connection. */
+  get(name: string, signal: AbortSignal): AsyncIterable<Uint8Array>;
+  /** Deletes objects. A missing object is not an error. */
+  delete(names: readonly string[], signal: AbortSignal): Promise<void>;
+  /** Frees the space of uploads into a folder that began before `beforeMs` and never finished. */
+  discardUnfinished(folder: string, beforeMs: number, signal: AbortSignal): Promise<void>;
+  /** Closes idle connections. */
+  close(): void;
+}
+
+/**
+ * - `missing`: the object does not exist.
+ * - `refused`: retrying will not help, as with wrong credentials or a missing bucket.
+ * - `unavailable`: a temporary failure outlasted the retries.
+ */
+export type StoreFailure = "missing" | "refused" | "unavailable";
+
+/** The message names the operation, the URL and the cause. It contains no secret. */
+export class StoreError extends Error {
+  override readonly name = "StoreError";
+  readonly kind: StoreFailure;
+
+  constructor(kind: StoreFailure, message: string, options?: { cause?: unknown }) {
+    super(message, options);
+    this.kind = kind;
+  }
+}
+
+export interface StoreOptions {
+  /** The source of the `AWS_*` variables. */
+  readonly env: Readonly<Record<string, string | undefined>>;
+  /** How long an operation is retried without progress. Default: 60 s. */
+  readonly retryMs?: number | undefined;
+  /** Called with each temporary failure, before the retry. */
+  readonly onRetry?: ((error: StoreError) => void) | undefined;
+}
