@@ -17,9 +17,11 @@ const threads = {
   "helper-thread": `${threadsDirectory}/helper-thread.ts`,
   "range-thread": `${threadsDirectory}/range-thread.ts`,
 };
+// Only backups load these optional packages.
+const backupPackages = ["@noble/ciphers", "age-encryption", "aws4fetch"];
 const program = {
   // Only the trace exporter and the first request for metrics load these large packages.
-  external: ["@grpc/grpc-js", "prom-client"],
+  external: ["@grpc/grpc-js", "prom-client", ...backupPackages],
   // CommonJS packages load Node's built-in modules with `require`, which ES modules lack.
   banner: {
     js: 'import { createRequire as nodeRequire } from "node:module"; const require = nodeRequire(import.meta.url);',
@@ -31,7 +33,7 @@ const cli = {
   ...program,
   minify: true,
   // Few commands load inquirer or yaml. None loads grpc-js, or the TypeScript compiler that oclif refers to.
-  external: ["@grpc/grpc-js", "inquirer", "typescript", "yaml"],
+  external: ["@grpc/grpc-js", "inquirer", "typescript", "yaml", ...backupPackages],
 };
 // Dependencies stay external so that the user's package manager can deduplicate them. The exception is protobuf: only two small files are
 // used, and resolving them takes longer than reading them.

@@ -21,6 +21,7 @@ const belowWatch = [
   ),
 ];
 const admin = "src/admin/";
+const backup = "src/backup/";
 
 const failure = "src/cli/failure.ts";
 /** The layers below litectl's modules. */
@@ -46,6 +47,8 @@ const modules: readonly Module[] = [
   { prefix: "src/base/cancellation.ts", mayImport: [base, "proto/status.ts"] },
   { prefix: "src/http2/", mayImport: [] },
   { prefix: "src/certificates/", mayImport: [base] },
+  // Object stores, encryption and the backup format, shared by the server and litectl.
+  { prefix: backup, mayImport: [base] },
   // gRPC framing, shared by the client, the server and peer connections.
   { prefix: "src/grpc/", mayImport: [base, "src/http2/", "proto/"] },
 
@@ -69,7 +72,7 @@ const modules: readonly Module[] = [
   { prefix: "src/cli/output/", mayImport: [...below, "src/cli/terminal/", "src/cli/command-line/flags.ts"] },
   { prefix: "src/cli/session/", mayImport: [...below, ...cli("terminal", "command-line", "output")] },
   // Tasks use the server only through its API for offline data files.
-  { prefix: "src/cli/tasks/", mayImport: [...below, ...session, "src/server/offline/index.ts"] },
+  { prefix: "src/cli/tasks/", mayImport: [...below, ...session, backup, "src/server/offline/index.ts"] },
   { prefix: "src/cli/transfer/", mayImport: [...below, ...session] },
   { prefix: "src/cli/completion/", mayImport: [...below, ...session] },
   { prefix: "src/cli/shell/", mayImport: [...below, ...session, "src/cli/completion/", "src/cli/program.ts"] },
@@ -85,6 +88,7 @@ const modules: readonly Module[] = [
       ...session,
       ...cli("tasks", "transfer", "completion", "shell", "hooks"),
       ...["base-command", "utl-command", "program", "version"].map((file) => `src/cli/${file}.ts`),
+      backup,
       "src/client/concurrency/",
       "src/console/host/",
     ],
@@ -180,7 +184,15 @@ const modules: readonly Module[] = [
   // The configuration includes the TLS options, but not the TLS implementation.
   {
     prefix: "src/server/config/",
-    mayImport: [base, runtime, flags, urls, "src/serving/tls/config-and-pem-parsing.ts", "src/serving/tls/flags.ts"],
+    mayImport: [
+      base,
+      backup,
+      runtime,
+      flags,
+      urls,
+      "src/serving/tls/config-and-pem-parsing.ts",
+      "src/serving/tls/flags.ts",
+    ],
   },
   {
     prefix: "src/server/discovery/",
@@ -214,7 +226,16 @@ const modules: readonly Module[] = [
   // No threads, no network, no Raft.
   {
     prefix: "src/server/offline/",
-    mayImport: [base, runtime, "src/server/config/", sqlite, "src/server/raft-log/", "src/server/state/", "proto/"],
+    mayImport: [
+      base,
+      backup,
+      runtime,
+      "src/server/config/",
+      sqlite,
+      "src/server/raft-log/",
+      "src/server/state/",
+      "proto/",
+    ],
   },
   { prefix: "src/server/dev/", mayImport: [base, "src/server/config/"] },
   {
@@ -225,12 +246,12 @@ const modules: readonly Module[] = [
   ...["client-ports.ts", "grpc-methods.ts", "index.ts", "log-output.ts", "main.ts", "member/", "server.ts"].map(
     (file) => ({
       prefix: `src/server/${file}`,
-      mayImport: [base, runtime, "src/certificates/", "src/serving/", "src/server/", "proto/"],
+      mayImport: [base, backup, runtime, "src/certificates/", "src/serving/", "src/server/", "proto/"],
     }),
   ),
   {
     prefix: "src/server/managed/",
-    mayImport: [base, runtime, "src/certificates/", "src/serving/", "src/server/", "proto/"],
+    mayImport: [base, backup, runtime, "src/certificates/", "src/serving/", "src/server/", "proto/"],
   },
   { prefix: "src/litecd/", mayImport: [runtime, "src/server/main.ts", "src/proxy/main.ts"] },
   // The proxies use the client and the shared network layers, and nothing of the server or the CLI.
@@ -268,8 +289,11 @@ export const packages: Readonly<Record<string, readonly string[]>> = {
   // An optional peer dependency, needed only by litecd/otel.
   "@opentelemetry/api": ["src/client/otel/"],
   "@humanwhocodes/momoa": ["src/admin/config/formats/json.ts"],
+  "@noble/ciphers": ["src/backup/age-payload.ts"],
   "@oclif/core": ["src/cli/"],
   "@peculiar/x509": ["src/certificates/issue.ts"],
+  "age-encryption": ["src/backup/encryption.ts"],
+  aws4fetch: ["src/backup/store/s3-client.ts"],
   "better-sqlite3": ["src/server/sqlite/"],
   "cli-table3": ["src/cli/output/table.ts"],
   "csv-parse": ["src/admin/config/formats/csv.ts"],

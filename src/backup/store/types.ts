@@ -66,6 +66,8 @@ export interface StoreOptions {
   readonly env: Readonly<Record<string, string | undefined>>;
   /** How long an operation is retried without progress. Default: 60 s. */
   readonly retryMs?: number | undefined;
+  /** How long a request or a file system call may make no progress before it counts as failed. Default: 30 s. */
+  readonly stallMs?: number | undefined;
   /** Called with each temporary failure, before the retry. */
   readonly onRetry?: ((error: StoreError) => void) | undefined;
 }
