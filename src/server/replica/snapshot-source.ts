@@ -153,6 +153,7 @@ export class SnapshotSource {
     return {
       index: facts.appliedIndex,
       term: facts.appliedTerm,
+      revision: facts.revision,
       sizeBytes: facts.sizeBytes,
       read: (target, position) => file.read(target, position),
       close: () => file.close().finally(() => files.remove(name)),
@@ -255,6 +256,7 @@ function cancel({ transfers }: SharedImage, error: WireError): void {
 class Transfer implements SnapshotStream {
   readonly index: number;
   readonly term: number;
+  readonly revision: number;
   readonly sizeBytes: number;
   /** Time since the last read. */
   idleMs = 0;
@@ -264,7 +266,7 @@ class Transfer implements SnapshotStream {
   private position = 0;
 
   constructor(image: StateImage, onRelease: () => void) {
-    ({ index: this.index, term: this.term, sizeBytes: this.sizeBytes } = image);
+    ({ index: this.index, term: this.term, revision: this.revision, sizeBytes: this.sizeBytes } = image);
     this.image = image;
     this.onRelease = onRelease;
   }

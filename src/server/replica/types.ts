@@ -128,6 +128,7 @@ export interface SnapshotContent {
 export interface SnapshotStream extends SnapshotContent {
   readonly index: number;
   readonly term: number;
+  readonly revision: number;
   readonly sizeBytes: number;
   close(): void;
 }

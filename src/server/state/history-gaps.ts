@@ -3,8 +3,8 @@
  * cluster that was restored from the backup. The original cluster may have changed keys during that time.
  */
 
+import { committedState } from "./backup-metadata.js";
 import type { MetaTable } from "./small-tables.js";
-import { unpackSpan } from "./timestamp-milliseconds.js";
 import type { HistoryGap } from "./types.js";
 
 /** Maximum number of stored gaps. If there are more, the two oldest gaps are merged. */
@@ -16,10 +16,9 @@ export function historyGaps(meta: MetaTable): readonly HistoryGap[] {
 
 /** Starts a gap during a restore. The gap begins at the latest timestamp in the backup. */
 export function openGap(meta: MetaTable): void {
-  const seconds = meta.number("time_sure") ?? 0;
-  if (seconds === 0 || hasOpenGap(meta)) return;
-  const markMs = unpackSpan(meta.number("time_ms") ?? 0)?.startMs ?? 0;
-  const gaps = [...historyGaps(meta), { fromMs: Math.floor(markMs / 1000) === seconds ? markMs : seconds * 1000 }];
+  const { timeMs } = committedState(meta);
+  if (timeMs === 0 || hasOpenGap(meta)) return;
+  const gaps = [...historyGaps(meta), { fromMs: timeMs }];
   const [oldest, next] = gaps;
   if (gaps.length > gapsMax && oldest && next) gaps.splice(0, 2, { ...next, fromMs: oldest.fromMs });
   meta.putText("history_gaps", JSON.stringify(gaps));

@@ -4,6 +4,7 @@ import type { ClusterVersionSet, MemberPublish, TrustSet } from "../../../proto/
 import { Code, status, WireError } from "../../../proto/status.js";
 import { invariant } from "../../base/invariant.js";
 import type { MembershipChange } from "../raft/types.js";
+import { isTimelineCommand, setTimeline } from "./backup-metadata.js";
 import type { StateHash } from "./hash.js";
 import type { StateStore } from "./state-file-connection.js";
 import type { CommandBody, Member } from "./types.js";
@@ -15,7 +16,9 @@ export interface ClusterParts {
 }
 
 /** Stores a member's name and client URLs. Throws WireError MemberNotFound. */
-export function publishMember(parts: ClusterParts, { id, name, clientUrls }: MemberPublish): void {
+export function publishMember(parts: ClusterParts, command: MemberPublish): void {
+  if (isTimelineCommand(command)) return setTimeline(parts.store.tables.meta, command);
+  const { id, name, clientUrls } = command;
   const member = find(parts, id);
   if (member === undefined) throw new WireError(status.MemberNotFound);
   put(parts, { ...member, name, clientUrls });

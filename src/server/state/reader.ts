@@ -13,6 +13,7 @@ import {
   type KeyRange,
   serverCaller,
 } from "./auth-types.js";
+import { type BackupTimeline, backupTimeline, type CommittedState, committedState } from "./backup-metadata.js";
 import type { CounterValues } from "./counters.js";
 import { hashAll, hashCompaction, hashKv } from "./hash.js";
 import { isLongRead } from "./long-read-estimate.js";
@@ -236,6 +237,14 @@ export class LocalReader implements StateReader {
 
   stateMarks(): readonly StateMark[] {
     return this.#store.read(() => this.#store.tables.marks.all());
+  }
+
+  committedState(): CommittedState {
+    return this.#store.read(() => committedState(this.#store.tables.meta));
+  }
+
+  backupTimeline(): BackupTimeline | undefined {
+    return this.#store.read(() => backupTimeline(this.#store.tables.meta));
   }
 
   size(): StateSize {

@@ -2,6 +2,7 @@
 import { invariant } from "../../base/invariant.js";
 import type { StoredPermission } from "./auth-tables.js";
 import type { User } from "./auth-types.js";
+import { removeTimeline } from "./backup-metadata.js";
 import { compact } from "./compaction-step.js";
 import { hashAll } from "./hash.js";
 import { openGap } from "./history-gaps.js";
@@ -79,6 +80,8 @@ function rewrite(store: StateStore, { clusterId, members, bumpRevision }: Restor
   // The new members negotiate their own cluster version.
   tables.meta.removeText("cluster_version");
   tables.meta.removeText("downgrade_target");
+  // The new cluster must not continue the old cluster's backup.
+  removeTimeline(tables.meta);
   // Drop the stored values of the rolling hash, because they refer to indexes in the old log.
   tables.marks.clear();
   for (const { id } of tables.members.all()) tables.members.remove(id);

@@ -2,6 +2,7 @@
  * The SQLite connection to a state file: WAL checkpoints, file switches, exports and read points. A read point is an open read transaction
  * that pins one SQLite commit, so that the commit's pages can be streamed as a snapshot.
  */
+
 import { existsSync } from "node:fs";
 import { basename, dirname, join } from "node:path";
 import { invariant } from "../../base/invariant.js";
@@ -13,6 +14,7 @@ import { downgradeFile } from "../sqlite/migrate-file.js";
 import { latestSchemaVersion, schemaVersionFor } from "../sqlite/migrations.js";
 import { hasWal, withCompanionCleanup } from "../sqlite/read-offline.js";
 import { ExportFailed, isDiskFull, noSpaceForCopy, StorageFailure, StorageRefused } from "../sqlite/storage-errors.js";
+import { committedState } from "./backup-metadata.js";
 import { privateRecentMemory, type RecentMemory } from "./recent/memory.js";
 import { WriterSlots } from "./recent/writer-slots.js";
 import { smallTables, stateSchema } from "./schema.js";
@@ -296,11 +298,11 @@ export class StateStore implements StateSource {
     readPoints.add(reader);
     this.#suspendCheckpoints();
     const { all, moved } = database.walFrames();
-    const [index = 0, term = 0] = this.read(() => [meta.number("applied_index"), meta.number("applied_term")]);
+    const { index, term, revision } = this.read(() => committedState(meta));
     return {
       // If all frames are checkpointed, report an empty WAL. In that case the read transaction may not pin the WAL, so the next commit
       // could overwrite the frames.
-      facts: { index, term, pageCount: reader.pragma("page_count"), walFrames: moved === all ? 0 : all },
+      facts: { index, term, revision, pageCount: reader.pragma("page_count"), walFrames: moved === all ? 0 : all },
       release: () => {
         readPoints.delete(reader);
         reader.close();

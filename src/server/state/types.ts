@@ -10,6 +10,7 @@ import type { Entry, MembershipChange } from "../raft/types.js";
 import type { StoredMember } from "../raft-log/types.js";
 import type { CheckStep } from "../sqlite/database.js";
 import type { AccessRequest, AuthChange, AuthView, Caller, KeyRange } from "./auth-types.js";
+import type { BackupTimeline, CommittedState } from "./backup-metadata.js";
 
 export type CommandBody = NonNullable<Command["body"]>;
 
@@ -327,6 +328,9 @@ export interface StateReader {
   hashAll(): number;
   /** Returns the last few stored values of the rolling state hash, oldest first. */
   stateMarks(): readonly StateMark[];
+  /** Returns the position and the rolling hash of the last SQLite commit, which may be behind the applied index. */
+  committedState(): CommittedState;
+  backupTimeline(): BackupTimeline | undefined;
   size(): StateSize;
 }
 
@@ -406,6 +410,7 @@ export interface CommitPages {
 export interface ReadPointInfo extends CommitPages {
   readonly index: number;
   readonly term: number;
+  readonly revision: number;
 }
 
 /**

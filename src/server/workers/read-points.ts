@@ -55,6 +55,7 @@ export class ReadPoints {
       done({
         index: info.index,
         term: info.term,
+        revision: info.revision,
         sizeBytes: info.pageCount * pageBytes,
         read: (target, position) => this.read(point, target, position),
         close: () => this.release(point),

@@ -104,6 +104,7 @@ export interface StateRunner {
 export interface StateImage {
   readonly index: number;
   readonly term: number;
+  readonly revision: number;
   readonly sizeBytes: number;
   /** Fills `target` with the bytes at `position`. */
   read(target: Uint8Array, position: number): Promise<void>;

@@ -1,0 +1,156 @@
+/**
+ * Finds the chains of a timeline. A chain is a snapshot and the segments that follow it without a gap. Segments may overlap, because
+ * successive leaders can ship the same entries. Committed entries never differ, so any segment that covers an index will do.
+ */
+import type { Damage, Timeline } from "./catalog.js";
+import { describePoint, type RestorePoint } from "./errors.js";
+import { isAgentTimeline, type Segment, type Snapshot, type SnapshotInfo } from "./names.js";
+
+export interface Chain {
+  readonly snapshot: Snapshot;
+  /** Each segment ends after the previous one, and begins no later than the entry that follows it. */
+  readonly segments: readonly Segment[];
+  /** If the last segments have no checkpoint, the revision is that of an earlier segment. */
+  readonly end: RestorePoint & { readonly term: number };
+}
+
+/** Returns the index of an object's last log entry. */
+export function lastIndex(object: Segment | SnapshotInfo): number {
+  return "last" in object ? object.last : object.index;
+}
+
+/** Follows the segments from a snapshot as far as they reach, with as few segments as possible. */
+export function followChain(timeline: Timeline, snapshot: Snapshot): Chain {
+  const segments: Segment[] = [];
+  let { index, term, revision, timeMs } = snapshot;
+  for (let at = 0; ; ) {
+    let best: Segment | undefined;
+    for (
+      let next = timeline.segments[at];
+      next !== undefined && next.first <= index + 1;
+      next = timeline.segments[++at]
+    ) {
+      const fits = next.first <= index || next.previousTerm === term;
+      if (fits && next.last > (best?.last ?? index)) best = next;
+    }
+    if (best === undefined) break;
+    segments.push(best);
+    ({ last: index, term } = best);
+    revision = Math.max(revision, best.revision);
+    if (best.toMs !== 0) timeMs = best.toMs;
+  }
+  // A snapshot can be later than the last write. It shows that nothing changed until then.
+  for (const other of isAgentTimeline(timeline.id) ? [] : timeline.snapshots) {
+    if (other.index < snapshot.index || other.index > index) continue;
+    revision = Math.max(revision, other.revision);
+    if (other === snapshot || other.index === index) timeMs = Math.max(timeMs, other.timeMs);
+  }
+  return { snapshot, segments, end: { index, term, revision, timeMs } };
+}
+
+/** Two objects of one timeline that cannot come from the same log. */
+export interface Conflict {
+  /** Objects that end at or before this index are not involved. */
+  readonly index: number;
+  readonly message: string;
+}
+
+/** In one log, an index has one term, and terms never decrease. Only a copy of a cluster's data can break that within a timeline. */
+export function findConflict({ segments, snapshots }: Pick<Timeline, "segments" | "snapshots">): Conflict | undefined {
+  const positions = [
+    ...snapshots.map(({ index, term, name }) => ({ index, term, name, from: index - 1 })),
+    ...segments.flatMap(({ first, last, previousTerm, term, name }) => [
+      { index: first - 1, term: previousTerm, name, from: first - 1 },
+      { index: last, term, name, from: first - 1 },
+    ]),
+  ].sort((a, b) => a.index - b.index || b.term - a.term);
+  const at = positions.findIndex(({ term }, position) => term < (positions[position - 1]?.term ?? 0));
+  const [one, other] = [positions[at - 1], positions[at]];
+  if (one === undefined || other === undefined) return undefined;
+  const cause = "a copy of the cluster's data directory probably ran with the same --backup-url";
+  return {
+    index: Math.min(one.from, other.from),
+    message: `${one.name} and ${other.name} contradict each other: ${cause}`,
+  };
+}
+
+export interface Finding {
+  /** An error means that an object is damaged or that restore points were lost from the store. */
+  readonly severity: "error" | "warning";
+  readonly message: string;
+}
+
+/**
+ * Explains why a chain does not continue. Returns undefined if the timeline has nothing later. The finding is only a warning if the members
+ * started a new chain, because they no longer had the entries.
+ */
+export function explainEnd(timeline: Timeline, end: RestorePoint): Finding | undefined {
+  const damage = timeline.damaged.find(({ object }) => continuesAt(object, end.index + 1));
+  if (damage !== undefined) return { severity: "error", message: damage.message };
+  const snapshot = timeline.snapshots.find(({ index }) => index > end.index);
+  if (snapshot?.kind === "base") {
+    const message = `the backup has a gap between ${describePoint(end)} and ${describePoint(snapshot)}`;
+    return { severity: "warning", message };
+  }
+  const [next] = [...timeline.segments, ...timeline.damaged.map(({ object }) => object), ...timeline.snapshots]
+    .filter((object) => lastIndex(object) > end.index)
+    .map((object) => ({ name: object.name, from: "first" in object ? object.first : object.index + 1 }))
+    .sort((a, b) => a.from - b.from);
+  if (next === undefined) return undefined;
+  const lost = lostSnapshots(timeline, end.index);
+  const missing = `the object with log entries ${end.index + 1} to ${next.from - 1} is missing, before ${next.name}`;
+  return { severity: "error", message: [missing, ...lost].join("; ") };
+}
+
+function continuesAt(object: Damage["object"], index: number): boolean {
+  return "first" in object && object.first <= index && index <= object.last;
+}
+
+/** Describes the snapshots after an index that cannot be used. */
+export function lostSnapshots({ damaged, unfinished }: Timeline, afterIndex = -1): readonly string[] {
+  return [
+    ...damaged.filter(({ object }) => "index" in object && object.index > afterIndex).map(({ message }) => message),
+    ...unfinished.filter(({ index }) => index > afterIndex).map(({ name }) => `the manifest of ${name} is missing`),
+  ];
+}
+
+/** A period in which every point can be restored. */
+export interface Span {
+  readonly from: RestorePoint;
+  readonly to: RestorePoint;
+}
+
+export interface Survey {
+  /** Oldest first. In a timeline of `snapshot agent`, each snapshot is a span. */
+  readonly spans: readonly Span[];
+  readonly findings: readonly Finding[];
+}
+
+/** Reports what a whole timeline can restore, as far as its listing shows. */
+export function surveyTimeline(timeline: Timeline): Survey {
+  const spans: Span[] = [];
+  const findings: Finding[] = timeline.damaged.map(({ message }) => ({ severity: "error", message }));
+  const conflict = findConflict(timeline);
+  if (conflict !== undefined) findings.push({ severity: "error", message: conflict.message });
+  for (const snapshot of timeline.snapshots) {
+    if (!isAgentTimeline(timeline.id) && snapshot.index <= (spans.at(-1)?.to.index ?? -1)) continue;
+    const { end } = followChain(timeline, snapshot);
+    spans.push({ from: toPoint(snapshot), to: toPoint(end) });
+    const finding = explainEnd(timeline, end);
+    if (finding !== undefined && !findings.some(({ message }) => message === finding.message)) findings.push(finding);
+  }
+  for (const { name, index } of timeline.unfinished) {
+    const isCovered = spans.some(({ from, to }) => from.index <= index && index <= to.index);
+    const hasSuccessor = timeline.segments.some((segment) => continuesAt(segment, index + 1));
+    const message = `the manifest of ${name} is missing, or its upload did not finish`;
+    findings.push({ severity: !isCovered && hasSuccessor ? "error" : "warning", message });
+  }
+  if (spans.length === 0) findings.push({ severity: "error", message: "the timeline has no complete snapshot" });
+  for (const name of timeline.unknown)
+    findings.push({ severity: "warning", message: `${name} is not a backup object` });
+  return { spans, findings };
+}
+
+export function toPoint({ index, revision, timeMs }: RestorePoint): RestorePoint {
+  return { index, revision, timeMs };
+}

@@ -1,0 +1,48 @@
+/** The errors of reading a backup, and the restore points that their messages name. */
+
+/** A state of the cluster that can be restored. */
+export interface RestorePoint {
+  /** The last log entry. */
+  readonly index: number;
+  readonly revision: number;
+  /** Unix ms, or 0 if unknown. */
+  readonly timeMs: number;
+}
+
+export function describePoint({ revision, timeMs }: Omit<RestorePoint, "index">): string {
+  return timeMs === 0 ? `revision ${revision}` : `revision ${revision} at ${describeTime(timeMs)}`;
+}
+
+export function describeTime(ms: number): string {
+  const date = new Date(ms);
+  return Number.isNaN(date.getTime()) ? `${ms} ms` : date.toISOString();
+}
+
+/** An object is missing, or differs from what was stored. */
+export class DamagedObject extends Error {
+  override readonly name = "DamagedObject";
+  /** The object's name in the store. */
+  readonly object: string;
+
+  /** `problem` completes a sentence about the object, such as "is missing". */
+  constructor(object: string, problem: string, options?: { cause?: unknown }) {
+    super(`${object} ${problem}`, options);
+    this.object = object;
+  }
+}
+
+/** The request cannot be met from this backup. */
+export class BackupRefused extends Error {
+  override readonly name = "BackupRefused";
+  /** The last point before the requested one that can be restored. The message names it too. */
+  readonly lastPoint: RestorePoint | undefined;
+
+  constructor(reason: string, lastPoint?: RestorePoint) {
+    super(
+      lastPoint === undefined
+        ? reason
+        : `${reason}; the last point that can be restored is ${describePoint(lastPoint)}`,
+    );
+    this.lastPoint = lastPoint;
+  }
+}

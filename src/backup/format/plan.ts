@@ -1,0 +1,121 @@
+/** Chooses the snapshot and the segments that a restore needs. */
+import type { SnapshotListing, Timeline } from "./catalog.js";
+import { type Chain, explainEnd, findConflict, followChain, lastIndex, lostSnapshots, toPoint } from "./chains.js";
+import { BackupRefused, describePoint, describeTime, type RestorePoint } from "./errors.js";
+import { isAgentTimeline, type Segment, type Snapshot } from "./names.js";
+
+export type Target =
+  | { readonly kind: "latest" }
+  /** The state directly after the change that created this revision. */
+  | { readonly kind: "revision"; readonly revision: number }
+  /** The state at the end of a second or a millisecond. Both bounds are inclusive Unix ms. */
+  | { readonly kind: "time"; readonly fromMs: number; readonly toMs: number };
+
+export interface Plan {
+  readonly snapshot: Snapshot;
+  /**
+   * The segments to replay, in order. They may overlap. The replay stops early at a revision or time. If the last segments have no
+   * checkpoint, it can also end before a revision is reached.
+   */
+  readonly segments: readonly Segment[];
+}
+
+/** Clocks of successive leaders may differ by this much. A larger step back makes a time ambiguous. */
+export const clockDriftMsMax = 2000;
+
+/** Returns the snapshot that a restore normally starts from. Segments that end before it need not be listed. */
+export function startingSnapshot({ snapshots }: SnapshotListing, target: Target): Snapshot | undefined {
+  switch (target.kind) {
+    case "latest":
+      return snapshots.at(-1);
+    case "revision":
+      // A snapshot at the revision itself may include later changes to users and leases.
+      return snapshots.findLast(({ revision }) => revision < target.revision);
+    case "time":
+      return snapshots.findLast(({ timeMs }) => timeMs <= target.toMs);
+  }
+}
+
+/** Throws BackupRefused, which names the obstacle and the last point before the target that can be restored. */
+export function planRestore(whole: Timeline, target: Target): Plan {
+  const conflict = findConflict(whole);
+  const timeline = conflict === undefined ? whole : until(whole, conflict.index);
+  const snapshot = startingSnapshot(timeline, target);
+  const chain = snapshot && followChain(timeline, snapshot);
+  const obstacle = chain && (conflict?.message ?? findObstacle(timeline, chain, target));
+  const segments = chain && segmentsFor(timeline, chain, target, obstacle !== undefined);
+  if (snapshot !== undefined && segments !== undefined) return { snapshot, segments };
+  const exact = timeline.snapshots.findLast(
+    ({ revision }) => target.kind === "revision" && revision === target.revision,
+  );
+  if (exact !== undefined) return { snapshot: exact, segments: [] };
+  if (chain === undefined) throw new BackupRefused(conflict?.message ?? noSnapshotReason(timeline, target));
+  const reason = obstacle ?? "the backup has nothing later";
+  throw new BackupRefused(`cannot restore ${describeTarget(target)}: ${reason}`, toPoint(chain.end));
+}
+
+export function describeTarget(target: Target): string {
+  switch (target.kind) {
+    case "latest":
+      return "the latest state";
+    case "revision":
+      return `revision ${target.revision}`;
+    case "time":
+      return describeTime(target.fromMs);
+  }
+}
+
+function until(timeline: Timeline, index: number): Timeline {
+  const isBefore = (object: Segment | Snapshot): boolean => lastIndex(object) <= index;
+  return { ...timeline, snapshots: timeline.snapshots.filter(isBefore), segments: timeline.segments.filter(isBefore) };
+}
+
+function findObstacle(timeline: Timeline, { snapshot, end }: Chain, target: Target): string | undefined {
+  if (!isAgentTimeline(timeline.id)) return explainEnd(timeline, end)?.message;
+  const isLater = (other: Segment | Snapshot): boolean => "timeMs" in other && other.timeMs > snapshot.timeMs;
+  const damage = timeline.damaged.find(({ object }) => isLater(object));
+  if (damage !== undefined || target.kind === "latest") return damage?.message;
+  return timeline.snapshots.some(isLater) ? "snapshot agent stores only whole snapshots" : undefined;
+}
+
+/** Returns undefined if the chain does not reach the target. `isCut` means that later changes exist but cannot be reached. */
+function segmentsFor(timeline: Timeline, chain: Chain, target: Target, isCut: boolean): readonly Segment[] | undefined {
+  const { segments, end } = chain;
+  if (target.kind === "latest") return isCut ? undefined : segments;
+  if (target.kind === "revision") {
+    const at = segments.findIndex(({ revision }) => revision >= target.revision);
+    if (at >= 0) return segments.slice(0, at + 1);
+    return segments.at(-1)?.revision === 0 ? segments : undefined;
+  }
+  const at = segments.findIndex(({ toMs }) => toMs > target.toMs);
+  if (at >= 0) {
+    assertUnambiguous(chain, at, target);
+    return segments.slice(0, at + 1);
+  }
+  const isExact = end.timeMs >= target.fromMs && (!isCut || isAgentTimeline(timeline.id));
+  return end.timeMs > target.toMs || isExact ? segments : undefined;
+}
+
+function assertUnambiguous({ snapshot, segments }: Chain, at: number, target: Target & { kind: "time" }): void {
+  const back = segments.slice(at + 1).find(({ fromMs }) => fromMs !== 0 && fromMs < target.toMs - clockDriftMsMax);
+  if (back === undefined) return;
+  const before = segments.slice(0, at).findLast(({ revision }) => revision !== 0) ?? snapshot;
+  throw ambiguousTime(target, before.revision);
+}
+
+/** The error for a time that the cluster's clock passed more than once. `revision` is at or shortly before the first pass. */
+export function ambiguousTime(target: Target, revision: number): BackupRefused {
+  return new BackupRefused(
+    `${describeTarget(target)} is ambiguous: the cluster's clock passed it near revision ${revision}, and was then set back; ` +
+      "choose a revision from 'litectl backup list --objects', and pass it as --rev",
+  );
+}
+
+function noSnapshotReason(timeline: Timeline, target: Target): string {
+  const first: RestorePoint | undefined = timeline.snapshots[0];
+  const reason =
+    first === undefined
+      ? `timeline ${timeline.id} has no complete snapshot, so no point can be restored`
+      : `the first point that can be restored is ${describePoint(first)}`;
+  return `cannot restore ${describeTarget(target)}: ${[...lostSnapshots(timeline), reason].join("; ")}`;
+}

@@ -1,0 +1,143 @@
+/**
+ * Writes and reads snapshots. A snapshot is two objects: the data, and a manifest with the data's checksum. The manifest is written last,
+ * and a snapshot without one does not count.
+ */
+import { createHash } from "node:crypto";
+import { litecdVersion } from "../../base/versions.js";
+import { BackupRefused, DamagedObject } from "./errors.js";
+import {
+  formatVersion,
+  manifestName,
+  nameChecksum,
+  newSnapshotName,
+  type Snapshot,
+  type SnapshotInfo,
+} from "./names.js";
+import {
+  type Chunks,
+  collect,
+  type ReadOptions,
+  readObject,
+  seal,
+  unseal,
+  type WriteOptions,
+  wrongChecksum,
+} from "./payload.js";
+
+export interface Manifest {
+  readonly format: number;
+  /** The name of the data object. */
+  readonly object: string;
+  /** The SHA-256 of the data object as stored. */
+  readonly sha256: string;
+  /** The size of the snapshot file, before compression. */
+  readonly fileBytes: number;
+  /** In hexadecimal. */
+  readonly clusterId: string;
+  /** The version of the program that wrote the snapshot. */
+  readonly litecdVersion: string;
+  readonly recipients: readonly string[];
+}
+
+export interface SnapshotUpload extends SnapshotInfo {
+  readonly clusterId: bigint;
+  /** The snapshot file, including its digest. A chunk must not be modified after it was yielded. */
+  readonly content: Chunks;
+  readonly fileBytes: number;
+  /** Called after the data is stored. The manifest is written when it resolves. */
+  readonly beforeManifest?: (() => Promise<void>) | undefined;
+}
+
+/** Data that does not compress grows by far less than this factor, even with encryption. */
+const growthMax = 1.01;
+const manifestBytesMax = 1024 * 1024;
+
+export async function writeSnapshot(
+  upload: SnapshotUpload,
+  options: WriteOptions,
+): Promise<Omit<Snapshot, "storedMs">> {
+  const { store, timeline, recipients, signal } = options;
+  const { clusterId, content, fileBytes, beforeManifest, ...info } = upload;
+  const isEncrypted = recipients.length > 0;
+  const name = newSnapshotName(timeline, info, isEncrypted);
+  const stored = new Digest();
+  const sizeBytesMax = Math.ceil(fileBytes * growthMax) + manifestBytesMax;
+  await store.upload(name, stored.follow(seal(content, recipients)), { sizeBytesMax, signal });
+  await beforeManifest?.();
+  const manifest: Manifest = {
+    format: formatVersion,
+    object: name,
+    sha256: stored.hex(),
+    fileBytes,
+    clusterId: clusterId.toString(16),
+    litecdVersion,
+    recipients,
+  };
+  const text = Buffer.from(`${JSON.stringify(manifest, undefined, 2)}\n`);
+  const manifestChecksum = nameChecksum(text);
+  const names = { name, manifestName: manifestName(name, stored.bytes, manifestChecksum) };
+  await store.put(names.manifestName, text, signal);
+  return { ...info, ...names, isEncrypted, manifestChecksum, sizeBytes: stored.bytes };
+}
+
+/** Rejects with DamagedObject or StoreError. */
+export async function readManifest(snapshot: Snapshot, options: Omit<ReadOptions, "identities">): Promise<Manifest> {
+  const { manifestName: name } = snapshot;
+  const bytes = await collect(readObject(name, manifestBytesMax, options));
+  if (nameChecksum(bytes) !== snapshot.manifestChecksum) throw wrongChecksum(name);
+  const manifest = JSON.parse(bytes.toString()) as Manifest;
+  if (manifest.object !== snapshot.name) throw new DamagedObject(name, `was written for ${manifest.object}`);
+  return manifest;
+}
+
+export interface SnapshotRead extends Omit<ReadOptions, "identities"> {
+  readonly manifest: Manifest;
+  /** Called with the size of each downloaded chunk. */
+  readonly onBytes?: ((bytes: number) => void) | undefined;
+}
+
+/** Downloads a snapshot's data as stored, which needs no key. Throws DamagedObject, at the latest after the last chunk. */
+export async function* fetchSnapshot(snapshot: Snapshot, options: SnapshotRead): Chunks {
+  const digest = new Digest();
+  for await (const chunk of digest.follow(readObject(snapshot.name, snapshot.sizeBytes, options))) {
+    options.onBytes?.(chunk.length);
+    yield chunk;
+  }
+  if (digest.hex() !== options.manifest.sha256) throw wrongChecksum(snapshot.name);
+}
+
+/** Downloads a snapshot and checks its checksum, which needs no key. Rejects with DamagedObject or StoreError. */
+export async function checkSnapshot(snapshot: Snapshot, options: SnapshotRead): Promise<void> {
+  for await (const _ of fetchSnapshot(snapshot, options));
+}
+
+/** Yields the snapshot file. The file is only known to be sound once the iteration has ended without an error. */
+export async function* readSnapshot(snapshot: Snapshot, options: SnapshotRead & ReadOptions): Chunks {
+  const { identities, manifest } = options;
+  try {
+    yield* unseal(fetchSnapshot(snapshot, options), snapshot, identities);
+  } catch (error) {
+    if (!(error instanceof BackupRefused) || identities.length === 0) throw error;
+    // Damage to the age header looks like a wrong key.
+    await checkSnapshot(snapshot, options);
+    throw new BackupRefused(`${error.message}; it was encrypted for ${manifest.recipients.join(", ")}`);
+  }
+}
+
+/** The size and SHA-256 of the chunks that pass through it. */
+class Digest {
+  bytes = 0;
+  readonly #hash = createHash("sha256");
+
+  async *follow(chunks: Chunks): Chunks {
+    for await (const chunk of chunks) {
+      this.#hash.update(chunk);
+      this.bytes += chunk.length;
+      yield chunk;
+    }
+  }
+
+  hex(): string {
+    return this.#hash.digest("hex");
+  }
+}

@@ -1,0 +1,63 @@
+/**
+ * What continuous backup needs from the state: the id of its timeline, and a position with the hash at that position.
+ *
+ * The timeline is replicated as a MemberPublish command for the member id 0. Earlier releases reject that command without any effect, where
+ * a new command would halt them. They do not store the timeline, so it is not part of any hash.
+ */
+import type { MemberPublish } from "../../../proto/gen/internal/command.js";
+import type { MetaTable } from "./small-tables.js";
+import { unpackSpan } from "./timestamp-milliseconds.js";
+
+/** The state as of a SQLite commit. */
+export interface CommittedState {
+  readonly index: number;
+  readonly term: number;
+  readonly revision: number;
+  /** The rolling state hash. */
+  readonly hash: number;
+  /** The latest reliable timestamp, in Unix ms; 0 if there is none. */
+  readonly timeMs: number;
+}
+
+/** The timeline to which continuous backup writes. */
+export interface BackupTimeline {
+  readonly id: string;
+  /** The origin of the member that started the timeline (raft-log/origin.ts), or the empty string if that was unknown. */
+  readonly origin: string;
+}
+
+const timelineKey = "backup_timeline";
+
+export function timelineCommand({ id, origin }: BackupTimeline): { $case: "memberPublish"; value: MemberPublish } {
+  return { $case: "memberPublish", value: { id: 0n, name: id, clientUrls: [origin] } };
+}
+
+export function isTimelineCommand({ id }: MemberPublish): boolean {
+  return id === 0n;
+}
+
+export function setTimeline(meta: MetaTable, { name: id, clientUrls: [origin = ""] }: MemberPublish): void {
+  meta.putText(timelineKey, JSON.stringify({ id, origin } satisfies BackupTimeline));
+}
+
+export function removeTimeline(meta: MetaTable): void {
+  meta.removeText(timelineKey);
+}
+
+export function backupTimeline(meta: MetaTable): BackupTimeline | undefined {
+  const text = meta.text(timelineKey);
+  return text === undefined ? undefined : (JSON.parse(text) as BackupTimeline);
+}
+
+/** Must run within one read transaction. */
+export function committedState(meta: MetaTable): CommittedState {
+  const seconds = meta.number("time_sure") ?? 0;
+  const markMs = unpackSpan(meta.number("time_ms") ?? 0)?.startMs ?? 0;
+  return {
+    index: meta.number("applied_index") ?? 0,
+    term: meta.number("applied_term") ?? 0,
+    revision: meta.number("revision") ?? 1,
+    hash: meta.number("state_hash") ?? 0,
+    timeMs: Math.floor(markMs / 1000) === seconds ? markMs : seconds * 1000,
+  };
+}
