@@ -13,6 +13,8 @@ const bufArgs = [
   "proto/etcd",
   "--path",
   "proto/litecd/times.proto",
+  "--path",
+  "proto/litecd/backup.proto",
   "-o",
   "-#format=json",
 ];

@@ -1,11 +1,13 @@
 /** The reference page for a member's metrics. */
 import { CallMetrics } from "../../src/serving/grpc/metrics.js";
+import { addBackupMetrics } from "../../src/serving/metrics/backup.js";
 import { createMetrics, type Metric } from "../../src/serving/metrics/definitions.js";
 import { openFileMetrics } from "../../src/serving/metrics/prometheus-text.js";
 import { blocks, code, page, table, text } from "./markdown.js";
 
 /** A metric is listed under the first prefix that matches its name. */
 const sections: readonly (readonly [prefix: string, title: string])[] = [
+  ["litecd_backup_", "Continuous backup (only with `--backup-url`)"],
   ["litecd_", "litecd only"],
   ["etcd_server_", "Server"],
   ["etcd_disk_", "Disk"],
@@ -24,6 +26,7 @@ See [monitoring](../guides/monitoring.md) for scraping and alerts, [proxies](../
 
 export function metricsPage(): string {
   const metrics = createMetrics();
+  addBackupMetrics(metrics);
   // The constructor registers the gRPC metrics.
   void new CallMetrics([], metrics, "extensive");
   const all = [...metrics.all(), ...openFileMetrics(0, 0)].toSorted((a, b) => (a.name < b.name ? -1 : 1));

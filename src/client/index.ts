@@ -86,6 +86,7 @@ export type {
 export type { KeyRange } from "./ranges.js";
 export type {
   RawAuth,
+  RawBackup,
   RawClient,
   RawCluster,
   RawElection,

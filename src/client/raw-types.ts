@@ -3,6 +3,7 @@ import type * as election from "../../proto/gen/etcd/election.js";
 import type * as health from "../../proto/gen/etcd/health.js";
 import type * as lock from "../../proto/gen/etcd/lock.js";
 import type * as rpc from "../../proto/gen/etcd/rpc.js";
+import type * as backup from "../../proto/gen/litecd/backup.js";
 import type * as times from "../../proto/gen/litecd/times.js";
 import type * as trust from "../../proto/gen/litecd/trust.js";
 import type { CallOptions } from "./calls/options.js";
@@ -288,6 +289,17 @@ export interface RawTrust extends RawUnaries<typeof trust.TrustDefinition> {
   /** Lists the CAs, join tokens and client certificates. */
   trustStatus(request: trust.TrustStatusRequest, options?: CallOptions): Promise<trust.TrustStatusResponse>;
 }
+/**
+ * The RPC of litecd's `Backup` service, which reports the status of continuous backup. It requires the root role. On etcd and on litecd
+ * releases without continuous backup, it rejects with an UnsupportedError.
+ */
+export interface RawBackup extends RawUnaries<typeof backup.BackupDefinition> {
+  /** Returns the leader's status. With `check`, the leader also lists the object store, which can take several seconds. */
+  backupStatus(
+    request: rpc.DeepPartial<backup.BackupStatusRequest>,
+    options?: CallOptions,
+  ): Promise<backup.BackupStatusResponse>;
+}
 
 /** All RPCs, grouped by service. */
 export interface RawClient {
@@ -310,6 +322,8 @@ export interface RawClient {
    * other implementations of this interface, such as mocks, can omit it.
    */
   readonly trust?: RawTrust;
+  /** The `Backup` service: the status of continuous backup. Optional for the same reason as `trust`. */
+  readonly backup?: RawBackup;
   /** The `Election` service: server-side elections. */
   readonly election: RawElection;
   /** The gRPC `Health` service. */

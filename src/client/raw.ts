@@ -4,6 +4,7 @@ import { adviceForOption, refuseStrayArguments } from "../base/foreign-write-opt
 import type { CallOptions } from "./calls/options.js";
 import {
   authMethods,
+  backupMethods,
   clusterMethods,
   electionMethods,
   healthMethods,
@@ -65,6 +66,7 @@ export function rawClient(calls: Calls, renewals: Renewals): RawClient {
     },
     times: unaries(calls, "times", timesMethods),
     trust: unaries(calls, "trust", trustMethods),
+    backup: unaries(calls, "backup", backupMethods),
     watch: (request, options = {}) => {
       known.rawWatch.check(options);
       return new SessionWatch(

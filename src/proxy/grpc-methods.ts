@@ -8,6 +8,7 @@ import { ElectionDefinition } from "../../proto/gen/etcd/election.js";
 import { HealthDefinition } from "../../proto/gen/etcd/health.js";
 import { LockDefinition } from "../../proto/gen/etcd/lock.js";
 import * as rpc from "../../proto/gen/etcd/rpc.js";
+import { BackupDefinition } from "../../proto/gen/litecd/backup.js";
 import { TimesDefinition } from "../../proto/gen/litecd/times.js";
 import { TrustDefinition } from "../../proto/gen/litecd/trust.js";
 import { methodsOf } from "../../proto/methods.js";
@@ -56,7 +57,14 @@ const lease = methodsOf(rpc.LeaseDefinition);
 const cluster = methodsOf(rpc.ClusterDefinition);
 const maintenance = methodsOf(rpc.MaintenanceDefinition);
 const { watch: watchMethod } = methodsOf(rpc.WatchDefinition);
-const otherServices = [rpc.AuthDefinition, LockDefinition, ElectionDefinition, HealthDefinition, TimesDefinition];
+const otherServices = [
+  rpc.AuthDefinition,
+  LockDefinition,
+  ElectionDefinition,
+  HealthDefinition,
+  TimesDefinition,
+  BackupDefinition,
+];
 const definitions = [kv, lease, cluster, maintenance, ...otherServices.map((service) => methodsOf(service))].flatMap(
   (service): Definition[] => Object.values(service),
 );

@@ -3,6 +3,7 @@ import { ElectionDefinition } from "../../proto/gen/etcd/election.js";
 import { HealthDefinition } from "../../proto/gen/etcd/health.js";
 import { LockDefinition } from "../../proto/gen/etcd/lock.js";
 import * as rpc from "../../proto/gen/etcd/rpc.js";
+import { BackupDefinition } from "../../proto/gen/litecd/backup.js";
 import { TimesDefinition } from "../../proto/gen/litecd/times.js";
 import { TrustDefinition } from "../../proto/gen/litecd/trust.js";
 import { methodsOf } from "../../proto/methods.js";
@@ -34,6 +35,7 @@ const definitions: Readonly<Record<keyof Services, ServiceDefinition>> = {
   health: HealthDefinition,
   times: TimesDefinition,
   trust: TrustDefinition,
+  backup: BackupDefinition,
 };
 
 /** Binds each method to the handler of the same name, or to the handler's `…Encoded` variant if there is one. */

@@ -510,6 +510,36 @@ export const messages: Readonly<Record<string, readonly JsonField[]>> = {
   "v3lockpb.UnlockResponse": [
     {"number":1,"name":"header","kind":"message","type":"etcdserverpb.ResponseHeader"},
   ],
+  "litecdpb.BackupStatusRequest": [
+    {"number":1,"name":"check","kind":"bool"},
+  ],
+  "litecdpb.BackupStatusResponse": [
+    {"number":1,"name":"header","kind":"message","type":"etcdserverpb.ResponseHeader"},
+    {"number":2,"name":"state","kind":"message","type":"litecdpb.BackupState"},
+  ],
+  "litecdpb.BackupState": [
+    {"number":1,"name":"url","kind":"string"},
+    {"number":2,"name":"encrypted","kind":"bool"},
+    {"number":3,"name":"timeline","kind":"string"},
+    {"number":4,"name":"safe_index","alias":"safeIndex","kind":"uint64"},
+    {"number":5,"name":"safe_revision","alias":"safeRevision","kind":"int64"},
+    {"number":6,"name":"safe_time_ms","alias":"safeTimeMs","kind":"int64"},
+    {"number":7,"name":"revision","kind":"int64"},
+    {"number":8,"name":"lag_ms","alias":"lagMs","kind":"int64"},
+    {"number":9,"name":"interval_ms","alias":"intervalMs","kind":"int64"},
+    {"number":10,"name":"snapshot_time_ms","alias":"snapshotTimeMs","kind":"int64"},
+    {"number":11,"name":"uploading_snapshot","alias":"uploadingSnapshot","kind":"bool"},
+    {"number":12,"name":"last_error","alias":"lastError","kind":"string"},
+    {"number":13,"name":"last_error_time_ms","alias":"lastErrorTimeMs","kind":"int64"},
+    {"number":14,"name":"failing","kind":"bool"},
+    {"number":15,"name":"problems","kind":"message","type":"litecdpb.BackupProblem","repeated":true},
+    {"number":16,"name":"leader","kind":"uint64"},
+    {"number":17,"name":"configured_members","alias":"configuredMembers","kind":"string","repeated":true},
+  ],
+  "litecdpb.BackupProblem": [
+    {"number":1,"name":"message","kind":"string"},
+    {"number":2,"name":"resolved","kind":"bool"},
+  ],
   "litecdpb.RevisionAtRequest": [
     {"number":1,"name":"seconds","kind":"int64"},
     {"number":2,"name":"milliseconds","kind":"uint32","oneof":"_milliseconds"},
@@ -616,6 +646,7 @@ export const methods: Readonly<Record<string, JsonMethod>> = {
   "/grpc.health.v1.Health/Watch": {"kind":"serverStream","request":"grpc.health.v1.HealthCheckRequest","response":"grpc.health.v1.HealthCheckResponse"},
   "/v3lockpb.Lock/Lock": {"kind":"unary","request":"v3lockpb.LockRequest","response":"v3lockpb.LockResponse"},
   "/v3lockpb.Lock/Unlock": {"kind":"unary","request":"v3lockpb.UnlockRequest","response":"v3lockpb.UnlockResponse"},
+  "/litecdpb.Backup/BackupStatus": {"kind":"unary","request":"litecdpb.BackupStatusRequest","response":"litecdpb.BackupStatusResponse"},
   "/litecdpb.Times/RevisionAt": {"kind":"unary","request":"litecdpb.RevisionAtRequest","response":"litecdpb.RevisionAtResponse"},
   "/litecdpb.Times/Moments": {"kind":"unary","request":"litecdpb.MomentsRequest","response":"litecdpb.MomentsResponse"},
 };

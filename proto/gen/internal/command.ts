@@ -137,7 +137,10 @@ export interface LeaseRevoke {
   onlyInTerm: bigint;
 }
 
-/** Publishes a member's name and client URLs after it starts. */
+/**
+ * Publishes a member's name and client URLs after it starts.
+ * With the id 0, it instead starts a backup timeline: `name` is the timeline's id, and the only URL is the proposer's origin.
+ */
 export interface MemberPublish {
   id: bigint;
   name: string;

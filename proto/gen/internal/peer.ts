@@ -6,6 +6,7 @@
 
 /* eslint-disable */
 import { BinaryReader, BinaryWriter } from "@bufbuild/protobuf/wire";
+import { BackupState } from "../litecd/backup.js";
 
 export const protobufPackage = "litecd.internal";
 
@@ -37,6 +38,9 @@ export interface Question {
     | //
     /** Sent only by members with auto-maintenance. Earlier releases respond with "unknown method". */
     { $case: "space"; value: SpaceQuestion }
+    | //
+    /** Earlier releases respond with "unknown method". */
+    { $case: "backup"; value: BackupQuestion }
     | undefined;
 }
 
@@ -51,6 +55,7 @@ export interface Answer {
     | { $case: "hashKv"; value: HashKvAnswer }
     | { $case: "ca"; value: CaAnswer }
     | { $case: "space"; value: SpaceAnswer }
+    | { $case: "backup"; value: BackupState }
     | undefined;
 }
 
@@ -170,6 +175,12 @@ export interface SpaceAnswer {
   defragmenting: boolean;
 }
 
+/** Requests a member's state of continuous backup. */
+export interface BackupQuestion {
+  /** As in litecdpb.BackupStatusRequest. */
+  check: boolean;
+}
+
 /** Requests the state of a member's CA file during a CA rotation. */
 export interface CaQuestion {
   withKeys: boolean;
@@ -221,6 +232,9 @@ export const Question: MessageFns<Question> = {
         break;
       case "space":
         SpaceQuestion.encode(message.kind.value, writer.uint32(90).fork()).join();
+        break;
+      case "backup":
+        BackupQuestion.encode(message.kind.value, writer.uint32(98).fork()).join();
         break;
     }
     return writer;
@@ -327,6 +341,14 @@ export const Question: MessageFns<Question> = {
             message.kind = { $case: "space", value: SpaceQuestion.decode(reader, reader.uint32()) };
             continue;
           }
+          case 12: {
+            if (tag !== 98) {
+              break;
+            }
+
+            message.kind = { $case: "backup", value: BackupQuestion.decode(reader, reader.uint32()) };
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -411,6 +433,12 @@ export const Question: MessageFns<Question> = {
         }
         break;
       }
+      case "backup": {
+        if (object.kind?.value !== undefined && object.kind?.value !== null) {
+          message.kind = { $case: "backup", value: BackupQuestion.fromPartial(object.kind.value) };
+        }
+        break;
+      }
     }
     return message;
   },
@@ -449,6 +477,9 @@ export const Answer: MessageFns<Answer> = {
         break;
       case "space":
         SpaceAnswer.encode(message.kind.value, writer.uint32(74).fork()).join();
+        break;
+      case "backup":
+        BackupState.encode(message.kind.value, writer.uint32(82).fork()).join();
         break;
     }
     return writer;
@@ -539,6 +570,14 @@ export const Answer: MessageFns<Answer> = {
             message.kind = { $case: "space", value: SpaceAnswer.decode(reader, reader.uint32()) };
             continue;
           }
+          case 10: {
+            if (tag !== 82) {
+              break;
+            }
+
+            message.kind = { $case: "backup", value: BackupState.decode(reader, reader.uint32()) };
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -608,6 +647,12 @@ export const Answer: MessageFns<Answer> = {
       case "space": {
         if (object.kind?.value !== undefined && object.kind?.value !== null) {
           message.kind = { $case: "space", value: SpaceAnswer.fromPartial(object.kind.value) };
+        }
+        break;
+      }
+      case "backup": {
+        if (object.kind?.value !== undefined && object.kind?.value !== null) {
+          message.kind = { $case: "backup", value: BackupState.fromPartial(object.kind.value) };
         }
         break;
       }
@@ -2048,6 +2093,61 @@ export const SpaceAnswer: MessageFns<SpaceAnswer> = {
     message.paused = object.paused ?? false;
     message.wantsDefragmentation = object.wantsDefragmentation ?? false;
     message.defragmenting = object.defragmenting ?? false;
+    return message;
+  },
+};
+
+function createBaseBackupQuestion(): BackupQuestion {
+  return { check: false };
+}
+
+export const BackupQuestion: MessageFns<BackupQuestion> = {
+  encode(message: BackupQuestion, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    if (message.check !== false) {
+      writer.uint32(8).bool(message.check);
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): BackupQuestion {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error("protobuf decode recursion limit exceeded");
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseBackupQuestion();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 8) {
+              break;
+            }
+
+            message.check = reader.bool();
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        reader.skip(tag & 7);
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  create<I extends Exact<DeepPartial<BackupQuestion>, I>>(base?: I): BackupQuestion {
+    return BackupQuestion.fromPartial(base ?? ({} as any));
+  },
+  fromPartial<I extends Exact<DeepPartial<BackupQuestion>, I>>(object: I): BackupQuestion {
+    const message = createBaseBackupQuestion();
+    message.check = object.check ?? false;
     return message;
   },
 };

@@ -5,6 +5,7 @@ import * as election from "../../../proto/gen/etcd/election.js";
 import * as health from "../../../proto/gen/etcd/health.js";
 import * as lock from "../../../proto/gen/etcd/lock.js";
 import * as rpc from "../../../proto/gen/etcd/rpc.js";
+import { BackupDefinition } from "../../../proto/gen/litecd/backup.js";
 import { TimesDefinition } from "../../../proto/gen/litecd/times.js";
 import { TrustDefinition } from "../../../proto/gen/litecd/trust.js";
 import { methodsOf } from "../../../proto/methods.js";
@@ -211,6 +212,11 @@ export const trustMethods = {
   certificateRevoke: method(trust.certificateRevoke, "write"),
   rotateCa: method(trust.rotateCa, "write"),
   trustStatus: method(trust.trustStatus, "read"),
+};
+
+export const backupMethods = {
+  // Only the leader has the status. Followers forward the call.
+  backupStatus: method(methodsOf(BackupDefinition).backupStatus, "read", "serves"),
 };
 
 export const streamMethods = {

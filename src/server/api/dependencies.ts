@@ -1,8 +1,9 @@
 /** Dependencies of the API services. */
 import type { RangeRequest, TxnRequest } from "../../../proto/gen/etcd/rpc.js";
+import type { BackupState } from "../../../proto/gen/litecd/backup.js";
 import type { Clock } from "../../runtime/clock.js";
 import type { Logger } from "../../runtime/logger.js";
-import type { Replica } from "../replica/types.js";
+import type { Replica, WaitOptions } from "../replica/types.js";
 import type { EncodedRead, RangeChunk, RangeResult, StateReader } from "../state/types.js";
 import type { WatchHub } from "../watch/hub.js";
 import type { AuditLog } from "./audit-log.js";
@@ -24,6 +25,8 @@ export interface ApiDependencies {
   readonly logger: Logger;
   /** Creates the Trust service. Present only in a cluster that was created with `litecd init`. */
   readonly trust?: ((deps: GuardedDependencies) => TrustHandlers) | undefined;
+  /** Returns the leader's state of continuous backup. If absent, the Backup service reports that nothing is backed up. */
+  readonly backupStatus?: ((check: boolean, options: WaitOptions) => Promise<BackupState>) | undefined;
   /** Called once for each successful call. */
   readonly onCall?: (call: CountedCall) => void;
   /** Called after each read of the local state, with its duration. */

@@ -1,6 +1,7 @@
 /** Creates all API services of the server. */
 import { AuditLog } from "./audit-log.js";
 import { createAuth } from "./auth.js";
+import { createBackup } from "./backup.js";
 import { createCluster } from "./cluster.js";
 import type { ApiDependencies } from "./dependencies.js";
 import { createElection } from "./election.js";
@@ -35,5 +36,6 @@ export function createServices(unguarded: ApiDependencies, audit: AuditLog = new
     health: createHealth(serving),
     times: createTimes(deps),
     trust: deps.trust?.(deps) ?? unmanagedTrust,
+    backup: createBackup(deps),
   };
 }

@@ -7,6 +7,7 @@ import type * as health from "../../../proto/gen/etcd/health.js";
 import type * as lock from "../../../proto/gen/etcd/lock.js";
 import type * as rpc from "../../../proto/gen/etcd/rpc.js";
 import type { ResponseHeader } from "../../../proto/gen/etcd/rpc.js";
+import type * as backup from "../../../proto/gen/litecd/backup.js";
 import type * as times from "../../../proto/gen/litecd/times.js";
 import type * as trust from "../../../proto/gen/litecd/trust.js";
 import { noBytes } from "../../../proto/no-bytes.js";
@@ -70,6 +71,7 @@ export type ElectionHandlers = Handlers<election.ElectionDefinition>;
 export type HealthHandlers = Handlers<health.HealthDefinition>;
 export type TimesHandlers = Handlers<times.TimesDefinition>;
 export type TrustHandlers = Handlers<trust.TrustDefinition>;
+export type BackupHandlers = Handlers<backup.BackupDefinition>;
 
 /** All services of the server. The transports depend only on this interface. */
 export interface Services {
@@ -84,6 +86,7 @@ export interface Services {
   readonly health: HealthHandlers;
   readonly times: TimesHandlers;
   readonly trust: TrustHandlers;
+  readonly backup: BackupHandlers;
 }
 
 /** Limits that the services enforce, all set by flags. */

@@ -66,6 +66,7 @@ export const gatewayPaths: ReadonlyMap<string, string> = new Map([
   ["/v3/election/resign", `${election}/Resign`],
   ["/v3/times/revisionat", "/litecdpb.Times/RevisionAt"],
   ["/v3/times/moments", "/litecdpb.Times/Moments"],
+  ["/v3/backup/status", "/litecdpb.Backup/BackupStatus"],
 ]);
 
 const httpStatuses: Readonly<Record<number, number>> = {

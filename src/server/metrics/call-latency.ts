@@ -74,6 +74,7 @@ const packages: Readonly<Record<keyof Services, string>> = {
   health: "grpc.health.v1.Health",
   times: "litecdpb.Times",
   trust: "litecdpb.Trust",
+  backup: "litecdpb.Backup",
 };
 
 type AnyUnary = Unary<unknown, unknown>;

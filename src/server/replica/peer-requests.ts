@@ -84,6 +84,8 @@ export class PeerRequestHandler {
       // A member that has CAs handles this request before it reaches the replica.
       case "ca":
         throw new WireError(status.UnknownMethod);
+      case "backup":
+        throw new WireError(status.UnknownMethod);
       case "hashKv": {
         const { hash, compactRevision } = await this.options.hashKv(Number(request.value.revision));
         return { $case: "hashKv", value: { hash, compactRevision: BigInt(compactRevision) } };

@@ -16,11 +16,11 @@ const hundredths1To16384 = exponentialBounds(0.01, 2, 15);
 const hundredths1To65536 = exponentialBounds(0.01, 2, 17);
 const applyBounds = exponentialBounds(0.0001, 2, 20);
 
-function counter(name: string, help: string): Definition<Counter> {
+export function counter(name: string, help: string): Definition<Counter> {
   return { name, type: "counter", help, create: () => new Counter() };
 }
 
-function gauge(name: string, help: string): Definition<Gauge> {
+export function gauge(name: string, help: string): Definition<Gauge> {
   return { name, type: "gauge", help, create: () => new Gauge() };
 }
 
@@ -395,8 +395,11 @@ const definitions = {
 
 type InstrumentOf<D> = D extends { create(): infer Instrument } ? Instrument : never;
 
-/** The instruments, keyed by field name. See {@link createMetrics}. */
-export type EtcdMetrics = { readonly [Field in keyof typeof definitions]: InstrumentOf<(typeof definitions)[Field]> };
+/** The instruments of a table of definitions, keyed by field name. */
+export type Instruments<Table> = { readonly [Field in keyof Table]: InstrumentOf<Table[Field]> };
+
+/** The instruments of every member. See {@link createMetrics}. */
+export type EtcdMetrics = Instruments<typeof definitions>;
 
 /** A named instrument, ready to be scraped. */
 export interface Metric {
@@ -421,19 +424,28 @@ export interface Metrics extends EtcdMetrics {
 export function createMetrics(): Metrics {
   const registered: Metric[] = [];
   const refreshers: (() => void)[] = [];
-  const instruments = Object.entries(definitions).map(([field, { create, ...description }]) => {
-    const instrument = create();
-    registered.push({ ...description, instrument });
-    return [field, instrument] as const;
-  });
+  const add = (metric: Metric): void => void registered.push(metric);
   return {
-    // The cast restores the keys of `definitions`, which the return type of `Object.fromEntries` loses.
-    ...(Object.fromEntries(instruments) as unknown as EtcdMetrics),
-    add: (metric) => void registered.push(metric),
+    ...register(definitions, add),
+    add,
     beforeScrape: (refresh) => void refreshers.push(refresh),
     all: () => {
       for (const refresh of refreshers) refresh();
       return registered;
     },
   };
+}
+
+/** Creates an instrument for each definition, and passes it to `add`. */
+export function register<Table extends Readonly<Record<string, Definition<Collectable>>>>(
+  table: Table,
+  add: Metrics["add"],
+): Instruments<Table> {
+  const instruments = Object.entries(table).map(([field, { create, ...description }]) => {
+    const instrument = create();
+    add({ ...description, instrument });
+    return [field, instrument] as const;
+  });
+  // The cast restores the keys of `table`, which the return type of `Object.fromEntries` loses.
+  return Object.fromEntries(instruments) as unknown as Instruments<Table>;
 }

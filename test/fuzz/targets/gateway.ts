@@ -8,7 +8,8 @@ import * as mvccpb from "../../../proto/gen/etcd/kv.js";
 import * as leasepb from "../../../proto/gen/etcd/lease.js";
 import * as v3lockpb from "../../../proto/gen/etcd/lock.js";
 import * as etcdserverpb from "../../../proto/gen/etcd/rpc.js";
-import * as litecdpb from "../../../proto/gen/litecd/times.js";
+import * as backup from "../../../proto/gen/litecd/backup.js";
+import * as times from "../../../proto/gen/litecd/times.js";
 import { type Codec, decodeMessage, encodeFrame } from "../../../src/grpc/frames.js";
 import {
   JsonProblem,
@@ -38,7 +39,7 @@ const packages: Readonly<Record<string, object>> = {
   etcdserverpb,
   "grpc.health.v1": health,
   leasepb,
-  litecdpb,
+  litecdpb: { ...backup, ...times },
   mvccpb,
   v3electionpb,
   v3lockpb,

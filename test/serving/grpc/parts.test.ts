@@ -111,6 +111,7 @@ describe("the method table", () => {
       "grpc.health.v1.Health": 2,
       "litecdpb.Times": 2,
       "litecdpb.Trust": 6,
+      "litecdpb.Backup": 1,
     });
   });
 });
