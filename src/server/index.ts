@@ -8,6 +8,6 @@
 /// <reference types="node" preserve="true" />
 
 export { createLogger, type Logger, silentLogger } from "../runtime/logger.js";
-export type { ServerConfig } from "./config/config.js";
+export type { BackupConfig, ServerConfig } from "./config/config.js";
 export { defaultConfig, parseConfig } from "./config/parse.js";
 export { type RunningServer, type StartOptions, startServer } from "./server.js";

@@ -1,6 +1,7 @@
 /** Builds the server config from the flag values, and validates combinations of flags. */
 
 import { parseHost } from "../../serving/listen/urls.js";
+import { assertBackupUsable, backupConfig } from "./backup.js";
 import type {
   AuthTokenConfig,
   AutoCompaction,
@@ -25,12 +26,13 @@ export function buildConfig(settings: Settings): ServerConfig {
   checkTiming(values);
   checkUrls(values, settings);
   checkCombinations(values);
-  return {
+  const config: ServerConfig = {
     ...memberConfig(values, settings),
     ...addressConfig(values),
     ...clusterConfig(values, settings),
     ...limitConfig(values),
     ...autoMaintenanceConfig(values, settings),
+    ...backupConfig(values, settings),
     ...tlsConfig(values),
     ...authConfig(values),
     jsonGateway: values["enable-grpc-gateway"],
@@ -38,6 +40,8 @@ export function buildConfig(settings: Settings): ServerConfig {
     hostWhitelist: values["host-whitelist"],
     ...monitoringConfig(values),
   };
+  assertBackupUsable(config);
+  return config;
 }
 
 const mebibyte = 1 << 20;

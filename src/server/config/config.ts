@@ -197,6 +197,8 @@ export interface ServerConfig {
         readonly minAgeMs: number;
       }
     | undefined;
+  /** If set, the cluster is backed up continuously while this member is the leader. Set it on every member. Default: off. */
+  readonly backup?: BackupConfig | undefined;
   /** Defragment after startup if the database has at least this many free bytes. Default: 0 (disabled). */
   readonly bootstrapDefragBytes: number;
   /** Whether the gRPC health service reports NOT_SERVING during defragmentation. Default: false. */
@@ -268,6 +270,22 @@ export interface ServerConfig {
   readonly features: readonly Feature[];
   /** Log level, format and destinations. */
   readonly log: LogConfig;
+}
+
+/** Continuous backup settings. */
+export interface BackupConfig {
+  /** `s3://bucket/prefix` or `file:///directory`. S3 credentials come from the `AWS_*` environment variables. */
+  readonly url: string;
+  /** The age public keys to encrypt for. If empty, the backup is plaintext. */
+  readonly recipients: readonly string[];
+  /** Interval between uploads of new writes, in ms, from 10 to 3600000. The flag's default is 2000. */
+  readonly intervalMs: number;
+  /** Interval between full snapshots, in ms; at least `intervalMs`. The flag's default is 21600000 (6 hours). */
+  readonly snapshotIntervalMs: number;
+  /** Period within which every point remains restorable, in ms; 0 keeps everything. The flag's default is 604800000 (7 days). */
+  readonly retentionMs: number;
+  /** Maximum size of the log that a member retains until it is uploaded, in bytes; at least 4096. The flag's default is 256 MiB. */
+  readonly logBytesMax: number;
 }
 
 /** Distributed tracing settings. */

@@ -235,6 +235,33 @@ const maintenance = {
   "wait-cluster-ready-timeout": ignored(duration("5s", "Maximum wait at startup for the cluster to be ready.")),
 } as const;
 
+const backup = {
+  "backup-url": text(
+    "",
+    "Back up continuously to s3://BUCKET/PREFIX or file:///DIRECTORY. Set the same URL on every member. " +
+      "S3 credentials, region and endpoint come from the AWS_* environment variables.",
+  ),
+  "backup-recipient": list(
+    "",
+    "Encrypt the backup for these age public keys (age1...). Without this flag, the backup is plaintext.",
+  ),
+  "backup-interval": duration("2s", "Interval between uploads of new writes. An idle cluster uploads nothing."),
+  "backup-snapshot-interval": durationWithDays(
+    "6h",
+    "Interval between full snapshots in the backup. A shorter interval makes a restore faster.",
+  ),
+  "backup-retention": durationWithDays(
+    "168h",
+    "Period within which every point remains restorable. Older objects are deleted; 0 keeps everything.",
+  ),
+  "backup-log-bytes": integer(
+    268_435_456,
+    "Maximum size of the Raft log retained for the backup during an outage of the object store, in bytes. " +
+      "Beyond this size, the backup has a gap and resumes with a new snapshot.",
+    { unit: "bytes" },
+  ),
+} as const;
+
 const unsafe = {
   "force-new-cluster": toggle(
     false,
@@ -270,6 +297,7 @@ export const flagSections = {
   "Profiling and monitoring": monitoring,
   Logging: logging,
   Maintenance: maintenance,
+  "Continuous backup (litecd extensions)": backup,
   "Unsafe, for recovery and experiments": unsafe,
   "Development (litecd extensions)": development,
   General: general,
@@ -284,6 +312,7 @@ export const flags = {
   ...monitoring,
   ...logging,
   ...maintenance,
+  ...backup,
   ...unsafe,
   ...development,
   ...general,

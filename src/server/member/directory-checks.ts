@@ -1,7 +1,8 @@
 /** Checks the data and WAL directories before anything is opened, so that a problem is reported as one clear error. */
-import { accessSync, constants, existsSync, readdirSync } from "node:fs";
-import { join, resolve } from "node:path";
+import { accessSync, constants, existsSync, readdirSync, realpathSync } from "node:fs";
+import { join, relative, resolve } from "node:path";
 import { isSystemError } from "../../base/system-errors.js";
+import { assertBackupUsable } from "../config/backup.js";
 import type { ServerConfig } from "../config/config.js";
 import { assertDataLocationUsable } from "../offline/data-directory-check.js";
 import { StorageRefused } from "../sqlite/storage-errors.js";
@@ -27,7 +28,7 @@ export class DirectoryRefused extends StorageRefused {
 
 /**
  * Checks the directories without changing anything on disk. Throws {@link DirectoryRefused}, or OfflineRefused if a directory holds data of
- * another program.
+ * another program. Throws ConfigError for invalid backup settings, which a caller of `startServer` may have built without the flag parser.
  */
 export function assertUsable(config: ServerConfig): void {
   const { dataDir, walDir } = config;
@@ -36,6 +37,14 @@ export function assertUsable(config: ServerConfig): void {
     assertWritable(memberDirectory(config));
   });
   if (walDir !== undefined) checkDirectory({ flag: "--wal-dir", directory: walDir }, () => assertWritable(walDir));
+  assertBackupUsable(config, followLinks);
+}
+
+/** Resolves the symbolic links in the existing part of a path. */
+function followLinks(path: string): string {
+  const absolute = resolve(path);
+  const nearest = nearestExisting(absolute);
+  return join(realpathSync(nearest), relative(nearest, absolute));
 }
 
 /** Throws if the directory belongs to a managed member. With etcd's flags, that member would accept peers and clients without TLS. */
