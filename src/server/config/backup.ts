@@ -74,7 +74,10 @@ function checkBounds({ intervalMs, snapshotIntervalMs, retentionMs, logBytesMax 
     [intervalMs >= 10 && intervalMs <= 3_600_000, "--backup-interval must be between 10ms and 1h"],
     [snapshotIntervalMs >= intervalMs, "--backup-snapshot-interval must be at least --backup-interval"],
     // In a config file, `backup-retention: 30` means 30 ns, which would delete all but the newest chain.
-    [retentionMs === 0 || retentionMs >= 1, "--backup-retention must be a period such as 7d, or 0 to keep everything"],
+    [
+      retentionMs === 0 || retentionMs >= 1,
+      "--backup-retention must be a period such as 7d (in a config file, in nanoseconds), or 0 to keep everything",
+    ],
     [logBytesMax >= logBytesMin, `--backup-log-bytes must be at least ${logBytesMin} bytes`],
   ];
   const broken = rules.find(([holds]) => !holds);

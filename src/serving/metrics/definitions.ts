@@ -2,7 +2,7 @@
 import { rejectionsMetric } from "../../base/certificate-rejections.js";
 import { type Collectable, Counter, exponentialBounds, Family, Gauge, Histogram } from "./instruments.js";
 
-interface Definition<Instrument extends Collectable> {
+export interface Definition<Instrument extends Collectable> {
   readonly name: string;
   readonly type: "counter" | "gauge" | "histogram";
   readonly help: string;

@@ -3,7 +3,7 @@
  * not compile.
  */
 import { describe, expect, it } from "vitest";
-import type { DiscoveryService, ServerConfig } from "../../../src/server/config/config.js";
+import type { BackupConfig, DiscoveryService, ServerConfig } from "../../../src/server/config/config.js";
 import type { FlagName } from "../../../src/server/config/flags.js";
 import { defaultConfig } from "../../../src/server/config/parse.js";
 import type { TlsConfig } from "../../../src/serving/tls/config-and-pem-parsing.js";
@@ -36,6 +36,13 @@ function discoveryRow(flags: string, changes: Partial<DiscoveryService>): Row {
   const line = `--discovery-endpoints=h:1 --discovery-token=t ${flags}`;
   return [line, { initialCluster: [], discovery: { kind: "service", ...service, ...changes } }];
 }
+
+function backupRow(flags: string, changes: Partial<BackupConfig>): Row {
+  const periods = { intervalMs: 2000, snapshotIntervalMs: 6 * 3_600_000, retentionMs: 7 * 86_400_000 };
+  const backup = { url: "s3://b/p", recipients: [], ...periods, logBytesMax: 2 ** 28, ...changes };
+  return [`--backup-url=s3://b/p ${flags}`, { backup }];
+}
+const recipient = "age1c5jz9qe8l4g0gznxzle2lfm6c4z3l8fh2y372vefuwnx69wlautqpv46yw";
 const discoveryTls = { caFile: undefined, keyPair: undefined, skipVerify: false };
 
 function tracing(flags: string, changes: Partial<NonNullable<ServerConfig["tracing"]>>): Row {
@@ -246,6 +253,13 @@ const rows: Readonly<Record<Exclude<FlagName, "config-file" | "dev" | "dev-port"
   "max-learners": ["--max-learners=7", { learnersMax: 7 }],
   "downgrade-check-time": ["--downgrade-check-time=9s", { downgradeCheckIntervalMs: 9000 }],
   "wait-cluster-ready-timeout": ["--wait-cluster-ready-timeout=9s", {}],
+
+  "backup-url": backupRow("", {}),
+  "backup-recipient": backupRow(`--backup-recipient=${recipient}`, { recipients: [recipient] }),
+  "backup-interval": backupRow("--backup-interval=9s", { intervalMs: 9000 }),
+  "backup-snapshot-interval": backupRow("--backup-snapshot-interval=1d", { snapshotIntervalMs: 86_400_000 }),
+  "backup-retention": backupRow("--backup-retention=0", { retentionMs: 0 }),
+  "backup-log-bytes": backupRow("--backup-log-bytes=70000", { logBytesMax: 70_000 }),
 
   "force-new-cluster": ["--force-new-cluster", { forceNewCluster: true }],
   "unsafe-no-fsync": ["--unsafe-no-fsync", { unsafeNoFsync: true }],
