@@ -1,6 +1,9 @@
 /** Runs the `doctor` checks on the facts gathered from a cluster, and collects their findings and the checks that were skipped. */
+import type { BackupState } from "../../../proto/gen/litecd/backup.js";
 import type { ConnectedCluster } from "../connected-cluster.js";
 import { autoMaintenanceChecks } from "./auto-maintenance-checks.js";
+import { backupChecks } from "./backup-checks.js";
+import { formatAge, formatSpan, toTimestamp } from "./backup-status.js";
 import { findWithoutLogin } from "./diagnosis-without-login.js";
 import { resourceChecks } from "./disk-network-clock-certificate-checks.js";
 import type { Facts, Finding, SkippedCheck } from "./facts-and-findings.js";
@@ -19,6 +22,7 @@ export const checks = [
   peerCertificateCheck,
   ...trustChecks,
   ...autoMaintenanceChecks,
+  ...backupChecks,
 ];
 
 export type Named<T> = T & { readonly name: string };
@@ -31,6 +35,16 @@ export interface Diagnosis {
   readonly memberCount: number;
   /** True if the diagnosis is inconclusive: a check that needs only the gRPC API was skipped, so the cluster cannot be declared healthy. */
   readonly isOpen: boolean;
+  /** The newest write that can be restored from the continuous backup, if there is one. */
+  readonly backup?: SafeWrite | undefined;
+}
+
+interface SafeWrite {
+  readonly revision: bigint;
+  /** RFC 3339, or null if unknown. */
+  readonly time: string | null;
+  readonly lagMs: bigint;
+  readonly sentence: string;
 }
 
 /** Gathers facts and runs all checks. Throws OperationError if no endpoint returns the member list. */
@@ -66,5 +80,17 @@ export function diagnose(facts: Facts): Diagnosis {
     unseen: outcomes.flatMap(({ name, unseen }) => unseen.map((one) => ({ name, ...one }))),
     memberCount: facts.members.length,
     isOpen: outcomes.some(({ needs, unseen }) => needs === "api" && unseen.length > 0),
+    backup: facts.backup?.kind === "known" ? findSafeWrite(facts.backup.value.state, facts.nowMs) : undefined,
   };
+}
+
+function findSafeWrite(
+  { safeRevision: revision, safeTimeMs, lagMs }: BackupState,
+  nowMs: number,
+): SafeWrite | undefined {
+  if (revision === 0n) return undefined;
+  const time = toTimestamp(safeTimeMs);
+  const age = time === null ? "" : `, written ${formatAge(safeTimeMs, nowMs)}`;
+  const sentence = `The newest write in the backup is revision ${revision}${age}; the lag is ${formatSpan(Number(lagMs))}.`;
+  return { revision, time, lagMs, sentence };
 }

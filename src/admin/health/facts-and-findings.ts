@@ -2,6 +2,7 @@
  * The data types of `doctor`. Facts are the data collected from a cluster. Findings are the problems that the checks derive from the facts.
  */
 import type { HashKVResponse, StatusResponse } from "../../../proto/gen/etcd/rpc.js";
+import type { BackupState } from "../../../proto/gen/litecd/backup.js";
 import type { TrustStatusResponse } from "../../../proto/gen/litecd/trust.js";
 import type { PrefixSize } from "../keys/history-size.js";
 import type { Certificate } from "../members/certificates.js";
@@ -48,6 +49,14 @@ export interface Facts {
   readonly isManaged?: boolean;
   /** The CAs and issued certificates of a managed cluster. Only root may read them. */
   readonly trust?: Fetched<TrustStatusResponse>;
+  /** Absent if there is no sign of a continuous backup. Only root may read it. */
+  readonly backup?: Fetched<BackupFacts>;
+}
+
+export interface BackupFacts {
+  readonly state: BackupState;
+  /** Set if the state lacks the results of listing the object store and of comparing the members' settings. */
+  readonly whyUnchecked?: string;
 }
 
 export interface SeparateStores {

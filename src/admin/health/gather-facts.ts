@@ -20,6 +20,7 @@ import {
   tryFetch,
 } from "../members/member-reachability.js";
 import { Metrics } from "../members/parse-metrics.js";
+import { fetchBackup } from "./backup-checks.js";
 import { highestCommitIndex, highQuotaUsage, isResponding } from "./check-support.js";
 import {
   type Facts,
@@ -70,6 +71,8 @@ async function gatherFrom(probe: Probe, survey: Survey, separateStores: readonly
   const { members, clusters, unreachableEndpoints } = survey;
   const first = await Promise.all(members.map((surveyed) => probeMember(probe, surveyed)));
   const quorumEndpoint = first.find(({ read }) => read.kind === "known")?.endpoint;
+  // The listing of a backup can be slow, so it runs during the other requests.
+  const backup = fetchBackup(probe, first, quorumEndpoint);
   const writes =
     quorumEndpoint === undefined
       ? unknown("there is no quorum")
@@ -99,6 +102,7 @@ async function gatherFrom(probe: Probe, survey: Survey, separateStores: readonly
     keys: isMany && callOptions !== undefined ? await tryFetch(countKeys(cluster, callOptions)) : undefined,
     ownCertificate: ownCertificate(cluster.web(cluster.endpoints[0] ?? "")),
     ...(await fetchTrust(probe, first, quorumEndpoint)),
+    ...(await backup),
   };
 }
 

@@ -20,7 +20,7 @@ export default class Doctor extends BaseCommand<typeof Doctor> {
   static override summary = "Checks the cluster for problems and suggests fixes";
   static override description =
     `Checks for common problems: quorum and leader; unreachable, lagging or inconsistent members; alarms; space; uncompacted history;
-accumulating leases; versions; URLs; certificates; clocks; slow disks and networks.
+accumulating leases; versions; URLs; certificates; clocks; slow disks and networks; continuous backup.
 Queries each member's API and /metrics at its advertised URLs, and changes no data. To measure disk latency, it writes no-op log
 entries for one second. To compare data, each member in turn reads all its keys. If space is low, it reads all values to see what
 takes space. Skipped checks are listed. With authentication enabled, a full check needs the root role. Without a quorum, login
@@ -28,7 +28,7 @@ fails and only /metrics is read, so list every member in --endpoints.
 The exit code is 0 if the cluster is healthy, 1 if something needs attention, and 2 or more if its health could not be determined.
 -w json prints {"well": boolean, "members": number, "findings": [{"name", "level": "critical" or "warning", "member", "what",
 "meaning", "help"}], "unseen": [{"name", "member", "why"}]}. Check names are stable. "member" is omitted for cluster-wide entries,
-and "members" is 0 if the number is unknown.`;
+and "members" is 0 if the number is unknown. With a continuous backup, there is also "backup": {"safe_revision", "safe_time", "lag_ms"}.`;
   static override category = "cluster";
   static override isDestructive = false;
   static override examples = ["litectl doctor", "litectl doctor -w json | jq -r '.findings[].name'"];
@@ -87,7 +87,7 @@ export function diagnosisExitCode({ findings, isOpen }: Diagnosis): 0 | 1 | 2 {
 }
 
 export function toReport(diagnosis: Diagnosis): ResultOf<"report"> {
-  const { findings, unseen, memberCount } = diagnosis;
+  const { findings, unseen, memberCount, backup } = diagnosis;
   const data: ReportData = {
     well: diagnosisExitCode(diagnosis) === 0,
     members: memberCount,
@@ -95,6 +95,7 @@ export function toReport(diagnosis: Diagnosis): ResultOf<"report"> {
       return { name, level, member, what, meaning, help };
     }),
     unseen: unseen.map(({ name, member, why }) => ({ name, member, why })),
+    backup: backup && { safe_revision: backup.revision, safe_time: backup.time, lag_ms: backup.lagMs },
   };
   const rows = findings.map(({ level, name, member = "", what }) => [level, name, member, what]);
   return {
@@ -132,9 +133,8 @@ function formatDiagnosis(diagnosis: Diagnosis, paint: Paint): string {
     return `${head}\n${lines.join("\n")}\n`;
   });
   const unseen = skippedCheckLines(diagnosis.unseen).map((line) => paint("dim", line));
-  return [...found, ...(unseen.length === 0 ? [] : [`${unseen.join("\n")}\n`]), `${summary(diagnosis, paint)}\n`].join(
-    "",
-  );
+  const backup = diagnosis.backup === undefined ? [] : [paint(undefined, diagnosis.backup.sentence)];
+  return [...found, ...[...unseen, ...backup, summary(diagnosis, paint)].map((line) => `${line}\n`)].join("");
 }
 
 /** Lists the skipped checks, one line per reason. */

@@ -5,6 +5,7 @@ import { checks, diagnose } from "../../../src/admin/health/diagnosis.js";
 import { type Facts, known, type MemberFacts, unknown } from "../../../src/admin/health/facts-and-findings.js";
 import { diagnosisExitCode, styledText, toReport } from "../../../src/cli/commands/doctor.js";
 import {
+  backedUp,
   cluster,
   dayMs,
   hash,
@@ -261,6 +262,35 @@ const unhealthyCases: readonly (readonly [check: string, facts: Facts, findings:
     cluster([maintained(1, { dbSizeInUse: 900_000_000n }, 500_000_000), maintained(2), maintained(3)]),
     ["warning member-too-small: m1 holds 900 MB, but its disk and flags allow only 500 MB"],
   ],
+  [
+    "backup-stopped",
+    backedUp({ url: "", configuredMembers: ["m2", "m3"] }),
+    [
+      "critical backup-stopped: The backup has stopped, because the leader has no --backup-url; it is set only on m2 and m3",
+    ],
+  ],
+  [
+    "backup-behind",
+    backedUp({ lagMs: 33_000n }),
+    ["warning backup-behind: The backup is 33s behind, more than the limit of 32s"],
+  ],
+  [
+    "backup-behind",
+    backedUp({ lagMs: 3_600_000n, failing: true, lastError: "access denied" }),
+    [
+      "critical backup-behind: The backup is 1h0m0s behind, more than the limit of 32s; the backup is failing: access denied",
+    ],
+  ],
+  [
+    "backup-behind",
+    backedUp({ safeIndex: 0n, uploadingSnapshot: true }),
+    ["warning backup-behind: Nothing can be restored from the backup yet; a snapshot is being uploaded"],
+  ],
+  [
+    "backup-problem",
+    backedUp({ problems: [{ message: "v1/a/log/b is missing" }, { message: "an old gap", resolved: true }] }),
+    ["warning backup-problem: v1/a/log/b is missing"],
+  ],
 ];
 
 /** Returns a member that was behind, and reached the index `applied` one second later. */
@@ -289,6 +319,9 @@ describe("the checks", () => {
   it.each([
     ["one member", cluster([member(1)])],
     ["three members", cluster(three)],
+    ["no backup", backedUp({ url: "", safeIndex: 0n })],
+    ["a backup that has recovered from an error", backedUp({ lastError: "access denied" })],
+    ["a lag within a long backup interval", backedUp({ lagMs: 590_000n, intervalMs: 600_000n })],
     ["a one-day certificate with half a day left", certified(0.5, 1)],
     ["a one-year certificate with 31 days left", certified(31, 365)],
     ["a small database with much free space", withStatus({ dbSize: 99_000_000n, dbSizeInUse: 1_000n })],

@@ -1,5 +1,6 @@
 /** Builders of synthetic cluster facts for the tests of `doctor`. Everything is healthy unless a test overrides it. */
 import { type DeepPartial, HashKVResponse, StatusResponse } from "../../../proto/gen/etcd/rpc.js";
+import { BackupState } from "../../../proto/gen/litecd/backup.js";
 import { TrustStatusResponse } from "../../../proto/gen/litecd/trust.js";
 import { type Facts, known, type MemberFacts, unknown } from "../../../src/admin/health/facts-and-findings.js";
 import { Metrics } from "../../../src/admin/members/parse-metrics.js";
@@ -84,6 +85,19 @@ export function cluster(members: readonly MemberFacts[], change: Partial<Facts> 
 /** Returns the facts of a cluster created with `litecd init`. */
 export function managed(members: readonly MemberFacts[], trust: DeepPartial<TrustStatusResponse> = {}): Facts {
   return cluster(members, { isManaged: true, trust: known(TrustStatusResponse.fromPartial(trust)) });
+}
+
+/** Returns the status of a backup that has caught up. */
+export function backupState(change: DeepPartial<BackupState> = {}): BackupState {
+  const safe = { safeIndex: 500n, safeRevision: 100n, safeTimeMs: BigInt(nowMs - 90_000) };
+  const settings = { url: "s3://bucket/prod", encrypted: true, timeline: "00112233aabbccdd", intervalMs: 2000n };
+  const snapshotTimeMs = BigInt(nowMs - 3_600_000);
+  return BackupState.fromPartial({ ...settings, ...safe, revision: 100n, snapshotTimeMs, ...change });
+}
+
+/** Returns the facts of a single member with a continuous backup. */
+export function backedUp(change: DeepPartial<BackupState> = {}): Facts {
+  return cluster([member(1)], { backup: known({ state: backupState(change) }) });
 }
 
 /** Returns the line with which a member's metrics report a rejected certificate. */

@@ -1,0 +1,98 @@
+/** The `doctor` checks of continuous backup. They report nothing for a cluster without one. */
+import type { BackupState } from "../../../proto/gen/litecd/backup.js";
+import { type Probe, tryFetch } from "../members/member-reachability.js";
+import { type BackupFault, fetchBackupState, findBackupFaults } from "./backup-status.js";
+import { type Check, found, noFindings } from "./check-support.js";
+import { type Facts, type Finding, known, type MemberFacts, unknown } from "./facts-and-findings.js";
+
+/** `endpoint` is that of a member with a quorum. If the listing of the object store takes too long, uses the status without it. */
+export async function fetchBackup(
+  { cluster, timeoutMs }: Probe,
+  members: readonly Pick<MemberFacts, "metrics">[],
+  endpoint: string | undefined,
+): Promise<Pick<Facts, "backup">> {
+  const fetchState = async (check: boolean) => {
+    if (endpoint === undefined) return unknown("there is no quorum");
+    return await tryFetch(fetchBackupState(cluster.client.raw, check, cluster.at(endpoint, { timeoutMs })));
+  };
+  const quick = await fetchState(false);
+  if (quick.kind === "unknown") return members.some(hasBackupUrl) ? { backup: quick } : {};
+  if (quick.value === undefined)
+    return members.some(hasBackupUrl) ? { backup: unknown("the member runs a release without continuous backup") } : {};
+  const full = await fetchState(true);
+  if (full.kind === "known") return { backup: known({ state: full.value ?? quick.value }) };
+  if (quick.value.url === "") return members.some(hasBackupUrl) ? { backup: full } : {};
+  return { backup: known({ state: quick.value, whyUnchecked: full.why }) };
+}
+
+/** Metrics need neither a quorum nor the root role. */
+function hasBackupUrl({ metrics }: Pick<MemberFacts, "metrics">): boolean {
+  return metrics.kind === "known" && metrics.value.sum("litecd_backup_lag_seconds") !== undefined;
+}
+
+function withBackup(
+  evaluate: (faults: readonly BackupFault[], state: BackupState) => readonly Finding[],
+): Check["run"] {
+  return ({ backup }) => {
+    if (backup === undefined) return noFindings;
+    if (backup.kind === "unknown") return { findings: [], unseen: [{ why: backup.why }] };
+    const { state } = backup.value;
+    return found(...evaluate(findBackupFaults(state), state));
+  };
+}
+
+/** Returns the messages of the faults of these kinds. */
+function messagesOf(faults: readonly BackupFault[], ...kinds: readonly BackupFault["kind"][]): readonly string[] {
+  return faults.filter(({ kind }) => kinds.includes(kind)).map(({ message }) => message);
+}
+
+/** Capitalizes a clause, unless it starts with a name from the server, such as that of an object. */
+function toSentence(clause: string): string {
+  return clause.replace(/^[a-z](?=[a-z]* )/, (letter) => letter.toUpperCase()).replace(/\.$/, "");
+}
+
+function stopped(faults: readonly BackupFault[]): readonly Finding[] {
+  return messagesOf(faults, "stopped").map((message) => ({
+    level: "critical",
+    what: toSentence(message),
+    meaning: "Only the leader uploads, so new writes are not backed up.",
+    help: "Restart the other members with the same --backup-url, one at a time.",
+  }));
+}
+
+/** The lag, beyond the upload interval, at which a backup that is behind becomes critical. */
+const criticalLagMs = 15 * 60_000;
+
+function behind(faults: readonly BackupFault[], state: BackupState): readonly Finding[] {
+  const messages = messagesOf(faults, "empty", "behind", "failing");
+  if (messages.length === 0) return [];
+  return [
+    {
+      level: state.lagMs - state.intervalMs > criticalLagMs ? "critical" : "warning",
+      what: toSentence(messages.join("; ")),
+      meaning: "Writes that are not in the backup would be lost with the cluster. The cluster itself is not affected.",
+      help: `Run 'litectl backup status', and check that the leader can write to ${state.url}.`,
+    },
+  ];
+}
+
+function problems(faults: readonly BackupFault[]): readonly Finding[] {
+  return messagesOf(faults, "problem").map((message) => ({
+    level: "warning",
+    what: toSentence(message),
+    meaning: "Some points in time may be missing from the backup, now or after a leader change.",
+    help: "Run 'litectl backup status' for details, and 'litectl backup list URL' to see what can be restored.",
+  }));
+}
+
+const problemCheck: Check["run"] = (facts) => {
+  const outcome = withBackup(problems)(facts);
+  const why = facts.backup?.kind === "known" ? facts.backup.value.whyUnchecked : undefined;
+  return why === undefined ? outcome : { ...outcome, unseen: [{ why: `listing the backup: ${why}` }] };
+};
+
+export const backupChecks: readonly Check[] = [
+  { name: "backup-stopped", needs: "more", run: withBackup(stopped) },
+  { name: "backup-behind", needs: "more", run: withBackup(behind) },
+  { name: "backup-problem", needs: "more", run: problemCheck },
+];

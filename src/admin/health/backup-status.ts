@@ -1,0 +1,74 @@
+/** Fetches and assesses the status of continuous backup, for `backup status` and `doctor`. */
+import { BackupState } from "../../../proto/gen/litecd/backup.js";
+import { Code } from "../../../proto/status.js";
+import { formatDuration } from "../../base/go-formats.js";
+import { type CallOptions, isEtcdError, type RawClient } from "../../client/index.js";
+import { listed } from "./check-support.js";
+
+/** Resolves to undefined if the server has no continuous backup: it is etcd or an earlier release of litecd. */
+export async function fetchBackupState(
+  { backup }: RawClient,
+  check: boolean,
+  options: CallOptions,
+): Promise<BackupState | undefined> {
+  if (backup === undefined) throw new TypeError("this client has no Backup service");
+  try {
+    return (await backup.backupStatus({ check }, options)).state ?? BackupState.create();
+  } catch (error) {
+    if (isEtcdError(error) && error.grpcStatus === Code.UNIMPLEMENTED) return undefined;
+    throw error;
+  }
+}
+
+/** A reason why the backup is not healthy. */
+export interface BackupFault {
+  /** "off": no member has a backup URL. "stopped": only followers have one. "empty": nothing can be restored yet. */
+  readonly kind: "off" | "stopped" | "empty" | "behind" | "failing" | "problem";
+  /** A clause that can contain text from the server. */
+  readonly message: string;
+}
+
+/** How much longer than the upload interval a healthy backup may lag. */
+const lagToleranceMs = 30_000;
+
+/** Returns an empty list if the backup is healthy. */
+export function findBackupFaults(
+  state: BackupState,
+  lagMsMax = lagToleranceMs + Number(state.intervalMs),
+): readonly BackupFault[] {
+  if (state.url === "") {
+    const { configuredMembers: others } = state;
+    if (others.length === 0) return [{ kind: "off", message: "continuous backup is not configured" }];
+    const message = `the backup has stopped, because the leader has no --backup-url; it is set only on ${listed(others)}`;
+    return [{ kind: "stopped", message }];
+  }
+  const faults: BackupFault[] = [];
+  if (state.safeIndex === 0n) {
+    const reason = state.uploadingSnapshot ? "; a snapshot is being uploaded" : "";
+    faults.push({ kind: "empty", message: `nothing can be restored from the backup yet${reason}` });
+  } else if (state.lagMs > lagMsMax) {
+    const message = `the backup is ${formatSpan(Number(state.lagMs))} behind, more than the limit of ${formatSpan(lagMsMax)}`;
+    faults.push({ kind: "behind", message });
+  }
+  if (state.failing)
+    faults.push({ kind: "failing", message: `the backup is failing: ${state.lastError || "see the leader's log"}` });
+  for (const { message, resolved } of state.problems) if (!resolved) faults.push({ kind: "problem", message });
+  return faults;
+}
+
+/** Formats a period in Go's syntax, rounded to a precision that suits its length: "250ms", "2.5s", "3m20s". */
+export function formatSpan(ms: number): string {
+  const stepMs = ms < 1000 ? 1 : ms < 60_000 ? 100 : 1000;
+  return formatDuration(BigInt(Math.round(ms / stepMs) * stepMs) * 1_000_000n);
+}
+
+/** Formats the age of a server's timestamp. A timestamp in the future, from a clock that is ahead, counts as now. */
+export function formatAge(timeMs: bigint, nowMs: number): string {
+  return `${formatSpan(Math.max(0, nowMs - Number(timeMs)))} ago`;
+}
+
+/** Converts a time of the status to RFC 3339. Returns null for 0, which means unknown, and for a time that a Date cannot hold. */
+export function toTimestamp(timeMs: bigint): string | null {
+  const time = new Date(Number(timeMs));
+  return timeMs <= 0n || Number.isNaN(time.getTime()) ? null : time.toISOString();
+}

@@ -1,0 +1,56 @@
+/** How `doctor` fetches and shows the status of continuous backup. checks.test.ts covers the findings. */
+import { describe, expect, it } from "vitest";
+import type { BackupState } from "../../../proto/gen/litecd/backup.js";
+import { fetchBackup } from "../../../src/admin/health/backup-checks.js";
+import { diagnose } from "../../../src/admin/health/diagnosis.js";
+import type { Probe } from "../../../src/admin/members/member-reachability.js";
+import { diagnosisExitCode, toReport } from "../../../src/cli/commands/doctor.js";
+import { backedUp, backupState, cluster, member, metrics } from "./fake-facts.js";
+
+const plain = member(1);
+const configured = member(1, { metrics: metrics("litecd_backup_lag_seconds 0") });
+
+/** Diagnoses one member that responds to the call without a check with `quick`, and to the call with a check with `full`. */
+async function examine(one: typeof plain, quick: BackupState | Error, full = quick) {
+  const backupStatus = async ({ check }: { readonly check: boolean }) => {
+    const state = check ? full : quick;
+    if (state instanceof Error) throw state;
+    return { state };
+  };
+  const probe = { cluster: { client: { raw: { backup: { backupStatus } } }, at: () => ({}) }, timeoutMs: 1 };
+  const diagnosis = diagnose(cluster([one], await fetchBackup(probe as unknown as Probe, [one], one.endpoint)));
+  const skipped = diagnosis.unseen.filter(({ name }) => name.startsWith("backup-"));
+  return { exitCode: diagnosisExitCode(diagnosis), found: diagnosis.findings.map(({ name }) => name), skipped };
+}
+
+describe("doctor", () => {
+  it("shows the age of the newest safe write", () => {
+    const { text, data } = toReport(diagnose(backedUp({ lagMs: 1250n })));
+    expect(text).toContain("The newest write in the backup is revision 100, written 1m30s ago; the lag is 1.3s.\n");
+    expect(data["backup"]).toEqual({ safe_revision: 100n, safe_time: "2026-06-01T11:58:30.000Z", lag_ms: 1250n });
+  });
+
+  it("reports the problems that the listing finds", async () => {
+    const full = backupState({ problems: [{ message: "an object is missing" }] });
+    expect(await examine(configured, backupState(), full)).toEqual({
+      exitCode: 1,
+      found: ["backup-problem"],
+      skipped: [],
+    });
+  });
+
+  it("skips only the listing if it times out", async () => {
+    const skipped = [{ name: "backup-problem", why: "listing the backup: timed out" }];
+    const timeout = new Error("timed out");
+    expect(await examine(configured, backupState(), timeout)).toEqual({ exitCode: 0, found: [], skipped });
+    expect(await examine(configured, backupState({ failing: true }), timeout)).toMatchObject({
+      found: ["backup-behind"],
+    });
+  });
+
+  it("mentions a denied call only if a member has a backup URL", async () => {
+    const denied = new Error("permission denied");
+    expect(await examine(plain, denied)).toEqual({ exitCode: 0, found: [], skipped: [] });
+    expect(await examine(configured, denied)).toMatchObject({ exitCode: 0, found: [], skipped: { length: 3 } });
+  });
+});
