@@ -190,3 +190,24 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} and member {{ $labels.Remote }} cannot connect because of a certificate: {{ $labels.reason }}"
           description: Run litectl doctor to find out which member has the wrong certificate or CA file.
+
+      # Only members with --backup-url export these metrics. A member without a leader cannot learn how far the backup reaches.
+      - alert: LitecdBackupBehind
+        expr: litecd_backup_lag_seconds > 300 and etcd_server_has_leader == 1
+        for: 5m
+        labels:
+          severity: critical
+        annotations:
+          summary: "The backup is {{ $value | humanizeDuration }} behind {{ $labels.instance }}"
+          description: Newer writes would be lost with the cluster. Run litectl backup status to see the cause.
+
+      # increase() misses a gap that a member finds before its first scrape.
+      - alert: LitecdBackupGap
+        expr: |
+          increase(litecd_backup_gaps_total[1h]) > 0
+            or (litecd_backup_gaps_total > 0 and time() - process_start_time_seconds < 3600)
+        labels:
+          severity: warning
+        annotations:
+          summary: "{{ $labels.instance }} found a gap in the backup"
+          description: Points within the gap cannot be restored. Run litectl backup status and litectl backup list.

@@ -60,6 +60,11 @@ describe.skipIf(!hasHelm)("the Helm chart", () => {
     expect(() => render(values)).toThrow(message);
   });
 
+  it("passes backup credentials from a Secret", () => {
+    const envFrom = [{ secretRef: { name: "litecd-backup" } }];
+    expect(findStatefulSet(render({ envFrom })).template.spec?.containers[0]?.envFrom).toEqual(envFrom);
+  });
+
   it("refuses a release name that is not a DNS label", () => {
     expect(() => render({}, "my.store")).toThrow("the release name is used in DNS names");
   });

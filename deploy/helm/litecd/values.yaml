@@ -23,6 +23,8 @@ tls:
 
 # More environment variables, such as ETCD_ELECTION_TIMEOUT: 2000. "litecd --help" lists the settings.
 env: {}
+# Secrets or ConfigMaps with more variables, such as the AWS_* credentials for ETCD_BACKUP_URL: [{secretRef: {name: litecd-backup}}].
+envFrom: []
 
 # Kubernetes does not allow changes to these after the installation.
 storage:

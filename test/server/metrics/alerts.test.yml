@@ -178,3 +178,41 @@ tests:
             exp_annotations:
               summary: a uses 90% of its quota
               description: At 100%, the cluster rejects writes. Delete keys, compact and defragment, or raise --quota-backend-bytes.
+  - name: the backup falls behind and catches up, and a member without a leader is ignored
+    interval: 1m
+    input_series:
+      - { series: 'litecd_backup_lag_seconds{instance="a"}', values: "0+60x15 0x10" }
+      - { series: 'etcd_server_has_leader{instance="a"}', values: "1x26" }
+      - { series: 'litecd_backup_lag_seconds{instance="b"}', values: "0+60x26" }
+      - { series: 'etcd_server_has_leader{instance="b"}', values: "0x26" }
+    alert_rule_test:
+      - { eval_time: 10m, alertname: LitecdBackupBehind, exp_alerts: [] }
+      - eval_time: 12m
+        alertname: LitecdBackupBehind
+        exp_alerts:
+          - exp_labels: { severity: critical, instance: a }
+            exp_annotations:
+              summary: The backup is 12m 0s behind a
+              description: Newer writes would be lost with the cluster. Run litectl backup status to see the cause.
+      - { eval_time: 17m, alertname: LitecdBackupBehind, exp_alerts: [] }
+  - name: a gap in the backup is reported for an hour, even if it was found before the first scrape
+    interval: 1m
+    input_series:
+      - { series: 'litecd_backup_gaps_total{instance="a"}', values: "0x10 1x80" }
+      - { series: 'process_start_time_seconds{instance="a"}', values: "-9000x91" }
+      - { series: 'litecd_backup_gaps_total{instance="b"}', values: "_x10 1x80" }
+      - { series: 'process_start_time_seconds{instance="b"}', values: "_x10 590x80" }
+    alert_rule_test:
+      - { eval_time: 9m, alertname: LitecdBackupGap, exp_alerts: [] }
+      - eval_time: 30m
+        alertname: LitecdBackupGap
+        exp_alerts:
+          - exp_labels: { severity: warning, instance: a }
+            exp_annotations:
+              summary: a found a gap in the backup
+              description: Points within the gap cannot be restored. Run litectl backup status and litectl backup list.
+          - exp_labels: { severity: warning, instance: b }
+            exp_annotations:
+              summary: b found a gap in the backup
+              description: Points within the gap cannot be restored. Run litectl backup status and litectl backup list.
+      - { eval_time: 80m, alertname: LitecdBackupGap, exp_alerts: [] }

@@ -10,6 +10,7 @@ import { fileURLToPath } from "node:url";
 import { afterAll, beforeAll, describe, expect, it } from "vitest";
 import { parse } from "yaml";
 import { observePeers } from "../../../src/server/member/metrics.js";
+import { addBackupMetrics } from "../../../src/serving/metrics/backup.js";
 import { createMetrics } from "../../../src/serving/metrics/definitions.js";
 import { renderMetrics } from "../../../src/serving/metrics/prometheus-text.js";
 import { litecd, Member } from "../../support/member.js";
@@ -112,6 +113,9 @@ describe("dashboard and rules", () => {
     metrics.certificateExpirySeconds.labels({ use: "peer" }).set(1);
     metrics.certificateLifetimeSeconds.labels({ use: "peer" }).set(1);
     metrics.peerCertificateRejected.labels({ Remote: "2", direction: "dial", reason: "host" }).set(1);
+    // Only a member with --backup-url has backup metrics.
+    expect([...shapes.keys()].filter((name) => name.startsWith("litecd_backup_"))).toEqual([]);
+    addBackupMetrics(metrics);
     const linked = parseScrape(await renderMetrics(metrics.all())).shapes;
     const used = new Set([...panelQueries, ...alerts().map(({ expr }) => expr)].flatMap(metricsIn));
     const has = (name: string): boolean => shapes.has(name) || linked.has(name);
