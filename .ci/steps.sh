@@ -3,7 +3,7 @@ set -euo pipefail
 cd "$(dirname "$0")/.."
 export CI=true
 cache=${XDG_CACHE_HOME:-$HOME/.cache}/litecd
-export PATH=$PATH:$cache/powershell/bin:$cache/helm/bin:$cache/compose/bin:$cache/kubernetes/bin
+export PATH=$PATH:$cache/powershell/bin:$cache/helm/bin:$cache/compose/bin:$cache/kubernetes/bin:$cache/garage/bin:$cache/minio/bin
 scratch=$(mktemp -d)
 mkdir "$scratch/reports"
 touch "$scratch/times" "$scratch/failures"

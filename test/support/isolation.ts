@@ -1,6 +1,6 @@
 /** Keeps the developer's own settings away from tests, which could otherwise fail or reach a real cluster. */
 
-const productSetting = /^(?:ETCD|ETCDCTL|ETCDUTL|LITECTL)_|^LITECD_TLS_/;
+const productSetting = /^(?:AWS|ETCD|ETCDCTL|ETCDUTL|LITECTL)_|^LITECD_TLS_/;
 const proxySetting = /^(?:https?|all|grpc)_proxy$/i;
 
 /** Modifies `env` in place. Contexts and shell history are stored in `directory`, which need not exist. */

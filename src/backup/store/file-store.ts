@@ -7,7 +7,7 @@ import { promisify } from "node:util";
 import { syncHandle } from "../../base/disk-sync.js";
 import { errorCode } from "../../base/error-values.js";
 import { DiskGate } from "./disk-gate.js";
-import { assertFolderName, assertObjectName } from "./object-names.js";
+import { afterWithin, assertFolderName, assertObjectName } from "./object-names.js";
 import { AttemptError, defaultStallMs, Retries } from "./retry.js";
 import type { ListOptions, ObjectStore, StoredObject, StoreOptions, UploadOptions } from "./types.js";
 import type { FileLocation } from "./url.js";
@@ -36,13 +36,12 @@ export class FileStore implements ObjectStore {
     this.#gate = new DiskGate(options.stallMs ?? defaultStallMs);
   }
 
-  async *list(folder: string, { after = "", signal }: ListOptions): AsyncIterable<StoredObject> {
+  async *list(folder: string, { after, signal }: ListOptions): AsyncIterable<StoredObject> {
     assertFolderName(folder);
     const retries = this.#retries("list", folder, signal);
     const all = await retries.run(() => this.#readNames(folder, signal));
-    const isInside = after.startsWith(folder);
-    if (!isInside && after > folder) return;
-    const afterFile = isInside ? after.slice(folder.length) : "";
+    const afterFile = afterWithin(folder, after);
+    if (afterFile === undefined) return;
     const files = all.filter((file) => file > afterFile && !temporaryName.test(file)).sort();
     for (let at = 0; at < files.length; at += statsPerCall) {
       const batch = files.slice(at, at + statsPerCall);

@@ -6,5 +6,5 @@ import { parseStoreUrl } from "./url.js";
 export async function openStore(url: string, options: StoreOptions): Promise<ObjectStore> {
   const location = parseStoreUrl(url);
   if (location.kind === "file") return new (await import("./file-store.js")).FileStore(location, options);
-  throw new Error("s3:// URLs are not supported yet");
+  return await (await import("./s3-store.js")).openS3Store(location, options);
 }

@@ -1,0 +1,175 @@
+/**
+ * One HTTP request with a timeout on every wait. It uses node:http rather than fetch, which offers no control over DNS lookups or CAs and
+ * does not report the progress of an upload.
+ */
+import { promises as dns, type LookupAddress } from "node:dns";
+import * as http from "node:http";
+import * as https from "node:https";
+import type { LookupFunction } from "node:net";
+import { onAbort } from "../../base/abort.js";
+import { errorCode, errorMessage, toError } from "../../base/error-values.js";
+import { AttemptError } from "./retry.js";
+
+export interface HttpRequest {
+  readonly method: string;
+  readonly url: URL;
+  readonly headers: Readonly<Record<string, string>>;
+  /** Each block that the socket accepts counts as progress. */
+  readonly blocks: readonly Uint8Array[];
+}
+
+export interface HttpResponse {
+  readonly status: number;
+  header(name: string): string | undefined;
+  /** The caller must iterate over the body, which releases the connection. */
+  readonly body: AsyncIterable<Uint8Array>;
+}
+
+/** Idle connections are closed before a load balancer or NAT gateway is likely to drop them silently. */
+const idleMs = 15_000;
+
+export class HttpConnections {
+  readonly #agent: http.Agent;
+  readonly #send: typeof http.request;
+  readonly #ca: { readonly ca?: string };
+  readonly #stallMs: number;
+
+  constructor(url: URL, ca: string | undefined, stallMs: number) {
+    const { Agent, request } = url.protocol === "https:" ? https : http;
+    this.#agent = new Agent({ keepAlive: true, timeout: idleMs });
+    this.#send = request;
+    this.#ca = ca === undefined ? {} : { ca };
+    this.#stallMs = stallMs;
+  }
+
+  /** Resolves when the response's headers arrive. Rejects, as does the body, with an {@link AttemptError} or the signal's reason. */
+  async exchange({ method, url, headers, blocks }: HttpRequest, signal: AbortSignal): Promise<HttpResponse> {
+    signal.throwIfAborted();
+    const request = this.#send(url, { method, headers, agent: this.#agent, lookup: sharedLookup, ...this.#ca });
+    const watchdog = new Watchdog(url.host, this.#stallMs, signal, () => request.destroy());
+    const responded = new Promise<http.IncomingMessage>((resolve, reject) => {
+      request.on("response", (message) => resolve(message.on("error", () => {})));
+      request.on("error", reject);
+    });
+    // A server may reject a request before it has read the body. The rest is then not sent.
+    let isSending = true;
+    let isSent = false;
+    const write = (index: number): void => {
+      const block = blocks[index];
+      if (block === undefined || index === blocks.length - 1) {
+        isSent = true;
+        request.end(block);
+        return;
+      }
+      request.write(block, (error) => {
+        watchdog.recordProgress();
+        if (isSending && !error) write(index + 1);
+      });
+    };
+    write(0);
+    const message = await watchdog.wait(responded).finally(() => {
+      isSending = false;
+    });
+    const body = async function* (): AsyncIterable<Uint8Array> {
+      const chunks: AsyncIterator<Uint8Array> = message[Symbol.asyncIterator]();
+      let isComplete = false;
+      try {
+        while (!isComplete) {
+          const next = await watchdog.wait(chunks.next());
+          if (next.done === true) isComplete = true;
+          else yield next.value;
+        }
+      } finally {
+        if (!isComplete || !isSent) request.destroy();
+      }
+    };
+    return { status: message.statusCode ?? 0, header: (name) => message.headers[name]?.toString(), body: body() };
+  }
+
+  close(): void {
+    for (const sockets of Object.values(this.#agent.freeSockets)) {
+      for (const socket of [...(sockets ?? [])]) socket.destroy();
+    }
+  }
+}
+
+/** Ends a wait on an abort, a stall or a network error. No timer runs between waits, so a slow consumer is not a stall. */
+class Watchdog {
+  readonly #host: string;
+  readonly #stallMs: number;
+  readonly #signal: AbortSignal;
+  readonly #cancel: () => void;
+  #timer: NodeJS.Timeout | undefined;
+
+  constructor(host: string, stallMs: number, signal: AbortSignal, cancel: () => void) {
+    this.#host = host;
+    this.#stallMs = stallMs;
+    this.#signal = signal;
+    this.#cancel = cancel;
+  }
+
+  recordProgress(): void {
+    this.#timer?.refresh();
+  }
+
+  async wait<T>(event: Promise<T>): Promise<T> {
+    let unsubscribe = (): void => {};
+    try {
+      return await new Promise<T>((resolve, reject) => {
+        this.#timer = setTimeout(() => {
+          reject(new AttemptError("unavailable", `${this.#host} did not respond within ${this.#stallMs / 1000} s`));
+        }, this.#stallMs);
+        unsubscribe = onAbort(this.#signal, () => reject(this.#signal.reason));
+        event.then(resolve, (error: unknown) => reject(networkError(error, this.#host)));
+      });
+    } catch (error) {
+      this.#cancel();
+      throw error;
+    } finally {
+      clearTimeout(this.#timer);
+      this.#timer = undefined;
+      unsubscribe();
+    }
+  }
+}
+
+const networkProblems: Readonly<Record<string, string>> = {
+  EAI_AGAIN: "the DNS lookup failed",
+  ECONNREFUSED: "connection refused",
+  ECONNRESET: "the connection was closed",
+  EHOSTUNREACH: "no route to host",
+  ENETUNREACH: "network is unreachable",
+  ENOTFOUND: "no such host",
+  EPIPE: "the connection was closed",
+  ETIMEDOUT: "the connection timed out",
+};
+
+/** The original error is dropped, because it may refer to the request and its credentials. */
+function networkError(error: unknown, host: string): AttemptError {
+  const code = errorCode(error);
+  const message = errorMessage(error);
+  if (/CERT|SELF_SIGNED|UNABLE_TO_VERIFY/.test(code)) {
+    const advice = /ALTNAME|EXPIRED|NOT_YET/.test(code) ? "" : "; for a private CA, set AWS_CA_BUNDLE";
+    return new AttemptError("refused", `the certificate of ${host} is not trusted: ${message}${advice}`);
+  }
+  if (/wrong.version.number|packet.length.too.long/i.test(`${code} ${message}`)) {
+    return new AttemptError("refused", `${host} does not use TLS; check the scheme of the endpoint`);
+  }
+  return new AttemptError("unavailable", `${host}: ${networkProblems[code] ?? (message.trim() || code)}`);
+}
+
+const lookups = new Map<string, Promise<LookupAddress[]>>();
+
+/**
+ * A lookup blocks a thread of libuv's pool until the resolver gives up, and cannot be cancelled. All connections to a host share one, so
+ * that retries against a silent DNS server do not occupy more threads.
+ */
+const sharedLookup: LookupFunction = (host, options, callback) => {
+  const lookup = lookups.get(host) ?? dns.lookup(host, { all: true }).finally(() => lookups.delete(host));
+  lookups.set(host, lookup);
+  lookup.then(
+    (found) =>
+      options.all === true ? callback(null, found) : callback(null, found[0]?.address ?? "", found[0]?.family),
+    (error: unknown) => callback(toError(error), ""),
+  );
+};

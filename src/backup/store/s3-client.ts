@@ -1,0 +1,189 @@
+/**
+ * Sends single signed requests to a bucket; aws4fetch computes the signatures. For compatibility with other providers than AWS, every body
+ * has a Content-Length and a real SHA-256, and there is no chunked encoding or checksum trailer.
+ */
+import { createHash } from "node:crypto";
+import { setImmediate } from "node:timers/promises";
+import type * as Aws4Fetch from "aws4fetch";
+import { importOptional } from "../optional-packages.js";
+import { HttpConnections, type HttpResponse } from "./http-exchange.js";
+import { AttemptError, defaultStallMs } from "./retry.js";
+import { type BucketAddress, findBucketAddress } from "./s3-address.js";
+import { type CredentialSource, type Credentials, findCredentials } from "./s3-credentials.js";
+import { entryError, notS3Error, responseError } from "./s3-errors.js";
+import { rootName } from "./s3-xml.js";
+import type { StoreOptions } from "./types.js";
+import type { S3Location } from "./url.js";
+
+export interface Payload {
+  readonly blocks: readonly Uint8Array[];
+  readonly sizeBytes: number;
+  readonly sha256: string;
+}
+
+export interface S3Request {
+  readonly method: "GET" | "HEAD" | "PUT" | "POST" | "DELETE";
+  /** Omitted for a request to the bucket itself. */
+  readonly key?: string;
+  readonly query?: Readonly<Record<string, string>>;
+  readonly headers?: Readonly<Record<string, string>>;
+  readonly payload?: Payload;
+}
+
+export const blockBytes: number = 256 * 1024;
+/** A page of 1000 keys with the maximum length takes less than 2 MiB. */
+const documentBytesMax = 8 * 1024 * 1024;
+const emptyPayload: Payload = { blocks: [], sizeBytes: 0, sha256: createHash("sha256").digest("hex") };
+
+/** Hashes the data in blocks, and lets the event loop run between them. */
+export async function createPayload(chunks: readonly Uint8Array[]): Promise<Payload> {
+  const hash = createHash("sha256");
+  const blocks: Uint8Array[] = [];
+  let sizeBytes = 0;
+  for (const chunk of chunks) {
+    for (let at = 0; at < chunk.length; at += blockBytes) {
+      if (sizeBytes > 0) await setImmediate();
+      const block = chunk.subarray(at, at + blockBytes);
+      hash.update(block);
+      blocks.push(block);
+      sizeBytes += block.length;
+    }
+  }
+  return { blocks, sizeBytes, sha256: hash.digest("hex") };
+}
+
+export async function openS3Client(location: S3Location, options: StoreOptions): Promise<S3Client> {
+  const address = await findBucketAddress(location, options.env);
+  const credentials = await findCredentials(options.env);
+  const { AwsV4Signer } = await importOptional(import("aws4fetch"), "aws4fetch", "an s3:// URL");
+  return new S3Client(address, credentials, AwsV4Signer, options.stallMs ?? defaultStallMs);
+}
+
+/** Methods make one attempt, and reject with an {@link AttemptError} or the signal's reason. */
+export class S3Client {
+  readonly #address: BucketAddress;
+  readonly #host: string;
+  readonly #credentials: CredentialSource;
+  readonly #Signer: typeof Aws4Fetch.AwsV4Signer;
+  readonly #connections: HttpConnections;
+  /** The signer's derived keys, one for each day and secret key. */
+  readonly #signingKeys = new Map<string, ArrayBuffer>();
+
+  constructor(
+    address: BucketAddress,
+    credentials: CredentialSource,
+    Signer: typeof Aws4Fetch.AwsV4Signer,
+    stallMs: number,
+  ) {
+    const url = new URL(address.url);
+    this.#address = address;
+    this.#host = url.host;
+    this.#credentials = credentials;
+    this.#Signer = Signer;
+    this.#connections = new HttpConnections(url, address.ca, stallMs);
+  }
+
+  /** Returns a successful response, whose body the caller must read. */
+  async open(request: S3Request, signal: AbortSignal): Promise<HttpResponse> {
+    const credentials = await this.#credentials.get(false);
+    let response = await this.#exchange(request, credentials, signal);
+    if (response.status < 300) return response;
+    let error = await this.#readError(response, credentials);
+    if ([400, 401, 403].includes(response.status)) {
+      const rotated = await this.#credentials.get(true);
+      if (JSON.stringify(rotated) === JSON.stringify(credentials)) throw error;
+      response = await this.#exchange(request, rotated, signal);
+      if (response.status < 300) return response;
+      error = await this.#readError(response, rotated);
+    }
+    throw error;
+  }
+
+  /** Returns the response's headers and text. An error document is an error even with status 200. */
+  async send(
+    request: S3Request,
+    signal: AbortSignal,
+  ): Promise<Pick<HttpResponse, "header"> & { readonly text: string }> {
+    const response = await this.open(request, signal);
+    const text = await this.#readText(response);
+    if (rootName(text) === "Error") throw this.#toError(response, text, await this.#credentials.get(false));
+    return { header: (name) => response.header(name), text };
+  }
+
+  /** Returns an XML document whose root element is `root`. */
+  async document(request: S3Request, root: string, signal: AbortSignal): Promise<string> {
+    const { text } = await this.send(request, signal);
+    if (rootName(text) === root) return text;
+    // S3 sends the status and then spaces while it works, so a failure can leave a 200 with only the start of a document.
+    const isCutShort = text.includes(`<${root}`) || /^\s*(<\?xml[^>]*>\s*)?$/.test(text);
+    throw isCutShort ? new AttemptError("unavailable", `${this.#host} sent an incomplete response`) : this.unexpected();
+  }
+
+  /** Sends an object or a part, and returns its ETag. A web server that responds with 200 to anything sends none, or sends a page. */
+  async put(request: Omit<S3Request, "method">, signal: AbortSignal): Promise<string> {
+    const response = await this.send({ method: "PUT", ...request }, signal);
+    const etag = response.header("etag");
+    if (etag === undefined || /<(!doctype|html)/i.test(response.text)) throw this.unexpected();
+    return etag;
+  }
+
+  unexpected(): AttemptError {
+    return notS3Error(this.#host);
+  }
+
+  async entryError(entry: string): Promise<AttemptError> {
+    return entryError(entry, await this.#credentials.get(false));
+  }
+
+  close(): void {
+    this.#connections.close();
+  }
+
+  async #exchange(request: S3Request, credentials: Credentials, signal: AbortSignal): Promise<HttpResponse> {
+    const { method, key, payload = emptyPayload } = request;
+    const path = key === undefined ? "" : `/${key.split("/").map(encodeComponent).join("/")}`;
+    const query = Object.entries(request.query ?? {}).map(([name, value]) => `${name}=${encodeComponent(value)}`);
+    const url = new URL(`${this.#address.url}${path}${query.length === 0 ? "" : "?"}${query.join("&")}`);
+    if (this.#signingKeys.size > 8) this.#signingKeys.clear();
+    const { sessionToken, ...keys } = credentials;
+    const signed = await new this.#Signer({
+      ...keys,
+      ...(sessionToken === undefined ? {} : { sessionToken }),
+      method,
+      url: url.href,
+      headers: { ...request.headers, "x-amz-content-sha256": payload.sha256 },
+      service: "s3",
+      region: this.#address.region,
+      cache: this.#signingKeys,
+    }).sign();
+    // Proxies rewrite these headers, so they are not signed.
+    const headers: Record<string, string> = { "accept-encoding": "identity", "user-agent": "litecd" };
+    if (method === "PUT" || method === "POST") headers["content-length"] = String(payload.sizeBytes);
+    for (const [name, value] of signed.headers) headers[name] = value;
+    return await this.#connections.exchange({ method, url, headers, blocks: payload.blocks }, signal);
+  }
+
+  async #readText(response: HttpResponse): Promise<string> {
+    const chunks: Uint8Array[] = [];
+    let sizeBytes = 0;
+    for await (const chunk of response.body) {
+      sizeBytes += chunk.length;
+      if (sizeBytes > documentBytesMax) throw this.unexpected();
+      chunks.push(chunk);
+    }
+    return Buffer.concat(chunks).toString();
+  }
+
+  async #readError(response: HttpResponse, credentials: Credentials): Promise<AttemptError> {
+    return this.#toError(response, await this.#readText(response), credentials);
+  }
+
+  #toError(response: HttpResponse, text: string, credentials: Credentials): AttemptError {
+    return responseError(response, text, { host: this.#host, region: this.#address.region, credentials });
+  }
+}
+
+/** Encodes everything but the unreserved characters of RFC 3986, as the signature does. */
+function encodeComponent(text: string): string {
+  return encodeURIComponent(text).replace(/[!'()*]/g, (mark) => `%${mark.charCodeAt(0).toString(16).toUpperCase()}`);
+}

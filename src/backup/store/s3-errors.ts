@@ -1,0 +1,101 @@
+/** Classifies the error responses of S3, and adds advice for the usual configuration mistakes. */
+import type { HttpResponse } from "./http-exchange.js";
+import { AttemptError } from "./retry.js";
+import type { Credentials } from "./s3-credentials.js";
+import { elementText, rootName } from "./s3-xml.js";
+
+/** Temporary failures that come with a status below 500, or inside a 200. */
+const temporaryCodes: readonly string[] = [
+  ...["InternalError", "ServiceUnavailable", "SlowDown", "Throttling", "ThrottlingException", "TooManyRequests"],
+  ...["ConditionalRequestConflict", "OperationAborted", "RequestLimitExceeded", "RequestTimeout"],
+  // The request was damaged in transit.
+  ...["BadDigest", "IncompleteBody", "XAmzContentSHA256Mismatch"],
+];
+const checkKeys = "check the access key and the secret key";
+const adviceByCode: Readonly<Record<string, string>> = {
+  AccessDenied: "check the keys and their permissions on the bucket",
+  ExpiredToken: "renew the session token",
+  InvalidAccessKeyId: checkKeys,
+  NoSuchBucket: "create the bucket, or check its name",
+  SignatureDoesNotMatch: checkKeys,
+};
+/** S3 rejects requests whose time is further off than this. */
+const skewMsMax = 15 * 60_000;
+
+export interface ErrorContext {
+  readonly host: string;
+  readonly region: string;
+  readonly credentials: Credentials;
+}
+
+export function responseError(response: HttpResponse, body: string, context: ErrorContext): AttemptError {
+  const { status } = response;
+  const isS3 = rootName(body) === "Error";
+  const field = (name: string): string => (isS3 ? sanitize(elementText(body, name), context.credentials) : "");
+  const code = field("Code");
+  const isTemporary = status === 408 || status === 429 || (status >= 500 && status !== 501);
+  const detail = [code, field("Message").replace(/\.$/, "")].filter((part) => part !== "").join(": ");
+  const summary = isS3 ? `${detail} (HTTP ${status})` : `${context.host} returned HTTP ${status}`;
+  if (isTemporary || temporaryCodes.includes(code)) {
+    return new AttemptError("unavailable", summary, code, retryAfterMs(response));
+  }
+  const region = field("Region") || (response.header("x-amz-bucket-region") ?? "");
+  const advice =
+    regionAdvice(status, region, context) ??
+    clockAdvice(response, code) ??
+    (isS3 ? adviceByCode[code] : "check that the endpoint is an S3 server");
+  return new AttemptError("refused", advice === undefined ? summary : `${summary}; ${advice}`, code);
+}
+
+/** An error in one entry of a batch delete. */
+export function entryError(entry: string, credentials: Credentials): AttemptError {
+  const [key, code = "", message] = ["Key", "Code", "Message"].map((name) =>
+    sanitize(elementText(entry, name), credentials),
+  );
+  return new AttemptError(
+    temporaryCodes.includes(code) ? "unavailable" : "refused",
+    `${key}: ${code}: ${message}`,
+    code,
+  );
+}
+
+export function notS3Error(host: string): AttemptError {
+  return new AttemptError("refused", `${host} sent an unexpected response; check that the endpoint is an S3 server`);
+}
+
+function regionAdvice(status: number, region: string, context: ErrorContext): string | undefined {
+  if (status < 401 && /^[\w-]+$/.test(region) && region !== context.region) {
+    return `the bucket is in region ${region}, not ${context.region}: set AWS_REGION or add ?region=${region} to the URL`;
+  }
+  return status >= 300 && status < 400 ? "redirects are not followed: check the region and the endpoint" : undefined;
+}
+
+function clockAdvice(response: HttpResponse, code: string): string | undefined {
+  const skewMs = Date.now() - Date.parse(response.header("date") ?? "");
+  if (Math.abs(skewMs) > skewMsMax && [400, 403].includes(response.status)) {
+    const minutes = Math.round(Math.abs(skewMs) / 60_000);
+    return `this machine's clock is ${minutes} minutes ${skewMs > 0 ? "ahead of" : "behind"} the server's: correct the clock`;
+  }
+  return code === "RequestTimeTooSkewed" ? "correct this machine's clock" : undefined;
+}
+
+/** Retry-After is a number of seconds or a date by the server's clock. */
+function retryAfterMs(response: HttpResponse): number {
+  const value = response.header("retry-after") ?? "";
+  if (/^\d+$/.test(value)) return Number(value) * 1000;
+  const ms = Date.parse(value) - (Date.parse(response.header("date") ?? "") || Date.now());
+  return ms > 0 ? ms : 0;
+}
+
+/** Servers quote parts of the request. The access key is removed too, because users sometimes swap it with the secret key. */
+function sanitize(text: string, { sessionToken, secretAccessKey, accessKeyId }: Credentials): string {
+  let clean = text;
+  for (const secret of [sessionToken, secretAccessKey, accessKeyId]) {
+    // A shorter value would match inside ordinary words.
+    if (secret !== undefined && secret.length >= 8) clean = clean.replaceAll(secret, "[redacted]");
+  }
+  return clean
+    .replace(/[\p{Cc}\s]+/gu, " ")
+    .trim()
+    .slice(0, 300);
+}
