@@ -107,7 +107,7 @@ export const suites: readonly Suite[] = [
     files: onlyServer === undefined ? quickOnBoth : [],
     env: { LITECD_TEST_SERVER: "etcd" },
   },
-  { name: "server", stage: "busy", files: take("server serving runtime base certificates checkers") },
+  { name: "server", stage: "busy", files: take("server serving runtime base certificates checkers backup") },
   { name: "cli", stage: "busy", files: take("cli admin") },
   { name: "interop", stage: "busy", files: take("conformance interop network-faults") },
   { name: "browser", stage: "busy", files: take("console") },
