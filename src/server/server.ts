@@ -14,6 +14,8 @@ import { AuditLog } from "./api/audit-log.js";
 import type { ApiDependencies } from "./api/dependencies.js";
 import { createServices } from "./api/services.js";
 import type { ApiLimits } from "./api/types.js";
+import type { BackupMember, ContinuousBackup } from "./backup/continuous-backup.js";
+import { backupStatus } from "./backup/status.js";
 import { type ClientPorts, openClientPorts } from "./client-ports.js";
 import type { ServerConfig } from "./config/config.js";
 import { publish } from "./member/assemble.js";
@@ -27,6 +29,7 @@ import {
   type KnownCluster,
   type Member,
   MemberRemoved,
+  memberDirectory,
   openMember,
   storageDirectories,
 } from "./member/member.js";
@@ -112,6 +115,7 @@ export async function startServerWith(
   const metrics = createMetrics();
   for (const url of allListenUrls(config)) assertSocketPathFits(url);
   const security = extension.security ?? (await openSecurity(config, logger));
+  const attachBackup = await openBackup(options, metrics);
   const authentication = await openAuthentication(config, logger);
   const space = createSpaceMonitor(options, metrics);
   const follower = combineListeners(authentication.follower, space);
@@ -137,6 +141,7 @@ export async function startServerWith(
   try {
     signal.throwIfAborted();
     attached = extension.attach?.(member);
+    const backup = attachBackup?.(member);
     const ports = await openPorts(
       { ...options, security, reserve, authentication, metrics, tracing, attached },
       member,
@@ -151,12 +156,14 @@ export async function startServerWith(
       await extension.beforeServing?.(member, starting);
       await version.known();
       if (config.initialCorruptCheck) await member.replica.checkInitially();
+      backup?.start();
       ports.serve();
       logger.info("ready to serve client requests", { urls: ports.clientUrls });
       extension.onReady?.(member.replica);
-      return toRunningServer({ member, ports, version, authentication, space, tracing, attached });
+      return toRunningServer({ member, ports, version, authentication, space, tracing, attached, backup });
     } catch (error) {
       version.stop();
+      await backup?.stop();
       await space.stop();
       await ports.close();
       throw error;
@@ -168,6 +175,17 @@ export async function startServerWith(
     await member.close();
     throw error;
   }
+}
+
+/** Loads the backup code only if it is used. */
+async function openBackup(
+  { config, logger }: StartOptions,
+  metrics: Metrics,
+): Promise<((member: BackupMember) => ContinuousBackup) | undefined> {
+  if (config.backup === undefined) return undefined;
+  const { prepareBackup } = await import("./backup/continuous-backup.js");
+  const logDir = config.walDir ?? memberDirectory(config);
+  return prepareBackup({ config: config.backup, logDir, metrics, clock: systemClock, logger: logger.in("backup") });
 }
 
 function allListenUrls(config: ServerConfig): readonly string[] {
@@ -207,6 +225,7 @@ async function openPorts(options: PortsOptions, member: Member): Promise<ClientP
     passwords: authentication.passwords,
     limits: apiLimits(config),
     trust: options.attached?.trust,
+    backupStatus: (check, wait) => backupStatus(member, check, wait),
     logger,
     onCall: countCalls(metrics),
     onRead: (read, durationMs) => {
@@ -295,6 +314,7 @@ interface RunningParts {
   readonly space: SpaceMonitor;
   readonly tracing: Tracing | undefined;
   readonly attached: RunningExtension | undefined;
+  readonly backup: ContinuousBackup | undefined;
 }
 
 function toRunningServer({
@@ -305,6 +325,7 @@ function toRunningServer({
   space,
   tracing,
   attached,
+  backup,
 }: RunningParts): RunningServer {
   space.start(member.replica);
   let closing: Promise<void> | undefined;
@@ -313,6 +334,7 @@ function toRunningServer({
     await space.stop();
     await member.handOver();
     await ports.close();
+    await backup?.stop();
     await attached?.stop();
     await tracing?.close();
     await authentication.close();

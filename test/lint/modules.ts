@@ -237,6 +237,20 @@ const modules: readonly Module[] = [
       "proto/",
     ],
   },
+  {
+    prefix: "src/server/backup/",
+    mayImport: [
+      base,
+      backup,
+      runtime,
+      metrics,
+      raftTypes,
+      "src/server/config/config.ts",
+      "src/server/replica/",
+      "src/server/state/",
+      "proto/",
+    ],
+  },
   { prefix: "src/server/dev/", mayImport: [base, "src/server/config/"] },
   {
     prefix: "src/server/testing/",

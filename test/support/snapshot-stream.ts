@@ -13,6 +13,7 @@ export function memorySnapshot(bytes: Uint8Array, sizeBytes = bytes.length): Mem
   const stream = {
     index: 1,
     term: 1,
+    revision: 1,
     sizeBytes,
     signal: cancelled.signal,
     isClosed: false,

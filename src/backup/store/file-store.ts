@@ -119,7 +119,10 @@ export class FileStore implements ObjectStore {
   }
 
   async #readNames(folder: string, signal: AbortSignal): Promise<readonly string[]> {
-    return (await this.#gate.run(signal, () => unlessMissing(readdir(join(this.#root, folder))))) ?? [];
+    const names = await this.#gate.run(signal, () => unlessMissing(readdir(join(this.#root, folder))));
+    // A volume that is not mounted must not look like a backup that was deleted.
+    if (names === undefined) await this.#gate.run(signal, () => this.#assertMounted());
+    return names ?? [];
   }
 
   async #statFiles(folder: string, files: readonly string[]): Promise<readonly StoredObject[]> {

@@ -5,6 +5,7 @@ import type { MembershipChange, RaftEvent } from "../raft/types.js";
 import type { CommandBody, HashResult } from "../state/types.js";
 import { AppliedWait } from "./applied-wait.js";
 import { AutoCompactor } from "./auto-compaction.js";
+import { BackupAccess } from "./backup-access.js";
 import { Defragmentation } from "./defragmentation.js";
 import { DivergenceChecker } from "./divergence-check.js";
 import { HeartbeatMonitor } from "./heartbeat-monitor.js";
@@ -130,7 +131,8 @@ export function createComponents(options: ReplicaOptions, retainedLog: RetainedL
     observer,
     onSpaceChecked: (shortage) => lowDisk.snapshotChecked(shortage),
   });
-  const pinned = (): number | undefined => sender.pinned();
+  const backup = new BackupAccess({ core, retainedLog, callbacks, logBytesMax: limits.logBytesMax });
+  const pinned = (): number => Math.min(sender.pinned() ?? Infinity, backup.pinned() ?? Infinity);
   const logCompactor = new LogCompactor({ core, state, limits, pinned, step, clock, observer });
   const maintenance = new Maintenance({
     core,
@@ -207,6 +209,7 @@ export function createComponents(options: ReplicaOptions, retainedLog: RetainedL
     leases,
     members,
     hashKv,
+    backup,
     spaceReport: () => spaceReport(space, autoMaintenance),
     requestTimeoutMs,
     clock,
@@ -225,6 +228,7 @@ export function createComponents(options: ReplicaOptions, retainedLog: RetainedL
     sender,
     defragmentation,
     receiver,
+    backup,
     logCompactor,
     maintenance,
     autoMaintenance,

@@ -2,7 +2,8 @@
  * Compacts the Raft log. These entries are retained:
  * - the most recent entries, for lagging members, unless this member is the only one;
  * - entries that are not yet durably applied to the state file;
- * - entries that follow a snapshot being sent, which the receiving member needs next.
+ * - entries that follow a snapshot being sent, which the receiving member needs next;
+ * - on the leader, recent entries that continuous backup has not shipped yet.
  */
 import type { Clock } from "../../runtime/clock.js";
 import type { RaftCore } from "../raft/core.js";
@@ -14,7 +15,7 @@ interface LogCompactorOptions {
   readonly core: Pick<RaftCore, "appliedIndex" | "firstIndex" | "logBytes" | "membership">;
   readonly state: Pick<StateRunner, "makeDurable">;
   readonly limits: Pick<ReplicaLimits, "catchUpEntries" | "logSlackEntries" | "logBytesMax">;
-  /** Returns the index after which a snapshot transfer still needs the log entries, or undefined if none does. */
+  /** Returns the index after which a snapshot transfer or the backup still needs the log entries, if any. */
   readonly pinned: () => number | undefined;
   readonly step: (event: RaftEvent) => void;
   readonly clock: Pick<Clock, "monotonicMs">;

@@ -7,6 +7,7 @@ import { memberVersion } from "../../base/versions.js";
 import type { Clock } from "../../runtime/clock.js";
 import type { Logger } from "../../runtime/logger.js";
 import type { HashResult, Member, StateReader } from "../state/types.js";
+import type { BackupAccess } from "./backup-access.js";
 import type { ReplicaLeases } from "./lease-renewal.js";
 import type { MembershipChanges } from "./membership-changes.js";
 import type { ChangeRequest } from "./membership-checks.js";
@@ -20,6 +21,7 @@ interface PeerRequestHandlerOptions {
   readonly members: MembershipChanges;
   /** Hashes this member's stored data at a revision. Rejects with a WireError. */
   readonly hashKv: (revision: number) => Promise<HashResult>;
+  readonly backup: Pick<BackupAccess, "state">;
   readonly spaceReport: () => SpaceAnswer;
   readonly clock: Clock;
   readonly logger: Logger;
@@ -85,7 +87,7 @@ export class PeerRequestHandler {
       case "ca":
         throw new WireError(status.UnknownMethod);
       case "backup":
-        throw new WireError(status.UnknownMethod);
+        return { $case: "backup", value: await this.options.backup.state(request.value.check) };
       case "hashKv": {
         const { hash, compactRevision } = await this.options.hashKv(Number(request.value.revision));
         return { $case: "hashKv", value: { hash, compactRevision: BigInt(compactRevision) } };

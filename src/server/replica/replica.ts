@@ -11,10 +11,10 @@ import type { Effects, MembershipChange, RoleChange, SnapshotMeta } from "../raf
 import { type Caller, serverCaller } from "../state/auth-types.js";
 import { encodeCommand } from "../state/command-codec.js";
 import type { Applied, CommandBody, CommandResponse, StateReader } from "../state/types.js";
+import type { BackupAccess } from "./backup-access.js";
 import { type Components, createComponents } from "./component-wiring.js";
 import type { ExpectedFile } from "./defragmentation.js";
 import type { ReplicaLeases } from "./lease-renewal.js";
-import { pinnedBytesFactor } from "./log-compaction.js";
 import type { Maintenance } from "./maintenance.js";
 import type { MembershipChanges } from "./membership-changes.js";
 import type { ReplicaCounts, ReplicaOptions } from "./options.js";
@@ -41,6 +41,7 @@ export class LocalReplica implements Replica {
   readonly maintenance: Maintenance;
   readonly members: MembershipChanges;
   readonly managedQuota: ManagedQuota | undefined;
+  readonly backup: BackupAccess;
   /** Receives incoming peer traffic. Attach it to the transport. */
   readonly listener: PeerListener;
   private readonly options: ReplicaOptions;
@@ -56,7 +57,7 @@ export class LocalReplica implements Replica {
 
   constructor(options: ReplicaOptions) {
     this.options = options;
-    const retainedLog = new RetainedLog(options.log, pinnedBytesFactor * options.limits.logBytesMax);
+    const retainedLog = new RetainedLog(options.log, options.core, options.limits.logBytesMax);
     this.driver = this.createDriver(retainedLog);
     this.components = createComponents(options, retainedLog, {
       step: (event) => this.driver.step(event),
@@ -71,6 +72,7 @@ export class LocalReplica implements Replica {
     this.maintenance = this.components.maintenance;
     this.members = this.components.members;
     this.managedQuota = this.components.autoMaintenance;
+    this.backup = this.components.backup;
     this.listener = this.createListener();
   }
 

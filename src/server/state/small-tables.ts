@@ -41,7 +41,7 @@ export type MetaNumber =
   | "merge_revision"
   | "lag_checksum";
 
-type MetaText = "cluster_version" | "downgrade_target" | "history_gaps" | "trust";
+type MetaText = "cluster_version" | "downgrade_target" | "history_gaps" | "trust" | "backup_timeline";
 
 interface MetaRow {
   readonly k: string;

@@ -29,7 +29,7 @@ export function supportsTimeMarks(clusterVersion: string | undefined): boolean {
 }
 
 /** 1 December 2026. An earlier clock reading must be wrong, since no litecd recorded timestamps before then. */
-const secondsMin = 1_796_083_200;
+export const secondsMin = 1_796_083_200;
 /**
  * How far a new leader's clock may lag the previous leader's clock and still count as reliable. Timestamps do not advance until the new
  * clock catches up.

@@ -40,7 +40,7 @@ afterEach(async () => {
 
 async function start(mode: (typeof modes)[number], retainedBytesMax = 1e9): Promise<Durable> {
   open = await openDurable({ mode, dir: directory.dir, onFatal: (error) => fatal.push(error) });
-  retainedLog = new RetainedLog(open.log, retainedBytesMax);
+  retainedLog = new RetainedLog(open.log, { firstIndex: 1, lastIndex: 0, logBytes: 0 }, retainedBytesMax / 4);
   return open;
 }
 

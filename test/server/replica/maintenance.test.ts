@@ -82,7 +82,10 @@ function createMaintenance(durable: Durable, more: Partial<Options> = {}): Maint
   return new Maintenance({
     ...shared,
     source: new SnapshotSource(shared),
-    defragmentation: new Defragmentation({ ...shared, retainedLog: new RetainedLog(durable.log, 0) }),
+    defragmentation: new Defragmentation({
+      ...shared,
+      retainedLog: new RetainedLog(durable.log, { firstIndex: 1, lastIndex: 0, logBytes: 0 }, 0),
+    }),
   });
 }
 

@@ -49,7 +49,7 @@ function createReceiver() {
 /** Without a live image, the source streams a converted copy. */
 function createSource(kind: "live" | "copy", afterReadPoint?: () => void) {
   const parts = createMocks();
-  const image = { index: 1, term: 1, sizeBytes: 100, read: vi.fn(), close: vi.fn(async () => undefined) };
+  const image = { index: 1, term: 1, revision: 1, sizeBytes: 100, read: vi.fn(), close: vi.fn(async () => undefined) };
   const source = new SnapshotSource({
     ...parts,
     core: { appliedIndex: 1 },

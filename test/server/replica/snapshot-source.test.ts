@@ -30,7 +30,7 @@ function setUp(needsCopy = false) {
           fake.held -= 1;
           if (fake.held === 0) fake.walBytes = 0;
         };
-        done({ index: fake.appliedIndex, term: 1, sizeBytes: 100, read: async () => undefined, close });
+        done({ index: fake.appliedIndex, term: 1, revision: 1, sizeBytes: 100, read: async () => undefined, close });
       },
     },
     clock,

@@ -1,0 +1,217 @@
+/**
+ * Continuous backup on one member. While the member leads, a shipper writes the backup. Otherwise the member asks the leader how far the
+ * backup reaches, and retains the rest of its log, so that it can continue the chain if it becomes the leader.
+ */
+import { BackupState } from "../../../proto/gen/litecd/backup.js";
+import { WireError } from "../../../proto/status.js";
+import { openStore } from "../../backup/store/open.js";
+import { deadline } from "../../base/cancellation.js";
+import { errorMessage } from "../../base/error-values.js";
+import { isSystemError } from "../../base/system-errors.js";
+import type { Clock } from "../../runtime/clock.js";
+import type { Logger } from "../../runtime/logger.js";
+import { addBackupMetrics, type BackupMetrics } from "../../serving/metrics/backup.js";
+import type { Metrics } from "../../serving/metrics/definitions.js";
+import type { BackupConfig } from "../config/config.js";
+import { diskSpace, freeBytesMin } from "../replica/ballast.js";
+import type { Peers } from "../replica/types.js";
+import { Progress } from "./progress.js";
+import { Shipper } from "./shipper.js";
+import { askMember, checkMsMax } from "./status.js";
+import type { BackupObserver, BackupReplica, ShipperOptions } from "./types.js";
+
+export interface BackupOptions {
+  readonly config: BackupConfig;
+  /** The directory of the Raft log. */
+  readonly logDir: string;
+  readonly metrics: Metrics;
+  readonly clock: Clock;
+  readonly logger: Logger;
+}
+
+export interface BackupMember {
+  readonly replica: BackupReplica;
+  readonly peers: Pick<Peers, "ask">;
+  readonly origin: string | undefined;
+}
+
+/** The settings of the store are incomplete, for example because it has no credentials. */
+export class BackupMisconfigured extends Error {
+  override readonly name = "BackupMisconfigured";
+  readonly reason = "backupMisconfigured";
+  readonly exitCode = 2;
+}
+
+const tickMs = 100;
+const followMs = { behind: 500, idle: 30_000 } as const;
+const measureDiskMs = 1000;
+/** The unshipped log may take this share of the space that the member could otherwise use. */
+const diskShare = 1 / 4;
+/** How long a leader that stops or is deposed continues to ship its last entries. */
+const finishMs = 3000;
+/** Shorter than the time after which a stalled snapshot is cancelled. */
+const storeRetryMs = 20_000;
+
+/** Opens the store, without contacting it. Rejects with BackupMisconfigured. */
+export async function prepareBackup(options: BackupOptions): Promise<(member: BackupMember) => ContinuousBackup> {
+  const { config, clock, logger } = options;
+  const metrics = addBackupMetrics(options.metrics);
+  const progress = new Progress(clock, logger);
+  const observer: BackupObserver = {
+    uploaded: (bytes) => metrics.uploadedBytes.inc(bytes),
+    gap: () => metrics.gaps.inc(),
+    failed: (error) => {
+      metrics.failures.inc();
+      progress.failed(error);
+    },
+  };
+  const storeOptions = { env: process.env, retryMs: storeRetryMs, onRetry: (error: unknown) => observer.failed(error) };
+  const store = await openStore(config.url, storeOptions).catch((error: unknown) => {
+    throw new BackupMisconfigured(`cannot use --backup-url: ${errorMessage(error)}`, { cause: error });
+  });
+  return (member) => new ContinuousBackup({ ...options, ...member, metrics, store, progress, observer });
+}
+
+interface Parts
+  extends Omit<BackupOptions, "metrics">,
+    BackupMember,
+    Pick<ShipperOptions, "store" | "progress" | "observer"> {
+  readonly metrics: BackupMetrics;
+}
+
+export class ContinuousBackup {
+  readonly #parts: Parts;
+  #shipper: Shipper | undefined;
+  /** Set while a shipper is finishing. */
+  #finishing: Promise<void> | undefined;
+  #cancelTick: (() => void) | undefined;
+  #retainedFrom = 0;
+  #logBytesMax: number;
+  #measuredMs = Number.NEGATIVE_INFINITY;
+  /** When the last request to the leader ended. Infinity while one is in flight. */
+  #followedMs = Number.NEGATIVE_INFINITY;
+
+  /** Must be created before the member starts, so that the log is retained from the first compaction on. */
+  constructor(parts: Parts) {
+    const { replica, metrics, progress, config } = parts;
+    this.#parts = parts;
+    this.#logBytesMax = config.logBytesMax;
+    this.#retainFrom(0);
+    replica.backup.state = (check) => this.#status(check);
+    metrics.lagSeconds.readFrom(() => progress.lagMs() / 1000);
+    metrics.safeTimestampSeconds.readFrom(() => (progress.safe?.timeMs ?? 0) / 1000);
+    metrics.snapshotTimestampSeconds.readFrom(() => progress.snapshotTimeMs / 1000);
+  }
+
+  start(): void {
+    this.#tick();
+  }
+
+  async stop(): Promise<void> {
+    this.#cancelTick?.();
+    await this.#finishShipper();
+    this.#parts.store.close();
+  }
+
+  #tick(): void {
+    const { replica, progress, clock } = this.#parts;
+    this.#cancelTick = clock.after(tickMs, () => this.#tick());
+    const { role, leader, appliedIndex } = replica.status();
+    const nowMs = clock.monotonicMs();
+    const isBehind = appliedIndex > (progress.safe?.index ?? 0);
+    progress.sample(appliedIndex);
+    if (isBehind && nowMs - this.#measuredMs >= measureDiskMs) void this.#measureDisk();
+    if (this.#shipper?.isLeader === false) void this.#finishShipper();
+    if (this.#finishing !== undefined) return;
+    if (role === "leader") {
+      this.#shipper ??= new Shipper({ ...this.#parts, retainFrom: (index) => this.#retainFrom(index) });
+      this.#shipper.tick();
+    } else if (leader !== undefined && nowMs - this.#followedMs >= (isBehind ? followMs.behind : followMs.idle)) {
+      void this.#follow(leader);
+    }
+  }
+
+  async #finishShipper(): Promise<void> {
+    const shipper = this.#shipper;
+    this.#shipper = undefined;
+    if (shipper !== undefined) {
+      const limit = deadline(this.#parts.clock, finishMs);
+      this.#finishing = shipper.finish(limit.signal).finally(() => {
+        limit.cancel();
+        this.#finishing = undefined;
+      });
+    }
+    await this.#finishing;
+  }
+
+  /** The entry at `index` is retained too, because its term links the next segment to the chain. */
+  #retainFrom(index: number): void {
+    this.#retainedFrom = index;
+    this.#parts.replica.backup.retain({ after: Math.max(index - 1, 0), bytesMax: this.#logBytesMax });
+  }
+
+  /** Lowers the limit of the retained log on a small or full disk, so that an outage of the store cannot fill it. */
+  async #measureDisk(): Promise<void> {
+    const { config, logDir, clock } = this.#parts;
+    this.#measuredMs = Number.POSITIVE_INFINITY;
+    try {
+      const space = await diskSpace(logDir);
+      // Some network and FUSE file systems report a size of 0.
+      const spareBytes = space.totalBytes === 0 ? Infinity : Math.max(space.freeBytes - freeBytesMin(space), 0);
+      this.#logBytesMax = Math.min(config.logBytesMax, spareBytes * diskShare);
+      this.#retainFrom(this.#retainedFrom);
+    } catch (error) {
+      // The member's space monitor reports a disk that cannot be measured.
+      if (!isSystemError(error)) throw error;
+    } finally {
+      this.#measuredMs = clock.monotonicMs();
+    }
+  }
+
+  async #follow(leader: bigint): Promise<void> {
+    const { peers, progress, clock } = this.#parts;
+    this.#followedMs = Number.POSITIVE_INFINITY;
+    const state = await askMember(peers, leader, false).catch((error: unknown) => {
+      // The leader is changing or unreachable. The log stays retained, and the lag grows.
+      if (error instanceof WireError) return undefined;
+      throw error;
+    });
+    this.#followedMs = clock.monotonicMs();
+    if (state === undefined || state.safeIndex === 0n || this.#shipper !== undefined) return;
+    const { url, timeline, safeIndex, safeRevision, safeTimeMs } = state;
+    progress.safe = {
+      url,
+      timeline,
+      index: Number(safeIndex),
+      revision: Number(safeRevision),
+      timeMs: Number(safeTimeMs),
+    };
+    progress.snapshotTimeMs = Number(state.snapshotTimeMs);
+    this.#retainFrom(progress.safe.index);
+  }
+
+  async #status(check: boolean): Promise<BackupState> {
+    const { replica, progress, store, config } = this.#parts;
+    const failure = check ? await this.#shipper?.check(checkMsMax) : undefined;
+    const unchecked = failure === undefined ? [] : [{ message: `cannot check the store: ${failure}`, resolved: false }];
+    const { safe, lastError } = progress;
+    const timeline = replica.state.backupTimeline()?.id ?? "";
+    const isOwn = safe?.url === store.url && safe.timeline === timeline;
+    return BackupState.fromPartial({
+      url: store.url,
+      encrypted: config.recipients.length > 0,
+      timeline,
+      safeIndex: BigInt(isOwn ? safe.index : 0),
+      safeRevision: BigInt(isOwn ? safe.revision : 0),
+      safeTimeMs: BigInt(isOwn ? safe.timeMs : 0),
+      lagMs: BigInt(progress.lagMs()),
+      intervalMs: BigInt(Math.round(config.intervalMs)),
+      snapshotTimeMs: BigInt(progress.snapshotTimeMs),
+      uploadingSnapshot: this.#shipper?.isUploadingSnapshot ?? false,
+      lastError: lastError?.message ?? "",
+      lastErrorTimeMs: BigInt(Math.floor(lastError?.timeMs ?? 0)),
+      failing: this.#shipper?.isFailing ?? false,
+      problems: [...progress.problems(), ...unchecked],
+    });
+  }
+}

@@ -1,0 +1,158 @@
+/** Compares the newest chain in the object store with the leader's own log, and decides how the backup continues. */
+import { readTimeline, type Timeline } from "../../backup/format/catalog.js";
+import { type Chain, explainEnd, findConflict, followChain, lastIndex } from "../../backup/format/chains.js";
+import { DamagedObject, describePoint, type RestorePoint } from "../../backup/format/errors.js";
+import { newTimelineId } from "../../backup/format/names.js";
+import { readManifest } from "../../backup/format/snapshot.js";
+import { timelineCommand } from "../state/backup-metadata.js";
+import type { OpenChain } from "./open-chain.js";
+import type { ShipperOptions } from "./types.js";
+
+export class Inspector {
+  readonly #options: ShipperOptions;
+  readonly #chain: OpenChain;
+  /** A timeline that holds another history. */
+  #rejectedTimeline: string | undefined;
+
+  constructor(options: ShipperOptions, chain: OpenChain) {
+    this.#options = options;
+    this.#chain = chain;
+  }
+
+  /** Resolves to all snapshots and the segments from the newest one on, or to undefined if the timeline was given up. */
+  async inspect(signal: AbortSignal): Promise<Timeline | undefined> {
+    const { store, replica } = this.#options;
+    const chain = this.#chain;
+    if (chain.timeline === "") await this.#begin(signal);
+    const [expected, newest] = [chain.knownSafe(), chain.schedule.newest];
+    const listing = await readTimeline(store, chain.timeline, {
+      fromIndex: ({ snapshots }) => snapshots.at(-1)?.index ?? 0,
+      signal,
+    });
+    const snapshot = listing.snapshots.at(-1);
+    const found = snapshot && followChain(listing, snapshot);
+    const isAhead = this.#isAhead(listing);
+    const ownTerm = found === undefined || isAhead ? undefined : await replica.backup.termAt(found.end.index);
+    if (isAhead || (ownTerm !== undefined && ownTerm !== found?.end.term) || findConflict(listing) !== undefined) {
+      await this.#rejectTimeline(signal);
+      return undefined;
+    }
+    if (found === undefined) this.#startChain(listing, expected);
+    else {
+      // A snapshot that finished during the listing may not be in it.
+      if (chain.schedule.newest === newest) await this.#reviewSnapshots(listing, found, signal);
+      this.#continueChain(listing, found, { expected, hasEntries: ownTerm !== undefined });
+    }
+    return listing;
+  }
+
+  /** Finds or starts the timeline. Shipping begins at once if the previous leader reported its position, since a listing can be slow. */
+  async #begin(signal: AbortSignal): Promise<void> {
+    const { replica, origin, logger, store } = this.#options;
+    const chain = this.#chain;
+    await replica.linearizableRead({ signal });
+    let timeline = replica.state.backupTimeline();
+    // A forced cluster has a new origin. A restored cluster has no timeline, unless an earlier release restored it.
+    if (
+      timeline === undefined ||
+      timeline.id === this.#rejectedTimeline ||
+      (origin ?? timeline.origin) !== timeline.origin
+    ) {
+      timeline = { id: newTimelineId(), origin: origin ?? "" };
+      await replica.proposeAsLeader(timelineCommand(timeline), { signal });
+      logger.info("started a backup timeline", { url: store.url, timeline: timeline.id });
+    }
+    chain.timeline = timeline.id;
+    const safe = chain.knownSafe();
+    if (safe === undefined) return chain.setSafe(undefined);
+    const term = await replica.backup.termAt(safe.index);
+    if (term !== undefined) chain.advance({ ...safe, term });
+  }
+
+  /** Whether the store has entries that this member cannot have written and has not applied. A deposed leader sees the same. */
+  #isAhead({ snapshots, segments }: Timeline): boolean {
+    const { replica } = this.#options;
+    const { term, hasWritten } = this.#chain;
+    const appliedIndex = Math.max(replica.status().appliedIndex, replica.state.appliedIndex());
+    const termMax = hasWritten ? term : term - 1;
+    return [...snapshots, ...segments].some((object) => object.term > termMax || lastIndex(object) > appliedIndex);
+  }
+
+  async #rejectTimeline(signal: AbortSignal): Promise<void> {
+    const { replica, progress } = this.#options;
+    const chain = this.#chain;
+    // Only a quorum can confirm that the objects are not those of a later leader.
+    await replica.linearizableRead({ signal });
+    if (!chain.isLeader) return;
+    const message =
+      `timeline ${chain.timeline} has entries that differ from this cluster's log, so the backup continues in a new timeline; ` +
+      "the data directory was rolled back, or a copy of it ran with the same --backup-url";
+    progress.report({ message, resolved: true });
+    this.#rejectedTimeline = chain.timeline;
+    chain.abandon();
+    chain.setSafe(undefined);
+    chain.timeline = "";
+    progress.snapshotTimeMs = 0;
+  }
+
+  #startChain({ damaged }: Timeline, expected: RestorePoint | undefined): void {
+    const chain = this.#chain;
+    const reasons = damaged.map(({ message }) => message).slice(0, 1);
+    if (expected !== undefined) reasons.push(`the backup had reached ${describePoint(expected)}`);
+    if (reasons.length > 0 && chain.report(`the store no longer has a complete snapshot: ${reasons.join("; ")}`))
+      this.#options.observer.gap();
+    chain.abandon();
+    chain.setSafe(undefined);
+    chain.needsBase = true;
+    this.#options.progress.snapshotTimeMs = 0;
+  }
+
+  /** Schedules the next snapshot. It is due at once if the newest one was lost, or was written with other settings. */
+  async #reviewSnapshots({ damaged }: Timeline, { snapshot, segments }: Chain, signal: AbortSignal): Promise<void> {
+    const { store, progress } = this.#options;
+    const chain = this.#chain;
+    const { schedule } = chain;
+    const { newest } = schedule;
+    if (newest?.name === snapshot.name) return;
+    const manifest = await readManifest(snapshot, { store, signal }).catch((error: unknown) => {
+      if (error instanceof DamagedObject) return error;
+      throw error;
+    });
+    if (schedule.newest !== newest) return;
+    schedule.restart(
+      snapshot,
+      segments.reduce((sum, { sizeBytes }) => sum + sizeBytes, 0),
+    );
+    progress.snapshotTimeMs = snapshot.timeMs;
+    const loss =
+      damaged.find(({ object }) => "index" in object && object.index > snapshot.index)?.message ??
+      (newest !== undefined && newest.index > snapshot.index ? `${newest.name} is missing` : undefined) ??
+      (manifest instanceof DamagedObject ? manifest.message : undefined);
+    if (!(manifest instanceof DamagedObject)) schedule.compareSettings(manifest);
+    if (loss === undefined) return;
+    chain.report(loss);
+    schedule.isDue = true;
+  }
+
+  #continueChain(
+    listing: Timeline,
+    { end }: Chain,
+    { expected, hasEntries }: { readonly expected: RestorePoint | undefined; readonly hasEntries: boolean },
+  ): void {
+    const chain = this.#chain;
+    const isShort = expected !== undefined && end.index < expected.index;
+    if (chain.tail !== undefined && !isShort) return;
+    const obstacle = explainEnd(listing, end)?.message;
+    if (obstacle !== undefined) chain.report(obstacle);
+    else if (isShort) {
+      const ends = `it ends at ${describePoint(end)}, but had reached ${describePoint(expected)}`;
+      chain.report(`the newest objects are missing from the store: ${ends}`);
+    }
+    chain.abandon();
+    if (hasEntries) return chain.advance(end);
+    const gap = `the backup has a gap after ${describePoint(end)}, because the leader's log no longer has the following entries`;
+    if (chain.report(gap)) this.#options.observer.gap();
+    chain.setSafe(end);
+    chain.needsBase = true;
+  }
+}

@@ -1,0 +1,90 @@
+/** The chain that a leader is extending. The lanes of the shipper share this state. */
+import { toPoint } from "../../backup/format/chains.js";
+import type { RestorePoint } from "../../backup/format/errors.js";
+import type { WriteOptions } from "../../backup/format/payload.js";
+import type { LogPosition } from "./log-segments.js";
+import { SnapshotSchedule } from "./snapshot-schedule.js";
+import type { ShipperOptions } from "./types.js";
+
+/** The end of the stored entries. */
+export type Tail = RestorePoint & LogPosition;
+
+export class OpenChain {
+  /** The leader's term. */
+  readonly term: number;
+  readonly schedule: SnapshotSchedule;
+  /** Empty until the cluster has agreed on a timeline. */
+  timeline = "";
+  /** Undefined while it is unknown. */
+  tail: Tail | undefined;
+  /** Whether the chain has yet to get its first snapshot. Segments are shipped during that upload, but cannot be restored before it ends. */
+  needsBase = false;
+  /** Whether this leader has begun to store anything. Until then, no object of this cluster can have its term. */
+  hasWritten = false;
+  readonly #options: ShipperOptions;
+  readonly #cancelUploads: () => void;
+  /** The index that the backup must reach before the reported problems count as resolved. */
+  #repairedAt = 0;
+
+  constructor(options: ShipperOptions, cancelUploads: () => void) {
+    this.#options = options;
+    this.#cancelUploads = cancelUploads;
+    this.term = options.replica.status().term;
+    this.schedule = new SnapshotSchedule(options.config, options.clock);
+  }
+
+  get isLeader(): boolean {
+    const { role, term } = this.#options.replica.status();
+    return role === "leader" && term === this.term;
+  }
+
+  /** Whether an inspection must decide how to continue. */
+  get isInDoubt(): boolean {
+    return this.tail === undefined && !this.needsBase;
+  }
+
+  get hasUnshippedEntries(): boolean {
+    return this.tail !== undefined && this.tail.index < this.#options.replica.status().appliedIndex;
+  }
+
+  startWrite(signal: AbortSignal): WriteOptions {
+    const { store, config } = this.#options;
+    this.hasWritten = true;
+    return { store, timeline: this.timeline, recipients: config.recipients, signal };
+  }
+
+  advance(tail: Tail): void {
+    const { progress, retainFrom } = this.#options;
+    this.tail = tail;
+    // The older entries stay retained, in case the snapshot fails and the previous chain can be continued after all.
+    if (this.needsBase) return;
+    retainFrom(tail.index);
+    this.setSafe(tail);
+    if (tail.index >= this.#repairedAt && !this.schedule.isDue) progress.resolveProblems();
+  }
+
+  setSafe(point: RestorePoint | undefined): void {
+    const { progress, store } = this.#options;
+    progress.safe = point && { ...toPoint(point), url: store.url, timeline: this.timeline };
+  }
+
+  /** The safe point that this member knows of, if it belongs to this store and timeline. */
+  knownSafe(): RestorePoint | undefined {
+    const { progress, store } = this.#options;
+    return progress.safe?.url === store.url && progress.safe.timeline === this.timeline ? progress.safe : undefined;
+  }
+
+  /** Forgets the tail, and cancels the uploads that depend on it. */
+  abandon(): void {
+    this.#cancelUploads();
+    this.tail = undefined;
+    this.needsBase = false;
+  }
+
+  /** Reports a problem that lasts until everything applied so far is safe. Returns false if it is already known. */
+  report(message: string): boolean {
+    const { progress, replica } = this.#options;
+    this.#repairedAt = replica.status().appliedIndex;
+    return progress.report({ message, resolved: false });
+  }
+}

@@ -1,0 +1,88 @@
+/** What a member knows about the backup: how far it reaches, how far it lags, and what went wrong. A follower learns this from the leader. */
+import type { BackupProblem } from "../../../proto/gen/litecd/backup.js";
+import type { RestorePoint } from "../../backup/format/errors.js";
+import { errorMessage } from "../../base/error-values.js";
+import type { Clock } from "../../runtime/clock.js";
+import type { Logger } from "../../runtime/logger.js";
+
+/** The newest point that can be restored, and where it is stored. */
+export interface SafePoint extends RestorePoint {
+  readonly url: string;
+  readonly timeline: string;
+}
+
+interface Sample {
+  readonly index: number;
+  readonly atMs: number;
+}
+
+const samplesMax = 1000;
+const problemsMax = 10;
+/** How long the status lists a problem after it was resolved. */
+const problemAgeMsMax = 24 * 3_600_000;
+const failureLogIntervalMs = 60_000;
+
+export class Progress {
+  safe: SafePoint | undefined;
+  /** When the newest complete snapshot was taken, or 0. */
+  snapshotTimeMs = 0;
+  lastError: { readonly message: string; readonly timeMs: number } | undefined;
+  readonly #clock: Clock;
+  readonly #logger: Logger;
+  /** When this member had applied the entries that are not safe yet, oldest first. */
+  #samples: Sample[] = [];
+  readonly #problems = new Map<string, { resolved: boolean; readonly atMs: number }>();
+  #failureLoggedMs: number | undefined;
+
+  constructor(clock: Clock, logger: Logger) {
+    this.#clock = clock;
+    this.#logger = logger;
+  }
+
+  /** Call regularly. */
+  sample(appliedIndex: number): void {
+    const safeIndex = this.safe?.index ?? 0;
+    this.#samples = this.#samples.filter(({ index }) => index > safeIndex);
+    if (appliedIndex <= (this.#samples.at(-1)?.index ?? safeIndex)) return;
+    if (this.#samples.length >= samplesMax) this.#samples = this.#samples.filter((_, at) => at % 2 === 0);
+    this.#samples.push({ index: appliedIndex, atMs: this.#clock.monotonicMs() });
+  }
+
+  /** The age of the oldest applied entry that cannot be restored yet, or 0. */
+  lagMs(): number {
+    const oldest = this.#samples.find(({ index }) => index > (this.safe?.index ?? 0));
+    return oldest === undefined ? 0 : Math.round(this.#clock.monotonicMs() - oldest.atMs);
+  }
+
+  /** Records a failure, and logs at most one per minute. */
+  failed(error: unknown): void {
+    const nowMs = this.#clock.monotonicMs();
+    this.lastError = { message: errorMessage(error), timeMs: this.#clock.wallMs() };
+    if (nowMs - (this.#failureLoggedMs ?? Number.NEGATIVE_INFINITY) < failureLogIntervalMs) return;
+    this.#failureLoggedMs = nowMs;
+    this.#logger.warn("backup failed; retrying", { error: this.lastError.message, "lag-ms": this.lagMs() });
+  }
+
+  /** Records a problem and logs it. Returns false if it is already known. */
+  report({ message, resolved }: BackupProblem): boolean {
+    const known = this.#problems.get(message);
+    if (known !== undefined && (resolved || !known.resolved)) return false;
+    this.#problems.set(message, { resolved, atMs: this.#clock.monotonicMs() });
+    const [oldest = ""] = this.#problems.keys();
+    if (this.#problems.size > problemsMax) this.#problems.delete(oldest);
+    this.#logger.warn("backup problem", { problem: message });
+    return true;
+  }
+
+  /** Call when the backup has everything that was applied before the problems were found. */
+  resolveProblems(): void {
+    for (const problem of this.#problems.values()) problem.resolved = true;
+  }
+
+  problems(): BackupProblem[] {
+    const sinceMs = this.#clock.monotonicMs() - problemAgeMsMax;
+    return [...this.#problems]
+      .filter(([, { resolved, atMs }]) => !resolved || atMs >= sinceMs)
+      .map(([message, { resolved }]) => ({ message, resolved }));
+  }
+}

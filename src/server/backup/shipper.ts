@@ -1,0 +1,176 @@
+/**
+ * Writes the backup during one term of a leader. Four lanes run side by side, so that none delays another:
+ *
+ * - `segments` stores the committed entries that follow the tail of the chain.
+ * - `snapshots` stores a snapshot, to start a chain or because one is due.
+ * - `inspections` lists the store, to find the tail and to notice lost objects.
+ * - `cleanUps` applies retention.
+ *
+ * No lock is needed. Only committed entries are shipped, so a deposed leader that is still uploading writes the same history as its
+ * successor. Whenever the chain is in doubt, it is abandoned, and the next inspection decides how to continue.
+ */
+import { writeSegment } from "../../backup/format/segment.js";
+import { orAborted, pause } from "../../base/cancellation.js";
+import { cleanUp } from "./clean-up.js";
+import { Inspector } from "./inspector.js";
+import { Lane } from "./lane.js";
+import { draftSegment } from "./log-segments.js";
+import { OpenChain } from "./open-chain.js";
+import { uploadSnapshot } from "./snapshot-upload.js";
+import type { ShipperOptions } from "./types.js";
+
+const inspectionIntervalMs = 10 * 60_000;
+const pollMs = 10;
+/** A check outlasts failures for this long, so that one throttled request does not fail it. */
+const failureWaitMs = 1500;
+
+export class Shipper {
+  readonly #options: ShipperOptions;
+  readonly #chain: OpenChain;
+  readonly #inspector: Inspector;
+  readonly #segments: Lane;
+  readonly #snapshots: Lane;
+  readonly #inspections: Lane;
+  readonly #cleanUps: Lane;
+  #nextSegmentMs = 0;
+  #nextInspectionMs = 0;
+  #nextCleanUpMs = 0;
+  readonly #inspectionCounts = { started: 0, finished: 0 };
+  #phase: "running" | "finishing" | "ended" = "running";
+
+  constructor(options: ShipperOptions) {
+    const { clock, observer } = options;
+    this.#options = options;
+    const lane = { clock, onFailure: (error: unknown) => observer.failed(error), onEnd: () => this.tick() };
+    this.#segments = new Lane({ ...lane, backoffMsMax: 4000 });
+    this.#inspections = new Lane({ ...lane, backoffMsMax: 4000 });
+    this.#cleanUps = new Lane({ ...lane, backoffMsMax: 4000 });
+    // Each attempt reads the state from its beginning.
+    this.#snapshots = new Lane({ ...lane, backoffMsMax: 300_000 });
+    this.#chain = new OpenChain(options, () => {
+      void this.#segments.cancel();
+      void this.#snapshots.cancel();
+    });
+    this.#inspector = new Inspector(options, this.#chain);
+  }
+
+  /** Whether this member still leads in the term that the shipper was created in. */
+  get isLeader(): boolean {
+    return this.#chain.isLeader;
+  }
+
+  /** Whether a failure keeps the backup from advancing or from being checked. */
+  get isFailing(): boolean {
+    const { needsBase, tail, schedule, hasUnshippedEntries } = this.#chain;
+    const needsSnapshot = needsBase || tail === undefined || schedule.isDue;
+    return (
+      this.#inspections.hasFailed ||
+      (hasUnshippedEntries && this.#segments.hasFailed) ||
+      (needsSnapshot && this.#snapshots.hasFailed)
+    );
+  }
+
+  get isUploadingSnapshot(): boolean {
+    return this.#snapshots.isRunning;
+  }
+
+  /** Starts whatever work is due. Call regularly. */
+  tick(): void {
+    if (this.#phase === "ended") return;
+    const chain = this.#chain;
+    const nowMs = this.#options.clock.monotonicMs();
+    const isRunning = this.#phase === "running";
+    if (chain.hasUnshippedEntries && (!isRunning || nowMs >= this.#nextSegmentMs))
+      this.#segments.start((signal) => this.#shipSegment(signal));
+    if (!chain.isLeader) return;
+    const { isBackingOff } = this.#snapshots;
+    // Starting a chain directly follows an inspection. The state is then not read while the store is down, nor for an outdated reason.
+    if (chain.needsBase && isBackingOff) chain.abandon();
+    if (chain.needsBase || (isRunning && chain.schedule.isDue && chain.tail !== undefined && !this.#mayBeCorrupt()))
+      this.#snapshots.start((signal) => this.#shipSnapshot(signal));
+    if ((chain.isInDoubt && !isBackingOff) || (isRunning && !chain.needsBase && nowMs >= this.#nextInspectionMs))
+      this.#inspections.start((signal) => this.#inspect(signal));
+  }
+
+  /** Lists the store, and leaves the findings in `progress`. Resolves to the reason if the store fails or takes too long. */
+  async check(timeoutMs: number): Promise<string | undefined> {
+    const { progress, clock } = this.#options;
+    const { lastError } = progress;
+    const counts = this.#inspectionCounts;
+    const [wanted, startedMs] = [counts.started + 1, clock.monotonicMs()];
+    this.#inspections.allowRetry();
+    while (counts.finished < wanted && this.#phase === "running" && !this.#chain.needsBase) {
+      const waitedMs = clock.monotonicMs() - startedMs;
+      if (progress.lastError !== lastError && waitedMs >= failureWaitMs) return progress.lastError?.message;
+      if (waitedMs >= timeoutMs) return `no listing within ${timeoutMs / 1000} s`;
+      if (counts.started < wanted) this.#nextInspectionMs = 0;
+      this.tick();
+      await pause(clock, pollMs);
+    }
+    return undefined;
+  }
+
+  /** Ships the remaining entries of this term, unless that fails or the signal aborts. Then stops all work. */
+  async finish(signal: AbortSignal): Promise<void> {
+    const chain = this.#chain;
+    const isStarting = (): boolean => chain.isLeader && (chain.needsBase || chain.isInDoubt);
+    this.#phase = "finishing";
+    this.tick();
+    while (!signal.aborted && !this.isFailing && (this.#segments.isRunning || isStarting()))
+      await pause(this.#options.clock, pollMs);
+    this.#phase = "ended";
+    await Promise.all(
+      [this.#segments, this.#snapshots, this.#inspections, this.#cleanUps].map((lane) => lane.cancel()),
+    );
+  }
+
+  /** A state that may be corrupt must not replace older snapshots. */
+  #mayBeCorrupt(): boolean {
+    return this.#options.replica.state.alarms().some(({ type }) => type === "CORRUPT");
+  }
+
+  async #shipSegment(signal: AbortSignal): Promise<void> {
+    const { replica, config, clock, observer } = this.#options;
+    const chain = this.#chain;
+    const [after, startedMs] = [chain.tail, clock.monotonicMs()];
+    if (after === undefined) return;
+    await orAborted(replica.maintenance.commitState(), signal);
+    const state = replica.state.committedState();
+    const draft = await orAborted(
+      draftSegment({ log: replica.backup, clock, after, state, termMax: chain.term }),
+      signal,
+    );
+    signal.throwIfAborted();
+    if (draft === "lost" || (draft === undefined && state.term > chain.term)) return chain.abandon();
+    // The reader has not seen the commit yet.
+    if (draft === undefined) return await pause(clock, pollMs, signal);
+    const { last, term, revision, toMs, sizeBytes } = await writeSegment(draft, chain.startWrite(signal));
+    observer.uploaded(sizeBytes);
+    signal.throwIfAborted();
+    chain.advance({ index: last, term, revision: revision || after.revision, timeMs: toMs || after.timeMs });
+    chain.schedule.segmentStored(last, sizeBytes);
+    if (last === state.index) this.#nextSegmentMs = startedMs + config.intervalMs;
+  }
+
+  async #shipSnapshot(signal: AbortSignal): Promise<void> {
+    await uploadSnapshot(this.#options, this.#chain, signal);
+    this.#nextInspectionMs = 0;
+    this.#nextCleanUpMs = 0;
+  }
+
+  async #inspect(signal: AbortSignal): Promise<void> {
+    const { clock } = this.#options;
+    const counts = this.#inspectionCounts;
+    const number = ++counts.started;
+    this.#nextInspectionMs = clock.monotonicMs() + inspectionIntervalMs;
+    const listing = await this.#inspector.inspect(signal).catch((error: unknown) => {
+      this.#nextInspectionMs = 0;
+      throw error;
+    });
+    counts.finished = number;
+    if (listing === undefined || this.#chain.needsBase || clock.monotonicMs() < this.#nextCleanUpMs) return;
+    this.#nextCleanUpMs = clock.monotonicMs() + inspectionIntervalMs / 2;
+    const isUploading = (): boolean => this.#snapshots.isRunning;
+    this.#cleanUps.start((cancelled) => cleanUp(this.#options, listing, { isUploading, signal: cancelled }));
+  }
+}

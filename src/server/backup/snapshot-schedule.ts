@@ -1,0 +1,53 @@
+/** Decides when a chain gets another snapshot. Snapshots bound the time of a restore, and let retention delete old segments. */
+import type { Snapshot } from "../../backup/format/names.js";
+import type { Manifest } from "../../backup/format/snapshot.js";
+import { litecdVersion } from "../../base/versions.js";
+import type { Clock } from "../../runtime/clock.js";
+import type { BackupConfig } from "../config/config.js";
+
+/** A snapshot is also due when the segments after it are this large, and larger than the snapshot itself. */
+const segmentBytesMin = 256 * 1024 * 1024;
+/** Or when they hold this many entries, which take about a minute to replay. */
+const entriesMax = 5_000_000;
+
+type Newest = Pick<Snapshot, "name" | "index" | "timeMs" | "sizeBytes">;
+
+export class SnapshotSchedule {
+  isDue = false;
+  newest: Newest | undefined;
+  readonly #config: BackupConfig;
+  readonly #clock: Clock;
+  #dueAtMs = 0;
+  #segmentBytes = 0;
+
+  constructor(config: BackupConfig, clock: Clock) {
+    this.#config = config;
+    this.#clock = clock;
+  }
+
+  /** Records the newest snapshot, and the size of the segments that follow it. */
+  restart(newest: Newest, segmentBytes: number): void {
+    const ageMs = Math.max(this.#clock.wallMs() - newest.timeMs, 0);
+    this.newest = newest;
+    this.isDue = false;
+    this.#dueAtMs = this.#clock.monotonicMs() + this.#config.snapshotIntervalMs - ageMs;
+    this.#segmentBytes = segmentBytes;
+  }
+
+  /** After an upgrade or a change of keys, the latest state must not depend on older entries or keys. */
+  compareSettings({ litecdVersion: version, recipients }: Manifest): void {
+    const hasSameKeys = recipients.toSorted().join() === this.#config.recipients.toSorted().join();
+    if (version !== litecdVersion || !hasSameKeys) this.isDue = true;
+  }
+
+  /** A snapshot becomes due only when a segment is stored, so that an idle cluster uploads nothing. */
+  segmentStored(last: number, sizeBytes: number): void {
+    const { newest } = this;
+    if (newest === undefined || last <= newest.index) return;
+    this.#segmentBytes += sizeBytes;
+    this.isDue ||=
+      this.#clock.monotonicMs() >= this.#dueAtMs ||
+      this.#segmentBytes >= Math.max(segmentBytesMin, newest.sizeBytes) ||
+      last - newest.index >= entriesMax;
+  }
+}

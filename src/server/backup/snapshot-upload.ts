@@ -1,0 +1,53 @@
+/** Streams a snapshot of the leader's live state to the store. */
+import { createHash } from "node:crypto";
+import { writeSnapshot } from "../../backup/format/snapshot.js";
+import { pause } from "../../base/cancellation.js";
+import type { SnapshotStream } from "../replica/types.js";
+import type { OpenChain } from "./open-chain.js";
+import type { ShipperOptions } from "./types.js";
+
+const chunkBytes = 256 * 1024;
+const digestBytes = 32;
+const pollMs = 50;
+
+export async function uploadSnapshot(options: ShipperOptions, chain: OpenChain, signal: AbortSignal): Promise<void> {
+  const { replica, clock, logger, observer, progress } = options;
+  const kind = chain.needsBase ? "base" : "periodic";
+  const startedMs = clock.monotonicMs();
+  const stream = await replica.maintenance.openSnapshot({ signal });
+  try {
+    signal.throwIfAborted();
+    const { index, term, revision } = stream;
+    const timeMs = Math.max(Math.floor(clock.wallMs()), replica.state.committedState().timeMs);
+    if (kind === "base") chain.advance({ index, term, revision, timeMs });
+    // A snapshot beyond the end of the segments would hide from the next leader that entries are unshipped.
+    const beforeManifest = async (): Promise<void> => {
+      while ((chain.tail?.index ?? 0) < index) await pause(clock, pollMs, signal);
+    };
+    const file = { content: fileChunks(stream), fileBytes: stream.sizeBytes + digestBytes };
+    const info = { index, term, revision, timeMs, kind, clusterId: replica.status().clusterId } as const;
+    const snapshot = await writeSnapshot({ ...info, ...file, beforeManifest }, chain.startWrite(signal));
+    observer.uploaded(snapshot.sizeBytes);
+    signal.throwIfAborted();
+    const seconds = Math.round(clock.monotonicMs() - startedMs) / 1000;
+    logger.info("stored a backup snapshot", { object: snapshot.name, revision, bytes: snapshot.sizeBytes, seconds });
+    progress.snapshotTimeMs = timeMs;
+    chain.schedule.restart(snapshot, 0);
+    chain.needsBase = false;
+    if (chain.tail !== undefined) chain.advance(chain.tail);
+  } finally {
+    stream.close();
+  }
+}
+
+/** Yields the same file as `snapshot save`: the database, followed by its SHA-256. */
+async function* fileChunks(stream: SnapshotStream): AsyncIterable<Uint8Array> {
+  const digest = createHash("sha256");
+  for (let left = stream.sizeBytes; left > 0; left -= chunkBytes) {
+    const chunk = new Uint8Array(Math.min(chunkBytes, left));
+    await stream.read(chunk);
+    digest.update(chunk);
+    yield chunk;
+  }
+  yield digest.digest();
+}

@@ -1,0 +1,72 @@
+/** The BackupStatus call. Every member serves it, with or without --backup-url, by asking the leader. */
+import { BackupState } from "../../../proto/gen/litecd/backup.js";
+import { status, WireError } from "../../../proto/status.js";
+import { orAborted } from "../../base/cancellation.js";
+import { failureToError } from "../replica/leader-calls.js";
+import type { Peers, WaitOptions } from "../replica/types.js";
+import type { BackupReplica } from "./types.js";
+
+interface StatusMember {
+  readonly replica: BackupReplica;
+  readonly peers: Pick<Peers, "ask">;
+}
+
+/** The longest that the leader waits for a listing of the store. */
+export const checkMsMax = 8000;
+const askMs = 1000;
+
+/** A member without --backup-url has an empty state, and so has a release without continuous backup. Rejects with a WireError. */
+export async function askMember(peers: StatusMember["peers"], id: bigint, check: boolean): Promise<BackupState> {
+  const timeoutMs = askMs + (check ? checkMsMax : 0);
+  const { kind } = await peers.ask(id, { kind: { $case: "backup", value: { check } } }, { timeoutMs });
+  if (kind?.$case === "backup") return kind.value;
+  if (kind?.$case === "failure" && kind.value.message !== status.UnknownMethod.message)
+    throw failureToError(kind.value);
+  return BackupState.create();
+}
+
+export async function backupStatus(member: StatusMember, check: boolean, wait: WaitOptions): Promise<BackupState> {
+  const { replica } = member;
+  // A leader without a quorum may not know of later writes.
+  await replica.linearizableRead(wait);
+  const { leader } = replica.status();
+  if (leader === undefined) throw new WireError(status.NoLeader);
+  const [state, urls] = await orAborted(
+    Promise.all([stateOf(member, leader, check), check ? memberUrls(member) : []]),
+    wait.signal,
+  );
+  const problems = urls
+    .filter(({ url }) => state.url !== "" && url !== state.url)
+    .map(({ name, url }) => ({
+      message:
+        url === ""
+          ? `member ${name} has no --backup-url, so the backup stops while it is the leader`
+          : `member ${name} has another --backup-url (${url}), so the backup moves there while it is the leader`,
+      resolved: false,
+    }));
+  return {
+    ...state,
+    leader,
+    revision: BigInt(replica.state.revision()),
+    problems: [...state.problems, ...problems],
+    configuredMembers: urls.filter(({ url }) => url !== "").map(({ name }) => name),
+  };
+}
+
+async function stateOf({ replica, peers }: StatusMember, id: bigint, check: boolean): Promise<BackupState> {
+  if (id !== replica.status().memberId) return await askMember(peers, id, check);
+  return await replica.backup.state(check);
+}
+
+/** Returns the --backup-url of each member that responds. */
+async function memberUrls(member: StatusMember): Promise<readonly { readonly name: string; readonly url: string }[]> {
+  const responses = member.replica.state.members().map(async ({ id, name }) => {
+    try {
+      return [{ name: name || id.toString(16), url: (await stateOf(member, id, false)).url }];
+    } catch (error) {
+      if (error instanceof WireError) return [];
+      throw error;
+    }
+  });
+  return (await Promise.all(responses)).flat();
+}

@@ -1,0 +1,233 @@
+/** How members write a continuous backup: chains across restarts, leader changes and outages; repairs; timelines; retention. */
+import { cpSync, readFileSync, rmSync, truncateSync } from "node:fs";
+import { join } from "node:path";
+import { setTimeout as delay } from "node:timers/promises";
+import { generateIdentity, identityToRecipient } from "age-encryption";
+import { describe, expect, it, vi } from "vitest";
+import { surveyTimeline } from "../../../src/backup/format/chains.js";
+import { createClient } from "../../../src/client/index.js";
+import { restoreSnapshot } from "../../../src/server/offline/index.js";
+import { Cluster, quickTicks } from "../../support/cluster.js";
+import { freePorts } from "../../support/free-ports.js";
+import { settled } from "../../support/leader.js";
+import { litecd, Member, residentLitecd } from "../../support/member.js";
+import { leaderAmong } from "../member-requests.js";
+import { BackupFolder, backupState, caughtUp, polling, write } from "./backup-folder.js";
+
+const shortLog = ["--snapshot-count=10", "--snapshot-catchup-entries=5"];
+
+async function startMember(folder: BackupFolder, flags: readonly string[] = []): Promise<Member> {
+  const member = await Member.create(residentLitecd, [...folder.flags, ...flags]);
+  await member.start();
+  await caughtUp(member);
+  return member;
+}
+
+/** The first and last revision of each span, and the findings. */
+async function survey(folder: BackupFolder) {
+  const { spans, findings } = surveyTimeline(await folder.onlyTimeline());
+  return { spans: spans.map(({ from, to }) => [from.revision, to.revision]), findings };
+}
+
+describe("a chain", () => {
+  it("gets the last writes at shutdown, continues after a restart, and does not grow while idle", async () => {
+    using folder = new BackupFolder();
+    await using member = await startMember(folder, ["--backup-interval=10m", ...shortLog]);
+    const revision = await write(member, 50);
+    await member.end("SIGTERM");
+    expect(await survey(folder)).toEqual({ spans: [[1, revision]], findings: [] });
+
+    await member.start(["--backup-interval=100ms"]);
+    await write(member);
+    await caughtUp(member);
+    const names = folder.names();
+    await delay(500);
+    expect(await backupState(member, true)).toMatchObject({ problems: [], lastError: "" });
+    expect(folder.names()).toEqual(names);
+    expect((await folder.onlyTimeline()).snapshots).toHaveLength(1);
+    expect(await survey(folder)).toEqual({ spans: [[1, revision + 1]], findings: [] });
+  });
+
+  it("has no gap when the leader dies during an outage that outlasts the normal log", async () => {
+    using folder = new BackupFolder();
+    const flags = [...folder.flags, ...quickTicks, "--snapshot-count=10", "--snapshot-catchup-entries=100"];
+    await using cluster = await Cluster.start({ program: litecd, size: 3, flags });
+    const leader = await settled(cluster);
+    await caughtUp(leader);
+    folder.unmount();
+    await write(leader, 400);
+    await leader.end("SIGKILL");
+    const successor = await leaderAmong(cluster.members.filter((member) => member !== leader));
+    const revision = await write(successor);
+    await vi.waitFor(async () => expect(await backupState(successor)).toMatchObject({ failing: true }), polling);
+    folder.mount();
+    await caughtUp(successor);
+    expect(await survey(folder)).toEqual({ spans: [[1, revision]], findings: [] });
+    expect((await folder.onlyTimeline()).snapshots).toHaveLength(1);
+  });
+
+  it("is replaced, and the gap reported, when an outage exceeds the retained log", async () => {
+    using folder = new BackupFolder();
+    const metricsUrl = `http://127.0.0.1:${(await freePorts(1))[0]}`;
+    const flags = [...shortLog, "--backup-log-bytes=1048576", `--listen-metrics-urls=${metricsUrl}`];
+    await using member = await startMember(folder, flags);
+    const metric = async (name: string): Promise<number> => {
+      const text = await (await fetch(`${metricsUrl}/metrics`)).text();
+      return Number(new RegExp(`^litecd_backup_${name} (.*)$`, "m").exec(text)?.[1]);
+    };
+    const before = await write(member, 3);
+    await caughtUp(member);
+    folder.unmount();
+    const after = await write(member, 100, "x".repeat(30_000));
+    await vi.waitFor(async () => expect(await metric("failures_total")).toBeGreaterThan(0), polling);
+    await vi.waitFor(async () => expect(await metric("lag_seconds")).toBeGreaterThan(0), polling);
+    expect(await backupState(member, true)).toMatchObject({ safeRevision: BigInt(before), failing: true });
+
+    folder.mount();
+    const { problems } = await caughtUp(member);
+    expect(problems).toEqual([{ message: expect.stringContaining(`gap after revision ${before} `), resolved: true }]);
+    expect([await metric("gaps_total"), await metric("lag_seconds")]).toEqual([1, 0]);
+    expect(await survey(folder)).toEqual({
+      spans: [
+        [1, before],
+        [after, after],
+      ],
+      findings: [{ severity: "warning", message: expect.stringContaining("gap between") }],
+    });
+  });
+
+  it("gets periodic snapshots, and loses only what is older than the retention", async () => {
+    using folder = new BackupFolder();
+    await using member = await startMember(folder, ["--backup-snapshot-interval=1s", "--backup-retention=1s"]);
+    const [first] = (await folder.onlyTimeline()).snapshots;
+    await vi.waitFor(async () => {
+      await write(member);
+      expect(folder.names()).not.toContain(first!.name);
+    }, polling);
+    const { revision } = await caughtUp(member);
+    await vi.waitFor(async () => {
+      const { snapshots, segments } = await folder.onlyTimeline();
+      expect(snapshots.at(-1)!.storedMs - snapshots[0]!.storedMs).toBeGreaterThanOrEqual(1000);
+      expect(segments.filter(({ last }) => last <= snapshots[0]!.index)).toEqual([]);
+      expect(await survey(folder)).toEqual({ spans: [[snapshots[0]!.revision, Number(revision)]], findings: [] });
+    }, polling);
+  });
+
+  it("gets a new snapshot when encryption is turned on, and stores no plaintext afterwards", async () => {
+    using folder = new BackupFolder();
+    await using member = await startMember(folder);
+    await member.end("SIGTERM");
+    const plain = folder.names();
+    await member.start([`--backup-recipient=${await identityToRecipient(await generateIdentity())}`]);
+    await vi.waitFor(async () => expect((await folder.onlyTimeline()).snapshots).toHaveLength(2), polling);
+    await write(member);
+    await caughtUp(member);
+    const added = folder.names().filter((name) => !plain.includes(name) && !name.endsWith(".json"));
+    expect(added.length).toBeGreaterThan(1);
+    for (const name of added) expect(readFileSync(join(folder.path, name), "latin1")).toMatch(/^age-encryption\.org/);
+  });
+});
+
+describe("a check of the store", () => {
+  it.each([
+    ["the newest segment is deleted", "newest objects are missing", (names: string[]) => [names.findLast(isSegment)!]],
+    ["an earlier segment is deleted", "is missing, before", (names: string[]) => [names.filter(isSegment).at(-2)!]],
+    ["the snapshot is deleted", "no longer has a complete", (names: string[]) => [names.find(isSnapshot)!]],
+    ["everything is deleted", "no longer has a complete", (names: string[]) => names],
+  ])("reports that %s, and the leader repairs the backup", async (_, message, choose) => {
+    using folder = new BackupFolder();
+    await using member = await startMember(folder);
+    for (let round = 0; round < 3; round++) await write(member).then(() => caughtUp(member));
+    for (const name of choose(folder.names())) folder.remove(name);
+    const { problems } = await backupState(member, true);
+    expect(problems.map((problem) => problem.message)).toEqual([expect.stringContaining(message)]);
+    expect((await caughtUp(member)).problems).toMatchObject([{ resolved: true }]);
+    expect((await survey(folder)).spans.at(-1)?.[1]).toBe(4);
+  });
+
+  it("reports a truncated segment", async () => {
+    using folder = new BackupFolder();
+    await using member = await startMember(folder);
+    await write(member).then(() => caughtUp(member));
+    const name = folder.names().findLast(isSegment)!;
+    truncateSync(join(folder.path, name), 10);
+    expect((await backupState(member, true)).problems).toMatchObject([{ message: expect.stringContaining(name) }]);
+  });
+
+  it("reports a member without --backup-url", async () => {
+    using folder = new BackupFolder();
+    await using cluster = await Cluster.create({ program: residentLitecd, size: 2, flags: quickTicks });
+    await Promise.all([cluster.member(1).start(folder.flags), cluster.member(2).start()]);
+    await using client = createClient({ endpoints: cluster.endpoints });
+    const { header, leader } = await client.maintenance.status({ target: { endpoint: cluster.member(1).endpoint } });
+    if (leader !== header.memberId) await client.maintenance.moveLeader(header.memberId);
+    await caughtUp(cluster.member(2));
+    expect(await backupState(cluster.member(2), true)).toMatchObject({
+      configuredMembers: ["m1"],
+      problems: [{ message: expect.stringContaining("member m2 has no --backup-url"), resolved: false }],
+    });
+  });
+});
+
+describe("a new timeline", () => {
+  /** Each function changes a stopped member's data, and returns flags for its next start. */
+  const changes: Record<string, (member: Member) => string[] | Promise<string[]>> = {
+    "is emptied": (member) => {
+      rmSync(member.dataDir, { recursive: true });
+      return [];
+    },
+    "is restored from a snapshot": async (member) => {
+      rmSync(member.dataDir, { recursive: true });
+      await restoreSnapshot({
+        snapshot: join(member.directory, "snapshot.db"),
+        dataDir: member.dataDir,
+        walDir: undefined,
+        initialCluster: [{ name: member.name, peerUrls: [member.peerUrl] }],
+        name: member.name,
+        clusterToken: "etcd-cluster",
+        hashCheck: "check",
+        bumpRevision: 0n,
+      });
+      return [];
+    },
+    "is forced": () => ["--force-new-cluster"],
+    "is rolled back to a copy of its data directory": (member) => {
+      rmSync(member.dataDir, { recursive: true });
+      cpSync(join(member.directory, "copy"), member.dataDir, { recursive: true });
+      return [];
+    },
+  };
+
+  it.each(Object.keys(changes))("begins when the cluster %s, and the old one is left alone", async (how) => {
+    using folder = new BackupFolder();
+    await using member = await startMember(folder, ["--backup-retention=1s", "--backup-snapshot-interval=1s"]);
+    await member.end("SIGTERM");
+    cpSync(member.dataDir, join(member.directory, "copy"), { recursive: true });
+    await member.start();
+    await write(member, 5);
+    const { timeline } = await caughtUp(member);
+    {
+      await using client = createClient({ endpoints: member.endpoint });
+      await client.maintenance.snapshot().save(join(member.directory, "snapshot.db"));
+    }
+    await member.end("SIGTERM");
+    const before = folder.names();
+
+    await member.start(await changes[how]!(member));
+    await write(member, 20);
+    const state = await caughtUp(member);
+    expect(state.timeline).not.toBe(timeline);
+    expect(folder.names().filter((name) => name.includes(timeline))).toEqual(before);
+    await member.end("SIGTERM");
+    await member.start();
+    expect((await caughtUp(member)).timeline).toBe(state.timeline);
+  });
+});
+
+function isSegment(name: string): boolean {
+  return name.endsWith(".log.gz");
+}
+
+function isSnapshot(name: string): boolean {
+  return name.endsWith(".db.gz");
+}
