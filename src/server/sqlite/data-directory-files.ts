@@ -82,8 +82,7 @@ export function isLink(path: string): boolean {
  * Ctrl-C during synchronous work skips the caller's cleanup and leaves the directory behind. This function therefore also deletes leftover
  * directories that belong to this user and whose process has exited.
  */
-export function createScratchDirectory(): string {
-  const parent = tmpdir();
+export function createScratchDirectory(parent = tmpdir()): string {
   const created = mkdtempSync(join(parent, `litecd-copy-${process.pid}-`));
   const { uid } = lstatSync(created);
   for (const name of listIfPermitted(parent)) {

@@ -48,17 +48,29 @@ export interface RestoredDigest {
 export function restoreState(options: RestoreStateOptions): RestoredDigest {
   const store = new StateStore({ dir: options.dir, file: options.file, mode: "existing" });
   try {
-    const revision = store.read(() => store.tables.meta.number("revision") ?? 1);
-    if (BigInt(revision) + options.bumpRevision > BigInt(revisionMax)) {
-      throw new RevisionLimit(
-        `cannot raise revision ${revision} by ${options.bumpRevision}: the maximum revision is ${revisionMax}`,
-      );
-    }
+    assertBumpFits(store, options.bumpRevision);
     store.writeDurably(() => rewrite(store, options));
     return store.read(() => digest(store));
   } finally {
     store.close();
   }
+}
+
+/** Bumps the revision as {@link restoreState} does, and changes nothing else. Throws the same errors. */
+export function raiseRevision(options: Pick<RestoreStateOptions, "dir" | "file" | "bumpRevision">): void {
+  const store = new StateStore({ dir: options.dir, file: options.file, mode: "existing" });
+  try {
+    assertBumpFits(store, options.bumpRevision);
+    store.write(() => bump(store, Number(options.bumpRevision)));
+  } finally {
+    store.close();
+  }
+}
+
+function assertBumpFits(store: StateStore, by: bigint): void {
+  const revision = store.read(() => store.tables.meta.number("revision") ?? 1);
+  if (BigInt(revision) + by <= BigInt(revisionMax)) return;
+  throw new RevisionLimit(`cannot raise revision ${revision} by ${by}: the maximum revision is ${revisionMax}`);
 }
 
 /**
