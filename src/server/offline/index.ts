@@ -1,6 +1,14 @@
 /** Entry point for offline operations on snapshots and data directories, used by `litectl utl`. Importing it loads the storage layer. */
 export { WireError } from "../../../proto/status.js";
 export { StorageFailure, StorageRefused } from "../sqlite/storage-errors.js";
+export type { StateReader } from "../state/types.js";
+export {
+  openRestoredState,
+  type RestoredBackup,
+  restoreBackupToDirectory,
+  restoreBackupToFile,
+} from "./backup/destinations.js";
+export type { BackupProgress, BackupRequest, ReachedPoint } from "./backup/types.js";
 export { defragDirectory, migrateDirectory } from "./defrag-and-downgrade.js";
 export { mayLackWrites, wasKilled } from "./killed-member.js";
 export type { SnapshotStatus } from "./snapshot-files.js";

@@ -46,7 +46,7 @@ export class OfflineRefused extends Error {
   }
 }
 
-const digestBytes = 32;
+export const digestBytes = 32;
 /** The smallest page size. Database sizes are multiples of it, so 32 extra bytes mean that the file ends in a digest. */
 const pageBytesMin = 512;
 const chunkBytes = 1024 * 1024;

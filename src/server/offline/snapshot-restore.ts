@@ -18,9 +18,8 @@ import { NewDirectory } from "./restore-directory.js";
 import { assertLitecdFile, copyDatabase, hasDigest, isBboltFile, OfflineRefused } from "./snapshot-files.js";
 import { damagedError } from "./snapshot-status.js";
 
-export interface RestoreOptions {
-  /** Path of a litecd or etcd snapshot. If the hash check is skipped, it may also be a copy of a state file or etcd database. */
-  readonly snapshot: string;
+/** One member of the cluster that a restore creates. */
+export interface NewMember {
   /** The data directory. If it exists, it must be empty. */
   readonly dataDir: string;
   /** Directory for the Raft log, if separate from the data directory. Must not exist. */
@@ -32,6 +31,11 @@ export interface RestoreOptions {
   readonly clusterToken: string;
   /** The ids of a single-member cluster. By default, ids are derived from the peer URLs and `clusterToken`. */
   readonly identity?: Restored;
+}
+
+export interface RestoreOptions extends NewMember {
+  /** Path of a litecd or etcd snapshot. If the hash check is skipped, it may also be a copy of a state file or etcd database. */
+  readonly snapshot: string;
   readonly hashCheck: "check" | "skip";
   /** Amount to add to the revision. If not 0, all history is also marked as compacted. */
   readonly bumpRevision: bigint;
@@ -55,7 +59,8 @@ export async function restoreSnapshot(options: RestoreOptions): Promise<Restored
   const target = new NewDirectory(options);
   try {
     await copyState(target, options);
-    return await restoreInto(target, options);
+    assertSound(join(target.dir, firstStateFile), options.snapshot);
+    return await finishMember(target, options);
   } catch (error) {
     target.discard();
     throw error instanceof RevisionLimit ? new OfflineRefused("unsupported", error.message, { cause: error }) : error;
@@ -79,7 +84,7 @@ async function copyState(target: NewDirectory, options: RestoreOptions): Promise
   await copyDatabase({ from: snapshot, hashCheck, onProgress, prepare });
   if (!existsSync(path)) {
     return await withBackend(snapshot, (backend) =>
-      convert(backend, { dir: target.dir, file: firstStateFile, onProgress }),
+      convertSnapshot(backend, { dir: target.dir, file: firstStateFile, onProgress }),
     );
   }
   // A file without a digest may be the state file of a killed member. Its newest commits are then still in the SQLite WAL, so copy the WAL
@@ -89,19 +94,25 @@ async function copyState(target: NewDirectory, options: RestoreOptions): Promise
 }
 
 /**
+ * Call before the file is rewritten. Bumping the revision would hide one kind of damage: changes that are newer than the stored revision.
+ */
+function assertSound(path: string, snapshot: string): void {
+  if (!migrateStateFile(path)) throw damagedError(snapshot);
+  const why = findDamage(path);
+  if (why !== undefined) throw damagedError(snapshot, why);
+}
+
+/**
  * Rewrites the copied state for a member of the new cluster. The member's identity is written last, so that no member can start from a
  * partially restored directory.
  */
-async function restoreInto(target: NewDirectory, options: RestoreOptions): Promise<Restored> {
-  const { snapshot, bumpRevision, signal } = options;
+export async function finishMember(
+  target: NewDirectory,
+  options: NewMember & Pick<RestoreOptions, "bumpRevision" | "signal">,
+): Promise<Restored> {
+  const { bumpRevision, signal } = options;
   const { dir } = target;
   const { identity, members } = newCluster(options);
-  const path = join(dir, firstStateFile);
-  if (!migrateStateFile(path)) throw damagedError(snapshot);
-  // Check the file before rewriting it. Bumping the revision would hide one kind of damage: changes that are newer than the stored
-  // revision.
-  const why = findDamage(path);
-  if (why !== undefined) throw damagedError(snapshot, why);
   await throwIfInterrupted(signal);
   const digest = restoreState({ dir, file: firstStateFile, clusterId: identity.clusterId, members, bumpRevision });
   writeOriginRecord(dir, { origin: restoredOrigin(digest) });
@@ -115,14 +126,14 @@ async function restoreInto(target: NewDirectory, options: RestoreOptions): Promi
  * Throws if the restore was aborted. Waits two event-loop iterations first, because an OS signal that arrived during synchronous work can
  * take that long to be delivered.
  */
-async function throwIfInterrupted(signal: AbortSignal | undefined): Promise<void> {
+export async function throwIfInterrupted(signal: AbortSignal | undefined): Promise<void> {
   await nextTick();
   await nextTick();
   signal?.throwIfAborted();
 }
 
 /** Converts an etcd snapshot. A snapshot from a newer etcd is rejected, because the conversion could silently drop some of its data. */
-async function convert(backend: EtcdBackend, options: ConvertOptions): Promise<void> {
+export async function convertSnapshot(backend: EtcdBackend, options: ConvertOptions): Promise<void> {
   const { storageVersion: version } = backend.meta;
   if (version !== "" && compareVersions(majorMinor(version), majorMinor(serverVersion)) > 0) {
     const limit = `this litectl supports snapshots of etcd ${majorMinor(serverVersion)} and older`;
@@ -136,7 +147,7 @@ function majorMinor(version: string): string {
   return version.split(".", 2).join(".");
 }
 
-function newCluster({ initialCluster, name, clusterToken, identity }: RestoreOptions): {
+function newCluster({ initialCluster, name, clusterToken, identity }: NewMember): {
   identity: Restored;
   members: Member[];
 } {

@@ -1,0 +1,93 @@
+/** Finds and chooses the timelines of a backup. Reads only listings. */
+import { listTimelines, readTimeline, type SnapshotListing } from "../../backup/format/catalog.js";
+import { type Span, surveyTimeline } from "../../backup/format/chains.js";
+import { describePoint } from "../../backup/format/errors.js";
+import type { ObjectStore } from "../../backup/store/types.js";
+import { goQuote } from "../../base/go-formats.js";
+import { mapConcurrently } from "../../base/map-concurrently.js";
+import { badArguments, ExitCode, Failure } from "../failure.js";
+import { escapeToOneLine } from "../terminal/control-characters.js";
+import { canPrompt, promptForLine } from "../terminal/prompts.js";
+import { writeError } from "../terminal/streams.js";
+
+/** A listing has nothing to clean up, so Ctrl-C may kill the process. */
+export function neverAborted(): AbortSignal {
+  return new AbortController().signal;
+}
+
+/** Escapes text that contains object names. Anyone who can write to the store chooses those. */
+export function printable(text: string): string {
+  return escapeToOneLine(Buffer.from(text));
+}
+
+/** Returns the timelines whose id starts with `prefix`. Rejects with Failure if there is none. */
+export async function findTimelines(store: ObjectStore, prefix: string): Promise<readonly string[]> {
+  const all = await listTimelines(store, neverAborted());
+  if (all.length === 0) {
+    const advice = "check that this is the --backup-url of the cluster, or the URL of 'snapshot agent'";
+    throw new Failure(ExitCode.Error, `no backup found at ${store.url}: ${advice}`);
+  }
+  const ids = all.filter((id) => id.startsWith(prefix));
+  if (ids.length > 0) return ids;
+  throw badArguments(
+    `${store.url} has no timeline ${goQuote(prefix)}; it has:\n${await describeTimelines(store, all)}`,
+  );
+}
+
+/** Returns the only timeline that matches `prefix`. If there are several, prompts on a terminal, and otherwise rejects with Failure. */
+export async function chooseTimeline(store: ObjectStore, prefix: string): Promise<string> {
+  const ids = await findTimelines(store, prefix);
+  if (ids.length === 1) return ids[0] as string;
+  const several = `${store.url} has ${ids.length} timelines${prefix === "" ? "" : ` that start with ${prefix}`}`;
+  const lines = await describeTimelines(store, ids);
+  if (!canPrompt()) throw badArguments(`${several}; choose one with --timeline:\n${lines}`);
+  await writeError(`${several}:\n${lines}`);
+  for (;;) {
+    const reply = (await promptForLine("Timeline (the first characters are enough):")) ?? "";
+    if (reply === "") throw new Failure(ExitCode.Error, "no timeline was chosen; nothing was changed");
+    const [only, other] = ids.filter((id) => id.startsWith(reply));
+    if (only !== undefined && other === undefined) return only;
+    await writeError(`${goQuote(reply)} matches ${only === undefined ? "no timeline" : "several timelines"}.`);
+  }
+}
+
+/** Returns one line for each timeline, with the most recent one last. */
+async function describeTimelines(store: ObjectStore, ids: readonly string[]): Promise<string> {
+  const found = await mapConcurrently(ids, async (id) => {
+    const { spans } = surveyTimeline(await readTimeline(store, id, { signal: neverAborted() }));
+    return { id, first: spans[0], last: spans.at(-1) };
+  });
+  return found
+    .sort((a, b) => (a.last?.to.timeMs ?? 0) - (b.last?.to.timeMs ?? 0))
+    .map(({ id, first, last }) => {
+      return `  ${id}  ${first && last ? describeSpan({ from: first.from, to: last.to }) : "no complete snapshot"}`;
+    })
+    .join("\n");
+}
+
+export function describeSpan({ from, to }: Span): string {
+  const [first, last] = [describePoint(from), describePoint(to)];
+  return first === last ? first : `from ${first} to ${last}`;
+}
+
+/** The newest that a timeline's names show, including those of damaged objects. */
+export interface TimelineEnd {
+  readonly id: string;
+  readonly timeMs: number;
+  /** An upper bound, if the last segments have no checkpoint. */
+  readonly revision: number;
+}
+
+/** Lists only the segments after the newest snapshot. */
+export async function readTimelineEnd(store: ObjectStore, id: string): Promise<TimelineEnd> {
+  const fromIndex = ({ snapshots }: SnapshotListing): number => snapshots.at(-1)?.index ?? 0;
+  const timeline = await readTimeline(store, id, { fromIndex, signal: neverAborted() });
+  const { snapshots, unfinished, segments, damaged } = timeline;
+  let [timeMs, revision, uncounted] = [0, 0, 0];
+  for (const object of [...snapshots, ...unfinished, ...segments, ...damaged.map((damage) => damage.object)]) {
+    timeMs = Math.max(timeMs, "toMs" in object ? object.toMs : object.timeMs);
+    revision = Math.max(revision, object.revision);
+    if ("first" in object && object.revision === 0) uncounted += object.last - object.first + 1;
+  }
+  return { id, timeMs, revision: revision + uncounted };
+}

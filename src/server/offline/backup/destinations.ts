@@ -1,0 +1,154 @@
+/** Restores a backup into a data directory, a snapshot file or a temporary folder. A failure or an abort leaves nothing behind. */
+import { createHash } from "node:crypto";
+import { lstatSync, mkdtempSync, renameSync, rmSync } from "node:fs";
+import { open } from "node:fs/promises";
+import { dirname, join } from "node:path";
+import { syncHandle } from "../../../base/disk-sync.js";
+import { errorCode } from "../../../base/error-values.js";
+import { isSystemError, systemErrorMessage } from "../../../base/system-errors.js";
+import { createScratchDirectory, firstStateFile, syncDirectory, syncFile } from "../../sqlite/data-directory-files.js";
+import { leaveWalMode } from "../../sqlite/journal-mode.js";
+import { hasWal } from "../../sqlite/read-offline.js";
+import { isDiskFull, StorageFailure } from "../../sqlite/storage-errors.js";
+import { openStateReader } from "../../state/open-reader.js";
+import { RevisionLimit, raiseRevision } from "../../state/restore-and-import.js";
+import type { StateReader } from "../../state/types.js";
+import { NewDirectory } from "../restore-directory.js";
+import { OfflineRefused } from "../snapshot-files.js";
+import { finishMember, type NewMember, type Restored, throwIfInterrupted } from "../snapshot-restore.js";
+import { rebuildState } from "./rebuild.js";
+import type { BackupRequest, ReachedPoint } from "./types.js";
+
+export interface RestoreRequest extends BackupRequest {
+  /** Returns the amount to add to the restored revision. Unless it is 0, all history is also marked as compacted. */
+  readonly bump: (point: ReachedPoint) => bigint;
+}
+
+export interface RestoredBackup {
+  readonly point: ReachedPoint;
+  readonly bumpRevision: bigint;
+}
+
+/** Creates the data directory for one member of a new cluster. The state is rebuilt in place, so it is never copied. */
+export async function restoreBackupToDirectory(
+  request: RestoreRequest,
+  member: NewMember,
+): Promise<RestoredBackup & Restored> {
+  const target = new NewDirectory(member);
+  try {
+    target.lock();
+    const point = await rebuildState(target.dir, request);
+    request.onProgress?.({ step: "finish" });
+    syncFile(closedStateFile(target.dir));
+    const bumpRevision = request.bump(point);
+    return {
+      point,
+      bumpRevision,
+      ...(await finishMember(target, { ...member, bumpRevision, signal: request.signal })),
+    };
+  } catch (error) {
+    target.discard();
+    throw explain(error, member.dataDir);
+  }
+}
+
+/** Writes a snapshot file with its digest. The file must not exist. */
+export async function restoreBackupToFile(request: RestoreRequest, path: string): Promise<RestoredBackup> {
+  assertAbsent(path);
+  const create = (): string => mkdtempSync(`${path}.part-`);
+  return await inFolder(create, dirname(path), async (dir) => {
+    const point = await rebuildState(dir, request);
+    request.onProgress?.({ step: "finish" });
+    const bumpRevision = request.bump(point);
+    if (bumpRevision > 0n) raiseRevision({ dir, file: firstStateFile, bumpRevision });
+    const file = closedStateFile(dir);
+    leaveWalMode(file);
+    await appendDigest(file, request.signal);
+    await throwIfInterrupted(request.signal);
+    assertAbsent(path);
+    renameSync(file, path);
+    syncDirectory(dirname(path));
+    return { point, bumpRevision };
+  });
+}
+
+/** A restored state, for reading. The caller must dispose of it. */
+export interface RestoredState extends Disposable {
+  readonly reader: StateReader;
+  readonly point: ReachedPoint;
+}
+
+/**
+ * Restores into a temporary folder, without raising the revision. The folder is deleted as soon as the state is open, so nothing is left
+ * even if the process is killed afterwards.
+ */
+export async function openRestoredState(request: BackupRequest, tempDir: string): Promise<RestoredState> {
+  return await inTemporaryFolder(tempDir, async (dir, keep) => {
+    const point = await rebuildState(dir, request);
+    leaveWalMode(closedStateFile(dir));
+    const handle = openStateReader({ dir, file: firstStateFile });
+    // Windows cannot delete an open file.
+    if (process.platform === "win32") keep();
+    const dispose = (): void => {
+      handle.close();
+      rmSync(dir, { recursive: true, force: true });
+    };
+    return { reader: handle.reader, point, [Symbol.dispose]: dispose };
+  });
+}
+
+/** `keep` hands the deletion of the folder over to the caller. */
+type FolderWork<T> = (dir: string, keep: () => void) => Promise<T>;
+
+export function inTemporaryFolder<T>(parent: string, work: FolderWork<T>): Promise<T> {
+  return inFolder(() => createScratchDirectory(parent), parent, work);
+}
+
+async function inFolder<T>(create: () => string, parent: string, work: FolderWork<T>): Promise<T> {
+  let dir: string | undefined;
+  let isKept = false;
+  try {
+    dir = create();
+    return await work(dir, () => (isKept = true));
+  } catch (error) {
+    if (dir !== undefined || !isSystemError(error)) throw explain(error, parent);
+    throw new OfflineRefused("path", `cannot write to ${parent}: ${systemErrorMessage(error)}`, { cause: error });
+  } finally {
+    if (dir !== undefined && !isKept) rmSync(dir, { recursive: true, force: true });
+  }
+}
+
+function assertAbsent(path: string): void {
+  if (lstatSync(path, { throwIfNoEntry: false }) !== undefined)
+    throw new OfflineRefused("path", `${path} already exists: delete it, or choose another name`);
+}
+
+/** Closing a database leaves its WAL behind if there is no space for the checkpoint. */
+function closedStateFile(dir: string): string {
+  const path = join(dir, firstStateFile);
+  if (hasWal(path)) throw new StorageFailure("full", `${path}: the disk is full`);
+  return path;
+}
+
+async function appendDigest(path: string, signal: AbortSignal): Promise<void> {
+  await using file = await open(path, "a+");
+  const [hash, chunk] = [createHash("sha256"), Buffer.allocUnsafe(1024 * 1024)];
+  for (let at = 0; ; ) {
+    signal.throwIfAborted();
+    const { bytesRead } = await file.read(chunk, 0, chunk.length, at);
+    if (bytesRead === 0) break;
+    hash.update(chunk.subarray(0, bytesRead));
+    at += bytesRead;
+  }
+  await file.writeFile(hash.digest());
+  await syncHandle(file);
+}
+
+/** The advice in a StorageFailure is meant for a running member, so it is replaced. */
+function explain(error: unknown, dir: string): unknown {
+  if (error instanceof RevisionLimit) return new OfflineRefused("unsupported", error.message, { cause: error });
+  if (!isDiskFull(error) && !["ENOSPC", "EDQUOT"].includes(errorCode(error))) return error;
+  return new OfflineRefused("path", `the disk of ${dir} is full: free some space, or use another disk`, {
+    cause: error,
+  });
+}

@@ -1,0 +1,102 @@
+/** Rebuilds a cluster's state at one point of a backup: plans, downloads the snapshot, replays, and works around damaged objects. */
+import {
+  type Damage,
+  readTimeline,
+  type SnapshotListing,
+  type Timeline,
+  withDamage,
+} from "../../../backup/format/catalog.js";
+import { lastIndex, lostSnapshots } from "../../../backup/format/chains.js";
+import { BackupRefused, DamagedObject, describePoint, type RestorePoint } from "../../../backup/format/errors.js";
+import { describeTarget, type Plan, planRestore, startingSnapshot } from "../../../backup/format/plan.js";
+import { Replay } from "./replay.js";
+import { SegmentReader } from "./segment-reader.js";
+import { loadSnapshot } from "./snapshot-download.js";
+import { findTimeStop } from "./time-stop.js";
+import type { BackupRequest, ReachedPoint } from "./types.js";
+
+/**
+ * Writes the first state file in `dir`, without a sync. The caller must delete the directory's files after a failure. `listed` is the whole
+ * timeline, if the caller has already read it. Rejects with BackupRefused, StoreError, OfflineRefused, StorageFailure or a system error.
+ */
+export async function rebuildState(dir: string, request: BackupRequest, listed?: Timeline): Promise<ReachedPoint> {
+  const { store, timeline: id, target, signal } = request;
+  const rebuild = new Rebuild(dir, request);
+  const found: DamagedObject[] = [];
+  const fromIndex = (listing: SnapshotListing): number => startingSnapshot(listing, target)?.index ?? 0;
+  request.onProgress?.({ step: "list" });
+  let listing = listed ?? (await readTimeline(store, id, { fromIndex, signal }));
+  for (let isFirst = true; ; isFirst = false) {
+    const timeline = found.reduce((rest, { object, message }) => withDamage(rest, object, message), listing);
+    let plan: Plan | undefined;
+    try {
+      plan = planRestore(timeline, target);
+      return await rebuild.run(timeline, plan);
+    } catch (error) {
+      if (error instanceof DamagedObject) {
+        found.push(error);
+        request.onDamage?.(error);
+      } else if (plan !== undefined || !isFirst) throw error;
+    }
+    // An older snapshot needs older segments. A new listing also lacks the objects that retention has deleted meanwhile.
+    if (isFirst) listing = await readTimeline(store, id, { signal });
+  }
+}
+
+class Rebuild {
+  readonly #dir: string;
+  readonly #request: BackupRequest;
+  readonly #reader: SegmentReader;
+  #replay: Replay | undefined;
+
+  constructor(dir: string, request: BackupRequest) {
+    this.#dir = dir;
+    this.#request = request;
+    this.#reader = new SegmentReader(request);
+  }
+
+  async run(timeline: Timeline, plan: Plan): Promise<ReachedPoint> {
+    const { target } = this.#request;
+    const { snapshot, segments } = plan;
+    const findStop = target.kind === "time" ? await findTimeStop(plan, target, this.#reader) : undefined;
+    const replay = await this.#replayFor(plan);
+    const timeStop = findStop?.(replay.snapshot.hasTime);
+    const stop = {
+      index: timeStop?.index ?? segments.at(-1)?.last ?? snapshot.index,
+      revision: target.kind === "revision" ? target.revision : Number.POSITIVE_INFINITY,
+    };
+    await replay.run(segments, stop, this.#reader);
+    const { index, revision } = replay.position;
+    const point = { index, revision, timeMs: index === snapshot.index ? snapshot.timeMs : replay.position.timeMs };
+    if (target.kind === "revision" ? revision !== target.revision : index !== stop.index)
+      throw new BackupRefused(`cannot restore ${describeTarget(target)}: the backup does not reach it`, point);
+    const undated = `the writes that follow ${describePoint(point)} have no reliable time, and are not included; to include them, use --rev`;
+    return {
+      ...point,
+      timeline: timeline.id,
+      entries: index - snapshot.index,
+      hashes: replay.hashes,
+      isAtRevision: target.kind === "revision" || replay.revisionIndex === index,
+      warnings: [...bypassed(timeline, plan, point), ...(timeStop?.omitsUndatedWrites === true ? [undated] : [])],
+    };
+  }
+
+  /** Continues the previous attempt if that started from the same snapshot. */
+  async #replayFor({ snapshot }: Plan): Promise<Replay> {
+    if (this.#replay?.snapshot.name === snapshot.name) return this.#replay;
+    this.#replay = undefined;
+    this.#replay = new Replay(await loadSnapshot(snapshot, this.#dir, this.#request), this.#dir, this.#request);
+    return this.#replay;
+  }
+}
+
+/** Describes the unusable objects that the restore could otherwise have used. */
+function bypassed(timeline: Timeline, { snapshot, segments }: Plan, point: RestorePoint): readonly string[] {
+  // A snapshot at the requested revision stands in for the objects that lead up to it.
+  const fromIndex = segments.length === 0 ? snapshot.index : snapshot.index + 1;
+  const isInRange = (object: Damage["object"] | Timeline["unfinished"][number]): boolean =>
+    lastIndex(object) >= fromIndex && ("first" in object ? object.first : object.index) <= point.index;
+  const damaged = timeline.damaged.filter(({ object }) => isInRange(object)).map(({ message }) => message);
+  const unfinished = lostSnapshots({ ...timeline, damaged: [], unfinished: timeline.unfinished.filter(isInRange) });
+  return [...damaged, ...unfinished].map((message) => `${message}; the state was restored from other objects`);
+}

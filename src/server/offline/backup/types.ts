@@ -1,0 +1,32 @@
+/** The request and the result of a restore from a backup in an object store. */
+import type { DamagedObject, RestorePoint } from "../../../backup/format/errors.js";
+import type { ReadOptions } from "../../../backup/format/payload.js";
+import type { Target } from "../../../backup/format/plan.js";
+
+export type BackupProgress =
+  | { readonly step: "list" | "check" | "finish" }
+  /** `download` and `checksums` count stored bytes, and `replay` counts log entries. */
+  | { readonly step: "download" | "replay" | "checksums"; readonly done: number; readonly total: number };
+
+export interface BackupRequest extends ReadOptions {
+  /** The timeline's id. */
+  readonly timeline: string;
+  readonly target: Target;
+  readonly onProgress?: ((progress: BackupProgress) => void) | undefined;
+  /** Called with the name of each snapshot or segment whose checksum has matched. */
+  readonly onChecked?: ((name: string) => void) | undefined;
+  readonly onDamage?: ((damage: DamagedObject) => void) | undefined;
+}
+
+/** The point that a restore has reached. */
+export interface ReachedPoint extends RestorePoint {
+  readonly timeline: string;
+  /** The number of log entries that were applied to the snapshot. */
+  readonly entries: number;
+  /** The number of state hashes, recorded by the cluster, that the replayed state has matched. */
+  readonly hashes: number;
+  /** Whether a restore to `revision` gives the same state. If not, leases or users may have changed after that revision. */
+  readonly isAtRevision: boolean;
+  /** The messages can contain object names, which are untrusted text. */
+  readonly warnings: readonly string[];
+}
