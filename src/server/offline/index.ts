@@ -9,9 +9,10 @@ export {
   restoreBackupToFile,
 } from "./backup/destinations.js";
 export type { BackupProgress, BackupRequest, ReachedPoint } from "./backup/types.js";
+export { type Verification, verifyBackup } from "./backup/verify.js";
 export { defragDirectory, migrateDirectory } from "./defrag-and-downgrade.js";
 export { mayLackWrites, wasKilled } from "./killed-member.js";
 export type { SnapshotStatus } from "./snapshot-files.js";
 export { OfflineRefused } from "./snapshot-files.js";
-export { type Restored, type RestoreOptions, restoreSnapshot } from "./snapshot-restore.js";
+export { type NewMember, type Restored, type RestoreOptions, restoreSnapshot } from "./snapshot-restore.js";
 export { hashKvAt, snapshotStatus, verifySnapshot } from "./snapshot-status.js";

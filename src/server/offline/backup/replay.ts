@@ -111,7 +111,7 @@ export class Replay {
     } catch (error) {
       if (error instanceof StorageFailure) throw error;
       const message = errorMessage(error);
-      const problem = message.includes("newer litecd")
+      const problem = /newer litecd|this version does not support/.test(message)
         ? "was written by a newer litecd: use a newer litectl"
         : `has a log entry that cannot be applied: ${message}`;
       throw new BackupRefused(`${name} ${problem}`, this.#confirmed);

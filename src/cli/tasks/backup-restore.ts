@@ -1,0 +1,93 @@
+/** Runs `backup restore`, and builds its report. */
+import { describePoint } from "../../backup/format/errors.js";
+import type { ObjectStore } from "../../backup/store/types.js";
+import { hexId } from "../../base/format-numbers.js";
+import { mapConcurrently } from "../../base/map-concurrently.js";
+import { shellQuote } from "../../base/shell-quote.js";
+import type { NewMember, ReachedPoint, Restored, RestoredBackup } from "../../server/offline/index.js";
+import { joinLines, pointData, type Report, timeData } from "./backup-report.js";
+import { type BackupSource, printWarnings, withBackupProgress, withBackupSource } from "./backup-source.js";
+import { findTimelines, readTimelineEnd } from "./backup-timelines.js";
+
+/** Exceeds the writes that a lost cluster can have made after its last upload, even during a long outage of the store. */
+const revisionMargin = 1_000_000_000n;
+
+/** `destination` is a new member, or the name of a snapshot file. Without `bumpRevision`, the amount is derived from the backup. */
+export async function restoreBackup(
+  source: BackupSource,
+  destination: NewMember | string,
+  bumpRevision: bigint | undefined,
+): Promise<Report> {
+  const restored = await withBackupSource(source, async (request) => {
+    const known = bumpRevision === undefined ? await highestRevision(request.store) : 0;
+    const bump = ({ revision }: ReachedPoint): bigint =>
+      bumpRevision ?? roundRevisionAbove(Math.max(known, revision)) - BigInt(revision);
+    return await withBackupProgress((tools, controls) =>
+      typeof destination === "string"
+        ? tools.restoreBackupToFile({ ...request, ...controls, bump }, destination)
+        : tools.restoreBackupToDirectory({ ...request, ...controls, bump }, destination),
+    );
+  });
+  await printWarnings(restored.point);
+  return toReport(restored, destination);
+}
+
+/** Clients may have seen the revisions of any timeline, including those of an earlier restore. */
+async function highestRevision(store: ObjectStore): Promise<number> {
+  const ends = await mapConcurrently(await findTimelines(store, ""), (id) => readTimelineEnd(store, id));
+  return ends.reduce((highest, { revision }) => Math.max(highest, revision), 0);
+}
+
+function roundRevisionAbove(revision: number): bigint {
+  return ((BigInt(revision) + 2n * revisionMargin - 1n) / revisionMargin) * revisionMargin;
+}
+
+function toReport(restored: RestoredBackup & Partial<Restored>, destination: NewMember | string): Report {
+  const { point, bumpRevision, clusterId, memberId } = restored;
+  const newRevision = BigInt(point.revision) + bumpRevision;
+  const isFile = typeof destination === "string";
+  const path = isFile ? destination : destination.dataDir;
+  const text = joinLines([
+    `Restored ${describePoint(point)} of timeline ${point.timeline} to ${shellQuote(path)}.`,
+    bumpRevision === 0n
+      ? "The revision was not raised, so clients of the old cluster may miss the restore: restart them."
+      : `The revision was raised to ${newRevision}, and the history is marked as compacted.`,
+    ...(isFile ? fileSteps(path) : memberSteps(restored, destination)),
+  ]);
+  const data = {
+    timeline: point.timeline,
+    ...pointData(point),
+    bump_revision: bumpRevision,
+    new_revision: newRevision,
+    [isFile ? "output" : "data_dir"]: path,
+    cluster_id: clusterId === undefined ? undefined : hexId(clusterId),
+    member_id: memberId === undefined ? undefined : hexId(memberId),
+    warnings: point.warnings,
+  };
+  const row = [point.timeline, point.revision, timeData(point.timeMs) ?? "-", newRevision, path].map(String);
+  return { kind: "report", text, data, table: { columns: ["TIMELINE", "REVISION", "TIME", "NEW REVISION", "PATH"], rows: [row] } };
+}
+
+function fileSteps(path: string): readonly string[] {
+  return [
+    "Next, create a cluster from the file, and add the other members with 'litecd join':",
+    `  litecd init --snapshot ${shellQuote(path)}`,
+    "With --initial-cluster instead, run 'litectl snapshot restore' with this file on each member.",
+  ];
+}
+
+function memberSteps({ point, bumpRevision }: RestoredBackup, member: NewMember): readonly string[] {
+  const { name, dataDir, walDir, initialCluster } = member;
+  const flags = ["--name", name, "--data-dir", dataDir, ...(walDir === undefined ? [] : ["--wal-dir", walDir])];
+  const start = ["Next, start the member, adding its usual URL, TLS and backup flags:", `  litecd ${flags.map(shellQuote).join(" ")}`];
+  if (initialCluster.length === 1) return start;
+  if (point.isAtRevision) {
+    const same = `--timeline ${point.timeline} --rev ${point.revision} --bump-revision ${bumpRevision}`;
+    return [...start, "All members need identical data. Restore the other members with these flags:", `  ${same}`];
+  }
+  return [
+    "All members need identical data, or they refuse each other. No --rev selects exactly this state, because leases, users or members may",
+    "have changed after its revision. Restore once with --output FILE instead, then run 'litectl snapshot restore FILE' for every member,",
+    "including this one.",
+  ];
+}
