@@ -8,6 +8,7 @@
  * - `large`: a store of 10 GB
  * - `failover`: the cost of failures
  * - `sdk`: the SDK, compared with microsoft/etcd3
+ * - `restore`: `litectl backup restore` of 1 GB and a million later puts
  * - `start`: startup time
  * - `apply`: `litectl apply`, compared with `litectl import`
  * - `times`: the cost of revision timestamps
