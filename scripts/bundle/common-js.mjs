@@ -6,6 +6,9 @@
 import { rm, writeFile } from "node:fs/promises";
 import { build } from "esbuild";
 
+/** These packages have no CommonJS build, so the copy includes them. */
+const withoutCommonJs = ["@noble/ciphers", "age-encryption", "jose", "tinyqueue"];
+
 /** `sources` maps the names of the entry points to their source files. `options` go to esbuild. */
 export async function bundleCommonJs(sources, options) {
   await rm("dist/common", { recursive: true, force: true });
@@ -17,8 +20,7 @@ export async function bundleCommonJs(sources, options) {
     outfile: "dist/common/library.cjs",
     format: "cjs",
     supported: { "dynamic-import": false },
-    // These two packages have no CommonJS build.
-    external: options.external.filter((name) => name !== "jose" && name !== "tinyqueue"),
+    external: options.external.filter((name) => !withoutCommonJs.includes(name)),
     minifyWhitespace: true,
     lineLimit: 200,
     // Worker threads run the ES modules, so paths are resolved relative to dist/lib.

@@ -5,6 +5,7 @@
 import { createCipheriv, createDecipheriv, getCiphers, hkdfSync, randomBytes } from "node:crypto";
 import { setImmediate } from "node:timers/promises";
 import type { ByteReader } from "./byte-reader.js";
+import { explainMissing } from "./optional-packages.js";
 
 export const nonceBytes = 16;
 export const tagBytes = 16;
@@ -36,7 +37,9 @@ const nativeCipher: Cipher = {
 /** Bun lacks the cipher, and gets the implementation that age-encryption uses. */
 async function loadCipher(): Promise<Cipher> {
   if (getCiphers().includes(algorithm)) return nativeCipher;
-  const { chacha20poly1305 } = await import("@noble/ciphers/chacha.js");
+  const { chacha20poly1305 } = await import("@noble/ciphers/chacha.js").catch(
+    explainMissing("@noble/ciphers", "backup encryption"),
+  );
   return {
     seal: (key, nonce, plaintext) => chacha20poly1305(key, nonce).encrypt(plaintext),
     open: (key, nonce, sealed) => chacha20poly1305(key, nonce).decrypt(sealed),

@@ -6,7 +6,7 @@ import type * as Age from "age-encryption";
 import { errorMessage } from "../base/error-values.js";
 import { nonceBytes, openPayload, sealPayload, tagBytes } from "./age-payload.js";
 import { ByteReader } from "./byte-reader.js";
-import { importOptional } from "./optional-packages.js";
+import { explainMissing } from "./optional-packages.js";
 
 const versionLine = "age-encryption.org/v1\n";
 const headerBytesMax = 1024 * 1024;
@@ -27,7 +27,7 @@ function damaged(reason: string): DecryptionError {
 }
 
 function loadAge(): Promise<typeof Age> {
-  return importOptional(import("age-encryption"), "age-encryption", "backup encryption");
+  return import("age-encryption").catch(explainMissing("age-encryption", "backup encryption"));
 }
 
 export async function* encrypt(

@@ -54,7 +54,7 @@ describe("an installation without optional dependencies", () => {
     expect(files.length).toBeGreaterThan(100);
   });
 
-  it("does not load oclif, SQLite or gRPC when the main entry point is imported", async () => {
+  it("does not load oclif, SQLite, gRPC or the backup packages when the main entry point is imported", async () => {
     await project.command(process.execPath, [
       "-e",
       `require("fs").writeFileSync("tracer.mjs", ${JSON.stringify(tracer)})`,
@@ -62,7 +62,9 @@ describe("an installation without optional dependencies", () => {
     const { stderr } = await project.node("import.mjs", 'import "litecd";', ["--import", "./tracer.mjs"]);
     const loaded = stderr.split("\n");
     expect(loaded.some((url) => url.includes("litecd/dist/lib/index.js"))).toBe(true);
-    expect(loaded.filter((url) => /oclif|sqlite|grpc-js|inquirer/.test(url))).toEqual([]);
+    expect(loaded.filter((url) => /oclif|sqlite|grpc-js|inquirer|age-encryption|aws4fetch|@noble/.test(url))).toEqual(
+      [],
+    );
   });
 
   it("connects to a server as an ES module", async () => {

@@ -108,7 +108,9 @@ export class S3Proxy {
 
   #forward(incoming: IncomingMessage, response: ServerResponse, fault: Fault | undefined): void {
     const { method, url: path, headers } = incoming;
-    const upstream = request(this.#target.endpoint, { method, path, headers, agent: false }, (reply) => {
+    // The proxy has already sent "100 Continue" itself.
+    const { expect: _, ...forwarded } = headers;
+    const upstream = request(this.#target.endpoint, { method, path, headers: forwarded, agent: false }, (reply) => {
       reply.on("error", () => response.destroy());
       if (fault?.kind === "loseResponse") {
         reply.resume().on("end", () => response.destroy());

@@ -27,6 +27,7 @@ export interface HttpResponse {
 
 /** Idle connections are closed before a load balancer or NAT gateway is likely to drop them silently. */
 const idleMs = 15_000;
+const continueWaitMs = 1000;
 
 export class HttpConnections {
   readonly #agent: http.Agent;
@@ -45,31 +46,22 @@ export class HttpConnections {
   /** Resolves when the response's headers arrive. Rejects, as does the body, with an {@link AttemptError} or the signal's reason. */
   async exchange({ method, url, headers, blocks }: HttpRequest, signal: AbortSignal): Promise<HttpResponse> {
     signal.throwIfAborted();
-    const request = this.#send(url, { method, headers, agent: this.#agent, lookup: sharedLookup, ...this.#ca });
+    const expect = blocks.length > 1 ? { expect: "100-continue" } : {};
+    const options = {
+      method,
+      headers: { ...headers, ...expect },
+      agent: this.#agent,
+      lookup: sharedLookup,
+      ...this.#ca,
+    };
+    const request = this.#send(url, options);
     const watchdog = new Watchdog(url.host, this.#stallMs, signal, () => request.destroy());
     const responded = new Promise<http.IncomingMessage>((resolve, reject) => {
       request.on("response", (message) => resolve(message.on("error", () => {})));
       request.on("error", reject);
     });
-    // A server may reject a request before it has read the body. The rest is then not sent.
-    let isSending = true;
-    let isSent = false;
-    const write = (index: number): void => {
-      const block = blocks[index];
-      if (block === undefined || index === blocks.length - 1) {
-        isSent = true;
-        request.end(block);
-        return;
-      }
-      request.write(block, (error) => {
-        watchdog.recordProgress();
-        if (isSending && !error) write(index + 1);
-      });
-    };
-    write(0);
-    const message = await watchdog.wait(responded).finally(() => {
-      isSending = false;
-    });
+    const stopSending = sendBody(request, blocks, watchdog);
+    const message = await watchdog.wait(responded).finally(stopSending);
     const body = async function* (): AsyncIterable<Uint8Array> {
       const chunks: AsyncIterator<Uint8Array> = message[Symbol.asyncIterator]();
       let isComplete = false;
@@ -80,7 +72,7 @@ export class HttpConnections {
           else yield next.value;
         }
       } finally {
-        if (!isComplete || !isSent) request.destroy();
+        if (!isComplete || !request.writableEnded) request.destroy();
       }
     };
     return { status: message.statusCode ?? 0, header: (name) => message.headers[name]?.toString(), body: body() };
@@ -91,6 +83,42 @@ export class HttpConnections {
       for (const socket of [...(sockets ?? [])]) socket.destroy();
     }
   }
+}
+
+/**
+ * Returns a function that stops the sending. A large body waits for "100 Continue", because a server that rejects the request closes the
+ * connection, and the failing write would then hide the server's response. Not every proxy sends that status, so the wait is short.
+ */
+function sendBody(request: http.ClientRequest, blocks: readonly Uint8Array[], watchdog: Watchdog): () => void {
+  if (blocks.length <= 1) {
+    request.end(blocks[0]);
+    return () => {};
+  }
+  let isStopped = false;
+  const write = (index: number): void => {
+    if (index === blocks.length - 1) {
+      request.end(blocks[index]);
+      return;
+    }
+    request.write(blocks[index], (error) => {
+      watchdog.recordProgress();
+      if (!isStopped && !error) write(index + 1);
+    });
+  };
+  const stopWaiting = (): void => {
+    clearTimeout(timer);
+    request.off("continue", start);
+  };
+  const start = (): void => {
+    stopWaiting();
+    write(0);
+  };
+  const timer = setTimeout(start, continueWaitMs);
+  request.on("continue", start).flushHeaders();
+  return () => {
+    isStopped = true;
+    stopWaiting();
+  };
 }
 
 /** Ends a wait on an abort, a stall or a network error. No timer runs between waits, so a slow consumer is not a stall. */

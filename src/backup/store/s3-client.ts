@@ -5,7 +5,7 @@
 import { createHash } from "node:crypto";
 import { setImmediate } from "node:timers/promises";
 import type * as Aws4Fetch from "aws4fetch";
-import { importOptional } from "../optional-packages.js";
+import { explainMissing } from "../optional-packages.js";
 import { HttpConnections, type HttpResponse } from "./http-exchange.js";
 import { AttemptError, defaultStallMs } from "./retry.js";
 import { type BucketAddress, findBucketAddress } from "./s3-address.js";
@@ -55,7 +55,7 @@ export async function createPayload(chunks: readonly Uint8Array[]): Promise<Payl
 export async function openS3Client(location: S3Location, options: StoreOptions): Promise<S3Client> {
   const address = await findBucketAddress(location, options.env);
   const credentials = await findCredentials(options.env);
-  const { AwsV4Signer } = await importOptional(import("aws4fetch"), "aws4fetch", "an s3:// URL");
+  const { AwsV4Signer } = await import("aws4fetch").catch(explainMissing("aws4fetch", "an s3:// URL"));
   return new S3Client(address, credentials, AwsV4Signer, options.stallMs ?? defaultStallMs);
 }
 

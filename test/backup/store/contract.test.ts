@@ -76,9 +76,9 @@ function contract(open: (prefix?: string) => Promise<ObjectStore>): void {
     expect(await names(store, `${odd}/`)).toEqual(all.slice(0, 1));
   });
 
-  it("lists and deletes more objects than fit in a page", async () => {
+  it("lists and deletes many objects: nightly, more than fit in a page of S3", async () => {
     const store = await open("a b+c");
-    const all = Array.from({ length: 1003 }, (_, index) => `log/${String(index).padStart(4, "0")}`);
+    const all = Array.from({ length: isNightly ? 1003 : 70 }, (_, index) => `log/${String(index).padStart(4, "0")}`);
     await putAll(store, all);
     expect(await names(store, "log/", all[0])).toEqual(all.slice(1));
     await store.delete(["log/absent", ...all.slice(1)], signal);

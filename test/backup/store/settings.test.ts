@@ -1,0 +1,155 @@
+/** Backup URLs, the `AWS_*` variables and the shared credentials file. */
+import { mkdirSync, writeFileSync } from "node:fs";
+import { createServer as createPlainServer } from "node:http";
+import { createServer } from "node:https";
+import { join } from "node:path";
+import { describe, expect, it, onTestFinished } from "vitest";
+import { openStore } from "../../../src/backup/store/open.js";
+import { findBucketAddress } from "../../../src/backup/store/s3-address.js";
+import { findCredentials } from "../../../src/backup/store/s3-credentials.js";
+import { isStoreUrl, parseStoreUrl, type S3Location } from "../../../src/backup/store/url.js";
+import { loopbackNames, TestCa } from "../../support/certificates.js";
+import { listenDuringTest } from "../../support/foreign-servers.js";
+import { scratchDirectory, signal } from "./streams.js";
+
+const keys = { AWS_ACCESS_KEY_ID: "id", AWS_SECRET_ACCESS_KEY: "hunter2" };
+
+describe("a backup URL", () => {
+  it.each([
+    ["s3://b", { url: "s3://b", bucket: "b", prefix: "" }],
+    ["S3://b/p/a%20b/", { url: "s3://b/p/a%20b", prefix: "p/a b/" }],
+    ["s3://b/me@host?region=auto&path-style=false", { url: "s3://b/me@host", region: "auto", isPathStyle: false }],
+    ["s3://b/p/?endpoint=http://[::1]:9000", { url: "s3://b/p", endpoint: "http://[::1]:9000" }],
+    ["file:///mnt/a b/", { url: "file:///mnt/a b", path: "/mnt/a b" }],
+    ["file://localhost/mnt/a%23b", { url: "file:///mnt/a%23b", path: "/mnt/a#b" }],
+  ])("%s is parsed", (text, expected) => {
+    expect(isStoreUrl(text)).toBe(true);
+    expect(parseStoreUrl(text)).toMatchObject(expected);
+  });
+
+  it.each([
+    ["/mnt/backup", "use s3://"],
+    ["https://id:hunter2@host/b", "use s3://"],
+    ["s3://", "bucket name"],
+    ["s3://host:9000/b", "?endpoint="],
+    ["s3://id:hunter2@b/p", "must not contain credentials"],
+    ["s3://id:hunter2/more@b/p", "must not contain credentials"],
+    ["s3://b/p?secret-key=hunter2", "must not contain credentials"],
+    ["s3://b/p?endpoint=https://id:hunter2@host", "must not contain credentials"],
+    ["s3://b/p?endpoint=host:9000", "use https://HOST"],
+    ["s3://b/p?regoin=x", 'unknown option "regoin"'],
+    ["s3://b/p?region=a&region=b", "given twice"],
+    ["s3://b/p?region=", "region name"],
+    ["s3://b/p?path-style=yes", "true or false"],
+    ["s3://b/p/%2e%2e/q", "must not contain"],
+    ["s3://b//p", "must not contain"],
+    ["s3://b/100%", "%25"],
+    ["s3://b/p#q", "%23"],
+    ["s3://b/p\n", "control character"],
+    ["file://mnt/backup", "three slashes"],
+    ["file:///mnt/backup?region=x", "no options"],
+  ])("%j is refused", (text, message) => {
+    expect(() => parseStoreUrl(text)).toThrow(message);
+    expect(() => parseStoreUrl(text)).not.toThrow("hunter2");
+  });
+});
+
+describe("the address of a bucket", () => {
+  const find = (url: string, env: Record<string, string>) => findBucketAddress(parseStoreUrl(url) as S3Location, env);
+  const both = { AWS_ENDPOINT_URL_S3: "http://s3.test/base/", AWS_ENDPOINT_URL: "http://all.test" };
+
+  it.each([
+    ["s3://b", {}, "https://b.s3.us-east-1.amazonaws.com"],
+    ["s3://b", { AWS_REGION: "", AWS_DEFAULT_REGION: "cn-north-1" }, "https://b.s3.cn-north-1.amazonaws.com.cn"],
+    ["s3://a.b", { AWS_REGION: "one", AWS_DEFAULT_REGION: "two" }, "https://s3.one.amazonaws.com/a.b"],
+    ["s3://b?region=url&path-style=true", { AWS_REGION: "env" }, "https://s3.url.amazonaws.com/b"],
+    ["s3://b", { AWS_ENDPOINT_URL: "http://all.test" }, "http://all.test/b"],
+    ["s3://b", both, "http://s3.test/base/b"],
+    ["s3://b?endpoint=https://url.test:9000&path-style=false", both, "https://b.url.test:9000"],
+  ])("%s with %j is %s", async (url, env, expected) => {
+    expect((await find(url, env)).url).toBe(expected);
+  });
+
+  it.each([
+    ["s3://b", { AWS_ENDPOINT_URL: "minio:9000" }, "invalid AWS_ENDPOINT_URL: use https://"],
+    ["s3://b", { AWS_REGION: "a/b" }, "invalid AWS_REGION"],
+    ["s3://b", { AWS_CA_BUNDLE: import.meta.dirname }, "cannot read AWS_CA_BUNDLE"],
+    ["s3://b?endpoint=http://127.0.0.1&path-style=false", {}, "needs an endpoint with a host name"],
+  ])("%s with %j is refused", async (url, env, message) => {
+    await expect(find(url, env)).rejects.toThrow(message);
+  });
+
+  it("is trusted only with the CA in AWS_CA_BUNDLE", async () => {
+    const ca = await TestCa.create("private");
+    onTestFinished(() => ca.remove());
+    const { cert, key } = await ca.issue({ commonName: "s3", names: loopbackNames });
+    const address = await listenDuringTest(
+      createServer({ cert, key }, (_, response) => response.end("<ListBucketResult/>")),
+    );
+    const url = `s3://b?endpoint=https://${address.replace("127.0.0.1", "localhost")}`;
+    const trusting = await openStore(url, { env: { ...keys, AWS_CA_BUNDLE: ca.caFile } });
+    expect(await trusting.folders("", signal)).toEqual([]);
+    await expect((await openStore(url, { env: keys })).folders("", signal)).rejects.toMatchObject({
+      kind: "refused",
+      message: expect.stringContaining("set AWS_CA_BUNDLE"),
+    });
+  });
+
+  it("is reported if it has the scheme https but no TLS", async () => {
+    const url = `s3://b?endpoint=https://${await listenDuringTest(createPlainServer())}`;
+    await expect((await openStore(url, { env: keys })).folders("", signal)).rejects.toThrow("does not use TLS");
+  });
+});
+
+describe("credentials", () => {
+  const find = async (env: Record<string, string>) => await (await findCredentials(env)).get(false);
+  function homeWith(text: string): string {
+    const home = scratchDirectory();
+    mkdirSync(join(home, ".aws"));
+    writeFileSync(join(home, ".aws/credentials"), text);
+    return home;
+  }
+  const file = [
+    "\uFEFF# comment",
+    "[default]",
+    "aws_access_key_id = first",
+    "aws_secret_access_key = a/b+c",
+    "[ other ] ; comment",
+    'AWS_ACCESS_KEY_ID="second"',
+    "aws_secret_access_key=x#y # comment",
+    "aws_session_token=t==",
+    "[role]",
+    "role_arn = arn",
+    "[half]",
+    "aws_secret_access_key = hunter2",
+  ].join("\r\n");
+
+  it("come from the environment first, and otherwise from a profile", async () => {
+    const HOME = homeWith(file);
+    expect(await find({ HOME, AWS_PROFILE: "other", ...keys, AWS_ACCESS_KEY_ID: "id\n" })).toEqual({
+      accessKeyId: "id",
+      secretAccessKey: "hunter2",
+    });
+    expect(await find({ HOME })).toEqual({ accessKeyId: "first", secretAccessKey: "a/b+c" });
+    expect(await find({ HOME, AWS_SHARED_CREDENTIALS_FILE: "~/.aws/credentials", AWS_PROFILE: "other" })).toEqual({
+      accessKeyId: "second",
+      secretAccessKey: "x#y",
+      sessionToken: "t==",
+    });
+  });
+
+  it.each([
+    [{ HOME: "" }, "instance roles, web identity and SSO are not supported"],
+    [{ HOME: import.meta.dirname }, "no S3 credentials: set AWS_ACCESS_KEY_ID"],
+    [{ AWS_SECRET_ACCESS_KEY: "hunter2" }, "AWS_ACCESS_KEY_ID is not set"],
+    [{ ...keys, AWS_SESSION_TOKEN: "hunter2\nx" }, "AWS_SESSION_TOKEN contains a control"],
+    [{ AWS_SHARED_CREDENTIALS_FILE: "absent" }, "cannot read the S3 credentials file absent"],
+    [{ AWS_PROFILE: "absent" }, 'there is no profile "absent"'],
+    [{ AWS_PROFILE: "role" }, "assumes a role"],
+    [{ AWS_PROFILE: "half" }, 'aws_access_key_id of profile "half"'],
+  ])("are refused with %j", async (env, message) => {
+    const finding = find({ HOME: homeWith(file), ...env });
+    await expect(finding).rejects.toThrow(message);
+    await expect(finding).rejects.not.toThrow("hunter2");
+  });
+});
