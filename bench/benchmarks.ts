@@ -8,6 +8,7 @@ import { promisify } from "node:util";
 import { etcdIn, litecd, type Program } from "../test/support/member.js";
 import { realEtcdDirectory } from "../test/support/real-etcd.js";
 import { applyColumns, applyRows } from "./apply.js";
+import { backupColumns, backupPutRows } from "./backup-puts.js";
 import { backupRestoreRows, restoreColumns } from "./backup-restore.js";
 import { consoleRows } from "./console.js";
 import { failoverRows } from "./failover/rows.js";
@@ -59,6 +60,7 @@ const benchmarks: Readonly<Record<string, (setup: Setup) => Promise<string[]>>> 
   sdk: async ({ programs }) => [table(["litecd", "etcd3"], await sdkRows(programs[1], progress))],
   apply: async ({ programs }) => [table(applyColumns, await applyRows(programs, progress))],
   times: async ({ programs: [ours] }) => [table(timesColumns, await timesRows(ours, progress))],
+  backup: async ({ programs: [ours] }) => [table(backupColumns, await backupPutRows(ours, progress))],
   restore: async () => [table(restoreColumns, await backupRestoreRows(progress))],
   start: async ({ programs: [, etcd], etcdctl }) => [await startTable(etcd, etcdctl, progress)],
 };

@@ -12,6 +12,7 @@
  * - `start`: startup time
  * - `apply`: `litectl apply`, compared with `litectl import`
  * - `times`: the cost of revision timestamps
+ * - `backup`: the cost of continuous backup
  * - `console`: the web console in a browser
  * - `proxy`: the gRPC proxy
  *

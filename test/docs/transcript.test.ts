@@ -40,6 +40,7 @@ async function operationsAddresses(): Promise<Substitutions> {
 
 it.for(sessions)("docs/guides/%s shows the real output", { timeout: 300_000 }, async ([name, steps], { skip }) => {
   skip(steps.some(({ input }) => /\bjq /.test(input ?? "")) && !isInstalled("jq"), "jq is not installed");
+  skip(name === "backup.md" && !isInstalled("age-keygen"), "age is not installed");
   expect(steps.length).toBeGreaterThan(5);
   await using sandbox = await Sandbox.create();
   if (name === "moving.md")
@@ -50,7 +51,8 @@ it.for(sessions)("docs/guides/%s shows the real output", { timeout: 300_000 }, a
     await sandbox.addFile(cluster.adminFile);
     return await sandbox.run(steps, new Substitutions());
   }
-  if (steps[0]?.input?.startsWith("litecd ")) return await sandbox.run(steps, new Substitutions());
+  if (name === "backup.md" || steps[0]?.input?.startsWith("litecd "))
+    return await sandbox.run(steps, new Substitutions());
   // A guide that does not begin by starting a server assumes one at the default address.
   await using member = await Member.create(litecd);
   await member.start();

@@ -60,6 +60,10 @@ const variables: Readonly<Record<string, { readonly pattern: string; readonly is
     pattern: String.raw`\b\d{4}-\d\d-\d\dT\d\d[:-]\d\d[:-]\d\d(?:\.\d+)?Z|(?<=^|^seen )\d\d:\d\d:\d\d(?=  )|\b\d{1,2} [A-Z][a-z]+ \d\d:\d\d:\d\d`,
     isStable: false,
   },
+  backup: {
+    pattern: String.raw`\bage1[0-9a-z]{58}|file:///\S+|(?<=\()[\d.]+m?s(?= ago\))|\b\d+ (?:log segments?|log entr(?:y|ies)|recorded hash(?:es)?|of \d+ objects)`,
+    isStable: false,
+  },
   size: { pattern: String.raw`\b\d+(?:\.\d+)? (?:kB|MB)|(?<=bytes=)\d+`, isStable: false },
   process: { pattern: String.raw`(?<=process )\d+(?:, the leader)?`, isStable: false },
   directory: { pattern: String.raw`(?<=The data is in )/\S+`, isStable: false },

@@ -136,7 +136,10 @@ export class BackupWriter implements Disposable {
       for await (const chunk of createReadStream(path)) hash.update(chunk as Buffer);
       appendFileSync(path, hash.digest());
       const file = { content: createReadStream(path), fileBytes: statSync(path).size, clusterId };
-      return await writeSnapshot({ index, term, revision, timeMs: this.timeMs, kind, ...file, ...overrides }, this.options);
+      return await writeSnapshot(
+        { index, term, revision, timeMs: this.timeMs, kind, ...file, ...overrides },
+        this.options,
+      );
     } finally {
       rmSync(path);
     }

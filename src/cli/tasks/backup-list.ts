@@ -21,8 +21,12 @@ export async function listBackup(
 ): Promise<Report> {
   const all = await withBackupStore(url, async (store) => {
     const ids = await findTimelines(store, prefix);
-    const read = async (id: string): Promise<Summary> => summarize(await readTimeline(store, id, { signal: neverAborted() }));
-    return await ProgressLine.during(() => "listing the backup", () => mapConcurrently(ids, read));
+    const read = async (id: string): Promise<Summary> =>
+      summarize(await readTimeline(store, id, { signal: neverAborted() }));
+    return await ProgressLine.during(
+      () => "listing the backup",
+      () => mapConcurrently(ids, read),
+    );
   });
   all.sort((a, b) => (a.spans.at(-1)?.to.timeMs ?? 0) - (b.spans.at(-1)?.to.timeMs ?? 0));
   return {
@@ -104,7 +108,9 @@ const spanColumns = ["TIMELINE", "FROM", "TO", "REVISIONS", "SNAPSHOTS", "SIZE",
 /** One row for each span. The timeline's totals are in its first row. */
 function spanRows({ timeline: { id, snapshots }, spans, findings, bytes, encryption }: Summary): string[][] {
   const problems = findings.filter(({ severity }) => severity === "error").length;
-  const totals = [snapshots.length, humanSize(BigInt(bytes)), encryption, problems, findings.length - problems].map(String);
+  const totals = [snapshots.length, humanSize(BigInt(bytes)), encryption, problems, findings.length - problems].map(
+    String,
+  );
   const cells = spans.map(({ from, to }) => [
     timeData(from.timeMs) ?? "-",
     timeData(to.timeMs) ?? "-",

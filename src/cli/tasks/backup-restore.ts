@@ -65,7 +65,12 @@ function toReport(restored: RestoredBackup & Partial<Restored>, destination: New
     warnings: point.warnings,
   };
   const row = [point.timeline, point.revision, timeData(point.timeMs) ?? "-", newRevision, path].map(String);
-  return { kind: "report", text, data, table: { columns: ["TIMELINE", "REVISION", "TIME", "NEW REVISION", "PATH"], rows: [row] } };
+  return {
+    kind: "report",
+    text,
+    data,
+    table: { columns: ["TIMELINE", "REVISION", "TIME", "NEW REVISION", "PATH"], rows: [row] },
+  };
 }
 
 function fileSteps(path: string): readonly string[] {
@@ -79,7 +84,10 @@ function fileSteps(path: string): readonly string[] {
 function memberSteps({ point, bumpRevision }: RestoredBackup, member: NewMember): readonly string[] {
   const { name, dataDir, walDir, initialCluster } = member;
   const flags = ["--name", name, "--data-dir", dataDir, ...(walDir === undefined ? [] : ["--wal-dir", walDir])];
-  const start = ["Next, start the member, adding its usual URL, TLS and backup flags:", `  litecd ${flags.map(shellQuote).join(" ")}`];
+  const start = [
+    "Next, start the member, adding its usual URL, TLS and backup flags:",
+    `  litecd ${flags.map(shellQuote).join(" ")}`,
+  ];
   if (initialCluster.length === 1) return start;
   if (point.isAtRevision) {
     const same = `--timeline ${point.timeline} --rev ${point.revision} --bump-revision ${bumpRevision}`;

@@ -62,7 +62,9 @@ function checkAge(spans: readonly Span[], nowMs: number, ageNsMax: bigint): read
   if (newest === undefined || ageNsMax === 0n) return [];
   const ageNs = BigInt(Math.round((nowMs - newest.timeMs) / 1000)) * 1_000_000_000n;
   const excess = `is ${formatDuration(ageNs)} old, which exceeds --max-age ${formatDuration(ageNsMax)}`;
-  return ageNs > ageNsMax ? [{ severity: "error", message: `the newest point, ${describePoint(newest)}, ${excess}` }] : [];
+  return ageNs > ageNsMax
+    ? [{ severity: "error", message: `the newest point, ${describePoint(newest)}, ${excess}` }]
+    : [];
 }
 
 function toReport({ id, among }: Choice, { findings, spans, objects, checked, point }: Verification): Report {
@@ -70,7 +72,9 @@ function toReport({ id, among }: Choice, { findings, spans, objects, checked, po
   const replayed = point && `${point.entries} log ${point.entries === 1 ? "entry" : "entries"} replayed`;
   const matched = point && `${point.hashes} recorded ${point.hashes === 1 ? "hash" : "hashes"} matched`;
   const text = joinLines([
-    among === 1 ? `Timeline ${id}` : `Timeline ${id}, which has the newest write of ${among} timelines; use --timeline for another`,
+    among === 1
+      ? `Timeline ${id}`
+      : `Timeline ${id}, which has the newest write of ${among} timelines; use --timeline for another`,
     ...spans.map((span) => `  ${describeSpan(span)}`),
     `Checksums: ${checked} of ${formatCount(objects, "object")} verified`,
     ...(point === undefined ? [] : [`Trial restore: ${describePoint(point)}; ${replayed}, ${matched}`]),
@@ -78,7 +82,15 @@ function toReport({ id, among }: Choice, { findings, spans, objects, checked, po
     problems === 0 ? "No problem found." : `${formatCount(problems, "problem")} found.`,
   ]);
   const restored = point && { ...pointData(point), entries: point.entries, hashes: point.hashes };
-  const data = { timeline: id, timelines: among, sound: problems === 0, spans: spans.map(spanData), objects, checked, restored };
+  const data = {
+    timeline: id,
+    timelines: among,
+    sound: problems === 0,
+    spans: spans.map(spanData),
+    objects,
+    checked,
+    restored,
+  };
   const row = [id, point?.revision, point && timeData(point.timeMs), point?.hashes, `${checked} of ${objects}`];
   const table = {
     columns: ["TIMELINE", "REVISION", "TIME", "HASHES", "CHECKSUMS", "RESULT"],

@@ -4,7 +4,7 @@ import { yieldToEventLoop } from "../../base/cancellation.js";
 import type { Clock } from "../../runtime/clock.js";
 import type { Entry } from "../raft/types.js";
 import type { BackupAccess } from "../replica/backup-access.js";
-import type { CommittedState } from "../state/backup-metadata.js";
+import type { CommittedState } from "../state/backup-types.js";
 import { decodeCommand } from "../state/command-codec.js";
 import { unpackSpan } from "../state/timestamp-milliseconds.js";
 import { secondsMin } from "../state/timestamp-recorder.js";

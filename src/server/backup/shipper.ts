@@ -21,8 +21,8 @@ import type { ShipperOptions } from "./types.js";
 
 const inspectionIntervalMs = 10 * 60_000;
 const pollMs = 10;
-/** A check outlasts failures for this long, so that one throttled request does not fail it. */
-const failureWaitMs = 1500;
+/** A check outlasts failures for this long, so that one throttled request does not fail it. It waits as long for pending uploads. */
+const failureWaitMs = 2000;
 
 export class Shipper {
   readonly #options: ShipperOptions;
@@ -92,12 +92,17 @@ export class Shipper {
       this.#inspections.start((signal) => this.#inspect(signal));
   }
 
-  /** Lists the store, and leaves the findings in `progress`. Resolves to the reason if the store fails or takes too long. */
+  /**
+   * Ships the pending entries, lists the store, and leaves the findings in `progress`. Resolves to the reason if the listing fails or takes
+   * too long.
+   */
   async check(timeoutMs: number): Promise<string | undefined> {
     const { progress, clock } = this.#options;
     const { lastError } = progress;
+    const startedMs = clock.monotonicMs();
+    await this.#flush(startedMs + failureWaitMs);
     const counts = this.#inspectionCounts;
-    const [wanted, startedMs] = [counts.started + 1, clock.monotonicMs()];
+    const wanted = counts.started + 1;
     this.#inspections.allowRetry();
     while (counts.finished < wanted && this.#phase === "running" && !this.#chain.needsBase) {
       const waitedMs = clock.monotonicMs() - startedMs;
@@ -122,6 +127,17 @@ export class Shipper {
     await Promise.all(
       [this.#segments, this.#snapshots, this.#inspections, this.#cleanUps].map((lane) => lane.cancel()),
     );
+  }
+
+  async #flush(endMs: number): Promise<void> {
+    const { replica, clock } = this.#options;
+    const { appliedIndex } = replica.status();
+    const isSafe = (): boolean => (this.#chain.knownSafe()?.index ?? 0) >= appliedIndex;
+    while (!isSafe() && !this.isFailing && this.#phase === "running" && clock.monotonicMs() < endMs) {
+      this.#nextSegmentMs = 0;
+      this.tick();
+      await pause(clock, pollMs);
+    }
   }
 
   /** A state that may be corrupt must not replace older snapshots. */

@@ -5,26 +5,9 @@
  * a new command would halt them. They do not store the timeline, so it is not part of any hash.
  */
 import type { MemberPublish } from "../../../proto/gen/internal/command.js";
+import type { BackupTimeline, CommittedState } from "./backup-types.js";
 import type { MetaTable } from "./small-tables.js";
 import { unpackSpan } from "./timestamp-milliseconds.js";
-
-/** The state as of a SQLite commit. */
-export interface CommittedState {
-  readonly index: number;
-  readonly term: number;
-  readonly revision: number;
-  /** The rolling state hash. */
-  readonly hash: number;
-  /** The latest reliable timestamp, in Unix ms; 0 if there is none. */
-  readonly timeMs: number;
-}
-
-/** The timeline to which continuous backup writes. */
-export interface BackupTimeline {
-  readonly id: string;
-  /** The origin of the member that started the timeline (raft-log/origin.ts), or the empty string if that was unknown. */
-  readonly origin: string;
-}
 
 const timelineKey = "backup_timeline";
 

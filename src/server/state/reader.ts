@@ -13,7 +13,8 @@ import {
   type KeyRange,
   serverCaller,
 } from "./auth-types.js";
-import { type BackupTimeline, backupTimeline, type CommittedState, committedState } from "./backup-metadata.js";
+import { backupTimeline, committedState } from "./backup-metadata.js";
+import type { BackupTimeline, CommittedState } from "./backup-types.js";
 import type { CounterValues } from "./counters.js";
 import { hashAll, hashCompaction, hashKv } from "./hash.js";
 import { isLongRead } from "./long-read-estimate.js";

@@ -10,7 +10,7 @@ import type { Entry, MembershipChange } from "../raft/types.js";
 import type { StoredMember } from "../raft-log/types.js";
 import type { CheckStep } from "../sqlite/database.js";
 import type { AccessRequest, AuthChange, AuthView, Caller, KeyRange } from "./auth-types.js";
-import type { BackupTimeline, CommittedState } from "./backup-metadata.js";
+import type { BackupTimeline, CommittedState } from "./backup-types.js";
 
 export type CommandBody = NonNullable<Command["body"]>;
 

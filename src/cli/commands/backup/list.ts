@@ -11,7 +11,10 @@ export default class BackupList extends BaseCommand<typeof BackupList> {
     "Shows each timeline at s3://BUCKET/PREFIX or file:///PATH, with the most recent one last. A timeline is the history of one\n" +
     "cluster, and each restore starts a new one. Reads only the names and sizes of the objects, so it needs no cluster and no\n" +
     "identity. To check the content, use 'backup verify'.";
-  static override examples = ["litectl backup list s3://bucket/prod", "litectl backup list file:///mnt/backup --objects"];
+  static override examples = [
+    "litectl backup list s3://bucket/prod",
+    "litectl backup list file:///mnt/backup --objects",
+  ];
   static override isDestructive = false;
   static override args = { url: Args.string({ required: true }) };
   static override flags = {

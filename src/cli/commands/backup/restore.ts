@@ -28,10 +28,13 @@ export default class BackupRestore extends BaseCommand<typeof BackupRestore> {
     ...backupPointFlags,
     ...newMemberFlags,
     "bump-revision": integer({
-      summary: "amount to add to the revision; if not set, a round number at least 1000000000 above the backup's is reached",
+      summary:
+        "amount to add to the revision; if not set, a round number at least 1000000000 above the backup's is reached",
       sign: "unsigned",
     }),
-    "mark-compacted": Flags.boolean({ summary: "accepted as in 'snapshot restore'; a raised revision is always marked" }),
+    "mark-compacted": Flags.boolean({
+      summary: "accepted as in 'snapshot restore'; a raised revision is always marked",
+    }),
     output: Flags.string({ summary: "snapshot file to write instead of a data directory", default: "" }),
   };
 
@@ -50,7 +53,8 @@ export default class BackupRestore extends BaseCommand<typeof BackupRestore> {
 
   private outputFile(path: string): string {
     const other = Object.keys(newMemberFlags).find((name) => this.given.has(name));
-    if (other !== undefined) throw badArguments(`--${other} cannot be used with --output, which writes no data directory`);
+    if (other !== undefined)
+      throw badArguments(`--${other} cannot be used with --output, which writes no data directory`);
     if (path === "" || path === "-") throw badArguments("--output needs the name of a file");
     return path;
   }

@@ -36,7 +36,8 @@ export default class BackupVerify extends BaseCommand<typeof BackupVerify> {
   protected async execute({ args, flags }: Call<typeof BackupVerify>): Promise<void> {
     const url = backupUrl("backup verify", args);
     const unused = ["at", "rev", "skip-older"].find((name) => this.given.has(name));
-    if (flags["skip-restore"] && unused !== undefined) throw badArguments(`--${unused} cannot be used with --skip-restore`);
+    if (flags["skip-restore"] && unused !== undefined)
+      throw badArguments(`--${unused} cannot be used with --skip-restore`);
     if (flags["max-age"] < 0n) throw badArguments("--max-age must not be negative");
     const printer = await this.reportPrinter();
     const { parseTarget } = await import("../../tasks/backup-source.js");

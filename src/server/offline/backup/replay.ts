@@ -6,7 +6,7 @@ import type { Checkpoint, LogEntry } from "../../../backup/format/segment.js";
 import { errorMessage } from "../../../base/error-values.js";
 import { firstStateFile } from "../../sqlite/data-directory-files.js";
 import { StorageFailure } from "../../sqlite/storage-errors.js";
-import type { CommittedState } from "../../state/backup-metadata.js";
+import type { CommittedState } from "../../state/backup-types.js";
 import { openState } from "../../state/open-state.js";
 import type { Applied, State } from "../../state/types.js";
 import type { SegmentReader } from "./segment-reader.js";

@@ -46,9 +46,15 @@ export async function verifyBackup(given: BackupRequest, { tempDir, checksAll }:
   };
   const trial = tempDir === undefined ? undefined : await tryRestore(request, listed, tempDir);
   const isDone = (object: Segment | Snapshot): boolean =>
-    checked.has(object.name) || damaged.has(object.name) || ("manifestName" in object && damaged.has(object.manifestName));
+    checked.has(object.name) ||
+    damaged.has(object.name) ||
+    ("manifestName" in object && damaged.has(object.manifestName));
   const all = [...listed.snapshots, ...listed.segments];
-  if (checksAll) await checkObjects(request, all.filter((object) => !isDone(object)));
+  if (checksAll)
+    await checkObjects(
+      request,
+      all.filter((object) => !isDone(object)),
+    );
   const found = [...damaged].reduce((rest, [name, message]) => withDamage(rest, name, message), listed);
   const timeline = withoutExpired(found, await listSnapshots(store, id, signal));
   const { spans, findings } = surveyTimeline(timeline);
@@ -58,10 +64,20 @@ export async function verifyBackup(given: BackupRequest, { tempDir, checksAll }:
   const known = new Set(found.damaged.map(({ name }) => name));
   for (const [name, message] of damaged) if (!known.has(name)) failures.unshift({ severity: "error", message });
   const objects = all.length + listed.damaged.length;
-  return { findings: [...findings, ...failures], spans, objects, checked: all.filter(({ name }) => checked.has(name)).length, point };
+  return {
+    findings: [...findings, ...failures],
+    spans,
+    objects,
+    checked: all.filter(({ name }) => checked.has(name)).length,
+    point,
+  };
 }
 
-async function tryRestore(request: BackupRequest, listed: Timeline, tempDir: string): Promise<ReachedPoint | BackupRefused> {
+async function tryRestore(
+  request: BackupRequest,
+  listed: Timeline,
+  tempDir: string,
+): Promise<ReachedPoint | BackupRefused> {
   try {
     return await inTemporaryFolder(tempDir, (dir) => rebuildState(dir, request, listed));
   } catch (error) {
@@ -101,11 +117,15 @@ function withoutExpired(timeline: Timeline, now: SnapshotListing): Timeline {
   const names = new Set(remaining.map(({ name }) => name));
   const oldest = Math.min(...remaining.map(lastIndex));
   const hasExpired = (object: Segment | Snapshot): boolean =>
-    "first" in object ? object.last <= oldest : !names.has(object.name) && (object.index < oldest || isAgentTimeline(timeline.id));
+    "first" in object
+      ? object.last <= oldest
+      : !names.has(object.name) && (object.index < oldest || isAgentTimeline(timeline.id));
   const isUnfinished = ({ name }: SnapshotData): boolean => now.unfinished.some((data) => data.name === name);
   const snapshots = timeline.snapshots.filter((snapshot) => !hasExpired(snapshot));
   // A damaged segment before the oldest snapshot is of no use, but it is still reported unless it was deleted.
-  const damaged = timeline.damaged.filter(({ object, message }) => !(hasExpired(object) && message.endsWith("is missing")));
+  const damaged = timeline.damaged.filter(
+    ({ object, message }) => !(hasExpired(object) && message.endsWith("is missing")),
+  );
   return {
     ...timeline,
     // All listed snapshots can expire during a long run.
