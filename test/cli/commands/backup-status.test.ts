@@ -58,7 +58,7 @@ Earlier problem:   the backup has a gap after revision 7
       last_error_time: "2026-06-01T11:58:00.000Z",
       problems: recovered.problems,
     });
-    expect((await status({}, "-w=table")).stdout).toMatch(/\| +Status +\| +healthy +\|/);
+    expect((await status({}, "-w=table")).stdout).toMatch(/│ +Status │ +healthy │/);
   });
 
   it.each<[DeepPartial<BackupState>, string]>([

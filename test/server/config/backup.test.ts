@@ -15,7 +15,7 @@ describe("the backup flags", () => {
     [`--backup-recipient=${recipient}`, "--backup-recipient requires --backup-url"],
     ["--backup-url= --backup-interval=2s", "--backup-interval requires --backup-url"],
     ["--dev --backup-retention=1d", "--backup-retention requires --backup-url"],
-    ["--backup-url=/mnt/backup", "--backup-url: invalid backup URL"],
+    ["--backup-url=/srv/backup", "--backup-url: invalid backup URL"],
     [`${url} --backup-recipient=${recipient},`, "--backup-recipient: invalid age recipient"],
     [`${url} --backup-interval=0`, "--backup-interval must be between 10ms and 1h"],
     [`${url} --backup-interval=61m`, "--backup-interval must be between 10ms and 1h"],

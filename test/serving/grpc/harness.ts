@@ -82,6 +82,7 @@ const serviceNames = [
   "health",
   "times",
   "trust",
+  "backup",
 ];
 
 function withEmptyServices(services: PartialServices): Services {

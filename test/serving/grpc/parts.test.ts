@@ -92,6 +92,7 @@ describe("the method table", () => {
       "health",
       "times",
       "trust",
+      "backup",
     ];
     const table = methodTable(Object.fromEntries(names.map((name) => [name, {}])) as never);
     const counts: Record<string, number> = {};
