@@ -9,6 +9,7 @@ import { configOf, errorOf, file, parse } from "./parse.js";
 
 const url = "--backup-url=s3://b/p";
 const recipient = "age1c5jz9qe8l4g0gznxzle2lfm6c4z3l8fh2y372vefuwnx69wlautqpv46yw";
+const fromFile = (content: string) => configOf("--config-file=c.yaml", file(content)).backup;
 
 describe("the backup flags", () => {
   it.each([
@@ -54,16 +55,15 @@ describe("the backup flags", () => {
   });
 
   it("are read from a config file, which may list their defaults without a URL", () => {
-    const config = (content: string) => configOf("--config-file=c.yaml", file(content)).backup;
-    expect(config(`backup-url: s3://b/p\nbackup-recipient: [${recipient}]\nbackup-interval: 5000000000`)).toMatchObject(
-      {
-        recipients: [recipient],
-        intervalMs: 5000,
-      },
-    );
-    expect(config("backup-recipient: []\nbackup-interval: 2000000000")).toBeUndefined();
-    expect(() => config("backup-interval: 5000000000")).toThrow("requires --backup-url");
-    expect(() => config("backup-url: s3://b/p\nbackup-retention: 30")).toThrow("in nanoseconds");
+    expect(
+      fromFile(`backup-url: s3://b/p\nbackup-recipient: [${recipient}]\nbackup-interval: 5000000000`),
+    ).toMatchObject({
+      recipients: [recipient],
+      intervalMs: 5000,
+    });
+    expect(fromFile("backup-recipient: []\nbackup-interval: 2000000000")).toBeUndefined();
+    expect(() => fromFile("backup-interval: 5000000000")).toThrow("requires --backup-url");
+    expect(() => fromFile("backup-url: s3://b/p\nbackup-retention: 30")).toThrow("in nanoseconds");
   });
 
   it("are passed to the members of --dev", () => {
