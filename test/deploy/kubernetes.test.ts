@@ -67,7 +67,7 @@ it.skipIf(!canRun)("installs and scales the chart under the restricted policy", 
 
   const guide = readFileSync(new URL("../../docs/guides/deployment.md", import.meta.url), "utf8");
   await run("kubectl config set-context --current --namespace shop");
-  for (const [index, command] of (guide.match(/^kubectl create secret .*/gm) ?? []).entries()) {
+  for (const [index, command] of (guide.match(/^kubectl create secret .*join-token.*/gm) ?? []).entries()) {
     writeFileSync(join(cwd, "join-token"), `token ${index}`);
     await run("sh -c", command);
   }

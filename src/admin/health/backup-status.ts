@@ -52,7 +52,11 @@ export function findBackupFaults(
   }
   if (state.failing)
     faults.push({ kind: "failing", message: `the backup is failing: ${state.lastError || "see the leader's log"}` });
-  for (const { message, resolved } of state.problems) if (!resolved) faults.push({ kind: "problem", message });
+  for (const { message, resolved } of state.problems) {
+    // A store that fails uploads usually fails the listing with the same error.
+    const isRepeated = state.failing && state.lastError !== "" && message.endsWith(state.lastError);
+    if (!resolved && !isRepeated) faults.push({ kind: "problem", message });
+  }
   return faults;
 }
 

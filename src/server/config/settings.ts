@@ -11,6 +11,8 @@ import { type FlagName, type FlagValues, findFlagByExperimentalName, flags, isFl
 /** An invalid configuration. As in etcd, `exitCode` is 2 for an invalid command line, and 1 otherwise. */
 export class ConfigError extends Error {
   override readonly name = "ConfigError";
+  /** Marks the error as expected, so that it is logged without a stack trace. */
+  readonly reason = "config";
   readonly exitCode: 1 | 2;
   /** Warnings to log before the error. */
   readonly warnings: readonly ConfigWarning[];

@@ -276,7 +276,12 @@ const unhealthyCases: readonly (readonly [check: string, facts: Facts, findings:
   ],
   [
     "backup-behind",
-    backedUp({ lagMs: 3_600_000n, failing: true, lastError: "access denied" }),
+    backedUp({
+      lagMs: 3_600_000n,
+      failing: true,
+      lastError: "access denied",
+      problems: [{ message: "cannot check the store: access denied" }],
+    }),
     [
       "critical backup-behind: The backup is 1h0m0s behind, more than the limit of 32s; the backup is failing: access denied",
     ],

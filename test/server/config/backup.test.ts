@@ -3,6 +3,7 @@ import { mkdirSync, mkdtempSync, readdirSync, rmSync, symlinkSync } from "node:f
 import { tmpdir } from "node:os";
 import { join, resolve } from "node:path";
 import { describe, expect, it, onTestFinished } from "vitest";
+import { formatError } from "../../../src/runtime/process.js";
 import { silentLogger, startServer } from "../../../src/server/index.js";
 import { parseManaged } from "../../../src/server/managed/config.js";
 import { configOf, errorOf, file, parse } from "./parse.js";
@@ -89,6 +90,6 @@ it("startServer refuses a backup that a symbolic link puts into the data directo
     "--listen-peer-urls=http://127.0.0.1:0 --listen-client-urls=http://127.0.0.1:0 --advertise-client-urls=http://127.0.0.1:0";
   const config = configOf(`${urls} --data-dir=${directory}/data --backup-url=file://${directory}/link/backup`);
   const starting = startServer({ config, logger: silentLogger, onFatal: () => undefined });
-  await expect(starting).rejects.toThrow("--backup-url is inside --data-dir");
+  expect(await starting.catch(formatError)).toMatch(/^--backup-url is inside --data-dir .*$/);
   expect(readdirSync(join(directory, "data"))).toEqual([]);
 });
