@@ -1,6 +1,6 @@
 /**
  * The payload of an age file (https://c2sp.org/age): a 16-byte nonce, then chunks of 64 KiB that are sealed with ChaCha20-Poly1305. The
- * age-encryption package implements this too, but only in JavaScript, which costs a member several times the CPU time of OpenSSL.
+ * age-encryption package implements this too, but only in JavaScript, which costs a member more than twice the CPU time of OpenSSL.
  */
 import { createCipheriv, createDecipheriv, getCiphers, hkdfSync, randomBytes } from "node:crypto";
 import { setImmediate } from "node:timers/promises";
@@ -50,9 +50,10 @@ export async function* sealPayload(reader: ByteReader, fileKey: Uint8Array): Asy
   const cipher = await loadCipher();
   const nonce = randomBytes(nonceBytes);
   const key = payloadKey(fileKey, nonce);
+  const block = Buffer.allocUnsafe(chunkBytes);
   yield nonce;
   for (let index = 0, isLast = false; !isLast; index++) {
-    const plaintext = await reader.read(chunkBytes);
+    const plaintext = await reader.readInto(block);
     isLast = await reader.isAtEnd();
     yield cipher.seal(key, chunkNonce(index, isLast), plaintext);
     if (index % chunksPerSlice === chunksPerSlice - 1) await setImmediate();
@@ -67,8 +68,9 @@ export async function* openPayload(
 ): AsyncIterable<Uint8Array> {
   const cipher = await loadCipher();
   const key = payloadKey(fileKey, await reader.read(nonceBytes));
+  const block = Buffer.allocUnsafe(chunkBytes + tagBytes);
   for (let index = 0, isLast = false; !isLast; index++) {
-    const sealed = await reader.read(chunkBytes + tagBytes);
+    const sealed = await reader.readInto(block);
     isLast = await reader.isAtEnd();
     // Only the chunk of an empty file may be empty.
     if (sealed.length < tagBytes + (index === 0 ? 0 : 1)) throw damaged("the encrypted data is truncated");

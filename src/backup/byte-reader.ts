@@ -27,11 +27,15 @@ export class ByteReader {
   }
 
   /** Returns `length` bytes, or fewer at the end. */
-  async read(length: number): Promise<Buffer> {
-    const block = Buffer.allocUnsafe(length);
+  read(length: number): Promise<Buffer> {
+    return this.readInto(Buffer.allocUnsafe(length));
+  }
+
+  /** Fills `block` and returns the filled part, which is shorter only at the end. */
+  async readInto(block: Buffer): Promise<Buffer> {
     let filled = 0;
-    while (filled < length) {
-      const bytes = await this.readSome(length - filled);
+    while (filled < block.length) {
+      const bytes = await this.readSome(block.length - filled);
       if (bytes.length === 0) break;
       block.set(bytes, filled);
       filled += bytes.length;

@@ -13,10 +13,12 @@ import type { Readable } from "node:stream";
 import { text } from "node:stream/consumers";
 import { fileURLToPath } from "node:url";
 import { promisify } from "node:util";
-import { afterAll, beforeAll, describe, expect, it } from "vitest";
+import { generateX25519Identity, identityToRecipient } from "age-encryption";
+import { afterAll, beforeAll, describe, expect, it, onTestFinished } from "vitest";
 import { litectl as captured } from "../cli/captured.js";
 import { onTerminal } from "../cli/on-terminal.js";
 import { freePorts } from "../support/free-ports.js";
+import { hasS3Server, startS3Server } from "../support/s3-server.js";
 import { programsDirectory } from "../support/settings.js";
 
 const run = promisify(execFile);
@@ -131,6 +133,29 @@ describe.skipIf(skipReason !== undefined)("the standalone binary, in a chroot wi
     const second = await start(flags("second"), /ready to serve client requests/);
     expect(await litectl("--user=root:secret", "get", "greeting", "--print-value-only")).toBe("hello\n");
     expect(await second.end()).toBe(0);
+  });
+
+  it.runIf(hasS3Server())("ships an encrypted backup to S3, and verifies it", async () => {
+    const s3 = await startS3Server();
+    onTestFinished(() => s3.stop());
+    const identity = await generateX25519Identity();
+    await writeFile(join(chrootDir, "data/key.txt"), identity);
+    const [client = 0, peer = 0] = await freePorts(2);
+    const url = `${s3.url("standalone")}?endpoint=${s3.endpoint}`;
+    const flags = [
+      "--data-dir=/data/shipping",
+      `--listen-client-urls=http://127.0.0.1:${client}`,
+      `--advertise-client-urls=http://127.0.0.1:${client}`,
+      `--listen-peer-urls=http://127.0.0.1:${peer}`,
+      `--backup-url=${url}`,
+      `--backup-recipient=${await identityToRecipient(identity)}`,
+    ];
+    const server = await start(flags, /ready to serve client requests/, s3.env);
+    await inChroot("/bin/litectl", `--endpoints=127.0.0.1:${client}`, "put", "greeting", "hello");
+    const verify = [chrootDir, "/bin/litectl", "backup", "verify", url, "--identity=/data/key.txt"];
+    const verified = async () => (await run("chroot", verify, { env: { ...env, ...s3.env } })).stdout;
+    await expect.poll(verified, { interval: 500 }).toMatch(/revision 2\b/);
+    expect(await server.end()).toBe(0);
   });
 
   it("suggests /proc or TMPDIR when it cannot load SQLite from either, and starts with TMPDIR", async () => {

@@ -1,8 +1,9 @@
 /** An object store in a directory, which may be a network mount. Every file system call goes through a {@link DiskGate}. */
 import { randomBytes } from "node:crypto";
-import { stat as statWithCallback } from "node:fs";
+import { type Stats, stat as statWithCallback } from "node:fs";
 import { type FileHandle, mkdir, open, readdir, rename, stat, unlink } from "node:fs/promises";
 import { dirname, join } from "node:path";
+import { setImmediate } from "node:timers/promises";
 import { promisify } from "node:util";
 import { syncHandle } from "../../base/disk-sync.js";
 import { errorCode } from "../../base/error-values.js";
@@ -18,6 +19,7 @@ const readBytes = 256 * 1024;
 /** One sync of a whole large file would delay the syncs of a Raft log on the same disk. */
 const syncStepBytes = 4 * 1024 * 1024;
 const statsPerCall = 64;
+const namesPerSlice = 10_000;
 /** Faster than the `stat` of node:fs/promises, which matters in a folder of 300 000 files. */
 const fastStat = promisify(statWithCallback);
 
@@ -38,29 +40,22 @@ export class FileStore implements ObjectStore {
 
   async *list(folder: string, { after, signal }: ListOptions): AsyncIterable<StoredObject> {
     assertFolderName(folder);
-    const retries = this.#retries("list", folder, signal);
-    const all = await retries.run(() => this.#readNames(folder, signal));
     const afterFile = afterWithin(folder, after);
     if (afterFile === undefined) return;
-    const files = all.filter((file) => file > afterFile && !temporaryName.test(file)).sort();
-    for (let at = 0; at < files.length; at += statsPerCall) {
-      const batch = files.slice(at, at + statsPerCall);
-      yield* await retries.run(() => this.#gate.run(signal, () => this.#statFiles(folder, batch)));
+    for await (const batch of this.#entries(folder, afterFile, signal)) {
+      for (const [file, stats] of batch) {
+        if (stats.isFile()) yield { name: folder + file, sizeBytes: stats.size, modifiedMs: Math.floor(stats.mtimeMs) };
+      }
     }
   }
 
   async folders(folder: string, signal: AbortSignal): Promise<readonly string[]> {
     assertFolderName(folder);
-    const path = join(this.#root, folder);
-    const read = async (): Promise<string[]> => {
-      const names: string[] = [];
-      for (const entry of (await unlessMissing(readdir(path, { withFileTypes: true }))) ?? []) {
-        const target = entry.isSymbolicLink() ? await unlessMissing(stat(join(path, entry.name))) : entry;
-        if (target?.isDirectory() === true) names.push(entry.name);
-      }
-      return names.sort();
-    };
-    return await this.#retries("list", folder, signal).run(() => this.#gate.run(signal, read));
+    const names: string[] = [];
+    for await (const batch of this.#entries(folder, "", signal)) {
+      for (const [file, stats] of batch) if (stats.isDirectory()) names.push(file);
+    }
+    return names;
   }
 
   async put(name: string, bytes: Uint8Array, signal: AbortSignal): Promise<void> {
@@ -107,8 +102,8 @@ export class FileStore implements ObjectStore {
 
   async discardUnfinished(folder: string, beforeMs: number, signal: AbortSignal): Promise<void> {
     assertFolderName(folder);
-    const files = await this.#retries("list", folder, signal).run(() => this.#readNames(folder, signal));
-    const stale = files.filter((file) => Number(temporaryName.exec(file)?.[1]) < beforeMs).map((file) => folder + file);
+    const files = await this.#readNames(folder, (file) => Number(temporaryName.exec(file)?.[1]) < beforeMs, signal);
+    const stale = files.map((file) => folder + file);
     await this.delete(stale, signal);
   }
 
@@ -118,22 +113,40 @@ export class FileStore implements ObjectStore {
     return new Retries(`${verb} ${this.url}/${name}`, this.#options, signal);
   }
 
-  async #readNames(folder: string, signal: AbortSignal): Promise<readonly string[]> {
-    const names = await this.#gate.run(signal, () => unlessMissing(readdir(join(this.#root, folder))));
-    // A volume that is not mounted must not look like a backup that was deleted.
-    if (names === undefined) await this.#gate.run(signal, () => this.#assertMounted());
-    return names ?? [];
+  /**
+   * Returns the sorted names in a directory that satisfy `isWanted`. Neither `opendir` nor `withFileTypes` is used: where a file system
+   * reports no file types, Node adds calls of its own, which would bypass the gate.
+   */
+  async #readNames(
+    folder: string,
+    isWanted: (file: string) => boolean,
+    signal: AbortSignal,
+  ): Promise<readonly string[]> {
+    const read = (): Promise<string[] | undefined> => unlessMissing(readdir(join(this.#root, folder)));
+    const all = (await this.#retries("list", folder, signal).run(() => this.#gate.run(signal, read))) ?? [];
+    const wanted: string[] = [];
+    let isSorted = true;
+    for (let at = 0; at < all.length; at += namesPerSlice) {
+      if (at > 0) await setImmediate();
+      for (const file of all.slice(at, at + namesPerSlice).filter(isWanted)) {
+        isSorted &&= (wanted.at(-1) ?? "") < file;
+        wanted.push(file);
+      }
+    }
+    // Node has usually sorted the names in the thread pool.
+    return isSorted ? wanted : wanted.sort();
   }
 
-  async #statFiles(folder: string, files: readonly string[]): Promise<readonly StoredObject[]> {
+  /** Yields the entries of a directory in sorted batches, without temporary files and those that have just been deleted. */
+  async *#entries(folder: string, after: string, signal: AbortSignal): AsyncIterable<ReadonlyMap<string, Stats>> {
+    const files = await this.#readNames(folder, (file) => file > after && !temporaryName.test(file), signal);
     const directory = join(this.#root, folder);
-    const objects: StoredObject[] = [];
-    for (const file of files) {
-      const stats = await unlessMissing(fastStat(`${directory}/${file}`));
-      if (stats?.isFile() !== true) continue;
-      objects.push({ name: folder + file, sizeBytes: stats.size, modifiedMs: Math.floor(stats.mtimeMs) });
+    const retries = this.#retries("list", folder, signal);
+    for (let at = 0; at < files.length; at += statsPerCall) {
+      yield await retries.run(() =>
+        this.#gate.run(signal, () => statAll(directory, files.slice(at, at + statsPerCall))),
+      );
     }
-    return objects;
   }
 
   async *#read(name: string, start: number, signal: AbortSignal): AsyncIterable<Uint8Array> {
@@ -222,6 +235,15 @@ async function unlessMissing<T>(call: Promise<T>): Promise<T | undefined> {
     if (errorCode(error) === "ENOENT") return undefined;
     throw error;
   }
+}
+
+async function statAll(directory: string, files: readonly string[]): Promise<ReadonlyMap<string, Stats>> {
+  const found = new Map<string, Stats>();
+  for (const file of files) {
+    const stats = await unlessMissing(fastStat(`${directory}/${file}`));
+    if (stats !== undefined) found.set(file, stats);
+  }
+  return found;
 }
 
 async function makeDirectory(path: string): Promise<void> {
