@@ -9,8 +9,19 @@ import { AttemptError } from "./retry.js";
 
 const slots = 2;
 const temporaryCodes: readonly string[] = [
-  ...["EAGAIN", "EBUSY", "EINTR", "EIO", "EMFILE", "ENFILE", "ENOMEM", "ESTALE"],
-  ...["ECONNRESET", "EHOSTDOWN", "EHOSTUNREACH", "ENOTCONN", "ETIMEDOUT"],
+  "EAGAIN",
+  "EBUSY",
+  "EINTR",
+  "EIO",
+  "EMFILE",
+  "ENFILE",
+  "ENOMEM",
+  "ESTALE",
+  "ECONNRESET",
+  "EHOSTDOWN",
+  "EHOSTUNREACH",
+  "ENOTCONN",
+  "ETIMEDOUT",
 ];
 
 export class DiskGate {
@@ -29,10 +40,10 @@ export class DiskGate {
   run<T>(signal: AbortSignal, task: () => Promise<T>, discard?: (result: T) => Promise<void>): Promise<T> {
     return new Promise((resolve, reject) => {
       let isAbandoned = false;
-      let unsubscribe = (): void => {};
+      let unsubscribe: (() => void) | undefined;
       const stopWatching = (): void => {
         clearTimeout(timer);
-        unsubscribe();
+        unsubscribe?.();
       };
       const fail = (error: unknown): void => {
         isAbandoned = true;
@@ -59,15 +70,15 @@ export class DiskGate {
   /** Runs a task that releases resources, however long that takes. The caller waits only until an abort or a stall. Never rejects. */
   async cleanUp(signal: AbortSignal, task: () => Promise<void>): Promise<void> {
     await new Promise<void>((resolve) => {
-      let unsubscribe = (): void => {};
-      const done = (): void => {
+      let unsubscribe: (() => void) | undefined;
+      const finish = (): void => {
         clearTimeout(timer);
-        unsubscribe();
+        unsubscribe?.();
         resolve();
       };
-      const timer = setTimeout(done, this.#stallMs);
-      this.#enqueue(() => this.#occupy(() => task().then(done), done));
-      unsubscribe = onAbort(signal, done);
+      const timer = setTimeout(finish, this.#stallMs);
+      this.#enqueue(() => this.#occupy(() => task().then(finish), finish));
+      unsubscribe = onAbort(signal, finish);
     });
   }
 

@@ -3,10 +3,10 @@ import { randomBytes } from "node:crypto";
 import { type Stats, stat as statWithCallback } from "node:fs";
 import { type FileHandle, mkdir, open, readdir, rename, stat, unlink } from "node:fs/promises";
 import { dirname, join } from "node:path";
-import { setImmediate } from "node:timers/promises";
 import { promisify } from "node:util";
 import { syncHandle } from "../../base/disk-sync.js";
 import { errorCode } from "../../base/error-values.js";
+import { DirectoryReader } from "./directory-names.js";
 import { DiskGate } from "./disk-gate.js";
 import { afterWithin, assertFolderName, assertObjectName } from "./object-names.js";
 import { AttemptError, defaultStallMs, Retries } from "./retry.js";
@@ -15,11 +15,10 @@ import type { FileLocation } from "./url.js";
 
 /** The name of a file that is being written. The first number is the Unix time in ms at which the write began. */
 const temporaryName = /^\.upload-(\d+)-[\da-f]+\.tmp$/;
+const temporaryPrefix = ".upload-";
 const readBytes = 256 * 1024;
 /** One sync of a whole large file would delay the syncs of a Raft log on the same disk. */
 const syncStepBytes = 4 * 1024 * 1024;
-const statsPerCall = 64;
-const namesPerSlice = 10_000;
 /** Faster than the `stat` of node:fs/promises, which matters in a folder of 300 000 files. */
 const fastStat = promisify(statWithCallback);
 
@@ -28,6 +27,7 @@ export class FileStore implements ObjectStore {
   readonly #root: string;
   readonly #options: StoreOptions;
   readonly #gate: DiskGate;
+  readonly #directories = new DirectoryReader();
   /** The device that held the root at the first write. */
   #device: number | undefined;
 
@@ -102,8 +102,12 @@ export class FileStore implements ObjectStore {
 
   async discardUnfinished(folder: string, beforeMs: number, signal: AbortSignal): Promise<void> {
     assertFolderName(folder);
-    const files = await this.#readNames(folder, (file) => Number(temporaryName.exec(file)?.[1]) < beforeMs, signal);
-    const stale = files.map((file) => folder + file);
+    const stale: string[] = [];
+    for (const batch of await this.#readNames(folder, temporaryPrefix, signal)) {
+      for (const file of batch) if (Number(temporaryName.exec(file)?.[1]) < beforeMs) stale.push(folder + file);
+      // The temporary files sort first.
+      if (batch.some((file) => !file.startsWith(temporaryPrefix))) break;
+    }
     await this.delete(stale, signal);
   }
 
@@ -113,46 +117,30 @@ export class FileStore implements ObjectStore {
     return new Retries(`${verb} ${this.url}/${name}`, this.#options, signal);
   }
 
-  /**
-   * Returns the sorted names in a directory that satisfy `isWanted`. Neither `opendir` nor `withFileTypes` is used: where a file system
-   * reports no file types, Node adds calls of its own, which would bypass the gate.
-   */
-  async #readNames(
-    folder: string,
-    isWanted: (file: string) => boolean,
-    signal: AbortSignal,
-  ): Promise<readonly string[]> {
-    const read = (): Promise<string[] | undefined> => unlessMissing(readdir(join(this.#root, folder)));
-    const all = (await this.#retries("list", folder, signal).run(() => this.#gate.run(signal, read))) ?? [];
-    const wanted: string[] = [];
-    let isSorted = true;
-    for (let at = 0; at < all.length; at += namesPerSlice) {
-      if (at > 0) await setImmediate();
-      for (const file of all.slice(at, at + namesPerSlice).filter(isWanted)) {
-        isSorted &&= (wanted.at(-1) ?? "") < file;
-        wanted.push(file);
-      }
-    }
-    // Node has usually sorted the names in the thread pool.
-    return isSorted ? wanted : wanted.sort();
+  async #readNames(folder: string, after: string, signal: AbortSignal): Promise<Iterable<readonly string[]>> {
+    const path = join(this.#root, folder);
+    const read = (): Promise<Iterable<readonly string[]> | undefined> =>
+      unlessMissing(this.#directories.read(path, after));
+    return (await this.#retries("list", folder, signal).run(() => this.#gate.run(signal, read))) ?? [];
   }
 
   /** Yields the entries of a directory in sorted batches, without temporary files and those that have just been deleted. */
   async *#entries(folder: string, after: string, signal: AbortSignal): AsyncIterable<ReadonlyMap<string, Stats>> {
-    const files = await this.#readNames(folder, (file) => file > after && !temporaryName.test(file), signal);
     const directory = join(this.#root, folder);
     const retries = this.#retries("list", folder, signal);
-    for (let at = 0; at < files.length; at += statsPerCall) {
-      yield await retries.run(() =>
-        this.#gate.run(signal, () => statAll(directory, files.slice(at, at + statsPerCall))),
-      );
+    for (const batch of await this.#readNames(folder, after, signal)) {
+      const files = batch.filter((file) => !temporaryName.test(file));
+      yield await retries.run(() => this.#gate.run(signal, () => statAll(directory, files)));
     }
   }
 
   async *#read(name: string, start: number, signal: AbortSignal): AsyncIterable<Uint8Array> {
     const gate = this.#gate;
-    const close = (handle: FileHandle): Promise<void> => handle.close();
-    const file = await gate.run(signal, () => open(join(this.#root, name), "r"), close);
+    const file = await gate.run(
+      signal,
+      () => open(join(this.#root, name), "r"),
+      (late) => late.close(),
+    );
     try {
       const { size } = await gate.run(signal, () => file.stat());
       for (let position = start; position < size; ) {
@@ -163,7 +151,7 @@ export class FileStore implements ObjectStore {
         yield buffer.subarray(0, bytesRead);
       }
     } finally {
-      await gate.cleanUp(signal, () => close(file));
+      await gate.cleanUp(signal, () => file.close());
     }
   }
 
@@ -174,7 +162,7 @@ export class FileStore implements ObjectStore {
   ): Promise<void> {
     const gate = this.#gate;
     const path = join(this.#root, name);
-    const temporary = join(dirname(path), `.upload-${Date.now()}-${randomBytes(8).toString("hex")}.tmp`);
+    const temporary = join(dirname(path), `${temporaryPrefix}${Date.now()}-${randomBytes(8).toString("hex")}.tmp`);
     const discard = async (handle: FileHandle): Promise<void> => {
       await handle.close().catch(() => {});
       await unlink(temporary);

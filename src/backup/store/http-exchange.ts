@@ -79,9 +79,7 @@ export class HttpConnections {
   }
 
   close(): void {
-    for (const sockets of Object.values(this.#agent.freeSockets)) {
-      for (const socket of [...(sockets ?? [])]) socket.destroy();
-    }
+    for (const socket of Object.values(this.#agent.freeSockets).flat()) socket?.destroy();
   }
 }
 
@@ -141,7 +139,7 @@ class Watchdog {
   }
 
   async wait<T>(event: Promise<T>): Promise<T> {
-    let unsubscribe = (): void => {};
+    let unsubscribe: (() => void) | undefined;
     try {
       return await new Promise<T>((resolve, reject) => {
         this.#timer = setTimeout(() => {
@@ -156,7 +154,7 @@ class Watchdog {
     } finally {
       clearTimeout(this.#timer);
       this.#timer = undefined;
-      unsubscribe();
+      unsubscribe?.();
     }
   }
 }
@@ -192,12 +190,11 @@ const lookups = new Map<string, Promise<LookupAddress[]>>();
  * A lookup blocks a thread of libuv's pool until the resolver gives up, and cannot be cancelled. All connections to a host share one, so
  * that retries against a silent DNS server do not occupy more threads.
  */
-const sharedLookup: LookupFunction = (host, options, callback) => {
+const sharedLookup: LookupFunction = (host, options, respond) => {
   const lookup = lookups.get(host) ?? dns.lookup(host, { all: true }).finally(() => lookups.delete(host));
   lookups.set(host, lookup);
   lookup.then(
-    (found) =>
-      options.all === true ? callback(null, found) : callback(null, found[0]?.address ?? "", found[0]?.family),
-    (error: unknown) => callback(toError(error), ""),
+    (found) => (options.all === true ? respond(null, found) : respond(null, found[0]?.address ?? "", found[0]?.family)),
+    (error: unknown) => respond(toError(error), ""),
   );
 };

@@ -25,7 +25,7 @@ export async function findBucketAddress(location: S3Location, env: StoreOptions[
   assertRegion(region, regionSource);
   const custom = first(location.endpoint, "AWS_ENDPOINT_URL_S3", "AWS_ENDPOINT_URL");
   const domain = region.startsWith("cn-") ? "amazonaws.com.cn" : "amazonaws.com";
-  const endpoint = custom === undefined ? new URL(`https://s3.${region}.${domain}`) : parseEndpoint(...custom);
+  const endpoint = parseEndpoint(...(custom ?? [`https://s3.${region}.${domain}`, regionSource]));
   // A wildcard certificate does not cover a bucket name with dots.
   const isPathStyle = location.isPathStyle ?? (custom !== undefined || !/^[a-z\d-]+$/.test(location.bucket));
   if (!isPathStyle && isIP(endpoint.hostname.replace(/^\[|\]$/g, "")) !== 0) {

@@ -143,7 +143,8 @@ export class S3Client {
     const { method, key, payload = emptyPayload } = request;
     const path = key === undefined ? "" : `/${key.split("/").map(encodeComponent).join("/")}`;
     const query = Object.entries(request.query ?? {}).map(([name, value]) => `${name}=${encodeComponent(value)}`);
-    const url = new URL(`${this.#address.url}${path}${query.length === 0 ? "" : "?"}${query.join("&")}`);
+    const url = new URL(this.#address.url + path);
+    url.search = query.join("&");
     if (this.#signingKeys.size > 8) this.#signingKeys.clear();
     const { sessionToken, ...keys } = credentials;
     const signed = await new this.#Signer({

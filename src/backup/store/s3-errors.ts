@@ -6,10 +6,20 @@ import { elementText, rootName } from "./s3-xml.js";
 
 /** Temporary failures that come with a status below 500, or inside a 200. */
 const temporaryCodes: readonly string[] = [
-  ...["InternalError", "ServiceUnavailable", "SlowDown", "Throttling", "ThrottlingException", "TooManyRequests"],
-  ...["ConditionalRequestConflict", "OperationAborted", "RequestLimitExceeded", "RequestTimeout"],
+  "InternalError",
+  "ServiceUnavailable",
+  "SlowDown",
+  "Throttling",
+  "ThrottlingException",
+  "TooManyRequests",
+  "ConditionalRequestConflict",
+  "OperationAborted",
+  "RequestLimitExceeded",
+  "RequestTimeout",
   // The request was damaged in transit.
-  ...["BadDigest", "IncompleteBody", "XAmzContentSHA256Mismatch"],
+  "BadDigest",
+  "IncompleteBody",
+  "XAmzContentSHA256Mismatch",
 ];
 const checkKeys = "check the access key and the secret key";
 const adviceByCode: Readonly<Record<string, string>> = {

@@ -13,6 +13,19 @@ const keysPerDelete = 1000;
 
 type Query = Readonly<Record<string, string>>;
 
+interface Listing {
+  /** The root element of a page. */
+  readonly root: string;
+  /** Maps each query parameter for the next page to the element that holds its value. */
+  readonly markers: Query;
+}
+
+const objectListing: Listing = { root: "ListBucketResult", markers: { "continuation-token": "NextContinuationToken" } };
+const uploadListing: Listing = {
+  root: "ListMultipartUploadsResult",
+  markers: { "key-marker": "NextKeyMarker", "upload-id-marker": "NextUploadIdMarker" },
+};
+
 /** The state of a download, which outlasts its connections. */
 interface Download {
   position: number;
@@ -76,7 +89,7 @@ class S3Store implements ObjectStore {
       }
     }
     names.delete("");
-    return [...names].sort();
+    return [...names].toSorted();
   }
 
   async put(name: string, bytes: Uint8Array, signal: AbortSignal): Promise<void> {
@@ -121,14 +134,7 @@ class S3Store implements ObjectStore {
     assertFolderName(folder);
     const prefix = this.#prefix + folder;
     const retries = this.#retries("discard the unfinished uploads in", folder, signal);
-    const markers = { "key-marker": "NextKeyMarker", "upload-id-marker": "NextUploadIdMarker" };
-    for await (const page of this.#pages(
-      { uploads: "", prefix },
-      "ListMultipartUploadsResult",
-      markers,
-      retries,
-      signal,
-    )) {
+    for await (const page of this.#pages({ uploads: "", prefix }, uploadListing, retries, signal)) {
       for (const entry of elements(page, "Upload")) {
         const key = elementText(entry, "Key");
         const isInFolder = key.startsWith(prefix) && !key.includes("/", prefix.length);
@@ -159,15 +165,12 @@ class S3Store implements ObjectStore {
 
   #objectPages(folder: string, start: Query, signal: AbortSignal): AsyncIterable<string> {
     const query = { "list-type": "2", delimiter: "/", prefix: this.#prefix + folder, ...start };
-    const markers = { "continuation-token": "NextContinuationToken" };
-    return this.#pages(query, "ListBucketResult", markers, this.#retries("list", folder, signal), signal);
+    return this.#pages(query, objectListing, this.#retries("list", folder, signal), signal);
   }
 
-  /** Yields the pages of a listing. `markers` maps each query parameter for the next page to the element that holds its value. */
   async *#pages(
     query: Query,
-    root: string,
-    markers: Query,
+    { root, markers }: Listing,
     retries: Retries,
     signal: AbortSignal,
   ): AsyncIterable<string> {

@@ -29,6 +29,11 @@ function fileWith(content: string | Buffer): string {
   return path;
 }
 
+const age = (input: Buffer, ...args: string[]): Buffer => execFileSync("age", args, { input, maxBuffer: 2 ** 25 });
+
+const mistype = (key: string): string =>
+  key.slice(0, -2) + (key.at(-2)?.toLowerCase() === "2" ? "3" : "2") + key.slice(-1);
+
 const seal = (bytes: Buffer, recipients = [recipient]): Promise<Buffer> =>
   concat(encrypt(inChunks(bytes, 50_000), recipients));
 const unseal = (bytes: Buffer, identities = [identity], size = 50_000): Promise<Buffer> =>
@@ -56,7 +61,6 @@ describe.each([
       ...(hasCipher ? [257 * chunk] : []),
     ])("is compatible with age in both directions for %i bytes", async (size) => {
     const plaintext = randomBytes(size);
-    const age = (input: Buffer, ...args: string[]): Buffer => execFileSync("age", args, { input, maxBuffer: 2 ** 25 });
     expect(age(await seal(plaintext), "--decrypt", "--identity", fileWith(identity))).toEqual(plaintext);
     expect(await unseal(age(plaintext, "--recipient", recipient))).toEqual(plaintext);
   });
@@ -148,8 +152,6 @@ describe("encryption", () => {
 });
 
 describe("keys", () => {
-  const mistype = (key: string): string =>
-    key.slice(0, -2) + (key.at(-2)?.toLowerCase() === "2" ? "3" : "2") + key.slice(-1);
   const secretPart = new RegExp(identity.slice(20, 40), "i");
 
   it.each([

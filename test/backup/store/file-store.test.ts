@@ -12,22 +12,25 @@ import { collect, concat, inChunks, mebibyte, scratchDirectory, signal } from ".
 const disk = vi.hoisted(() => ({
   before: undefined as ((call: string) => Promise<void> | void) | undefined,
   device: 0,
+  isLarge: false,
 }));
+
+function observe<A extends unknown[], R>(name: string, call: (...args: A) => Promise<R>): (...args: A) => Promise<R> {
+  return async (...args) => {
+    await disk.before?.(name);
+    return await call(...args);
+  };
+}
 
 vi.mock("node:fs/promises", async (importOriginal) => {
   const fs = await importOriginal<typeof Fs>();
-  const observe =
-    <A extends unknown[], R>(name: string, call: (...args: A) => Promise<R>) =>
-    async (...args: A): Promise<R> => {
-      await disk.before?.(name);
-      return await call(...args);
-    };
   const open = async (...args: Parameters<typeof fs.open>): Promise<Fs.FileHandle> => {
     const file = await fs.open(...args);
     const sync = observe("sync", file.sync.bind(file));
     return Object.assign(file, { sync, datasync: observe("datasync", file.datasync.bind(file)) });
   };
-  const stat = async (path: string) => Object.assign(await fs.stat(path), { dev: disk.device });
+  const stat = async (path: string) =>
+    Object.assign(await fs.stat(path), { dev: disk.device }, disk.isLarge ? { size: 2 ** 30 } : {});
   return {
     ...fs,
     open: observe("open", open),
@@ -38,6 +41,7 @@ vi.mock("node:fs/promises", async (importOriginal) => {
 });
 
 afterEach(() => {
+  disk.isLarge = false;
   disk.before = undefined;
 });
 
@@ -121,6 +125,25 @@ describe("a store in a directory", () => {
     expect(await collect(store.list("", { signal }))).toMatchObject([{ name: "a" }]);
     await store.discardUnfinished("", 2000, signal);
     expect(readdirSync(root)).toEqual([".upload-3000-cd.tmp", "a"]);
+  });
+
+  it("lists a large folder without reading it on the main thread", async () => {
+    const { root, store } = await setUp();
+    const names = Array.from({ length: 130 }, (_, index) => `é\n${1000 + index}`);
+    mkdirSync(root);
+    for (const name of [...names.toReversed(), ".upload-1-ab.tmp"]) writeFileSync(join(root, name), "");
+    disk.isLarge = true;
+    failOnce("readdir", "EACCES");
+    const list = async (after: string) => (await collect(store.list("", { after, signal }))).map(({ name }) => name);
+    expect(await list("")).toEqual(names);
+    expect(await list("é\n1127")).toEqual(names.slice(128));
+    expect(await list("é\n1129")).toEqual([]);
+    rmSync(root, { recursive: true });
+    writeFileSync(root, "");
+    await expect(list("")).rejects.toMatchObject({
+      kind: "refused",
+      message: expect.stringContaining("not a directory"),
+    });
   });
 
   it.each(["open", "sync"])("blocks at most two threads while %s hangs, and cleans up afterwards", async (call) => {

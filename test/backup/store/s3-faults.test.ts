@@ -21,6 +21,9 @@ function respond(body: string, status = 200, headers: Record<string, string> = {
   return { kind: "respond", status, body, headers };
 }
 
+const failedEntry = (code: string): Fault =>
+  respond(`<DeleteResult><Error><Key>b</Key><Code>${code}</Code><Message>No</Message></Error></DeleteResult>`);
+
 describe("the part size", () => {
   it.each([0, 1e9, 10_000 * 8 * mebibyte + 1, 5 * 2 ** 40])("is within S3's limits for %i bytes", (size) => {
     const partBytes = choosePartBytes(size);
@@ -50,7 +53,7 @@ describe.runIf(hasS3Server())("an S3 store", () => {
     const names = async (): Promise<string[]> => (await collect(store.list("", { signal }))).map(({ name }) => name);
     const unfinished = async (): Promise<string[]> => {
       const text = await (await server.request("GET", `?uploads=&prefix=${prefix}`)).text();
-      return [...text.matchAll(/<Key>[^/]*\/(.*?)<\/Key>/g)].map(([, name = ""]) => name);
+      return [...text.matchAll(/<Key>[^/]*\/(.*?)<\/Key>/g)].map(([, name = ""]) => name).toSorted();
     };
     return { proxy, store, retried, prefix, names, unfinished };
   }
@@ -208,11 +211,9 @@ describe.runIf(hasS3Server())("an S3 store", () => {
 
   it("reports a failed entry of a batch delete, and deletes one by one where batches are not supported", async () => {
     const { proxy, store, names } = await setUp();
-    const failed = (code: string): Fault =>
-      respond(`<DeleteResult><Error><Key>b</Key><Code>${code}</Code><Message>No</Message></Error></DeleteResult>`);
     for (const name of ["a", "b"]) await store.put(name, data, signal);
-    proxy.inject(failed("InternalError"));
-    proxy.inject(failed("AccessDenied"));
+    proxy.inject(failedEntry("InternalError"));
+    proxy.inject(failedEntry("AccessDenied"));
     await expect(store.delete(["a", "b"], signal)).rejects.toThrow("b: AccessDenied: No");
     proxy.inject(s3Error(501, "NotImplemented"), /^POST/, 100);
     await store.delete(["a", "b"], signal);

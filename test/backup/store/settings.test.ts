@@ -20,15 +20,15 @@ describe("a backup URL", () => {
     ["S3://b/p/a%20b/", { url: "s3://b/p/a%20b", prefix: "p/a b/" }],
     ["s3://b/me@host?region=auto&path-style=false", { url: "s3://b/me@host", region: "auto", isPathStyle: false }],
     ["s3://b/p/?endpoint=http://[::1]:9000", { url: "s3://b/p", endpoint: "http://[::1]:9000" }],
-    ["file:///mnt/a b/", { url: "file:///mnt/a b", path: "/mnt/a b" }],
-    ["file://localhost/mnt/a%23b", { url: "file:///mnt/a%23b", path: "/mnt/a#b" }],
+    ["file:///srv/a b/", { url: "file:///srv/a b", path: "/srv/a b" }],
+    ["file://localhost/srv/a%23b", { url: "file:///srv/a%23b", path: "/srv/a#b" }],
   ])("%s is parsed", (text, expected) => {
     expect(isStoreUrl(text)).toBe(true);
     expect(parseStoreUrl(text)).toMatchObject(expected);
   });
 
   it.each([
-    ["/mnt/backup", "use s3://"],
+    ["/srv/backup", "use s3://"],
     ["https://id:hunter2@host/b", "use s3://"],
     ["s3://", "bucket name"],
     ["s3://host:9000/b", "?endpoint="],
@@ -46,16 +46,17 @@ describe("a backup URL", () => {
     ["s3://b/100%", "%25"],
     ["s3://b/p#q", "%23"],
     ["s3://b/p\n", "control character"],
-    ["file://mnt/backup", "three slashes"],
-    ["file:///mnt/backup?region=x", "no options"],
+    ["file://srv/backup", "three slashes"],
+    ["file:///srv/backup?region=x", "no options"],
   ])("%j is refused", (text, message) => {
     expect(() => parseStoreUrl(text)).toThrow(message);
     expect(() => parseStoreUrl(text)).not.toThrow("hunter2");
   });
 });
 
+const find = (url: string, env: Record<string, string>) => findBucketAddress(parseStoreUrl(url) as S3Location, env);
+
 describe("the address of a bucket", () => {
-  const find = (url: string, env: Record<string, string>) => findBucketAddress(parseStoreUrl(url) as S3Location, env);
   const both = { AWS_ENDPOINT_URL_S3: "http://s3.test/base/", AWS_ENDPOINT_URL: "http://all.test" };
 
   it.each([
@@ -101,14 +102,15 @@ describe("the address of a bucket", () => {
   });
 });
 
+const credentialsIn = async (env: Record<string, string>) => await (await findCredentials(env)).get(false);
+function homeWith(text: string): string {
+  const home = scratchDirectory();
+  mkdirSync(join(home, ".aws"));
+  writeFileSync(join(home, ".aws/credentials"), text);
+  return home;
+}
+
 describe("credentials", () => {
-  const find = async (env: Record<string, string>) => await (await findCredentials(env)).get(false);
-  function homeWith(text: string): string {
-    const home = scratchDirectory();
-    mkdirSync(join(home, ".aws"));
-    writeFileSync(join(home, ".aws/credentials"), text);
-    return home;
-  }
   const file = [
     "\uFEFF# comment",
     "[default]",
@@ -126,12 +128,14 @@ describe("credentials", () => {
 
   it("come from the environment first, and otherwise from a profile", async () => {
     const HOME = homeWith(file);
-    expect(await find({ HOME, AWS_PROFILE: "other", ...keys, AWS_ACCESS_KEY_ID: "id\n" })).toEqual({
+    expect(await credentialsIn({ HOME, AWS_PROFILE: "other", ...keys, AWS_ACCESS_KEY_ID: "id\n" })).toEqual({
       accessKeyId: "id",
       secretAccessKey: "hunter2",
     });
-    expect(await find({ HOME })).toEqual({ accessKeyId: "first", secretAccessKey: "a/b+c" });
-    expect(await find({ HOME, AWS_SHARED_CREDENTIALS_FILE: "~/.aws/credentials", AWS_PROFILE: "other" })).toEqual({
+    expect(await credentialsIn({ HOME })).toEqual({ accessKeyId: "first", secretAccessKey: "a/b+c" });
+    expect(
+      await credentialsIn({ HOME, AWS_SHARED_CREDENTIALS_FILE: "~/.aws/credentials", AWS_PROFILE: "other" }),
+    ).toEqual({
       accessKeyId: "second",
       secretAccessKey: "x#y",
       sessionToken: "t==",
@@ -148,7 +152,7 @@ describe("credentials", () => {
     [{ AWS_PROFILE: "role" }, "assumes a role"],
     [{ AWS_PROFILE: "half" }, 'aws_access_key_id of profile "half"'],
   ])("are refused with %j", async (env, message) => {
-    const finding = find({ HOME: homeWith(file), ...env });
+    const finding = credentialsIn({ HOME: homeWith(file), ...env });
     await expect(finding).rejects.toThrow(message);
     await expect(finding).rejects.not.toThrow("hunter2");
   });
