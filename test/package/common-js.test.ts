@@ -2,6 +2,7 @@
  * The CommonJS build, for loaders that cannot require an ES module (here Node with that feature disabled). It must work alongside the copy
  * that `import` loads in the same process.
  */
+import { generateX25519Identity, identityToRecipient } from "age-encryption";
 import { afterAll, beforeAll, describe, expect, it } from "vitest";
 import { startTestServer, type TestServer } from "../../src/server/testing/index.js";
 import { linkedProject, type Project } from "./installed.js";
@@ -58,6 +59,32 @@ describe("a loader that cannot require an ES module", () => {
       });
     `;
     expect(await printed("server.cjs", code)).toBe("value\n");
+  });
+
+  it("can encrypt a backup, although the encryption package has no CommonJS build", async () => {
+    const recipient = await identityToRecipient(await generateX25519Identity());
+    const code = `
+      const { mkdirSync, readdirSync } = require("node:fs");
+      const { pathToFileURL } = require("node:url");
+      const { startTestServer } = require("litecd/testing");
+      mkdirSync("backup");
+      const backup = {
+        url: pathToFileURL("backup").href,
+        recipients: ["${recipient}"],
+        intervalMs: 1000,
+        snapshotIntervalMs: 3_600_000,
+        retentionMs: 0,
+        logBytesMax: 2 ** 28,
+      };
+      startTestServer({ config: { backup } }).then(async (server) => {
+        await server.client().put("key", "value");
+        const isShipped = () => readdirSync("backup", { recursive: true }).some((name) => name.endsWith(".db.gz.age"));
+        while (!isShipped()) await new Promise((resolve) => setTimeout(resolve, 20));
+        console.log("encrypted");
+        await server.close();
+      });
+    `;
+    expect(await printed("backup.cjs", code)).toBe("encrypted\n");
   });
 
   it("can sign JWTs, although the signing package has no CommonJS build", async () => {
