@@ -1,34 +1,27 @@
 /**
- * `snapshot agent`: takes snapshots on a schedule, retries while servers are unreachable, and removes old snapshots after a new one is
- * verified.
+ * `snapshot agent`: takes snapshots on a schedule, retries while the servers or the object store are unreachable, and removes old snapshots
+ * after a new one is stored.
  */
 
-import { spawn } from "node:child_process";
-import { once } from "node:events";
-import { statfs } from "node:fs/promises";
-import { basename, dirname } from "node:path";
 import { setTimeout as delay } from "node:timers/promises";
-import type { StatusResponse } from "../../../proto/gen/etcd/rpc.js";
 import { lacksPassword } from "../../admin/connection/endpoints.js";
-import { deadlineCause, errorText } from "../../admin/error-text.js";
-import { OperationError } from "../../admin/operation-error.js";
 import { toError } from "../../base/error-values.js";
-import { humanSize } from "../../base/format-numbers.js";
-import { freeBytesIn } from "../../base/free-space.js";
 import { abortOnInterrupt, reraiseSignal } from "../../base/signals.js";
-import { isSystemError, systemErrorMessage } from "../../base/system-errors.js";
-import { after } from "../../base/timers.js";
-import { badArguments, ExitCode, Failure, quietFailure } from "../failure.js";
-import type { EventFields, SnapshotSummary } from "../output/results.js";
+import { badArguments, ExitCode, quietFailure } from "../failure.js";
+import type { EventFields } from "../output/results.js";
 import { Session, type SessionConfig } from "../session/session.js";
 import { writeOut } from "../terminal/streams.js";
-import { withOfflineTools } from "./offline-tools.js";
-import { type Source, saveSnapshot, selectSource, snapshotFailure, staleSource } from "./save-snapshot.js";
-import { type Retention, SnapshotDirectory, selectExpired } from "./snapshot-retention.js";
+import { type AfterSave, runAfterSave } from "./agent/after-save.js";
+import type { Destination, SavedSnapshot } from "./agent/destination.js";
+import { DirectoryDestination } from "./agent/directory-destination.js";
+import type { StorePlan } from "./agent/store-destination.js";
+import { failureReason } from "./agent/take-snapshot.js";
+import type { Retention } from "./snapshot-retention.js";
 
 /** The options of `snapshot agent`. */
 interface AgentPlan {
-  readonly directory: string;
+  /** A directory, or an object store. */
+  readonly destination: string | StorePlan;
   readonly intervalMs: number;
   readonly retention: Retention;
   readonly span: "one snapshot" | "until interrupted";
@@ -44,40 +37,45 @@ export async function startAgent(facts: SessionConfig, plan: AgentPlan): Promise
         "or a context with --password-command",
     );
   }
+  const destination = await openDestination(plan.destination, () => Session.open(facts));
+  using _ = { [Symbol.dispose]: () => destination.close?.() };
   const agent = new SnapshotAgent({
-    directory: await openDirectory(plan.directory),
+    destination,
     intervalMs: plan.intervalMs,
     retention: plan.retention,
     afterSave: plan.afterSave,
-    connect: () => Session.open(facts),
     report: (level, message, details) =>
       writeOut(facts.printer.print({ kind: "event", level, message, time: new Date(), facts: details })),
   });
   const signal = abortOnInterrupt();
-  if (plan.span === "until interrupted") return agent.run(signal);
+  if (plan.span === "until interrupted") return await agent.run(signal);
   await agent.once(signal).catch((error: unknown) => {
     if (signal.aborted) reraiseSignal(signal);
     throw quietFailure(ExitCode.Interrupted, error instanceof Error ? error.message : "");
   });
 }
 
-async function openDirectory(directory: string): Promise<SnapshotDirectory> {
-  try {
-    return await SnapshotDirectory.open(directory);
-  } catch (error) {
-    throw new Failure(ExitCode.Error, `cannot write to ${directory}: ${systemErrorMessage(error)}`, { cause: error });
-  }
+/** Each snapshot uses a new session, so that renewed certificates are picked up. */
+async function openDestination(plan: string | StorePlan, connect: () => Promise<Session>): Promise<Destination> {
+  if (typeof plan === "string") return DirectoryDestination.open(plan, connect);
+  const { StoreDestination } = await import("./agent/store-destination.js");
+  return StoreDestination.open(plan, connect);
 }
 
 interface AgentOptions {
-  readonly directory: SnapshotDirectory;
+  readonly destination: Destination;
   readonly intervalMs: number;
   readonly retention: Retention;
   readonly afterSave: AfterSave | undefined;
-  /** Opens a session, which the agent closes. Each snapshot uses a new session, so that renewed certificates are picked up. */
-  readonly connect: () => Promise<Session>;
   readonly report: (level: "info" | "warn", message: string, facts: EventFields) => Promise<void>;
 }
+
+/** The result of an attempt to take a snapshot and to remove old ones. */
+type Attempt =
+  /** The snapshot is due again. The error has not been reported. */
+  | { readonly kind: "failed"; readonly error: Error }
+  /** The cleanup error has been reported. */
+  | { readonly kind: "saved"; readonly cleanupError: Error | undefined };
 
 /** Initial retry delay. The delay doubles after each failure, up to `retryMsMax` or the snapshot interval, whichever is shorter. */
 const retryMsMin = 10_000;
@@ -88,7 +86,7 @@ const sleepMsMax = 60_000;
 class SnapshotAgent {
   readonly #options: AgentOptions;
   /** Snapshots for which the after-save command has not succeeded yet, oldest first. */
-  #waiting: string[] = [];
+  #waiting: SavedSnapshot[] = [];
 
   constructor(options: AgentOptions) {
     this.#options = options;
@@ -96,12 +94,14 @@ class SnapshotAgent {
 
   /** Takes one snapshot immediately. On failure, reports the error and then throws it. */
   async once(signal: AbortSignal): Promise<void> {
-    const failure = (await this.#attempt(signal)) ?? (await this.#follow(signal));
-    if (failure === undefined) return;
-    const isSaved = this.#waiting.length > 0;
-    if (!signal.aborted && !isSaved)
-      await this.#options.report("warn", "snapshot failed", { error: failureReason(failure) });
-    throw failure;
+    const attempt = await this.#attempt(signal);
+    if (attempt.kind === "failed") {
+      if (!signal.aborted)
+        await this.#options.report("warn", "snapshot failed", { error: failureReason(attempt.error) });
+      throw attempt.error;
+    }
+    const failure = (await this.#follow(signal)) ?? attempt.cleanupError;
+    if (failure !== undefined) throw failure;
   }
 
   /**
@@ -109,22 +109,27 @@ class SnapshotAgent {
    */
   async run(signal: AbortSignal): Promise<void> {
     const { intervalMs, report } = this.#options;
-    let dueMs = await this.#firstDue();
+    let dueMs = await this.#firstDue(signal);
     if (dueMs > Date.now()) await report("info", "waiting", { next: new Date(dueMs).toISOString() });
     for (let failures = 0; await sleepUntil(dueMs, signal); ) {
       const startedMs = Date.now();
-      const failure = await this.#attempt(signal);
+      const attempt = await this.#attempt(signal);
       if (signal.aborted) return;
-      if (failure === undefined) {
-        [failures, dueMs] = [0, startedMs + intervalMs];
-        await this.#followUntil(dueMs, signal);
+      if (attempt.kind === "failed") {
+        dueMs = await this.#scheduleRetry(attempt.error, failures++);
         continue;
       }
-      const retryMs = Math.min(retryMsMin * 2 ** failures, retryMsMax, intervalMs);
-      [failures, dueMs] = [failures + 1, Date.now() + retryMs];
-      const facts = { error: failureReason(failure), next: new Date(dueMs).toISOString() };
-      await report("warn", "snapshot failed", facts);
+      [failures, dueMs] = [0, startedMs + intervalMs];
+      await this.#followUntil(dueMs, signal);
     }
+  }
+
+  /** Reports a failure, and returns the time of the next attempt. */
+  async #scheduleRetry(error: unknown, earlierFailures: number): Promise<number> {
+    const { intervalMs, report } = this.#options;
+    const dueMs = Date.now() + Math.min(retryMsMin * 2 ** earlierFailures, retryMsMax, intervalMs);
+    await report("warn", "snapshot failed", { error: failureReason(error), next: new Date(dueMs).toISOString() });
+    return dueMs;
   }
 
   /** Retries the after-save command until it has succeeded for all snapshots or the next snapshot is due. */
@@ -137,13 +142,13 @@ class SnapshotAgent {
 
   /** Runs the after-save command for each pending snapshot that still exists. Reports and returns the first error. */
   async #follow(signal: AbortSignal): Promise<Error | undefined> {
-    const { afterSave, directory, report } = this.#options;
+    const { afterSave, report } = this.#options;
     if (afterSave === undefined) return undefined;
-    for (let [path] = this.#waiting; path !== undefined && !signal.aborted; [path] = this.#waiting) {
-      const file = basename(path);
+    for (let [saved] = this.#waiting; saved !== undefined && !signal.aborted; [saved] = this.#waiting) {
+      const { file, location } = saved;
       try {
-        if ((await directory.snapshots()).some(({ name }) => name === file)) {
-          const tookMs = await runAfterSave(path, afterSave, signal);
+        if (await saved.exists(signal)) {
+          const tookMs = await runAfterSave(location, afterSave, signal);
           await report("info", "after-save done", { file, seconds: Math.round(tookMs) / 1000 });
         }
         this.#waiting.shift();
@@ -155,40 +160,52 @@ class SnapshotAgent {
     return undefined;
   }
 
-  async #firstDue(): Promise<number> {
-    const { directory, intervalMs } = this.#options;
-    const [newest] = await directory.snapshots();
-    const nowMs = Date.now();
-    // If the clock was set back, the newest snapshot's timestamp is in the future. Count the interval from now in that case.
-    return newest === undefined ? nowMs : Math.min(newest.takenMs, nowMs) + intervalMs;
+  /** For an object store, retries until the cluster and the store have responded, or the signal aborts. */
+  async #firstDue(signal: AbortSignal): Promise<number> {
+    const { destination, intervalMs } = this.#options;
+    for (let failures = 0; !signal.aborted; failures++) {
+      try {
+        const newestMs = await destination.newestMs(signal);
+        const nowMs = Date.now();
+        // If the clock was set back, the newest snapshot's timestamp is in the future. Count the interval from now in that case.
+        return newestMs === undefined ? nowMs : Math.min(newestMs, nowMs) + intervalMs;
+      } catch (error) {
+        if (destination.kind === "directory") throw error;
+        if (!signal.aborted) await sleepUntil(await this.#scheduleRetry(error, failures), signal);
+      }
+    }
+    return 0;
   }
 
-  /** Takes one snapshot and removes old ones. Returns the error, if any. */
-  async #attempt(signal: AbortSignal): Promise<Error | undefined> {
-    const { directory, connect, report } = this.#options;
+  /** Takes one snapshot and removes old ones. */
+  async #attempt(signal: AbortSignal): Promise<Attempt> {
+    const { destination, report } = this.#options;
     try {
-      await directory.removePartialFiles(Date.now());
-      await using session = await connect();
-      const path = directory.pathAt(Date.now());
-      const { file, endpoint, revision, keys, sizeBytes, tookMs } = await takeSnapshot(session, path, signal);
+      const saved = await destination.save(signal);
+      const { file, endpoint, revision, keys, sizeBytes, tookMs, details } = saved;
       const seconds = Math.round(tookMs) / 1000;
-      await report("info", "snapshot saved", { file, endpoint, revision, keys, bytes: sizeBytes, seconds });
-      if (this.#options.afterSave !== undefined) this.#waiting.push(path);
-      await this.#tidy();
-      return undefined;
+      await report("info", "snapshot saved", { file, endpoint, revision, keys, bytes: sizeBytes, seconds, ...details });
+      if (this.#options.afterSave !== undefined) this.#waiting.push(saved);
+      return { kind: "saved", cleanupError: await this.#cleanUp(saved, signal) };
     } catch (error) {
-      // Possible causes are unreachable servers, a full disk or a failed verification. Old snapshots are kept, and the caller reports the
-      // error.
-      return toError(error);
+      // Possible causes are unreachable servers, a full disk, a failed verification or a failed upload. Old snapshots are kept.
+      return { kind: "failed", error: toError(error) };
     }
   }
 
-  async #tidy(): Promise<void> {
-    const { directory, retention, report } = this.#options;
-    await directory.sync();
-    for (const old of selectExpired(await directory.snapshots(), retention, Date.now())) {
-      await directory.remove(old);
-      await report("info", "snapshot removed", { file: old.name, reason: old.reason });
+  /** Removes old snapshots. Reports and returns an error, or throws it if the snapshot must be taken again. */
+  async #cleanUp(saved: SavedSnapshot, signal: AbortSignal): Promise<Error | undefined> {
+    const { destination, retention, report } = this.#options;
+    try {
+      for await (const { name, reason } of saved.removeExpired(retention, signal))
+        await report("info", "snapshot removed", { file: name, reason });
+      return undefined;
+    } catch (error) {
+      // In a directory, the new snapshot is durable only after the cleanup has begun. A bucket may refuse all deletions, and retrying would
+      // then add a snapshot every few minutes.
+      if (destination.kind === "directory" || signal.aborted) throw error;
+      await report("warn", "cleanup failed", { error: failureReason(error) });
+      return toError(error);
     }
   }
 }
@@ -202,157 +219,4 @@ async function sleepUntil(timeMs: number, signal: AbortSignal): Promise<boolean>
     await delay(Math.min(leftMs, sleepMsMax), undefined, { signal }).catch(() => undefined);
   }
   return false;
-}
-
-/** Returns an error's message or, for a timeout, its underlying cause. */
-function failureReason(error: unknown): string {
-  const cause = error instanceof OperationError ? error.cause : error;
-  return deadlineCause(cause) ?? errorText(error);
-}
-
-/** A snapshot that was saved. */
-interface SavedSnapshot extends SnapshotSummary {
-  readonly file: string;
-  readonly endpoint: string;
-  readonly tookMs: number;
-}
-
-/** Idle timeout of the snapshot stream. The timeout is long because a member copies its whole state before sending the first byte. */
-const idleMsMax = 10 * 60 * 1000;
-/** Disk space to leave free for other programs. */
-const reservedBytes = 64 * 1024 * 1024;
-
-/** Saves and verifies a snapshot. The file gets its final name only if it is valid. Throws Failure. */
-async function takeSnapshot(session: Session, path: string, signal: AbortSignal): Promise<SavedSnapshot> {
-  const startedMs = performance.now();
-  const { endpoint, status } = await selectSource(session, signal);
-  await assertCurrent(session, { endpoint, status }, signal);
-  await assertDiskSpace(path, status);
-  const idle = new IdleTimeout(signal);
-  let facts: SnapshotSummary | undefined;
-  try {
-    await saveSnapshot(session, {
-      path,
-      call: session.at(endpoint, { timeoutMs: Number.POSITIVE_INFINITY, signal: idle.signal }),
-      onProgress: () => idle.renew(),
-      examine: async (part) => {
-        idle.stop();
-        facts = await withOfflineTools((tools) => tools.verifySnapshot(part, signal));
-      },
-    });
-  } finally {
-    idle.stop();
-  }
-  if (facts === undefined) throw snapshotFailure("the snapshot was not verified");
-  return { ...facts, file: basename(path), endpoint, tookMs: performance.now() - startedMs };
-}
-
-/**
- * Throws Failure if the member's data may be stale. Stale snapshots would look recent, so retention would remove good snapshots in their
- * favour and `snapshot verify --max-age` would still pass.
- */
-async function assertCurrent(session: Session, { endpoint, status }: Source, signal: AbortSignal): Promise<void> {
-  const remedy = "use 'litectl snapshot save' to take a snapshot anyway";
-  if (status.leader === 0n) throw snapshotFailure(`${staleSource(endpoint)}; ${remedy}`);
-  // Skip the check on a learner, because a learner serves no linearizable reads.
-  if (status.isLearner) return;
-  try {
-    await session.raw.cluster.memberList(
-      { linearizable: true },
-      session.at(endpoint, { ...session.deadline(), signal }),
-    );
-  } catch (error) {
-    signal.throwIfAborted();
-    const problem = `a linearizable read at ${endpoint} failed (${failureReason(error)}), so its data may lack the latest writes`;
-    throw snapshotFailure(`${problem}; ${remedy}`);
-  }
-}
-
-/** Throws Failure if the disk may lack space for the snapshot, which is never larger than the database. */
-async function assertDiskSpace(path: string, { dbSize }: StatusResponse): Promise<void> {
-  const free = BigInt(freeBytesIn(await statfs(dirname(path))));
-  const needed = dbSize + BigInt(reservedBytes);
-  if (free >= needed) return;
-  throw snapshotFailure(
-    `not enough disk space: the snapshot may need ${humanSize(dbSize)}, and ${humanSize(free)} is free`,
-  );
-}
-
-/** An idle timeout for the snapshot stream. `signal` aborts when the agent stops or the stream is idle for too long. */
-class IdleTimeout {
-  readonly signal: AbortSignal;
-  readonly #idle = new AbortController();
-  readonly #timer: NodeJS.Timeout;
-
-  constructor(ending: AbortSignal) {
-    this.signal = AbortSignal.any([ending, this.#idle.signal]);
-    this.#timer = setTimeout(
-      () => this.#idle.abort(snapshotFailure("the server stopped sending snapshot data")),
-      idleMsMax,
-    );
-  }
-
-  renew(): void {
-    this.#timer.refresh();
-  }
-
-  stop(): void {
-    clearTimeout(this.#timer);
-  }
-}
-
-/** The command to run for each new snapshot, such as an upload. It is killed on timeout or when the agent stops. */
-export interface AfterSave {
-  /** A shell command, which gets the file as $1. */
-  readonly command: string;
-  readonly timeoutMs: number;
-}
-
-/** Grace period between SIGTERM and SIGKILL. */
-const graceMs = 5_000;
-
-/**
- * Runs the after-save command and returns its duration in ms. Rejects with Failure (exit code 5) if the command fails or times out. The
- * command's output goes to stderr, so that it does not mix with the events on stdout.
- */
-async function runAfterSave(file: string, plan: AfterSave, signal: AbortSignal): Promise<number> {
-  const startedMs = performance.now();
-  const child = spawn("/bin/sh", ["-c", plan.command, "sh", file], {
-    stdio: ["ignore", 2, 2],
-    detached: true, // start a process group, so that the command's children can be killed too
-  });
-  let isTimedOut = false;
-  const end = (name: NodeJS.Signals): void => {
-    try {
-      if (child.pid !== undefined) process.kill(-child.pid, name);
-    } catch (error) {
-      if (!isSystemError(error) || error.code !== "ESRCH") throw error; // ESRCH: the whole group has exited
-    }
-  };
-  const stop = (): void => {
-    end("SIGTERM");
-    kill ??= setTimeout(() => end("SIGKILL"), graceMs);
-  };
-  let kill: NodeJS.Timeout | undefined;
-  const timer = after(plan.timeoutMs, () => {
-    isTimedOut = true;
-    stop();
-  });
-  signal.addEventListener("abort", stop, { once: true });
-  try {
-    const [code, endedBy] = (await once(child, "close")) as [number | null, NodeJS.Signals | null];
-    if (isTimedOut) throw snapshotFailure(`the after-save command timed out after ${plan.timeoutMs / 1000} s`);
-    if (code !== 0)
-      throw snapshotFailure(`the after-save command failed with ${code === null ? endedBy : `exit code ${code}`}`);
-    return performance.now() - startedMs;
-  } catch (error) {
-    throw error instanceof Error && "syscall" in error
-      ? snapshotFailure(`failed to start the shell: ${systemErrorMessage(error)}`, error)
-      : error;
-  } finally {
-    timer.cancel();
-    clearTimeout(kill);
-    if (kill !== undefined) end("SIGKILL"); // the shell's children may have outlived it
-    signal.removeEventListener("abort", stop);
-  }
 }

@@ -16,9 +16,7 @@ export interface Retention {
 }
 
 /** A snapshot to remove, and the limit that it exceeds. */
-interface ExpiredSnapshot extends SnapshotFile {
-  readonly reason: "count" | "age";
-}
+type Expired<Snapshot> = Snapshot & { readonly reason: "count" | "age" };
 
 const namePattern = /^snapshot-(\d{4}-\d\d-\d\d)T(\d\d)-(\d\d)-(\d\d)Z\.db(\.part)?$/;
 /** Age at which an unmodified `.part` file is assumed to be a leftover of a killed agent. */
@@ -107,13 +105,13 @@ function parseTimestamp(name: string): number | undefined {
 }
 
 /** Returns the snapshots to remove, oldest first. Never includes the newest. `snapshots` must be sorted newest first. */
-export function selectExpired(
-  snapshots: readonly SnapshotFile[],
+export function selectExpired<Snapshot extends SnapshotFile>(
+  snapshots: readonly Snapshot[],
   { countMax, ageMsMax }: Retention,
   nowMs: number,
-): readonly ExpiredSnapshot[] {
+): readonly Expired<Snapshot>[] {
   return snapshots
-    .flatMap((snapshot, at): ExpiredSnapshot[] => {
+    .flatMap((snapshot, at): Expired<Snapshot>[] => {
       if (at === 0) return [];
       if (countMax > 0 && at >= countMax) return [{ ...snapshot, reason: "count" }];
       return ageMsMax > 0 && nowMs - snapshot.takenMs > ageMsMax ? [{ ...snapshot, reason: "age" }] : [];

@@ -1,33 +1,19 @@
 /** Tests `snapshot agent` and `snapshot verify` end to end. Needs `dist`. */
-import { type ChildProcess, spawn } from "node:child_process";
 import { copyFile, mkdir, readdir, readFile, stat, utimes, writeFile } from "node:fs/promises";
 import { join } from "node:path";
 import { afterAll, beforeAll, describe, expect, it } from "vitest";
 import { startTestServer } from "../../../src/server/testing/index.js";
-import { litectl as program } from "../../support/member.js";
 import { startRealEtcd } from "../../support/real-etcd.js";
 import { waitedOutMs } from "../../support/timing.js";
 import { litectl } from "../captured.js";
 import { FilledMember, run } from "../utl/filled-member.js";
+import { Agent, eventsIn } from "./agent-process.js";
 
 let source: FilledMember;
 beforeAll(async () => {
   source = await FilledMember.start();
 });
 afterAll(() => source[Symbol.asyncDispose]());
-
-interface Event {
-  readonly level: string;
-  readonly ts: string;
-  readonly msg: string;
-  readonly [fact: string]: string | number;
-}
-
-const eventsIn = (text: string): Event[] =>
-  text
-    .split("\n")
-    .filter((line) => line !== "")
-    .map((line) => JSON.parse(line) as Event);
 
 const once = (directory: string, ...flags: string[]) =>
   litectl(["snapshot", "agent", "--once", "-w", "json", ...flags, directory]);
@@ -160,31 +146,6 @@ describe("snapshot agent --once", () => {
 });
 
 describe("snapshot agent", () => {
-  /** A running agent and its output. */
-  class Agent implements AsyncDisposable {
-    readonly child: ChildProcess;
-    readonly gone: Promise<number | null>;
-    text = "";
-
-    constructor(...argv: string[]) {
-      const words = [...program.args, "snapshot", "agent", "-w", "json", ...argv];
-      this.child = spawn(program.command, words, { stdio: ["ignore", "pipe", "inherit"] });
-      this.gone = new Promise((resolve) => this.child.once("exit", resolve));
-      this.child.stdout?.on("data", (data: Buffer) => {
-        this.text += data.toString();
-      });
-    }
-
-    get messages(): readonly string[] {
-      return eventsIn(this.text.slice(0, this.text.lastIndexOf("\n") + 1)).map(({ msg }) => msg);
-    }
-
-    async [Symbol.asyncDispose](): Promise<void> {
-      this.child.kill("SIGKILL");
-      await this.gone;
-    }
-  }
-
   it("survives a server outage, resumes automatically, and exits with 0 on SIGTERM", async () => {
     const { member } = source;
     await member.end("SIGTERM");

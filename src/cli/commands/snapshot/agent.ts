@@ -4,8 +4,9 @@ import * as Args from "@oclif/core/args";
 import * as Flags from "@oclif/core/flags";
 import { milliseconds } from "../../../base/go-formats.js";
 import { BaseCommand, type Call } from "../../base-command.js";
-import { duration, integer, seconds } from "../../command-line/flags.js";
+import { duration, integer, list, seconds } from "../../command-line/flags.js";
 import { badArguments } from "../../failure.js";
+import type { StorePlan } from "../../tasks/agent/store-destination.js";
 
 export default class SnapshotAgentCommand extends BaseCommand<typeof SnapshotAgentCommand> {
   static override summary = "Takes snapshots on a schedule, verifies them and removes old ones";
@@ -16,15 +17,22 @@ export default class SnapshotAgentCommand extends BaseCommand<typeof SnapshotAge
     "Use --after-save to copy snapshots elsewhere. If that command fails or times out, it is retried while the snapshot\n" +
     "exists. --keep also removes snapshots that were not copied. With --once, a failure gives exit code 5.\n" +
     "Prints one line per event (an object with -w json) and exits on SIGTERM or SIGINT. Other files in the directory are\n" +
-    "left alone. Use a separate directory for each cluster.";
+    "left alone. Use a separate directory for each cluster.\n\n" +
+    "Instead of a directory, you can pass s3://bucket/prefix or file:///dir. The agent then verifies each snapshot in\n" +
+    "--temp-dir, compresses it, encrypts it if you pass --recipient, and uploads it. 'backup list', 'backup verify',\n" +
+    "'backup restore' and 'revert --from-backup' read such snapshots. S3 is configured with the AWS_* variables.";
   static override examples = [
     "litectl snapshot agent --interval 1h --keep 48 /var/backups/etcd",
     "litectl snapshot agent --after-save 'aws s3 cp \"$1\" s3://backups/etcd/' /var/backups/etcd",
     "litectl snapshot agent --once --keep-for 30d /var/backups/etcd",
+    "litectl snapshot agent --recipient age1... s3://backups/etcd",
   ];
   static override args = { directory: Args.string({ required: true }) };
   static override flags = {
-    "after-save": Flags.string({ summary: "shell command to run for each new snapshot; $1 is the file", default: "" }),
+    "after-save": Flags.string({
+      summary: "shell command to run for each new snapshot; $1 is the file or its URL",
+      default: "",
+    }),
     "after-save-timeout": duration({ summary: "timeout for --after-save", default: seconds(600n), days: true }),
     interval: duration({ summary: "time between snapshots", default: seconds(3600n), days: true }),
     keep: integer({ summary: "snapshots to keep; 0 is no limit", default: 24n, sign: "unsigned" }),
@@ -33,6 +41,11 @@ export default class SnapshotAgentCommand extends BaseCommand<typeof SnapshotAge
       days: true,
     }),
     once: Flags.boolean({ summary: "take one snapshot and exit, for cron" }),
+    recipient: list({ summary: "with a URL, encrypt for this age public key; can be repeated" }),
+    "temp-dir": Flags.string({
+      summary: "with a URL, where a snapshot is stored until it is uploaded; by default $TMPDIR",
+      default: "",
+    }),
   };
 
   protected async execute({ args, flags: values }: Call<typeof SnapshotAgentCommand>): Promise<void> {
@@ -42,14 +55,32 @@ export default class SnapshotAgentCommand extends BaseCommand<typeof SnapshotAge
     if (values.interval <= 0n) throw badArguments("--interval must be longer than 0s");
     const command = values["after-save"];
     if (values["after-save-timeout"] <= 0n) throw badArguments("--after-save-timeout must be longer than 0s");
+    const destination = await this.destination(directory, values);
     const sessionConfig = await this.sessionConfig("event");
     const { startAgent } = await import("../../tasks/snapshot-agent.js");
     await startAgent(sessionConfig, {
-      directory,
+      destination,
       intervalMs: milliseconds(values.interval),
       retention: { countMax: Number(values.keep), ageMsMax: milliseconds(values["keep-for"]) },
       afterSave: command === "" ? undefined : { command, timeoutMs: milliseconds(values["after-save-timeout"]) },
       span: values.once ? "one snapshot" : "until interrupted",
     });
+  }
+
+  private async destination(
+    argument: string,
+    { recipient: recipients, "temp-dir": tempDir }: Call<typeof SnapshotAgentCommand>["flags"],
+  ): Promise<string | StorePlan> {
+    // Any scheme counts, so that an unsupported one is refused instead of becoming the name of a directory.
+    if (/^(?:[a-z][a-z0-9+.-]*:\/|s3:|file:)\//i.test(argument)) {
+      if (this.given.has("recipient") && recipients.length === 0)
+        throw badArguments(
+          "--recipient is empty: pass an age public key, or omit the flag to upload without encryption",
+        );
+      return { url: argument, recipients, tempDir };
+    }
+    const flag = ["recipient", "temp-dir"].find((name) => this.given.has(name));
+    if (flag === undefined) return argument;
+    throw badArguments(`--${flag} requires a URL: use file:///dir for a directory, or s3://bucket/prefix`);
   }
 }

@@ -1,0 +1,115 @@
+/** Takes one snapshot for `snapshot agent`: checks the member and the disk, saves the file and verifies it. */
+import { statfs } from "node:fs/promises";
+import { dirname } from "node:path";
+import type { StatusResponse } from "../../../../proto/gen/etcd/rpc.js";
+import { deadlineCause, errorText } from "../../../admin/error-text.js";
+import { OperationError } from "../../../admin/operation-error.js";
+import { humanSize } from "../../../base/format-numbers.js";
+import { freeBytesIn } from "../../../base/free-space.js";
+import type { SnapshotSummary } from "../../output/results.js";
+import type { Session } from "../../session/session.js";
+import { withOfflineTools } from "../offline-tools.js";
+import { type Source, saveSnapshot, selectSource, snapshotFailure, staleSource } from "../save-snapshot.js";
+
+/** Returns an error's message or, for a timeout, its underlying cause. */
+export function failureReason(error: unknown): string {
+  const cause = error instanceof OperationError ? error.cause : error;
+  return deadlineCause(cause) ?? errorText(error);
+}
+
+export interface TakenSnapshot extends SnapshotSummary {
+  readonly endpoint: string;
+  readonly clusterId: bigint;
+  /** When the first byte arrived, in Unix ms. The snapshot contains no later write. */
+  readonly timeMs: number;
+  readonly tookMs: number;
+}
+
+/** Idle timeout of the snapshot stream. The timeout is long because a member copies its whole state before sending the first byte. */
+const idleMsMax = 10 * 60 * 1000;
+/** Disk space to leave free for other programs. */
+const reservedBytes = 64 * 1024 * 1024;
+
+/** Saves and verifies a snapshot. The file gets its final name only if it is valid. Throws Failure. */
+export async function takeSnapshot(session: Session, path: string, signal: AbortSignal): Promise<TakenSnapshot> {
+  const startedMs = performance.now();
+  const { endpoint, status } = await selectSource(session, signal);
+  await assertCurrent(session, { endpoint, status }, signal);
+  await assertDiskSpace(path, status);
+  const idle = new IdleTimeout(signal);
+  let facts: SnapshotSummary | undefined;
+  let timeMs = 0;
+  try {
+    await saveSnapshot(session, {
+      path,
+      call: session.at(endpoint, { timeoutMs: Number.POSITIVE_INFINITY, signal: idle.signal }),
+      onProgress: () => {
+        timeMs ||= Date.now();
+        idle.renew();
+      },
+      examine: async (part) => {
+        idle.stop();
+        facts = await withOfflineTools((tools) => tools.verifySnapshot(part, signal));
+      },
+    });
+  } finally {
+    idle.stop();
+  }
+  if (facts === undefined) throw snapshotFailure("the snapshot was not verified");
+  const clusterId = status.header?.clusterId ?? 0n;
+  return { ...facts, endpoint, clusterId, timeMs, tookMs: performance.now() - startedMs };
+}
+
+/**
+ * Throws Failure if the member's data may be stale. Stale snapshots would look recent, so retention would remove good snapshots in their
+ * favour and `snapshot verify --max-age` would still pass.
+ */
+async function assertCurrent(session: Session, { endpoint, status }: Source, signal: AbortSignal): Promise<void> {
+  const remedy = "use 'litectl snapshot save' to take a snapshot anyway";
+  if (status.leader === 0n) throw snapshotFailure(`${staleSource(endpoint)}; ${remedy}`);
+  // Skip the check on a learner, because a learner serves no linearizable reads.
+  if (status.isLearner) return;
+  try {
+    await session.raw.cluster.memberList(
+      { linearizable: true },
+      session.at(endpoint, { ...session.deadline(), signal }),
+    );
+  } catch (error) {
+    signal.throwIfAborted();
+    const problem = `a linearizable read at ${endpoint} failed (${failureReason(error)}), so its data may lack the latest writes`;
+    throw snapshotFailure(`${problem}; ${remedy}`);
+  }
+}
+
+/** Throws Failure if the disk may lack space for the snapshot, which is never larger than the database. */
+async function assertDiskSpace(path: string, { dbSize }: StatusResponse): Promise<void> {
+  const free = BigInt(freeBytesIn(await statfs(dirname(path))));
+  const needed = dbSize + BigInt(reservedBytes);
+  if (free >= needed) return;
+  throw snapshotFailure(
+    `not enough disk space: the snapshot may need ${humanSize(dbSize)}, and ${humanSize(free)} is free`,
+  );
+}
+
+/** An idle timeout for the snapshot stream. `signal` aborts when the agent stops or the stream is idle for too long. */
+class IdleTimeout {
+  readonly signal: AbortSignal;
+  readonly #idle = new AbortController();
+  readonly #timer: NodeJS.Timeout;
+
+  constructor(ending: AbortSignal) {
+    this.signal = AbortSignal.any([ending, this.#idle.signal]);
+    this.#timer = setTimeout(
+      () => this.#idle.abort(snapshotFailure("the server stopped sending snapshot data")),
+      idleMsMax,
+    );
+  }
+
+  renew(): void {
+    this.#timer.refresh();
+  }
+
+  stop(): void {
+    clearTimeout(this.#timer);
+  }
+}

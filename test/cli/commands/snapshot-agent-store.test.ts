@@ -1,0 +1,229 @@
+/** Tests `snapshot agent` with the URL of an object store. Needs `dist`. */
+import { execFile, spawnSync } from "node:child_process";
+import { randomBytes } from "node:crypto";
+import { existsSync } from "node:fs";
+import { mkdir, readdir, readFile, rm, writeFile } from "node:fs/promises";
+import { basename, join } from "node:path";
+import { pathToFileURL } from "node:url";
+import { promisify } from "node:util";
+import { generateIdentity, identityToRecipient } from "age-encryption";
+import { afterAll, beforeAll, describe, expect, it, vi } from "vitest";
+import { manifestName, newSnapshotName, snapshotFolder } from "../../../src/backup/format/names.js";
+import { FileStore } from "../../../src/backup/store/file-store.js";
+import { StoreError } from "../../../src/backup/store/types.js";
+import { StagingFolder } from "../../../src/cli/tasks/agent/staging-folder.js";
+import { isInstalled } from "../../support/programs.js";
+import { realEtcdDirectory, startRealEtcd } from "../../support/real-etcd.js";
+import { hasS3Server, startS3Server } from "../../support/s3-server.js";
+import { litectl } from "../captured.js";
+import { FilledMember, run } from "../utl/filled-member.js";
+import { Agent, eventsIn } from "./agent-process.js";
+
+let source: FilledMember;
+let tempDir: string;
+let identityFile: string;
+let recipient: string;
+/** The timeline of `source`. */
+let timeline: string;
+
+beforeAll(async () => {
+  source = await FilledMember.start();
+  [tempDir, identityFile] = [source.path("temp"), source.path("key.txt")];
+  await mkdir(tempDir);
+  const identity = await generateIdentity();
+  await writeFile(identityFile, identity);
+  recipient = await identityToRecipient(identity);
+  timeline = String((await once("first")).events[0]?.["timeline"]);
+});
+afterAll(() => source[Symbol.asyncDispose]());
+
+const dayMs = 24 * 3_600_000;
+const url = (name: string): string => pathToFileURL(source.path(name)).href;
+const objects = async (name: string, id = timeline) =>
+  (await readdir(join(source.path(name), snapshotFolder(id)))).toSorted();
+const folderName = (pid: number): string => `litectl-agent-${pid}-${randomBytes(3).toString("hex")}`;
+const agentFlags = (endpoint = source.member.endpoint): string[] => ["--endpoints", endpoint, "--temp-dir", tempDir];
+
+async function onceAt(target: string, flags: readonly string[], env: Record<string, string> = {}) {
+  const result = await litectl(["snapshot", "agent", "--once", "-w", "json", ...flags, target], env);
+  expect(await readdir(tempDir)).toEqual([]);
+  return { ...result, events: eventsIn(result.stdout) };
+}
+
+const once = (name: string, ...flags: string[]) => onceAt(url(name), [...agentFlags(), ...flags]);
+
+/** Writes the objects of a snapshot that is only listed, and returns their file names: the data, then the manifest. */
+async function plant(name: string, ageDays: number, { id = timeline, omit = "" } = {}): Promise<[string, string]> {
+  const info = { index: 0, term: 0, revision: 1, timeMs: Date.now() - ageDays * dayMs, kind: "base" } as const;
+  const data = newSnapshotName(id, info, false);
+  const manifest = manifestName(data, 1, "0".repeat(32));
+  await mkdir(join(source.path(name), snapshotFolder(id)), { recursive: true });
+  if (omit !== "data") await writeFile(join(source.path(name), data), "x");
+  if (omit !== "manifest") await writeFile(join(source.path(name), manifest), "x");
+  return [basename(data), basename(manifest)];
+}
+
+describe("snapshot agent --once with a URL", () => {
+  it("encrypts for every recipient, and passes the object's URL to --after-save", async () => {
+    const other = await identityToRecipient(await generateIdentity());
+    const noted = source.path("noted");
+    const flags = ["--recipient", recipient, "--recipient", other, "--after-save", `printf %s "$1" > '${noted}'`];
+    const { exitCode, stderr, events } = await once("encrypted", ...flags);
+    expect([exitCode, stderr]).toEqual([0, ""]);
+    const [file = "", manifest = ""] = await objects("encrypted");
+    expect(file).toMatch(/_rev7_base_.*\.db\.gz\.age$/);
+    expect(events).toMatchObject([
+      { msg: "snapshot saved", file, revision: 7, keys: 2 },
+      { msg: "after-save done", file },
+    ]);
+    expect(await readFile(noted, "utf8")).toBe(`${url("encrypted")}/${snapshotFolder(timeline)}${file}`);
+    const text = await readFile(join(source.path("encrypted"), snapshotFolder(timeline), manifest), "utf8");
+    expect(JSON.parse(text)).toMatchObject({ recipients: [recipient, other] });
+    await run("backup", "verify", url("encrypted"), "--identity", identityFile);
+  });
+
+  it("applies --keep to the sound snapshots of its own timeline, and removes old leftovers", async () => {
+    const foreign = { id: "agent-0000000000000001" };
+    const foreignFiles = await plant("count", 9, foreign);
+    const [[oldest], kept] = [await plant("count", 5), await plant("count", 4)];
+    const [oldDamaged] = await plant("count", 6, { omit: "data" });
+    const [, newDamaged] = await plant("count", 3, { omit: "data" });
+    const [oldUnfinished] = await plant("count", 2, { omit: "manifest" });
+    const [newUnfinished] = await plant("count", 0.5, { omit: "manifest" });
+    const uploads = [2, 0.5].map((days) => `.upload-${Date.now() - days * dayMs}-ab.tmp`);
+    for (const name of [...uploads, "notes"])
+      await writeFile(join(source.path("count"), snapshotFolder(timeline), name), "");
+    const [saved, ...removed] = (await once("count", "--keep=2")).events;
+    expect(removed.map(({ file, reason }) => [file, reason])).toEqual([
+      [oldest, "count"],
+      [oldDamaged, "damaged"],
+      [oldUnfinished, "unfinished"],
+    ]);
+    const others = (await objects("count")).filter((name) => !name.startsWith(String(saved?.["file"])));
+    expect(others).toEqual([uploads[1], ...kept, newDamaged, newUnfinished, "notes"]);
+    expect(await objects("count", foreign.id)).toEqual(foreignFiles);
+  });
+
+  it("applies --keep-for, and keeps the new snapshot even if the clock was set back", async () => {
+    const [old] = await plant("age", 3);
+    await plant("age", 1);
+    expect((await once("age", "--keep=0", "--keep-for=2d")).events.slice(1)).toMatchObject([
+      { file: old, reason: "age" },
+    ]);
+    const future = await plant("age", -1);
+    const [saved] = (await once("age", "--keep=1")).events;
+    expect(await objects("age")).toEqual([saved?.["file"], expect.stringMatching(/\.json$/), ...future]);
+  });
+
+  it("removes nothing and exits with 5 if the upload fails", async () => {
+    const planted = [...(await plant("failing", 2)), ...(await plant("failing", 1))];
+    using _ = vi.spyOn(FileStore.prototype, "upload").mockRejectedValue(new StoreError("unavailable", "no route"));
+    expect(await once("failing", "--keep=1")).toMatchObject({
+      exitCode: 5,
+      events: [{ level: "warn", msg: "snapshot failed", error: "no route" }],
+    });
+    expect(await objects("failing")).toEqual(planted);
+  });
+
+  it("deletes the manifest first, and reports a refused deletion separately from the snapshot", async () => {
+    const [, manifest] = await plant("locked", 1);
+    using remove = vi.spyOn(FileStore.prototype, "delete").mockImplementation(async (names) => {
+      if (names.length > 0) throw new StoreError("refused", "denied");
+    });
+    expect(await once("locked", "--keep=1", "--after-save=true")).toMatchObject({
+      exitCode: 5,
+      events: [{ msg: "snapshot saved" }, { msg: "cleanup failed", error: "denied" }, { msg: "after-save done" }],
+    });
+    expect(remove.mock.calls.flatMap(([names]) => names)).toEqual([snapshotFolder(timeline) + manifest]);
+  });
+
+  it("validates its arguments first", async () => {
+    const directory = source.path("plain");
+    const cases = [
+      [[directory, "--recipient", recipient], 128, "--recipient requires a URL: use file:///dir"],
+      [[directory, "--temp-dir", tempDir], 128, "--temp-dir requires a URL"],
+      [["gs://bucket/prefix"], 128, "invalid backup URL: use s3://"],
+      [["file:/dir"], 128, "invalid backup URL: use s3://"],
+      [[url("plain"), "--recipient", "age1abc"], 128, "invalid age recipient"],
+      [[url("plain"), "--recipient="], 128, "--recipient is empty"],
+      [[url("plain"), "--recipient", recipient, "--temp-dir", directory], 1, "cannot create a temporary folder in"],
+    ] as const;
+    for (const [argv, exitCode, message] of cases) {
+      const result = await litectl(["snapshot", "agent", "--once", "--endpoints", source.member.endpoint, ...argv]);
+      expect(result).toMatchObject({ exitCode, stderr: expect.stringContaining(`Error: ${message}`) as string });
+    }
+    expect(existsSync(directory)).toBe(false);
+  });
+
+  it.skipIf(!isInstalled("age"))(
+    "stores snapshots of etcd that the backup commands and standard tools read",
+    async () => {
+      await using etcd = await startRealEtcd();
+      await etcd.etcdctl(["put", "k", "v"]);
+      const [saved] = (await onceAt(url("etcd"), [...agentFlags(etcd.endpoint), "--recipient", recipient])).events;
+      const id = String(saved?.["timeline"]);
+      const { stdout: fields } = await etcd.etcdctl(["endpoint", "status", "-w", "fields"]);
+      expect(BigInt(id.replace("agent-", "0x"))).toBe(BigInt(/"ClusterID" : (\d+)/.exec(fields)?.[1] ?? ""));
+
+      const object = join(source.path("etcd"), snapshotFolder(id), String(saved?.["file"]));
+      const script = 'age -d -i "$1" "$2" | gunzip > "$3" && "$4" snapshot restore "$3" --data-dir "$3.etcd"';
+      const args = [identityFile, object, source.path("plain.db"), join(realEtcdDirectory, "etcdutl")];
+      await promisify(execFile)("/bin/sh", ["-c", script, "sh", ...args]);
+
+      expect(await run("backup", "list", url("etcd"))).toContain(`Timeline ${id}: 1 snapshot`);
+      const read = [url("etcd"), "--identity", identityFile];
+      await run("backup", "verify", ...read);
+      await run("backup", "restore", ...read, "--bump-revision=0", "--data-dir", source.path("from-etcd"));
+      expect(await run("utl", "hashkv", source.path("from-etcd"))).toBe(
+        await run("utl", "hashkv", source.path("plain.db")),
+      );
+    },
+  );
+
+  it.skipIf(!hasS3Server())("uploads to S3 and applies retention there", async () => {
+    const s3 = await startS3Server();
+    await using _ = { [Symbol.asyncDispose]: () => s3.stop() };
+    const upload = () => onceAt(s3.url("prod"), [...agentFlags(), "--keep=1", "--recipient", recipient], s3.env);
+    const [first] = (await upload()).events;
+    expect((await upload()).events).toMatchObject([
+      { msg: "snapshot saved" },
+      { msg: "snapshot removed", file: first?.["file"] },
+    ]);
+    const listing = await (await s3.request("GET", "?list-type=2")).text();
+    expect(listing.match(/<Key>/g)).toHaveLength(2);
+    const argv = ["revert", "foo", "--to=7", "--from-backup", s3.url("prod"), "--identity", identityFile];
+    expect(await litectl([...argv, ...agentFlags()], s3.env)).toMatchObject({ exitCode: 0, stdout: "No change\n" });
+  });
+});
+
+describe("snapshot agent with a URL", () => {
+  it("retries while the store is unusable, and uploads once it is back", async () => {
+    await writeFile(source.path("outage"), "not a directory");
+    await using agent = new Agent("--interval=300ms", "--keep=1", ...agentFlags(), url("outage"));
+    await expect.poll(() => agent.messages).toContain("snapshot failed");
+    await rm(source.path("outage"));
+    await expect.poll(() => agent.messages).toContain("snapshot removed");
+    agent.child.kill("SIGTERM");
+    expect(await agent.gone).toBe(0);
+    expect(await readdir(tempDir)).toEqual([]);
+  });
+
+  it("waits for the next interval after a restart, and removes the folder of a killed agent at once", async () => {
+    const parent = source.path("shared-temp");
+    const [killed, running] = [folderName(spawnSync("/bin/sh", ["-c", ":"]).pid), folderName(process.pid)];
+    for (const name of [killed, running]) await mkdir(join(parent, name), { recursive: true });
+    await writeFile(join(parent, killed, "snapshot.db.part"), "plaintext");
+    await using agent = new Agent("--endpoints", source.member.endpoint, "--temp-dir", parent, url("first"));
+    await expect.poll(() => agent.messages).toEqual(["waiting"]);
+    expect(await readdir(parent)).toEqual([running]);
+  });
+
+  it.each(["SIGINT", "SIGTERM", "exit"])("removes the plaintext synchronously on %s", async (event) => {
+    const emitter: NodeJS.EventEmitter = process;
+    const known = emitter.listeners(event);
+    using folder = new StagingFolder(tempDir);
+    await writeFile(join(folder.path, "snapshot.db"), "plaintext");
+    for (const listener of emitter.listeners(event)) if (!known.includes(listener)) listener(event);
+    expect([existsSync(folder.path), emitter.listeners(event)]).toEqual([false, known]);
+  });
+});
