@@ -17,12 +17,14 @@ import {
 } from "../../client/index.js";
 import { OperationError } from "../operation-error.js";
 import { type KeyChange, leaseOption } from "./compare-and-swap.js";
-import { Comparison } from "./compare-keys.js";
+import { Comparison, type Pages } from "./compare-keys.js";
 import { type Skipped, skipReasons } from "./revert-leases.js";
 
 export interface RevertPlan {
   readonly range: KeyRange;
   readonly revision: bigint;
+  /** The keys of the range in a backup. If they are given, `revision` is the backup's, and the cluster's history is not read. */
+  readonly backupKeys?: Pages | undefined;
   /** Reverts only changes up to this revision (default: the current one). A key that changed again later is a conflict. */
   readonly until?: bigint;
   /** Whether to delete keys that were created after `revision`. */
@@ -92,7 +94,7 @@ async function* changesSince(
   plan: RevertPlan,
 ): AsyncGenerator<{ readonly change: KeyChange; readonly skipped: Skipped | undefined }> {
   const { range, revision, until = 0n, options } = plan;
-  const then = { client, range, options: { ...options, revision } };
+  const then = plan.backupKeys ?? { client, range, options: { ...options, revision } };
   for await (const found of new Comparison(then, { client, range, options: { ...options, revision: until } }).run()) {
     // Copy the values, which are valid only until the next page is read.
     const changes = found.map(({ key, here, there }) => ({

@@ -40,6 +40,14 @@ type Remedy = readonly [
 
 const help = ({ path }: FailedCommand): string => `'litectl ${["help", ...path].join(" ")}'`;
 
+/** Returns the hint for a command that needs keys which are no longer in the cluster's history. */
+function backupHint({ path, given }: FailedCommand): readonly string[] {
+  if (path[0] === "get")
+    return ["If you have a backup, use 'litectl backup restore', or 'litectl revert --from-backup URL --dry-run'."];
+  const canUseBackup = path[0] === "revert" && given?.has("from-backup") !== true;
+  return canUseBackup ? ["If you have a backup, add --from-backup URL to read the old keys from it."] : [];
+}
+
 const usage: readonly Remedy[] = [
   [/^unknown flag: --(.*)$/s, ([, name = ""], failed) => unknownFlagHint(name, failed)],
   [
@@ -128,8 +136,15 @@ const data: readonly Remedy[] = [
   [status.TooManyOps.message, "Split the transaction, or raise --max-txn-ops on the server."],
   [
     status.Compacted.message,
-    (_, { path }) =>
-      `That revision was compacted: ${path[0] === "revert" ? "" : "remove --rev, or "}choose a later one.`,
+    (_, failed) =>
+      [
+        `That revision was compacted: ${failed.path[0] === "revert" ? "" : "remove --rev, or "}choose a later one.`,
+        ...backupHint(failed),
+      ].join("\n"),
+  ],
+  [
+    /^no revision found for .*: the earliest available time is /,
+    (_, failed) => ["The history of that time was compacted, or never recorded.", ...backupHint(failed)].join("\n"),
   ],
   [status.FutureRev.message, "The store has not reached that revision yet."],
   [

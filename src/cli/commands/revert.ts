@@ -2,17 +2,20 @@
 
 import * as Args from "@oclif/core/args";
 import * as Flags from "@oclif/core/flags";
+import type { State } from "../../admin/keys/compare-and-swap.js";
 import { byteTextToBytes, goQuote } from "../../base/go-formats.js";
 import { BaseCommand, type Call } from "../base-command.js";
+import { backupSourceFlags, tempDirFlag } from "../command-line/backup-flags.js";
 import { atFlag, integer } from "../command-line/flags.js";
 import { badArguments, ExitCode, Failure } from "../failure.js";
 import type { Session } from "../session/session.js";
+import type { BackupKeys } from "../tasks/revert-from-backup.js";
 
 export default class Revert extends BaseCommand<typeof Revert> {
   static override summary = "Restores keys to their values at an earlier revision";
   static override description =
     "Restores the key's value at the target revision and shows the diff. If the key did not exist then, it is deleted.\n" +
-    "Nothing is written if the key changes concurrently. The key keeps its current lease. Compacted revisions cannot be used.\n\n" +
+    "Nothing is written if the key changes concurrently. The key keeps its current lease. A compacted revision needs --from-backup.\n\n" +
     "A deleted key is restored with its old lease. It is skipped if that lease has ended, or if it was a lock or election\n" +
     "key (named after its lease). A key in use by a lock or election is never deleted. A key that now has a different lease\n" +
     "is skipped. Without --prefix, the exit code is 1 if the key is skipped.\n\n" +
@@ -20,6 +23,8 @@ export default class Revert extends BaseCommand<typeof Revert> {
     "if the server accepts it as one transaction (by default 128 keys and 1.5 MiB), up to 16 MiB or the --max-request-bytes\n" +
     "that you pass. A larger revert runs in batches, and its summary shows the number of transactions. If keys change\n" +
     "concurrently, it skips them and exits with code 1.\n\n" +
+    "With --from-backup, the old keys are read from a backup, which is first restored into --temp-dir. --to and --at then\n" +
+    "name a point of the backup, and --until still names a revision of the cluster. The point is printed to stderr.\n\n" +
     '-w json prints {key, outcome, revision, dry_run}. "outcome" is written, deleted or unchanged. With --prefix it can also\n' +
     'be kept, conflict, expired, lock, held or taken. "revision" is the new revision (the key\'s mod revision in a dry run).';
   static override usage = "revert [options] <key> (--to <revision> | --at <time>)";
@@ -27,16 +32,24 @@ export default class Revert extends BaseCommand<typeof Revert> {
   static override examples = [
     "litectl revert config/colour --to 41",
     "litectl revert --prefix config/ --at 14:00 --dry-run",
+    "litectl revert --prefix config/ --at 14:02 --from-backup s3://bucket/prod --identity key.txt",
   ];
   static override args = { key: Args.string({ required: true }) };
   static override flags = {
     at: atFlag,
     "delete-new": Flags.boolean({ summary: "with --prefix, also delete keys created after the target revision" }),
     "dry-run": Flags.boolean({ summary: "show the diff without writing" }),
+    "from-backup": Flags.string({
+      summary: "read the old keys from the backup at s3://BUCKET/PREFIX or file:///PATH",
+      default: "",
+    }),
+    ...backupSourceFlags,
     "no-leases": Flags.boolean({
       summary: "restore keys even if their lease has ended; deleted keys get no lease and never expire",
     }),
     prefix: Flags.boolean({ summary: "revert all keys with this prefix" }),
+    rev: integer({ summary: "same as --to" }),
+    "temp-dir": tempDirFlag,
     to: integer({ summary: "revision to revert to" }),
     until: integer({
       summary: "with --prefix, revert only the changes up to this revision, and skip keys changed after it",
@@ -45,59 +58,97 @@ export default class Revert extends BaseCommand<typeof Revert> {
 
   protected async execute({ args, flags: values }: Call<typeof Revert>): Promise<void> {
     const [name] = args;
-    const {
-      prefix: isPrefix,
-      "dry-run": isDryRun,
-      "delete-new": deletesNew,
-      "no-leases": ignoresLeases,
-      at,
-      to,
-      until,
-    } = values;
+    const { prefix: isPrefix, "delete-new": deletesNew, at, until } = values;
     if (name === undefined || args.length !== 1 || (name === "" && !isPrefix))
       throw badArguments("'revert' takes one argument: the key or prefix");
     if (deletesNew && !isPrefix) throw badArguments("--delete-new requires --prefix");
     if (this.given.has("until") && !isPrefix) throw badArguments("--until requires --prefix");
-    const resolveRevision = await this.revisionResolver({ revision: to, at, flag: "--to" });
+    if (this.given.has("rev") && this.given.has("to"))
+      throw badArguments("--rev is another name for --to: pass only one");
+    const backupFlag = ["identity", "timeline", "temp-dir"].find((flag) => this.given.has(flag));
+    if (backupFlag !== undefined && !this.given.has("from-backup"))
+      throw badArguments(`--${backupFlag} requires --from-backup`);
+    const flag = this.given.has("rev") ? "rev" : "to";
+    const to = values[flag];
+    const resolveRevision = await this.revisionResolver({ revision: to, at, flag: `--${flag}` });
     if (at === "" && to <= 0n)
       throw badArguments("'revert' needs --to with a revision of 1 or more, or --at with a time");
-    await using session = await this.connect("report", {
-      ...(await this.sessionConfig("report")),
-      sendsLargeRequests: true,
-    });
+    const key = byteTextToBytes(name);
+    if (this.given.has("from-backup")) return await this.revertFromBackup(key, { ...values, to });
+    await using session = await this.connectForRevert();
     const revision = await resolveRevision(session);
     if (this.given.has("until") && until <= revision)
       throw badArguments(`--until must be later than revision ${revision}`);
-    if (!isPrefix) return await revertOne(session, { key: byteTextToBytes(name), revision, isDryRun, ignoresLeases });
-    const plan = {
-      prefix: byteTextToBytes(name),
-      revision,
-      ...(until > 0n ? { until } : {}),
-      deletesNew,
-      ignoresLeases,
-      isDryRun,
-      options: session.longDeadline(),
-    };
-    const { revertPrefix } = await import("../tasks/key-change-report.js");
-    await revertPrefix(session, plan);
+    await revert(session, { key, revision }, values);
   }
+
+  private async revertFromBackup(key: Uint8Array, values: RevertFlags): Promise<void> {
+    const {
+      "from-backup": url,
+      "temp-dir": tempDir,
+      identity,
+      timeline,
+      at,
+      to: rev,
+      prefix: isPrefix,
+      until,
+    } = values;
+    // The cluster may have been restored since, so its revisions cannot be compared with those of the backup.
+    if (this.given.has("until") && until <= 0n) throw badArguments("--until needs a revision of 1 or more");
+    const { parseRevertSource, withBackupKeys } = await import("../tasks/revert-from-backup.js");
+    const source = parseRevertSource({ url, tempDir, identity, timeline, at, rev });
+    await using session = await this.connectForRevert();
+    await withBackupKeys(session, { source, scope: { key, isPrefix, until } }, (backup) =>
+      revert(session, { key, revision: backup.revision, backup }, values),
+    );
+  }
+
+  private async connectForRevert(): Promise<Session> {
+    return await this.connect("report", { ...(await this.sessionConfig("report")), sendsLargeRequests: true });
+  }
+}
+
+type RevertFlags = Call<typeof Revert>["flags"];
+
+interface RevertTarget {
+  /** The key or the prefix. */
+  readonly key: Uint8Array;
+  readonly revision: bigint;
+  /** The source of the old keys. By default, they are read from the cluster's history. */
+  readonly backup?: BackupKeys;
+}
+
+async function revert(session: Session, { key, revision, backup }: RevertTarget, values: RevertFlags): Promise<void> {
+  const { "dry-run": isDryRun, "delete-new": deletesNew, "no-leases": ignoresLeases, until } = values;
+  const { readKeyState, revertPrefix } = await import("../tasks/key-change-report.js");
+  if (!values.prefix) {
+    const old = backup === undefined ? await readKeyState(session, key, revision) : backup.one();
+    return await revertOne(session, { key, old, isDryRun, ignoresLeases });
+  }
+  await revertPrefix(session, {
+    prefix: key,
+    revision,
+    backupKeys: backup?.pages(),
+    ...(until > 0n ? { until } : {}),
+    deletesNew,
+    ignoresLeases,
+    isDryRun,
+    options: session.longDeadline(),
+  });
 }
 
 interface RevertOptions {
   readonly key: Uint8Array;
-  readonly revision: bigint;
+  readonly old: State;
   readonly isDryRun: boolean;
   readonly ignoresLeases: boolean;
 }
 
-async function revertOne(
-  session: Session,
-  { key, revision: to, isDryRun, ignoresLeases }: RevertOptions,
-): Promise<void> {
+async function revertOne(session: Session, { key, old, isDryRun, ignoresLeases }: RevertOptions): Promise<void> {
   const { apply, isSameValue } = await import("../../admin/keys/compare-and-swap.js");
   const { skipReasons } = await import("../../admin/keys/revert-leases.js");
   const { reportChange, skipTexts, readKeyState } = await import("../tasks/key-change-report.js");
-  const [old, before] = [await readKeyState(session, key, to), await readKeyState(session, key)];
+  const before = await readKeyState(session, key);
   const change = { key, before, after: old?.value, lease: ignoresLeases ? undefined : old?.lease };
   const skipError = (reason: keyof typeof skipTexts): Failure => {
     const remedy = reason === "held" ? "use 'del' to delete it anyway" : "use --no-leases to restore the value anyway";

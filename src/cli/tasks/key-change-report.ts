@@ -116,7 +116,8 @@ export async function revertPrefix(
     throw error;
   }
   if (session.printer.format === "simple") {
-    const keys = `${formatCount(counts.written, "key")} restored to revision ${targetRevision}, and ${formatCount(counts.deleted, "key")} deleted`;
+    const target = `revision ${targetRevision}${plan.backupKeys === undefined ? "" : " of the backup"}`;
+    const keys = `${formatCount(counts.written, "key")} restored to ${target}, and ${formatCount(counts.deleted, "key")} deleted`;
     const isSame = counts.written + counts.deleted === 0;
     const verdict = isDryRun ? "Dry run: " : counts.conflict === 0 ? "OK, " : "";
     const batches = committed.transactions > 1 ? `, in ${committed.transactions} transactions (not atomic)` : "";

@@ -134,6 +134,9 @@ const usage: readonly Row[] = [
 const serverErrors: readonly Row[] = [
   ["get mine --rev=1", status.Compacted.message, "  The oldest readable revision is 3.\n"],
   ["watch mine --rev=1", "Error: watch is canceled by the server", "  The oldest readable revision is 3.\n"],
+  ["revert mine --to=1", status.Compacted.message, "  If you have a backup, add --from-backup URL to read"],
+  ["revert mine --at=2020-01-01", "no revision found for ", "  If you have a backup, add --from-backup URL to read"],
+  ["get mine --at=2020-01-01", "no revision found for ", "  If you have a backup, use 'litectl backup restore', or "],
   ["get mine --rev=99", status.FutureRev.message, "  The current revision is 4.\n"],
   ["put other --ignore-lease v", status.KeyNotFound.message, "First put the key without these flags"],
   ["put mine v --lease=1234", status.LeaseNotFound.message, "To list active leases, run: litectl lease list"],

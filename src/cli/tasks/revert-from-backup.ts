@@ -1,0 +1,124 @@
+/** Reads the old keys for `revert --from-backup`. The backup's revisions identify only its own states, and never reach the cluster. */
+import { KeyValue as WirePair } from "../../../proto/gen/etcd/kv.js";
+import { RangeRequest } from "../../../proto/gen/etcd/rpc.js";
+import type { State } from "../../admin/keys/compare-and-swap.js";
+import type { Pages } from "../../admin/keys/compare-keys.js";
+import { listSnapshots } from "../../backup/format/catalog.js";
+import { DamagedObject, describePoint } from "../../backup/format/errors.js";
+import { readManifest } from "../../backup/format/snapshot.js";
+import type { ObjectStore } from "../../backup/store/types.js";
+import { parseStoreUrl } from "../../backup/store/url.js";
+import { errorMessage } from "../../base/error-values.js";
+import { keyBytesAfter, prefixEnd } from "../../base/keys.js";
+import type { KeyValue } from "../../client/index.js";
+import type { StateReader } from "../../server/offline/index.js";
+import { badArguments } from "../failure.js";
+import type { Session } from "../session/session.js";
+import { writeError } from "../terminal/streams.js";
+import { type BackupSource, parseTarget, withBackupStore, withRestoredState } from "./backup-source.js";
+import { chooseTimeline, neverAborted, printable } from "./backup-timelines.js";
+
+export interface RevertSource extends BackupSource {
+  readonly tempDir: string;
+}
+
+/** Validates the flags without any I/O. Throws Failure (exit code 128). */
+export function parseRevertSource({
+  at,
+  rev,
+  ...source
+}: Omit<RevertSource, "target"> & { readonly at: string; readonly rev: bigint }): RevertSource {
+  try {
+    parseStoreUrl(source.url);
+  } catch (error) {
+    throw badArguments(errorMessage(error));
+  }
+  return { ...source, target: parseTarget({ at, rev }) };
+}
+
+export interface RevertScope {
+  readonly key: Uint8Array;
+  readonly isPrefix: boolean;
+  /** The revision at which the cluster will be read, or 0n for the latest. */
+  readonly until: bigint;
+}
+
+/** The keys of a scope in a backup. */
+export interface BackupKeys {
+  readonly revision: bigint;
+  /** Returns the scope's single key. */
+  one(): State;
+  pages(): Pages;
+}
+
+/** Checks that the cluster can be read, restores the backup into a temporary folder, prints the point that it reached, and runs `work`. */
+export async function withBackupKeys(
+  session: Session,
+  { source, scope }: { readonly source: RevertSource; readonly scope: RevertScope },
+  work: (keys: BackupKeys) => Promise<void>,
+): Promise<void> {
+  const range = toRange(scope);
+  // This read reports a lost quorum, a missing permission or a compacted `until` before the download.
+  const probe = { ...range, limit: 1n, keysOnly: true, revision: scope.until };
+  const { header } = await session.raw.kv.range(probe, session.deadline());
+  const timeline = await withBackupStore(source.url, async (store) => {
+    const id = await chooseTimeline(store, source.timeline);
+    const [backupId, liveId] = [await readClusterId(store, id), header?.clusterId.toString(16)];
+    if (backupId !== undefined && backupId !== liveId)
+      await writeError(`Warning: the backup is from cluster ${printable(backupId)}, but this is cluster ${liveId}`);
+    return id;
+  });
+  await withRestoredState({ ...source, timeline }, async (reader, point) => {
+    await writeError(`Read ${describePoint(point)} from timeline ${timeline} of the backup.`);
+    await work({
+      revision: BigInt(point.revision),
+      one: () => readPage(reader, range).kvs[0],
+      pages: () => readPages(reader, range),
+    });
+  });
+}
+
+type Range = Pick<RangeRequest, "key" | "rangeEnd">;
+
+function toRange({ key, isPrefix }: RevertScope): Range {
+  if (!isPrefix) return { key, rangeEnd: new Uint8Array() };
+  return key.length === 0 ? { key: Uint8Array.of(0), rangeEnd: Uint8Array.of(0) } : { key, rangeEnd: prefixEnd(key) };
+}
+
+/** Returns the cluster ID in hexadecimal, or undefined if no manifest can be read. The restore then reports the damage. */
+async function readClusterId(store: ObjectStore, timeline: string): Promise<string | undefined> {
+  const signal = neverAborted();
+  for (const snapshot of (await listSnapshots(store, timeline, signal)).snapshots.toReversed()) {
+    try {
+      return (await readManifest(snapshot, { store, signal })).clusterId;
+    } catch (error) {
+      if (!(error instanceof DamagedObject)) throw error;
+    }
+  }
+  return undefined;
+}
+
+/** A page also ends after a few megabytes. */
+const pageKeysMax = 1000n;
+
+function readPage(reader: StateReader, range: Range): { kvs: readonly KeyValue<Uint8Array>[]; more: boolean } {
+  const { pairs, more } = reader.rangeChunk(RangeRequest.fromPartial({ ...range, limit: pageKeysMax }));
+  return { kvs: pairs.map(decodePair), more };
+}
+
+async function* readPages(reader: StateReader, range: Range): Pages {
+  for (let { key } = range; ; ) {
+    const { kvs, more } = readPage(reader, { ...range, key });
+    const last = kvs.at(-1);
+    yield { kvs };
+    if (!more || last === undefined) return;
+    key = keyBytesAfter(last.keyBytes);
+  }
+}
+
+function decodePair(encoded: Uint8Array): KeyValue<Uint8Array> {
+  const { key, value, createRevision, modRevision, version, lease } = WirePair.decode(encoded);
+  const keyBytes = Buffer.from(key);
+  const pair = { key: keyBytes.toString(), keyBytes, value, createRevision, modRevision, version: Number(version) };
+  return lease === 0n ? pair : { ...pair, lease };
+}
