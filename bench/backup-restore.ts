@@ -1,5 +1,5 @@
 /**
- * Measures `litectl backup restore` of an encrypted backup in a directory: a snapshot of a million keys of 1 kB, and a million later puts of
+ * Measures `litectl backup restore` of an encrypted backup in a directory: a snapshot of a million keys (1 GB), and a million later puts of
  * random keys. LITECD_BENCH_RESTORE_KEYS sets both numbers.
  */
 import { execFile } from "node:child_process";
@@ -20,8 +20,8 @@ import { setting } from "./settings.js";
 /** As in a cluster with 2 500 puts per second, which uploads a segment every 2 s. */
 const [segmentPuts, segmentMs, markPuts] = [5000, 2000, 25];
 const keys = setting("LITECD_BENCH_RESTORE_KEYS", 1_000_000, { min: segmentPuts, multipleOf: segmentPuts });
-/** In hexadecimal, so that a value has 1 000 bytes and compresses to about half. */
-const valueRandomBytes = 500;
+/** In hexadecimal, so that a value has 900 bytes and compresses to about half. */
+const valueRandomBytes = 450;
 const sampleMs = 20;
 
 export const restoreColumns: readonly string[] = ["litectl"];

@@ -1,0 +1,106 @@
+/** Damages each object of a small chain in turn. `verify` and `restore` must report it, and never return a wrong state. */
+import { describe, expect, it } from "vitest";
+import { listSnapshots } from "../../../../src/backup/format/catalog.js";
+import type { Snapshot } from "../../../../src/backup/format/names.js";
+import { deleteBefore } from "../../../../src/backup/format/retention.js";
+import type { ObjectStore } from "../../../../src/backup/store/types.js";
+import { verifyBackup } from "../../../../src/server/offline/index.js";
+import { atRevision, BackupFixture, latest, writeChain } from "./backup-fixture.js";
+
+describe.each([false, true])("a damaged backup (encrypted: %s)", (isEncrypted) => {
+  it.each(["deleted", "truncated", "flipped"] as const)("is reported for every object that is %s", async (how) => {
+    using backup = await BackupFixture.create({ isEncrypted });
+    const { base, periodic, segments, states } = await writeChain(backup.writer);
+    // Each object, with a target that needs it. A deleted manifest is reported under the name of its data.
+    const cases = [
+      ...[base.name, base.manifestName].map((name) => ({ name, target: atRevision(3), data: base.name })),
+      ...[periodic.name, periodic.manifestName].map((name) => ({ name, target: latest, data: periodic.name })),
+      ...segments.map((name, at) => ({ name, target: at < 2 ? atRevision(5) : latest, data: undefined })),
+    ];
+    for (const { name, target, data } of cases) {
+      using _ = backup.damage(name, how);
+      const { findings, point } = await backup.verify();
+      const restored = await backup.restore(target).catch((error: Error) => error.message);
+      if (how === "deleted" && name === segments.at(-1)) {
+        expect([findings, point?.revision, restored]).toMatchObject([[], 7, { revision: 7, state: states.get(7) }]);
+        continue;
+      }
+      const named = how === "deleted" ? (data ?? "the object with log entries") : name;
+      const severity = how === "deleted" && name === periodic.manifestName ? "warning" : "error";
+      expect(findings, name).toContainEqual({ severity, message: expect.stringContaining(named) });
+      const report = expect.stringContaining(named);
+      if (data === periodic.name) {
+        expect(restored, name).toMatchObject({ state: states.get(9), warnings: [report] });
+      } else {
+        expect(restored, name).toEqual(report);
+        expect(restored, name).toMatch(/the (first|last) point that can be restored is revision \d/);
+      }
+    }
+    expect(await backup.verify()).toMatchObject({ findings: [], objects: 6, checked: 6, point: { revision: 9 } });
+    expect(backup.leftovers()).toEqual([]);
+  });
+});
+
+/** Returns a store that calls `before` ahead of each download. */
+function observed(store: ObjectStore, before: (name: string) => unknown): ObjectStore {
+  return {
+    list: store.list.bind(store),
+    folders: store.folders.bind(store),
+    async *get(name, signal) {
+      await before(name);
+      yield* store.get(name, signal);
+    },
+  } as ObjectStore;
+}
+
+describe("restore", () => {
+  it("reports damage to the age header as damage, and not as a wrong key", async () => {
+    using backup = await BackupFixture.create({ isEncrypted: true });
+    const { name, sizeBytes } = await backup.writer.snapshot("base");
+    using _ = backup.damage(name, "flipped", 90 / sizeBytes);
+    await expect(backup.restore()).rejects.toThrow(`${name} is damaged`);
+  });
+
+  it("continues with an overlapping segment, without downloading the snapshot again", async () => {
+    using backup = await BackupFixture.create();
+    const { writer } = backup;
+    const base = await writer.snapshot("base");
+    await writer.put("a").ship();
+    await writer.put("b").ship();
+    const { name } = await writer.put("c").ship({ first: 3 });
+    await writer.put("d").ship({ first: 4 });
+    using _ = backup.damage(name, "flipped");
+    const downloads: string[] = [];
+    const store = observed(writer.options.store, (each) => downloads.push(each));
+    expect(await backup.restore(latest, { store })).toMatchObject({ revision: 5, warnings: [expect.stringContaining(name)] });
+    expect(downloads.filter((each) => each === base.name)).toHaveLength(1);
+  });
+});
+
+describe("verify", () => {
+  it("reports all damaged objects, and downloads each object once", async () => {
+    using backup = await BackupFixture.create();
+    const { base, segments } = await writeChain(backup.writer);
+    const names = [base.name, ...segments.slice(0, 2)];
+    for (const name of names) backup.damage(name, "flipped");
+    const downloads: string[] = [];
+    const { findings } = await backup.verify({ store: observed(backup.writer.options.store, (name) => downloads.push(name)) });
+    expect(findings.map(({ message }) => message.split(" ")[0]).sort()).toEqual(names.sort());
+    expect([downloads.length, new Set(downloads).size]).toEqual([8, 8]);
+  });
+
+  it.each(["with", "without"])("does not report the objects that retention deletes meanwhile, %s a trial restore", async (trial) => {
+    using backup = await BackupFixture.create();
+    await writeChain(backup.writer);
+    const { options } = backup.writer;
+    let expired: Promise<unknown> | undefined;
+    const expire = async () => {
+      await backup.writer.snapshot("periodic");
+      const listing = await listSnapshots(options.store, options.timeline, options.signal);
+      await deleteBefore(listing.snapshots.at(-1) as Snapshot, { ...options, listing });
+    };
+    const request = backup.request(latest, { store: observed(options.store, () => (expired ??= expire())) });
+    const result = await verifyBackup(request, { tempDir: trial === "with" ? backup.tempDir : undefined, checksAll: true });
+    expect(result).toMatchObject({ findings: [], spans: [{ to: { revision: 9 } }] });
+  });
+});
