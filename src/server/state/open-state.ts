@@ -66,7 +66,7 @@ export function stateBootstrapFromLog({
 const compactRowsMax = 1000;
 
 /** Throws StorageRefused (`notInitialized`, `wrongCluster`, `unsupportedVersion`) and StorageFailure. */
-export function openState(options: StateOptions): State {
+export function openState(options: StateOptions): State & Pick<StateStore, "abandon"> {
   const { dir, bootstrap } = options;
   if (bootstrap !== undefined) createDirectory(dir);
   const mode = bootstrap === undefined ? "existing" : "create";
@@ -221,6 +221,10 @@ class SqliteState implements State {
 
   close(): void {
     this.#store.close();
+  }
+
+  abandon(): void {
+    this.#store.abandon();
   }
 
   #load(): void {
