@@ -58,14 +58,14 @@ async function writeBackup(path: string, recipient: string, progress: Progress) 
     }
   };
   progress(`restore: writing ${keys} keys`);
-  while (count < keys) {
+  for (let done = 0; done < keys; done += segmentPuts) {
     putMany(() => count);
     writer.dropLog();
   }
   const storeBytes = writer.state.reader.size().inUseBytes;
   await writer.snapshot("base");
   progress(`restore: writing ${keys} later puts`);
-  while (count < 2 * keys) {
+  for (let done = 0; done < keys; done += segmentPuts) {
     putMany(() => randomInt(keys));
     await writer.ship();
     writer.dropLog();

@@ -127,7 +127,8 @@ export class BackupWriter implements Disposable {
 
   /** Stores a snapshot of the current state. The next segment follows a `base` snapshot. */
   async snapshot(kind: Snapshot["kind"], overrides: Partial<SnapshotInfo> = {}): Promise<Omit<Snapshot, "storedMs">> {
-    const { index, term, revision } = this.apply();
+    const { index, term, revision, timeMs: recordedMs } = this.apply();
+    const timeMs = Math.max(this.timeMs, recordedMs);
     if (kind === "base") this.#shipped = index;
     const path = join(this.#dir, "snapshot.db");
     this.state.exportTo(path);
@@ -136,10 +137,7 @@ export class BackupWriter implements Disposable {
       for await (const chunk of createReadStream(path)) hash.update(chunk as Buffer);
       appendFileSync(path, hash.digest());
       const file = { content: createReadStream(path), fileBytes: statSync(path).size, clusterId };
-      return await writeSnapshot(
-        { index, term, revision, timeMs: this.timeMs, kind, ...file, ...overrides },
-        this.options,
-      );
+      return await writeSnapshot({ index, term, revision, timeMs, kind, ...file, ...overrides }, this.options);
     } finally {
       rmSync(path);
     }

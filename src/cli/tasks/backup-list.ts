@@ -85,7 +85,7 @@ function summaryData({ timeline, spans, findings, bytes, encryption }: Summary, 
 /** The revision and the time are those at the object's end. A segment may lack either. */
 function objectsData({ snapshots, segments }: Timeline) {
   return [...segments, ...snapshots]
-    .sort((a, b) => lastIndex(a) - lastIndex(b))
+    .toSorted((a, b) => lastIndex(a) - lastIndex(b))
     .map((object) => ({
       kind: "first" in object ? "log" : "snapshot",
       revision: object.revision === 0 ? undefined : object.revision,

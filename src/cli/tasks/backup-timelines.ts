@@ -1,5 +1,5 @@
 /** Finds and chooses the timelines of a backup. Reads only listings. */
-import { listTimelines, readTimeline, type SnapshotListing } from "../../backup/format/catalog.js";
+import { listTimelines, readTimeline } from "../../backup/format/catalog.js";
 import { type Span, surveyTimeline } from "../../backup/format/chains.js";
 import { describePoint } from "../../backup/format/errors.js";
 import type { ObjectStore } from "../../backup/store/types.js";
@@ -58,7 +58,7 @@ async function describeTimelines(store: ObjectStore, ids: readonly string[]): Pr
     return { id, first: spans[0], last: spans.at(-1) };
   });
   return found
-    .sort((a, b) => (a.last?.to.timeMs ?? 0) - (b.last?.to.timeMs ?? 0))
+    .toSorted((a, b) => (a.last?.to.timeMs ?? 0) - (b.last?.to.timeMs ?? 0))
     .map(({ id, first, last }) => {
       return `  ${id}  ${first && last ? describeSpan({ from: first.from, to: last.to }) : "no complete snapshot"}`;
     })
@@ -80,8 +80,10 @@ export interface TimelineEnd {
 
 /** Lists only the segments after the newest snapshot. */
 export async function readTimelineEnd(store: ObjectStore, id: string): Promise<TimelineEnd> {
-  const fromIndex = ({ snapshots }: SnapshotListing): number => snapshots.at(-1)?.index ?? 0;
-  const timeline = await readTimeline(store, id, { fromIndex, signal: neverAborted() });
+  const timeline = await readTimeline(store, id, {
+    fromIndex: (listing) => listing.snapshots.at(-1)?.index ?? 0,
+    signal: neverAborted(),
+  });
   const { snapshots, unfinished, segments, damaged } = timeline;
   let [timeMs, revision, uncounted] = [0, 0, 0];
   for (const object of [...snapshots, ...unfinished, ...segments, ...damaged.map((damage) => damage.object)]) {

@@ -3,13 +3,14 @@
  * restore fails.
  */
 import { existsSync, readdirSync, rmdirSync, rmSync } from "node:fs";
-import { join } from "node:path";
+import { dirname, join } from "node:path";
 import { isSystemError } from "../../base/system-errors.js";
 import { logFile, openLogDatabase, openLogStore, sentinelFile } from "../raft-log/log-store.js";
 import type { Bootstrap } from "../raft-log/types.js";
 import { linkLog } from "../raft-log/wal-directory.js";
 import { createDirectory } from "../sqlite/data-directory-files.js";
 import type { Database } from "../sqlite/database.js";
+import { isDiskFull } from "../sqlite/storage-errors.js";
 import { OfflineRefused } from "./snapshot-files.js";
 
 export interface NewDirectoryPaths {
@@ -36,7 +37,7 @@ export class NewDirectory {
     }
     this.dir = join(dataDir, "member");
     this.#paths = paths;
-    this.#created = [...(walDir === undefined ? [] : [walDir]), this.dir, dataDir].filter((path) => !existsSync(path));
+    this.#created = [...(walDir === undefined ? [] : [walDir]), this.dir].flatMap(missingDirectories);
   }
 
   /**
@@ -47,12 +48,25 @@ export class NewDirectory {
     const { dataDir, walDir } = this.#paths;
     createDirectory(this.dir);
     if (walDir !== undefined) linkLog(this.dir, walDir);
-    const log = openLogDatabase({ dir: this.dir });
+    const log = this.#openLog();
     if (existsSync(join(this.dir, sentinelFile))) {
       log.close();
       throw notEmptyError(dataDir);
     }
     this.#log = log;
+  }
+
+  #openLog(): Database {
+    try {
+      return openLogDatabase({ dir: this.dir });
+    } catch (error) {
+      // If another process held the lock, the error would be a different one.
+      if (isDiskFull(error) && !existsSync(join(this.dir, sentinelFile))) {
+        if (this.#paths.walDir !== undefined) removeLog(this.#paths.walDir);
+        removeLog(this.dir);
+      }
+      throw error;
+    }
   }
 
   /** Writes the member's identity to the Raft log and releases the lock. Until then, no member can start from the directory. */
@@ -73,6 +87,11 @@ export class NewDirectory {
     }
     for (const path of this.#created) removeIfEmpty(path);
   }
+}
+
+/** Returns `path` and its ancestors as far as they do not exist, innermost first. */
+function missingDirectories(path: string): readonly string[] {
+  return existsSync(path) || dirname(path) === path ? [] : [path, ...missingDirectories(dirname(path))];
 }
 
 /**

@@ -8,6 +8,13 @@ import { id, NameStore, segment, signal, snapshot, timelineOf } from "./listings
 
 const object = (name: string) => [{ name, sizeBytes: 1, modifiedMs: 0 }];
 
+const list = (name: string) => listTimelines(new NameStore(snapshot(1), object(name)).store, signal);
+
+const matching = (pattern: RegExp): unknown => expect.stringMatching(pattern);
+
+const chain = () =>
+  new NameStore(snapshot(10), segment(11, 18), segment(19, 30), snapshot(20), segment(31, 50), snapshot(50));
+
 function survey(timeline: Timeline): unknown[] {
   const { spans, findings } = surveyTimeline(timeline);
   const ranges = spans.map(({ from, to }) => `${from.revision}-${to.revision}`);
@@ -33,7 +40,6 @@ describe("names", () => {
 
 describe("listings", () => {
   it("ignore foreign folders, and refuse a newer format", async () => {
-    const list = (name: string) => listTimelines(new NameStore(snapshot(1), object(name)).store, signal);
     expect(await list("v1/notes/a")).toEqual([id]);
     expect(await list("v2/notes/a")).toEqual([id]);
     await expect(list(`v2/${id}/a`)).rejects.toThrow("use a newer litectl");
@@ -47,8 +53,6 @@ describe("listings", () => {
 });
 
 describe("surveyTimeline", () => {
-  const matching = (pattern: RegExp): unknown => expect.stringMatching(pattern);
-
   it("joins the snapshots of one chain into one span", async () => {
     const timeline = await timelineOf(snapshot(10), segment(5, 20), snapshot(15), segment(18, 30));
     expect(survey(timeline)).toEqual(["10-30"]);
@@ -64,7 +68,10 @@ describe("surveyTimeline", () => {
 
   it("reports an object with the wrong size once", async () => {
     const short = segment(11, 20).map((each) => ({ ...each, sizeBytes: 99 }));
-    expect(survey(await timelineOf(snapshot(10), short))).toEqual(["10-10", matching(/^error: .* 99 bytes instead of 100$/)]);
+    expect(survey(await timelineOf(snapshot(10), short))).toEqual([
+      "10-10",
+      matching(/^error: .* 99 bytes instead of 100$/),
+    ]);
   });
 
   it("reports a missing manifest as an error only if restore points depend on it", async () => {
@@ -82,9 +89,6 @@ describe("surveyTimeline", () => {
 });
 
 describe("retention", () => {
-  const chain = () =>
-    new NameStore(snapshot(10), segment(11, 18), segment(19, 30), snapshot(20), segment(31, 50), snapshot(50));
-
   it.each([
     [50, 45, undefined],
     [50, 31, 10],

@@ -10,7 +10,7 @@ import {
 import type { ObjectStore, StoredObject } from "../../../src/backup/store/types.js";
 
 export const id = "0123456789abcdef";
-export const signal = new AbortController().signal;
+export const signal: AbortSignal = new AbortController().signal;
 const [sizeBytes, checksum] = [100, "c".repeat(32)];
 
 /** By default, entry N has term 1, creates revision N, and is written at second N. */
@@ -24,7 +24,11 @@ export function segment(first: number, last: number, more: Partial<SegmentInfo> 
 export function snapshot(index: number, more: Partial<SnapshotInfo> = {}, timeline = id): StoredObject[] {
   const info: SnapshotInfo = { index, term: 1, revision: index, timeMs: index * 1000, kind: "periodic", ...more };
   const name = newSnapshotName(timeline, info, false);
-  return [name, manifestName(name, sizeBytes, checksum)].map((each) => ({ name: each, sizeBytes, modifiedMs: info.timeMs }));
+  return [name, manifestName(name, sizeBytes, checksum)].map((each) => ({
+    name: each,
+    sizeBytes,
+    modifiedMs: info.timeMs,
+  }));
 }
 
 /** A store that can only list and delete. */
@@ -34,7 +38,7 @@ export class NameStore {
   readonly deleted: string[] = [];
 
   constructor(...objects: StoredObject[][]) {
-    this.objects = objects.flat().sort((a, b) => (a.name < b.name ? -1 : 1));
+    this.objects = objects.flat().toSorted((a, b) => (a.name < b.name ? -1 : 1));
   }
 
   get store(): ObjectStore {

@@ -59,7 +59,11 @@ describe("planRestore", () => {
 
   it("restores on both sides of a gap, and not inside it", async () => {
     const timeline = await timelineOf(snapshot(10), segment(11, 20), snapshot(50, { kind: "base" }), segment(51, 60));
-    expect([revision(15), revision(50), latest].map((target) => plan(timeline, target))).toEqual(["10 11-20", "50", "50 51-60"]);
+    expect([revision(15), revision(50), latest].map((target) => plan(timeline, target))).toEqual([
+      "10 11-20",
+      "50",
+      "50 51-60",
+    ]);
     for (const target of [revision(30), second(30)]) expect(() => plan(timeline, target)).toThrow("has a gap between");
   });
 

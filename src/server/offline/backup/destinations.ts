@@ -85,6 +85,7 @@ export interface RestoredState extends Disposable {
 export async function openRestoredState(request: BackupRequest, tempDir: string): Promise<RestoredState> {
   return await inTemporaryFolder(tempDir, async (dir, keep) => {
     const point = await rebuildState(dir, request);
+    await throwIfInterrupted(request.signal);
     leaveWalMode(closedStateFile(dir));
     const handle = openStateReader({ dir, file: firstStateFile });
     // Windows cannot delete an open file.

@@ -1,6 +1,6 @@
 /** Applies a backup's segments to a state file with the server's state machine, and compares the result with the recorded hashes. */
 import { setImmediate as nextTick } from "node:timers/promises";
-import { BackupRefused, type RestorePoint } from "../../../backup/format/errors.js";
+import { BackupRefused, DamagedObject, type RestorePoint } from "../../../backup/format/errors.js";
 import type { Segment } from "../../../backup/format/names.js";
 import type { Checkpoint, LogEntry } from "../../../backup/format/segment.js";
 import { errorMessage } from "../../../base/error-values.js";
@@ -63,8 +63,13 @@ export class Replay {
         if (checkpoint !== undefined && this.position.index === segment.last) this.#compare(segment, checkpoint);
         if (this.#hasReached(stop)) break;
       }
-    } finally {
       state.close();
+    } catch (error) {
+      if (error instanceof DamagedObject) state.close();
+      throw error;
+    } finally {
+      // After a failure, only this closes the file, so that deleting it frees its space.
+      state.abandon();
     }
   }
 
@@ -96,12 +101,9 @@ export class Replay {
       revision = state.reader.revision();
       this.revisionIndex = applied.findLast(({ changes }) => changes !== undefined)?.index ?? this.revisionIndex;
       onProgress?.({ step: "replay", done: index - this.snapshot.index, total: stop.index - this.snapshot.index });
-      // Delete compacted history as the cluster did, so that the file does not grow larger than the cluster's.
-      const isCompacted = applied.some(({ compaction }) => compaction !== undefined);
-      do {
-        await nextTick();
-        signal.throwIfAborted();
-      } while (isCompacted && state.compactStep(compactRowsMax));
+      if (applied.some(({ compaction }) => compaction !== undefined)) await deleteCompacted(state, signal);
+      await nextTick();
+      signal.throwIfAborted();
     }
   }
 
@@ -126,6 +128,12 @@ export class Replay {
     this.#confirmed = this.position;
     this.hashes++;
   }
+}
+
+/** Deletes compacted history as the cluster did, so that the file does not grow larger than the cluster's. */
+async function deleteCompacted(state: State, signal: AbortSignal): Promise<void> {
+  state.commit();
+  while (!signal.aborted && state.compactStep(compactRowsMax)) await nextTick();
 }
 
 function describeState({ revision, hash }: Checkpoint): string {

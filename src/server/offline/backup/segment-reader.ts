@@ -34,24 +34,30 @@ export class SegmentReader {
     signal.addEventListener("abort", abort);
     const downloads: Promise<Uint8Array>[] = [];
     let [next, bytes] = [0, 0];
+    const open = (segment: Segment): Promise<SegmentContent> => {
+      for (let later = segments[next]; later !== undefined; later = segments[++next]) {
+        if (downloads.length >= ahead.segmentsMax || (bytes > 0 && bytes + later.sizeBytes > ahead.bytesMax)) break;
+        downloads.push(awaitedLater(this.#fetch(later, stop.signal)));
+        bytes += later.sizeBytes;
+      }
+      bytes -= segment.sizeBytes;
+      const download = downloads.shift() as Promise<Uint8Array>;
+      return awaitedLater(download.then((stored) => openSegment(segment, stored, this.#request)));
+    };
+    let opened: Promise<SegmentContent> | undefined;
     try {
-      for (const segment of segments) {
-        signal.throwIfAborted();
-        for (let later = segments[next]; later !== undefined; later = segments[++next]) {
-          if (downloads.length >= ahead.segmentsMax || (bytes > 0 && bytes + later.sizeBytes > ahead.bytesMax)) break;
-          const download = this.#fetch(later, stop.signal);
-          download.catch(() => undefined); // awaited below
-          downloads.push(download);
-          bytes += later.sizeBytes;
-        }
-        const stored = await (downloads.shift() as Promise<Uint8Array>);
-        bytes -= segment.sizeBytes;
-        yield { segment, ...(await openSegment(segment, stored, this.#request)) };
+      signal.throwIfAborted();
+      for (const [at, segment] of segments.entries()) {
+        const content = await (opened ?? open(segment));
+        // The thread pool decompresses the next segment while the caller applies this one.
+        const following = segments[at + 1];
+        opened = following && open(following);
+        yield { segment, ...content };
       }
     } finally {
       signal.removeEventListener("abort", abort);
       stop.abort();
-      await Promise.allSettled(downloads);
+      await Promise.allSettled([opened, ...downloads]);
     }
   }
 
@@ -61,4 +67,10 @@ export class SegmentReader {
     onChecked?.(segment.name);
     return stored;
   }
+}
+
+/** Keeps a rejection from counting as unhandled before the promise is awaited. */
+function awaitedLater<T>(promise: Promise<T>): Promise<T> {
+  promise.catch(() => undefined);
+  return promise;
 }

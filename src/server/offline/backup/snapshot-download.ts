@@ -106,12 +106,14 @@ function readPosition(dir: string, manifest: Manifest): Omit<LoadedSnapshot, "na
   const store = new StateStore({ dir, file: firstStateFile, mode: "existing", unsafeNoFsync: true });
   try {
     const { meta } = store.tables;
-    return store.write(() => {
+    const position = store.write(() => {
       const clusterId = meta.clusterId() ?? BigInt(`0x${manifest.clusterId}`);
       meta.putClusterId(clusterId);
       return { ...committedState(meta), clusterId, hasTime: (meta.number("time") ?? 0) !== 0 };
     });
-  } finally {
     store.close();
+    return position;
+  } finally {
+    store.abandon();
   }
 }

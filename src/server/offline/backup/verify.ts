@@ -1,14 +1,8 @@
 /** Verifies one timeline of a backup: its listing, the checksums of its objects, and a trial restore. */
-import {
-  listSnapshots,
-  readTimeline,
-  type SnapshotListing,
-  type Timeline,
-  withDamage,
-} from "../../../backup/format/catalog.js";
-import { type Finding, lastIndex, type Span, surveyTimeline } from "../../../backup/format/chains.js";
+import { type Damage, readTimeline, type Timeline, withDamage } from "../../../backup/format/catalog.js";
+import { lastIndex, type Survey, surveyTimeline } from "../../../backup/format/chains.js";
 import { BackupRefused, DamagedObject } from "../../../backup/format/errors.js";
-import { isAgentTimeline, type Segment, type Snapshot, type SnapshotData } from "../../../backup/format/names.js";
+import type { Segment, Snapshot } from "../../../backup/format/names.js";
 import { fetchSegment } from "../../../backup/format/segment.js";
 import { checkSnapshot, readManifest } from "../../../backup/format/snapshot.js";
 import { mapConcurrently } from "../../../base/map-concurrently.js";
@@ -23,10 +17,8 @@ export interface VerifyOptions {
   readonly checksAll: boolean;
 }
 
-export interface Verification {
-  readonly findings: readonly Finding[];
-  /** What can be restored without the damaged objects. */
-  readonly spans: readonly Span[];
+/** The spans are what can be restored without the damaged objects. */
+export interface Verification extends Survey {
   /** The number of snapshots and segments in the listing, and of those whose checksum has matched. */
   readonly objects: number;
   readonly checked: number;
@@ -55,21 +47,14 @@ export async function verifyBackup(given: BackupRequest, { tempDir, checksAll }:
       request,
       all.filter((object) => !isDone(object)),
     );
-  const found = [...damaged].reduce((rest, [name, message]) => withDamage(rest, name, message), listed);
-  const timeline = withoutExpired(found, await listSnapshots(store, id, signal));
-  const { spans, findings } = surveyTimeline(timeline);
-  const point = trial instanceof BackupRefused ? undefined : trial;
-  const failures: Finding[] = trial instanceof BackupRefused ? [{ severity: "error", message: trial.message }] : [];
-  // The trial restore lists the store again after a damaged object, so it can find damage in newer objects.
-  const known = new Set(found.damaged.map(({ name }) => name));
-  for (const [name, message] of damaged) if (!known.has(name)) failures.unshift({ severity: "error", message });
-  const objects = all.length + listed.damaged.length;
+  const { spans, findings } = await survey(request, listed, damaged);
+  const isRefused = trial instanceof BackupRefused;
   return {
-    findings: [...findings, ...failures],
+    findings: isRefused ? [...findings, { severity: "error", message: trial.message }] : findings,
     spans,
-    objects,
+    objects: all.length + listed.damaged.length,
     checked: all.filter(({ name }) => checked.has(name)).length,
-    point,
+    point: isRefused ? undefined : trial,
   };
 }
 
@@ -108,29 +93,19 @@ async function checkObjects(request: BackupRequest, objects: readonly (Segment |
 }
 
 /**
- * Removes the objects that retention has deleted since the timeline was listed, and the uploads that have finished since then. Retention
- * deletes a snapshot's manifest before anything that depends on it, so `now` shows what has expired.
+ * Surveys the timeline without the damaged objects. Retention can delete objects during a listing or a download, and an upload can be about
+ * to finish, so a second listing must confirm the findings.
  */
-function withoutExpired(timeline: Timeline, now: SnapshotListing): Timeline {
-  const remaining = [...now.snapshots, ...now.damaged.map(({ object }) => object)];
-  if (remaining.length === 0) return timeline;
-  const names = new Set(remaining.map(({ name }) => name));
-  const oldest = Math.min(...remaining.map(lastIndex));
-  const hasExpired = (object: Segment | Snapshot): boolean =>
-    "first" in object
-      ? object.last <= oldest
-      : !names.has(object.name) && (object.index < oldest || isAgentTimeline(timeline.id));
-  const isUnfinished = ({ name }: SnapshotData): boolean => now.unfinished.some((data) => data.name === name);
-  const snapshots = timeline.snapshots.filter((snapshot) => !hasExpired(snapshot));
-  // A damaged segment before the oldest snapshot is of no use, but it is still reported unless it was deleted.
-  const damaged = timeline.damaged.filter(
-    ({ object, message }) => !(hasExpired(object) && message.endsWith("is missing")),
-  );
-  return {
-    ...timeline,
-    // All listed snapshots can expire during a long run.
-    snapshots: snapshots.length === 0 && snapshots.length < timeline.snapshots.length ? now.snapshots : snapshots,
-    damaged,
-    unfinished: timeline.unfinished.filter(isUnfinished),
-  };
+async function survey(request: BackupRequest, listed: Timeline, damaged: ReadonlyMap<string, string>): Promise<Survey> {
+  const withoutDamaged = (timeline: Timeline): Timeline =>
+    [...damaged].reduce((rest, [name, message]) => withDamage(rest, name, message), timeline);
+  const first = withoutDamaged(listed);
+  const suspected = surveyTimeline(first);
+  if (suspected.findings.length === 0 && damaged.size === 0) return suspected;
+  const second = withoutDamaged(await readTimeline(request.store, listed.id, request));
+  // Retention deletes nothing after the oldest snapshot. Without this, the loss of the newest object would look like an earlier end.
+  const oldest = second.snapshots[0]?.index ?? -1;
+  const isLost = ({ object }: Damage): boolean =>
+    lastIndex(object) > oldest && !second.damaged.some((damage) => damage.object.name === object.name);
+  return surveyTimeline({ ...second, damaged: [...second.damaged, ...first.damaged.filter(isLost)] });
 }

@@ -9,7 +9,7 @@ import type { Target } from "../../../../src/backup/format/plan.js";
 import { type BackupRequest, openRestoredState, verifyBackup } from "../../../../src/server/offline/index.js";
 import { encodeChange } from "../../../../src/server/raft/membership.js";
 import { encodeCommand } from "../../../../src/server/state/command-codec.js";
-import type { StateReader } from "../../../../src/server/state/types.js";
+import type { CommandBody, StateReader } from "../../../../src/server/state/types.js";
 import { BackupWriter, startMs } from "../../../support/backup-writer.js";
 import { compare, del, op, txn } from "../../state/state-fixture.js";
 
@@ -38,7 +38,11 @@ export class BackupFixture implements Disposable {
     const dir = mkdtempSync(join(tmpdir(), "litecd-backup-"));
     const identities = isEncrypted ? [await generateIdentity()] : [];
     const recipients = await Promise.all(identities.map((identity) => identityToRecipient(identity)));
-    return new BackupFixture(dir, await BackupWriter.open({ path: join(dir, "store"), timeline, recipients }), identities);
+    return new BackupFixture(
+      dir,
+      await BackupWriter.open({ path: join(dir, "store"), timeline, recipients }),
+      identities,
+    );
   }
 
   path(...names: string[]): string {
@@ -55,7 +59,9 @@ export class BackupFixture implements Disposable {
 
   /** The names in the fixture's directory and in its temporary directory, other than the fixture's own. */
   leftovers(): string[] {
-    return [...readdirSync(this.#dir), ...readdirSync(this.tempDir)].filter((name) => !["store", "temp", "key.txt"].includes(name));
+    return [...readdirSync(this.#dir), ...readdirSync(this.tempDir)].filter(
+      (name) => !["store", "temp", "key.txt"].includes(name),
+    );
   }
 
   request(target = latest, more: Partial<BackupRequest> = {}): BackupRequest {
@@ -79,7 +85,11 @@ export class BackupFixture implements Disposable {
     const at = Math.floor((original.length - 1) * share);
     if (how === "deleted") rmSync(path);
     else if (how === "truncated") writeFileSync(path, original.subarray(0, at));
-    else writeFileSync(path, original.map((byte, index) => (index === at ? byte ^ 1 : byte)));
+    else
+      writeFileSync(
+        path,
+        original.map((byte, index) => (index === at ? byte ^ 1 : byte)),
+      );
     return { [Symbol.dispose]: () => writeFileSync(path, original) };
   }
 
@@ -103,7 +113,8 @@ export function describeState(reader: StateReader) {
 /** Writes two snapshots and four segments with every kind of change, up to revision 9. Returns the objects and the state at each revision. */
 export async function writeChain(writer: BackupWriter) {
   const states = new Map<number, ReturnType<typeof describeState>>();
-  const record = (_: BackupWriter): void => void states.set(writer.apply().revision, describeState(writer.state.reader));
+  const record = (written: BackupWriter): void =>
+    void states.set(written.apply().revision, describeState(written.state.reader));
   record(writer.newLeader().mark(0).put("a", "1"));
   const base = await writer.snapshot("base");
   writer.mark(1000).command({ $case: "leaseGrant", value: { id: 7n, ttlSeconds: 600n } });
@@ -115,9 +126,12 @@ export async function writeChain(writer: BackupWriter) {
   const swap = txn({ compare: [compare("absent", {})], success: [op.put("a", "2"), op.put("c", "1")] });
   record(writer.command({ $case: "txn", value: swap }));
   segments.push(await writer.ship());
-  const add = { $case: "memberAdd", value: { id: 2n, peerUrls: ["http://two:2380"], learner: true } } as const;
+  const add: CommandBody = { $case: "memberAdd", value: { id: 2n, peerUrls: ["http://two:2380"], learner: true } };
   const command = encodeCommand({ origin: 1n, boot: 1, sequence: 1 }, add);
-  writer.newLeader().mark(4000).append("change", encodeChange({ op: "addLearner", member: 2n }, command));
+  writer
+    .newLeader()
+    .mark(4000)
+    .append("change", encodeChange({ op: "addLearner", member: 2n }, command));
   record(writer.command({ $case: "deleteRange", value: del("b") }));
   const periodic = await writer.snapshot("periodic");
   record(writer.mark(5000).command({ $case: "leaseRevoke", value: { id: 7n, onlyInTerm: 3n } }));

@@ -43,14 +43,15 @@ describe.each([false, true])("a damaged backup (encrypted: %s)", (isEncrypted) =
 
 /** Returns a store that calls `before` ahead of each download. */
 function observed(store: ObjectStore, before: (name: string) => unknown): ObjectStore {
-  return {
+  const reads: Pick<ObjectStore, "list" | "folders" | "get"> = {
     list: store.list.bind(store),
     folders: store.folders.bind(store),
     async *get(name, signal) {
       await before(name);
       yield* store.get(name, signal);
     },
-  } as ObjectStore;
+  };
+  return reads as ObjectStore;
 }
 
 describe("restore", () => {
@@ -72,7 +73,10 @@ describe("restore", () => {
     using _ = backup.damage(name, "flipped");
     const downloads: string[] = [];
     const store = observed(writer.options.store, (each) => downloads.push(each));
-    expect(await backup.restore(latest, { store })).toMatchObject({ revision: 5, warnings: [expect.stringContaining(name)] });
+    expect(await backup.restore(latest, { store })).toMatchObject({
+      revision: 5,
+      warnings: [expect.stringContaining(name)],
+    });
     expect(downloads.filter((each) => each === base.name)).toHaveLength(1);
   });
 });
@@ -84,23 +88,31 @@ describe("verify", () => {
     const names = [base.name, ...segments.slice(0, 2)];
     for (const name of names) backup.damage(name, "flipped");
     const downloads: string[] = [];
-    const { findings } = await backup.verify({ store: observed(backup.writer.options.store, (name) => downloads.push(name)) });
-    expect(findings.map(({ message }) => message.split(" ")[0]).sort()).toEqual(names.sort());
+    const { findings } = await backup.verify({
+      store: observed(backup.writer.options.store, (name) => downloads.push(name)),
+    });
+    expect(new Set(findings.map(({ message }) => message.split(" ")[0]))).toEqual(new Set(names));
     expect([downloads.length, new Set(downloads).size]).toEqual([8, 8]);
   });
 
-  it.each(["with", "without"])("does not report the objects that retention deletes meanwhile, %s a trial restore", async (trial) => {
-    using backup = await BackupFixture.create();
-    await writeChain(backup.writer);
-    const { options } = backup.writer;
-    let expired: Promise<unknown> | undefined;
-    const expire = async () => {
-      await backup.writer.snapshot("periodic");
-      const listing = await listSnapshots(options.store, options.timeline, options.signal);
-      await deleteBefore(listing.snapshots.at(-1) as Snapshot, { ...options, listing });
-    };
-    const request = backup.request(latest, { store: observed(options.store, () => (expired ??= expire())) });
-    const result = await verifyBackup(request, { tempDir: trial === "with" ? backup.tempDir : undefined, checksAll: true });
-    expect(result).toMatchObject({ findings: [], spans: [{ to: { revision: 9 } }] });
-  });
+  it.each(["with", "without"])(
+    "does not report the objects that retention deletes meanwhile, %s a trial restore",
+    async (trial) => {
+      using backup = await BackupFixture.create();
+      await writeChain(backup.writer);
+      const { options } = backup.writer;
+      let expired: Promise<unknown> | undefined;
+      const expire = async () => {
+        await backup.writer.snapshot("periodic");
+        const listing = await listSnapshots(options.store, options.timeline, options.signal);
+        await deleteBefore(listing.snapshots.at(-1) as Snapshot, { ...options, listing });
+      };
+      const request = backup.request(latest, { store: observed(options.store, () => (expired ??= expire())) });
+      const result = await verifyBackup(request, {
+        tempDir: trial === "with" ? backup.tempDir : undefined,
+        checksAll: true,
+      });
+      expect(result).toMatchObject({ findings: [], spans: [{ to: { revision: 9 } }] });
+    },
+  );
 });

@@ -1,9 +1,13 @@
 /** Restores from chains that a real state machine wrote: exact states, times, overlaps, and failures that leave nothing behind. */
 import { randomBytes } from "node:crypto";
-import { statSync } from "node:fs";
+import { readdirSync, statSync } from "node:fs";
 import { describe, expect, it } from "vitest";
 import { encodeEntries } from "../../../../src/backup/format/segment.js";
-import { type BackupProgress, restoreBackupToDirectory, restoreBackupToFile } from "../../../../src/server/offline/index.js";
+import {
+  type BackupProgress,
+  restoreBackupToDirectory,
+  restoreBackupToFile,
+} from "../../../../src/server/offline/index.js";
 import { startMs } from "../../../support/backup-writer.js";
 import { noSmallDisk, SmallDisk } from "../../../support/small-disk.js";
 import { atMs, atRevision, BackupFixture, describeState, latest, writeChain } from "./backup-fixture.js";
@@ -49,10 +53,10 @@ describe("a restore", () => {
     using backup = await BackupFixture.create();
     const { writer } = backup;
     await writer.snapshot("base");
-    await writer.newLeader().put("a").ship();
-    const entries = [1, 1, 3].map((term, at) => ({ index: at + 2, term, kind: "noop" as const, data: new Uint8Array() }));
-    const { name } = await writer.newLeader().ship({ first: 2, encoded: [encodeEntries(entries)] });
-    await expect(backup.restore()).rejects.toThrow(`${name} does not continue log entry 3 of term 2`);
+    await writer.newLeader().put("a").put("b").ship();
+    const entries = [4, 5].map((index) => ({ index, term: 3, kind: "noop" as const, data: new Uint8Array() }));
+    const { name } = await writer.newLeader().ship({ first: 4, encoded: [encodeEntries(entries)] });
+    await expect(backup.restore()).rejects.toThrow(`${name} does not continue log entry 4 of term 2`);
   });
 
   it("reports a state that differs from the recorded hash", async () => {
@@ -62,7 +66,9 @@ describe("a restore", () => {
     const { name } = await backup.writer.ship({ checkpoint: { revision, hash: hash + 1 } });
     const message = `the state after ${name} has revision 10 and hash ${hash}, but the cluster recorded revision 10 and hash ${hash + 1}; the last point that can be restored is revision 9`;
     await expect(backup.restore()).rejects.toThrow(message);
-    expect((await backup.verify()).findings).toEqual([{ severity: "error", message: expect.stringContaining(message) }]);
+    expect((await backup.verify()).findings).toEqual([
+      { severity: "error", message: expect.stringContaining(message) },
+    ]);
   });
 
   it("refuses a snapshot whose content differs from its name", async () => {
@@ -86,18 +92,21 @@ describe("a restore", () => {
     await expect(backup.restore()).rejects.toThrow(`${name} was written by a newer litecd: use a newer litectl`);
   });
 
-  it.each<BackupProgress["step"]>(["download", "check", "replay", "finish"])("leaves nothing if it is aborted at %s", async (at) => {
-    using backup = await BackupFixture.create();
-    await writeChain(backup.writer);
-    const request = () => {
-      const stop = new AbortController();
-      const onProgress = ({ step }: BackupProgress) => (step === at ? stop.abort(new Error("stopped")) : undefined);
-      return { ...backup.request(latest, { signal: stop.signal, onProgress }), bump: () => 5n };
-    };
-    await expect(restoreBackupToDirectory(request(), memberIn(backup.path("data")))).rejects.toThrow("stopped");
-    await expect(restoreBackupToFile(request(), backup.path("out.db"))).rejects.toThrow("stopped");
-    expect(backup.leftovers()).toEqual([]);
-  });
+  it.each<BackupProgress["step"]>(["download", "check", "replay", "finish"])(
+    "leaves nothing if it is aborted at %s",
+    async (at) => {
+      using backup = await BackupFixture.create();
+      await writeChain(backup.writer);
+      const request = () => {
+        const stop = new AbortController();
+        const onProgress = ({ step }: BackupProgress) => (step === at ? stop.abort(new Error("stopped")) : undefined);
+        return { ...backup.request(latest, { signal: stop.signal, onProgress }), bump: () => 5n };
+      };
+      await expect(restoreBackupToDirectory(request(), memberIn(backup.path("a/b")))).rejects.toThrow("stopped");
+      await expect(restoreBackupToFile(request(), backup.path("out.db"))).rejects.toThrow("stopped");
+      expect(backup.leftovers()).toEqual([]);
+    },
+  );
 
   it.skipIf(noSmallDisk !== undefined)("reports a full disk, and leaves nothing on it", async () => {
     using backup = await BackupFixture.create();
@@ -107,11 +116,12 @@ describe("a restore", () => {
     try {
       const request = { ...backup.request(), bump: () => 0n };
       // The first limit is reached by the checkpoint, the second by the replay, and the third by the download.
-      for (const freeBytes of [disk.freeBytes, 600_000, 20_000]) {
+      for (const freeBytes of [1_900_000, 600_000, 20_000]) {
         disk.fill(freeBytes);
         const [before, message] = [disk.freeBytes, /^(the disk of \S+ is full|not enough disk space)/];
         await expect(restoreBackupToFile(request, backup.path("small/out.db"))).rejects.toThrow(message);
         await expect(restoreBackupToDirectory(request, memberIn(backup.path("small/data")))).rejects.toThrow(message);
+        expect(readdirSync(disk.path, { recursive: true })).toEqual(["filler"]);
         expect(disk.freeBytes).toBe(before);
       }
     } finally {
@@ -146,7 +156,10 @@ describe("a restore to a time", () => {
     const times = [0, 1199, 1200, 1699, 1700, 3499, 3500, 5500, 6000, 7999, 8000].map((ms) => [ms, 1] as const);
     for (const [offsetMs, lengthMs] of [...times, ...[1000, 2000, 3000, 8000].map((ms) => [ms, 1000] as const)]) {
       const seconds = Math.floor((startMs + offsetMs) / 1000);
-      const { revision, isDoubtful } = writer.state.reader.revisionAt(seconds, lengthMs === 1 ? offsetMs % 1000 : undefined);
+      const { revision, isDoubtful } = writer.state.reader.revisionAt(
+        seconds,
+        lengthMs === 1 ? offsetMs % 1000 : undefined,
+      );
       const restored = await backup.restore(atMs(offsetMs, lengthMs));
       expect([offsetMs, restored.revision, restored.warnings.length > 0]).toEqual([offsetMs, revision, isDoubtful]);
     }

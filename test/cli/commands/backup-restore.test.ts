@@ -1,0 +1,240 @@
+/** Tests `backup list`, `backup verify` and `backup restore` on backups in a directory. Needs `dist`. */
+import { once } from "node:events";
+import { createReadStream, mkdirSync, rmSync, statSync, writeFileSync } from "node:fs";
+import { createServer } from "node:http";
+import type { AddressInfo } from "node:net";
+import { generateIdentity } from "age-encryption";
+import { afterAll, beforeAll, describe, expect, it } from "vitest";
+import { agentTimeline } from "../../../src/backup/format/names.js";
+import { writeSnapshot } from "../../../src/backup/format/snapshot.js";
+import { readOriginRecord } from "../../../src/server/raft-log/origin.js";
+import { BackupFixture, writeChain } from "../../server/offline/backup/backup-fixture.js";
+import { BackupWriter, startMs } from "../../support/backup-writer.js";
+import { ManagedCluster } from "../../support/managed.js";
+import { Member, litectl as program, residentLitecd } from "../../support/member.js";
+import { startRealEtcd } from "../../support/real-etcd.js";
+import { litectl } from "../captured.js";
+import { onTerminal } from "../on-terminal.js";
+import { restoreFlags, run, runJson } from "../utl/filled-member.js";
+
+/** An encrypted backup that no test changes. */
+let backup: BackupFixture;
+let identity: string;
+beforeAll(async () => {
+  backup = await BackupFixture.create({ isEncrypted: true });
+  identity = `--identity=${backup.path("key.txt")}`;
+  await writeChain(backup.writer);
+});
+afterAll(() => backup[Symbol.dispose]());
+
+const json = async (...argv: string[]): Promise<unknown> => JSON.parse(await run(...argv, "-w", "json"));
+const span = "from revision 2 at 2026-12-10T00:00:00.000Z to revision 9 at 2026-12-10T00:00:07.000Z";
+
+/** Creates a plain backup with the timelines aaaa… (the chain) and ab00…, which ends a minute later at a revision above a billion. */
+async function twoTimelines(): Promise<BackupFixture> {
+  const two = await BackupFixture.create();
+  await writeChain(two.writer);
+  using later = await BackupWriter.open({ path: two.path("store"), timeline: "ab00000000000000" });
+  await later.newLeader().mark(60_000).snapshot("base", { revision: 1_000_000_005 });
+  return two;
+}
+
+describe("backup list", () => {
+  it("shows the span, and each object with --objects", async () => {
+    expect(await run("backup", "list", backup.url)).toMatch(
+      new RegExp(`^Timeline a{16}: 2 snapshots, 4 log segments, [\\d.]+ kB, encrypted\n  ${span}\n$`),
+    );
+    expect(await run("backup", "list", backup.url, "-w", "table")).toMatch(/ 2-9 . +2 .* age /);
+    const objects = [
+      ["snapshot", 2],
+      ["log", 4],
+      ["log", 5],
+      ["snapshot", 6],
+      ["log", 7],
+      ["log", 9],
+    ];
+    expect(await json("backup", "list", backup.url, "--objects")).toMatchObject({
+      timelines: [
+        { encryption: "age", problems: [], objects: objects.map(([kind, revision]) => ({ kind, revision })) },
+      ],
+    });
+  });
+
+  it("shows problems, and escapes the names of foreign objects", async () => {
+    using own = await BackupFixture.create();
+    const { segments } = await writeChain(own.writer);
+    own.damage(segments[0] ?? "", "deleted");
+    writeFileSync(own.path("store/v1/aaaaaaaaaaaaaaaa/log/x\n\u001b[2J"), "");
+    const text = await run("backup", "list", own.url);
+    expect(text).toMatch(/\n {2}Problem: the object with log entries \d+ to \d+ is missing/);
+    expect(text).toContain(String.raw`log/x\x0a\x1b[2J is not a backup object`);
+  });
+});
+
+describe("the backup commands", () => {
+  it.each(["list", "verify", "restore"])("%s fails for a URL without a backup", async (command) => {
+    const [empty, mistyped] = [
+      await litectl(["backup", command, `${backup.url}-x`]),
+      await litectl(["backup", command, "s3:/b"]),
+    ];
+    expect([empty.exitCode, empty.stdout, mistyped.exitCode]).toEqual([1, "", 128]);
+    expect(empty.stderr).toContain(`no backup found at ${backup.url}-x`);
+  });
+
+  it.each([
+    [["restore", "--at=1m", "--rev=3"], 128, "cannot be set at the same time"],
+    [["restore", "--at="], 128, "--at is empty"],
+    [["restore", "--output=x", "--name=y"], 128, "--name cannot be used with --output"],
+    [["restore", "--bump-revision=0", "--mark-compacted"], 128, "omit --mark-compacted"],
+    [["restore", "--timeline=b"], 128, `has no timeline "b"; it has:\n  aaaaaaaaaaaaaaaa  ${span}`],
+    [["verify", "--skip-restore", "--rev=3"], 128, "--rev cannot be used with --skip-restore"],
+    [["verify", "--identity=/dev/null"], 3, "contains no secret key"],
+  ])("refuse %j", async ([command = "", ...flags], exitCode, message) => {
+    const result = await litectl(["backup", command, backup.url, ...flags]);
+    expect(result).toMatchObject({ exitCode, stdout: "", stderr: expect.stringContaining(message) });
+  });
+});
+
+describe("backup verify", () => {
+  it("prints the point and the number of hashes, with the identity from the environment", async () => {
+    const env = { LITECTL_IDENTITY: backup.path("key.txt") };
+    expect(await litectl(["backup", "verify", backup.url, "--temp-dir", backup.tempDir], env)).toEqual({
+      exitCode: 0,
+      stderr: "",
+      stdout: `Timeline aaaaaaaaaaaaaaaa
+  ${span}
+Checksums: 6 of 6 objects verified
+Trial restore: revision 9 at 2026-12-10T00:00:07.000Z; 8 log entries replayed, 2 recorded hashes matched
+No problem found.
+`,
+    });
+  });
+
+  it("skips the older objects or the restore", async () => {
+    expect(await json("backup", "verify", backup.url, identity, "--skip-older")).toMatchObject({
+      checked: 3,
+      sound: true,
+    });
+    expect(await json("backup", "verify", backup.url, "--skip-restore")).toMatchObject({ checked: 6, sound: true });
+  });
+
+  it("exits with 1 for a wrong key or an old backup, and with 2 if it cannot check", async () => {
+    writeFileSync(backup.path("other.txt"), await generateIdentity());
+    const verify = (...flags: string[]) => litectl(["backup", "verify", backup.url, ...flags]);
+    const wrong = await verify(`--identity=${backup.path("other.txt")}`, "--max-age=1h");
+    expect(wrong.exitCode).toBe(1);
+    expect(wrong.stdout).toMatch(/none of the given identities.*\n.*exceeds --max-age 1h0m0s\n2 problems found/);
+    expect((await verify(identity, `--identity=${backup.path("other.txt")}`)).exitCode).toBe(0);
+    expect(await verify(identity, `--temp-dir=${backup.path("absent")}`)).toMatchObject({ exitCode: 2, stdout: "" });
+    const env = { AWS_ACCESS_KEY_ID: "id", AWS_SECRET_ACCESS_KEY: "secret" };
+    await using refusing = createServer((_, response) => response.writeHead(403).end()).listen(0, "127.0.0.1");
+    await once(refusing, "listening");
+    const url = `s3://bucket/x?endpoint=http://127.0.0.1:${(refusing.address() as AddressInfo).port}`;
+    expect(await litectl(["backup", "verify", url], env)).toMatchObject({ exitCode: 2, stdout: "" });
+  });
+
+  it("takes the timeline with the newest write", async () => {
+    using two = await twoTimelines();
+    expect(await run("backup", "verify", two.url, "--skip-restore")).toMatch(
+      /^Timeline ab0+, which has the newest write of 2 /,
+    );
+  });
+});
+
+describe("backup restore", () => {
+  it("creates a data directory from which a member serves the state at a time, with a raised revision", async () => {
+    await using member = await Member.create(residentLitecd, ["--unsafe-no-fsync"]);
+    const text = await run(
+      "backup",
+      "restore",
+      backup.url,
+      identity,
+      "--at=2026-12-10T00:00:03Z",
+      ...restoreFlags(member, [member]),
+    );
+    expect(text).toMatch(
+      /^Restored revision 5 at 2026-12-10T00:00:03.000Z of timeline a{16} to .*\n.* raised to 2000000000,/,
+    );
+    await member.start();
+    const at = `--endpoints=${member.endpoint}`;
+    expect(await run("get", "", "--prefix", at)).toBe("a\n2\nb\n1\nc\n1\nleased\n1\n");
+    expect([await run("user", "list", at), await run("lease", "list", at)]).toEqual([
+      "ann\n",
+      "found 1 leases\n0000000000000007\n",
+    ]);
+    expect(await runJson(member.endpoint, "put", "k", "v")).toMatchObject({ header: { revision: 2_000_000_001 } });
+    expect((await litectl(["get", "a", "--rev=5", at])).stderr).toContain("compacted");
+  });
+
+  it("writes a snapshot file for litecd init, and does not overwrite it", async () => {
+    const argv = ["backup", "restore", backup.url, identity, `--output=${backup.path("out.db")}`];
+    expect(await json(...argv)).toMatchObject({ revision: 9, new_revision: 2e9, output: backup.path("out.db") });
+    expect(await litectl(argv)).toMatchObject({ exitCode: 1, stderr: expect.stringContaining("already exists") });
+    await using cluster = await ManagedCluster.empty(["--unsafe-no-fsync"]);
+    await cluster.init(await cluster.allocate(), [`--snapshot=${backup.path("out.db")}`]);
+    const { header, kvs } = await cluster.connect().raw.kv.range({ key: Buffer.from("z") });
+    expect([header?.revision, kvs.length]).toEqual([2_000_000_000n, 1]);
+  });
+
+  it("needs a timeline if there are several, and raises the revision above all of them", async () => {
+    using two = await twoTimelines();
+    const argv = ["backup", "restore", two.url, `--output=${two.path("out.db")}`];
+    const { exitCode, stderr } = await litectl([...argv, "--timeline=a"]);
+    expect([exitCode, stderr]).toEqual([
+      128,
+      expect.stringContaining(`--timeline:\n  aaaaaaaaaaaaaaaa  ${span}\n  ab00`),
+    ]);
+    expect(await json(...argv, "--timeline=aa")).toMatchObject({ revision: 9, new_revision: 3e9 });
+    rmSync(two.path("out.db"));
+    const typings = [["enough):", "aa\r"]] as const;
+    const { output } = await onTerminal([program.command, ...program.args, ...argv, "--bump-revision=0"], { typings });
+    expect(output).toMatch(/Restored revision 9 .*\nThe revision was not raised/);
+    expect(await json("snapshot", "verify", two.path("out.db"))).toMatchObject({ revision: 9 });
+  });
+
+  it("prints flags that give the other members identical data, or else points to --output", async () => {
+    using own = await BackupFixture.create();
+    await writeChain(own.writer);
+    const cluster = "--initial-cluster=a=http://a:2380,b=http://b:2380";
+    const restore = (name: string, dir: string, ...flags: string[]) =>
+      run(
+        "backup",
+        "restore",
+        own.url,
+        cluster,
+        `--name=${name}`,
+        `--initial-advertise-peer-urls=http://${name}:2380`,
+        `--data-dir=${own.path(dir)}`,
+        ...flags,
+      );
+    const same = (await restore("a", "a")).trimEnd().split("\n").at(-1)?.trim() ?? "";
+    expect(same).toBe("--timeline aaaaaaaaaaaaaaaa --rev 9 --bump-revision 1999999991");
+    await own.writer.command({ $case: "leaseGrant", value: { id: 9n, ttlSeconds: 60n } }).ship();
+    await restore("b", "b", ...same.split(" "));
+    expect(await restore("b", "later")).toContain("Restore once with --output");
+    const [first, second, later] = ["a", "b", "later"].map((dir) => readOriginRecord(own.path(dir, "member")));
+    expect(second).toEqual(first);
+    expect(later).not.toEqual(first);
+  });
+
+  it("converts a snapshot of etcd", async () => {
+    using own = await BackupFixture.create({ timeline: agentTimeline(5n) });
+    await using etcd = await startRealEtcd();
+    await run("put", "from", "etcd", `--endpoints=${etcd.endpoint}`);
+    await run("snapshot", "save", own.path("etcd.db"), `--endpoints=${etcd.endpoint}`);
+    const file = { content: createReadStream(own.path("etcd.db")), fileBytes: statSync(own.path("etcd.db")).size };
+    await writeSnapshot(
+      { index: 0, term: 0, kind: "base", revision: 2, timeMs: startMs, clusterId: 5n, ...file },
+      own.writer.options,
+    );
+    expect(await own.restore()).toMatchObject({ revision: 2, timeMs: startMs, state: { keys: ["from=etcd"] } });
+    await run("backup", "restore", own.url, `--output=${own.path("out.db")}`);
+    expect(await json("snapshot", "verify", own.path("out.db"))).toMatchObject({ revision: 2e9, totalKey: 1 });
+  });
+
+  it("refuses a data directory that is not empty", async () => {
+    mkdirSync(backup.path("used/member"), { recursive: true });
+    const result = await litectl(["backup", "restore", backup.url, identity, `--data-dir=${backup.path("used")}`]);
+    expect(result).toMatchObject({ exitCode: 1, stderr: expect.stringContaining("not empty") });
+  });
+});
