@@ -6,6 +6,9 @@
 import { randomBytes } from "node:crypto";
 import { afterAll, beforeAll, describe, expect, it, vi } from "vitest";
 import { type ClientOptions, createClient, type EtcdClient, isEtcdError, type Moment } from "../../src/client/index.js";
+import { openStore } from "../../src/backup/store/open.js";
+import { openRestoredState } from "../../src/server/offline/index.js";
+import { BackupFolder, caughtUp, write } from "./backup/backup-folder.js";
 import { TestCa } from "../support/certificates.js";
 import { Cluster } from "../support/cluster.js";
 import { litecd, type Member, type Program } from "../support/member.js";
@@ -58,7 +61,7 @@ async function mutualTls(certificateAuthority: TestCa): Promise<ConnectionSetup>
 }
 
 /** Transfers leadership to the member, retrying until it is the leader. */
-async function makeLeader({ client }: UpgradeFixture, member: Member): Promise<void> {
+async function makeLeader({ client }: Pick<UpgradeFixture, "client">, member: Member): Promise<void> {
   await vi.waitFor(async () => {
     const { header, leader } = await client.maintenance.status(at(member));
     if (leader === header.memberId) return;
@@ -245,6 +248,25 @@ describe.skipIf(!hasReleasedCommits).each(nightlyOrFirst(Object.entries(released
       await vi.waitFor(() => client.cluster.add([outdated.peerUrl]), polling);
       await expectRefused(outdated, released, /incompatible with current running cluster: its version is 3\.8\.0/);
       await start(outdated);
+    });
+
+    it("stay in one cluster while the current member writes a continuous backup", { timeout: 300_000 }, async () => {
+      using folder = new BackupFolder();
+      await using cluster = await Cluster.create({ program: released, size: 2, flags });
+      const [current, old] = [cluster.member(1), cluster.member(2)];
+      current.program = litecd;
+      await Promise.all([current.start(folder.flags), start(old)]);
+      await using client = createClient({ endpoints: cluster.endpoints, timeoutMs: polling.timeout });
+      await makeLeader({ client }, current);
+      const { timeline } = await caughtUp(current);
+      const revision = await write(old, 10);
+      await caughtUp(current);
+      const store = await openStore(folder.url, { env: {} });
+      const request = { store, timeline, identities: [], signal: new AbortController().signal };
+      using restored = await openRestoredState({ ...request, target: { kind: "latest" } }, folder.root);
+      const { hash } = await client.maintenance.hashKv(at(old));
+      expect(restored.reader.hashKv(0)).toMatchObject({ revision, hash });
+      expect(restored.point.hashes).toBeGreaterThan(0);
     });
 
     it("form a cluster when a current member joins a released one", { timeout: 300_000 }, async () => {

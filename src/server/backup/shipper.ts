@@ -21,6 +21,9 @@ import type { ShipperOptions } from "./types.js";
 
 const inspectionIntervalMs = 10 * 60_000;
 const pollMs = 10;
+/** The bounds of the backlog at which a segment is shipped before the interval has passed. */
+const backlogBytesMin = 64 * 1024;
+const backlogBytesMax = 6 * 1024 * 1024;
 /** A check outlasts failures for this long, so that one throttled request does not fail it. It waits as long for pending uploads. */
 const failureWaitMs = 2000;
 
@@ -33,6 +36,8 @@ export class Shipper {
   readonly #inspections: Lane;
   readonly #cleanUps: Lane;
   #nextSegmentMs = 0;
+  /** The bytes that had been appended to the log when the last complete segment was begun. */
+  #shippedBytes = 0;
   #nextInspectionMs = 0;
   #nextCleanUpMs = 0;
   readonly #inspectionCounts = { started: 0, finished: 0 };
@@ -80,7 +85,7 @@ export class Shipper {
     const chain = this.#chain;
     const nowMs = this.#options.clock.monotonicMs();
     const isRunning = this.#phase === "running";
-    if (chain.hasUnshippedEntries && (!isRunning || nowMs >= this.#nextSegmentMs))
+    if (chain.hasUnshippedEntries && (!isRunning || nowMs >= this.#nextSegmentMs || this.#hasLargeBacklog()))
       this.#segments.start((signal) => this.#shipSegment(signal));
     if (!chain.isLeader) return;
     const { isBackingOff } = this.#snapshots;
@@ -140,6 +145,12 @@ export class Shipper {
     }
   }
 
+  /** Under heavy load, waiting for the interval could exceed the retained log. */
+  #hasLargeBacklog(): boolean {
+    const { appendedBytes, bytesMax } = this.#options.replica.backup.usage;
+    return appendedBytes - this.#shippedBytes >= Math.min(backlogBytesMax, Math.max(bytesMax / 4, backlogBytesMin));
+  }
+
   /** A state that may be corrupt must not replace older snapshots. */
   #mayBeCorrupt(): boolean {
     return this.#options.replica.state.alarms().some(({ type }) => type === "CORRUPT");
@@ -150,6 +161,7 @@ export class Shipper {
     const chain = this.#chain;
     const [after, startedMs] = [chain.tail, clock.monotonicMs()];
     if (after === undefined) return;
+    const { appendedBytes } = replica.backup.usage;
     await orAborted(replica.maintenance.commitState(), signal);
     const state = replica.state.committedState();
     const draft = await orAborted(
@@ -165,7 +177,9 @@ export class Shipper {
     signal.throwIfAborted();
     chain.advance({ index: last, term, revision: revision || after.revision, timeMs: toMs || after.timeMs });
     chain.schedule.segmentStored(last, sizeBytes);
-    if (last === state.index) this.#nextSegmentMs = startedMs + config.intervalMs;
+    if (last !== state.index) return;
+    this.#nextSegmentMs = startedMs + config.intervalMs;
+    this.#shippedBytes = appendedBytes;
   }
 
   async #shipSnapshot(signal: AbortSignal): Promise<void> {

@@ -32,6 +32,12 @@ export class BackupAccess {
     this.#options.retainedLog.backup = retention;
   }
 
+  /** How many bytes have been appended to the log since the start, and how many can be retained. */
+  get usage(): { readonly appendedBytes: number; readonly bytesMax: number } {
+    const { appendedWeight, backup } = this.#options.retainedLog;
+    return { appendedBytes: appendedWeight, bytesMax: backup?.bytesMax ?? 0 };
+  }
+
   /** Returns the index after which entries should stay in memory. */
   pinned(): number | undefined {
     const { core, retainedLog, logBytesMax } = this.#options;

@@ -52,6 +52,11 @@ export class RetainedLog {
     this.loaded = { lastIndex, excessBytes: Math.max(loadedBytes - logBytesMax, 0) };
   }
 
+  /** The total size of the entries appended since the start, as the backup's limit counts it. */
+  get appendedWeight(): number {
+    return this.appendedBytes + this.appendedEntries * entryOverheadBytes;
+  }
+
   /** A batch carries at most one compaction, so that no single write has to delete a long backlog. */
   append(batch: LogBatch, done: () => void): void {
     const { deferred, appendedBytes, appendedEntries } = this;
@@ -89,8 +94,7 @@ export class RetainedLog {
     if (backup === undefined || compaction.to <= backup.after) return false;
     // Entries that were retained before a restart still count, or each restart would raise the limit.
     const earlierBytes = compaction.to <= loaded.lastIndex ? loaded.excessBytes : 0;
-    const laterBytes =
-      this.appendedBytes - appendedBytes + (this.appendedEntries - appendedEntries) * entryOverheadBytes;
+    const laterBytes = this.appendedWeight - (appendedBytes + appendedEntries * entryOverheadBytes);
     return earlierBytes + laterBytes <= backup.bytesMax;
   }
 }

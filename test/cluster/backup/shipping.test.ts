@@ -48,6 +48,14 @@ describe("a chain", () => {
     expect(await survey(folder)).toEqual({ spans: [[1, revision + 1]], findings: [] });
   });
 
+  it("gets a segment before the interval has passed if the retained log is filling up", async () => {
+    using folder = new BackupFolder();
+    await using member = await startMember(folder, ["--backup-interval=10m", "--backup-log-bytes=1048576"]);
+    await write(member).then(() => backupState(member, true));
+    const revision = await write(member, 1, "x".repeat(300_000));
+    expect((await caughtUp(member)).safeRevision).toBe(BigInt(revision));
+  });
+
   it("has no gap when the leader dies during an outage that outlasts the normal log", async () => {
     using folder = new BackupFolder();
     const flags = [...folder.flags, ...quickTicks, "--snapshot-count=10", "--snapshot-catchup-entries=100"];
