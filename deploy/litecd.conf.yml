@@ -128,6 +128,14 @@
 #max-learners: 1  # Maximum number of learners in the cluster.
 #downgrade-check-time: 5000000000  # Interval between checks of a downgrade's progress; 0 disables them.
 
+# ---- Continuous backup (litecd extensions) ----
+#backup-url: ""  # Back up continuously to s3://BUCKET/PREFIX or file:///DIRECTORY. Set the same URL on every member. S3 credentials, region and endpoint come from the AWS_* environment variables.
+#backup-recipient: []  # Encrypt the backup for these age public keys (age1...). Without this flag, the backup is plaintext.
+#backup-interval: 2000000000  # Interval between uploads of new writes. An idle cluster uploads nothing.
+#backup-snapshot-interval: 21600000000000  # Interval between full snapshots in the backup. A shorter interval makes a restore faster.
+#backup-retention: 604800000000000  # Period within which every point remains restorable. Older objects are deleted; 0 keeps everything.
+#backup-log-bytes: 268435456  # Maximum size of the Raft log retained for the backup during an outage of the object store, in bytes. Beyond this size, the backup has a gap and resumes with a new snapshot.
+
 # ---- Unsafe, for recovery and experiments ----
 #force-new-cluster: false  # Remove all other members from the cluster and keep the data. Ignored if also set at the previous start. Refused while the other members have a quorum.
 #unsafe-no-fsync: false  # Disable fsync. A power failure can then lose acknowledged writes.

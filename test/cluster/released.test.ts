@@ -5,15 +5,15 @@
  */
 import { randomBytes } from "node:crypto";
 import { afterAll, beforeAll, describe, expect, it, vi } from "vitest";
-import { type ClientOptions, createClient, type EtcdClient, isEtcdError, type Moment } from "../../src/client/index.js";
 import { openStore } from "../../src/backup/store/open.js";
+import { type ClientOptions, createClient, type EtcdClient, isEtcdError, type Moment } from "../../src/client/index.js";
 import { openRestoredState } from "../../src/server/offline/index.js";
-import { BackupFolder, caughtUp, write } from "./backup/backup-folder.js";
 import { TestCa } from "../support/certificates.js";
 import { Cluster } from "../support/cluster.js";
 import { litecd, type Member, type Program } from "../support/member.js";
 import { isNightly } from "../support/settings.js";
 import { timeBetweenWrites } from "../support/time-between-writes.js";
+import { BackupFolder, caughtUp, write } from "./backup/backup-folder.js";
 import { buildReleasedVersion, hasReleasedCommits, releasedCommits, wholeSecondsCommit } from "./released-version.js";
 import { Load, polling, replace, shortLog, snapshotCopies, start, writePastLogRetention } from "./rolling-upgrade.js";
 

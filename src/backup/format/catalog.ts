@@ -94,7 +94,7 @@ export async function readTimeline(store: ObjectStore, id: string, options: Time
     else if (damage === undefined) segments.push(segment);
     else damaged.push(damage);
   }
-  return { ...listing, id, segments: segments.sort((a, b) => a.first - b.first), damaged, unknown };
+  return { ...listing, id, segments: segments.toSorted((a, b) => a.first - b.first), damaged, unknown };
 }
 
 function sizeDamage(object: Segment | Snapshot, foundBytes: number | undefined): Damage | undefined {

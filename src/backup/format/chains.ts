@@ -63,7 +63,7 @@ export function findConflict({ segments, snapshots }: Pick<Timeline, "segments" 
       { index: first - 1, term: previousTerm, name, from: first - 1 },
       { index: last, term, name, from: first - 1 },
     ]),
-  ].sort((a, b) => a.index - b.index || b.term - a.term);
+  ].toSorted((a, b) => a.index - b.index || b.term - a.term);
   const at = positions.findIndex(({ term }, position) => term < (positions[position - 1]?.term ?? 0));
   const [one, other] = [positions[at - 1], positions[at]];
   if (one === undefined || other === undefined) return undefined;
@@ -95,7 +95,7 @@ export function explainEnd(timeline: Timeline, end: RestorePoint): Finding | und
   const [next] = [...timeline.segments, ...timeline.damaged.map(({ object }) => object), ...timeline.snapshots]
     .filter((object) => lastIndex(object) > end.index)
     .map((object) => ({ name: object.name, from: "first" in object ? object.first : object.index + 1 }))
-    .sort((a, b) => a.from - b.from);
+    .toSorted((a, b) => a.from - b.from);
   if (next === undefined) return undefined;
   const lost = lostSnapshots(timeline, end.index);
   const missing = `the object with log entries ${end.index + 1} to ${next.from - 1} is missing, before ${next.name}`;
