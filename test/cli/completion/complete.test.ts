@@ -287,6 +287,7 @@ const free = new Set([
   "proposal",
   "revision",
   "ttl",
+  "url",
   "user name or user:password",
   "value",
 ]);
@@ -305,6 +306,7 @@ describe("argument and flag kinds", () => {
     expect(valueKind("get", "cert", false)).toEqual({ kind: "files" });
     expect(valueKind("get", "dest-cacert", false)).toEqual({ kind: "files" });
     expect(valueKind("get", "data-dir", false)).toEqual({ kind: "directories" });
+    expect(valueKind("backup restore", "identity", false)).toEqual({ kind: "files" });
     expect(valueKind("get", "rev", false)).toEqual({ kind: "nothing" });
   });
 });
