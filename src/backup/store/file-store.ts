@@ -120,7 +120,7 @@ export class FileStore implements ObjectStore {
   async #readNames(folder: string, after: string, signal: AbortSignal): Promise<Iterable<readonly string[]>> {
     const path = join(this.#root, folder);
     const read = (): Promise<Iterable<readonly string[]> | undefined> =>
-      unlessMissing(this.#directories.read(path, after));
+      unlessMissing(this.#onVolume(this.#directories.read(path, after)));
     return (await this.#retries("list", folder, signal).run(() => this.#gate.run(signal, read))) ?? [];
   }
 
@@ -138,7 +138,7 @@ export class FileStore implements ObjectStore {
     const gate = this.#gate;
     const file = await gate.run(
       signal,
-      () => open(join(this.#root, name), "r"),
+      () => this.#onVolume(open(join(this.#root, name), "r")),
       (late) => late.close(),
     );
     try {
@@ -202,6 +202,16 @@ export class FileStore implements ObjectStore {
     }
     this.#device = (await stat(this.#root)).dev;
     return await open(temporary, "wx", 0o600);
+  }
+
+  /** Once this store has written to a volume, a path counts as missing only while that volume is mounted. */
+  async #onVolume<T>(call: Promise<T>): Promise<T> {
+    try {
+      return await call;
+    } catch (error) {
+      if (errorCode(error) === "ENOENT" && this.#device !== undefined) await this.#assertMounted();
+      throw error;
+    }
   }
 
   /** An unmounted volume leaves a missing path or an empty mount point. A backup there would fill the local disk and protect nothing. */

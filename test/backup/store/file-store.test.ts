@@ -92,6 +92,9 @@ describe("a store in a directory", () => {
     rmSync(root, { recursive: true });
     disk.device++;
     await expect(store.put("a/2", data, signal)).rejects.toThrow("is no longer mounted");
+    // Nor do its objects count as deleted.
+    await expect(collect(store.list("a/", { signal }))).rejects.toThrow("is no longer mounted");
+    await expect(collect(store.get("a/1", signal))).rejects.toThrow("is no longer mounted");
     // A network volume may return with another device number.
     mkdirSync(join(root, "a"), { recursive: true });
     await store.put("b/2", data, signal);
