@@ -18,6 +18,8 @@ export interface Plan {
    * checkpoint, it can also end before a revision is reached.
    */
   readonly segments: readonly Segment[];
+  /** The earliest time mark in the rest of the chain, or Infinity. */
+  readonly laterFromMs: number;
 }
 
 /** Clocks of successive leaders may differ by this much. A larger step back makes a time ambiguous. */
@@ -44,11 +46,15 @@ export function planRestore(whole: Timeline, target: Target): Plan {
   const chain = snapshot && followChain(timeline, snapshot);
   const obstacle = chain && (conflict?.message ?? findObstacle(timeline, chain, target));
   const segments = chain && segmentsFor(timeline, chain, target, obstacle !== undefined);
-  if (snapshot !== undefined && segments !== undefined) return { snapshot, segments };
+  if (chain !== undefined && segments !== undefined) {
+    const later = chain.segments.slice(segments.length);
+    const laterFromMs = later.reduce((earliest, { fromMs }) => Math.min(earliest, fromMs || earliest), Infinity);
+    return { snapshot: chain.snapshot, segments, laterFromMs };
+  }
   const exact = timeline.snapshots.findLast(
     ({ revision }) => target.kind === "revision" && revision === target.revision,
   );
-  if (exact !== undefined) return { snapshot: exact, segments: [] };
+  if (exact !== undefined) return { snapshot: exact, segments: [], laterFromMs: Infinity };
   if (chain === undefined) throw new BackupRefused(conflict?.message ?? noSnapshotReason(timeline, target));
   const reason = obstacle ?? "the backup has nothing later";
   throw new BackupRefused(`cannot restore ${describeTarget(target)}: ${reason}`, toPoint(chain.end));

@@ -43,7 +43,10 @@ export async function findTimeStop(
     const afterIndex = segments[at - 1]?.last ?? snapshot.index;
     const events = entries.flatMap((entry) => (entry.index > afterIndex ? (toEvent(entry) ?? []) : []));
     const late = events.findIndex((event) => event.kind === "mark" && event.timeMs > target.toMs);
-    if (late >= 0) assertClockStayed(events.slice(late), plan, target);
+    if (late >= 0) {
+      assertClockStayed(events.slice(late), plan, target);
+      if (wasClockAhead(events.slice(late), plan)) search.suspectLaterWrites();
+    }
     for (const event of (late < 0 ? events : events.slice(0, late + 1)).toReversed()) {
       if (event.kind === "mark" && event.timeMs <= target.toMs) return () => search.result();
       search.add(event);
@@ -78,6 +81,10 @@ class BackwardSearch {
     this.#endsAtMark = kind === "mark";
   }
 
+  suspectLaterWrites(): void {
+    this.#omitsUndatedWrites = true;
+  }
+
   result(): TimeStop {
     return { index: this.#index, omitsUndatedWrites: this.#omitsUndatedWrites };
   }
@@ -86,6 +93,12 @@ class BackwardSearch {
 function assertClockStayed(later: readonly TimeEvent[], { snapshot, segments }: Plan, target: TimeTarget): void {
   if (!later.some((event) => event.kind === "mark" && event.timeMs < target.toMs - clockDriftMsMax)) return;
   throw ambiguousTime(target, (segments.slice(0, -1).findLast(({ revision }) => revision !== 0) ?? snapshot).revision);
+}
+
+/** Whether the clock was later set back to before the first of these marks. Its writes may then have been made before the target. */
+function wasClockAhead(later: readonly TimeEvent[], { laterFromMs }: Plan): boolean {
+  const [firstMs = 0, ...rest] = later.flatMap((event) => (event.kind === "mark" ? event.timeMs : []));
+  return [...rest, laterFromMs].some((timeMs) => timeMs < firstMs - clockDriftMsMax);
 }
 
 const writes: ReadonlySet<string> = new Set(["put", "deleteRange", "txn", "leaseRevoke"]);

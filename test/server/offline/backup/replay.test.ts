@@ -165,6 +165,22 @@ describe("a restore to a time", () => {
     }
   });
 
+  it.each([false, true])(
+    "warns if it stops at a clock that was ahead (corrected in a later segment: %s)",
+    async (isLater) => {
+      using backup = await BackupFixture.create();
+      const { writer } = backup;
+      await writer.newLeader().mark(0).snapshot("base");
+      writer.mark(1000).put("a").mark(900_000).put("b");
+      if (isLater) await writer.ship();
+      await writer.mark(20_000).put("c").ship();
+      expect(writer.state.reader.revisionAt(startMs / 1000 + 10, 0)).toMatchObject({ revision: 2, isDoubtful: true });
+      const warnings = [expect.stringContaining("no reliable time")];
+      expect(await backup.restore(atMs(10_000))).toMatchObject({ revision: 2, warnings });
+      expect(await backup.restore(atMs(500))).toMatchObject({ revision: 1, warnings: [] });
+    },
+  );
+
   it("refuses a time that the clock passed twice within one segment", async () => {
     using backup = await BackupFixture.create();
     await backup.writer.newLeader().mark(0).snapshot("base");
