@@ -105,16 +105,18 @@ function sizeDamage(object: Segment | Snapshot, foundBytes: number | undefined):
   return { name, message: `${name} ${problem}`, object };
 }
 
-/** Returns the timeline without an object that turned out to be damaged. For a snapshot, `name` may also be that of its manifest. */
-export function withDamage(timeline: Timeline, name: string, message: string): Timeline {
-  const object =
-    timeline.segments.find((segment) => segment.name === name) ??
-    timeline.snapshots.find((snapshot) => snapshot.name === name || snapshot.manifestName === name);
-  if (object === undefined) return timeline;
-  return {
-    ...timeline,
-    snapshots: timeline.snapshots.filter((snapshot) => snapshot !== object),
-    segments: timeline.segments.filter((segment) => segment !== object),
-    damaged: [...timeline.damaged, { name, message, object }],
+/**
+ * Returns the timeline without the objects that turned out to be damaged. `messages` is keyed by an object's name, or by the name of a
+ * snapshot's manifest.
+ */
+export function withDamage(timeline: Timeline, messages: ReadonlyMap<string, string>): Timeline {
+  const damaged = [...timeline.damaged];
+  const isSound = (object: Segment | Snapshot): boolean => {
+    const name = "manifestName" in object && messages.has(object.manifestName) ? object.manifestName : object.name;
+    const message = messages.get(name);
+    if (message !== undefined) damaged.push({ name, message, object });
+    return message === undefined;
   };
+  const [snapshots, segments] = [timeline.snapshots.filter(isSound), timeline.segments.filter(isSound)];
+  return { ...timeline, snapshots, segments, damaged };
 }

@@ -47,7 +47,9 @@ describe("planRestore", () => {
     const long = segment(11, 30);
     const timeline = await timelineOf(snapshot(10), segment(11, 15), long, segment(14, 22), segment(23, 35));
     expect(plan(timeline, latest)).toBe("10 11-30 23-35");
-    expect(plan(withDamage(timeline, long[0]?.name ?? "", "damaged"), latest)).toBe("10 11-15 14-22 23-35");
+    expect(plan(withDamage(timeline, new Map([[long[0]?.name ?? "", "damaged"]])), latest)).toBe(
+      "10 11-15 14-22 23-35",
+    );
   });
 
   it("restores up to a missing segment, and not beyond it", async () => {

@@ -22,19 +22,19 @@ import type { BackupRequest, ReachedPoint } from "./types.js";
 export async function rebuildState(dir: string, request: BackupRequest, listed?: Timeline): Promise<ReachedPoint> {
   const { store, timeline: id, target, signal } = request;
   const rebuild = new Rebuild(dir, request);
-  const found: DamagedObject[] = [];
+  const found = new Map<string, string>();
   const fromIndex = (listing: SnapshotListing): number => startingSnapshot(listing, target)?.index ?? 0;
   request.onProgress?.({ step: "list" });
   let listing = listed ?? (await readTimeline(store, id, { fromIndex, signal }));
   for (let isFirst = true; ; isFirst = false) {
-    const timeline = found.reduce((rest, { object, message }) => withDamage(rest, object, message), listing);
+    const timeline = withDamage(listing, found);
     let plan: Plan | undefined;
     try {
       plan = planRestore(timeline, target);
       return await rebuild.run(timeline, plan);
     } catch (error) {
       if (error instanceof DamagedObject) {
-        found.push(error);
+        found.set(error.object, error.message);
         request.onDamage?.(error);
       } else if (plan !== undefined || !isFirst) throw error;
     }

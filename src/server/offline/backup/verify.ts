@@ -97,15 +97,13 @@ async function checkObjects(request: BackupRequest, objects: readonly (Segment |
  * to finish, so a second listing must confirm the findings.
  */
 async function survey(request: BackupRequest, listed: Timeline, damaged: ReadonlyMap<string, string>): Promise<Survey> {
-  const withoutDamaged = (timeline: Timeline): Timeline =>
-    [...damaged].reduce((rest, [name, message]) => withDamage(rest, name, message), timeline);
-  const first = withoutDamaged(listed);
+  const first = withDamage(listed, damaged);
   const suspected = surveyTimeline(first);
   if (suspected.findings.length === 0 && damaged.size === 0) return suspected;
-  const second = withoutDamaged(await readTimeline(request.store, listed.id, request));
+  const second = withDamage(await readTimeline(request.store, listed.id, request), damaged);
   // Retention deletes nothing after the oldest snapshot. Without this, the loss of the newest object would look like an earlier end.
   const oldest = second.snapshots[0]?.index ?? -1;
-  const isLost = ({ object }: Damage): boolean =>
-    lastIndex(object) > oldest && !second.damaged.some((damage) => damage.object.name === object.name);
+  const confirmed = new Set(second.damaged.map(({ object }) => object.name));
+  const isLost = ({ object }: Damage): boolean => lastIndex(object) > oldest && !confirmed.has(object.name);
   return surveyTimeline({ ...second, damaged: [...second.damaged, ...first.damaged.filter(isLost)] });
 }
