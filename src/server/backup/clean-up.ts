@@ -1,23 +1,30 @@
 /** Deletes expired objects and abandoned uploads. A failure is reported, but does not count as a failure of the backup. */
 import type { Timeline } from "../../backup/format/catalog.js";
-import { describePoint } from "../../backup/format/errors.js";
-import { snapshotFolder } from "../../backup/format/names.js";
+import { DamagedObject, describePoint } from "../../backup/format/errors.js";
+import { type Snapshot, snapshotFolder } from "../../backup/format/names.js";
 import { deleteBefore, oldestNeeded } from "../../backup/format/retention.js";
+import { checkSnapshot, readManifest } from "../../backup/format/snapshot.js";
 import { StoreError } from "../../backup/store/types.js";
 import type { ShipperOptions } from "./types.js";
 
 /** An unfinished upload of this age belongs to a leader that failed, unless this member is uploading. */
 const abandonedUploadMs = 3_600_000;
 
-export async function cleanUp(
-  { config, store, clock, logger, progress }: ShipperOptions,
-  listing: Timeline,
-  { isUploading, signal }: { readonly isUploading: () => boolean; readonly signal: AbortSignal },
-): Promise<void> {
+interface CleanUpRun {
+  readonly isUploading: () => boolean;
+  /** The names of the snapshots that earlier runs found damaged. This run adds to them. */
+  readonly damaged: Set<string>;
+  readonly signal: AbortSignal;
+}
+
+export async function cleanUp(options: ShipperOptions, listing: Timeline, run: CleanUpRun): Promise<void> {
+  const { config, store, clock, logger, progress } = options;
+  const { isUploading, signal } = run;
   const { retentionMs } = config;
   const needed = retentionMs === 0 ? undefined : oldestNeeded(listing, { nowMs: clock.wallMs(), retentionMs });
   try {
-    const objects = needed ? await deleteBefore(needed, { store, timeline: listing.id, listing, signal }) : 0;
+    const mayDelete = needed && (needed === listing.snapshots[0] || (await isIntact(options, needed, run)));
+    const objects = mayDelete ? await deleteBefore(needed, { store, timeline: listing.id, listing, signal }) : 0;
     if (needed && objects > 0)
       logger.info("deleted expired backup objects", { objects, before: describePoint(needed) });
     if (!isUploading())
@@ -25,5 +32,23 @@ export async function cleanUp(
   } catch (error) {
     if (!(error instanceof StoreError)) throw error;
     progress.report({ message: `cannot delete old objects: ${error.message}`, resolved: true });
+  }
+}
+
+/** Downloads a snapshot to check it. If it is damaged, the points that follow it can only be restored from an older one. */
+async function isIntact(
+  { store, progress }: ShipperOptions,
+  snapshot: Snapshot,
+  { damaged, signal }: CleanUpRun,
+): Promise<boolean> {
+  if (damaged.has(snapshot.name)) return false;
+  try {
+    await checkSnapshot(snapshot, { store, signal, manifest: await readManifest(snapshot, { store, signal }) });
+    return true;
+  } catch (error) {
+    if (!(error instanceof DamagedObject)) throw error;
+    damaged.add(snapshot.name);
+    progress.report({ message: `${error.message}; older objects are retained in its place`, resolved: true });
+    return false;
   }
 }

@@ -53,11 +53,7 @@ export class Inspector {
     await replica.linearizableRead({ signal });
     let timeline = replica.state.backupTimeline();
     // A forced cluster has a new origin. A restored cluster has no timeline, unless an earlier release restored it.
-    if (
-      timeline === undefined ||
-      timeline.id === this.#rejectedTimeline ||
-      (origin ?? timeline.origin) !== timeline.origin
-    ) {
+    if (timeline === undefined || timeline.id === this.#rejectedTimeline || !isSameOrigin(origin, timeline.origin)) {
       timeline = { id: newTimelineId(), origin: origin ?? "" };
       await replica.proposeAsLeader(timelineCommand(timeline), { signal });
       logger.info("started a backup timeline", { url: store.url, timeline: timeline.id });
@@ -108,20 +104,24 @@ export class Inspector {
   }
 
   /** Schedules the next snapshot. It is due at once if the newest one was lost, or was written with other settings. */
-  async #reviewSnapshots({ damaged }: Timeline, { snapshot, segments }: Chain, signal: AbortSignal): Promise<void> {
+  async #reviewSnapshots({ snapshots, damaged }: Timeline, found: Chain, signal: AbortSignal): Promise<void> {
     const { store, progress } = this.#options;
     const chain = this.#chain;
     const { schedule } = chain;
     const { newest } = schedule;
-    if (newest?.name === snapshot.name) return;
+    // If the clock was set back, a replacement sorts before the damaged snapshot with the same index.
+    const known = snapshots.find(({ name, index }) => name === newest?.name && index === found.snapshot.index);
+    const snapshot = known ?? found.snapshot;
+    // A listing does not reveal a truncated manifest.
     const manifest = await readManifest(snapshot, { store, signal }).catch((error: unknown) => {
       if (error instanceof DamagedObject) return error;
       throw error;
     });
     if (schedule.newest !== newest) return;
+    if (known !== undefined && !(manifest instanceof DamagedObject)) return;
     schedule.restart(
       snapshot,
-      segments.reduce((sum, { sizeBytes }) => sum + sizeBytes, 0),
+      found.segments.reduce((sum, { sizeBytes }) => sum + sizeBytes, 0),
     );
     progress.snapshotTimeMs = snapshot.timeMs;
     const loss =
@@ -155,4 +155,9 @@ export class Inspector {
     chain.setSafe(end);
     chain.needsBase = true;
   }
+}
+
+/** A member that joined with an earlier release does not know the origin, and records it as "". */
+function isSameOrigin(own: string | undefined, recorded: string): boolean {
+  return own === undefined || own === recorded || (own === "empty" && recorded === "");
 }

@@ -41,6 +41,7 @@ export class Shipper {
   #nextInspectionMs = 0;
   #nextCleanUpMs = 0;
   readonly #inspectionCounts = { started: 0, finished: 0 };
+  readonly #damagedSnapshots = new Set<string>();
   #phase: "running" | "finishing" | "ended" = "running";
 
   constructor(options: ShipperOptions) {
@@ -200,7 +201,7 @@ export class Shipper {
     counts.finished = number;
     if (listing === undefined || this.#chain.needsBase || clock.monotonicMs() < this.#nextCleanUpMs) return;
     this.#nextCleanUpMs = clock.monotonicMs() + inspectionIntervalMs / 2;
-    const isUploading = (): boolean => this.#snapshots.isRunning;
-    this.#cleanUps.start((cancelled) => cleanUp(this.#options, listing, { isUploading, signal: cancelled }));
+    const run = { isUploading: () => this.#snapshots.isRunning, damaged: this.#damagedSnapshots };
+    this.#cleanUps.start((cancelled) => cleanUp(this.#options, listing, { ...run, signal: cancelled }));
   }
 }

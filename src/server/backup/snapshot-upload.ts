@@ -18,6 +18,8 @@ export async function uploadSnapshot(options: ShipperOptions, chain: OpenChain, 
   try {
     signal.throwIfAborted();
     const { index, term, revision } = stream;
+    // This member was deposed. The next leader would take an object of its own term for the work of a copy of the cluster.
+    if (term > chain.term) return chain.abandon();
     const timeMs = Math.max(Math.floor(clock.wallMs()), replica.state.committedState().timeMs);
     if (kind === "base") chain.advance({ index, term, revision, timeMs });
     // A snapshot beyond the end of the segments would hide from the next leader that entries are unshipped.

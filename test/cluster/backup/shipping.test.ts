@@ -162,6 +162,19 @@ describe("a check of the store", () => {
     expect((await backupState(member, true)).problems).toMatchObject([{ message: expect.stringContaining(name) }]);
   });
 
+  it("reports a truncated manifest, and the leader stores another snapshot", async () => {
+    using folder = new BackupFolder();
+    await using member = await startMember(folder);
+    const name = folder.names().find((each) => each.endsWith(".json"))!;
+    truncateSync(join(folder.path, name), 10);
+    expect((await backupState(member, true)).problems).toMatchObject([{ message: expect.stringContaining(name) }]);
+    await vi.waitFor(
+      async () => expect((await backupState(member, true)).problems).toMatchObject([{ resolved: true }]),
+      polling,
+    );
+    expect((await folder.onlyTimeline()).snapshots).toHaveLength(2);
+  });
+
   it("reports a member without --backup-url", async () => {
     using folder = new BackupFolder();
     await using cluster = await Cluster.create({ program: residentLitecd, size: 2, flags: quickTicks });

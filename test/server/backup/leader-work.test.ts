@@ -1,0 +1,79 @@
+/** The leader's backup work in situations that are hard to reach with real members. The store is real, and the replica is a stub. */
+import { existsSync } from "node:fs";
+import { expect, it, vi } from "vitest";
+import { readTimeline } from "../../../src/backup/format/catalog.js";
+import { silentLogger } from "../../../src/runtime/logger.js";
+import { cleanUp } from "../../../src/server/backup/clean-up.js";
+import { Inspector } from "../../../src/server/backup/inspector.js";
+import { OpenChain } from "../../../src/server/backup/open-chain.js";
+import { Progress } from "../../../src/server/backup/progress.js";
+import { uploadSnapshot } from "../../../src/server/backup/snapshot-upload.js";
+import type { ShipperOptions } from "../../../src/server/backup/types.js";
+import { startMs } from "../../support/backup-writer.js";
+import { BackupFixture, writeChain } from "../offline/backup/backup-fixture.js";
+
+/** A leader in term 2. */
+function setUp(backup: BackupFixture, replica: object = {}) {
+  const { store, timeline, signal } = backup.writer.options;
+  const clock = { wallMs: () => startMs + 60_000, monotonicMs: () => 0 } as ShipperOptions["clock"];
+  const options = {
+    config: { recipients: [], retentionMs: 1, snapshotIntervalMs: 1000 },
+    replica: { status: () => ({ role: "leader", term: 2, appliedIndex: 9, clusterId: 1n }), ...replica },
+    origin: "empty",
+    store,
+    progress: new Progress(clock, silentLogger),
+    observer: { uploaded: vi.fn(), failed: vi.fn(), gap: vi.fn() },
+    clock,
+    logger: silentLogger,
+    retainFrom: vi.fn(),
+  } as unknown as ShipperOptions;
+  const list = () => readTimeline(store, timeline, { signal });
+  return { options, chain: new OpenChain(options, vi.fn()), timeline, signal, list };
+}
+
+it.each(["name", "manifestName"] as const)("keeps older objects if the oldest needed %s is damaged", async (part) => {
+  using backup = await BackupFixture.create();
+  const { base, periodic } = await writeChain(backup.writer);
+  await backup.writer.snapshot("periodic");
+  const { options, signal, list } = setUp(backup);
+  const listed = await list();
+  const snapshots = listed.snapshots.map((snapshot, at) => ({ ...snapshot, storedMs: at * 1000 }));
+  const run = (damaged: Set<string>) =>
+    cleanUp(options, { ...listed, snapshots }, { isUploading: () => false, damaged, signal });
+  const damaged = new Set<string>();
+  {
+    using _ = backup.damage(periodic[part], "flipped");
+    await run(damaged);
+    expect(await list()).toMatchObject({ snapshots: { length: 3 }, segments: { length: 4 } });
+    expect(options.progress.problems()).toMatchObject([{ message: expect.stringContaining(periodic[part]) }]);
+  }
+  // The snapshot is not downloaded again by the same leader.
+  await run(damaged);
+  expect(existsSync(backup.path("store", base.name))).toBe(true);
+  await run(new Set());
+  expect(existsSync(backup.path("store", base.name))).toBe(false);
+});
+
+it("stores no snapshot with entries of a later term, which the next leader would take for another history", async () => {
+  using backup = await BackupFixture.create();
+  const stream = { index: 9, term: 3, revision: 5, sizeBytes: 1, read: vi.fn(), close: vi.fn() };
+  const { options, chain, timeline, signal, list } = setUp(backup, {
+    maintenance: { openSnapshot: async () => stream },
+    state: { committedState: () => ({ timeMs: 0 }) },
+  });
+  Object.assign(chain, { timeline, needsBase: true });
+  await uploadSnapshot(options, chain, signal);
+  expect(await list()).toMatchObject({ snapshots: [], unfinished: [] });
+  expect(stream.close).toHaveBeenCalled();
+});
+
+it("continues a timeline that a member without a recorded origin started, if the cluster began empty", async () => {
+  using backup = await BackupFixture.create();
+  const { options, chain, timeline, signal } = setUp(backup, {
+    linearizableRead: vi.fn(),
+    proposeAsLeader: vi.fn(),
+    state: { backupTimeline: () => ({ id: backup.writer.options.timeline, origin: "" }), appliedIndex: () => 9 },
+  });
+  await new Inspector(options, chain).inspect(signal);
+  expect(chain.timeline).toBe(timeline);
+});
