@@ -238,6 +238,8 @@ describe("a new timeline", () => {
     await write(member, 20);
     const state = await caughtUp(member);
     expect(state.timeline).not.toBe(timeline);
+    // Only a rollback is recognized by the contents of the store, which is reported.
+    expect(state.problems).toHaveLength(how.includes("rolled back") ? 1 : 0);
     expect(folder.names().filter((name) => name.includes(timeline))).toEqual(before);
     await member.end("SIGTERM");
     await member.start();
