@@ -170,6 +170,14 @@ it.skipIf(!hasS3Server())(
     await loseLeader("SIGKILL");
     await load.more(100);
     expect(await safeRevision()).toBeLessThanOrEqual(compacted + 20);
+    // The store is still retrying. That is no recovery.
+    await vi.waitFor(
+      async () => {
+        const { lastError, failing } = (await patient.raw.backup!.backupStatus({})).state!;
+        expect([lastError === "", failing]).toEqual([false, true]);
+      },
+      { timeout: 10_000 },
+    );
     proxy.endOutage();
     await untilSafe();
     const sampled = load.acknowledged.filter(({ revision }) => revision > compacted);

@@ -45,7 +45,11 @@ export function findBackupFaults(
   const faults: BackupFault[] = [];
   if (state.safeIndex === 0n) {
     const reason = state.uploadingSnapshot ? "; a snapshot is being uploaded" : "";
-    faults.push({ kind: "empty", message: `nothing can be restored from the backup yet${reason}` });
+    // A leader that cannot read the store does not know what the store holds.
+    const message = state.failing
+      ? "the leader cannot confirm that anything can be restored"
+      : `nothing can be restored from the backup yet${reason}`;
+    faults.push({ kind: "empty", message });
   } else if (state.lagMs > lagMsMax) {
     const message = `the backup is ${formatSpan(Number(state.lagMs))} behind, more than the limit of ${formatSpan(lagMsMax)}`;
     faults.push({ kind: "behind", message });

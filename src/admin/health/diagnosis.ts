@@ -90,7 +90,7 @@ function findSafeWrite(
 ): SafeWrite | undefined {
   if (revision === 0n) return undefined;
   const time = toTimestamp(safeTimeMs);
-  const age = time === null ? "" : `, written ${formatAge(safeTimeMs, nowMs)}`;
+  const age = time === null ? "" : `, as of ${formatAge(safeTimeMs, nowMs)}`;
   const sentence = `The newest write in the backup is revision ${revision}${age}; the lag is ${formatSpan(Number(lagMs))}.`;
   return { revision, time, lagMs, sentence };
 }

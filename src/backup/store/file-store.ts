@@ -204,12 +204,12 @@ export class FileStore implements ObjectStore {
     return await open(temporary, "wx", 0o600);
   }
 
-  /** Once this store has written to a volume, a path counts as missing only while that volume is mounted. */
+  /** A path counts as missing only while its volume is mounted. */
   async #onVolume<T>(call: Promise<T>): Promise<T> {
     try {
       return await call;
     } catch (error) {
-      if (errorCode(error) === "ENOENT" && this.#device !== undefined) await this.#assertMounted();
+      if (errorCode(error) === "ENOENT") await this.#assertMounted();
       throw error;
     }
   }

@@ -28,12 +28,18 @@ export interface HttpResponse {
 /** Idle connections are closed before a load balancer or NAT gateway is likely to drop them silently. */
 const idleMs = 15_000;
 const continueWaitMs = 1000;
+const uploadFactorMax = 8;
 
 export class HttpConnections {
   readonly #agent: http.Agent;
   readonly #send: typeof http.request;
   readonly #ca: { readonly ca?: string };
   readonly #stallMs: number;
+  /**
+   * Multiplies the timeout of large uploads. Socket buffers hide the progress of several megabytes, so a slow link looks like a stall. The
+   * factor doubles after each such timeout, and is reset by an upload that did not need it.
+   */
+  #uploadFactor = 1;
 
   constructor(url: URL, ca: string | undefined, stallMs: number) {
     const { Agent, request } = url.protocol === "https:" ? https : http;
@@ -55,13 +61,19 @@ export class HttpConnections {
       ...this.#ca,
     };
     const request = this.#send(url, options);
-    const watchdog = new Watchdog(url.host, this.#stallMs, signal, () => request.destroy());
+    const [isLarge, startedMs] = [blocks.length > 1, performance.now()];
+    const stallMs = this.#stallMs * (isLarge ? this.#uploadFactor : 1);
+    const watchdog = new Watchdog(url.host, stallMs, signal, () => request.destroy());
     const responded = new Promise<http.IncomingMessage>((resolve, reject) => {
       request.on("response", (message) => resolve(message.on("error", () => {})));
       request.on("error", reject);
     });
     const stopSending = sendBody(request, blocks, watchdog);
-    const message = await watchdog.wait(responded).finally(stopSending);
+    const message = await watchdog.wait(responded).finally(() => {
+      stopSending();
+      if (isLarge && watchdog.hasStalled) this.#uploadFactor = Math.min(2 * this.#uploadFactor, uploadFactorMax);
+    });
+    if (isLarge && performance.now() - startedMs < this.#stallMs) this.#uploadFactor = 1;
     const body = async function* (): AsyncIterable<Uint8Array> {
       const chunks: AsyncIterator<Uint8Array> = message[Symbol.asyncIterator]();
       let isComplete = false;
@@ -121,6 +133,7 @@ function sendBody(request: http.ClientRequest, blocks: readonly Uint8Array[], wa
 
 /** Ends a wait on an abort, a stall or a network error. No timer runs between waits, so a slow consumer is not a stall. */
 class Watchdog {
+  hasStalled = false;
   readonly #host: string;
   readonly #stallMs: number;
   readonly #signal: AbortSignal;
@@ -143,6 +156,7 @@ class Watchdog {
     try {
       return await new Promise<T>((resolve, reject) => {
         this.#timer = setTimeout(() => {
+          this.hasStalled = true;
           reject(new AttemptError("unavailable", `${this.#host} did not respond within ${this.#stallMs / 1000} s`));
         }, this.#stallMs);
         unsubscribe = onAbort(this.#signal, () => reject(this.#signal.reason));

@@ -77,6 +77,7 @@ function fileSteps(path: string): readonly string[] {
   return [
     "Next, create a cluster from the file, and add the other members with 'litecd join':",
     `  litecd init --snapshot ${shellQuote(path)}`,
+    "Add your usual flags, including those of the backup, and --ca-keys so that client certificates keep working.",
     "With --initial-cluster instead, run 'litectl snapshot restore' with this file on each member.",
   ];
 }

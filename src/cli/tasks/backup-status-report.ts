@@ -53,9 +53,10 @@ function detailRows(state: BackupState, nowMs: number): readonly Row[] {
     return timestamp === null ? undefined : `${timestamp} (${formatAge(timeMs, nowMs)})`;
   };
   const { safeIndex, safeRevision, lastError } = state;
+  const absent = state.failing ? "unknown" : "none";
   const safe = [safeRevision === 0n ? undefined : `revision ${safeRevision}`, formatTime(state.safeTimeMs)];
   const snapshot = [
-    formatTime(state.snapshotTimeMs) ?? "none",
+    formatTime(state.snapshotTimeMs) ?? absent,
     state.uploadingSnapshot ? "uploading one now" : undefined,
   ];
   const error = [formatTime(state.lastErrorTimeMs), state.failing ? undefined : "recovered"];
@@ -63,7 +64,7 @@ function detailRows(state: BackupState, nowMs: number): readonly Row[] {
     ["URL", state.url],
     ["Timeline", state.timeline || "none yet"],
     ["Encryption", state.encrypted ? "age" : "none"],
-    ["Newest safe write", safeIndex === 0n ? "none" : joinKnown(safe) || "unknown"],
+    ["Newest safe write", safeIndex === 0n ? absent : joinKnown(safe) || "unknown"],
     ["Cluster revision", String(state.revision)],
     ["Lag", formatSpan(Number(state.lagMs))],
     ["Last snapshot", joinKnown(snapshot)],

@@ -43,7 +43,11 @@ export async function verifyBackup(
       // A failure of this machine, such as a full disk, must not look like a damaged backup.
       throw error instanceof Failure ? new Failure(ExitCode.BadConnection, error.message, { cause: error }) : error;
     });
-    const findings = [...result.findings, ...checkAge(result.spans, startedMs, ageNsMax)];
+    const findings = [
+      ...result.findings,
+      ...explainUnchecked(result, checksAll),
+      ...checkAge(result.spans, startedMs, ageNsMax),
+    ];
     const isSound = findings.every(({ severity }) => severity !== "error");
     return { report: toReport(choice, { ...result, findings }), isSound };
   });
@@ -55,6 +59,12 @@ async function newestTimeline(store: ObjectStore): Promise<Choice> {
   if (ids.length === 1) return { id: ids[0] as string, among: 1 };
   const ends = await mapConcurrently(ids, (id) => readTimelineEnd(store, id));
   return { id: ends.reduce((newest, end) => (end.timeMs > newest.timeMs ? end : newest)).id, among: ids.length };
+}
+
+/** Without an error, an object can only have gone unchecked because it was deleted during the run and is no longer needed. */
+function explainUnchecked({ findings, objects, checked }: Verification, checksAll: boolean): readonly Finding[] {
+  if (!checksAll || checked === objects || findings.some(({ severity }) => severity === "error")) return [];
+  return [{ severity: "warning", message: `${formatCount(objects - checked, "object")} expired during the check` }];
 }
 
 function checkAge(spans: readonly Span[], nowMs: number, ageNsMax: bigint): readonly Finding[] {

@@ -187,6 +187,7 @@ export class ContinuousBackup {
       timeMs: Number(safeTimeMs),
     };
     progress.snapshotTimeMs = Number(state.snapshotTimeMs);
+    progress.adoptLag(Number(state.lagMs));
     this.#retainFrom(progress.safe.index);
   }
 
@@ -210,7 +211,7 @@ export class ContinuousBackup {
       uploadingSnapshot: this.#shipper?.isUploadingSnapshot ?? false,
       lastError: lastError?.message ?? "",
       lastErrorTimeMs: BigInt(Math.floor(lastError?.timeMs ?? 0)),
-      failing: this.#shipper?.isFailing ?? false,
+      failing: this.#shipper !== undefined && (this.#shipper.isFailing || this.#shipper.isRetrying),
       problems: [...progress.problems(), ...unchecked],
     });
   }

@@ -19,6 +19,7 @@ export class Lane {
   #running: { readonly ended: Promise<void>; readonly controller: AbortController } | undefined;
   #backoffMs = backoffMsMin;
   #retryAtMs = 0;
+  #startedMs = 0;
 
   constructor(options: LaneOptions) {
     this.#options = options;
@@ -28,6 +29,11 @@ export class Lane {
     return this.#running !== undefined;
   }
 
+  /** Whether the running work began before this monotonic time. */
+  isRunningSince(monotonicMs: number): boolean {
+    return this.isRunning && this.#startedMs <= monotonicMs;
+  }
+
   get isBackingOff(): boolean {
     return this.#options.clock.monotonicMs() < this.#retryAtMs;
   }
@@ -35,6 +41,7 @@ export class Lane {
   /** Starts the work, unless other work is running or the lane is backing off. */
   start(work: (signal: AbortSignal) => Promise<void>): void {
     if (this.isRunning || this.isBackingOff) return;
+    this.#startedMs = this.#options.clock.monotonicMs();
     const controller = new AbortController();
     const ended = Promise.resolve().then(() => this.#run(work, controller.signal));
     this.#running = { ended, controller };

@@ -26,7 +26,7 @@ export class Progress {
   safe: SafePoint | undefined;
   /** When the newest complete snapshot was taken, or 0. */
   snapshotTimeMs = 0;
-  lastError: { readonly message: string; readonly timeMs: number } | undefined;
+  lastError: { readonly message: string; readonly timeMs: number; readonly atMs: number } | undefined;
   readonly #clock: Clock;
   readonly #logger: Logger;
   /** When this member had applied the entries that are not safe yet, oldest first. */
@@ -54,10 +54,18 @@ export class Progress {
     return oldest === undefined ? 0 : Math.round(this.#clock.monotonicMs() - oldest.atMs);
   }
 
+  /** Takes over the leader's lag if it is longer. This member may have restarted since the backup fell behind. */
+  adoptLag(lagMs: number): void {
+    const at = this.#samples.findIndex(({ index }) => index > (this.safe?.index ?? 0));
+    const oldest = this.#samples[at];
+    if (oldest !== undefined && lagMs > this.lagMs())
+      this.#samples[at] = { index: oldest.index, atMs: this.#clock.monotonicMs() - lagMs };
+  }
+
   /** Records a failure, and logs at most one per minute. */
   failed(error: unknown): void {
     const nowMs = this.#clock.monotonicMs();
-    this.lastError = { message: errorMessage(error), timeMs: this.#clock.wallMs() };
+    this.lastError = { message: errorMessage(error), timeMs: this.#clock.wallMs(), atMs: nowMs };
     if (nowMs - (this.#failureLoggedMs ?? Number.NEGATIVE_INFINITY) < failureLogIntervalMs) return;
     this.#failureLoggedMs = nowMs;
     this.#logger.warn("backup failed; retrying", { error: this.lastError.message, "lag-ms": this.lagMs() });

@@ -76,6 +76,14 @@ export class Shipper {
     );
   }
 
+  /** Whether the store is still retrying the upload or listing during which the last error occurred. */
+  get isRetrying(): boolean {
+    const { lastError } = this.#options.progress;
+    return (
+      lastError !== undefined && [this.#segments, this.#inspections].some((lane) => lane.isRunningSince(lastError.atMs))
+    );
+  }
+
   get isUploadingSnapshot(): boolean {
     return this.#snapshots.isRunning;
   }

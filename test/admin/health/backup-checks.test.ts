@@ -26,7 +26,7 @@ async function examine(one: typeof plain, quick: BackupState | Error, full = qui
 describe("doctor", () => {
   it("shows the age of the newest safe write", () => {
     const { text, data } = toReport(diagnose(backedUp({ lagMs: 1250n })));
-    expect(text).toContain("The newest write in the backup is revision 100, written 1m30s ago; the lag is 1.3s.\n");
+    expect(text).toContain("The newest write in the backup is revision 100, as of 1m30s ago; the lag is 1.3s.\n");
     expect(data["backup"]).toEqual({ safe_revision: 100n, safe_time: "2026-06-01T11:58:30.000Z", lag_ms: 1250n });
   });
 

@@ -76,9 +76,9 @@ describe("a store in a directory", () => {
     expect(calls).toEqual(["open", "datasync", "datasync", "sync", "rename", "open", "sync"]);
   });
 
-  it("creates nothing when reading, and no parent of its root when writing", async () => {
+  it("neither creates a missing parent of its root nor lists it as empty", async () => {
     const { root, store } = await setUp({}, "mount/store");
-    expect(await store.folders("", signal)).toEqual([]);
+    await expect(store.folders("", signal)).rejects.toThrow("mount does not exist");
     await expect(store.put("a", data, signal)).rejects.toMatchObject({
       kind: "refused",
       message: expect.stringMatching(/mount does not exist; create it, or mount its volume$/),

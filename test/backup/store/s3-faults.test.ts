@@ -121,6 +121,8 @@ describe.runIf(hasS3Server())("an S3 store", () => {
     proxy.startOutage({ kind: "hang" });
     await expect(store.put("a", twoParts, signal)).rejects.toMatchObject(timeout);
     await expect(concat(store.get("a", signal))).rejects.toMatchObject(timeout);
+    // The first upload may only have been slow.
+    await expect(store.put("a", twoParts, signal)).rejects.toThrow("did not respond within 0.2 s");
   });
 
   it.each<[string, Fault]>([

@@ -65,6 +65,7 @@ Earlier problem:   the backup has a gap after revision 7
     [{ url: "" }, "not configured; to enable continuous backup, start every member with --backup-url"],
     [{ url: "", configuredMembers: ["m2"] }, "the leader has no --backup-url; it is set only on m2"],
     [{ safeIndex: 0n }, "nothing can be restored from the backup yet"],
+    [{ safeIndex: 0n, failing: true }, "Newest safe write: unknown"],
     [{ failing: true, lastError: "access denied" }, "the backup is failing: access denied"],
     [{ problems: [{ message: "an object is missing" }] }, "an object is missing"],
     [{ lagMs: 33_000n }, "the backup is 33s behind, more than the limit of 32s"],

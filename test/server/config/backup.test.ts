@@ -19,6 +19,7 @@ describe("the backup flags", () => {
     ["--dev --backup-retention=1d", "--backup-retention requires --backup-url"],
     ["--backup-url=/srv/backup", "--backup-url: invalid backup URL"],
     [`${url} --backup-recipient=${recipient},`, "--backup-recipient: invalid age recipient"],
+    [`${url} --backup-recipient=`, "--backup-recipient is empty"],
     [`${url} --backup-interval=0`, "--backup-interval must be between 10ms and 1h"],
     [`${url} --backup-interval=61m`, "--backup-interval must be between 10ms and 1h"],
     [`${url} --backup-snapshot-interval=1s`, "--backup-snapshot-interval must be at least --backup-interval"],
