@@ -254,7 +254,10 @@ const files: readonly Remedy[] = [
     /^(?:expected sha256|seek .*: invalid argument|read .*: unexpected EOF)/,
     "The file is corrupt or truncated. Save the snapshot again.",
   ],
-  [/^data-dir .* not empty/, "Choose another --data-dir: a restore never overwrites existing data."],
+  [
+    /^data-dir .* not empty/,
+    "A restore never overwrites data. Choose another --data-dir, or delete this one if a killed restore left it.",
+  ],
 ];
 
 const remedies: readonly Remedy[] = [...usage, ...authentication, ...data, ...cluster, ...files];

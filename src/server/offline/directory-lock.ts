@@ -4,13 +4,12 @@
  */
 import { closeSync, existsSync, openSync } from "node:fs";
 import { basename, dirname, join } from "node:path";
-import { directoryInUse, logFile } from "../raft-log/log-store.js";
+import { directoryInUse, logFile, noMemberData } from "../raft-log/log-store.js";
 import { type BaseRow, logSchema, parseBaseRow } from "../raft-log/schema.js";
 import { followLink, stateFilePattern } from "../sqlite/data-directory-files.js";
 import { Database, readOnlyOptions } from "../sqlite/database.js";
 import { lockShared } from "../sqlite/driver.js";
 import { readOffline } from "../sqlite/read-offline.js";
-import { StorageRefused } from "../sqlite/storage-errors.js";
 import { containsMember } from "./snapshot-files.js";
 
 /** Prevents a member from opening the directory until the lock is disposed or the process exits. Needs no write permission. */
@@ -81,6 +80,6 @@ export function lockContainingDirectory(file: string): ReadLock | undefined {
 export function currentStateFile(log: Database, dir: string): string {
   const sql = "SELECT first_index, prev_term, members, state_file, crc FROM base";
   const row = log.read(() => log.statement<[], BaseRow>(sql).get());
-  if (row === undefined) throw new StorageRefused("notInitialized", `data directory ${dir} contains no member data`);
+  if (row === undefined) throw noMemberData(dir);
   return join(dir, parseBaseRow(row).stateFile);
 }

@@ -118,6 +118,12 @@ export function openLogDatabase({ dir, defersSync, smallPages, unsafeNoFsync }: 
   }
 }
 
+/** The error for a data directory whose log has no identity. A restore writes the identity last. */
+export function noMemberData(dir: string): StorageRefused {
+  const advice = "if a restore into it was killed, delete it and restore again";
+  return new StorageRefused("notInitialized", `data directory ${dir} contains no member data; ${advice}`);
+}
+
 export function directoryInUse(dir: string, cause?: unknown): StorageRefused {
   const holder = "stop the running member, or wait for the offline command (such as litectl utl) to finish";
   return new StorageRefused("inUse", `data directory ${dir} is in use by another litecd process: ${holder}`, { cause });
@@ -364,8 +370,7 @@ class SqliteLogStore implements PipelinedLogStore {
   #bootstrap({ dir, bootstrap }: LogStoreOptions): void {
     const present = this.#database.read(() => this.#statements.identity.get() !== undefined);
     if (present) return;
-    if (bootstrap === undefined)
-      throw new StorageRefused("notInitialized", `data directory ${dir} contains no member data`);
+    if (bootstrap === undefined) throw noMemberData(dir);
     const { kind, identity, membership, initialMembers = [], createdSeconds = 0 } = bootstrap;
     const { clusterId, memberId } = identity;
     // For an initial member, index 1 (term 1) represents the bootstrap, so the log starts at index 2. The log of a joining member starts at

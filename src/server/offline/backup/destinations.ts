@@ -1,6 +1,6 @@
 /** Restores a backup into a data directory, a snapshot file or a temporary folder. A failure or an abort leaves nothing behind. */
 import { createHash } from "node:crypto";
-import { lstatSync, mkdtempSync, renameSync, rmSync } from "node:fs";
+import { lstatSync, renameSync, rmSync } from "node:fs";
 import { open } from "node:fs/promises";
 import { dirname, join } from "node:path";
 import { syncHandle } from "../../../base/disk-sync.js";
@@ -55,8 +55,7 @@ export async function restoreBackupToDirectory(
 /** Writes a snapshot file with its digest. The file must not exist. */
 export async function restoreBackupToFile(request: RestoreRequest, path: string): Promise<RestoredBackup> {
   assertAbsent(path);
-  const create = (): string => mkdtempSync(`${path}.part-`);
-  return await inFolder(create, dirname(path), async (dir) => {
+  return await inTemporaryFolder(dirname(path), async (dir) => {
     const point = await rebuildState(dir, request);
     request.onProgress?.({ step: "finish" });
     const bumpRevision = request.bump(point);
@@ -101,15 +100,11 @@ export async function openRestoredState(request: BackupRequest, tempDir: string)
 /** `keep` hands the deletion of the folder over to the caller. */
 type FolderWork<T> = (dir: string, keep: () => void) => Promise<T>;
 
-export function inTemporaryFolder<T>(parent: string, work: FolderWork<T>): Promise<T> {
-  return inFolder(() => createScratchDirectory(parent), parent, work);
-}
-
-async function inFolder<T>(create: () => string, parent: string, work: FolderWork<T>): Promise<T> {
+export async function inTemporaryFolder<T>(parent: string, work: FolderWork<T>): Promise<T> {
   let dir: string | undefined;
   let isKept = false;
   try {
-    dir = create();
+    dir = createScratchDirectory(parent);
     return await work(dir, () => (isKept = true));
   } catch (error) {
     if (dir !== undefined || !isSystemError(error)) throw explain(error, parent);
