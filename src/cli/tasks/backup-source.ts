@@ -18,7 +18,7 @@ import { parseTime } from "../command-line/parse-time.js";
 import { badArguments, ExitCode, Failure } from "../failure.js";
 import { byteMeter, ProgressLine, ProgressMeter } from "../terminal/progress-line.js";
 import { writeError } from "../terminal/streams.js";
-import { chooseTimeline, printable } from "./backup-timelines.js";
+import { chooseTimeline, printable, suggestTimelines } from "./backup-timelines.js";
 import { type OfflineTools, withOfflineTools } from "./offline-tools.js";
 
 /** Returns the point that `--at` and `--rev` name. `given` holds the flags on the command line. Throws Failure (exit code 128). */
@@ -136,7 +136,14 @@ export async function withBackupSource<T>(
 ): Promise<T> {
   return await withBackupStore(url, async (store) => {
     const identities = await loadIdentities(identity);
-    return await work({ store, identities, target, timeline: await chooseTimeline(store, prefix) });
+    const timeline = await chooseTimeline(store, prefix);
+    try {
+      return await work({ store, identities, target, timeline });
+    } catch (error) {
+      if (!(error instanceof BackupRefused)) throw error;
+      const advice = await suggestTimelines(store, timeline, target);
+      throw advice === undefined ? error : new BackupRefused(`${error.message}; ${advice}`);
+    }
   });
 }
 

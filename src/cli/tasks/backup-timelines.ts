@@ -1,7 +1,8 @@
 /** Finds and chooses the timelines of a backup. Reads only listings. */
-import { listTimelines, readTimeline } from "../../backup/format/catalog.js";
+import { listTimelines, readTimeline, type Timeline } from "../../backup/format/catalog.js";
 import { type Span, surveyTimeline } from "../../backup/format/chains.js";
-import { describePoint } from "../../backup/format/errors.js";
+import { BackupRefused, describePoint } from "../../backup/format/errors.js";
+import { describeTarget, planRestore, type Target } from "../../backup/format/plan.js";
 import type { ObjectStore } from "../../backup/store/types.js";
 import { goQuote } from "../../base/go-formats.js";
 import { mapConcurrently } from "../../base/map-concurrently.js";
@@ -48,6 +49,31 @@ export async function chooseTimeline(store: ObjectStore, prefix: string): Promis
     const [only, other] = ids.filter((id) => id.startsWith(reply));
     if (only !== undefined && other === undefined) return only;
     await writeError(`${goQuote(reply)} matches ${only === undefined ? "no timeline" : "several timelines"}.`);
+  }
+}
+
+/** For a point that the timeline `chosen` cannot restore: returns advice that names the timelines that have it, if there are any. */
+export async function suggestTimelines(
+  store: ObjectStore,
+  chosen: string,
+  target: Target,
+): Promise<string | undefined> {
+  if (target.kind === "latest") return undefined;
+  const others = (await listTimelines(store, neverAborted())).filter((id) => id !== chosen);
+  const found = await mapConcurrently(others, async (id) =>
+    canRestore(await readTimeline(store, id, { signal: neverAborted() }), target) ? [`--timeline ${id}`] : [],
+  );
+  const flags = found.flat().join(" or ");
+  return flags === "" ? undefined : `another timeline has ${describeTarget(target)}: use ${flags}`;
+}
+
+function canRestore(timeline: Timeline, target: Target): boolean {
+  try {
+    planRestore(timeline, target);
+    return true;
+  } catch (error) {
+    if (error instanceof BackupRefused) return false;
+    throw error;
   }
 }
 

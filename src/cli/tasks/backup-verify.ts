@@ -10,7 +10,7 @@ import type { Verification } from "../../server/offline/index.js";
 import { ExitCode, Failure } from "../failure.js";
 import { findingLine, findingsData, joinLines, pointData, type Report, spanData, timeData } from "./backup-report.js";
 import { type BackupSource, loadIdentities, withBackupProgress, withBackupStore } from "./backup-source.js";
-import { chooseTimeline, describeSpan, findTimelines, readTimelineEnd } from "./backup-timelines.js";
+import { chooseTimeline, describeSpan, findTimelines, readTimelineEnd, suggestTimelines } from "./backup-timelines.js";
 
 export interface VerifyFlags {
   readonly restores: boolean;
@@ -43,9 +43,11 @@ export async function verifyBackup(
       // A failure of this machine, such as a full disk, must not look like a damaged backup.
       throw error instanceof Failure ? new Failure(ExitCode.BadConnection, error.message, { cause: error }) : error;
     });
-    const findings = [
+    const advice =
+      restores && result.point === undefined ? await suggestTimelines(store, choice.id, target) : undefined;
+    const findings: readonly Finding[] = [
       ...result.findings,
-      ...explainUnchecked(result, checksAll),
+      ...(advice === undefined ? [] : [{ severity: "warning", message: advice } as const]),
       ...checkAge(result.spans, startedMs, ageNsMax),
     ];
     const isSound = findings.every(({ severity }) => severity !== "error");
@@ -59,12 +61,6 @@ async function newestTimeline(store: ObjectStore): Promise<Choice> {
   if (ids.length === 1) return { id: ids[0] as string, among: 1 };
   const ends = await mapConcurrently(ids, (id) => readTimelineEnd(store, id));
   return { id: ends.reduce((newest, end) => (end.timeMs > newest.timeMs ? end : newest)).id, among: ids.length };
-}
-
-/** Without an error, an object can only have gone unchecked because it was deleted during the run and is no longer needed. */
-function explainUnchecked({ findings, objects, checked }: Verification, checksAll: boolean): readonly Finding[] {
-  if (!checksAll || checked === objects || findings.some(({ severity }) => severity === "error")) return [];
-  return [{ severity: "warning", message: `${formatCount(objects - checked, "object")} expired during the check` }];
 }
 
 function checkAge(spans: readonly Span[], nowMs: number, ageNsMax: bigint): readonly Finding[] {

@@ -1,4 +1,5 @@
 /** Tests `backup list`, `backup verify` and `backup restore` on backups in a directory. Needs `dist`. */
+import { spawnSync } from "node:child_process";
 import { once } from "node:events";
 import { createReadStream, mkdirSync, rmSync, statSync, writeFileSync } from "node:fs";
 import { createServer } from "node:http";
@@ -38,6 +39,15 @@ async function twoTimelines(): Promise<BackupFixture> {
   await later.newLeader().mark(60_000).snapshot("base", { revision: 1_000_000_005 });
   return two;
 }
+
+/** A module that kills its process when that opens a log segment. */
+const killAtReplay = `data:text/javascript,${encodeURIComponent(`
+  import files from "node:fs/promises";
+  import { syncBuiltinESMExports } from "node:module";
+  const { open } = files;
+  files.open = (path, ...rest) => (String(path).includes("/log/") ? process.kill(process.pid, "SIGKILL") : open(path, ...rest));
+  syncBuiltinESMExports();
+`)}`;
 
 describe("backup list", () => {
   it("shows the span, and each object with --objects", async () => {
@@ -190,6 +200,37 @@ describe("backup restore", () => {
     const { output } = await onTerminal([program.command, ...program.args, ...argv, "--bump-revision=0"], { typings });
     expect(output).toMatch(/Restored revision 9 .*\nThe revision was not raised/);
     expect(await json("snapshot", "verify", two.path("out.db"))).toMatchObject({ revision: 9 });
+  });
+
+  it("names the timeline that has a point which the chosen one lacks, as does backup verify", async () => {
+    using two = await twoTimelines();
+    const restore = (at: string) =>
+      litectl(["backup", "restore", two.url, `--output=${two.path("x")}`, "--timeline=ab", at]);
+    const at = "--at=2026-12-10T00:00:03Z";
+    const advice = "another timeline has 2026-12-10T00:00:03.000Z: use --timeline aaaaaaaaaaaaaaaa\n";
+    expect(await restore(at)).toMatchObject({ exitCode: 1, stderr: expect.stringContaining(advice) });
+    expect(await litectl(["backup", "verify", two.url, at])).toMatchObject({
+      exitCode: 1,
+      stdout: expect.stringContaining(advice),
+    });
+    expect((await restore("--at=2026-12-10T00:00:30Z")).stderr).toMatch(/first point that can be restored is [^;]*$/);
+  });
+
+  it("can be repeated after it was killed, and no member starts from what it left", async () => {
+    using own = await BackupFixture.create();
+    await writeChain(own.writer);
+    await using member = await Member.create(residentLitecd, ["--unsafe-no-fsync"]);
+    const output = `--output=${own.path("out.db")}`;
+    for (const flags of [restoreFlags(member, [member]), [output]]) {
+      const argv = ["--import", killAtReplay, "bin/litectl.js", "backup", "restore", own.url, ...flags];
+      expect(spawnSync(process.execPath, argv).signal).toBe("SIGKILL");
+    }
+    member.launch();
+    expect(await member.gone()).toBe(1);
+    expect(member.log).toContain("if a restore into it was killed, delete it and restore again");
+    expect(own.leftovers()).toEqual([expect.stringMatching(/^litecd-copy-/)]);
+    await run("backup", "restore", own.url, output);
+    expect(own.leftovers()).toEqual(["out.db"]);
   });
 
   it("prints flags that give the other members identical data, or else points to --output", async () => {

@@ -5,6 +5,7 @@ import { BackupRefused, DamagedObject } from "../../../backup/format/errors.js";
 import type { Segment, Snapshot } from "../../../backup/format/names.js";
 import { fetchSegment } from "../../../backup/format/segment.js";
 import { checkSnapshot, readManifest } from "../../../backup/format/snapshot.js";
+import { formatCount } from "../../../base/format-numbers.js";
 import { mapConcurrently } from "../../../base/map-concurrently.js";
 import { inTemporaryFolder } from "./destinations.js";
 import { rebuildState } from "./rebuild.js";
@@ -49,13 +50,22 @@ export async function verifyBackup(given: BackupRequest, { tempDir, checksAll }:
     );
   const { spans, findings } = await survey(request, listed, damaged);
   const isRefused = trial instanceof BackupRefused;
-  return {
+  const result: Verification = {
     findings: isRefused ? [...findings, { severity: "error", message: trial.message }] : findings,
     spans,
     objects: all.length + listed.damaged.length,
     checked: all.filter(({ name }) => checked.has(name)).length,
     point: isRefused ? undefined : trial,
   };
+  return checksAll ? explainUnchecked(result) : result;
+}
+
+/** Without an error, an object can only have gone unchecked because it was deleted during the run and is no longer needed. */
+function explainUnchecked(result: Verification): Verification {
+  const { findings, objects, checked } = result;
+  if (checked === objects || findings.some(({ severity }) => severity === "error")) return result;
+  const message = `${formatCount(objects - checked, "object")} expired during the check`;
+  return { ...result, findings: [...findings, { severity: "warning", message }] };
 }
 
 async function tryRestore(

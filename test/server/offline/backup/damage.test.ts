@@ -96,7 +96,7 @@ describe("verify", () => {
   });
 
   it.each(["with", "without"])(
-    "does not report the objects that retention deletes meanwhile, %s a trial restore",
+    "only warns about the objects that retention deletes meanwhile, %s a trial restore",
     async (trial) => {
       using backup = await BackupFixture.create();
       await writeChain(backup.writer);
@@ -112,7 +112,8 @@ describe("verify", () => {
         tempDir: trial === "with" ? backup.tempDir : undefined,
         checksAll: true,
       });
-      expect(result).toMatchObject({ findings: [], spans: [{ to: { revision: 9 } }] });
+      const warning = { severity: "warning", message: expect.stringMatching(/^\d objects expired during the check$/) };
+      expect(result).toMatchObject({ findings: [warning], spans: [{ to: { revision: 9 } }] });
     },
   );
 });
