@@ -51,12 +51,30 @@ export async function* decrypt(
 ): AsyncIterable<Uint8Array> {
   const reader = new ByteReader(chunks);
   try {
-    const decrypter = new (await loadAge()).Decrypter();
-    for (const identity of identities) addIdentity(decrypter, identity);
-    yield* openPayload(reader, await openHeader(decrypter, await readHeader(reader)), damaged);
+    yield* openPayload(reader, await readFileKey(reader, identities), damaged);
   } finally {
     await reader.close();
   }
+}
+
+/** Whether one of the identities opens the header. Reads no further. */
+export async function canDecrypt(chunks: AsyncIterable<Uint8Array>, identities: readonly string[]): Promise<boolean> {
+  const reader = new ByteReader(chunks);
+  try {
+    await readFileKey(reader, identities);
+    return true;
+  } catch (error) {
+    if (error instanceof DecryptionError) return false;
+    throw error;
+  } finally {
+    await reader.close();
+  }
+}
+
+async function readFileKey(reader: ByteReader, identities: readonly string[]): Promise<Uint8Array> {
+  const decrypter = new (await loadAge()).Decrypter();
+  for (const identity of identities) addIdentity(decrypter, identity);
+  return await openHeader(decrypter, await readHeader(reader));
 }
 
 /** Encrypts an empty file and returns its header. An extra recipient, which adds nothing to the header, receives the file key. */

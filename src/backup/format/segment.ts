@@ -1,5 +1,5 @@
 /** Writes and reads segments: objects that hold a range of committed Raft entries. */
-import { DamagedObject } from "./errors.js";
+import { BackupRefused, DamagedObject } from "./errors.js";
 import { formatVersion, nameChecksum, type Segment, type SegmentInfo, segmentName } from "./names.js";
 import {
   collect,
@@ -98,7 +98,10 @@ export async function openSegment(
   stored: Uint8Array,
   { timeline, identities }: { readonly timeline: string; readonly identities: readonly string[] },
 ): Promise<SegmentContent> {
-  const payload = await collect(unseal(fromChunks([stored]), segment, identities));
+  const payload = await collect(unseal(fromChunks([stored]), segment, identities)).catch((error: unknown) => {
+    if (!(error instanceof BackupRefused) || identities.length === 0) throw error;
+    throw new BackupRefused(`${error.message}; if the cluster's key was replaced, pass both keys as --identity`);
+  });
   const headerEnd = payload.indexOf("\n");
   const header = parseHeader(payload.toString("utf8", 0, Math.max(headerEnd, 0)));
   const entries = decodeEntries(payload.subarray(headerEnd + 1), segment.first);

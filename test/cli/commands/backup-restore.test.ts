@@ -4,7 +4,7 @@ import { once } from "node:events";
 import { createReadStream, mkdirSync, rmSync, statSync, writeFileSync } from "node:fs";
 import { createServer } from "node:http";
 import type { AddressInfo } from "node:net";
-import { generateIdentity } from "age-encryption";
+import { generateIdentity, identityToRecipient } from "age-encryption";
 import { afterAll, beforeAll, describe, expect, it } from "vitest";
 import { agentTimeline } from "../../../src/backup/format/names.js";
 import { writeSnapshot } from "../../../src/backup/format/snapshot.js";
@@ -141,6 +141,26 @@ No problem found.
     await once(refusing, "listening");
     const url = `s3://bucket/x?endpoint=http://127.0.0.1:${(refusing.address() as AddressInfo).port}`;
     expect(await litectl(["backup", "verify", url], env)).toMatchObject({ exitCode: 2, stdout: "" });
+  });
+
+  it("reports the objects that need the previous key", async () => {
+    using own = await BackupFixture.create({ isEncrypted: true });
+    await writeChain(own.writer);
+    const [old] = own.writer.options.recipients;
+    const key = await generateIdentity();
+    writeFileSync(own.path("new.txt"), key);
+    Object.assign(own.writer.options, { recipients: [await identityToRecipient(key)] });
+    await own.writer.mark(8000).put("later").ship();
+    await own.writer.snapshot("periodic");
+    const [before, after] = [`--identity=${own.path("key.txt")}`, `--identity=${own.path("new.txt")}`];
+    const verify = (...flags: string[]) => litectl(["backup", "verify", own.url, ...flags]);
+    expect(await verify(after)).toMatchObject({
+      exitCode: 1,
+      stdout: expect.stringContaining(`6 objects up to 2026-12-10T00:00:07.000Z; pass the other key (${old}) as`),
+    });
+    expect([(await verify(after, before)).exitCode, (await verify(after, "--skip-older")).exitCode]).toEqual([0, 0]);
+    const restore = await litectl(["backup", "restore", own.url, before, "--rev=10", `--output=${own.path("x")}`]);
+    expect(restore.stderr).toContain("if the cluster's key was replaced, pass both keys");
   });
 
   it("takes the timeline with the newest write", async () => {

@@ -8,6 +8,7 @@ import { checkSnapshot, readManifest } from "../../../backup/format/snapshot.js"
 import { formatCount } from "../../../base/format-numbers.js";
 import { mapConcurrently } from "../../../base/map-concurrently.js";
 import { inTemporaryFolder } from "./destinations.js";
+import { KeyCheck } from "./key-check.js";
 import { rebuildState } from "./rebuild.js";
 import type { BackupRequest, ReachedPoint } from "./types.js";
 
@@ -43,15 +44,17 @@ export async function verifyBackup(given: BackupRequest, { tempDir, checksAll }:
     damaged.has(object.name) ||
     ("manifestName" in object && damaged.has(object.manifestName));
   const all = [...listed.snapshots, ...listed.segments];
-  if (checksAll)
-    await checkObjects(
-      request,
-      all.filter((object) => !isDone(object)),
-    );
-  const { spans, findings } = await survey(request, listed, damaged);
   const isRefused = trial instanceof BackupRefused;
+  // A wrong key has already failed the trial restore.
+  const keys = trial === undefined || isRefused ? undefined : new KeyCheck(request);
+  const others = checksAll ? all.filter((object) => !isDone(object)) : [];
+  await checkObjects(request, others, keys);
+  const { spans, findings } = await survey(request, listed, damaged);
   const result: Verification = {
-    findings: isRefused ? [...findings, { severity: "error", message: trial.message }] : findings,
+    findings: [
+      ...findings,
+      ...(isRefused ? [{ severity: "error", message: trial.message } as const] : (keys?.findings() ?? [])),
+    ],
     spans,
     objects: all.length + listed.damaged.length,
     checked: all.filter(({ name }) => checked.has(name)).length,
@@ -81,7 +84,11 @@ async function tryRestore(
   }
 }
 
-async function checkObjects(request: BackupRequest, objects: readonly (Segment | Snapshot)[]): Promise<void> {
+async function checkObjects(
+  request: BackupRequest,
+  objects: readonly (Segment | Snapshot)[],
+  keys: KeyCheck | undefined,
+): Promise<void> {
   const total = objects.reduce((sum, { sizeBytes }) => sum + sizeBytes, 0);
   let done = 0;
   const onBytes = (bytes: number): void => request.onProgress?.({ step: "checksums", done: (done += bytes), total });
@@ -91,8 +98,15 @@ async function checkObjects(request: BackupRequest, objects: readonly (Segment |
     if (failures.length > 0) return;
     try {
       request.signal.throwIfAborted();
-      if ("first" in object) onBytes((await fetchSegment(object, request)).length);
-      else await checkSnapshot(object, { ...request, manifest: await readManifest(object, request), onBytes });
+      if ("first" in object) {
+        const stored = await fetchSegment(object, request);
+        onBytes(stored.length);
+        await keys?.checkSegment(object, stored);
+      } else {
+        const manifest = await readManifest(object, request);
+        await checkSnapshot(object, { ...request, manifest, onBytes });
+        await keys?.checkSnapshot(object, manifest);
+      }
       request.onChecked?.(object.name);
     } catch (error) {
       if (error instanceof DamagedObject) request.onDamage?.(error);
