@@ -44,6 +44,8 @@ export interface SnapshotUpload extends SnapshotInfo {
   /** The snapshot file, including its digest. A chunk must not be modified after it was yielded. */
   readonly content: Chunks;
   readonly fileBytes: number;
+  /** Called with the size of each stored part of the data. */
+  readonly onBytes?: ((bytes: number) => void) | undefined;
   /** Called after the data is stored. The manifest is written when it resolves. */
   readonly beforeManifest?: (() => Promise<void>) | undefined;
 }
@@ -57,12 +59,12 @@ export async function writeSnapshot(
   options: WriteOptions,
 ): Promise<Omit<Snapshot, "storedMs">> {
   const { store, timeline, recipients, signal } = options;
-  const { clusterId, content, fileBytes, beforeManifest, ...info } = upload;
+  const { clusterId, content, fileBytes, onBytes, beforeManifest, ...info } = upload;
   const isEncrypted = recipients.length > 0;
   const name = newSnapshotName(timeline, info, isEncrypted);
   const stored = new Digest();
   const sizeBytesMax = Math.ceil(fileBytes * growthMax) + manifestBytesMax;
-  await store.upload(name, stored.follow(seal(content, recipients)), { sizeBytesMax, signal });
+  await store.upload(name, stored.follow(seal(content, recipients)), { sizeBytesMax, onBytes, signal });
   await beforeManifest?.();
   const manifest: Manifest = {
     format: formatVersion,

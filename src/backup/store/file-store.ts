@@ -60,14 +60,15 @@ export class FileStore implements ObjectStore {
 
   async put(name: string, bytes: Uint8Array, signal: AbortSignal): Promise<void> {
     assertObjectName(name);
-    await this.#retries("write", name, signal).run(() => this.#write(name, [bytes], signal));
+    await this.#retries("write", name, signal).run(() => this.#write(name, [bytes], { signal }));
   }
 
   /** A failed write is not retried, because the data before a failed sync may be lost and `chunks` cannot be read again. */
-  async upload(name: string, chunks: AsyncIterable<Uint8Array>, { signal }: UploadOptions): Promise<void> {
+  async upload(name: string, chunks: AsyncIterable<Uint8Array>, options: UploadOptions): Promise<void> {
+    const { signal } = options;
     assertObjectName(name);
     try {
-      await this.#write(name, chunks, signal);
+      await this.#write(name, chunks, options);
     } catch (error) {
       throw this.#retries("write", name, signal).describe(error);
     }
@@ -158,7 +159,7 @@ export class FileStore implements ObjectStore {
   async #write(
     name: string,
     chunks: AsyncIterable<Uint8Array> | Iterable<Uint8Array>,
-    signal: AbortSignal,
+    { onBytes, signal }: Pick<UploadOptions, "onBytes" | "signal">,
   ): Promise<void> {
     const gate = this.#gate;
     const path = join(this.#root, name);
@@ -175,6 +176,7 @@ export class FileStore implements ObjectStore {
           const length = Math.min(chunk.length - at, syncStepBytes - unsyncedBytes);
           const { bytesWritten } = await gate.run(signal, () => file.write(chunk, at, length));
           at += bytesWritten;
+          onBytes?.(bytesWritten);
           unsyncedBytes = (unsyncedBytes + bytesWritten) % syncStepBytes;
           if (unsyncedBytes === 0) await gate.run(signal, () => file.datasync());
         }

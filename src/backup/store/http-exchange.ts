@@ -188,8 +188,13 @@ const networkProblems: Readonly<Record<string, string>> = {
 function networkError(error: unknown, host: string): AttemptError {
   const code = errorCode(error);
   const message = errorMessage(error);
+  if (code.includes("ALTNAME"))
+    return new AttemptError(
+      "refused",
+      `the certificate of ${host} is for another host; use one of its names in the endpoint`,
+    );
   if (/CERT|SELF_SIGNED|UNABLE_TO_VERIFY/.test(code)) {
-    const advice = /ALTNAME|EXPIRED|NOT_YET/.test(code) ? "" : "; for a private CA, set AWS_CA_BUNDLE";
+    const advice = /EXPIRED|NOT_YET/.test(code) ? "" : "; for a private CA, set AWS_CA_BUNDLE";
     return new AttemptError("refused", `the certificate of ${host} is not trusted: ${message}${advice}`);
   }
   if (/wrong.version.number|packet.length.too.long/i.test(`${code} ${message}`)) {

@@ -54,7 +54,7 @@ export async function createPayload(chunks: readonly Uint8Array[]): Promise<Payl
 
 export async function openS3Client(location: S3Location, options: StoreOptions): Promise<S3Client> {
   const address = await findBucketAddress(location, options.env);
-  const credentials = await findCredentials(options.env);
+  const credentials = await findCredentials(options);
   const { AwsV4Signer } = await import("aws4fetch").catch(explainMissing("aws4fetch", "an s3:// URL"));
   return new S3Client(address, credentials, AwsV4Signer, options.stallMs ?? defaultStallMs);
 }

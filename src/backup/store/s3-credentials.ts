@@ -1,7 +1,7 @@
 /** Finds S3 credentials in the environment or in a shared credentials file. No metadata service or STS endpoint is ever contacted. */
 import { readFile } from "node:fs/promises";
 import { join } from "node:path";
-import { errorCode } from "../../base/error-values.js";
+import { errorCode, errorMessage } from "../../base/error-values.js";
 import { systemErrorMessage } from "../../base/system-errors.js";
 import { decodeText } from "../../base/text-encoding.js";
 import type { StoreOptions } from "./types.js";
@@ -30,7 +30,7 @@ export function readVariable(env: StoreOptions["env"], name: string): string | u
 }
 
 /** As in the AWS CLI, keys in the environment take precedence over AWS_PROFILE. */
-export async function findCredentials(env: StoreOptions["env"]): Promise<CredentialSource> {
+export async function findCredentials({ env, onStaleCredentials }: StoreOptions): Promise<CredentialSource> {
   const variable = (name: string): string | undefined => readVariable(env, name);
   if ((variable("AWS_ACCESS_KEY_ID") ?? variable("AWS_SECRET_ACCESS_KEY")) !== undefined) {
     const credentials = collect(variable, (name) => name);
@@ -50,17 +50,28 @@ export async function findCredentials(env: StoreOptions["env"]): Promise<Credent
     });
     return parseProfile(decodeText(bytes), profile ?? "default", path);
   };
-  return rereading(await read(), read);
+  return rereading(await read(), read, onStaleCredentials);
 }
 
 /** Keeps the last valid credentials while the file is being replaced or its mount hangs. At most one read is outstanding. */
-function rereading(first: Credentials, read: () => Promise<Credentials>): CredentialSource {
+function rereading(
+  first: Credentials,
+  read: () => Promise<Credentials>,
+  onStale: StoreOptions["onStaleCredentials"],
+): CredentialSource {
   let credentials = first;
+  let problem: string | undefined;
   let readAt = performance.now();
   let reading: Promise<void> | undefined;
   const reread = async (done: () => void): Promise<void> => {
     const timer = setTimeout(done, rereadWaitMs);
-    credentials = await read().catch(() => credentials);
+    try {
+      credentials = await read();
+      problem = undefined;
+    } catch (error) {
+      if (errorMessage(error) !== problem) onStale?.(errorMessage(error));
+      problem = errorMessage(error);
+    }
     clearTimeout(timer);
     readAt = performance.now();
     reading = undefined;

@@ -53,7 +53,7 @@ export function responseError(response: HttpResponse, body: string, context: Err
   const advice =
     regionAdvice(status, region, context) ??
     clockAdvice(response, code) ??
-    (isS3 ? adviceByCode[code] : "check that the endpoint is an S3 server");
+    (isS3 ? adviceByCode[code] : endpointAdvice(status, body));
   return new AttemptError("refused", advice === undefined ? summary : `${summary}; ${advice}`, code);
 }
 
@@ -71,6 +71,12 @@ export function entryError(entry: string, credentials: Credentials): AttemptErro
 
 export function notS3Error(host: string): AttemptError {
   return new AttemptError("refused", `${host} sent an unexpected response; check that the endpoint is an S3 server`);
+}
+
+/** Go's HTTP server and nginx both mention HTTPS when they receive plain HTTP on a TLS port. */
+function endpointAdvice(status: number, body: string): string {
+  const needsTls = status === 400 && /\bHTTPS (server|port)\b/.test(body);
+  return needsTls ? "the endpoint must start with https://" : "check that the endpoint is an S3 server";
 }
 
 function regionAdvice(status: number, region: string, context: ErrorContext): string | undefined {

@@ -39,7 +39,7 @@ export async function putObject(target: UploadTarget, payload: Payload, signal: 
 export async function uploadObject(
   target: UploadTarget,
   chunks: AsyncIterable<Uint8Array>,
-  { sizeBytesMax, signal }: UploadOptions,
+  { sizeBytesMax, onBytes, signal }: UploadOptions,
 ): Promise<void> {
   const partBytes = choosePartBytes(sizeBytesMax);
   const reader = new ByteReader(chunks);
@@ -49,12 +49,19 @@ export async function uploadObject(
   let sending = Promise.resolve();
   try {
     const first = await readPart(reader, partBytes, signal);
-    if (await reader.isAtEnd()) return await putObject(target, first, signal);
+    if (await reader.isAtEnd()) {
+      await putObject(target, first, signal);
+      onBytes?.(first.sizeBytes);
+      return;
+    }
     await upload.create();
     for (let part = first; part.sizeBytes > 0; part = await readPart(reader, partBytes, linked.signal)) {
       await sending;
       // A failed part also stops the reading of the next one.
-      sending = upload.sendPart(part).catch((error: unknown) => failure.abort(error));
+      sending = upload.sendPart(part).then(
+        () => onBytes?.(part.sizeBytes),
+        (error: unknown) => failure.abort(error),
+      );
     }
     await sending;
     await upload.complete();

@@ -16,6 +16,8 @@ export interface ListOptions {
 export interface UploadOptions {
   /** An upper bound for the size, from which the size of the parts is chosen. */
   readonly sizeBytesMax: number;
+  /** Called with the size of each part that the store has accepted. */
+  readonly onBytes?: ((bytes: number) => void) | undefined;
   readonly signal: AbortSignal;
 }
 
@@ -70,4 +72,6 @@ export interface StoreOptions {
   readonly stallMs?: number | undefined;
   /** Called with each temporary failure, before the retry. */
   readonly onRetry?: ((error: StoreError) => void) | undefined;
+  /** Called when the credentials file has become unusable, or its problem has changed. The previous credentials stay in use. */
+  readonly onStaleCredentials?: ((problem: string) => void) | undefined;
 }

@@ -37,7 +37,7 @@ function indentJsonPair(before: string, after: string): [string, string] {
 }
 
 function sizeLine(mark: string, value: Uint8Array | undefined): readonly string[] {
-  return value === undefined ? [] : [`${mark}(${value.length} bytes)`];
+  return value === undefined ? [] : [`${mark}(${formatCount(value.length, "byte")})`];
 }
 
 interface ChangeResult {

@@ -28,8 +28,8 @@ export async function uploadSnapshot(options: ShipperOptions, chain: OpenChain, 
     };
     const file = { content: fileChunks(stream), fileBytes: stream.sizeBytes + digestBytes };
     const info = { index, term, revision, timeMs, kind, clusterId: replica.status().clusterId } as const;
-    const snapshot = await writeSnapshot({ ...info, ...file, beforeManifest }, chain.startWrite(signal));
-    observer.uploaded(snapshot.sizeBytes);
+    const onBytes = (bytes: number): void => observer.uploaded(bytes);
+    const snapshot = await writeSnapshot({ ...info, ...file, onBytes, beforeManifest }, chain.startWrite(signal));
     signal.throwIfAborted();
     const seconds = Math.round(clock.monotonicMs() - startedMs) / 1000;
     logger.info("stored a backup snapshot", { object: snapshot.name, revision, bytes: snapshot.sizeBytes, seconds });

@@ -88,7 +88,11 @@ function contract(open: (prefix?: string) => Promise<ObjectStore>): void {
 
   it.each([0, 1, 8 * mebibyte, 16 * mebibyte, large.length])("uploads a stream of %i bytes", async (size) => {
     const store = await open();
-    await store.upload("a/big", inChunks(large.subarray(0, size)), uploadOptions);
+    const parts: number[] = [];
+    const onBytes = (bytes: number) => parts.push(bytes);
+    await store.upload("a/big", inChunks(large.subarray(0, size)), { ...uploadOptions, onBytes });
+    expect(parts.reduce((sum, bytes) => sum + bytes, 0)).toBe(size);
+    expect(Math.max(...parts)).toBeLessThanOrEqual(8 * mebibyte);
     expect((await concat(store.get("a/big", signal))).equals(large.subarray(0, size))).toBe(true);
   });
 

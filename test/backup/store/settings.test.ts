@@ -1,9 +1,9 @@
 /** Backup URLs, the `AWS_*` variables and the shared credentials file. */
-import { mkdirSync, writeFileSync } from "node:fs";
+import { mkdirSync, rmSync, writeFileSync } from "node:fs";
 import { createServer as createPlainServer } from "node:http";
 import { createServer } from "node:https";
 import { join } from "node:path";
-import { describe, expect, it, onTestFinished } from "vitest";
+import { describe, expect, it, onTestFinished, vi } from "vitest";
 import { openStore } from "../../../src/backup/store/open.js";
 import { findBucketAddress } from "../../../src/backup/store/s3-address.js";
 import { findCredentials } from "../../../src/backup/store/s3-credentials.js";
@@ -96,13 +96,27 @@ describe("the address of a bucket", () => {
     });
   });
 
+  it("is refused if its certificate is for another host", async () => {
+    const ca = await TestCa.create("private");
+    onTestFinished(() => ca.remove());
+    const address = await listenDuringTest(createServer(await ca.issue({ commonName: "s3", names: ["s3.example"] })));
+    const store = await openStore(`s3://b?endpoint=https://${address}`, { env: { ...keys, AWS_CA_BUNDLE: ca.caFile } });
+    await expect(store.folders("", signal)).rejects.toThrow(`the certificate of ${address} is for another host`);
+  });
+
+  it("is reported if it has the scheme http but needs TLS", async () => {
+    const server = createPlainServer((_, response) => response.writeHead(400).end("Plain HTTP on an HTTPS port"));
+    const store = await openStore(`s3://b?endpoint=http://${await listenDuringTest(server)}`, { env: keys });
+    await expect(store.folders("", signal)).rejects.toThrow("must start with https://");
+  });
+
   it("is reported if it has the scheme https but no TLS", async () => {
     const url = `s3://b?endpoint=https://${await listenDuringTest(createPlainServer())}`;
     await expect((await openStore(url, { env: keys })).folders("", signal)).rejects.toThrow("does not use TLS");
   });
 });
 
-const credentialsIn = async (env: Record<string, string>) => await (await findCredentials(env)).get(false);
+const credentialsIn = async (env: Record<string, string>) => await (await findCredentials({ env })).get(false);
 function homeWith(text: string): string {
   const home = scratchDirectory();
   mkdirSync(join(home, ".aws"));
@@ -125,6 +139,16 @@ describe("credentials", () => {
     "[half]",
     "aws_secret_access_key = hunter2",
   ].join("\r\n");
+
+  it("outlast their file, whose loss is reported once", async () => {
+    const HOME = homeWith(file);
+    const onStaleCredentials = vi.fn();
+    const source = await findCredentials({ env: { HOME, AWS_PROFILE: "other" }, onStaleCredentials });
+    const first = await source.get(true);
+    rmSync(join(HOME, ".aws/credentials"));
+    expect([await source.get(true), await source.get(true)]).toEqual([first, first]);
+    expect(onStaleCredentials.mock.calls).toEqual([[expect.stringContaining("cannot read the S3 credentials file")]]);
+  });
 
   it("come from the environment first, and otherwise from a profile", async () => {
     const HOME = homeWith(file);
