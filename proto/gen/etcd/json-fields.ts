@@ -535,6 +535,7 @@ export const messages: Readonly<Record<string, readonly JsonField[]>> = {
     {"number":15,"name":"problems","kind":"message","type":"litecdpb.BackupProblem","repeated":true},
     {"number":16,"name":"leader","kind":"uint64"},
     {"number":17,"name":"configured_members","alias":"configuredMembers","kind":"string","repeated":true},
+    {"number":18,"name":"recipients","kind":"string","repeated":true},
   ],
   "litecdpb.BackupProblem": [
     {"number":1,"name":"message","kind":"string"},

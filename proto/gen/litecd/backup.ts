@@ -30,6 +30,7 @@ export interface BackupStatusResponse {
 export interface BackupState {
   /** The leader's --backup-url. Empty if it has none, in which case nothing is backed up. */
   url: string;
+  /** Also true if the leader has no --backup-recipient, and refuses to continue an encrypted backup. */
   encrypted: boolean;
   /** Empty until the cluster has chosen its timeline. */
   timeline: string;
@@ -57,6 +58,8 @@ export interface BackupState {
   leader: bigint;
   /** Only with `check`: the names of the members that have a --backup-url. */
   configuredMembers: string[];
+  /** The leader's --backup-recipient values, sorted. */
+  recipients: string[];
 }
 
 export interface BackupProblem {
@@ -210,6 +213,7 @@ function createBaseBackupState(): BackupState {
     problems: [],
     leader: 0n,
     configuredMembers: [],
+    recipients: [],
   };
 }
 
@@ -292,6 +296,9 @@ export const BackupState: MessageFns<BackupState> = {
     }
     for (const v of message.configuredMembers) {
       writer.uint32(138).string(v!);
+    }
+    for (const v of message.recipients) {
+      writer.uint32(146).string(v!);
     }
     return writer;
   },
@@ -445,6 +452,14 @@ export const BackupState: MessageFns<BackupState> = {
             message.configuredMembers.push(reader.string());
             continue;
           }
+          case 18: {
+            if (tag !== 146) {
+              break;
+            }
+
+            message.recipients.push(reader.string());
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -489,6 +504,7 @@ export const BackupState: MessageFns<BackupState> = {
     message.problems = object.problems?.map((e) => BackupProblem.fromPartial(e)) || [];
     message.leader = (object.leader !== undefined && object.leader !== null) ? BigInt(object.leader) : 0n;
     message.configuredMembers = object.configuredMembers?.map((e) => e) || [];
+    message.recipients = object.recipients?.map((e) => e) || [];
     return message;
   },
 };

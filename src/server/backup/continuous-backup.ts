@@ -5,7 +5,8 @@
 import { BackupState } from "../../../proto/gen/litecd/backup.js";
 import { WireError } from "../../../proto/status.js";
 import { openStore } from "../../backup/store/open.js";
-import { deadline } from "../../base/cancellation.js";
+import type { StoreOptions } from "../../backup/store/types.js";
+import { deadline, pause } from "../../base/cancellation.js";
 import { errorMessage } from "../../base/error-values.js";
 import { isSystemError } from "../../base/system-errors.js";
 import type { Clock } from "../../runtime/clock.js";
@@ -65,7 +66,12 @@ export async function prepareBackup(options: BackupOptions): Promise<(member: Ba
       progress.failed(error);
     },
   };
-  const storeOptions = { env: process.env, retryMs: storeRetryMs, onRetry: (error: unknown) => observer.failed(error) };
+  const storeOptions: StoreOptions = {
+    env: process.env,
+    retryMs: storeRetryMs,
+    onRetry: (error) => observer.failed(error),
+    onStaleCredentials: (error) => logger.warn("keeping the previous S3 credentials; a restart would fail", { error }),
+  };
   const store = await openStore(config.url, storeOptions).catch((error: unknown) => {
     throw new BackupMisconfigured(`cannot use --backup-url: ${errorMessage(error)}`, { cause: error });
   });
@@ -126,6 +132,7 @@ export class ContinuousBackup {
     if (role === "leader") {
       this.#shipper ??= new Shipper({ ...this.#parts, retainFrom: (index) => this.#retainFrom(index) });
       this.#shipper.tick();
+      if (this.#shipper.hasRecovered) progress.recovered();
     } else if (leader !== undefined && nowMs - this.#followedMs >= (isBehind ? followMs.behind : followMs.idle)) {
       void this.#follow(leader);
     }
@@ -182,6 +189,7 @@ export class ContinuousBackup {
     progress.safe = {
       url,
       timeline,
+      isEncrypted: state.encrypted,
       index: Number(safeIndex),
       revision: Number(safeRevision),
       timeMs: Number(safeTimeMs),
@@ -192,7 +200,12 @@ export class ContinuousBackup {
   }
 
   async #status(check: boolean): Promise<BackupState> {
-    const { replica, progress, store, config } = this.#parts;
+    const { replica, progress, store, config, clock } = this.#parts;
+    if (check && this.#shipper === undefined) {
+      // A new leader gets its shipper at the next tick.
+      await this.#finishing;
+      await pause(clock, tickMs);
+    }
     const failure = check ? await this.#shipper?.check(checkMsMax) : undefined;
     const unchecked = failure === undefined ? [] : [{ message: `cannot check the store: ${failure}`, resolved: false }];
     const { safe, lastError } = progress;
@@ -200,7 +213,8 @@ export class ContinuousBackup {
     const isOwn = safe?.url === store.url && safe.timeline === timeline;
     return BackupState.fromPartial({
       url: store.url,
-      encrypted: config.recipients.length > 0,
+      encrypted: config.recipients.length > 0 || (isOwn && safe.isEncrypted),
+      recipients: [...new Set(config.recipients)].toSorted(),
       timeline,
       safeIndex: BigInt(isOwn ? safe.index : 0),
       safeRevision: BigInt(isOwn ? safe.revision : 0),

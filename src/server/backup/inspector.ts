@@ -33,7 +33,10 @@ export class Inspector {
     const found = snapshot && followChain(listing, snapshot);
     const isAhead = this.#isAhead(listing);
     const ownTerm = found === undefined || isAhead ? undefined : await replica.backup.termAt(found.end.index);
-    if (isAhead || (ownTerm !== undefined && ownTerm !== found?.end.term) || findConflict(listing) !== undefined) {
+    const isForeign =
+      isAhead || (ownTerm !== undefined && ownTerm !== found?.end.term) || findConflict(listing) !== undefined;
+    this.#assertNoDowngrade(listing, isForeign ? undefined : found?.end);
+    if (isForeign) {
       await this.#rejectTimeline(signal);
       return undefined;
     }
@@ -48,7 +51,7 @@ export class Inspector {
 
   /** Finds or starts the timeline. Shipping begins at once if the previous leader reported its position, since a listing can be slow. */
   async #begin(signal: AbortSignal): Promise<void> {
-    const { replica, origin, logger, store } = this.#options;
+    const { replica, origin, logger, store, config } = this.#options;
     const chain = this.#chain;
     await replica.linearizableRead({ signal });
     let timeline = replica.state.backupTimeline();
@@ -61,8 +64,21 @@ export class Inspector {
     chain.timeline = timeline.id;
     const safe = chain.knownSafe();
     if (safe === undefined) return chain.setSafe(undefined);
+    if (safe.isEncrypted && config.recipients.length === 0) return;
     const term = await replica.backup.termAt(safe.index);
     if (term !== undefined) chain.advance({ ...safe, term });
+  }
+
+  /** A flag that is missing on one member must not disclose the store. A stopped backup raises an alert, and can catch up. */
+  #assertNoDowngrade({ snapshots, segments }: Timeline, end: RestorePoint | undefined): void {
+    if (this.#options.config.recipients.length > 0) return;
+    if (![...snapshots.slice(-1), ...segments].some(({ isEncrypted }) => isEncrypted)) return;
+    this.#chain.abandon();
+    this.#chain.setSafe(end, true);
+    throw new Error(
+      "the backup is encrypted, but the leader has no --backup-recipient: restart it with the flag, or use a new --backup-url for a " +
+        "backup without encryption",
+    );
   }
 
   /** Whether the store has entries that this member cannot have written and has not applied. A deposed leader sees the same. */

@@ -3,6 +3,7 @@ import { toPoint } from "../../backup/format/chains.js";
 import type { RestorePoint } from "../../backup/format/errors.js";
 import type { WriteOptions } from "../../backup/format/payload.js";
 import type { LogPosition } from "./log-segments.js";
+import type { SafePoint } from "./progress.js";
 import { SnapshotSchedule } from "./snapshot-schedule.js";
 import type { ShipperOptions } from "./types.js";
 
@@ -63,13 +64,13 @@ export class OpenChain {
     if (tail.index >= this.#repairedAt && !this.schedule.isDue) progress.resolveProblems();
   }
 
-  setSafe(point: RestorePoint | undefined): void {
+  setSafe(point: RestorePoint | undefined, isEncrypted: boolean = this.#options.config.recipients.length > 0): void {
     const { progress, store } = this.#options;
-    progress.safe = point && { ...toPoint(point), url: store.url, timeline: this.timeline };
+    progress.safe = point && { ...toPoint(point), url: store.url, timeline: this.timeline, isEncrypted };
   }
 
   /** The safe point that this member knows of, if it belongs to this store and timeline. */
-  knownSafe(): RestorePoint | undefined {
+  knownSafe(): SafePoint | undefined {
     const { progress, store } = this.#options;
     return progress.safe?.url === store.url && progress.safe.timeline === this.timeline ? progress.safe : undefined;
   }

@@ -9,6 +9,7 @@ import type { Logger } from "../../runtime/logger.js";
 export interface SafePoint extends RestorePoint {
   readonly url: string;
   readonly timeline: string;
+  readonly isEncrypted: boolean;
 }
 
 interface Sample {
@@ -20,7 +21,8 @@ const samplesMax = 1000;
 const problemsMax = 10;
 /** How long the status lists a problem after it was resolved. */
 const problemAgeMsMax = 24 * 3_600_000;
-const failureLogIntervalMs = 60_000;
+/** The minimum time between two logged failures. `repeated` applies while the cause stays the same. */
+const failureLogMs = { repeated: 60_000, changed: 10_000 } as const;
 
 export class Progress {
   safe: SafePoint | undefined;
@@ -32,7 +34,9 @@ export class Progress {
   /** When this member had applied the entries that are not safe yet, oldest first. */
   #samples: Sample[] = [];
   readonly #problems = new Map<string, { resolved: boolean; readonly atMs: number }>();
-  #failureLoggedMs: number | undefined;
+  #failureLoggedMs = Number.NEGATIVE_INFINITY;
+  /** The cause of the last logged failure, until the recovery is logged. */
+  #loggedCause: string | undefined;
 
   constructor(clock: Clock, logger: Logger) {
     this.#clock = clock;
@@ -62,13 +66,22 @@ export class Progress {
       this.#samples[at] = { index: oldest.index, atMs: this.#clock.monotonicMs() - lagMs };
   }
 
-  /** Records a failure, and logs at most one per minute. */
+  /** Records a failure, and logs it at a limited rate. */
   failed(error: unknown): void {
-    const nowMs = this.#clock.monotonicMs();
-    this.lastError = { message: errorMessage(error), timeMs: this.#clock.wallMs(), atMs: nowMs };
-    if (nowMs - (this.#failureLoggedMs ?? Number.NEGATIVE_INFINITY) < failureLogIntervalMs) return;
+    const [message, nowMs] = [errorMessage(error), this.#clock.monotonicMs()];
+    this.lastError = { message, timeMs: this.#clock.wallMs(), atMs: nowMs };
+    // The cause follows the operation, which names another object each time.
+    const cause = message.slice(message.indexOf(": ") + 1);
+    if (nowMs - this.#failureLoggedMs < failureLogMs[cause === this.#loggedCause ? "repeated" : "changed"]) return;
     this.#failureLoggedMs = nowMs;
-    this.#logger.warn("backup failed; retrying", { error: this.lastError.message, "lag-ms": this.lagMs() });
+    this.#loggedCause = cause;
+    this.#logger.warn("backup failed; retrying", { error: message, "lag-ms": this.lagMs() });
+  }
+
+  /** Call while nothing is failing. Logs the end of a logged failure. */
+  recovered(): void {
+    if (this.#loggedCause !== undefined) this.#logger.info("backup recovered", { "lag-ms": this.lagMs() });
+    this.#loggedCause = undefined;
   }
 
   /** Records a problem and logs it. Returns false if it is already known. */

@@ -84,6 +84,13 @@ export class Shipper {
     );
   }
 
+  /** Whether all work that the last error can belong to has succeeded since. */
+  get hasRecovered(): boolean {
+    const errorMs = this.#options.progress.lastError?.atMs ?? Number.NEGATIVE_INFINITY;
+    if (this.#inspectionCounts.finished === 0 || this.isFailing || this.#cleanUps.hasFailed) return false;
+    return !this.#lanes.some((lane) => lane.isRunningSince(errorMs));
+  }
+
   get isUploadingSnapshot(): boolean {
     return this.#snapshots.isRunning;
   }
@@ -138,9 +145,11 @@ export class Shipper {
     while (!signal.aborted && !this.isFailing && (this.#segments.isRunning || isStarting()))
       await pause(this.#options.clock, pollMs);
     this.#phase = "ended";
-    await Promise.all(
-      [this.#segments, this.#snapshots, this.#inspections, this.#cleanUps].map((lane) => lane.cancel()),
-    );
+    await Promise.all(this.#lanes.map((lane) => lane.cancel()));
+  }
+
+  get #lanes(): readonly Lane[] {
+    return [this.#segments, this.#snapshots, this.#inspections, this.#cleanUps];
   }
 
   async #flush(endMs: number): Promise<void> {

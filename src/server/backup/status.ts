@@ -11,6 +11,10 @@ interface StatusMember {
   readonly peers: Pick<Peers, "ask">;
 }
 
+interface MemberSettings extends Pick<BackupState, "url" | "recipients"> {
+  readonly name: string;
+}
+
 /** The longest that the leader waits for a listing of the store. */
 export const checkMsMax = 8000;
 const askMs = 1000;
@@ -31,26 +35,34 @@ export async function backupStatus(member: StatusMember, check: boolean, wait: W
   await replica.linearizableRead(wait);
   const { leader } = replica.status();
   if (leader === undefined) throw new WireError(status.NoLeader);
-  const [state, urls] = await orAborted(
-    Promise.all([stateOf(member, leader, check), check ? memberUrls(member) : []]),
+  const [state, members] = await orAborted(
+    Promise.all([stateOf(member, leader, check), check ? memberSettings(member) : []]),
     wait.signal,
   );
-  const problems = urls
-    .filter(({ url }) => state.url !== "" && url !== state.url)
-    .map(({ name, url }) => ({
-      message:
-        url === ""
-          ? `member ${name} has no --backup-url, so the backup stops while it is the leader`
-          : `member ${name} has another --backup-url (${url}), so the backup moves there while it is the leader`,
-      resolved: false,
-    }));
+  const problems = members.flatMap((settings) => {
+    const difference = describeDifference(settings, state);
+    return difference === undefined ? [] : [{ message: `member ${settings.name} has ${difference}`, resolved: false }];
+  });
   return {
     ...state,
     leader,
     revision: BigInt(replica.state.revision()),
     problems: [...state.problems, ...problems],
-    configuredMembers: urls.filter(({ url }) => url !== "").map(({ name }) => name),
+    configuredMembers: members.filter(({ url }) => url !== "").map(({ name }) => name),
   };
+}
+
+function describeDifference({ url, recipients }: MemberSettings, leader: BackupState): string | undefined {
+  const stops = "so the backup stops while it is the leader";
+  if (leader.url === "") return undefined;
+  if (url === "") return `no --backup-url, ${stops}`;
+  if (url !== leader.url) return `another --backup-url (${url}), so the backup moves there while it is the leader`;
+  if (recipients.join() === leader.recipients.join()) return undefined;
+  if (recipients.length === 0) return `no --backup-recipient, ${stops}`;
+  if (!leader.encrypted) return "a --backup-recipient, but the leader has none, so the backup is not encrypted";
+  // A leader without a recipient reports that itself.
+  if (leader.recipients.length === 0) return undefined;
+  return "another --backup-recipient than the leader, so the key that a restore needs changes with the leader";
 }
 
 async function stateOf({ replica, peers }: StatusMember, id: bigint, check: boolean): Promise<BackupState> {
@@ -58,11 +70,12 @@ async function stateOf({ replica, peers }: StatusMember, id: bigint, check: bool
   return await replica.backup.state(check);
 }
 
-/** Returns the --backup-url of each member that responds. */
-async function memberUrls(member: StatusMember): Promise<readonly { readonly name: string; readonly url: string }[]> {
+/** Returns the settings of each member that responds. */
+async function memberSettings(member: StatusMember): Promise<readonly MemberSettings[]> {
   const responses = member.replica.state.members().map(async ({ id, name }) => {
     try {
-      return [{ name: name || id.toString(16), url: (await stateOf(member, id, false)).url }];
+      const { url, recipients } = await stateOf(member, id, false);
+      return [{ name: name || id.toString(16), url, recipients }];
     } catch (error) {
       if (error instanceof WireError) return [];
       throw error;

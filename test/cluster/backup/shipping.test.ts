@@ -15,12 +15,21 @@ import { leaderAmong } from "../member-requests.js";
 import { BackupFolder, backupState, caughtUp, polling, write } from "./backup-folder.js";
 
 const shortLog = ["--snapshot-count=10", "--snapshot-catchup-entries=5"];
+const newRecipient = async () => `--backup-recipient=${await identityToRecipient(await generateIdentity())}`;
 
 async function startMember(folder: BackupFolder, flags: readonly string[] = []): Promise<Member> {
   const member = await Member.create(residentLitecd, [...folder.flags, ...flags]);
   await member.start();
   await caughtUp(member);
   return member;
+}
+
+async function lead(member: Member, cluster: Cluster): Promise<void> {
+  await settled(cluster);
+  await using client = createClient({ endpoints: cluster.endpoints });
+  const { header, leader } = await client.maintenance.status({ target: { endpoint: member.endpoint } });
+  if (leader !== header.memberId) await client.maintenance.moveLeader(header.memberId);
+  await settled(cluster);
 }
 
 /** The first and last revision of each span, and the findings. */
@@ -90,9 +99,11 @@ describe("a chain", () => {
     await vi.waitFor(async () => expect(await metric("failures_total")).toBeGreaterThan(0), polling);
     await vi.waitFor(async () => expect(await metric("lag_seconds")).toBeGreaterThan(0), polling);
     expect(await backupState(member, true)).toMatchObject({ safeRevision: BigInt(before), failing: true });
+    expect(member.log).not.toContain("backup recovered");
 
     folder.mount();
     const { problems } = await caughtUp(member);
+    await vi.waitFor(() => expect(member.log).toMatch(/backup failed; retrying[^]*backup recovered/), polling);
     expect(problems).toEqual([{ message: expect.stringContaining(`gap after revision ${before} `), resolved: true }]);
     expect([await metric("gaps_total"), await metric("lag_seconds")]).toEqual([1, 0]);
     expect(await survey(folder)).toEqual({
@@ -126,13 +137,50 @@ describe("a chain", () => {
     await using member = await startMember(folder);
     await member.end("SIGTERM");
     const plain = folder.names();
-    await member.start([`--backup-recipient=${await identityToRecipient(await generateIdentity())}`]);
+    await member.start([await newRecipient()]);
     await vi.waitFor(async () => expect((await folder.onlyTimeline()).snapshots).toHaveLength(2), polling);
     await write(member);
     await caughtUp(member);
     const added = folder.names().filter((name) => !plain.includes(name) && !name.endsWith(".json"));
     expect(added.length).toBeGreaterThan(1);
     for (const name of added) expect(readFileSync(join(folder.path, name), "latin1")).toMatch(/^age-encryption\.org/);
+  });
+});
+
+describe("an encrypted backup", () => {
+  it("stops while a member without a recipient leads, and then catches up", async () => {
+    using folder = new BackupFolder();
+    const flags = [...quickTicks, ...folder.flags];
+    await using cluster = await Cluster.create({ program: residentLitecd, size: 2, flags });
+    const [keyed, bare] = [cluster.member(1), cluster.member(2)];
+    const recipient = await newRecipient();
+    await Promise.all([keyed.start([recipient]), bare.start([recipient])]);
+    await caughtUp(keyed);
+    await bare.end("SIGTERM");
+    await bare.start([await newRecipient()]);
+    await lead(keyed, cluster);
+    const problems = async () => (await backupState(keyed, true)).problems.map(({ message }) => message);
+    expect(await problems()).toEqual([expect.stringContaining("m2 has another --backup-recipient")]);
+
+    await bare.end("SIGTERM");
+    await bare.start();
+    await lead(keyed, cluster);
+    const before = await write(keyed);
+    await caughtUp(keyed);
+    expect(await problems()).toEqual([expect.stringContaining("m2 has no --backup-recipient")]);
+    await lead(bare, cluster);
+    const after = await write(bare);
+    expect(await backupState(bare, true)).toMatchObject({
+      encrypted: true,
+      failing: true,
+      safeRevision: BigInt(before),
+      lastError: expect.stringContaining("the leader has no --backup-recipient"),
+    });
+
+    await lead(keyed, cluster);
+    await caughtUp(keyed);
+    expect(await survey(folder)).toEqual({ spans: [[1, after]], findings: [] });
+    expect(folder.names().filter((name) => name.endsWith(".gz"))).toEqual([]);
   });
 });
 
@@ -179,9 +227,7 @@ describe("a check of the store", () => {
     using folder = new BackupFolder();
     await using cluster = await Cluster.create({ program: residentLitecd, size: 2, flags: quickTicks });
     await Promise.all([cluster.member(1).start(folder.flags), cluster.member(2).start()]);
-    await using client = createClient({ endpoints: cluster.endpoints });
-    const { header, leader } = await client.maintenance.status({ target: { endpoint: cluster.member(1).endpoint } });
-    if (leader !== header.memberId) await client.maintenance.moveLeader(header.memberId);
+    await lead(cluster.member(1), cluster);
     await caughtUp(cluster.member(2));
     expect(await backupState(cluster.member(2), true)).toMatchObject({
       configuredMembers: ["m1"],

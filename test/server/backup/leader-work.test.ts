@@ -77,3 +77,21 @@ it("continues a timeline that a member without a recorded origin started, if the
   await new Inspector(options, chain).inspect(signal);
   expect(chain.timeline).toBe(timeline);
 });
+
+it.each([false, true])(
+  "ships plaintext before its first listing, unless the backup is encrypted (%s)",
+  async (isEncrypted) => {
+    using backup = await BackupFixture.create();
+    const { options, chain, timeline, signal } = setUp(backup, {
+      linearizableRead: vi.fn(),
+      state: { backupTimeline: () => ({ id: backup.writer.options.timeline, origin: "" }) },
+      backup: { termAt: async () => 1 },
+    });
+    options.progress.safe = { url: options.store.url, timeline, index: 5, revision: 2, timeMs: 0, isEncrypted };
+    vi.spyOn(options.store, "list").mockImplementation(() => {
+      throw new Error("no listing");
+    });
+    await expect(new Inspector(options, chain).inspect(signal)).rejects.toThrow("no listing");
+    expect(chain.hasUnshippedEntries).toBe(!isEncrypted);
+  },
+);
