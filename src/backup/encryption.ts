@@ -71,9 +71,16 @@ export async function canDecrypt(chunks: AsyncIterable<Uint8Array>, identities: 
   }
 }
 
+/** Adding an identity costs as much as opening a header, and a backup can have hundreds of thousands of objects. */
+const decrypters = new WeakMap<readonly string[], Age.Decrypter>();
+
 async function readFileKey(reader: ByteReader, identities: readonly string[]): Promise<Uint8Array> {
-  const decrypter = new (await loadAge()).Decrypter();
-  for (const identity of identities) addIdentity(decrypter, identity);
+  let decrypter = decrypters.get(identities);
+  if (decrypter === undefined) {
+    decrypter = new (await loadAge()).Decrypter();
+    for (const identity of identities) addIdentity(decrypter, identity);
+    decrypters.set(identities, decrypter);
+  }
   return await openHeader(decrypter, await readHeader(reader));
 }
 

@@ -26,9 +26,12 @@ export interface WriteOptions {
 /** Each chunk is one round trip to the thread pool. */
 const chunkSize = 256 * 1024;
 
-/** Compresses and encrypts. The fastest compression level is used, because the member that compresses also serves clients. */
+/**
+ * Compresses and encrypts. The fastest compression level is used, because the member that compresses also serves clients. The largest
+ * `memLevel` halves the time for values with random text.
+ */
 export function seal(content: Chunks, recipients: readonly string[]): Chunks {
-  const compressed = through(content, () => createGzip({ level: 1, chunkSize }));
+  const compressed = through(content, () => createGzip({ level: 1, memLevel: 9, chunkSize }));
   return recipients.length === 0 ? compressed : encrypt(compressed, recipients);
 }
 
