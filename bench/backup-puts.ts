@@ -1,6 +1,7 @@
 /**
  * Measures the cost of continuous backup: puts on a member with an encrypted backup to a local S3 server, and on a member without. Two
- * processes of the same program differ by a few percent for their whole lifetime, so each round starts new ones.
+ * processes of the same program differ by a few percent for their whole lifetime, so each round starts new ones. The speed of a shared machine
+ * varies by more than the cost, so the two members take short turns, during which the other is paused.
  */
 import { randomBytes } from "node:crypto";
 import { generateIdentity, identityToRecipient } from "age-encryption";
@@ -11,24 +12,26 @@ import type { Call } from "./connection.js";
 import { puts, randomNumbers } from "./keyspace.js";
 import type { Row } from "./report.js";
 import { inFlight, type Progress, rounds, seconds, warmUpSecondsFor } from "./rounds.js";
-import { ServerUnderTest } from "./server-under-test.js";
+import { type Measured, type Measurement, ServerUnderTest } from "./server-under-test.js";
 
 const keys = 10_000;
 const valueBytes = 200;
 /** The backup must keep up, or the member would only have postponed the work. */
 const lagMsMax = 5000n;
+const turnMs = 250;
 
 export const backupColumns: readonly string[] = ["with backup", "without"];
 
+type Sample = Pick<Measured, "callsPerSecond" | "percentile99Ms" | "cpuUsPerCall">;
+
 export async function backupPutRows(program: Program, progress: Progress): Promise<Row[]> {
-  const measure = (isBackedUp: boolean, round: number) => measurePuts(program, isBackedUp, round);
-  const samples = backupColumns.map((): Awaited<ReturnType<typeof measure>>[] => []);
+  const samples: (readonly Sample[])[] = [];
   for (let round = 0; round < rounds; round++) {
-    for (const at of round % 2 === 0 ? [0, 1] : [1, 0]) {
-      const measured = await measure(at === 0, round);
-      samples[at]?.push(measured);
-      progress(`put ${backupColumns[at]}: ${Math.round(measured.callsPerSecond)} calls/s`);
-    }
+    const pair = await measureRound(program, round);
+    samples.push(pair);
+    progress(
+      `put ${pair.map((one, at) => `${backupColumns[at]}: ${Math.round(one.callsPerSecond)}`).join(", ")} calls/s`,
+    );
   }
   const figures = [
     ["", "calls/s", "callsPerSecond"],
@@ -38,30 +41,70 @@ export async function backupPutRows(program: Program, progress: Progress): Promi
   return figures.map(([suffix, unit, field]) => ({
     name: `put, 256 in flight${suffix}`,
     unit,
-    samples: samples.map((column) => column.map((sample) => sample[field])),
+    samples: backupColumns.map((_, at) => samples.map((pair) => pair[at]?.[field] ?? Number.NaN)),
   }));
 }
 
-async function measurePuts(program: Program, isBackedUp: boolean, round: number) {
+async function measureRound(program: Program, round: number): Promise<readonly Sample[]> {
   const s3 = await startS3Server();
   await using _ = { [Symbol.asyncDispose]: () => s3.stop() };
   Object.assign(process.env, s3.env);
   const recipient = await identityToRecipient(await generateIdentity());
-  const flags = isBackedUp ? [`--backup-url=${s3.url("bench")}`, `--backup-recipient=${recipient}`] : [];
-  await using server = await ServerUnderTest.start({
-    name: "",
-    program: { ...program, args: [...program.args, ...flags] },
-  });
-  await server.writeAll({ keys, valueBytes });
-  const width = inFlight.many;
-  const load = { next: variedPuts(round), inFlight: width, warmUpSeconds: warmUpSecondsFor(width, 0) };
+  const args = [...program.args, `--backup-url=${s3.url("bench")}`, `--backup-recipient=${recipient}`];
+  await using backedUp = await ServerUnderTest.start({ name: "", program: { ...program, args } });
+  await using plain = await ServerUnderTest.start({ name: "", program });
+  const servers = [backedUp, plain];
+  const load = (): Measurement => ({ next: variedPuts(round), inFlight: inFlight.many, warmUpSeconds: 0, seconds });
+  // A paused member's latency means nothing, so each is also measured alone. This warms it up too.
+  const latenciesMs: number[] = [];
+  for (const server of servers) {
+    await server.writeAll({ keys, valueBytes });
+    const alone = await server.measure({ ...load(), warmUpSeconds: warmUpSecondsFor(inFlight.many, 0) });
+    latenciesMs.push(alone.percentile99Ms);
+  }
   // Each measurement includes many segments.
-  const measured = await server.measure({ ...load, seconds: 5 * seconds });
-  await using client = createClient({ endpoints: server.leader.endpoint });
+  const measured = await measureInTurns(servers, () => ({ ...load(), seconds: 8 * seconds }));
+  await using client = createClient({ endpoints: backedUp.leader.endpoint });
   const state = (await client.raw.backup?.backupStatus({ check: false }))?.state;
-  if (isBackedUp && (state?.lastError !== "" || state.safeIndex === 0n || state.lagMs > lagMsMax))
+  if (state?.lastError !== "" || state.safeIndex === 0n || state.lagMs > lagMsMax)
     throw new Error(`the backup did not keep up: lag ${state?.lagMs} ms, last error "${state?.lastError}"`);
-  return measured;
+  return measured.map((sample, at) => ({ ...sample, percentile99Ms: latenciesMs[at] ?? Number.NaN }));
+}
+
+/** Loads all servers at once, but lets only one run at a time. The throughput of each counts only its own turns. */
+async function measureInTurns(servers: readonly ServerUnderTest[], load: () => Measurement): Promise<Measured[]> {
+  const ranMs = servers.map(() => 0);
+  let [warm, turn, sinceMs] = [0, 0, 0];
+  let timer: NodeJS.Timeout | undefined;
+  const endTurn = (): void => {
+    ranMs[turn] = (ranMs[turn] ?? 0) + performance.now() - sinceMs;
+    turn = (turn + 1) % servers.length;
+  };
+  const startTurn = (): void => {
+    for (const [at, { leader }] of servers.entries()) leader.signal(at === turn ? "SIGCONT" : "SIGSTOP");
+    sinceMs = performance.now();
+  };
+  const onWarm = (): void => {
+    if (++warm < servers.length) return;
+    startTurn();
+    timer = setInterval(() => {
+      endTurn();
+      startTurn();
+    }, turnMs);
+  };
+  const onEnd = (): void => {
+    if (timer !== undefined) endTurn();
+    clearInterval(timer);
+    timer = undefined;
+    for (const { leader } of servers) leader.signal("SIGCONT");
+  };
+  const measured = await Promise.all(servers.map((server) => server.measure({ ...load(), onWarm, onEnd }))).finally(
+    onEnd,
+  );
+  return measured.map((sample, at) => ({
+    ...sample,
+    callsPerSecond: (1000 * sample.calls) / (ranMs[at] ?? Number.NaN),
+  }));
 }
 
 /** Half of each value is random text, so that the log compresses about as well as real data does. */
