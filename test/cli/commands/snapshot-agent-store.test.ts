@@ -82,6 +82,17 @@ describe("snapshot agent --once with a URL", () => {
     await run("backup", "verify", url("encrypted"), "--identity", identityFile);
   });
 
+  it("adds no plaintext to encrypted snapshots", async () => {
+    await once("sealed");
+    expect((await once("sealed", "--recipient", recipient)).exitCode).toBe(0);
+    const before = await objects("sealed");
+    expect(await once("sealed")).toMatchObject({
+      exitCode: 5,
+      events: [{ msg: "snapshot failed", error: expect.stringContaining("are encrypted: pass --recipient") }],
+    });
+    expect(await objects("sealed")).toEqual(before);
+  });
+
   it("applies --keep to the sound snapshots of its own timeline, and removes old leftovers", async () => {
     const foreign = { id: "agent-0000000000000001" };
     const foreignFiles = await plant("count", 9, foreign);

@@ -6,6 +6,7 @@ import { basename } from "node:path/posix";
 import { assertRecipient } from "../../../backup/age-keys.js";
 import { listSnapshots } from "../../../backup/format/catalog.js";
 import { agentTimeline } from "../../../backup/format/names.js";
+import type { WriteOptions } from "../../../backup/format/payload.js";
 import { writeSnapshot } from "../../../backup/format/snapshot.js";
 import { openStore } from "../../../backup/store/open.js";
 import type { ObjectStore } from "../../../backup/store/types.js";
@@ -67,7 +68,12 @@ export class StoreDestination implements Destination {
     const startedMs = performance.now();
     const store = this.#store;
     await using session = await this.#connect();
-    await prepareTimeline(store, await fetchTimeline(session, signal), signal);
+    await prepareTimeline({
+      store,
+      timeline: await fetchTimeline(session, signal),
+      recipients: this.#plan.recipients,
+      signal,
+    });
     using folder = createFolder(this.#plan);
     const path = join(folder.path, "snapshot.db");
     const taken = await takeSnapshot(session, path, signal);
@@ -110,8 +116,12 @@ async function fetchTimeline(session: Session, signal: AbortSignal): Promise<str
 }
 
 /** Fails if the store is unreachable, so that the cluster does not send a snapshot for every retry during an outage. */
-async function prepareTimeline(store: ObjectStore, timeline: string, signal: AbortSignal): Promise<void> {
-  await listSnapshots(store, timeline, signal);
+async function prepareTimeline({ store, timeline, recipients, signal }: WriteOptions): Promise<void> {
+  const { snapshots } = await listSnapshots(store, timeline, signal);
+  if (recipients.length === 0 && snapshots.at(-1)?.isEncrypted === true) {
+    const advice = "pass --recipient, or use another URL for snapshots without encryption";
+    throw new Failure(ExitCode.Error, `the snapshots at ${store.url} are encrypted: ${advice}`);
+  }
   // Old uploads may occupy the space that the snapshot needs. The cleanup after the upload repeats this step, and reports a failure.
   await discardOldUploads({ store, timeline, signal }).catch(() => undefined);
 }
