@@ -1,26 +1,31 @@
 /**
  * Limits the size of V8's young generation (new space). Node 24 lets new space grow to 128 MB, which does not fit in a CPU cache. A busy
- * server then runs slower and does not release the memory. This file applies the limit that Node 20 uses.
+ * server then runs slower and does not release the memory. This file applies the limit that Node 20 and 22 use.
  */
 import { PerformanceObserver } from "node:perf_hooks";
 import { getHeapSpaceStatistics, setFlagsFromString } from "node:v8";
+import type { ResourceLimits } from "node:worker_threads";
 
-const newSpaceBytesMax = 32 * 1024 * 1024;
+const newSpaceMebibytesMax = 32;
+const hasLargeNewSpace = process.versions["bun"] === undefined && Number.parseInt(process.versions.v8, 10) >= 13;
+
+/** The same limit for a worker thread. V8 reserves a third of the young generation for large objects. */
+export const threadLimits: ResourceLimits = { maxYoungGenerationSizeMb: 1.5 * newSpaceMebibytesMax };
 
 /**
- * Stops the growth of new space once this thread's new space reaches `newSpaceBytesMax`. Does nothing on Bun. Call only from a program's
- * entry point, since the V8 flag affects the whole process.
+ * Stops the growth of new space while the main thread's is at the limit. V8 reads the maximum size only at process start, but reads the
+ * growth factor each time. The factor also applies to the other threads, so it is left alone where V8's own limit is enough. Call only from
+ * a program's entry point.
  */
 export function boundNewSpace(): void {
-  if (process.versions["bun"] !== undefined) return;
-  // V8 reads the maximum size only at process start, but reads the growth factor each time it grows new space. Setting that factor to 1
-  // stops the growth.
-  const observer = new PerformanceObserver(() => {
-    if (newSpaceBytes() < newSpaceBytesMax) return;
-    setFlagsFromString("--semi-space-growth-factor=1");
-    observer.disconnect();
-  });
-  observer.observe({ entryTypes: ["gc"] });
+  if (!hasLargeNewSpace) return;
+  let factor = 2;
+  new PerformanceObserver(() => {
+    // New space shrinks while the process is idle, and must then be able to grow again.
+    const wanted = newSpaceBytes() >= newSpaceMebibytesMax * 1024 * 1024 ? 1 : 2;
+    if (wanted !== factor) setFlagsFromString(`--semi-space-growth-factor=${wanted}`);
+    factor = wanted;
+  }).observe({ entryTypes: ["gc"] });
 }
 
 /** Returns the size of this thread's new space. */

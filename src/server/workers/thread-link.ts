@@ -8,6 +8,7 @@ import { isError } from "../../base/error-values.js";
 import { InvariantError, invariant } from "../../base/invariant.js";
 import { limitGarbage } from "../../runtime/bun-garbage.js";
 import { ensureWorkingDirectory } from "../../runtime/os-integration.js";
+import { threadLimits } from "../../runtime/v8-new-space.js";
 import { type FailureReason, type RefusalReason, StorageFailure, StorageRefused } from "../sqlite/storage-errors.js";
 
 /** The operations that a thread supports. A handler returns its response, a {@link Transferred} response, or a promise of either. */
@@ -123,7 +124,7 @@ export class ThreadLink<Work extends Handlers> {
   start(): Worker {
     if (this.worker !== undefined) return this.worker;
     ensureWorkingDirectory();
-    const worker = new Worker(this.entry, { name: `litecd ${this.name}` });
+    const worker = new Worker(this.entry, { name: `litecd ${this.name}`, resourceLimits: threadLimits });
     this.worker = worker;
     worker.on("message", (replies: readonly Reply[]) => {
       for (const reply of replies) this.receive(reply);
