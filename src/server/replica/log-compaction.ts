@@ -40,6 +40,7 @@ const aloneBytesShare = 0.25;
 export class LogCompactor {
   private readonly options: LogCompactorOptions;
   private inFlight = false;
+  private durableIndex = 0;
 
   constructor(options: LogCompactorOptions) {
     this.options = options;
@@ -47,20 +48,27 @@ export class LogCompactor {
 
   /** Called after each applied batch. */
   applied(): void {
-    if (this.inFlight || this.target() === undefined) return;
+    const target = this.inFlight ? undefined : this.target();
+    if (target === undefined) return;
+    if (target <= this.durableIndex) return this.compact();
     this.inFlight = true;
     const { state, clock, observer } = this.options;
     const startedMs = clock.monotonicMs();
     state.makeDurable((durableIndex) => {
       this.inFlight = false;
+      this.durableIndex = durableIndex;
       observer?.madeDurable(clock.monotonicMs() - startedMs);
-      const { core, limits } = this.options;
-      const stepEnd = core.firstIndex + limits.logSlackEntries + excessEntriesMax;
-      const index = Math.min(this.target() ?? 0, durableIndex, stepEnd);
-      if (index >= this.options.core.firstIndex) this.options.step({ kind: "compact", index });
-      // Continue without waiting for another batch, or an idle member would keep the rest of a long log in memory.
-      if (core.firstIndex > stepEnd) this.applied();
+      this.compact();
     });
+  }
+
+  private compact(): void {
+    const { core, limits, step } = this.options;
+    const stepEnd = core.firstIndex + limits.logSlackEntries + excessEntriesMax;
+    const index = Math.min(this.target() ?? 0, this.durableIndex, stepEnd);
+    if (index >= core.firstIndex) step({ kind: "compact", index });
+    // Continue without waiting for another batch, or an idle member would keep the rest of a long log in memory.
+    if (core.firstIndex > stepEnd) this.applied();
   }
 
   /** Returns the last index to discard, or undefined if no compaction is due. */

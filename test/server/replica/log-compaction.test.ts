@@ -45,3 +45,34 @@ it.each([
 it("keeps pinned entries on a single member", () => {
   expect(compactions({ appliedIndex: 15_000, membership: alone }, 700)).toEqual([700]);
 });
+
+it("syncs the state again only to discard entries that the last sync did not cover", () => {
+  const core = { firstIndex: 1, logBytes: 0, appliedIndex: 0, membership: alone };
+  const events: string[] = [];
+  let pinned = 0;
+  const compactor = new LogCompactor({
+    core,
+    state: {
+      makeDurable: (done) => {
+        events.push("sync");
+        done(core.appliedIndex);
+      },
+    },
+    limits: { catchUpEntries: 5, logSlackEntries: 10, logBytesMax: 1000 },
+    pinned: () => pinned,
+    step: (event) => {
+      if (event.kind !== "compact") return;
+      events.push(`compact ${event.index}`);
+      core.firstIndex = event.index + 1;
+    },
+    clock: { monotonicMs: () => 0 },
+    observer: undefined,
+  });
+  for ([core.appliedIndex, pinned] of [
+    [20, 3],
+    [40, 20],
+    [60, 21],
+  ] as const)
+    compactor.applied();
+  expect(events).toEqual(["sync", "compact 3", "compact 20", "sync", "compact 21"]);
+});
