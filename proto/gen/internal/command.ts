@@ -139,7 +139,7 @@ export interface LeaseRevoke {
 
 /**
  * Publishes a member's name and client URLs after it starts.
- * With the id 0, it instead starts a backup timeline: `name` is the timeline's id, and the only URL is the proposer's origin.
+ * With the id 0, it instead records the backup timeline: `name` is its id, and the URLs are its origin and an optional "encrypted".
  */
 export interface MemberPublish {
   id: bigint;

@@ -61,10 +61,14 @@ export class Inspector {
       await replica.proposeAsLeader(timelineCommand(timeline), { signal });
       logger.info("started a backup timeline", { url: store.url, timeline: timeline.id });
     }
+    const encrypts = config.recipients.length > 0;
+    if (encrypts && timeline.mayBeEncrypted !== true)
+      await replica.proposeAsLeader(timelineCommand({ ...timeline, mayBeEncrypted: true }), { signal });
     chain.timeline = timeline.id;
     const safe = chain.knownSafe();
     if (safe === undefined) return chain.setSafe(undefined);
-    if (safe.isEncrypted && config.recipients.length === 0) return;
+    // This member may have missed a leader that encrypted. Only a listing shows whether plaintext is allowed.
+    if (!encrypts && timeline.mayBeEncrypted === true) return;
     const term = await replica.backup.termAt(safe.index);
     if (term !== undefined) chain.advance({ ...safe, term });
   }

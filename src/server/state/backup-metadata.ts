@@ -10,17 +10,21 @@ import type { MetaTable } from "./small-tables.js";
 import { unpackSpan } from "./timestamp-milliseconds.js";
 
 const timelineKey = "backup_timeline";
+const encryptedMark = "encrypted";
 
-export function timelineCommand({ id, origin }: BackupTimeline): { $case: "memberPublish"; value: MemberPublish } {
-  return { $case: "memberPublish", value: { id: 0n, name: id, clientUrls: [origin] } };
+export function timelineCommand(timeline: BackupTimeline): { $case: "memberPublish"; value: MemberPublish } {
+  const { id, origin, mayBeEncrypted } = timeline;
+  const clientUrls = mayBeEncrypted === true ? [origin, encryptedMark] : [origin];
+  return { $case: "memberPublish", value: { id: 0n, name: id, clientUrls } };
 }
 
 export function isTimelineCommand({ id }: MemberPublish): boolean {
   return id === 0n;
 }
 
-export function setTimeline(meta: MetaTable, { name: id, clientUrls: [origin = ""] }: MemberPublish): void {
-  meta.putText(timelineKey, JSON.stringify({ id, origin } satisfies BackupTimeline));
+export function setTimeline(meta: MetaTable, { name: id, clientUrls: [origin = "", mark] }: MemberPublish): void {
+  const timeline: BackupTimeline = mark === encryptedMark ? { id, origin, mayBeEncrypted: true } : { id, origin };
+  meta.putText(timelineKey, JSON.stringify(timeline));
 }
 
 export function removeTimeline(meta: MetaTable): void {

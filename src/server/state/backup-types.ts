@@ -16,4 +16,6 @@ export interface BackupTimeline {
   readonly id: string;
   /** The origin of the member that started the timeline (raft-log/origin.ts), or the empty string if that was unknown. */
   readonly origin: string;
+  /** Set before a leader stores the first encrypted object. It stays set if the backup moves to another store. */
+  readonly mayBeEncrypted?: true;
 }

@@ -9,6 +9,8 @@ import { OpenChain } from "../../../src/server/backup/open-chain.js";
 import { Progress } from "../../../src/server/backup/progress.js";
 import { uploadSnapshot } from "../../../src/server/backup/snapshot-upload.js";
 import type { ShipperOptions } from "../../../src/server/backup/types.js";
+import { backupTimeline, setTimeline, type timelineCommand } from "../../../src/server/state/backup-metadata.js";
+import type { MetaTable } from "../../../src/server/state/small-tables.js";
 import { startMs } from "../../support/backup-writer.js";
 import { BackupFixture, writeChain } from "../offline/backup/backup-fixture.js";
 
@@ -78,20 +80,29 @@ it("continues a timeline that a member without a recorded origin started, if the
   expect(chain.timeline).toBe(timeline);
 });
 
-it.each([false, true])(
-  "ships plaintext before its first listing, unless the backup is encrypted (%s)",
-  async (isEncrypted) => {
-    using backup = await BackupFixture.create();
+it.each([
+  { earlierRecipients: [], shipsAtOnce: true },
+  { earlierRecipients: ["age1"], shipsAtOnce: false },
+])("ships plaintext before its first listing only if no leader encrypted: $shipsAtOnce", async (row) => {
+  using backup = await BackupFixture.create();
+  let stored = JSON.stringify({ id: backup.writer.options.timeline, origin: "" });
+  const meta = { text: () => stored, putText: (_: string, text: string) => (stored = text) } as unknown as MetaTable;
+  vi.spyOn(backup.writer.options.store, "list").mockImplementation(() => {
+    throw new Error("no listing");
+  });
+  const lead = async (recipients: string[]) => {
     const { options, chain, timeline, signal } = setUp(backup, {
       linearizableRead: vi.fn(),
-      state: { backupTimeline: () => ({ id: backup.writer.options.timeline, origin: "" }) },
+      proposeAsLeader: async ({ value }: ReturnType<typeof timelineCommand>) => setTimeline(meta, value),
+      state: { backupTimeline: () => backupTimeline(meta) },
       backup: { termAt: async () => 1 },
     });
-    options.progress.safe = { url: options.store.url, timeline, index: 5, revision: 2, timeMs: 0, isEncrypted };
-    vi.spyOn(options.store, "list").mockImplementation(() => {
-      throw new Error("no listing");
-    });
+    Object.assign(options.config, { recipients });
+    // Both members last heard of the backup when it was plaintext.
+    options.progress.safe = { url: options.store.url, timeline, index: 5, revision: 2, timeMs: 0, isEncrypted: false };
     await expect(new Inspector(options, chain).inspect(signal)).rejects.toThrow("no listing");
-    expect(chain.hasUnshippedEntries).toBe(!isEncrypted);
-  },
-);
+    return chain.hasUnshippedEntries;
+  };
+  expect(await lead(row.earlierRecipients)).toBe(true);
+  expect(await lead([])).toBe(row.shipsAtOnce);
+});
