@@ -94,7 +94,7 @@ function padded(index: number): string {
 export function segmentName(timeline: string, info: Omit<Segment, "name">): string {
   const { first, last, previousTerm, term, revision, fromMs, toMs, sizeBytes, checksum, isEncrypted } = info;
   const fields = [padded(last), `from${first}`, `term${previousTerm}-${term}`, `rev${revision}`, `ms${fromMs}-${toMs}`];
-  return `${logFolder(timeline)}${fields.join("_")}_${sizeBytes}_${checksum}.log.gz${isEncrypted ? ".age" : ""}`;
+  return `${logFolder(timeline)}${fields.join("_")}_${sizeBytes}_${checksum}.log.br${isEncrypted ? ".age" : ""}`;
 }
 
 /** Returns a name that sorts before all segments that end at or after `index`, and after all others. */
@@ -103,7 +103,7 @@ export function segmentsFrom(timeline: string, index: number): string {
 }
 
 const segmentPattern =
-  /\/(\d{16})_from(\d+)_term(\d+)-(\d+)_rev(\d+)_ms(\d+)-(\d+)_(\d+)_([0-9a-f]{32})\.log\.gz(\.age)?$/;
+  /\/(\d{16})_from(\d+)_term(\d+)-(\d+)_rev(\d+)_ms(\d+)-(\d+)_(\d+)_([0-9a-f]{32})\.log\.(?:br|gz)(\.age)?$/;
 
 export function parseSegmentName(name: string): Segment | undefined {
   const match = segmentPattern.exec(name);

@@ -1,7 +1,7 @@
 /** Compression and optional encryption of an object's content, and reading a whole object. */
-import { Readable } from "node:stream";
-import { createGunzip, createGzip } from "node:zlib";
-import { errorMessage, isError } from "../../base/error-values.js";
+import { Readable, type Transform } from "node:stream";
+import { constants, createBrotliCompress, createBrotliDecompress, createGunzip, createGzip } from "node:zlib";
+import { errorCode, errorMessage } from "../../base/error-values.js";
 import { DecryptionError, decrypt, encrypt } from "../encryption.js";
 import { type ObjectStore, StoreError } from "../store/types.js";
 import { BackupRefused, DamagedObject } from "./errors.js";
@@ -27,11 +27,17 @@ export interface WriteOptions {
 const chunkSize = 256 * 1024;
 
 /**
- * Compresses and encrypts. The fastest compression level is used, because the member that compresses also serves clients. The largest
- * `memLevel` halves the time for values with random text.
+ * Fast settings, because the member that compresses also serves clients. Brotli takes less than half of gzip's time for the same size, but
+ * every machine has a tool for gzip. The largest `memLevel` halves gzip's time for values with random text.
  */
-export function seal(content: Chunks, recipients: readonly string[]): Chunks {
-  const compressed = through(content, () => createGzip({ level: 1, memLevel: 9, chunkSize }));
+const compressors = {
+  gz: () => createGzip({ level: 1, memLevel: 9, chunkSize }),
+  br: () => createBrotliCompress({ params: { [constants.BROTLI_PARAM_QUALITY]: 1 }, chunkSize }),
+} as const;
+
+/** Compresses and encrypts. `extension` must be the one in the object's name. */
+export function seal(content: Chunks, extension: "gz" | "br", recipients: readonly string[]): Chunks {
+  const compressed = through(content, compressors[extension]);
   return recipients.length === 0 ? compressed : encrypt(compressed, recipients);
 }
 
@@ -43,8 +49,9 @@ export async function* unseal(
 ): Chunks {
   if (isEncrypted && identities.length === 0)
     throw new BackupRefused(`${name} is encrypted: pass the file with its age identity as --identity`);
+  const createDecompressor = /\.br(\.age)?$/.test(name) ? createBrotliDecompress : createGunzip;
   try {
-    yield* through(isEncrypted ? decrypt(stored, identities) : stored, () => createGunzip({ chunkSize }));
+    yield* through(isEncrypted ? decrypt(stored, identities) : stored, () => createDecompressor({ chunkSize }));
   } catch (error) {
     if (error instanceof DecryptionError && error.kind === "noIdentity")
       throw new BackupRefused(`none of the given identities can decrypt ${name}`);
@@ -54,11 +61,11 @@ export async function* unseal(
 }
 
 function isZlibError(error: unknown): boolean {
-  return isError(error) && "code" in error && String(error.code).startsWith("Z_");
+  return /^(Z_|ERR__ERROR_|ERR_BROTLI_)/.test(errorCode(error));
 }
 
 /** Passes chunks through a zlib stream, with backpressure. An error of either side ends both. */
-async function* through(chunks: Chunks, create: () => ReturnType<typeof createGzip>): Chunks {
+async function* through(chunks: Chunks, create: () => Transform): Chunks {
   const transform = create();
   const source = Readable.from(chunks, { objectMode: false, highWaterMark: chunkSize });
   source.on("error", (error) => transform.destroy(error)).pipe(transform);

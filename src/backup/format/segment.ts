@@ -72,7 +72,8 @@ export async function writeSegment(draft: SegmentDraft, options: WriteOptions): 
   const { encoded, checkpoint, ...info } = draft;
   const { first, last, previousTerm, term } = info;
   const header: Header = { format: formatVersion, timeline, first, last, previousTerm, term, checkpoint };
-  const bytes = await collect(seal(fromChunks([Buffer.from(`${JSON.stringify(header)}\n`), ...encoded]), recipients));
+  const content = fromChunks([Buffer.from(`${JSON.stringify(header)}\n`), ...encoded]);
+  const bytes = await collect(seal(content, "br", recipients));
   const segment = {
     ...info,
     revision: checkpoint?.revision ?? 0,

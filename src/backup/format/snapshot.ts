@@ -64,7 +64,7 @@ export async function writeSnapshot(
   const name = newSnapshotName(timeline, info, isEncrypted);
   const stored = new Digest();
   const sizeBytesMax = Math.ceil(fileBytes * growthMax) + manifestBytesMax;
-  await store.upload(name, stored.follow(seal(content, recipients)), { sizeBytesMax, onBytes, signal });
+  await store.upload(name, stored.follow(seal(content, "gz", recipients)), { sizeBytesMax, onBytes, signal });
   await beforeManifest?.();
   const manifest: Manifest = {
     format: formatVersion,

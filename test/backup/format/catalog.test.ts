@@ -26,7 +26,7 @@ describe("names", () => {
     const range = { first: 7, last: 2 ** 50, previousTerm: 2, term: 3, revision: 9, fromMs: 4, toMs: 5 };
     const info = { ...range, sizeBytes: 6, checksum: "a".repeat(32), isEncrypted: true };
     const name = segmentName(id, info);
-    expect(name).toBe(`v1/${id}/log/1125899906842624_from7_term2-3_rev9_ms4-5_6_${"a".repeat(32)}.log.gz.age`);
+    expect(name).toBe(`v1/${id}/log/1125899906842624_from7_term2-3_rev9_ms4-5_6_${"a".repeat(32)}.log.br.age`);
     expect(parseSegmentName(name)).toEqual({ ...info, name });
     for (const other of [`${name}.bak`, `${name}\n`, segmentName(id, { ...info, last: 6 })])
       expect(parseSegmentName(other)).toBeUndefined();
@@ -104,7 +104,7 @@ describe("retention", () => {
     const listing = await names.read();
     const needed = listing.snapshots[1] as Timeline["snapshots"][number];
     expect(await deleteBefore(needed, { store: names.store, timeline: id, listing, signal })).toBe(3);
-    expect(names.deleted.map((name) => /(json|db\.gz|log\.gz)$/.exec(name)?.[0])).toEqual(["json", "db.gz", "log.gz"]);
+    expect(names.deleted.map((name) => /(json|db\.gz|log\.br)$/.exec(name)?.[0])).toEqual(["json", "db.gz", "log.br"]);
     expect(survey(await names.read())).toEqual(["20-50"]);
   });
 });

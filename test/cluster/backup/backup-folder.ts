@@ -33,7 +33,7 @@ export class BackupFolder {
   /** The names of all objects. */
   names(): string[] {
     const names = readdirSync(this.path, { recursive: true, encoding: "utf8" });
-    return names.filter((name) => /\.(gz|age|json)$/.test(name)).toSorted();
+    return names.filter((name) => /\.(gz|br|age|json)$/.test(name)).toSorted();
   }
 
   remove(name: string): void {

@@ -180,7 +180,7 @@ describe("an encrypted backup", () => {
     await lead(keyed, cluster);
     await caughtUp(keyed);
     expect(await survey(folder)).toEqual({ spans: [[1, after]], findings: [] });
-    expect(folder.names().filter((name) => name.endsWith(".gz"))).toEqual([]);
+    expect(folder.names().filter((name) => /\.(gz|br)$/.test(name))).toEqual([]);
   });
 });
 
@@ -294,7 +294,7 @@ describe("a new timeline", () => {
 });
 
 function isSegment(name: string): boolean {
-  return name.endsWith(".log.gz");
+  return name.endsWith(".log.br");
 }
 
 function isSnapshot(name: string): boolean {
