@@ -38,11 +38,16 @@ export async function backupPutRows(program: Program, progress: Progress): Promi
     [": p99 latency", "ms", "percentile99Ms"],
     [": CPU per call", "µs", "cpuUsPerCall"],
   ] as const;
-  return figures.map(([suffix, unit, field]) => ({
+  const rows = figures.map(([suffix, unit, field]) => ({
     name: `put, 256 in flight${suffix}`,
     unit,
     samples: backupColumns.map((_, at) => samples.map((pair) => pair[at]?.[field] ?? Number.NaN)),
   }));
+  // The two medians of the throughput can come from different rounds, so their ratio includes the machine's variation.
+  const shares = samples.map(
+    ([backedUp, plain]) => (100 * (backedUp?.callsPerSecond ?? 0)) / (plain?.callsPerSecond ?? 0),
+  );
+  return [...rows, { name: "throughput, compared within each round", unit: "%", samples: [shares, [100]] }];
 }
 
 async function measureRound(program: Program, round: number): Promise<readonly Sample[]> {

@@ -1,6 +1,7 @@
 /** Formats measurements as the Markdown tables of docs/performance.md. */
 
 type Unit =
+  | "%"
   | "calls/s"
   | "events/s"
   | "MB/s"

@@ -27,12 +27,12 @@ export interface WriteOptions {
 const chunkSize = 256 * 1024;
 
 /**
- * Fast settings, because the member that compresses also serves clients. Brotli takes less than half of gzip's time for the same size, but
+ * The fastest levels, because the member that compresses also serves clients. Brotli takes a third of gzip's time for a similar size, but
  * every machine has a tool for gzip. The largest `memLevel` halves gzip's time for values with random text.
  */
 const compressors = {
   gz: () => createGzip({ level: 1, memLevel: 9, chunkSize }),
-  br: () => createBrotliCompress({ params: { [constants.BROTLI_PARAM_QUALITY]: 1 }, chunkSize }),
+  br: () => createBrotliCompress({ params: { [constants.BROTLI_PARAM_QUALITY]: 0 }, chunkSize }),
 } as const;
 
 /** Compresses and encrypts. `extension` must be the one in the object's name. */
