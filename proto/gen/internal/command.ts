@@ -139,7 +139,7 @@ export interface LeaseRevoke {
 
 /**
  * Publishes a member's name and client URLs after it starts.
- * With the id 0, it instead records the backup timeline: `name` is its id, and the URLs are its origin and an optional "encrypted".
+ * With the id 0, it instead records the backup timeline: `name` is its id, and the URLs are its origin and the encrypted store, if any.
  */
 export interface MemberPublish {
   id: bigint;

@@ -51,6 +51,14 @@ export async function listTimelines(store: ObjectStore, signal: AbortSignal): Pr
   return (await store.folders(formatFolder, signal)).filter(isTimelineId);
 }
 
+/** Whether the newest snapshot of any timeline is encrypted. */
+export async function hasEncryptedTimeline(store: ObjectStore, signal: AbortSignal): Promise<boolean> {
+  for (const id of (await store.folders(formatFolder, signal)).filter(isTimelineId)) {
+    if ((await listSnapshots(store, id, signal)).snapshots.at(-1)?.isEncrypted === true) return true;
+  }
+  return false;
+}
+
 export async function listSnapshots(store: ObjectStore, id: string, signal: AbortSignal): Promise<SnapshotListing> {
   const data = new Map<string, SnapshotData & StoredObject>();
   const manifests: Snapshot[] = [];

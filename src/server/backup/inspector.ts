@@ -1,5 +1,5 @@
 /** Compares the newest chain in the object store with the leader's own log, and decides how the backup continues. */
-import { readTimeline, type Timeline } from "../../backup/format/catalog.js";
+import { hasEncryptedTimeline, readTimeline, type Timeline } from "../../backup/format/catalog.js";
 import { type Chain, explainEnd, findConflict, followChain, lastIndex } from "../../backup/format/chains.js";
 import { DamagedObject, describePoint, type RestorePoint } from "../../backup/format/errors.js";
 import { newTimelineId } from "../../backup/format/names.js";
@@ -29,13 +29,14 @@ export class Inspector {
       fromIndex: ({ snapshots }) => snapshots.at(-1)?.index ?? 0,
       signal,
     });
+    const isDowngrade = await this.#isDowngrade(listing, signal);
     const snapshot = listing.snapshots.at(-1);
     const found = snapshot && followChain(listing, snapshot);
     const isAhead = this.#isAhead(listing);
     const ownTerm = found === undefined || isAhead ? undefined : await replica.backup.termAt(found.end.index);
     const isForeign =
       isAhead || (ownTerm !== undefined && ownTerm !== found?.end.term) || findConflict(listing) !== undefined;
-    this.#assertNoDowngrade(listing, isForeign ? undefined : found?.end);
+    if (isDowngrade) this.#refusePlaintext(isForeign ? undefined : found?.end);
     if (isForeign) {
       await this.#rejectTimeline(signal);
       return undefined;
@@ -62,21 +63,28 @@ export class Inspector {
       logger.info("started a backup timeline", { url: store.url, timeline: timeline.id });
     }
     const encrypts = config.recipients.length > 0;
-    if (encrypts && timeline.mayBeEncrypted !== true)
-      await replica.proposeAsLeader(timelineCommand({ ...timeline, mayBeEncrypted: true }), { signal });
+    if (encrypts && timeline.encryptedUrl !== store.url)
+      await replica.proposeAsLeader(timelineCommand({ ...timeline, encryptedUrl: store.url }), { signal });
     chain.timeline = timeline.id;
     const safe = chain.knownSafe();
     if (safe === undefined) return chain.setSafe(undefined);
-    // This member may have missed a leader that encrypted. Only a listing shows whether plaintext is allowed.
-    if (!encrypts && timeline.mayBeEncrypted === true) return;
+    // The inspection decides whether plaintext is allowed.
+    if (!encrypts && timeline.encryptedUrl !== undefined) return;
     const term = await replica.backup.termAt(safe.index);
     if (term !== undefined) chain.advance({ ...safe, term });
   }
 
   /** A flag that is missing on one member must not disclose the store. A stopped backup raises an alert, and can catch up. */
-  #assertNoDowngrade({ snapshots, segments }: Timeline, end: RestorePoint | undefined): void {
-    if (this.#options.config.recipients.length > 0) return;
-    if (![...snapshots.slice(-1), ...segments].some(({ isEncrypted }) => isEncrypted)) return;
+  async #isDowngrade({ snapshots, segments }: Timeline, signal: AbortSignal): Promise<boolean> {
+    const { config, replica, store } = this.#options;
+    if (config.recipients.length > 0) return false;
+    if (replica.state.backupTimeline()?.encryptedUrl === store.url) return true;
+    if ([...snapshots.slice(-1), ...segments].some(({ isEncrypted }) => isEncrypted)) return true;
+    // A restored cluster starts its own timeline, but has the data of another.
+    return snapshots.length === 0 && (await hasEncryptedTimeline(store, signal));
+  }
+
+  #refusePlaintext(end: RestorePoint | undefined): never {
     this.#chain.abandon();
     this.#chain.setSafe(end, true);
     throw new Error(

@@ -10,11 +10,10 @@ import type { MetaTable } from "./small-tables.js";
 import { unpackSpan } from "./timestamp-milliseconds.js";
 
 const timelineKey = "backup_timeline";
-const encryptedMark = "encrypted";
 
 export function timelineCommand(timeline: BackupTimeline): { $case: "memberPublish"; value: MemberPublish } {
-  const { id, origin, mayBeEncrypted } = timeline;
-  const clientUrls = mayBeEncrypted === true ? [origin, encryptedMark] : [origin];
+  const { id, origin, encryptedUrl } = timeline;
+  const clientUrls = encryptedUrl === undefined ? [origin] : [origin, encryptedUrl];
   return { $case: "memberPublish", value: { id: 0n, name: id, clientUrls } };
 }
 
@@ -22,9 +21,9 @@ export function isTimelineCommand({ id }: MemberPublish): boolean {
   return id === 0n;
 }
 
-export function setTimeline(meta: MetaTable, { name: id, clientUrls: [origin = "", mark] }: MemberPublish): void {
-  const timeline: BackupTimeline = mark === encryptedMark ? { id, origin, mayBeEncrypted: true } : { id, origin };
-  meta.putText(timelineKey, JSON.stringify(timeline));
+export function setTimeline(meta: MetaTable, { name: id, clientUrls }: MemberPublish): void {
+  const [origin = "", encryptedUrl] = clientUrls;
+  meta.putText(timelineKey, JSON.stringify({ id, origin, encryptedUrl } satisfies BackupTimeline));
 }
 
 export function removeTimeline(meta: MetaTable): void {

@@ -16,6 +16,6 @@ export interface BackupTimeline {
   readonly id: string;
   /** The origin of the member that started the timeline (raft-log/origin.ts), or the empty string if that was unknown. */
   readonly origin: string;
-  /** Set before a leader stores the first encrypted object. It stays set if the backup moves to another store. */
-  readonly mayBeEncrypted?: true;
+  /** The store in which a leader last encrypted. It is set before the first upload, so every later leader knows of uploads in flight. */
+  readonly encryptedUrl?: string | undefined;
 }

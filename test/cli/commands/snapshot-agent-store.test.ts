@@ -53,9 +53,13 @@ async function onceAt(target: string, flags: readonly string[], env: Record<stri
 const once = (name: string, ...flags: string[]) => onceAt(url(name), [...agentFlags(), ...flags]);
 
 /** Writes the objects of a snapshot that is only listed, and returns their file names: the data, then the manifest. */
-async function plant(name: string, ageDays: number, { id = timeline, omit = "" } = {}): Promise<[string, string]> {
+async function plant(
+  name: string,
+  ageDays: number,
+  { id = timeline, omit = "", isEncrypted = false } = {},
+): Promise<[string, string]> {
   const info = { index: 0, term: 0, revision: 1, timeMs: Date.now() - ageDays * dayMs, kind: "base" } as const;
-  const data = newSnapshotName(id, info, false);
+  const data = newSnapshotName(id, info, isEncrypted);
   const manifest = manifestName(data, 1, "0".repeat(32));
   await mkdir(join(source.path(name), snapshotFolder(id)), { recursive: true });
   if (omit !== "data") await writeFile(join(source.path(name), data), "x");
@@ -91,6 +95,9 @@ describe("snapshot agent --once with a URL", () => {
       events: [{ msg: "snapshot failed", error: expect.stringContaining("are encrypted: pass --recipient") }],
     });
     expect(await objects("sealed")).toEqual(before);
+    // A restored cluster can have another id.
+    await plant("restored", 1, { id: "agent-0000000000000001", isEncrypted: true });
+    expect((await once("restored")).events).toMatchObject([{ error: expect.stringContaining("are encrypted") }]);
   });
 
   it("applies --keep to the sound snapshots of its own timeline, and removes old leftovers", async () => {

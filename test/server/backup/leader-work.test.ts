@@ -106,3 +106,32 @@ it.each([
   expect(await lead(row.earlierRecipients)).toBe(true);
   expect(await lead([])).toBe(row.shipsAtOnce);
 });
+
+it("refuses plaintext while the first encrypted upload of the previous leader is still in flight", async () => {
+  using backup = await BackupFixture.create();
+  await backup.writer.snapshot("base");
+  const { store, timeline: id } = backup.writer.options;
+  const inspect = (encryptedUrl: string) => {
+    const { options, chain, signal } = setUp(backup, {
+      status: () => ({ role: "leader", term: 9, appliedIndex: 9 }),
+      linearizableRead: vi.fn(),
+      state: { backupTimeline: () => ({ id, origin: "", encryptedUrl }), appliedIndex: () => 9 },
+      backup: { termAt: async () => undefined },
+    });
+    return new Inspector(options, chain).inspect(signal);
+  };
+  await expect(inspect(store.url)).rejects.toThrow("the leader has no --backup-recipient");
+  expect(await inspect("s3://earlier")).toMatchObject({ snapshots: { length: 1 } });
+});
+
+it("starts no plaintext timeline beside an encrypted one", async () => {
+  using backup = await BackupFixture.create({ isEncrypted: true });
+  await backup.writer.snapshot("base");
+  const { options, chain, signal } = setUp(backup, {
+    linearizableRead: vi.fn(),
+    proposeAsLeader: vi.fn(),
+    state: { backupTimeline: () => undefined, appliedIndex: () => 9 },
+  });
+  await expect(new Inspector(options, chain).inspect(signal)).rejects.toThrow("the leader has no --backup-recipient");
+  expect(chain.needsBase).toBe(false);
+});

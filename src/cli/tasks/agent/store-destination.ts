@@ -4,7 +4,7 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { basename } from "node:path/posix";
 import { assertRecipient } from "../../../backup/age-keys.js";
-import { listSnapshots } from "../../../backup/format/catalog.js";
+import { hasEncryptedTimeline, listSnapshots } from "../../../backup/format/catalog.js";
 import { agentTimeline } from "../../../backup/format/names.js";
 import type { WriteOptions } from "../../../backup/format/payload.js";
 import { writeSnapshot } from "../../../backup/format/snapshot.js";
@@ -118,7 +118,7 @@ async function fetchTimeline(session: Session, signal: AbortSignal): Promise<str
 /** Fails if the store is unreachable, so that the cluster does not send a snapshot for every retry during an outage. */
 async function prepareTimeline({ store, timeline, recipients, signal }: WriteOptions): Promise<void> {
   const { snapshots } = await listSnapshots(store, timeline, signal);
-  if (recipients.length === 0 && snapshots.at(-1)?.isEncrypted === true) {
+  if (recipients.length === 0 && (snapshots.at(-1)?.isEncrypted ?? (await hasEncryptedTimeline(store, signal)))) {
     const advice = "pass --recipient, or use another URL for snapshots without encryption";
     throw new Failure(ExitCode.Error, `the snapshots at ${store.url} are encrypted: ${advice}`);
   }
