@@ -71,7 +71,10 @@ function behind(faults: readonly BackupFault[], state: BackupState): readonly Fi
       level: state.lagMs - state.intervalMs > criticalLagMs ? "critical" : "warning",
       what: toSentence(messages.join("; ")),
       meaning: "Writes that are not in the backup would be lost with the cluster. The cluster itself is not affected.",
-      help: `Run 'litectl backup status', and check that the leader can write to ${state.url}.`,
+      help:
+        state.failing && state.lastError.includes("--backup-recipient")
+          ? "Restart the leader with the --backup-recipient that the backup was written with."
+          : `Run 'litectl backup status', and check that the leader can write to ${state.url}.`,
     },
   ];
 }
@@ -80,7 +83,9 @@ function problems(faults: readonly BackupFault[]): readonly Finding[] {
   return messagesOf(faults, "problem").map((message) => ({
     level: "warning",
     what: toSentence(message),
-    meaning: "Some points in time may be missing from the backup, now or after a leader change.",
+    meaning: message.includes("--backup-recipient")
+      ? "Whether the backup is encrypted, and for which key, depends on which member leads."
+      : "Some points in time may be missing from the backup, now or after a leader change.",
     help: "Run 'litectl backup status' for details, and 'litectl backup list URL' to see what can be restored.",
   }));
 }

@@ -10,7 +10,6 @@ export interface Chain {
   readonly snapshot: Snapshot;
   /** Each segment ends after the previous one, and begins no later than the entry that follows it. */
   readonly segments: readonly Segment[];
-  /** If the last segments have no checkpoint, the revision is that of an earlier segment. */
   readonly end: RestorePoint & { readonly term: number };
 }
 
@@ -23,6 +22,7 @@ export function lastIndex(object: Segment | SnapshotInfo): number {
 export function followChain(timeline: Timeline, snapshot: Snapshot): Chain {
   const segments: Segment[] = [];
   let { index, term, revision, timeMs } = snapshot;
+  let checkpointMs: number | undefined;
   for (let at = 0; ; ) {
     let best: Segment | undefined;
     for (
@@ -37,15 +37,18 @@ export function followChain(timeline: Timeline, snapshot: Snapshot): Chain {
     segments.push(best);
     ({ last: index, term } = best);
     revision = Math.max(revision, best.revision);
+    checkpointMs = best.revision === 0 ? (checkpointMs ?? timeMs) : undefined;
     if (best.toMs !== 0) timeMs = best.toMs;
   }
   // A snapshot can be later than the last write. It shows that nothing changed until then.
   for (const other of isAgentTimeline(timeline.id) ? [] : timeline.snapshots) {
     if (other.index < snapshot.index || other.index > index) continue;
+    if (other.index === index) checkpointMs = undefined;
+    else if (checkpointMs !== undefined && other.revision > revision) checkpointMs = other.timeMs;
     revision = Math.max(revision, other.revision);
     if (other === snapshot || other.index === index) timeMs = Math.max(timeMs, other.timeMs);
   }
-  return { snapshot, segments, end: { index, term, revision, timeMs } };
+  return { snapshot, segments, end: { ...toPoint({ index, revision, timeMs, checkpointMs }), term } };
 }
 
 /** Two objects of one timeline that cannot come from the same log. */
@@ -145,12 +148,24 @@ export function surveyTimeline(timeline: Timeline): Survey {
     const message = `the manifest of ${name} is missing, or its upload did not finish`;
     findings.push({ severity: !isCovered && hasSuccessor ? "error" : "warning", message });
   }
+  findings.push(...explainStart(timeline));
   if (spans.length === 0) findings.push({ severity: "error", message: "the timeline has no complete snapshot" });
   for (const name of timeline.unknown)
     findings.push({ severity: "warning", message: `${name} is not a backup object` });
   return { spans, findings };
 }
 
-export function toPoint({ index, revision, timeMs }: RestorePoint): RestorePoint {
-  return { index, revision, timeMs };
+/** Retention leaves no segment before the oldest snapshot, unless it is interrupted. */
+function explainStart(timeline: Timeline): readonly Finding[] {
+  const [oldest] = timeline.snapshots;
+  if (oldest?.kind !== "periodic" || lostSnapshots(timeline).length > 0) return [];
+  if (!timeline.segments.some(({ last }) => last <= oldest.index)) return [];
+  const cause = "their snapshot was deleted, or retention has not finished";
+  return [
+    { severity: "warning", message: `the segments before ${describePoint(oldest)} cannot be restored: ${cause}` },
+  ];
+}
+
+export function toPoint({ index, revision, timeMs, checkpointMs }: RestorePoint): RestorePoint {
+  return checkpointMs === undefined ? { index, revision, timeMs } : { index, revision, timeMs, checkpointMs };
 }

@@ -7,10 +7,13 @@ export interface RestorePoint {
   readonly revision: number;
   /** Unix ms, or 0 if unknown. */
   readonly timeMs: number;
+  /** Set if the last segments have no checkpoint. `revision` is then only a minimum, which was reached at this time. */
+  readonly checkpointMs?: number | undefined;
 }
 
-export function describePoint({ revision, timeMs }: Omit<RestorePoint, "index">): string {
-  return timeMs === 0 ? `revision ${revision}` : `revision ${revision} at ${describeTime(timeMs)}`;
+export function describePoint({ revision, timeMs, checkpointMs }: Omit<RestorePoint, "index">): string {
+  const name = `revision ${revision}${checkpointMs === undefined ? "" : " or later"}`;
+  return timeMs === 0 ? name : `${name} at ${describeTime(timeMs)}`;
 }
 
 export function describeTime(ms: number): string {

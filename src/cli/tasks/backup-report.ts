@@ -12,8 +12,13 @@ export function timeData(ms: number): string | undefined {
   return ms === 0 ? undefined : describeTime(ms);
 }
 
-export function pointData({ revision, timeMs, index }: RestorePoint): ReportData {
-  return { revision, time: timeData(timeMs), index };
+export function pointData({ revision, timeMs, index, checkpointMs }: RestorePoint): ReportData {
+  return {
+    revision,
+    time: timeData(timeMs),
+    index,
+    ...(checkpointMs === undefined ? {} : { revision_or_later: true }),
+  };
 }
 
 export function spanData({ from, to }: Span): ReportData {

@@ -1,16 +1,25 @@
 /** Runs `backup verify`, and builds its report. */
 import { tmpdir } from "node:os";
+import { listSnapshots } from "../../backup/format/catalog.js";
 import type { Finding, Span } from "../../backup/format/chains.js";
 import { describePoint } from "../../backup/format/errors.js";
+import { startingSnapshot, type Target } from "../../backup/format/plan.js";
 import type { ObjectStore } from "../../backup/store/types.js";
 import { formatCount } from "../../base/format-numbers.js";
 import { formatDuration } from "../../base/go-formats.js";
 import { mapConcurrently } from "../../base/map-concurrently.js";
 import type { Verification } from "../../server/offline/index.js";
-import { ExitCode, Failure } from "../failure.js";
+import { badArguments, ExitCode, Failure } from "../failure.js";
 import { findingLine, findingsData, joinLines, pointData, type Report, spanData, timeData } from "./backup-report.js";
 import { type BackupSource, loadIdentities, withBackupProgress, withBackupStore } from "./backup-source.js";
-import { chooseTimeline, describeSpan, findTimelines, readTimelineEnd, suggestTimelines } from "./backup-timelines.js";
+import {
+  chooseTimeline,
+  describeSpan,
+  findTimelines,
+  neverAborted,
+  readTimelineEnd,
+  suggestTimelines,
+} from "./backup-timelines.js";
 
 export interface VerifyFlags {
   readonly restores: boolean;
@@ -34,6 +43,7 @@ export async function verifyBackup(
   return await withBackupStore(url, async (store) => {
     const identities = restores ? await loadIdentities(identity) : [];
     const choice = prefix === "" ? await newestTimeline(store) : { id: await chooseTimeline(store, prefix), among: 1 };
+    if (restores && identities.length === 0) await assertPlaintext(store, choice.id, target);
     const options = { checksAll, tempDir: restores ? tempDir || tmpdir() : undefined };
     // The age is that at the time of the listing. The check itself can take long.
     const startedMs = Date.now();
@@ -53,6 +63,14 @@ export async function verifyBackup(
     const isSound = findings.every(({ severity }) => severity !== "error");
     return { report: toReport(choice, { ...result, findings }), isSound };
   });
+}
+
+/** A missing flag must not look like a damaged backup. */
+async function assertPlaintext(store: ObjectStore, timeline: string, target: Target): Promise<void> {
+  if (startingSnapshot(await listSnapshots(store, timeline, neverAborted()), target)?.isEncrypted !== true) return;
+  throw badArguments(
+    "the backup is encrypted: pass the file with its age identity as --identity, or use --skip-restore",
+  );
 }
 
 /** A monitor cannot reply to a prompt. */

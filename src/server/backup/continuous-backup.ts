@@ -218,7 +218,7 @@ export class ContinuousBackup {
       timeline,
       safeIndex: BigInt(isOwn ? safe.index : 0),
       safeRevision: BigInt(isOwn ? safe.revision : 0),
-      safeTimeMs: BigInt(isOwn ? safe.timeMs : 0),
+      safeTimeMs: BigInt(isOwn ? (safe.checkpointMs ?? safe.timeMs) : 0),
       lagMs: BigInt(progress.lagMs()),
       intervalMs: BigInt(Math.round(config.intervalMs)),
       snapshotTimeMs: BigInt(progress.snapshotTimeMs),

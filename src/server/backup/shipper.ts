@@ -193,7 +193,14 @@ export class Shipper {
     const { last, term, revision, toMs, sizeBytes } = await writeSegment(draft, chain.startWrite(signal));
     observer.uploaded(sizeBytes);
     signal.throwIfAborted();
-    chain.advance({ index: last, term, revision: revision || after.revision, timeMs: toMs || after.timeMs });
+    const checkpointMs = revision === 0 ? (after.checkpointMs ?? after.timeMs) : undefined;
+    chain.advance({
+      index: last,
+      term,
+      revision: revision || after.revision,
+      timeMs: toMs || after.timeMs,
+      checkpointMs,
+    });
     chain.schedule.segmentStored(last, sizeBytes);
     if (last !== state.index) return;
     this.#nextSegmentMs = startedMs + config.intervalMs;

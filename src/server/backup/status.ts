@@ -56,13 +56,13 @@ function describeDifference({ url, recipients }: MemberSettings, leader: BackupS
   const stops = "so the backup stops while it is the leader";
   if (leader.url === "") return undefined;
   if (url === "") return `no --backup-url, ${stops}`;
-  if (url !== leader.url) return `another --backup-url (${url}), so the backup moves there while it is the leader`;
+  if (url !== leader.url) return `a different --backup-url (${url}), so the backup moves there while it is the leader`;
   if (recipients.join() === leader.recipients.join()) return undefined;
   if (recipients.length === 0) return `no --backup-recipient, ${stops}`;
   if (!leader.encrypted) return "a --backup-recipient, but the leader has none, so the backup is not encrypted";
   // A leader without a recipient reports that itself.
   if (leader.recipients.length === 0) return undefined;
-  return "another --backup-recipient than the leader, so the key that a restore needs changes with the leader";
+  return "a different --backup-recipient from the leader's, so the key that a restore needs changes with the leader";
 }
 
 async function stateOf({ replica, peers }: StatusMember, id: bigint, check: boolean): Promise<BackupState> {

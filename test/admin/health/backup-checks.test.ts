@@ -30,6 +30,13 @@ describe("doctor", () => {
     expect(data["backup"]).toEqual({ safe_revision: 100n, safe_time: "2026-06-01T11:58:30.000Z", lag_ms: 1250n });
   });
 
+  it.each([
+    ["the leader has no --backup-recipient", "Restart the leader with the --backup-recipient"],
+    ["access denied", "check that the leader can write"],
+  ])("gives advice that fits the error %j", (lastError, advice) => {
+    expect(toReport(diagnose(backedUp({ failing: true, lastError }))).text).toContain(advice);
+  });
+
   it("reports the problems that the listing finds", async () => {
     const full = backupState({ problems: [{ message: "an object is missing" }] });
     expect(await examine(configured, backupState(), full)).toEqual({

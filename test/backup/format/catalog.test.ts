@@ -66,6 +66,11 @@ describe("surveyTimeline", () => {
     expect(survey(timeline)).toEqual(["10-20", "30-30", matching(finding)]);
   });
 
+  it("warns of segments whose snapshot is gone", async () => {
+    const timeline = await timelineOf(segment(11, 20), snapshot(20), segment(21, 30));
+    expect(survey(timeline)).toEqual(["20-30", matching(/^warning: the segments before revision 20 .* was deleted/)]);
+  });
+
   it("reports an object with the wrong size once", async () => {
     const short = segment(11, 20).map((each) => ({ ...each, sizeBytes: 99 }));
     expect(survey(await timelineOf(snapshot(10), short))).toEqual([

@@ -43,6 +43,15 @@ describe("planRestore", () => {
     expect(() => plan(timeline, target)).toThrow(message);
   });
 
+  it.each([
+    [[], "revision 20 or later at 1970-01-01T00:00:30.000Z"],
+    [snapshot(30), "revision 30 at 1970-01-01T00:00:30.000Z"],
+    [segment(31, 40), "revision 40 at 1970-01-01T00:00:40.000Z"],
+  ])("names the last revision as exact only if it is recorded (%#)", async (later, point) => {
+    const timeline = await timelineOf(snapshot(10), segment(11, 20), segment(21, 30, { revision: 0 }), later);
+    expect(() => plan(timeline, second(99))).toThrow(`the last point that can be restored is ${point}`);
+  });
+
   it("takes the longest of overlapping segments, and another if that one is damaged", async () => {
     const long = segment(11, 30);
     const timeline = await timelineOf(snapshot(10), segment(11, 15), long, segment(14, 22), segment(23, 35));

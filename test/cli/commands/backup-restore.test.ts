@@ -120,6 +120,13 @@ No problem found.
     });
   });
 
+  it("does not report a missing identity as a problem of the backup", async () => {
+    expect(await litectl(["backup", "verify", backup.url])).toMatchObject({
+      exitCode: 128,
+      stderr: expect.stringContaining("as --identity, or use --skip-restore"),
+    });
+  });
+
   it("skips the older objects or the restore", async () => {
     expect(await json("backup", "verify", backup.url, identity, "--skip-older")).toMatchObject({
       checked: 3,

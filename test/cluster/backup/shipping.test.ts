@@ -160,7 +160,7 @@ describe("an encrypted backup", () => {
     await bare.start([await newRecipient()]);
     await lead(keyed, cluster);
     const problems = async () => (await backupState(keyed, true)).problems.map(({ message }) => message);
-    expect(await problems()).toEqual([expect.stringContaining("m2 has another --backup-recipient")]);
+    expect(await problems()).toEqual([expect.stringContaining("m2 has a different --backup-recipient")]);
 
     await bare.end("SIGTERM");
     await bare.start();

@@ -28,8 +28,7 @@ export default class BackupRestore extends BaseCommand<typeof BackupRestore> {
     ...backupPointFlags,
     ...newMemberFlags,
     "bump-revision": integer({
-      summary:
-        "amount to add to the revision; if not set, a round number at least 1000000000 above the backup's is reached",
+      summary: "amount to add to the revision; by default 1000000000 or more, to reach a round number",
       sign: "unsigned",
     }),
     "mark-compacted": Flags.boolean({
