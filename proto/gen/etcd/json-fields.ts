@@ -536,6 +536,7 @@ export const messages: Readonly<Record<string, readonly JsonField[]>> = {
     {"number":16,"name":"leader","kind":"uint64"},
     {"number":17,"name":"configured_members","alias":"configuredMembers","kind":"string","repeated":true},
     {"number":18,"name":"recipients","kind":"string","repeated":true},
+    {"number":19,"name":"safe_revision_or_later","alias":"safeRevisionOrLater","kind":"bool"},
   ],
   "litecdpb.BackupProblem": [
     {"number":1,"name":"message","kind":"string"},

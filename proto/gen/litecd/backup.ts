@@ -60,6 +60,8 @@ export interface BackupState {
   configuredMembers: string[];
   /** The leader's --backup-recipient values, sorted. */
   recipients: string[];
+  /** Whether `safe_revision` is only a lower bound, because the newest segment does not record its revision. */
+  safeRevisionOrLater: boolean;
 }
 
 export interface BackupProblem {
@@ -214,6 +216,7 @@ function createBaseBackupState(): BackupState {
     leader: 0n,
     configuredMembers: [],
     recipients: [],
+    safeRevisionOrLater: false,
   };
 }
 
@@ -299,6 +302,9 @@ export const BackupState: MessageFns<BackupState> = {
     }
     for (const v of message.recipients) {
       writer.uint32(146).string(v!);
+    }
+    if (message.safeRevisionOrLater !== false) {
+      writer.uint32(152).bool(message.safeRevisionOrLater);
     }
     return writer;
   },
@@ -460,6 +466,14 @@ export const BackupState: MessageFns<BackupState> = {
             message.recipients.push(reader.string());
             continue;
           }
+          case 19: {
+            if (tag !== 152) {
+              break;
+            }
+
+            message.safeRevisionOrLater = reader.bool();
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -505,6 +519,7 @@ export const BackupState: MessageFns<BackupState> = {
     message.leader = (object.leader !== undefined && object.leader !== null) ? BigInt(object.leader) : 0n;
     message.configuredMembers = object.configuredMembers?.map((e) => e) || [];
     message.recipients = object.recipients?.map((e) => e) || [];
+    message.safeRevisionOrLater = object.safeRevisionOrLater ?? false;
     return message;
   },
 };

@@ -73,7 +73,7 @@ function behind(faults: readonly BackupFault[], state: BackupState): readonly Fi
       meaning: "Writes that are not in the backup would be lost with the cluster. The cluster itself is not affected.",
       help:
         state.failing && state.lastError.includes("--backup-recipient")
-          ? "Restart the leader with the --backup-recipient that the backup was written with."
+          ? "Give every member the same --backup-recipient, and restart them one at a time."
           : `Run 'litectl backup status', and check that the leader can write to ${state.url}.`,
     },
   ];

@@ -64,6 +64,10 @@ export function findBackupFaults(
   return faults;
 }
 
+export function describeSafeRevision({ safeRevision, safeRevisionOrLater }: BackupState): string {
+  return `revision ${safeRevision}${safeRevisionOrLater ? " or later" : ""}`;
+}
+
 /** Formats a period in Go's syntax, rounded to a precision that suits its length: "250ms", "2.5s", "3m20s". */
 export function formatSpan(ms: number): string {
   const stepMs = ms < 1000 ? 1 : ms < 60_000 ? 100 : 1000;

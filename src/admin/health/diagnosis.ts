@@ -3,7 +3,7 @@ import type { BackupState } from "../../../proto/gen/litecd/backup.js";
 import type { ConnectedCluster } from "../connected-cluster.js";
 import { autoMaintenanceChecks } from "./auto-maintenance-checks.js";
 import { backupChecks } from "./backup-checks.js";
-import { formatAge, formatSpan, toTimestamp } from "./backup-status.js";
+import { describeSafeRevision, formatAge, formatSpan, toTimestamp } from "./backup-status.js";
 import { findWithoutLogin } from "./diagnosis-without-login.js";
 import { resourceChecks } from "./disk-network-clock-certificate-checks.js";
 import type { Facts, Finding, SkippedCheck } from "./facts-and-findings.js";
@@ -84,13 +84,11 @@ export function diagnose(facts: Facts): Diagnosis {
   };
 }
 
-function findSafeWrite(
-  { safeRevision: revision, safeTimeMs, lagMs }: BackupState,
-  nowMs: number,
-): SafeWrite | undefined {
+function findSafeWrite(state: BackupState, nowMs: number): SafeWrite | undefined {
+  const { safeRevision: revision, safeTimeMs, lagMs } = state;
   if (revision === 0n) return undefined;
   const time = toTimestamp(safeTimeMs);
   const age = time === null ? "" : `, as of ${formatAge(safeTimeMs, nowMs)}`;
-  const sentence = `The newest write in the backup is revision ${revision}${age}; the lag is ${formatSpan(Number(lagMs))}.`;
+  const sentence = `The newest write in the backup is ${describeSafeRevision(state)}${age}; the lag is ${formatSpan(Number(lagMs))}.`;
   return { revision, time, lagMs, sentence };
 }

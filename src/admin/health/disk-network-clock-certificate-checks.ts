@@ -251,7 +251,7 @@ function manyElections(facts: Facts): Outcome {
         member: memberName(member),
         what: `${memberName(member)} has seen ${grouped(changes)} leader changes in ${hours < 2 ? "the last hour" : `${Math.round(hours)} hours`}`,
         meaning:
-          "Writes stall while there is no leader. Likely causes are slow disks, a slow network or restarting members.",
+          "Writes stall while there is no leader. Likely causes are slow disks, a slow network, restarts or move-leader.",
         help:
           'Check whether this report has "disk-slow" or "network-slow" findings, and read the members\' logs. ' +
           "Consider raising --heartbeat-interval and --election-timeout.",

@@ -22,7 +22,7 @@ export function lastIndex(object: Segment | SnapshotInfo): number {
 export function followChain(timeline: Timeline, snapshot: Snapshot): Chain {
   const segments: Segment[] = [];
   let { index, term, revision, timeMs } = snapshot;
-  let checkpointMs: number | undefined;
+  let isRevisionMin = false;
   for (let at = 0; ; ) {
     let best: Segment | undefined;
     for (
@@ -37,18 +37,17 @@ export function followChain(timeline: Timeline, snapshot: Snapshot): Chain {
     segments.push(best);
     ({ last: index, term } = best);
     revision = Math.max(revision, best.revision);
-    checkpointMs = best.revision === 0 ? (checkpointMs ?? timeMs) : undefined;
+    isRevisionMin = best.revision === 0;
     if (best.toMs !== 0) timeMs = best.toMs;
   }
   // A snapshot can be later than the last write. It shows that nothing changed until then.
   for (const other of isAgentTimeline(timeline.id) ? [] : timeline.snapshots) {
     if (other.index < snapshot.index || other.index > index) continue;
-    if (other.index === index) checkpointMs = undefined;
-    else if (checkpointMs !== undefined && other.revision > revision) checkpointMs = other.timeMs;
+    if (other.index === index) isRevisionMin = false;
     revision = Math.max(revision, other.revision);
     if (other === snapshot || other.index === index) timeMs = Math.max(timeMs, other.timeMs);
   }
-  return { snapshot, segments, end: { ...toPoint({ index, revision, timeMs, checkpointMs }), term } };
+  return { snapshot, segments, end: { ...toPoint({ index, revision, timeMs, isRevisionMin }), term } };
 }
 
 /** Two objects of one timeline that cannot come from the same log. */
@@ -166,6 +165,6 @@ function explainStart(timeline: Timeline): readonly Finding[] {
   ];
 }
 
-export function toPoint({ index, revision, timeMs, checkpointMs }: RestorePoint): RestorePoint {
-  return checkpointMs === undefined ? { index, revision, timeMs } : { index, revision, timeMs, checkpointMs };
+export function toPoint({ index, revision, timeMs, isRevisionMin }: RestorePoint): RestorePoint {
+  return isRevisionMin === true ? { index, revision, timeMs, isRevisionMin } : { index, revision, timeMs };
 }

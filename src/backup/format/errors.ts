@@ -7,12 +7,12 @@ export interface RestorePoint {
   readonly revision: number;
   /** Unix ms, or 0 if unknown. */
   readonly timeMs: number;
-  /** Set if the last segments have no checkpoint. `revision` is then only a minimum, which was reached at this time. */
-  readonly checkpointMs?: number | undefined;
+  /** Whether `revision` is only a lower bound, because the last segment has no checkpoint. */
+  readonly isRevisionMin?: boolean | undefined;
 }
 
-export function describePoint({ revision, timeMs, checkpointMs }: Omit<RestorePoint, "index">): string {
-  const name = `revision ${revision}${checkpointMs === undefined ? "" : " or later"}`;
+export function describePoint({ revision, timeMs, isRevisionMin }: Omit<RestorePoint, "index">): string {
+  const name = `revision ${revision}${isRevisionMin === true ? " or later" : ""}`;
   return timeMs === 0 ? name : `${name} at ${describeTime(timeMs)}`;
 }
 

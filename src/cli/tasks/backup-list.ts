@@ -114,7 +114,7 @@ function spanRows({ timeline: { id, snapshots }, spans, findings, bytes, encrypt
   const cells = spans.map(({ from, to }) => [
     timeData(from.timeMs) ?? "-",
     timeData(to.timeMs) ?? "-",
-    `${from.revision}-${to.revision}${to.checkpointMs === undefined ? "" : "+"}`,
+    `${from.revision}-${to.revision}${to.isRevisionMin === true ? "+" : ""}`,
   ]);
   return (cells.length === 0 ? [["-", "-", "-"]] : cells).map((span, at) => [
     id,

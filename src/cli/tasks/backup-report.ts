@@ -12,12 +12,12 @@ export function timeData(ms: number): string | undefined {
   return ms === 0 ? undefined : describeTime(ms);
 }
 
-export function pointData({ revision, timeMs, index, checkpointMs }: RestorePoint): ReportData {
+export function pointData({ revision, timeMs, index, isRevisionMin }: RestorePoint): ReportData {
   return {
     revision,
     time: timeData(timeMs),
     index,
-    ...(checkpointMs === undefined ? {} : { revision_or_later: true }),
+    ...(isRevisionMin === true ? { revision_or_later: true } : {}),
   };
 }
 

@@ -1,6 +1,12 @@
 /** The output of `backup status`. */
 import type { BackupState } from "../../../proto/gen/litecd/backup.js";
-import { type BackupFault, formatAge, formatSpan, toTimestamp } from "../../admin/health/backup-status.js";
+import {
+  type BackupFault,
+  describeSafeRevision,
+  formatAge,
+  formatSpan,
+  toTimestamp,
+} from "../../admin/health/backup-status.js";
 import type { ResultOf } from "../output/results.js";
 import { escapeLineFeeds } from "../terminal/control-characters.js";
 
@@ -54,7 +60,7 @@ function detailRows(state: BackupState, nowMs: number): readonly Row[] {
   };
   const { safeIndex, safeRevision, lastError } = state;
   const absent = state.failing ? "unknown" : "none";
-  const safe = [safeRevision === 0n ? undefined : `revision ${safeRevision}`, formatTime(state.safeTimeMs)];
+  const safe = [safeRevision === 0n ? undefined : describeSafeRevision(state), formatTime(state.safeTimeMs)];
   const snapshot = [
     formatTime(state.snapshotTimeMs) ?? absent,
     state.uploadingSnapshot ? "uploading one now" : undefined,

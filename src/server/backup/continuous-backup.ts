@@ -192,6 +192,7 @@ export class ContinuousBackup {
       isEncrypted: state.encrypted,
       index: Number(safeIndex),
       revision: Number(safeRevision),
+      isRevisionMin: state.safeRevisionOrLater,
       timeMs: Number(safeTimeMs),
     };
     progress.snapshotTimeMs = Number(state.snapshotTimeMs);
@@ -218,7 +219,8 @@ export class ContinuousBackup {
       timeline,
       safeIndex: BigInt(isOwn ? safe.index : 0),
       safeRevision: BigInt(isOwn ? safe.revision : 0),
-      safeTimeMs: BigInt(isOwn ? (safe.checkpointMs ?? safe.timeMs) : 0),
+      safeTimeMs: BigInt(isOwn ? safe.timeMs : 0),
+      safeRevisionOrLater: isOwn && safe.isRevisionMin === true,
       lagMs: BigInt(progress.lagMs()),
       intervalMs: BigInt(Math.round(config.intervalMs)),
       snapshotTimeMs: BigInt(progress.snapshotTimeMs),

@@ -36,7 +36,7 @@ export class Inspector {
     const ownTerm = found === undefined || isAhead ? undefined : await replica.backup.termAt(found.end.index);
     const isForeign =
       isAhead || (ownTerm !== undefined && ownTerm !== found?.end.term) || findConflict(listing) !== undefined;
-    if (isDowngrade) this.#refusePlaintext(isForeign ? undefined : found?.end);
+    if (isDowngrade) this.#refusePlaintext(listing, isForeign ? undefined : found?.end);
     if (isForeign) {
       await this.#rejectTimeline(signal);
       return undefined;
@@ -75,21 +75,20 @@ export class Inspector {
   }
 
   /** A flag that is missing on one member must not disclose the store. A stopped backup raises an alert, and can catch up. */
-  async #isDowngrade({ snapshots, segments }: Timeline, signal: AbortSignal): Promise<boolean> {
+  async #isDowngrade(listing: Timeline, signal: AbortSignal): Promise<boolean> {
     const { config, replica, store } = this.#options;
     if (config.recipients.length > 0) return false;
-    if (replica.state.backupTimeline()?.encryptedUrl === store.url) return true;
-    if ([...snapshots.slice(-1), ...segments].some(({ isEncrypted }) => isEncrypted)) return true;
+    if (replica.state.backupTimeline()?.encryptedUrl === store.url || isEncrypted(listing)) return true;
     // A restored cluster starts its own timeline, but has the data of another.
-    return snapshots.length === 0 && (await hasEncryptedTimeline(store, signal));
+    return listing.snapshots.length === 0 && (await hasEncryptedTimeline(store, signal));
   }
 
-  #refusePlaintext(end: RestorePoint | undefined): never {
+  #refusePlaintext(listing: Timeline, end: RestorePoint | undefined): never {
     this.#chain.abandon();
-    this.#chain.setSafe(end, true);
+    this.#chain.setSafe(end, isEncrypted(listing));
     throw new Error(
-      "the backup is encrypted, but the leader has no --backup-recipient: restart it with the flag, or use a new --backup-url for a " +
-        "backup without encryption",
+      "encryption was turned on for this URL, but the leader has no --backup-recipient: give every member the flag, or use a new " +
+        "--backup-url for a backup without encryption",
     );
   }
 
@@ -183,6 +182,10 @@ export class Inspector {
     chain.setSafe(end);
     chain.needsBase = true;
   }
+}
+
+function isEncrypted({ snapshots, segments }: Timeline): boolean {
+  return [...snapshots.slice(-1), ...segments].some((object) => object.isEncrypted);
 }
 
 /** A member that joined with an earlier release does not know the origin, and records it as "". */

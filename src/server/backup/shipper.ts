@@ -193,13 +193,12 @@ export class Shipper {
     const { last, term, revision, toMs, sizeBytes } = await writeSegment(draft, chain.startWrite(signal));
     observer.uploaded(sizeBytes);
     signal.throwIfAborted();
-    const checkpointMs = revision === 0 ? (after.checkpointMs ?? after.timeMs) : undefined;
     chain.advance({
       index: last,
       term,
       revision: revision || after.revision,
       timeMs: toMs || after.timeMs,
-      checkpointMs,
+      isRevisionMin: revision === 0,
     });
     chain.schedule.segmentStored(last, sizeBytes);
     if (last !== state.index) return;

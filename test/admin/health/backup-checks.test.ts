@@ -28,10 +28,13 @@ describe("doctor", () => {
     const { text, data } = toReport(diagnose(backedUp({ lagMs: 1250n })));
     expect(text).toContain("The newest write in the backup is revision 100, as of 1m30s ago; the lag is 1.3s.\n");
     expect(data["backup"]).toEqual({ safe_revision: 100n, safe_time: "2026-06-01T11:58:30.000Z", lag_ms: 1250n });
+    expect(toReport(diagnose(backedUp({ safeRevisionOrLater: true }))).text).toContain(
+      "is revision 100 or later, as of",
+    );
   });
 
   it.each([
-    ["the leader has no --backup-recipient", "Restart the leader with the --backup-recipient"],
+    ["the leader has no --backup-recipient", "Give every member the same --backup-recipient"],
     ["access denied", "check that the leader can write"],
   ])("gives advice that fits the error %j", (lastError, advice) => {
     expect(toReport(diagnose(backedUp({ failing: true, lastError }))).text).toContain(advice);
