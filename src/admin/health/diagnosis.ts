@@ -41,6 +41,7 @@ export interface Diagnosis {
 
 interface SafeWrite {
   readonly revision: bigint;
+  readonly isRevisionMin: boolean;
   /** RFC 3339, or null if unknown. */
   readonly time: string | null;
   readonly lagMs: bigint;
@@ -90,5 +91,5 @@ function findSafeWrite(state: BackupState, nowMs: number): SafeWrite | undefined
   const time = toTimestamp(safeTimeMs);
   const age = time === null ? "" : `, as of ${formatAge(safeTimeMs, nowMs)}`;
   const sentence = `The newest write in the backup is ${describeSafeRevision(state)}${age}; the lag is ${formatSpan(Number(lagMs))}.`;
-  return { revision, time, lagMs, sentence };
+  return { revision, isRevisionMin: state.safeRevisionOrLater, time, lagMs, sentence };
 }

@@ -95,7 +95,12 @@ export function toReport(diagnosis: Diagnosis): ResultOf<"report"> {
       return { name, level, member, what, meaning, help };
     }),
     unseen: unseen.map(({ name, member, why }) => ({ name, member, why })),
-    backup: backup && { safe_revision: backup.revision, safe_time: backup.time, lag_ms: backup.lagMs },
+    backup: backup && {
+      safe_revision: backup.revision,
+      ...(backup.isRevisionMin ? { revision_or_later: true } : {}),
+      safe_time: backup.time,
+      lag_ms: backup.lagMs,
+    },
   };
   const rows = findings.map(({ level, name, member = "", what }) => [level, name, member, what]);
   return {

@@ -34,6 +34,7 @@ export function backupStatusReport(
       encrypted: state.encrypted,
       revision: state.revision,
       safe_revision: state.safeRevision === 0n ? null : state.safeRevision,
+      ...(state.safeRevisionOrLater ? { revision_or_later: true } : {}),
       safe_time: toTimestamp(state.safeTimeMs),
       lag_ms: state.url === "" ? null : state.lagMs,
       snapshot_time: toTimestamp(state.snapshotTimeMs),

@@ -40,6 +40,11 @@ describe("doctor", () => {
     expect(toReport(diagnose(backedUp({ failing: true, lastError }))).text).toContain(advice);
   });
 
+  it("marks a revision that is only a lower bound in JSON", () => {
+    const { data } = toReport(diagnose(backedUp({ safeRevisionOrLater: true })));
+    expect(data["backup"]).toMatchObject({ safe_revision: 100n, revision_or_later: true });
+  });
+
   it("reports the problems that the listing finds", async () => {
     const full = backupState({ problems: [{ message: "an object is missing" }] });
     expect(await examine(configured, backupState(), full)).toEqual({

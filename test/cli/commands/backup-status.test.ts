@@ -59,6 +59,8 @@ Earlier problem:   the backup has a gap after revision 7
       problems: recovered.problems,
     });
     expect((await status({}, "-w=table")).stdout).toMatch(/│ +Status │ +healthy │/);
+    const inexact = await status({ safeRevisionOrLater: true }, "-w=json");
+    expect(JSON.parse(inexact.stdout)).toMatchObject({ safe_revision: 100, revision_or_later: true });
   });
 
   it.each<[DeepPartial<BackupState>, string]>([
