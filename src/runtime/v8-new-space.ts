@@ -14,11 +14,13 @@ export const threadLimits: ResourceLimits = { maxYoungGenerationSizeMb: 1.5 * ne
 
 /**
  * Stops the growth of new space while the main thread's is at the limit. V8 reads the maximum size only at process start, but reads the
- * growth factor each time. The factor also applies to the other threads, so it is left alone where V8's own limit is enough. Call only from
- * a program's entry point.
+ * growth factor each time. The factor also stops the growth in worker threads, so these start at half the limit and never shrink below it.
+ * Call only from a program's entry point, before it starts a thread.
  */
 export function boundNewSpace(): void {
   if (!hasLargeNewSpace) return;
+  // New space consists of two semi-spaces. The flag applies only to threads that start later.
+  setFlagsFromString(`--min-semi-space-size=${newSpaceMebibytesMax / 4}`);
   let factor = 2;
   new PerformanceObserver(() => {
     // New space shrinks while the process is idle, and must then be able to grow again.

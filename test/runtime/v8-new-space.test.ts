@@ -1,7 +1,8 @@
 /** The size of V8's new space. Node 20 limits it by default; newer versions must be configured to. */
 import { once } from "node:events";
+import { Session } from "node:inspector/promises";
 import { Worker } from "node:worker_threads";
-import { expect, it } from "vitest";
+import { beforeAll, expect, it } from "vitest";
 import { boundNewSpace, newSpaceBytes, threadLimits } from "../../src/runtime/v8-new-space.js";
 
 const mebibyte = 1024 * 1024;
@@ -24,12 +25,29 @@ async function workerNewSpaceBytes() {
   return bytes;
 }
 
-it("keeps the new space of all threads small, and lets a worker's grow where V8 has its own limit", async () => {
-  const firstBytes = await workerNewSpaceBytes();
-  expect(firstBytes).toBeLessThanOrEqual(32 * mebibyte);
-  boundNewSpace();
+/** Collects garbage as V8 does when memory is low or the process is idle. */
+async function reduceMemory() {
+  const session = new Session();
+  session.connect();
+  await session.post("HeapProfiler.collectGarbage");
+  session.disconnect();
+}
+
+beforeAll(boundNewSpace);
+
+it("keeps the main thread's new space small, and lets it grow again after it has shrunk", async () => {
   await allocate();
-  expect(newSpaceBytes()).toBeGreaterThan(0);
   expect(newSpaceBytes()).toBeLessThanOrEqual(64 * mebibyte);
-  if (Number.parseInt(process.versions.node, 10) <= 22) expect(await workerNewSpaceBytes()).toBe(firstBytes);
+  await reduceMemory();
+  expect(newSpaceBytes()).toBeLessThan(16 * mebibyte);
+  await allocate();
+  expect(newSpaceBytes()).toBeGreaterThanOrEqual(16 * mebibyte);
+  expect(newSpaceBytes()).toBeLessThanOrEqual(64 * mebibyte);
+});
+
+it("gives a busy worker at least half the limit while the main thread is at the limit", async () => {
+  await allocate();
+  const bytes = await workerNewSpaceBytes();
+  expect(bytes).toBeGreaterThanOrEqual(16 * mebibyte);
+  expect(bytes).toBeLessThanOrEqual(32 * mebibyte);
 });
