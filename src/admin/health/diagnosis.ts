@@ -46,6 +46,8 @@ interface SafeWrite {
   readonly time: string | null;
   readonly lagMs: bigint;
   readonly sentence: string;
+  /** Problems that the backup has recovered from, such as a gap. They need no action, so they are not findings. */
+  readonly earlierProblems: readonly string[];
 }
 
 /** Gathers facts and runs all checks. Throws OperationError if no endpoint returns the member list. */
@@ -91,5 +93,6 @@ function findSafeWrite(state: BackupState, nowMs: number): SafeWrite | undefined
   const time = toTimestamp(safeTimeMs);
   const age = time === null ? "" : `, as of ${formatAge(safeTimeMs, nowMs)}`;
   const sentence = `The newest write in the backup is ${describeSafeRevision(state)}${age}; the lag is ${formatSpan(Number(lagMs))}.`;
-  return { revision, isRevisionMin: state.safeRevisionOrLater, time, lagMs, sentence };
+  const earlierProblems = state.problems.filter(({ resolved }) => resolved).map(({ message }) => message);
+  return { revision, isRevisionMin: state.safeRevisionOrLater, time, lagMs, sentence, earlierProblems };
 }

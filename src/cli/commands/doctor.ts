@@ -28,7 +28,8 @@ fails and only /metrics is read, so list every member in --endpoints.
 The exit code is 0 if the cluster is healthy, 1 if something needs attention, and 2 or more if its health could not be determined.
 -w json prints {"well": boolean, "members": number, "findings": [{"name", "level": "critical" or "warning", "member", "what",
 "meaning", "help"}], "unseen": [{"name", "member", "why"}]}. Check names are stable. "member" is omitted for cluster-wide entries,
-and "members" is 0 if the number is unknown. With a continuous backup, there is also "backup": {"safe_revision", "safe_time", "lag_ms"}.`;
+and "members" is 0 if the number is unknown. With a continuous backup, there is also "backup": {"safe_revision", "safe_time", "lag_ms",
+"earlier_problems"}.`;
   static override category = "cluster";
   static override isDestructive = false;
   static override examples = ["litectl doctor", "litectl doctor -w json | jq -r '.findings[].name'"];
@@ -100,6 +101,7 @@ export function toReport(diagnosis: Diagnosis): ResultOf<"report"> {
       ...(backup.isRevisionMin ? { revision_or_later: true } : {}),
       safe_time: backup.time,
       lag_ms: backup.lagMs,
+      earlier_problems: backup.earlierProblems,
     },
   };
   const rows = findings.map(({ level, name, member = "", what }) => [level, name, member, what]);
@@ -138,8 +140,13 @@ function formatDiagnosis(diagnosis: Diagnosis, paint: Paint): string {
     return `${head}\n${lines.join("\n")}\n`;
   });
   const unseen = skippedCheckLines(diagnosis.unseen).map((line) => paint("dim", line));
-  const backup = diagnosis.backup === undefined ? [] : [paint(undefined, diagnosis.backup.sentence)];
+  const backup = backupLines(diagnosis).map((line) => paint(undefined, line));
   return [...found, ...[...unseen, ...backup, summary(diagnosis, paint)].map((line) => `${line}\n`)].join("");
+}
+
+function backupLines({ backup }: Diagnosis): readonly string[] {
+  if (backup === undefined) return [];
+  return [backup.sentence, ...backup.earlierProblems.map((message) => `Earlier backup problem: ${message}`)];
 }
 
 /** Lists the skipped checks, one line per reason. */

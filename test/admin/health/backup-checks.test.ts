@@ -27,10 +27,24 @@ describe("doctor", () => {
   it("shows the age of the newest safe write", () => {
     const { text, data } = toReport(diagnose(backedUp({ lagMs: 1250n })));
     expect(text).toContain("The newest write in the backup is revision 100, as of 1m30s ago; the lag is 1.3s.\n");
-    expect(data["backup"]).toEqual({ safe_revision: 100n, safe_time: "2026-06-01T11:58:30.000Z", lag_ms: 1250n });
+    expect(data["backup"]).toEqual({
+      safe_revision: 100n,
+      safe_time: "2026-06-01T11:58:30.000Z",
+      lag_ms: 1250n,
+      earlier_problems: [],
+    });
     expect(toReport(diagnose(backedUp({ safeRevisionOrLater: true }))).text).toContain(
       "is revision 100 or later, as of",
     );
+  });
+
+  it("mentions a gap that the backup has passed, without counting it as a finding", () => {
+    const gap = { message: "a gap after revision 7", resolved: true };
+    const { text, data } = toReport(diagnose(backedUp({ problems: [gap] })));
+    expect(text).toContain("Earlier backup problem: a gap after revision 7\n");
+    expect(data).toMatchObject({ well: true, backup: { earlier_problems: [gap.message] } });
+    const open = toReport(diagnose(backedUp({ problems: [{ ...gap, resolved: false }] })));
+    expect(open.data).toMatchObject({ well: false, backup: { earlier_problems: [] } });
   });
 
   it.each([
