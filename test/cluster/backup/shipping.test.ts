@@ -3,7 +3,7 @@ import { cpSync, readFileSync, rmSync, truncateSync } from "node:fs";
 import { join } from "node:path";
 import { setTimeout as delay } from "node:timers/promises";
 import { generateIdentity, identityToRecipient } from "age-encryption";
-import { describe, expect, it, vi } from "vitest";
+import { describe, expect, it, onTestFinished, vi } from "vitest";
 import { surveyTimeline } from "../../../src/backup/format/chains.js";
 import { createClient } from "../../../src/client/index.js";
 import { restoreSnapshot } from "../../../src/server/offline/index.js";
@@ -11,6 +11,8 @@ import { Cluster, quickTicks } from "../../support/cluster.js";
 import { freePorts } from "../../support/free-ports.js";
 import { settled } from "../../support/leader.js";
 import { litecd, Member, residentLitecd } from "../../support/member.js";
+import { S3Proxy, s3Error } from "../../support/s3-proxy.js";
+import { hasS3Server, startS3Server } from "../../support/s3-server.js";
 import { leaderAmong } from "../member-requests.js";
 import { BackupFolder, backupState, caughtUp, polling, write } from "./backup-folder.js";
 
@@ -113,6 +115,29 @@ describe("a chain", () => {
       ],
       findings: [{ severity: "warning", message: expect.stringContaining("gap between") }],
     });
+  });
+
+  it.runIf(hasS3Server())("reports its revision as a lower bound while only part of a backlog is stored", async () => {
+    const s3 = await startS3Server();
+    onTestFinished(() => s3.stop());
+    const proxy = await S3Proxy.start(s3);
+    onTestFinished(() => proxy.stop());
+    for (const [name, value] of Object.entries(proxy.env)) vi.stubEnv(name, value);
+    onTestFinished(() => void vi.unstubAllEnvs());
+    const flags = [`--backup-url=${s3.url("backlog")}`, "--backup-interval=100ms", "--unsafe-no-fsync"];
+    await using member = await Member.create(litecd, flags);
+    await member.start();
+    await write(member);
+    const { safeRevision } = await caughtUp(member);
+
+    // Only a segment that was cut for its size has no revision in its name.
+    proxy.inject(s3Error(403, "AccessDenied"), /^PUT .*\/log\/.*_rev[1-9]/, Number.POSITIVE_INFINITY);
+    await write(member, 10, "x".repeat(1_000_000));
+    const lowerBound = { safeRevision, safeRevisionOrLater: true };
+    await vi.waitFor(async () => expect(await backupState(member)).toMatchObject(lowerBound), polling);
+
+    proxy.endOutage();
+    expect(await caughtUp(member)).toMatchObject({ safeRevision: safeRevision + 10n, safeRevisionOrLater: false });
   });
 
   it("gets periodic snapshots, and loses only what is older than the retention", async () => {
