@@ -12,6 +12,7 @@ import type { Call } from "./connection.js";
 import { puts, randomNumbers } from "./keyspace.js";
 import type { Row } from "./report.js";
 import { inFlight, type Progress, rounds, seconds, warmUpSecondsFor } from "./rounds.js";
+import type { Contender } from "./runtimes.js";
 import { type Measured, type Measurement, ServerUnderTest } from "./server-under-test.js";
 
 const keys = 10_000;
@@ -24,13 +25,19 @@ export const backupColumns: readonly string[] = ["with backup", "without"];
 
 type Sample = Pick<Measured, "callsPerSecond" | "percentile99Ms" | "cpuUsPerCall">;
 
-export async function backupPutRows(program: Program, progress: Progress): Promise<Row[]> {
+export async function backupPutRows(runtimes: readonly Contender[], progress: Progress): Promise<Row[]> {
+  const rows: Row[] = [];
+  for (const runtime of runtimes) rows.push(...(await runtimeRows(runtime, progress)));
+  return rows;
+}
+
+async function runtimeRows({ name, program }: Contender, progress: Progress): Promise<Row[]> {
   const samples: (readonly Sample[])[] = [];
   for (let round = 0; round < rounds; round++) {
     const pair = await measureRound(program, round);
     samples.push(pair);
     progress(
-      `put ${pair.map((one, at) => `${backupColumns[at]}: ${Math.round(one.callsPerSecond)}`).join(", ")} calls/s`,
+      `${name}: put ${pair.map((one, at) => `${backupColumns[at]}: ${Math.round(one.callsPerSecond)}`).join(", ")} calls/s`,
     );
   }
   const figures = [
@@ -39,7 +46,7 @@ export async function backupPutRows(program: Program, progress: Progress): Promi
     [": CPU per call", "µs", "cpuUsPerCall"],
   ] as const;
   const rows = figures.map(([suffix, unit, field]) => ({
-    name: `put, 256 in flight${suffix}`,
+    name: `${name}, 256 puts in flight${suffix}`,
     unit,
     samples: backupColumns.map((_, at) => samples.map((pair) => pair[at]?.[field] ?? Number.NaN)),
   }));
@@ -47,7 +54,7 @@ export async function backupPutRows(program: Program, progress: Progress): Promi
   const shares = samples.map(
     ([backedUp, plain]) => (100 * (backedUp?.callsPerSecond ?? 0)) / (plain?.callsPerSecond ?? 0),
   );
-  return [...rows, { name: "throughput, compared within each round", unit: "%", samples: [shares, [100]] }];
+  return [...rows, { name: `${name}: throughput, compared within each round`, unit: "%", samples: [shares, [100]] }];
 }
 
 async function measureRound(program: Program, round: number): Promise<readonly Sample[]> {
@@ -60,19 +67,17 @@ async function measureRound(program: Program, round: number): Promise<readonly S
   await using plain = await ServerUnderTest.start({ name: "", program });
   const servers = [backedUp, plain];
   const load = (): Measurement => ({ next: variedPuts(round), inFlight: inFlight.many, warmUpSeconds: 0, seconds });
-  // A paused member's latency means nothing, so each is also measured alone. This warms it up too.
-  const latenciesMs: number[] = [];
-  for (const server of servers) {
-    await server.writeAll({ keys, valueBytes });
-    const alone = await server.measure({ ...load(), warmUpSeconds: warmUpSecondsFor(inFlight.many, 0) });
-    latenciesMs.push(alone.percentile99Ms);
-  }
-  // Each measurement includes many segments.
-  const measured = await measureInTurns(servers, () => ({ ...load(), seconds: 8 * seconds }));
+  for (const server of servers) await server.writeAll({ keys, valueBytes });
+  // A member that has been idle for 5 s is slower for a while, so both warm up at the same time. The turns include many segments.
+  const warmUpSeconds = servers.length * warmUpSecondsFor(inFlight.many, 0);
+  const measured = await measureInTurns(servers, () => ({ ...load(), warmUpSeconds, seconds: 8 * seconds }));
   await using client = createClient({ endpoints: backedUp.leader.endpoint });
   const state = (await client.raw.backup?.backupStatus({ check: false }))?.state;
   if (state?.lastError !== "" || state.safeIndex === 0n || state.lagMs > lagMsMax)
     throw new Error(`the backup did not keep up: lag ${state?.lagMs} ms, last error "${state?.lastError}"`);
+  // A paused member's latency means nothing, so each is also measured alone.
+  const latenciesMs: number[] = [];
+  for (const server of servers) latenciesMs.push((await server.measure(load())).percentile99Ms);
   return measured.map((sample, at) => ({ ...sample, percentile99Ms: latenciesMs[at] ?? Number.NaN }));
 }
 

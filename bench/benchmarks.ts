@@ -60,7 +60,7 @@ const benchmarks: Readonly<Record<string, (setup: Setup) => Promise<string[]>>> 
   sdk: async ({ programs }) => [table(["litecd", "etcd3"], await sdkRows(programs[1], progress))],
   apply: async ({ programs }) => [table(applyColumns, await applyRows(programs, progress))],
   times: async ({ programs: [ours] }) => [table(timesColumns, await timesRows(ours, progress))],
-  backup: async ({ programs: [ours] }) => [table(backupColumns, await backupPutRows(ours, progress))],
+  backup: async ({ runtimes }) => [table(backupColumns, await backupPutRows(await runtimes(), progress))],
   restore: async () => [table(restoreColumns, await backupRestoreRows(progress))],
   start: async ({ programs: [, etcd], etcdctl }) => [await startTable(etcd, etcdctl, progress)],
 };
