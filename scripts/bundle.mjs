@@ -18,7 +18,7 @@ const threads = {
   "range-thread": `${threadsDirectory}/range-thread.ts`,
 };
 // Only backups load these optional packages.
-const backupPackages = ["@noble/ciphers", "age-encryption", "aws4fetch"];
+const backupPackages = ["age-encryption", "aws4fetch"];
 const program = {
   // Only the trace exporter and the first request for metrics load these large packages.
   external: ["@grpc/grpc-js", "prom-client", ...backupPackages],

@@ -7,7 +7,7 @@ import { rm, writeFile } from "node:fs/promises";
 import { build } from "esbuild";
 
 /** These packages have no CommonJS build, so the copy includes them. */
-const withoutCommonJs = ["@noble/ciphers", "age-encryption", "jose", "tinyqueue"];
+const withoutCommonJs = ["age-encryption", "jose", "tinyqueue"];
 
 /** `sources` maps the names of the entry points to their source files. `options` go to esbuild. */
 export async function bundleCommonJs(sources, options) {

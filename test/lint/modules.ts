@@ -303,7 +303,6 @@ export const packages: Readonly<Record<string, readonly string[]>> = {
   // An optional peer dependency, needed only by litecd/otel.
   "@opentelemetry/api": ["src/client/otel/"],
   "@humanwhocodes/momoa": ["src/admin/config/formats/json.ts"],
-  "@noble/ciphers": ["src/backup/age-payload.ts"],
   "@oclif/core": ["src/cli/"],
   "@peculiar/x509": ["src/certificates/issue.ts"],
   "age-encryption": ["src/backup/encryption.ts"],

@@ -4,6 +4,7 @@
  */
 
 import { type ChildProcessByStdio, execFile, spawn, spawnSync } from "node:child_process";
+import { randomBytes } from "node:crypto";
 import { once } from "node:events";
 import { copyFile, mkdir, mkdtemp, readdir, readFile, rename, rm, symlink, writeFile } from "node:fs/promises";
 import { Agent, type IncomingMessage, request } from "node:http";
@@ -15,6 +16,7 @@ import { fileURLToPath } from "node:url";
 import { promisify } from "node:util";
 import { generateX25519Identity, identityToRecipient } from "age-encryption";
 import { afterAll, beforeAll, describe, expect, it, onTestFinished } from "vitest";
+import { createClient } from "../../src/client/index.js";
 import { litectl as captured } from "../cli/captured.js";
 import { onTerminal } from "../cli/on-terminal.js";
 import { freePorts } from "../support/free-ports.js";
@@ -135,7 +137,7 @@ describe.skipIf(skipReason !== undefined)("the standalone binary, in a chroot wi
     expect(await second.end()).toBe(0);
   });
 
-  it.runIf(hasS3Server())("ships an encrypted backup to S3, and verifies it", async () => {
+  it.runIf(hasS3Server())("ships an encrypted backup to S3 that both the binary and Node can verify", async () => {
     const s3 = await startS3Server();
     onTestFinished(() => s3.stop());
     const identity = await generateX25519Identity();
@@ -151,10 +153,14 @@ describe.skipIf(skipReason !== undefined)("the standalone binary, in a chroot wi
       `--backup-recipient=${await identityToRecipient(identity)}`,
     ];
     const server = await start(flags, /ready to serve client requests/, s3.env);
-    await inChroot("/bin/litectl", `--endpoints=127.0.0.1:${client}`, "put", "greeting", "hello");
+    // The segment has many encrypted chunks.
+    await using etcd = createClient({ endpoints: `127.0.0.1:${client}` });
+    await etcd.put("large", randomBytes(600_000).toString("base64"));
     const verify = [chrootDir, "/bin/litectl", "backup", "verify", url, "--identity=/data/key.txt"];
     const verified = async () => (await run("chroot", verify, { env: { ...env, ...s3.env } })).stdout;
     await expect.poll(verified, { interval: 500 }).toMatch(/revision 2\b/);
+    const onNode = [join(root, "bin/litectl.js"), "backup", "verify", url, `--identity=${chrootDir}/data/key.txt`];
+    expect((await run(process.execPath, onNode, { env: s3.env })).stdout).toMatch(/revision 2\b/);
     expect(await server.end()).toBe(0);
   });
 

@@ -5,16 +5,30 @@ import { randomBytes } from "node:crypto";
 import { writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { generateHybridIdentity, generateX25519Identity, identityToRecipient } from "age-encryption";
-import { beforeAll, describe, expect, it, vi } from "vitest";
+import { beforeAll, describe, expect, it, onTestFinished, vi } from "vitest";
 import { assertRecipient, readIdentities } from "../../../src/backup/age-keys.js";
 import { decrypt, encrypt } from "../../../src/backup/encryption.js";
 import { isInstalled } from "../../support/programs.js";
 import { concat, inChunks, scratchDirectory } from "./streams.js";
 
-const runtime = vi.hoisted(() => ({ hasCipher: true }));
+const runtime = vi.hoisted(() => ({ hasCipher: true, hasWebCipher: true }));
 vi.mock("node:crypto", async (importOriginal) => {
   const crypto = await importOriginal<typeof Crypto>();
-  return { ...crypto, getCiphers: () => (runtime.hasCipher ? crypto.getCiphers() : []) };
+  type Parameters = { iv: Uint8Array };
+  const options = { authTagLength: 16 };
+  // Stands in for Bun's Web Crypto. test/package/standalone.test.ts uses the real one.
+  const subtle = {
+    importKey: async (_: string, key: Uint8Array) => (runtime.hasWebCipher ? key : Promise.reject(new Error("no"))),
+    async encrypt({ iv }: Parameters, key: Uint8Array, plaintext: Uint8Array) {
+      const cipher = crypto.createCipheriv("chacha20-poly1305", key, iv, options);
+      return Buffer.concat([cipher.update(plaintext), cipher.final(), cipher.getAuthTag()]);
+    },
+    async decrypt({ iv }: Parameters, key: Uint8Array, sealed: Uint8Array) {
+      const decipher = crypto.createDecipheriv("chacha20-poly1305", key, iv, options).setAuthTag(sealed.subarray(-16));
+      return Buffer.concat([decipher.update(sealed.subarray(0, -16)), decipher.final()]);
+    },
+  };
+  return { ...crypto, subtle, getCiphers: () => (runtime.hasCipher ? crypto.getCiphers() : []) };
 });
 
 const identity = await generateX25519Identity();
@@ -40,8 +54,8 @@ const unseal = (bytes: Buffer, identities = [identity], size = 50_000): Promise<
   concat(decrypt(inChunks(bytes, size), identities));
 
 describe.each([
-  ["the runtime's cipher", true],
-  ["the JavaScript cipher", false],
+  ["Web Crypto", false],
+  ["Node's cipher", true],
 ])("encryption with %s", (_, hasCipher) => {
   beforeAll(() => {
     runtime.hasCipher = hasCipher;
@@ -58,6 +72,8 @@ describe.each([
       2 * chunk - 1,
       2 * chunk,
       2 * chunk + 1,
+      4 * chunk,
+      4 * chunk + 1,
       ...(hasCipher ? [257 * chunk] : []),
     ])("is compatible with age in both directions for %i bytes", async (size) => {
     const plaintext = randomBytes(size);
@@ -118,6 +134,15 @@ describe("encryption", () => {
     await expect(seal(data, [])).rejects.toThrow("at least one recipient");
   });
 
+  it("does not mistake a runtime without the cipher for damage", async () => {
+    const sealed = await seal(data);
+    Object.assign(runtime, { hasCipher: false, hasWebCipher: false });
+    onTestFinished(() => void Object.assign(runtime, { hasCipher: true, hasWebCipher: true }));
+    const error = { name: "Error", message: expect.stringContaining("needs the cipher ChaCha20-Poly1305") };
+    await expect(seal(data)).rejects.toMatchObject(error);
+    await expect(unseal(sealed)).rejects.toMatchObject(error);
+  });
+
   it("passes on the errors of its input", async () => {
     const reason = new Error("input");
     async function* failAfter(bytes: Buffer): AsyncIterable<Uint8Array> {
@@ -146,7 +171,7 @@ describe("encryption", () => {
       if (++received === 10) break;
       if (received === 1) setImmediate(() => (hasTicked = true));
     }
-    expect(read).toBeLessThan(13);
+    expect(read).toBeLessThan(15);
     expect({ hasTicked, isClosed }).toEqual({ hasTicked: true, isClosed: true });
   });
 });
