@@ -27,6 +27,9 @@ const manifest = {
   allowScripts: { "better-sqlite3": true, node: true },
 };
 
+/** The server's bundle does not contain these. */
+const backupPackages = ["age-encryption", "aws4fetch"];
+
 /** Prepares litecd on each runtime. The `scratch` directory must exist for as long as the servers run. */
 export async function litecdOnRuntimes(scratch: string, progress: (line: string) => void): Promise<Contender[]> {
   const configured = process.env["LITECD_BENCH_RUNTIMES"]?.split(delimiter);
@@ -96,5 +99,8 @@ async function copyPackage(directory: string, modules: string): Promise<string> 
   for (const part of ["bin", join("dist", "server"), "package.json"]) {
     await cp(join(root, part), join(directory, "litecd", part), { recursive: true });
   }
+  const linked = join(directory, "litecd", "node_modules");
+  await mkdir(linked);
+  for (const name of backupPackages) await symlink(join(root, "node_modules", name), join(linked, name));
   return join(directory, "litecd", "bin", "litecd.js");
 }
