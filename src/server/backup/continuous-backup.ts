@@ -208,10 +208,15 @@ export class ContinuousBackup {
       await pause(clock, tickMs);
     }
     const failure = check ? await this.#shipper?.check(checkMsMax) : undefined;
-    const unchecked = failure === undefined ? [] : [{ message: `cannot check the store: ${failure}`, resolved: false }];
+    const unchecked = failure === undefined ? [] : [`cannot check the store: ${failure}`];
     const { safe, lastError } = progress;
     const timeline = replica.state.backupTimeline()?.id ?? "";
     const isOwn = safe?.url === store.url && safe.timeline === timeline;
+    // Only a listing can confirm a gap.
+    if (failure !== undefined && isOwn && (await replica.backup.termAt(safe.index)) === undefined)
+      unchecked.push(
+        "the leader no longer retains the entries that the backup lacks (--backup-log-bytes), so expect a gap",
+      );
     return BackupState.fromPartial({
       url: store.url,
       encrypted: config.recipients.length > 0 || (isOwn && safe.isEncrypted),
@@ -228,7 +233,7 @@ export class ContinuousBackup {
       lastError: lastError?.message ?? "",
       lastErrorTimeMs: BigInt(Math.floor(lastError?.timeMs ?? 0)),
       failing: this.#shipper !== undefined && (this.#shipper.isFailing || this.#shipper.isRetrying),
-      problems: [...progress.problems(), ...unchecked],
+      problems: [...progress.problems(), ...unchecked.map((message) => ({ message, resolved: false }))],
     });
   }
 }

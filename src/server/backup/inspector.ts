@@ -177,7 +177,7 @@ export class Inspector {
     }
     chain.abandon();
     if (hasEntries) return chain.advance(end);
-    const gap = `the backup has a gap after ${describePoint(end)}, because the leader's log no longer has the following entries`;
+    const gap = `the backup has a gap after ${describePoint(end)}, because the leader no longer retained the later entries (--backup-log-bytes)`;
     if (chain.report(gap)) this.#options.observer.gap();
     chain.setSafe(end);
     chain.needsBase = true;

@@ -153,13 +153,18 @@ export class Shipper {
   }
 
   async #flush(endMs: number): Promise<void> {
-    const { replica, clock } = this.#options;
+    const { replica, clock, progress } = this.#options;
     const { appliedIndex } = replica.status();
     const isSafe = (): boolean => (this.#chain.knownSafe()?.index ?? 0) >= appliedIndex;
-    while (!isSafe() && !this.isFailing && this.#phase === "running" && clock.monotonicMs() < endMs) {
+    // The store may have come back since the last failure, or during the attempt that is running now.
+    for (let failures = 0; failures < 2 && !isSafe() && this.#phase === "running" && clock.monotonicMs() < endMs; ) {
+      const { lastError } = progress;
+      this.#segments.allowRetry();
+      this.#inspections.allowRetry();
       this.#nextSegmentMs = 0;
       this.tick();
       await pause(clock, pollMs);
+      if (progress.lastError !== lastError) failures++;
     }
   }
 

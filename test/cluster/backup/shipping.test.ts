@@ -67,6 +67,22 @@ describe("a chain", () => {
     expect((await caughtUp(member)).safeRevision).toBe(BigInt(revision));
   });
 
+  it.each([{ restarts: false }, { restarts: true }])(
+    "is brought up to date by a status check right after an outage: restarts $restarts",
+    async ({ restarts }) => {
+      using folder = new BackupFolder();
+      await using member = await startMember(folder);
+      folder.unmount();
+      const revision = await write(member);
+      if (restarts) await member.end("SIGTERM").then(() => member.start());
+      const during = await backupState(member, true);
+      expect(during).toMatchObject({ failing: true, problems: [{ message: expect.stringMatching(/^cannot check/) }] });
+      folder.mount();
+      const healthy = { safeRevision: BigInt(revision), failing: false, problems: [] };
+      expect(await backupState(member, true)).toMatchObject(healthy);
+    },
+  );
+
   it("has no gap when the leader dies during an outage that outlasts the normal log", async () => {
     using folder = new BackupFolder();
     const flags = [...folder.flags, ...quickTicks, "--snapshot-count=10", "--snapshot-catchup-entries=100"];
@@ -100,7 +116,9 @@ describe("a chain", () => {
     const after = await write(member, 100, "x".repeat(30_000));
     await vi.waitFor(async () => expect(await metric("failures_total")).toBeGreaterThan(0), polling);
     await vi.waitFor(async () => expect(await metric("lag_seconds")).toBeGreaterThan(0), polling);
-    expect(await backupState(member, true)).toMatchObject({ safeRevision: BigInt(before), failing: true });
+    const during = await backupState(member, true);
+    expect(during).toMatchObject({ safeRevision: BigInt(before), failing: true });
+    expect(during.problems).toContainEqual({ message: expect.stringContaining("expect a gap"), resolved: false });
     expect(member.log).not.toContain("backup recovered");
 
     folder.mount();
