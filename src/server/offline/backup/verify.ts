@@ -52,7 +52,8 @@ export async function verifyBackup(given: BackupRequest, { tempDir, checksAll }:
   const { spans, findings } = await survey(request, listed, damaged);
   const result: Verification = {
     findings: [
-      ...findings,
+      // The refusal quotes the damage that caused it.
+      ...findings.filter(({ message }) => !(isRefused && trial.message.includes(message))),
       ...(isRefused ? [{ severity: "error", message: trial.message } as const] : (keys?.findings() ?? [])),
     ],
     spans,

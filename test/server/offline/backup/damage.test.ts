@@ -28,6 +28,10 @@ describe.each([false, true])("a damaged backup (encrypted: %s)", (isEncrypted) =
       const named = how === "deleted" ? (data ?? "the object with log entries") : name;
       const severity = how === "deleted" && name === periodic.manifestName ? "warning" : "error";
       expect(findings, name).toContainEqual({ severity, message: expect.stringContaining(named) });
+      const repeated = findings.filter((one) =>
+        findings.some((other) => other !== one && other.message.includes(one.message)),
+      );
+      expect(repeated, name).toEqual([]);
       const report = expect.stringContaining(named);
       if (data === periodic.name) {
         expect(restored, name).toMatchObject({ state: states.get(9), warnings: [report] });
