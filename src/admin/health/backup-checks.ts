@@ -60,6 +60,8 @@ function stopped(faults: readonly BackupFault[]): readonly Finding[] {
   }));
 }
 
+const sameRecipientsHelp = "Give every member the same --backup-recipient, and restart them one at a time.";
+
 /** The lag, beyond the upload interval, at which a backup that is behind becomes critical. */
 const criticalLagMs = 15 * 60_000;
 
@@ -73,7 +75,7 @@ function behind(faults: readonly BackupFault[], state: BackupState): readonly Fi
       meaning: "Writes that are not in the backup would be lost with the cluster. The cluster itself is not affected.",
       help:
         state.failing && state.lastError.includes("--backup-recipient")
-          ? "Give every member the same --backup-recipient, and restart them one at a time."
+          ? sameRecipientsHelp
           : `Run 'litectl backup status', and check that the leader can write to ${state.url}.`,
     },
   ];
@@ -83,10 +85,15 @@ function problems(faults: readonly BackupFault[]): readonly Finding[] {
   return messagesOf(faults, "problem").map((message) => ({
     level: "warning",
     what: toSentence(message),
-    meaning: message.includes("--backup-recipient")
-      ? "Whether the backup is encrypted, and for which key, depends on which member leads."
-      : "Some points in time may be missing from the backup, now or after a leader change.",
-    help: "Run 'litectl backup status' for details, and 'litectl backup list URL' to see what can be restored.",
+    ...(message.includes("--backup-recipient")
+      ? {
+          meaning: "A leader change can stop the backup, or change the key that a restore needs.",
+          help: sameRecipientsHelp,
+        }
+      : {
+          meaning: "Points in time are missing from the backup, or may go missing.",
+          help: "Run 'litectl backup status' for details, and 'litectl backup list URL' to see what can be restored.",
+        }),
   }));
 }
 

@@ -71,8 +71,8 @@ async function gatherFrom(probe: Probe, survey: Survey, separateStores: readonly
   const { members, clusters, unreachableEndpoints } = survey;
   const first = await Promise.all(members.map((surveyed) => probeMember(probe, surveyed)));
   const quorumEndpoint = first.find(({ read }) => read.kind === "known")?.endpoint;
-  // The listing of a backup can be slow, so it runs during the other requests.
-  const backup = fetchBackup(probe, first, quorumEndpoint);
+  // The test writes are backed up too, and would hide the age of the last real write.
+  const backup = await fetchBackup(probe, first, quorumEndpoint);
   const writes =
     quorumEndpoint === undefined
       ? unknown("there is no quorum")
@@ -102,7 +102,7 @@ async function gatherFrom(probe: Probe, survey: Survey, separateStores: readonly
     keys: isMany && callOptions !== undefined ? await tryFetch(countKeys(cluster, callOptions)) : undefined,
     ownCertificate: ownCertificate(cluster.web(cluster.endpoints[0] ?? "")),
     ...(await fetchTrust(probe, first, quorumEndpoint)),
-    ...(await backup),
+    ...backup,
   };
 }
 

@@ -54,6 +54,11 @@ describe("doctor", () => {
     expect(toReport(diagnose(backedUp({ failing: true, lastError }))).text).toContain(advice);
   });
 
+  it("advises the same recipients if a member lacks them", () => {
+    const { text } = toReport(diagnose(backedUp({ problems: [{ message: "member m1 has no --backup-recipient" }] })));
+    expect(text).toContain("Give every member the same --backup-recipient");
+  });
+
   it("marks a revision that is only a lower bound in JSON", () => {
     const { data } = toReport(diagnose(backedUp({ safeRevisionOrLater: true })));
     expect(data["backup"]).toMatchObject({ safe_revision: 100n, revision_or_later: true });
