@@ -16,8 +16,8 @@ import { openRestoredState } from "../../src/server/offline/index.js";
 import { Cluster, quickTicks } from "../support/cluster.js";
 import { settled } from "../support/leader.js";
 import { litecd } from "../support/member.js";
-import { S3Proxy } from "../support/s3-proxy.js";
-import { hasS3Server, startS3Server } from "../support/s3-server.js";
+import { startProxiedS3 } from "../support/proxied-s3.js";
+import { hasS3Server } from "../support/s3-server.js";
 
 const polling = { timeout: 60_000, interval: 50 };
 const lossMsMax = 5000;
@@ -114,12 +114,7 @@ it.skipIf(!hasS3Server())(
   "restores 20 random points exactly, and loses at most 5 s",
   { timeout: 240_000 },
   async () => {
-    const s3 = await startS3Server();
-    onTestFinished(() => s3.stop());
-    const proxy = await S3Proxy.start(s3);
-    onTestFinished(() => proxy.stop());
-    for (const [name, value] of Object.entries(proxy.env)) vi.stubEnv(name, value);
-    onTestFinished(() => void vi.unstubAllEnvs());
+    const { s3, proxy } = await startProxiedS3();
     const identity = await generateIdentity();
     const url = s3.url("prod");
     const flags = [

@@ -39,12 +39,6 @@ it("reports the leader's backup to root at any endpoint, and notices a deleted o
   await client.put("key", "value");
   const healthy = { exitCode: 0, url, encrypted: false, safe_revision: 2, lag_ms: 0, problems: [] };
   await expect.poll(status, poll).toMatchObject(healthy);
-  // The test writes of `doctor` must not count as the newest write. Members write a few entries of their own after they start.
-  const hasSameTime = async () => {
-    const before = await json<{ safe_time: string }>("backup status", endpoint);
-    return (await json<{ backup: typeof before }>("doctor", endpoint)).backup.safe_time === before.safe_time;
-  };
-  await expect.poll(hasSameTime, poll).toBe(true);
   await using proxy = await ProxyProcess.start("grpc-proxy", [`--endpoints=${endpoint}`]);
   expect(await status(proxy.endpoint)).toMatchObject(healthy);
   const response = await fetch(`http://${endpoint}/v3/backup/status`, { method: "POST", body: '{"check":true}' });
@@ -58,6 +52,10 @@ it("reports the leader's backup to root at any endpoint, and notices a deleted o
   rmSync(join(log, readdirSync(log).toSorted().at(-1) ?? ""));
   expect((await status()).problems).toMatchObject([{ message: expect.stringContaining("missing") }]);
   await expect.poll(status, poll).toMatchObject({ ...healthy, problems: [{ resolved: true }] });
+
+  // The test writes of `doctor` must not count as the newest write.
+  const { safe_time } = await json<{ safe_time: string }>("backup status", endpoint);
+  expect(await json("doctor", endpoint)).toMatchObject({ backup: { safe_time } });
 
   for (const name of ["root", "ada"]) await client.raw.auth.userAdd({ name, password: "secret" });
   await client.raw.auth.userGrantRole({ user: "root", role: "root" });

@@ -46,7 +46,7 @@ interface SafeWrite {
   readonly time: string | null;
   readonly lagMs: bigint;
   readonly sentence: string;
-  /** Problems that the backup has recovered from, such as a gap. They do not count as findings. */
+  /** Problems that no longer hold up the backup, such as a past gap. They do not count as findings. */
   readonly earlierProblems: readonly string[];
 }
 

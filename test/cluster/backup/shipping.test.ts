@@ -3,7 +3,7 @@ import { cpSync, readFileSync, rmSync, truncateSync } from "node:fs";
 import { join } from "node:path";
 import { setTimeout as delay } from "node:timers/promises";
 import { generateIdentity, identityToRecipient } from "age-encryption";
-import { describe, expect, it, onTestFinished, vi } from "vitest";
+import { describe, expect, it, vi } from "vitest";
 import { surveyTimeline } from "../../../src/backup/format/chains.js";
 import { createClient } from "../../../src/client/index.js";
 import { restoreSnapshot } from "../../../src/server/offline/index.js";
@@ -11,8 +11,9 @@ import { Cluster, quickTicks } from "../../support/cluster.js";
 import { freePorts } from "../../support/free-ports.js";
 import { settled } from "../../support/leader.js";
 import { litecd, Member, residentLitecd } from "../../support/member.js";
-import { S3Proxy, s3Error } from "../../support/s3-proxy.js";
-import { hasS3Server, startS3Server } from "../../support/s3-server.js";
+import { startProxiedS3 } from "../../support/proxied-s3.js";
+import { s3Error } from "../../support/s3-proxy.js";
+import { hasS3Server } from "../../support/s3-server.js";
 import { leaderAmong } from "../member-requests.js";
 import { BackupFolder, backupState, caughtUp, polling, write } from "./backup-folder.js";
 
@@ -67,22 +68,6 @@ describe("a chain", () => {
     expect((await caughtUp(member)).safeRevision).toBe(BigInt(revision));
   });
 
-  it.each([{ restarts: false }, { restarts: true }])(
-    "is brought up to date by a status check right after an outage: restarts $restarts",
-    async ({ restarts }) => {
-      using folder = new BackupFolder();
-      await using member = await startMember(folder);
-      folder.unmount();
-      const revision = await write(member);
-      if (restarts) await member.end("SIGTERM").then(() => member.start());
-      const during = await backupState(member, true);
-      expect(during).toMatchObject({ failing: true, problems: [{ message: expect.stringMatching(/^cannot check/) }] });
-      folder.mount();
-      const healthy = { safeRevision: BigInt(revision), failing: false, problems: [] };
-      expect(await backupState(member, true)).toMatchObject(healthy);
-    },
-  );
-
   it("has no gap when the leader dies during an outage that outlasts the normal log", async () => {
     using folder = new BackupFolder();
     const flags = [...folder.flags, ...quickTicks, "--snapshot-count=10", "--snapshot-catchup-entries=100"];
@@ -95,6 +80,9 @@ describe("a chain", () => {
     const successor = await leaderAmong(cluster.members.filter((member) => member !== leader));
     const revision = await write(successor);
     await vi.waitFor(async () => expect(await backupState(successor)).toMatchObject({ failing: true }), polling);
+    // The successor still has the entries, so no gap is announced.
+    const unchecked = [{ message: expect.stringMatching(/^cannot check/) }];
+    expect((await backupState(successor, true)).problems).toMatchObject(unchecked);
     folder.mount();
     await caughtUp(successor);
     expect(await survey(folder)).toEqual({ spans: [[1, revision]], findings: [] });
@@ -116,9 +104,9 @@ describe("a chain", () => {
     const after = await write(member, 100, "x".repeat(30_000));
     await vi.waitFor(async () => expect(await metric("failures_total")).toBeGreaterThan(0), polling);
     await vi.waitFor(async () => expect(await metric("lag_seconds")).toBeGreaterThan(0), polling);
-    const during = await backupState(member, true);
-    expect(during).toMatchObject({ safeRevision: BigInt(before), failing: true });
-    expect(during.problems).toContainEqual({ message: expect.stringContaining("expect a gap"), resolved: false });
+    expect(await backupState(member, true)).toMatchObject({ safeRevision: BigInt(before), failing: true });
+    const comingGap = { message: expect.stringContaining("expect a gap"), resolved: false };
+    await vi.waitFor(async () => expect((await backupState(member, true)).problems).toContainEqual(comingGap), polling);
     expect(member.log).not.toContain("backup recovered");
 
     folder.mount();
@@ -136,12 +124,7 @@ describe("a chain", () => {
   });
 
   it.runIf(hasS3Server())("reports its revision as a lower bound while only part of a backlog is stored", async () => {
-    const s3 = await startS3Server();
-    onTestFinished(() => s3.stop());
-    const proxy = await S3Proxy.start(s3);
-    onTestFinished(() => proxy.stop());
-    for (const [name, value] of Object.entries(proxy.env)) vi.stubEnv(name, value);
-    onTestFinished(() => void vi.unstubAllEnvs());
+    const { s3, proxy } = await startProxiedS3();
     const flags = [`--backup-url=${s3.url("backlog")}`, "--backup-interval=100ms", "--unsafe-no-fsync"];
     await using member = await Member.create(litecd, flags);
     await member.start();

@@ -1,12 +1,15 @@
 /** The leader's backup work in situations that are hard to reach with real members. The store is real, and the replica is a stub. */
 import { existsSync } from "node:fs";
+import { setTimeout as delay } from "node:timers/promises";
 import { expect, it, vi } from "vitest";
 import { readTimeline } from "../../../src/backup/format/catalog.js";
+import { systemClock } from "../../../src/runtime/clock.js";
 import { silentLogger } from "../../../src/runtime/logger.js";
 import { cleanUp } from "../../../src/server/backup/clean-up.js";
 import { Inspector } from "../../../src/server/backup/inspector.js";
 import { OpenChain } from "../../../src/server/backup/open-chain.js";
 import { Progress } from "../../../src/server/backup/progress.js";
+import { Shipper } from "../../../src/server/backup/shipper.js";
 import { uploadSnapshot } from "../../../src/server/backup/snapshot-upload.js";
 import type { ShipperOptions } from "../../../src/server/backup/types.js";
 import { backupTimeline, setTimeline, type timelineCommand } from "../../../src/server/state/backup-metadata.js";
@@ -17,7 +20,7 @@ import { BackupFixture, writeChain } from "../offline/backup/backup-fixture.js";
 /** A leader in term 2. */
 function setUp(backup: BackupFixture, replica: object = {}) {
   const { store, timeline, signal } = backup.writer.options;
-  const clock = { wallMs: () => startMs + 60_000, monotonicMs: () => 0 } as ShipperOptions["clock"];
+  const clock = { ...systemClock, wallMs: () => startMs + 60_000, monotonicMs: () => 0 };
   const options = {
     config: { recipients: [], retentionMs: 1, snapshotIntervalMs: 1000 },
     replica: { status: () => ({ role: "leader", term: 2, appliedIndex: 9, clusterId: 1n }), ...replica },
@@ -134,4 +137,37 @@ it("starts no plaintext timeline beside an encrypted one", async () => {
   });
   await expect(new Inspector(options, chain).inspect(signal)).rejects.toThrow("the leader has no --backup-recipient");
   expect(chain.needsBase).toBe(false);
+});
+
+// The clock stands still, so a backoff never ends by itself and the check never times out.
+it.each(["put", "list"] as const)("stores the pending entries in the first check after a failed %s", async (call) => {
+  using backup = await BackupFixture.create();
+  const base = await backup.writer.snapshot("base");
+  const [index, term] = [base.index + 1, base.term + 1];
+  const { options, timeline, signal } = setUp(backup, {
+    status: () => ({ role: "leader", term, appliedIndex: index }),
+    linearizableRead: vi.fn(),
+    // A check that does not wait for the segment ends before this.
+    maintenance: { commitState: () => delay(100), openSnapshot: () => Promise.reject(new Error("no snapshot")) },
+    state: {
+      backupTimeline: () => ({ id: backup.writer.options.timeline, origin: "" }),
+      appliedIndex: () => index,
+      committedState: () => ({ index, term, revision: 7, hash: 0 }),
+      alarms: () => [{ type: "CORRUPT" }],
+    },
+    backup: {
+      usage: { appendedBytes: 0, bytesMax: 0 },
+      termAt: async (at: number) => (at === index ? term : base.term),
+      read: async () => [{ index, term, kind: "noop", data: new Uint8Array() }],
+    },
+  });
+  vi.spyOn(options.store, call).mockImplementationOnce(() => {
+    throw new Error("outage");
+  });
+  const shipper = new Shipper(options);
+  shipper.tick();
+  await vi.waitFor(() => expect(shipper.isFailing).toBe(true), { timeout: 30_000 });
+  expect(await shipper.check(1)).toBeUndefined();
+  expect([options.progress.safe, shipper.isFailing]).toMatchObject([{ timeline, index, revision: 7 }, false]);
+  await shipper.finish(signal);
 });
