@@ -22,6 +22,7 @@ const texts: Readonly<Record<string, string>> = {
   EEXIST: "file exists",
   EISDIR: "is a directory",
   ELOOP: "too many levels of symbolic links",
+  ENAMETOOLONG: "file name too long",
   ENOENT: "no such file or directory",
   ENOSPC: "no space left on device",
   ENXIO: "no such device or address",

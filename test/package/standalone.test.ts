@@ -19,6 +19,7 @@ import { afterAll, beforeAll, describe, expect, it, onTestFinished } from "vites
 import { createClient } from "../../src/client/index.js";
 import { litectl as captured } from "../cli/captured.js";
 import { onTerminal } from "../cli/on-terminal.js";
+import { startCredentialService } from "../support/credential-service.js";
 import { freePorts } from "../support/free-ports.js";
 import { hasS3Server, startS3Server } from "../support/s3-server.js";
 import { programsDirectory } from "../support/settings.js";
@@ -152,7 +153,10 @@ describe.skipIf(skipReason !== undefined)("the standalone binary, in a chroot wi
       `--backup-url=${url}`,
       `--backup-recipient=${await identityToRecipient(identity)}`,
     ];
-    const server = await start(flags, /ready to serve client requests/, s3.env);
+    const sts = await startCredentialService(s3.env);
+    await writeFile(join(chrootDir, "data/token"), sts.token);
+    const role = { AWS_ENDPOINT_URL_STS: sts.url, AWS_WEB_IDENTITY_TOKEN_FILE: "/data/token" };
+    const server = await start(flags, /ready to serve client requests/, role);
     // The segment has many encrypted chunks.
     await using etcd = createClient({ endpoints: `127.0.0.1:${client}` });
     await etcd.put("large", randomBytes(600_000).toString("base64"));

@@ -46,7 +46,10 @@ export function hasS3Server(program: S3Program = "garage"): boolean {
   return findProgram(program) !== undefined;
 }
 
-export async function startS3Server(program: S3Program = "garage"): Promise<S3Server> {
+export async function startS3Server(
+  program: S3Program = "garage",
+  minioEnv: NodeJS.ProcessEnv = {},
+): Promise<S3Server> {
   const path = findProgram(program);
   if (path === undefined) throw new Error(`${program} is not installed: run .ci/programs`);
   const directory = await mkdtemp(join(tmpdir(), "litecd-s3-"));
@@ -59,7 +62,7 @@ export async function startS3Server(program: S3Program = "garage"): Promise<S3Se
   const request = (method: string, rest: string): Promise<Response> =>
     client.fetch(`${endpoint}/${bucket}${rest}`, { method });
   const setup = { path, directory, port, rpcPort, accessKeyId, secretAccessKey };
-  const { child, prepare } = await (program === "garage" ? startGarage(setup) : startMinio(setup));
+  const { child, prepare } = await (program === "garage" ? startGarage(setup) : startMinio(setup, minioEnv));
   let log = "";
   child.stderr?.on("data", (chunk) => {
     log = `${log}${chunk}`.slice(-4000);
@@ -150,7 +153,10 @@ async function startGarage({ path, directory, port, rpcPort, accessKeyId, secret
   };
 }
 
-async function startMinio({ path, directory, port, accessKeyId, secretAccessKey }: Setup): Promise<Started> {
+async function startMinio(
+  { path, directory, port, accessKeyId, secretAccessKey }: Setup,
+  more: NodeJS.ProcessEnv,
+): Promise<Started> {
   const data = join(directory, "data");
   await mkdir(data);
   const env = {
@@ -161,6 +167,7 @@ async function startMinio({ path, directory, port, accessKeyId, secretAccessKey 
     MINIO_SITE_REGION: region,
     MINIO_BROWSER: "off",
     MINIO_UPDATE: "off",
+    ...more,
   };
   const args = ["server", "--quiet", "--address", `127.0.0.1:${port}`, data];
   return { child: spawn(path, args, { env, stdio: ["ignore", "ignore", "pipe"] }) };

@@ -95,6 +95,18 @@ export class HttpConnections {
   }
 }
 
+/** Returns a response's body, or undefined if it exceeds `bytesMax`. */
+export async function readText(response: HttpResponse, bytesMax: number): Promise<string | undefined> {
+  const chunks: Uint8Array[] = [];
+  let sizeBytes = 0;
+  for await (const chunk of response.body) {
+    sizeBytes += chunk.length;
+    if (sizeBytes > bytesMax) return undefined;
+    chunks.push(chunk);
+  }
+  return Buffer.concat(chunks).toString();
+}
+
 /**
  * Returns a function that stops the sending. A large body waits for "100 Continue", because a server that rejects the request closes the
  * connection, and the failing write would then hide the server's response. Not every proxy sends that status, so the wait is short.

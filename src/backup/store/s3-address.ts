@@ -3,9 +3,9 @@ import { readFile } from "node:fs/promises";
 import { isIP } from "node:net";
 import { systemErrorMessage } from "../../base/system-errors.js";
 import { decodeText } from "../../base/text-encoding.js";
-import { readVariable } from "./s3-credentials.js";
 import type { StoreOptions } from "./types.js";
 import { assertRegion, parseEndpoint, type S3Location } from "./url.js";
+import { firstVariable, readVariable } from "./variables.js";
 
 export interface BucketAddress {
   /** The bucket's HTTP URL, without a trailing slash. */
@@ -16,16 +16,12 @@ export interface BucketAddress {
 }
 
 export async function findBucketAddress(location: S3Location, env: StoreOptions["env"]): Promise<BucketAddress> {
-  const first = (fromUrl: string | undefined, ...names: readonly string[]): readonly [string, string] | undefined => {
-    if (fromUrl !== undefined) return [fromUrl, "backup URL"];
-    const name = names.find((each) => readVariable(env, each) !== undefined);
-    return name === undefined ? undefined : [readVariable(env, name) ?? "", name];
-  };
+  const first = (fromUrl: string | undefined, ...names: readonly string[]): readonly [string, string] | undefined =>
+    fromUrl === undefined ? firstVariable(env, ...names) : [fromUrl, "backup URL"];
   const [region, regionSource] = first(location.region, "AWS_REGION", "AWS_DEFAULT_REGION") ?? ["us-east-1", ""];
   assertRegion(region, regionSource);
   const custom = first(location.endpoint, "AWS_ENDPOINT_URL_S3", "AWS_ENDPOINT_URL");
-  const domain = region.startsWith("cn-") ? "amazonaws.com.cn" : "amazonaws.com";
-  const endpoint = parseEndpoint(...(custom ?? [`https://s3.${region}.${domain}`, regionSource]));
+  const endpoint = parseEndpoint(...(custom ?? [awsEndpoint("s3", region), regionSource]));
   // A wildcard certificate does not cover a bucket name with dots.
   const isPathStyle = location.isPathStyle ?? (custom !== undefined || !/^[a-z\d-]+$/.test(location.bucket));
   if (!isPathStyle && isIP(endpoint.hostname.replace(/^\[|\]$/g, "")) !== 0) {
@@ -36,6 +32,10 @@ export async function findBucketAddress(location: S3Location, env: StoreOptions[
     ? `${endpoint.origin}${path}/${location.bucket}`
     : `${endpoint.protocol}//${location.bucket}.${endpoint.host}${path}`;
   return { url, region, ca: await readCaBundle(readVariable(env, "AWS_CA_BUNDLE")) };
+}
+
+export function awsEndpoint(service: "s3" | "sts", region: string): string {
+  return `https://${service}.${region}.amazonaws.com${region.startsWith("cn-") ? ".cn" : ""}`;
 }
 
 async function readCaBundle(path: string | undefined): Promise<string | undefined> {

@@ -4,12 +4,14 @@
  */
 import { createHash } from "node:crypto";
 import { setImmediate } from "node:timers/promises";
+import { isDeepStrictEqual } from "node:util";
 import type * as Aws4Fetch from "aws4fetch";
 import { explainMissing } from "../optional-packages.js";
-import { HttpConnections, type HttpResponse } from "./http-exchange.js";
+import { findCredentials } from "./credentials/find.js";
+import type { CredentialSource, Credentials } from "./credentials/keys.js";
+import { HttpConnections, type HttpResponse, readText } from "./http-exchange.js";
 import { AttemptError, defaultStallMs } from "./retry.js";
 import { type BucketAddress, findBucketAddress } from "./s3-address.js";
-import { type CredentialSource, type Credentials, findCredentials } from "./s3-credentials.js";
 import { entryError, notS3Error, responseError } from "./s3-errors.js";
 import { rootName } from "./s3-xml.js";
 import type { StoreOptions } from "./types.js";
@@ -54,7 +56,7 @@ export async function createPayload(chunks: readonly Uint8Array[]): Promise<Payl
 
 export async function openS3Client(location: S3Location, options: StoreOptions): Promise<S3Client> {
   const address = await findBucketAddress(location, options.env);
-  const credentials = await findCredentials(options);
+  const credentials = await findCredentials(options, address);
   const { AwsV4Signer } = await import("aws4fetch").catch(explainMissing("aws4fetch", "an s3:// URL"));
   return new S3Client(address, credentials, AwsV4Signer, options.stallMs ?? defaultStallMs);
 }
@@ -68,6 +70,8 @@ export class S3Client {
   readonly #connections: HttpConnections;
   /** The signer's derived keys, one for each day and secret key. */
   readonly #signingKeys = new Map<string, ArrayBuffer>();
+  /** The credentials of recent requests, newest first. Errors must not quote them. */
+  #used: readonly Credentials[] = [];
 
   constructor(
     address: BucketAddress,
@@ -85,16 +89,16 @@ export class S3Client {
 
   /** Returns a successful response, whose body the caller must read. */
   async open(request: S3Request, signal: AbortSignal): Promise<HttpResponse> {
-    const credentials = await this.#credentials.get(false);
+    const credentials = await this.#credentials.get(false, signal);
     let response = await this.#exchange(request, credentials, signal);
     if (response.status < 300) return response;
-    let error = await this.#readError(response, credentials);
+    let error = await this.#readError(response);
     if ([400, 401, 403].includes(response.status)) {
-      const rotated = await this.#credentials.get(true);
-      if (JSON.stringify(rotated) === JSON.stringify(credentials)) throw error;
+      const rotated = await this.#credentials.get(true, signal);
+      if (isDeepStrictEqual(rotated, credentials)) throw error;
       response = await this.#exchange(request, rotated, signal);
       if (response.status < 300) return response;
-      error = await this.#readError(response, rotated);
+      error = await this.#readError(response);
     }
     throw error;
   }
@@ -106,7 +110,7 @@ export class S3Client {
   ): Promise<Pick<HttpResponse, "header"> & { readonly text: string }> {
     const response = await this.open(request, signal);
     const text = await this.#readText(response);
-    if (rootName(text) === "Error") throw this.#toError(response, text, await this.#credentials.get(false));
+    if (rootName(text) === "Error") throw this.#toError(response, text);
     return { header: (name) => response.header(name), text };
   }
 
@@ -131,12 +135,13 @@ export class S3Client {
     return notS3Error(this.#host);
   }
 
-  async entryError(entry: string): Promise<AttemptError> {
-    return entryError(entry, await this.#credentials.get(false));
+  entryError(entry: string): AttemptError {
+    return entryError(entry, this.#secrets());
   }
 
   close(): void {
     this.#connections.close();
+    this.#credentials.close?.();
   }
 
   async #exchange(request: S3Request, credentials: Credentials, signal: AbortSignal): Promise<HttpResponse> {
@@ -146,6 +151,7 @@ export class S3Client {
     const url = new URL(this.#address.url + path);
     url.search = query.join("&");
     if (this.#signingKeys.size > 8) this.#signingKeys.clear();
+    if (!isDeepStrictEqual(credentials, this.#used[0])) this.#used = [credentials, ...this.#used.slice(0, 7)];
     const { sessionToken, ...keys } = credentials;
     const signed = await new this.#Signer({
       ...keys,
@@ -165,22 +171,22 @@ export class S3Client {
   }
 
   async #readText(response: HttpResponse): Promise<string> {
-    const chunks: Uint8Array[] = [];
-    let sizeBytes = 0;
-    for await (const chunk of response.body) {
-      sizeBytes += chunk.length;
-      if (sizeBytes > documentBytesMax) throw this.unexpected();
-      chunks.push(chunk);
-    }
-    return Buffer.concat(chunks).toString();
+    const text = await readText(response, documentBytesMax);
+    if (text === undefined) throw this.unexpected();
+    return text;
   }
 
-  async #readError(response: HttpResponse, credentials: Credentials): Promise<AttemptError> {
-    return this.#toError(response, await this.#readText(response), credentials);
+  async #readError(response: HttpResponse): Promise<AttemptError> {
+    return this.#toError(response, await this.#readText(response));
   }
 
-  #toError(response: HttpResponse, text: string, credentials: Credentials): AttemptError {
-    return responseError(response, text, { host: this.#host, region: this.#address.region, credentials });
+  #toError(response: HttpResponse, text: string): AttemptError {
+    return responseError(response, text, { host: this.#host, region: this.#address.region, secrets: this.#secrets() });
+  }
+
+  /** The access key counts too, because users sometimes swap it with the secret key. */
+  #secrets(): readonly string[] {
+    return this.#used.flatMap((each) => [each.sessionToken ?? "", each.secretAccessKey, each.accessKeyId]);
   }
 }
 

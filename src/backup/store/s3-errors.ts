@@ -1,7 +1,6 @@
 /** Classifies the error responses of S3, and adds advice for the usual configuration mistakes. */
 import type { HttpResponse } from "./http-exchange.js";
 import { AttemptError } from "./retry.js";
-import type { Credentials } from "./s3-credentials.js";
 import { elementText, rootName } from "./s3-xml.js";
 
 /** Temporary failures that come with a status below 500, or inside a 200. */
@@ -35,18 +34,17 @@ const skewMsMax = 15 * 60_000;
 export interface ErrorContext {
   readonly host: string;
   readonly region: string;
-  readonly credentials: Credentials;
+  readonly secrets: readonly string[];
 }
 
 export function responseError(response: HttpResponse, body: string, context: ErrorContext): AttemptError {
   const { status } = response;
   const isS3 = rootName(body) === "Error";
-  const field = (name: string): string => (isS3 ? sanitize(elementText(body, name), context.credentials) : "");
+  const field = (name: string): string => (isS3 ? sanitize(elementText(body, name), context.secrets) : "");
   const code = field("Code");
-  const isTemporary = status === 408 || status === 429 || (status >= 500 && status !== 501);
   const detail = [code, field("Message").replace(/\.$/, "")].filter((part) => part !== "").join(": ");
   const summary = isS3 ? `${detail} (HTTP ${status})` : `${context.host} returned HTTP ${status}`;
-  if (isTemporary || temporaryCodes.includes(code)) {
+  if (isTemporaryFailure(status, code)) {
     return new AttemptError("unavailable", summary, code, retryAfterMs(response));
   }
   const region = field("Region") || (response.header("x-amz-bucket-region") ?? "");
@@ -57,10 +55,14 @@ export function responseError(response: HttpResponse, body: string, context: Err
   return new AttemptError("refused", advice === undefined ? summary : `${summary}; ${advice}`, code);
 }
 
+export function isTemporaryFailure(status: number, code: string): boolean {
+  return status === 408 || status === 429 || (status >= 500 && status !== 501) || temporaryCodes.includes(code);
+}
+
 /** An error in one entry of a batch delete. */
-export function entryError(entry: string, credentials: Credentials): AttemptError {
+export function entryError(entry: string, secrets: readonly string[]): AttemptError {
   const [key, code = "", message] = ["Key", "Code", "Message"].map((name) =>
-    sanitize(elementText(entry, name), credentials),
+    sanitize(elementText(entry, name), secrets),
   );
   return new AttemptError(
     temporaryCodes.includes(code) ? "unavailable" : "refused",
@@ -96,19 +98,19 @@ function clockAdvice(response: HttpResponse, code: string): string | undefined {
 }
 
 /** Retry-After is a number of seconds or a date by the server's clock. */
-function retryAfterMs(response: HttpResponse): number {
+export function retryAfterMs(response: HttpResponse): number {
   const value = response.header("retry-after") ?? "";
   if (/^\d+$/.test(value)) return Number(value) * 1000;
   const ms = Date.parse(value) - (Date.parse(response.header("date") ?? "") || Date.now());
   return ms > 0 ? ms : 0;
 }
 
-/** Servers quote parts of the request. The access key is removed too, because users sometimes swap it with the secret key. */
-function sanitize(text: string, { sessionToken, secretAccessKey, accessKeyId }: Credentials): string {
+/** Makes a server's message safe to log. Servers quote parts of the request. */
+export function sanitize(text: string, secrets: readonly string[]): string {
   let clean = text;
-  for (const secret of [sessionToken, secretAccessKey, accessKeyId]) {
+  for (const secret of secrets) {
     // A shorter value would match inside ordinary words.
-    if (secret !== undefined && secret.length >= 8) clean = clean.replaceAll(secret, "[redacted]");
+    if (secret.length >= 8) clean = clean.replaceAll(secret, "[redacted]");
   }
   return clean
     .replace(/[\p{Cc}\s]+/gu, " ")

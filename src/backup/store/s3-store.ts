@@ -234,7 +234,7 @@ class S3Store implements ObjectStore {
         const result = await this.#client.document(request, "DeleteResult", signal);
         // The status is 200 even if no object could be deleted.
         const failed = elements(result, "Error").find((entry) => elementText(entry, "Code") !== "NoSuchKey");
-        if (failed !== undefined) throw await this.#client.entryError(failed);
+        if (failed !== undefined) throw this.#client.entryError(failed);
         return true;
       } catch (error) {
         if (["NotImplemented", "MethodNotAllowed", "InvalidArgument", "InvalidRequest"].includes(errorCode(error)))

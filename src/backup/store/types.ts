@@ -41,7 +41,7 @@ export interface ObjectStore {
   delete(names: readonly string[], signal: AbortSignal): Promise<void>;
   /** Frees the space of uploads into a folder that began before `beforeMs` and never finished. */
   discardUnfinished(folder: string, beforeMs: number, signal: AbortSignal): Promise<void>;
-  /** Closes idle connections. */
+  /** Closes idle connections, and cancels a renewal of the credentials. */
   close(): void;
 }
 
@@ -72,6 +72,6 @@ export interface StoreOptions {
   readonly stallMs?: number | undefined;
   /** Called with each temporary failure, before the retry. */
   readonly onRetry?: ((error: StoreError) => void) | undefined;
-  /** Called when the credentials file has become unusable, or its problem has changed. The previous credentials stay in use. */
+  /** Called when the credentials file has become unusable, or a role's credentials cannot be renewed. The previous ones stay in use. */
   readonly onStaleCredentials?: ((problem: string) => void) | undefined;
 }

@@ -70,7 +70,11 @@ export async function prepareBackup(options: BackupOptions): Promise<(member: Ba
     env: process.env,
     retryMs: storeRetryMs,
     onRetry: (error) => observer.failed(error),
-    onStaleCredentials: (error) => logger.warn("keeping the previous S3 credentials; a restart would fail", { error }),
+    onStaleCredentials: (error) =>
+      logger.warn(
+        "cannot refresh the S3 credentials; using the previous ones until they expire or the member restarts",
+        { error },
+      ),
   };
   const store = await openStore(config.url, storeOptions).catch((error: unknown) => {
     throw new BackupMisconfigured(`cannot use --backup-url: ${errorMessage(error)}`, { cause: error });

@@ -4,9 +4,9 @@ import { createServer as createPlainServer } from "node:http";
 import { createServer } from "node:https";
 import { join } from "node:path";
 import { describe, expect, it, onTestFinished, vi } from "vitest";
+import { findCredentials } from "../../../src/backup/store/credentials/find.js";
 import { openStore } from "../../../src/backup/store/open.js";
 import { findBucketAddress } from "../../../src/backup/store/s3-address.js";
-import { findCredentials } from "../../../src/backup/store/s3-credentials.js";
 import { isStoreUrl, parseStoreUrl, type S3Location } from "../../../src/backup/store/url.js";
 import { loopbackNames, TestCa } from "../../support/certificates.js";
 import { listenDuringTest } from "../../support/foreign-servers.js";
@@ -116,7 +116,9 @@ describe("the address of a bucket", () => {
   });
 });
 
-const credentialsIn = async (env: Record<string, string>) => await (await findCredentials({ env })).get(false);
+const bucket = { url: "http://127.0.0.1/b", region: "us-east-1", ca: undefined };
+const credentialsIn = async (env: Record<string, string>) =>
+  await (await findCredentials({ env }, bucket)).get(false, signal);
 function homeWith(text: string): string {
   const home = scratchDirectory();
   mkdirSync(join(home, ".aws"));
@@ -143,10 +145,10 @@ describe("credentials", () => {
   it("outlast their file, whose loss is reported once", async () => {
     const HOME = homeWith(file);
     const onStaleCredentials = vi.fn();
-    const source = await findCredentials({ env: { HOME, AWS_PROFILE: "other" }, onStaleCredentials });
-    const first = await source.get(true);
+    const source = await findCredentials({ env: { HOME, AWS_PROFILE: "other" }, onStaleCredentials }, bucket);
+    const first = await source.get(true, signal);
     rmSync(join(HOME, ".aws/credentials"));
-    expect([await source.get(true), await source.get(true)]).toEqual([first, first]);
+    expect([await source.get(true, signal), await source.get(true, signal)]).toEqual([first, first]);
     expect(onStaleCredentials.mock.calls).toEqual([[expect.stringContaining("cannot read the S3 credentials file")]]);
   });
 
@@ -167,7 +169,9 @@ describe("credentials", () => {
   });
 
   it.each([
-    [{ HOME: "" }, "instance roles, web identity and SSO are not supported"],
+    [{ HOME: "" }, "or use an IAM role"],
+    [{ HOME: "", AWS_PROFILE: "other" }, "AWS_PROFILE needs HOME"],
+    [{ HOME: import.meta.dirname, AWS_PROFILE: "sso" }, "aws configure export-credentials"],
     [{ HOME: import.meta.dirname }, "no S3 credentials: set AWS_ACCESS_KEY_ID"],
     [{ AWS_SECRET_ACCESS_KEY: "hunter2" }, "AWS_ACCESS_KEY_ID is not set"],
     [{ ...keys, AWS_SESSION_TOKEN: "hunter2\nx" }, "AWS_SESSION_TOKEN contains a control"],

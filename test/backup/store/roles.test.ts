@@ -1,0 +1,294 @@
+/** The credentials of IAM roles. Requests go only to services on loopback; the addresses at AWS are compared, and never contacted. */
+import { mkdirSync, writeFileSync } from "node:fs";
+import { createServer } from "node:http";
+import { join } from "node:path";
+import { inspect } from "node:util";
+import { exportJWK, generateKeyPair, SignJWT } from "jose";
+import { afterAll, beforeAll, describe, expect, it, onTestFinished, vi } from "vitest";
+import { findCredentials } from "../../../src/backup/store/credentials/find.js";
+import { findContainerRole, findWebIdentity } from "../../../src/backup/store/credentials/roles.js";
+import { openStore } from "../../../src/backup/store/open.js";
+import type { StoreOptions } from "../../../src/backup/store/types.js";
+import { startCredentialService } from "../../support/credential-service.js";
+import { listenDuringTest } from "../../support/foreign-servers.js";
+import { S3Proxy, s3Error } from "../../support/s3-proxy.js";
+import { hasS3Server, type S3Server, startS3Server } from "../../support/s3-server.js";
+import { isNightly } from "../../support/settings.js";
+import { concat, scratchDirectory, signal } from "./streams.js";
+
+const keys = { AWS_ACCESS_KEY_ID: "role-id", AWS_SECRET_ACCESS_KEY: "hunter2-secret" };
+const bucket = { url: "http://127.0.0.1/b", region: "eu-west-1", ca: undefined };
+const atAws = { ...bucket, url: "https://b.s3.eu-west-1.amazonaws.com" };
+const arn = "arn:aws:iam::123456789012:role/backup";
+const kinds = ["web", "container", "instance"] as const;
+
+function fileWith(content: string | Buffer) {
+  const path = join(scratchDirectory(), "token");
+  writeFileSync(path, content);
+  return path;
+}
+
+async function startRoles(issued = keys) {
+  const service = await startCredentialService(issued);
+  const file = fileWith(`${service.token}\n`);
+  return {
+    service,
+    file,
+    web: { AWS_ENDPOINT_URL_STS: service.url, AWS_WEB_IDENTITY_TOKEN_FILE: file, AWS_ROLE_ARN: arn },
+    container: {
+      AWS_CONTAINER_CREDENTIALS_FULL_URI: `${service.url}/agent`,
+      AWS_CONTAINER_AUTHORIZATION_TOKEN_FILE: file,
+    },
+    instance: { AWS_EC2_METADATA_SERVICE_ENDPOINT: `${service.url}/` },
+  };
+}
+
+async function setUp(kind: (typeof kinds)[number], options: Partial<StoreOptions> = {}) {
+  const roles = await startRoles();
+  const onStaleCredentials = vi.fn();
+  const source = await findCredentials({ env: roles[kind], onStaleCredentials, ...options }, bucket);
+  vi.useFakeTimers({ toFake: ["performance"] });
+  onTestFinished(() => void vi.useRealTimers());
+  const session = async (isSuspect = false) => (await source.get(isSuspect, signal)).sessionToken;
+  return { ...roles, source, session, warnings: onStaleCredentials.mock.calls };
+}
+
+const passMinutes = (minutes: number) => vi.advanceTimersByTime(minutes * 60_000);
+const credentialsIn = async (env: StoreOptions["env"]) =>
+  await (await findCredentials({ env }, bucket)).get(false, signal);
+const stsError = (code: string, message: string) =>
+  `<ErrorResponse><Error><Type>Sender</Type><Code>${code}</Code><Message>${message}</Message></Error></ErrorResponse>`;
+
+describe("the settings of a role", () => {
+  it("rank keys, a web identity, the default profile, a container and an instance in this order", async () => {
+    const named = (AWS_ACCESS_KEY_ID: string) => startRoles({ ...keys, AWS_ACCESS_KEY_ID });
+    const HOME = scratchDirectory();
+    mkdirSync(join(HOME, ".aws"));
+    const writeProfile = (name: string) =>
+      writeFileSync(join(HOME, ".aws/credentials"), `[${name}]\naws_access_key_id=file\naws_secret_access_key=s`);
+    const env = { HOME };
+    const idAfter = async (more: object) => (await credentialsIn(Object.assign(env, more))).accessKeyId;
+    expect(await idAfter((await named("instance")).instance)).toBe("instance");
+    writeProfile("other");
+    expect(await idAfter((await named("container")).container)).toBe("container");
+    await expect(credentialsIn({ ...env, AWS_PROFILE: "typo" })).rejects.toThrow('no profile "typo"');
+    writeProfile("default");
+    expect(await idAfter({})).toBe("file");
+    expect(await idAfter((await named("web")).web)).toBe("web");
+    expect(await idAfter({ ...keys, AWS_ACCESS_KEY_ID: "keys" })).toBe("keys");
+  });
+
+  it.each([
+    [{}, "https://sts.eu-west-1.amazonaws.com/"],
+    [{ AWS_REGION: "cn-north-1" }, "https://sts.cn-north-1.amazonaws.com.cn/"],
+    [{ AWS_ENDPOINT_URL: "http://all.test" }, "http://all.test/"],
+    [{ AWS_ENDPOINT_URL: "http://all.test", AWS_ENDPOINT_URL_STS: "http://sts.test/a" }, "http://sts.test/a"],
+  ])("%j locate STS at %s", async (env, url) => {
+    const role = await findWebIdentity(
+      { AWS_WEB_IDENTITY_TOKEN_FILE: fileWith("t"), AWS_ROLE_ARN: arn, ...env },
+      atAws,
+    );
+    expect(role?.url.href).toBe(url);
+  });
+
+  it.each([
+    ["RELATIVE_URI", "/v2/credentials/id", "http://169.254.170.2/v2/credentials/id"],
+    ["RELATIVE_URI", "//other.test/id", "http://169.254.170.2//other.test/id"],
+    ["FULL_URI", "http://169.254.170.23/v1/credentials", undefined],
+    ["FULL_URI", "http://[fd00:ec2::23]/v1/credentials", undefined],
+    ["FULL_URI", "https://agent.test/get?role=a", undefined],
+  ])("accept the %s %s", async (name, value, url) => {
+    expect((await findContainerRole({ [`AWS_CONTAINER_CREDENTIALS_${name}`]: value }))?.url.href).toBe(url ?? value);
+  });
+
+  it.each([
+    ["web", { AWS_WEB_IDENTITY_TOKEN_FILE: "" }, "AWS_ROLE_ARN needs AWS_WEB_IDENTITY_TOKEN_FILE"],
+    ["web", { AWS_ENDPOINT_URL_STS: "" }, "needs AWS_ENDPOINT_URL_STS"],
+    ["web", { AWS_ENDPOINT_URL_STS: "https://sts.amazonaws.com", AWS_ROLE_ARN: "" }, "needs AWS_ROLE_ARN"],
+    ["web", { AWS_WEB_IDENTITY_TOKEN_FILE: "hunter2" }, "AWS_WEB_IDENTITY_TOKEN_FILE: no such file"],
+    ["web", { AWS_WEB_IDENTITY_TOKEN_FILE: "hunter2".repeat(100) }, "file name too long"],
+    ["web", { AWS_WEB_IDENTITY_TOKEN_FILE: import.meta.dirname }, "not a regular file"],
+    ["web", { AWS_WEB_IDENTITY_TOKEN_FILE: import.meta.filename }, "as one line"],
+    ["container", { AWS_CONTAINER_CREDENTIALS_RELATIVE_URI: "@other.test/" }, 'must start with "/"'],
+    ["container", { AWS_CONTAINER_CREDENTIALS_FULL_URI: "http://127.0.0.1.test/" }, "a loopback address"],
+    ["container", { AWS_CONTAINER_CREDENTIALS_FULL_URI: "http://a:hunter2@localhost/" }, "must not contain"],
+    ["container", { AWS_CONTAINER_AUTHORIZATION_TOKEN: "hunter2\nx" }, "contains a control"],
+    ["instance", { AWS_EC2_METADATA_SERVICE_ENDPOINT: "localhost" }, "invalid AWS_EC2_METADATA_SERVICE_ENDPOINT"],
+    ["instance", { AWS_EC2_METADATA_DISABLED: "True" }, "AWS_EC2_METADATA_DISABLED forbids"],
+  ] as const)("are refused at startup: %s, case %#", async (kind, env, message) => {
+    const finding = findCredentials({ env: { ...(await startRoles())[kind], ...env } }, bucket);
+    await expect(finding).rejects.toThrow(message);
+    await expect(finding).rejects.not.toThrow("hunter2");
+  });
+
+  it("are sent to STS and to a container's agent", async () => {
+    const { service, web, container } = await startRoles();
+    const AWS_WEB_IDENTITY_TOKEN_FILE = fileWith(Buffer.from(`\uFEFF${service.token}\r\n`, "utf16le"));
+    await credentialsIn({ ...web, AWS_WEB_IDENTITY_TOKEN_FILE, AWS_ROLE_SESSION_NAME: "m1" });
+    expect(service.requests).toEqual([
+      {
+        Action: "AssumeRoleWithWebIdentity",
+        Version: "2011-06-15",
+        RoleArn: arn,
+        RoleSessionName: "m1",
+        WebIdentityToken: service.token,
+      },
+    ]);
+    const inline = { AWS_CONTAINER_AUTHORIZATION_TOKEN_FILE: "", AWS_CONTAINER_AUTHORIZATION_TOKEN: service.token };
+    expect((await credentialsIn({ ...container, ...inline })).sessionToken).toBe("session-2");
+  });
+});
+
+describe("the credentials of a role", () => {
+  it.each(kinds)("are requested once for all callers, and renewed with the current token: %s", async (kind) => {
+    const { service, file, session } = await setUp(kind);
+    expect(service.requests).toEqual([]);
+    expect(new Set(await Promise.all(Array.from({ length: 100 }, () => session())))).toEqual(new Set(["session-1"]));
+    passMinutes(29);
+    expect(await session()).toBe("session-1");
+    service.token = "rotated";
+    writeFileSync(file, "rotated");
+    passMinutes(2);
+    expect(await session()).toBe("session-1");
+    await expect.poll(session).toBe("session-2");
+    passMinutes(61);
+    expect(await session()).toBe("session-3");
+  });
+
+  it("outlast an outage of the service until they expire, with one warning", async () => {
+    const { service, session, warnings } = await setUp("web");
+    await session();
+    service.fault = (response) => response.writeHead(503).end();
+    for (const minutes of [31, 0, 1, 0]) {
+      passMinutes(minutes);
+      expect(await session(true)).toBe("session-1");
+    }
+    expect(service.requests).toHaveLength(3);
+    expect(warnings).toEqual([[expect.stringMatching(/^no credentials for the web identity: .* HTTP 503$/)]]);
+    passMinutes(30);
+    await expect(session()).rejects.toMatchObject({ kind: "unavailable" });
+    service.fault = undefined;
+    expect(await session()).toBe("session-2");
+  });
+
+  it("are renewed at most every 10 s while S3 rejects them", async () => {
+    const { session } = await setUp("container");
+    await session();
+    expect([...(await Promise.all([session(true), session(true)])), await session(true)]).toEqual(
+      Array(3).fill("session-2"),
+    );
+    passMinutes(0.2);
+    expect(await session(true)).toBe("session-3");
+  });
+
+  it("stop a wait for one caller on an abort, and for all when the store is closed", async () => {
+    const { service, source, session } = await setUp("container");
+    const controller = new AbortController();
+    service.fault = () => controller.abort(new Error("interrupted"));
+    const [first, second] = [source.get(false, controller.signal), session()];
+    await expect(first).rejects.toThrow("interrupted");
+    source.close?.();
+    await expect(second).rejects.toThrow("the store was closed");
+  });
+
+  it("time out if the response never ends", async () => {
+    const { service, session } = await setUp("instance", { stallMs: 200 });
+    service.fault = (response) => {
+      const timer = setInterval(() => response.write(" "), 10);
+      onTestFinished(() => clearInterval(timer));
+    };
+    await expect(session()).rejects.toThrow("did not respond within 0.2 s");
+  });
+
+  it.each([
+    [
+      403,
+      stsError("AccessDenied", "hunter2+identity&#27;hunter2%2Bidentity."),
+      "refused",
+      "403: AccessDenied: [redacted] [redacted]",
+    ],
+    [400, stsError("Throttling", "Rate exceeded"), "unavailable", "Throttling: Rate exceeded"],
+    [400, stsError("IDPCommunicationError", "down"), "unavailable", "IDPCommunicationError"],
+    [400, '{"code":"InvalidIdInRequest","message":"unknown"}', "refused", "InvalidIdInRequest: unknown"],
+    [404, "no association\n", "refused", "404: no association"],
+    [302, "", "refused", "HTTP 302"],
+    [200, '{"Code":"AssumeRoleUnauthorizedAccess","Message":"no"}', "refused", "AssumeRoleUnauthorizedAccess: no"],
+    [200, '{"AccessKeyId":"a","SecretAccessKey":"hunter2', "refused", "unexpected response"],
+    [200, '{"AccessKeyId":"a","SecretAccessKey":"hunter2","Expiration":"soon"}', "refused", "unexpected response"],
+    [
+      200,
+      '{"AccessKeyId":"a","SecretAccessKey":"s","Token":"hunter2\\n","Expiration":"2100"}',
+      "refused",
+      "unexpected",
+    ],
+    [200, "null", "refused", "unexpected response"],
+    [500, "x".repeat(300_000), "refused", "unexpected response"],
+  ])("report a failure with status %i without a secret, case %#", async (status, body, kind, message) => {
+    const { service, session } = await setUp("web");
+    service.fault = (response) => response.writeHead(status).end(body);
+    const error = await session().catch((reason: unknown) => reason);
+    expect(error).toMatchObject({ kind, message: expect.stringContaining(message) });
+    expect(inspect(error, { depth: null })).not.toContain("hunter2");
+  });
+
+  it("report an instance without a role", async () => {
+    const { service, session } = await setUp("instance");
+    service.fault = (response, respond) => (response.req.method === "PUT" ? respond() : response.writeHead(404).end());
+    await expect(session()).rejects.toThrow("no IAM role is attached to the instance");
+  });
+});
+
+describe.runIf(hasS3Server())("an S3 store with a role", () => {
+  let server: S3Server;
+  beforeAll(async () => {
+    server = await startS3Server();
+  });
+  afterAll(() => server.stop());
+
+  it.each(kinds)("retries the credential service, and replaces revoked credentials: %s", async (kind) => {
+    const { service, ...roles } = await startRoles(server.env);
+    const proxy = await S3Proxy.start(server);
+    onTestFinished(() => proxy.stop());
+    service.fault = (response, respond) => (service.requests.length === 1 ? response.destroy() : respond());
+    const store = await openStore(`${server.url(kind)}?endpoint=${proxy.env.AWS_ENDPOINT_URL_S3}`, {
+      env: roles[kind],
+    });
+    onTestFinished(() => store.close());
+    proxy.inject(s3Error(400, "ExpiredToken"));
+    await store.put("a", Buffer.from("value"), signal);
+    expect(String(await concat(store.get("a", signal)))).toBe("value");
+    expect(proxy.requests.map(({ headers }) => headers["x-amz-security-token"])).toEqual([
+      "session-1",
+      "session-2",
+      "session-2",
+    ]);
+  });
+});
+
+describe.runIf(isNightly && hasS3Server("minio"))("MinIO's STS", () => {
+  it("grants the policy that a web identity names, and refuses an expired token", async () => {
+    const { publicKey, privateKey } = await generateKeyPair("RS256");
+    const header = { alg: "RS256", kid: "1" };
+    const jwk = { ...(await exportJWK(publicKey)), ...header };
+    // One document serves as both the provider's configuration and its key set.
+    const provider = createServer(({ headers }, response) =>
+      response.end(JSON.stringify({ jwks_uri: `http://${headers.host}`, keys: [jwk] })),
+    );
+    const minio = await startS3Server("minio", {
+      MINIO_IDENTITY_OPENID_CONFIG_URL: `http://${await listenDuringTest(provider)}`,
+      MINIO_IDENTITY_OPENID_CLIENT_ID: "litecd",
+    });
+    onTestFinished(() => minio.stop());
+    const put = async (policy: string, expiration: string) => {
+      const claims = new SignJWT({ policy, aud: "litecd", sub: policy }).setExpirationTime(expiration);
+      const token = await claims.setProtectedHeader(header).sign(privateKey);
+      const env = { AWS_ENDPOINT_URL: minio.endpoint, AWS_WEB_IDENTITY_TOKEN_FILE: fileWith(token) };
+      const store = await openStore(minio.url("web"), { env });
+      await store.put("a", Buffer.from(policy), signal).finally(() => store.close());
+    };
+    await put("readwrite", "1h");
+    await expect(put("readonly", "1h")).rejects.toThrow("AccessDenied");
+    await expect(put("readwrite", "-1h")).rejects.toThrow(/no credentials for the web identity: .*expired/);
+    expect(await (await minio.request("GET", "/web/a")).text()).toBe("readwrite");
+  });
+});
