@@ -27,6 +27,7 @@ describe.skipIf(!hasHelm)("the Helm chart", () => {
       tolerations: [{ operator: "Exists" }],
       affinity: { nodeAffinity: {} },
       priorityClassName: "high",
+      serviceAccountName: "backup",
     };
     const env = { ETCD_QUOTA_BACKEND_BYTES: 8 * 2 ** 30, ETCD_LOG_LEVEL: "warn" };
     const storage = { size: "1Gi", className: "fast" };

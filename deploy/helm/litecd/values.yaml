@@ -25,6 +25,8 @@ tls:
 env: {}
 # Secrets or ConfigMaps with more variables, such as the AWS_* credentials for ETCD_BACKUP_URL: [{secretRef: {name: litecd-backup}}].
 envFrom: []
+# An existing ServiceAccount for the pods, such as one with an IAM role for the backup.
+serviceAccountName: ""
 
 # Kubernetes does not allow changes to these after the installation.
 storage:
