@@ -14,6 +14,7 @@ import { SeededRandom, Writer } from "./plan.js";
 
 /** Number of kills that must hit both states on one member. */
 const hitsMin = isNightly ? 15 : 2;
+const killsMax = 5 * hitsMin;
 const bulkKeys = 3000;
 const keysPerWrite = 100;
 const writersPerMember = 3;
@@ -50,16 +51,13 @@ class MergeCrashes {
         loads.flatMap((load, at) => (this.#writers[at] ?? []).map((writer) => keepWriting(writer, load))),
       );
       await Promise.race([writing, this.#startMerge(client).then(() => this.#moreWrites(loads))]);
-      for (const load of loads) load.dying = true;
+      await Promise.race([writing, killWhenExposed(loads)]);
       await Promise.all(this.#members.map((member) => member.end("SIGKILL")));
       await writing;
     } finally {
       for (const load of loads) load.client.close();
     }
-    return loads.some(({ member, acknowledgedRevision }) => {
-      const { isPartlyMerged, revision } = readStoredState(member);
-      return isPartlyMerged && revision < acknowledgedRevision;
-    });
+    return loads.some((load) => load.isExposed());
   }
 
   /** Checks the history since the last compaction, and all keys, on every member. */
@@ -105,6 +103,26 @@ class MergeCrashes {
   }
 }
 
+/**
+ * A member commits its batch within 90 ms, and on a busy machine a kill at a random time usually comes too late. The kill therefore directly
+ * follows a response that leaves its member exposed. If all merges end first, the members are killed anyway.
+ */
+function killWhenExposed(loads: readonly MemberLoad[]): Promise<void> {
+  const isMerging = (): boolean => loads.some(({ member }) => readStoredState(member).isPartlyMerged);
+  return new Promise((resolve) => {
+    for (const load of loads) {
+      load.onAcknowledged = () => {
+        if (load.dying || (!load.isExposed() && isMerging())) return;
+        for (const each of new Set([load, ...loads])) {
+          each.dying = true;
+          each.member.signal("SIGKILL");
+        }
+        resolve();
+      };
+    }
+  });
+}
+
 /** The state of the writers that use one member. */
 class MemberLoad implements Workload {
   readonly member: Member;
@@ -114,6 +132,7 @@ class MemberLoad implements Workload {
   dying = false;
   /** The highest revision that this member has acknowledged, and therefore applied. */
   acknowledgedRevision = 0;
+  onAcknowledged: (() => void) | undefined;
 
   constructor(member: Member, ledger: Ledger, keys: Set<string>) {
     this.member = member;
@@ -124,18 +143,25 @@ class MemberLoad implements Workload {
 
   acknowledged(revision: number): void {
     this.acknowledgedRevision = Math.max(this.acknowledgedRevision, revision);
+    this.onAcknowledged?.();
+  }
+
+  /** Whether the state file is partly merged, and lacks an acknowledged write. */
+  isExposed(): boolean {
+    const { isPartlyMerged, revision } = readStoredState(this.member);
+    return isPartlyMerged && revision < this.acknowledgedRevision;
   }
 }
 
 it.each([1, 3])(
   "a cluster of %i loses no acknowledged write when it is killed during a merge and with an uncommitted batch",
-  { timeout: 120_000 + hitsMin * 30_000 },
+  { timeout: 120_000 + killsMax * 30_000 },
   async (size) => {
     await using cluster = await Cluster.start({ program: litecd, size, flags: slowCompaction });
     const { members } = cluster;
     const crashes = new MergeCrashes(members);
     let hits = 0;
-    for (let kills = 0; hits < hitsMin && kills < 5 * hitsMin; kills += 1) {
+    for (let kills = 0; hits < hitsMin && kills < killsMax; kills += 1) {
       if (await crashes.killDuringMerge()) hits += 1;
       await Promise.all(members.map((member) => member.start()));
       await crashes.verify();
