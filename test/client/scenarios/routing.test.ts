@@ -98,8 +98,11 @@ onTargets("a client of three members", ({ program }) => {
 
     // ../routing.test.ts checks on a controlled clock how often the client looks for the leader.
     const { next } = measured;
-    await client.maintenance.moveLeader((await getStatus(next)).header.memberId);
+    const { memberId } = (await getStatus(next)).header;
+    await client.maintenance.moveLeader(memberId);
     const landedOfTen = async (): Promise<number> => {
+      // An election can also undo the transfer.
+      if ((await settled(cluster)) !== next) await client.maintenance.moveLeader(memberId);
       const before = await putCount(next);
       for (let index = 0; index < 10; index++) await client.put("routed", "");
       return (await putCount(next)) - before;
