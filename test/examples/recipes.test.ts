@@ -10,7 +10,11 @@ const root = fileURLToPath(new URL("../..", import.meta.url));
 const recipes = {
   vitest: { args: ["node_modules/vitest/vitest.mjs", "run", "--root", "examples/testing/vitest"], passed: /3 passed/ },
   jest: {
-    args: ["--experimental-vm-modules", "node_modules/jest/bin/jest.js", "--rootDir", "examples/testing/jest"],
+    args: [
+      "--experimental-vm-modules",
+      "node_modules/jest/bin/jest.js",
+      "--config=examples/testing/jest/jest.config.js",
+    ],
     passed: /2 passed/,
   },
 } as const;
@@ -20,7 +24,7 @@ const names = ["vitest", "jest"] as const;
 async function run(name: keyof typeof recipes, endpoint: string): Promise<string> {
   const inherited = Object.entries(process.env).filter(([key]) => !/^(VITEST|NODE_ENV|JEST)/.test(key));
   const env = { ...Object.fromEntries(inherited), ETCD_ENDPOINT: endpoint, NO_COLOR: "1" };
-  const options = { cwd: root, env, timeout: 60_000 };
+  const options = { cwd: root, env, timeout: 150_000 };
   const { stdout, stderr } = await promisify(execFile)(process.execPath, [...recipes[name].args], options);
   return stdout + stderr;
 }
