@@ -8,6 +8,8 @@ export default defineConfig({
     pool: "forks",
     // All cores are busy with tests, so concurrent garbage collection only adds overhead.
     execArgv: ["--single-threaded-gc"],
+    // Otherwise each suite transforms the same source files again.
+    experimental: { fsModuleCache: true },
     setupFiles: ["test/support/before-each-file.ts"],
     // Timeouts only catch hung tests. They are generous so that a busy machine does not cause failures.
     testTimeout: 180_000,
