@@ -50,7 +50,9 @@ function findImports(path: string, program: Program): Import[] {
     TSImportType: (node) => add(node.source, "type"),
     ImportExpression: (node) => add(node.source, "lazy"),
     CallExpression: (node) => dottedName(node.callee) === "require" && add(node.arguments[0], "lazy"),
-    NewExpression: (node) => dottedName(node.callee) === "URL" && add(node.arguments[0], "lazy"),
+    // Without a base, a URL cannot refer to a source file.
+    NewExpression: (node) =>
+      dottedName(node.callee) === "URL" && node.arguments.length > 1 && add(node.arguments[0], "lazy"),
   }).visit(program);
   return imports;
 }
