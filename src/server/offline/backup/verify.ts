@@ -49,7 +49,9 @@ export async function verifyBackup(given: BackupRequest, { tempDir, checksAll }:
   const keys = trial === undefined || isRefused ? undefined : new KeyCheck(request);
   const others = checksAll ? all.filter((object) => !isDone(object)) : [];
   await checkObjects(request, others, keys);
-  const { spans, findings } = await survey(request, listed, damaged);
+  const point = isRefused ? undefined : trial;
+  const checkedIndex = all.reduce((end, object) => Math.max(end, lastIndex(object)), point?.index ?? 0);
+  const { spans, findings } = surveyUpTo(await confirmDamage(request, listed, damaged), checkedIndex);
   const result: Verification = {
     findings: [
       // The refusal quotes the damage that caused it.
@@ -59,7 +61,7 @@ export async function verifyBackup(given: BackupRequest, { tempDir, checksAll }:
     spans,
     objects: all.length + listed.damaged.length,
     checked: all.filter(({ name }) => checked.has(name)).length,
-    point: isRefused ? undefined : trial,
+    point,
   };
   return checksAll ? explainUnchecked(result) : result;
 }
@@ -118,17 +120,27 @@ async function checkObjects(
 }
 
 /**
- * Surveys the timeline without the damaged objects. Retention can delete objects during a listing or a download, and an upload can be about
+ * Returns the timeline without the damaged objects. Retention can delete objects during a listing or a download, and an upload can be about
  * to finish, so a second listing must confirm the findings.
  */
-async function survey(request: BackupRequest, listed: Timeline, damaged: ReadonlyMap<string, string>): Promise<Survey> {
+async function confirmDamage(
+  request: BackupRequest,
+  listed: Timeline,
+  damaged: ReadonlyMap<string, string>,
+): Promise<Timeline> {
   const first = withDamage(listed, damaged);
-  const suspected = surveyTimeline(first);
-  if (suspected.findings.length === 0 && damaged.size === 0) return suspected;
+  if (damaged.size === 0 && surveyTimeline(first).findings.length === 0) return first;
   const second = withDamage(await readTimeline(request.store, listed.id, request), damaged);
   // Retention deletes nothing after the oldest snapshot. Without this, the loss of the newest object would look like an earlier end.
   const oldest = second.snapshots[0]?.index ?? -1;
   const confirmed = new Set(second.damaged.map(({ object }) => object.name));
   const isLost = ({ object }: Damage): boolean => lastIndex(object) > oldest && !confirmed.has(object.name);
-  return surveyTimeline({ ...second, damaged: [...second.damaged, ...first.damaged.filter(isLost)] });
+  return { ...second, damaged: [...second.damaged, ...first.damaged.filter(isLost)] };
+}
+
+/** The spans end at the last checked index, because objects that were stored during the check are not verified. */
+function surveyUpTo(timeline: Timeline, index: number): Survey {
+  const isOld = (object: Segment | Snapshot): boolean => lastIndex(object) <= index;
+  const old = { ...timeline, snapshots: timeline.snapshots.filter(isOld), segments: timeline.segments.filter(isOld) };
+  return { spans: surveyTimeline(old).spans, findings: surveyTimeline(timeline).findings };
 }

@@ -86,6 +86,15 @@ describe("restore", () => {
 });
 
 describe("verify", () => {
+  it("does not report points that were stored during the check", async () => {
+    using backup = await BackupFixture.create();
+    const { base } = await writeChain(backup.writer);
+    backup.damage(base.name, "flipped");
+    let shipped: Promise<unknown> | undefined;
+    const store = observed(backup.writer.options.store, () => (shipped ??= backup.writer.put("late").ship()));
+    expect(await backup.verify({ store })).toMatchObject({ point: { revision: 9 }, spans: [{ to: { revision: 9 } }] });
+  });
+
   it("reports all damaged objects, and downloads each object once", async () => {
     using backup = await BackupFixture.create();
     const { base, segments } = await writeChain(backup.writer);
