@@ -6,6 +6,8 @@ import { listenDuringTest } from "./foreign-servers.js";
 export interface CredentialService {
   /** The agent is at `/agent`. */
   readonly url: string;
+  /** The variables that make a program use the instance role, even if it has inherited keys. */
+  readonly env: Readonly<Record<string, string>>;
   /** The identity token that STS and the agent accept. */
   token: string;
   keys: { readonly AWS_ACCESS_KEY_ID: string; readonly AWS_SECRET_ACCESS_KEY: string };
@@ -26,18 +28,18 @@ export async function startCredentialService(keys: CredentialService["keys"]): P
     [tokenField]: `session-${++issued}`,
     Expiration: "2001-01-01T01:00:00Z",
   });
-  const route = ({ method, url, headers }: IncomingMessage, form: Record<string, string>): string | undefined => {
+  const route = ({ method, url: path, headers }: IncomingMessage, form: Record<string, string>): string | undefined => {
     if (method === "POST" && "content-length" in headers && form["WebIdentityToken"] === service.token) {
       const fields = Object.entries(issue("SessionToken")).map(([name, value]) => `<${name}>${value}</${name}>`);
       const result = `<AssumeRoleWithWebIdentityResult><Credentials>${fields.join("\n")}</Credentials></AssumeRoleWithWebIdentityResult>`;
       return `<AssumeRoleWithWebIdentityResponse>${result}</AssumeRoleWithWebIdentityResponse>`;
     }
-    if (url === "/agent" && headers.authorization === service.token) return JSON.stringify(issue("Token"));
-    if (method === "PUT" && url === "/latest/api/token" && "x-aws-ec2-metadata-token-ttl-seconds" in headers)
+    if (path === "/agent" && headers.authorization === service.token) return JSON.stringify(issue("Token"));
+    if (method === "PUT" && path === "/latest/api/token" && "x-aws-ec2-metadata-token-ttl-seconds" in headers)
       return "metadata_token==";
     if (headers["x-aws-ec2-metadata-token"] !== "metadata_token==") return undefined;
-    if (url === rolesPath) return "backup-role\n";
-    return url === `${rolesPath}backup-role` ? JSON.stringify({ Code: "Success", ...issue("Token") }) : undefined;
+    if (path === rolesPath) return "backup-role\n";
+    return path === `${rolesPath}backup-role` ? JSON.stringify({ Code: "Success", ...issue("Token") }) : undefined;
   };
   const handle = async (request: IncomingMessage, response: ServerResponse): Promise<void> => {
     const form = Object.fromEntries(new URLSearchParams(await text(request)));
@@ -50,6 +52,8 @@ export async function startCredentialService(keys: CredentialService["keys"]): P
     else service.fault(response, respond);
   };
   const address = await listenDuringTest(createServer((request, response) => void handle(request, response)));
-  const service: CredentialService = { url: `http://${address}`, token: "hunter2+identity", keys, requests: [] };
+  const url = `http://${address}`;
+  const env = { AWS_ACCESS_KEY_ID: "", AWS_SECRET_ACCESS_KEY: "", HOME: "", AWS_EC2_METADATA_SERVICE_ENDPOINT: url };
+  const service: CredentialService = { url, env, token: "hunter2+identity", keys, requests: [] };
   return service;
 }

@@ -12,7 +12,7 @@ import type { CredentialSource, Credentials } from "./credentials/keys.js";
 import { HttpConnections, type HttpResponse, readText } from "./http-exchange.js";
 import { AttemptError, defaultStallMs } from "./retry.js";
 import { type BucketAddress, findBucketAddress } from "./s3-address.js";
-import { entryError, notS3Error, responseError } from "./s3-errors.js";
+import { entryError, mayHaveExpired, notS3Error, responseError } from "./s3-errors.js";
 import { rootName } from "./s3-xml.js";
 import type { StoreOptions } from "./types.js";
 import type { S3Location } from "./url.js";
@@ -95,7 +95,8 @@ export class S3Client {
     let error = await this.#readError(response);
     if ([400, 401, 403].includes(response.status)) {
       const rotated = await this.#credentials.get(true, signal);
-      if (isDeepStrictEqual(rotated, credentials)) throw error;
+      if (isDeepStrictEqual(rotated, credentials))
+        throw mayHaveExpired(error.code) ? (this.#credentials.renewalFailure ?? error) : error;
       response = await this.#exchange(request, rotated, signal);
       if (response.status < 300) return response;
       error = await this.#readError(response);
@@ -181,7 +182,12 @@ export class S3Client {
   }
 
   #toError(response: HttpResponse, text: string): AttemptError {
-    return responseError(response, text, { host: this.#host, region: this.#address.region, secrets: this.#secrets() });
+    return responseError(response, text, {
+      host: this.#host,
+      region: this.#address.region,
+      credentials: this.#credentials.name,
+      secrets: this.#secrets(),
+    });
   }
 
   /** The access key counts too, because users sometimes swap it with the secret key. */

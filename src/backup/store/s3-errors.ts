@@ -20,20 +20,14 @@ const temporaryCodes: readonly string[] = [
   "IncompleteBody",
   "XAmzContentSHA256Mismatch",
 ];
-const checkKeys = "check the access key and the secret key";
-const adviceByCode: Readonly<Record<string, string>> = {
-  AccessDenied: "check the keys and their permissions on the bucket",
-  ExpiredToken: "renew the session token",
-  InvalidAccessKeyId: checkKeys,
-  NoSuchBucket: "create the bucket, or check its name",
-  SignatureDoesNotMatch: checkKeys,
-};
 /** S3 rejects requests whose time is further off than this. */
 const skewMsMax = 15 * 60_000;
 
 export interface ErrorContext {
   readonly host: string;
   readonly region: string;
+  /** The name of the credentials. */
+  readonly credentials: string;
   readonly secrets: readonly string[];
 }
 
@@ -51,7 +45,7 @@ export function responseError(response: HttpResponse, body: string, context: Err
   const advice =
     regionAdvice(status, region, context) ??
     clockAdvice(response, code) ??
-    (isS3 ? adviceByCode[code] : endpointAdvice(status, body));
+    (isS3 ? codeAdvice(code, context) : endpointAdvice(status, body));
   return new AttemptError("refused", advice === undefined ? summary : `${summary}; ${advice}`, code);
 }
 
@@ -73,6 +67,17 @@ export function entryError(entry: string, secrets: readonly string[]): AttemptEr
 
 export function notS3Error(host: string): AttemptError {
   return new AttemptError("refused", `${host} sent an unexpected response; check that the endpoint is an S3 server`);
+}
+
+function codeAdvice(code: string, { credentials }: ErrorContext): string | undefined {
+  if (code === "NoSuchBucket") return "create the bucket, or check its name";
+  if (code === "AccessDenied") return `check ${credentials}, and their permissions on the bucket`;
+  return mayHaveExpired(code) || code === "SignatureDoesNotMatch" ? `check ${credentials}` : undefined;
+}
+
+/** Whether an error can mean that temporary credentials have expired. A server may no longer know their access key. */
+export function mayHaveExpired(code: string): boolean {
+  return ["ExpiredToken", "TokenRefreshRequired", "InvalidAccessKeyId"].includes(code);
 }
 
 /** Go's HTTP server and nginx both mention HTTPS when they receive plain HTTP on a TLS port. */

@@ -72,6 +72,6 @@ export interface StoreOptions {
   readonly stallMs?: number | undefined;
   /** Called with each temporary failure, before the retry. */
   readonly onRetry?: ((error: StoreError) => void) | undefined;
-  /** Called when the credentials file has become unusable, or a role's credentials cannot be renewed. The previous ones stay in use. */
-  readonly onStaleCredentials?: ((problem: string) => void) | undefined;
+  /** Called with a message when the credentials cannot be refreshed but are still in use, and with undefined when that has ended. */
+  readonly onStaleCredentials?: ((problem: string | undefined) => void) | undefined;
 }

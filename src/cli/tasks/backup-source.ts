@@ -43,7 +43,7 @@ export async function withBackupStore<T>(url: string, work: (store: ObjectStore)
     if (!hasWarned) void writeError(`Warning: ${printable(message)}; retrying`);
     hasWarned = true;
   };
-  const store = await openStore(url, { env: process.env, onRetry }).catch((error: unknown) => {
+  const store = await openStore(url, { env: process.env, onRetry, onStaleCredentials }).catch((error: unknown) => {
     throw error instanceof StoreError ? toFailure(error) : badArguments(errorMessage(error));
   });
   try {
@@ -53,6 +53,10 @@ export async function withBackupStore<T>(url: string, work: (store: ObjectStore)
   } finally {
     store.close();
   }
+}
+
+function onStaleCredentials(problem: string | undefined): void {
+  if (problem !== undefined) void writeError(`Warning: ${printable(problem)}`);
 }
 
 function toFailure(error: unknown): unknown {

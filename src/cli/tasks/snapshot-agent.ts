@@ -37,15 +37,16 @@ export async function startAgent(facts: SessionConfig, plan: AgentPlan): Promise
         "or a context with --password-command",
     );
   }
-  const destination = await openDestination(plan.destination, () => Session.open(facts));
+  const report: AgentOptions["report"] = (level, message, details) =>
+    writeOut(facts.printer.print({ kind: "event", level, message, time: new Date(), facts: details }));
+  const destination = await openDestination(plan.destination, () => Session.open(facts), report);
   using _ = { [Symbol.dispose]: () => destination.close?.() };
   const agent = new SnapshotAgent({
     destination,
     intervalMs: plan.intervalMs,
     retention: plan.retention,
     afterSave: plan.afterSave,
-    report: (level, message, details) =>
-      writeOut(facts.printer.print({ kind: "event", level, message, time: new Date(), facts: details })),
+    report,
   });
   const signal = abortOnInterrupt();
   if (plan.span === "until interrupted") return await agent.run(signal);
@@ -56,10 +57,17 @@ export async function startAgent(facts: SessionConfig, plan: AgentPlan): Promise
 }
 
 /** Each snapshot uses a new session, so that renewed certificates are picked up. */
-async function openDestination(plan: string | StorePlan, connect: () => Promise<Session>): Promise<Destination> {
+async function openDestination(
+  plan: string | StorePlan,
+  connect: () => Promise<Session>,
+  report: AgentOptions["report"],
+): Promise<Destination> {
   if (typeof plan === "string") return DirectoryDestination.open(plan, connect);
   const { StoreDestination } = await import("./agent/store-destination.js");
-  return StoreDestination.open(plan, connect);
+  return StoreDestination.open(plan, connect, (problem) => {
+    // If stdout is broken, the report of the current snapshot fails too, and ends the agent.
+    if (problem !== undefined) report("warn", "credentials not refreshed", { error: problem }).catch(() => {});
+  });
 }
 
 interface AgentOptions {

@@ -70,11 +70,7 @@ export async function prepareBackup(options: BackupOptions): Promise<(member: Ba
     env: process.env,
     retryMs: storeRetryMs,
     onRetry: (error) => observer.failed(error),
-    onStaleCredentials: (error) =>
-      logger.warn(
-        "cannot refresh the S3 credentials; using the previous ones until they expire or the member restarts",
-        { error },
-      ),
+    onStaleCredentials: (problem) => progress.setCredentialsProblem(problem),
   };
   const store = await openStore(config.url, storeOptions).catch((error: unknown) => {
     throw new BackupMisconfigured(`cannot use --backup-url: ${errorMessage(error)}`, { cause: error });
@@ -96,6 +92,8 @@ export class ContinuousBackup {
   #finishing: Promise<void> | undefined;
   #cancelTick: (() => void) | undefined;
   #retainedFrom = 0;
+  /** The applied index when a shipper last gave up on its remaining entries. */
+  #givenUpIndex = 0;
   #logBytesMax: number;
   #measuredMs = Number.NEGATIVE_INFINITY;
   /** When the last request to the leader ended. Infinity while one is in flight. */
@@ -121,6 +119,23 @@ export class ContinuousBackup {
     this.#cancelTick?.();
     await this.#finishShipper();
     this.#parts.store.close();
+    this.#warnIfIncomplete();
+  }
+
+  /** A backup that lacks the last writes of a stopped cluster looks complete. A follower's normal lag is no reason to warn. */
+  #warnIfIncomplete(): void {
+    const { progress, config, logger } = this.#parts;
+    const { safe, lastError } = progress;
+    const lagMs = progress.lagMs();
+    if ((safe?.index ?? 0) >= this.#givenUpIndex && lagMs <= config.intervalMs + finishMs) return;
+    logger.warn(
+      "stopping with changes that may not be in the backup; keep the data directory until the backup has them",
+      {
+        "safe-revision": safe?.revision ?? 0,
+        "lag-ms": lagMs,
+        ...(lastError && { "last-error": lastError.message }),
+      },
+    );
   }
 
   #tick(): void {
@@ -145,14 +160,20 @@ export class ContinuousBackup {
   async #finishShipper(): Promise<void> {
     const shipper = this.#shipper;
     this.#shipper = undefined;
-    if (shipper !== undefined) {
-      const limit = deadline(this.#parts.clock, finishMs);
-      this.#finishing = shipper.finish(limit.signal).finally(() => {
-        limit.cancel();
-        this.#finishing = undefined;
-      });
-    }
+    if (shipper !== undefined) this.#finishing = this.#finish(shipper);
     await this.#finishing;
+  }
+
+  async #finish(shipper: Shipper): Promise<void> {
+    const { replica, clock } = this.#parts;
+    const limit = deadline(clock, finishMs);
+    try {
+      const hasGivenUp = await shipper.finish(limit.signal);
+      if (hasGivenUp) this.#givenUpIndex = replica.status().appliedIndex;
+    } finally {
+      limit.cancel();
+      this.#finishing = undefined;
+    }
   }
 
   /** The entry at `index` is retained too, because its term links the next segment to the chain. */

@@ -34,6 +34,7 @@ export class Progress {
   /** When this member had applied the entries that are not safe yet, oldest first. */
   #samples: Sample[] = [];
   readonly #problems = new Map<string, { resolved: boolean; readonly atMs: number }>();
+  #credentialsProblem: string | undefined;
   #failureLoggedMs = Number.NEGATIVE_INFINITY;
   /** The cause of the last logged failure, until the recovery is logged. */
   #loggedCause: string | undefined;
@@ -95,6 +96,13 @@ export class Progress {
     return true;
   }
 
+  /** Records why the store's credentials cannot be refreshed, or that they can again. Uploads still succeed meanwhile. */
+  setCredentialsProblem(problem: string | undefined): void {
+    this.#credentialsProblem = problem;
+    if (problem === undefined) this.#logger.info("refreshed the S3 credentials");
+    else this.#logger.warn("backup problem", { problem });
+  }
+
   /** Call when the backup has everything that was applied before the problems were found. */
   resolveProblems(): void {
     for (const problem of this.#problems.values()) problem.resolved = true;
@@ -102,8 +110,10 @@ export class Progress {
 
   problems(): BackupProblem[] {
     const sinceMs = this.#clock.monotonicMs() - problemAgeMsMax;
-    return [...this.#problems]
+    const problems = [...this.#problems]
       .filter(([, { resolved, atMs }]) => !resolved || atMs >= sinceMs)
       .map(([message, { resolved }]) => ({ message, resolved }));
+    if (this.#credentialsProblem !== undefined) problems.push({ message: this.#credentialsProblem, resolved: false });
+    return problems;
   }
 }

@@ -136,16 +136,21 @@ export class Shipper {
     return undefined;
   }
 
-  /** Ships the remaining entries of this term, unless that fails or the signal aborts. Then stops all work. */
-  async finish(signal: AbortSignal): Promise<void> {
+  /** Ships the remaining entries of this term, unless that fails or the signal aborts. Then stops all work, and resolves to whether it gave up. */
+  async finish(signal: AbortSignal): Promise<boolean> {
     const chain = this.#chain;
-    const isStarting = (): boolean => chain.isLeader && (chain.needsBase || chain.isInDoubt);
+    const isStarting = (): boolean =>
+      chain.isLeader && (chain.needsBase || chain.isInDoubt) && (this.#inspections.isRunning || !this.isFailing);
     this.#phase = "finishing";
+    // The store may have come back since the last failure.
+    this.#segments.allowRetry();
+    this.#inspections.allowRetry();
     this.tick();
-    while (!signal.aborted && !this.isFailing && (this.#segments.isRunning || isStarting()))
-      await pause(this.#options.clock, pollMs);
+    while (!signal.aborted && (this.#segments.isRunning || isStarting())) await pause(this.#options.clock, pollMs);
+    const hasGivenUp = signal.aborted || this.isFailing || chain.needsBase;
     this.#phase = "ended";
     await Promise.all(this.#lanes.map((lane) => lane.cancel()));
+    return hasGivenUp;
   }
 
   get #lanes(): readonly Lane[] {

@@ -111,7 +111,7 @@ describe("the settings of a role", () => {
     ["web", { AWS_WEB_IDENTITY_TOKEN_FILE: import.meta.filename }, "as one line"],
     ["container", { AWS_CONTAINER_CREDENTIALS_RELATIVE_URI: "@other.test/" }, 'must start with "/"'],
     ["container", { AWS_CONTAINER_CREDENTIALS_FULL_URI: "http://127.0.0.1.test/" }, "a loopback address"],
-    ["container", { AWS_CONTAINER_CREDENTIALS_FULL_URI: "http://a:hunter2@localhost/" }, "must not contain"],
+    ["container", { AWS_CONTAINER_CREDENTIALS_FULL_URI: "http://a:hunter2@localhost/" }, "AUTHORIZATION_TOKEN"],
     ["container", { AWS_CONTAINER_AUTHORIZATION_TOKEN: "hunter2\nx" }, "contains a control"],
     ["instance", { AWS_EC2_METADATA_SERVICE_ENDPOINT: "localhost" }, "invalid AWS_EC2_METADATA_SERVICE_ENDPOINT"],
     ["instance", { AWS_EC2_METADATA_DISABLED: "True" }, "AWS_EC2_METADATA_DISABLED forbids"],
@@ -164,11 +164,14 @@ describe("the credentials of a role", () => {
       expect(await session(true)).toBe("session-1");
     }
     expect(service.requests).toHaveLength(3);
-    expect(warnings).toEqual([[expect.stringMatching(/^no credentials for the web identity: .* HTTP 503$/)]]);
+    expect(warnings).toEqual([
+      [expect.stringMatching(/^cannot get credentials for the web identity: .* HTTP 503; .* valid until \d{4}-/)],
+    ]);
     passMinutes(30);
     await expect(session()).rejects.toMatchObject({ kind: "unavailable" });
     service.fault = undefined;
     expect(await session()).toBe("session-2");
+    expect(warnings.slice(1)).toEqual([[undefined]]);
   });
 
   it("are renewed at most every 10 s while S3 rejects them", async () => {
@@ -214,7 +217,12 @@ describe("the credentials of a role", () => {
     [302, "", "refused", "HTTP 302"],
     [200, '{"Code":"AssumeRoleUnauthorizedAccess","Message":"no"}', "refused", "AssumeRoleUnauthorizedAccess: no"],
     [200, '{"AccessKeyId":"a","SecretAccessKey":"hunter2', "refused", "unexpected response"],
-    [200, '{"AccessKeyId":"a","SecretAccessKey":"hunter2","Expiration":"soon"}', "refused", "unexpected response"],
+    [
+      200,
+      '{"AccessKeyId":"a","SecretAccessKey":"hunter2","Expiration":"soon"}',
+      "refused",
+      "without a valid Expiration",
+    ],
     [
       200,
       '{"AccessKeyId":"a","SecretAccessKey":"s","Token":"hunter2\\n","Expiration":"2100"}',
@@ -244,6 +252,22 @@ describe.runIf(hasS3Server())("an S3 store with a role", () => {
     server = await startS3Server();
   });
   afterAll(() => server.stop());
+
+  it("reports a failed renewal as the cause of an expired token, and names the role for a denied request", async () => {
+    const { service, container } = await startRoles(server.env);
+    const proxy = await S3Proxy.start(server);
+    onTestFinished(() => proxy.stop());
+    const store = await openStore(`${server.url("a")}?endpoint=${proxy.env.AWS_ENDPOINT_URL_S3}`, { env: container });
+    onTestFinished(() => store.close());
+    await store.folders("", signal);
+    service.token = "another";
+    proxy.inject(s3Error(400, "ExpiredToken"));
+    await expect(store.folders("", signal)).rejects.toThrow(/cannot get credentials .* HTTP 401/);
+    proxy.inject(s3Error(403, "AccessDenied"));
+    await expect(store.folders("", signal)).rejects.toThrow(
+      /AccessDenied.*check the credentials of the container's role/,
+    );
+  });
 
   it.each(kinds)("retries the credential service, and replaces revoked credentials: %s", async (kind) => {
     const { service, ...roles } = await startRoles(server.env);
@@ -288,7 +312,7 @@ describe.runIf(isNightly && hasS3Server("minio"))("MinIO's STS", () => {
     };
     await put("readwrite", "1h");
     await expect(put("readonly", "1h")).rejects.toThrow("AccessDenied");
-    await expect(put("readwrite", "-1h")).rejects.toThrow(/no credentials for the web identity: .*expired/);
+    await expect(put("readwrite", "-1h")).rejects.toThrow(/cannot get credentials for the web identity: .*expired/);
     expect(await (await minio.request("GET", "/web/a")).text()).toBe("readwrite");
   });
 });

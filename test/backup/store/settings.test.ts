@@ -150,6 +150,9 @@ describe("credentials", () => {
     rmSync(join(HOME, ".aws/credentials"));
     expect([await source.get(true, signal), await source.get(true, signal)]).toEqual([first, first]);
     expect(onStaleCredentials.mock.calls).toEqual([[expect.stringContaining("cannot read the S3 credentials file")]]);
+    writeFileSync(join(HOME, ".aws/credentials"), file);
+    await source.get(true, signal);
+    expect(onStaleCredentials.mock.calls.slice(1)).toEqual([[undefined]]);
   });
 
   it("come from the environment first, and otherwise from a profile", async () => {

@@ -12,8 +12,11 @@ import { manifestName, newSnapshotName, snapshotFolder } from "../../../src/back
 import { FileStore } from "../../../src/backup/store/file-store.js";
 import { StoreError } from "../../../src/backup/store/types.js";
 import { StagingFolder } from "../../../src/cli/tasks/agent/staging-folder.js";
+import { startCredentialService } from "../../support/credential-service.js";
 import { isInstalled } from "../../support/programs.js";
+import { startProxiedS3 } from "../../support/proxied-s3.js";
 import { realEtcdDirectory, startRealEtcd } from "../../support/real-etcd.js";
+import { s3Error } from "../../support/s3-proxy.js";
 import { hasS3Server, startS3Server } from "../../support/s3-server.js";
 import { litectl } from "../captured.js";
 import { FilledMember, run } from "../utl/filled-member.js";
@@ -197,6 +200,17 @@ describe("snapshot agent --once with a URL", () => {
       );
     },
   );
+
+  it.skipIf(!hasS3Server())("warns if the credentials of a role cannot be renewed", async () => {
+    const { s3, proxy } = await startProxiedS3();
+    const service = await startCredentialService(s3.env);
+    service.fault = (response, respond) => (proxy.requests.length === 0 ? respond() : response.writeHead(503).end());
+    proxy.inject(s3Error(400, "ExpiredToken"));
+    expect((await onceAt(s3.url("role"), agentFlags(), { ...proxy.env, ...service.env })).events).toMatchObject([
+      { msg: "credentials not refreshed", error: expect.stringContaining("HTTP 503") },
+      { msg: "snapshot saved" },
+    ]);
+  });
 
   it.skipIf(!hasS3Server())("uploads to S3 and applies retention there", async () => {
     const s3 = await startS3Server();

@@ -8,6 +8,7 @@ import { surveyTimeline } from "../../../src/backup/format/chains.js";
 import { createClient } from "../../../src/client/index.js";
 import { restoreSnapshot } from "../../../src/server/offline/index.js";
 import { Cluster, quickTicks } from "../../support/cluster.js";
+import { startCredentialService } from "../../support/credential-service.js";
 import { freePorts } from "../../support/free-ports.js";
 import { settled } from "../../support/leader.js";
 import { litecd, Member, residentLitecd } from "../../support/member.js";
@@ -59,6 +60,47 @@ describe("a chain", () => {
     expect((await folder.onlyTimeline()).snapshots).toHaveLength(1);
     expect(await survey(folder)).toEqual({ spans: [[1, revision + 1]], findings: [] });
   });
+
+  it("is reported as incomplete by a shutdown during an outage, and completed by one just after it", async () => {
+    using folder = new BackupFolder();
+    await using member = await Member.create(litecd, folder.flags);
+    const writeDuringOutage = async () => {
+      await member.start();
+      await caughtUp(member);
+      folder.unmount();
+      await write(member);
+      await vi.waitFor(async () => expect(await backupState(member)).toMatchObject({ failing: true }), polling);
+    };
+    await writeDuringOutage();
+    expect(await member.end("SIGTERM")).toBe(0);
+    await expect.poll(() => member.log).toMatch(/may not be in the backup.*"safe-revision":1,.*cannot write/);
+    folder.mount();
+
+    await writeDuringOutage();
+    folder.mount();
+    await member.end("SIGTERM");
+    expect(await survey(folder)).toEqual({ spans: [[1, 3]], findings: [] });
+    expect(member.log).not.toContain("may not be in the backup");
+  });
+
+  it.runIf(hasS3Server())(
+    "continues while a role's credentials cannot be renewed, and the status reports that",
+    async () => {
+      const { s3, proxy } = await startProxiedS3();
+      const service = await startCredentialService(s3.env);
+      for (const [name, value] of Object.entries(service.env)) vi.stubEnv(name, value);
+      await using member = await Member.create(litecd, [`--backup-url=${s3.url("role")}`, "--backup-interval=100ms"]);
+      await member.start();
+      await caughtUp(member);
+      service.fault = (response) => response.writeHead(503).end();
+      proxy.inject(s3Error(400, "ExpiredToken"), /^PUT /);
+      await write(member);
+      const problem = { message: expect.stringMatching(/HTTP 503; .* valid until/), resolved: false };
+      expect((await caughtUp(member)).problems).toEqual([problem]);
+      service.fault = undefined;
+      await expect.poll(async () => (await backupState(member, true)).problems, { interval: 1000 }).toEqual([]);
+    },
+  );
 
   it("gets a segment before the interval has passed if the retained log is filling up", async () => {
     using folder = new BackupFolder();

@@ -15,7 +15,7 @@ export async function findCredentials(options: StoreOptions, bucket: BucketAddre
       (name) => readVariable(env, name),
       (name) => name,
     );
-    return { get: () => Promise.resolve(credentials) };
+    return { name: "the keys in the AWS_* variables", get: () => Promise.resolve(credentials) };
   }
   const webIdentity = await findWebIdentity(env, bucket);
   if (webIdentity !== undefined) return new RoleCredentials(webIdentity, bucket.ca, options);

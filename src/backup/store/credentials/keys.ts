@@ -7,6 +7,10 @@ export interface Credentials {
 }
 
 export interface CredentialSource {
+  /** Names the credentials in a message, as in "the keys of ...". */
+  readonly name: string;
+  /** Why the last renewal failed, if it did. */
+  readonly renewalFailure?: Error | undefined;
   /**
    * Returns the current credentials. `isSuspect` asks for newer ones, because the server has rejected a request. Rejects with an
    * AttemptError or the signal's reason.

@@ -14,6 +14,8 @@ const pauseMs = 10_000;
 const lifetimeMsMin = 1000;
 
 export class RoleCredentials implements CredentialSource {
+  readonly name: string;
+  renewalFailure: AttemptError | undefined;
   readonly #role: Role;
   readonly #ca: string | undefined;
   readonly #options: StoreOptions;
@@ -26,6 +28,7 @@ export class RoleCredentials implements CredentialSource {
   #suspectedMs = Number.NEGATIVE_INFINITY;
 
   constructor(role: Role, ca: string | undefined, options: StoreOptions) {
+    this.name = `the credentials of ${role.name}`;
     this.#role = role;
     this.#ca = ca;
     this.#options = options;
@@ -39,8 +42,7 @@ export class RoleCredentials implements CredentialSource {
     if (isForced) this.#suspectedMs = nowMs;
     if (!isForced && nowMs < this.#renewMs && this.#renewal === undefined) return cached;
     const renewed = this.#renew().catch((error: unknown) => {
-      if (!this.#hasWarned) this.#options.onStaleCredentials?.(errorMessage(error));
-      this.#hasWarned = true;
+      this.#warn(error);
       return cached;
     });
     return isSuspect ? await unlessAborted(renewed, signal) : cached;
@@ -50,6 +52,15 @@ export class RoleCredentials implements CredentialSource {
     // A cancelled renewal is not worth a warning.
     this.#hasWarned = true;
     this.#renewal?.controller.abort(new AttemptError("refused", "the store was closed"));
+  }
+
+  /** Once the credentials have expired, the failing requests report the cause instead. */
+  #warn(error: unknown): void {
+    const leftMs = this.#expiresMs - performance.now();
+    if (this.#hasWarned || leftMs <= 0) return;
+    this.#hasWarned = true;
+    const expiry = new Date(Date.now() + leftMs).toISOString();
+    this.#options.onStaleCredentials?.(`${errorMessage(error)}; the previous ones are valid until ${expiry}`);
   }
 
   /** All callers share one renewal, so no caller's signal cancels it. */
@@ -73,14 +84,18 @@ export class RoleCredentials implements CredentialSource {
       const lifetimeMs = Math.max(issued.lifetimeMs, lifetimeMsMin);
       this.#expiresMs = performance.now() + lifetimeMs;
       this.#renewMs = this.#expiresMs - lifetimeMs / 2;
+      if (this.#hasWarned) this.#options.onStaleCredentials?.(undefined);
       this.#hasWarned = false;
+      this.renewalFailure = undefined;
       this.#cached = issued.credentials;
       return issued.credentials;
     } catch (error) {
       this.#renewMs = performance.now() + pauseMs;
       if (!(error instanceof AttemptError)) throw error;
+      const message = `cannot get credentials for ${name}: ${error.message}`;
       // The code is dropped, because callers would take it for that of S3.
-      throw new AttemptError(error.kind, `no credentials for ${name}: ${error.message}`, "", error.retryAfterMs);
+      this.renewalFailure = new AttemptError(error.kind, message, "", error.retryAfterMs);
+      throw this.renewalFailure;
     } finally {
       clearTimeout(timer);
       this.#renewal = undefined;

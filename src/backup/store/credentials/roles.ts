@@ -14,7 +14,7 @@ import type { ServiceClient, TemporaryCredentials } from "./service-client.js";
 import { openTokenFile } from "./token-file.js";
 
 export interface Role {
-  /** Completes "no credentials for ...". */
+  /** Completes "the credentials of ...". */
   readonly name: string;
   /** The address of the service that issues the credentials. */
   readonly url: URL;
@@ -100,6 +100,10 @@ function findAgentUrl(env: Variables): URL | undefined {
   const variable = "AWS_CONTAINER_CREDENTIALS_FULL_URI";
   const text = readVariable(env, variable);
   if (text === undefined) return undefined;
+  if (/^[^?]*@/.test(text))
+    throw new Error(
+      `invalid ${variable}: it must not contain credentials; set AWS_CONTAINER_AUTHORIZATION_TOKEN instead`,
+    );
   const { protocol, hostname } = parseEndpoint(text.replace(/\?.*/, ""), variable);
   const isLocal = localAgents.includes(hostname) || (isIPv4(hostname) && hostname.startsWith("127."));
   if (protocol === "http:" && !isLocal)

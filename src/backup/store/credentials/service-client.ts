@@ -54,6 +54,7 @@ export class ServiceClient {
     const hasKeys = [accessKeyId, secretAccessKey, sessionToken ?? "none"].every(isHeaderValue);
     if (hasKeys && !Number.isNaN(lifetimeMs))
       return { credentials: { accessKeyId, secretAccessKey, sessionToken }, lifetimeMs };
+    if (hasKeys) throw new AttemptError("refused", `${request.url.host} sent credentials without a valid Expiration`);
     // EC2 reports with status 200 that it cannot assume the role.
     if (["", "Success"].includes(field("Code"))) throw unexpected(request);
     throw new AttemptError("refused", `${request.url.host} returned ${describeError(text, request)}`);

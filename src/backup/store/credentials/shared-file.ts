@@ -32,7 +32,8 @@ export async function findSharedFile({ env, onStaleCredentials }: StoreOptions):
     return parseProfile(decodeText(bytes), profile ?? "default", path);
   };
   try {
-    return rereading(await read(), read, onStaleCredentials);
+    const name = `the keys of profile "${profile ?? "default"}" in ${path}`;
+    return { name, ...rereading(await read(), read, onStaleCredentials) };
   } catch (error) {
     if (!(error instanceof MissingProfile) || givenPath !== undefined) throw error;
     if (profile === undefined) return undefined;
@@ -45,7 +46,7 @@ function rereading(
   first: Credentials,
   read: () => Promise<Credentials>,
   onStale: StoreOptions["onStaleCredentials"],
-): CredentialSource {
+): Pick<CredentialSource, "get"> {
   let credentials = first;
   let problem: string | undefined;
   let readAt = performance.now();
@@ -54,9 +55,11 @@ function rereading(
     const timer = setTimeout(done, rereadWaitMs);
     try {
       credentials = await read();
+      if (problem !== undefined) onStale?.(undefined);
       problem = undefined;
     } catch (error) {
-      if (errorMessage(error) !== problem) onStale?.(errorMessage(error));
+      if (errorMessage(error) !== problem)
+        onStale?.(`${errorMessage(error)}; the previous keys stay in use, but a restart would fail`);
       problem = errorMessage(error);
     }
     clearTimeout(timer);

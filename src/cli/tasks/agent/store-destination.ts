@@ -9,7 +9,7 @@ import { agentTimeline } from "../../../backup/format/names.js";
 import type { WriteOptions } from "../../../backup/format/payload.js";
 import { writeSnapshot } from "../../../backup/format/snapshot.js";
 import { openStore } from "../../../backup/store/open.js";
-import type { ObjectStore } from "../../../backup/store/types.js";
+import type { ObjectStore, StoreOptions } from "../../../backup/store/types.js";
 import { parseStoreUrl } from "../../../backup/store/url.js";
 import { errorMessage } from "../../../base/error-values.js";
 import { badArguments, ExitCode, Failure } from "../../failure.js";
@@ -43,7 +43,11 @@ export class StoreDestination implements Destination {
   }
 
   /** Sends no request. Throws Failure for an invalid URL or recipient, missing credentials, or an unusable temporary directory. */
-  static async open(plan: StorePlan, connect: () => Promise<Session>): Promise<StoreDestination> {
+  static async open(
+    plan: StorePlan,
+    connect: () => Promise<Session>,
+    onStaleCredentials: StoreOptions["onStaleCredentials"],
+  ): Promise<StoreDestination> {
     try {
       parseStoreUrl(plan.url);
       for (const recipient of plan.recipients) assertRecipient(recipient);
@@ -52,7 +56,7 @@ export class StoreDestination implements Destination {
     }
     // This also removes the plaintext that a killed agent left, which should not wait for the next snapshot.
     createFolder(plan).remove();
-    const store = await openStore(plan.url, { env: process.env }).catch((error: unknown) => {
+    const store = await openStore(plan.url, { env: process.env, onStaleCredentials }).catch((error: unknown) => {
       throw new Failure(ExitCode.Error, errorMessage(error), { cause: error });
     });
     return new StoreDestination(store, plan, connect);
