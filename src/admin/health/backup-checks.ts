@@ -81,19 +81,29 @@ function behind(faults: readonly BackupFault[], state: BackupState): readonly Fi
   ];
 }
 
+function explainProblem(message: string): Pick<Finding, "meaning" | "help"> {
+  if (message.includes("--backup-recipient"))
+    return {
+      meaning: "A leader change can stop the backup, or change the key that a restore needs.",
+      help: sameRecipientsHelp,
+    };
+  if (/S3 credentials|cannot get credentials/.test(message)) {
+    return {
+      meaning: "The backup stops when the leader's current credentials expire, or when the leader restarts.",
+      help: "Fix the leader's IAM role, token file or credentials file. The leader retries by itself.",
+    };
+  }
+  return {
+    meaning: "Points in time are missing from the backup, or may go missing.",
+    help: "Run 'litectl backup status' for details, and 'litectl backup list URL' to see what can be restored.",
+  };
+}
+
 function problems(faults: readonly BackupFault[]): readonly Finding[] {
   return messagesOf(faults, "problem").map((message) => ({
     level: "warning",
     what: toSentence(message),
-    ...(message.includes("--backup-recipient")
-      ? {
-          meaning: "A leader change can stop the backup, or change the key that a restore needs.",
-          help: sameRecipientsHelp,
-        }
-      : {
-          meaning: "Points in time are missing from the backup, or may go missing.",
-          help: "Run 'litectl backup status' for details, and 'litectl backup list URL' to see what can be restored.",
-        }),
+    ...explainProblem(message),
   }));
 }
 

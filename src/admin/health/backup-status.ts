@@ -57,8 +57,10 @@ export function findBackupFaults(
   if (state.failing)
     faults.push({ kind: "failing", message: `the backup is failing: ${state.lastError || "see the leader's log"}` });
   for (const { message, resolved } of state.problems) {
-    // A store that fails uploads usually fails the listing with the same error.
-    const isRepeated = state.failing && state.lastError !== "" && message.endsWith(state.lastError);
+    // A store that fails uploads usually fails the listing with the same error, and a failed renewal of credentials fails both.
+    const [cause = ""] = message.split("; ");
+    const isRepeated =
+      state.failing && state.lastError !== "" && (message.endsWith(state.lastError) || state.lastError.includes(cause));
     if (!resolved && !isRepeated) faults.push({ kind: "problem", message });
   }
   return faults;

@@ -95,6 +95,8 @@ function toReport({ id, among }: Choice, { findings, spans, objects, checked, po
   const problems = findings.filter(({ severity }) => severity === "error").length;
   const replayed = point && `${point.entries} log ${point.entries === 1 ? "entry" : "entries"} replayed`;
   const matched = point && `${point.hashes} recorded ${point.hashes === 1 ? "hash" : "hashes"} matched`;
+  const passed =
+    findings.length === 0 ? "No problem found." : `Passed with ${formatCount(findings.length, "warning")}.`;
   const text = joinLines([
     among === 1
       ? `Timeline ${id}`
@@ -103,7 +105,7 @@ function toReport({ id, among }: Choice, { findings, spans, objects, checked, po
     `Checksums: ${checked} of ${formatCount(objects, "object")} verified`,
     ...(point === undefined ? [] : [`Trial restore: ${describePoint(point)}; ${replayed}, ${matched}`]),
     ...findings.map(findingLine),
-    problems === 0 ? "No problem found." : `${formatCount(problems, "problem")} found.`,
+    problems === 0 ? passed : `${formatCount(problems, "problem")} found.`,
   ]);
   const restored = point && { ...pointData(point), entries: point.entries, hashes: point.hashes };
   const data = {

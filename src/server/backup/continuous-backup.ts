@@ -3,7 +3,7 @@
  * backup reaches, and retains the rest of its log, so that it can continue the chain if it becomes the leader.
  */
 import { BackupState } from "../../../proto/gen/litecd/backup.js";
-import { WireError } from "../../../proto/status.js";
+import { status, WireError } from "../../../proto/status.js";
 import { openStore } from "../../backup/store/open.js";
 import type { StoreOptions } from "../../backup/store/types.js";
 import { deadline, pause } from "../../base/cancellation.js";
@@ -18,6 +18,7 @@ import { diskSpace, freeBytesMin } from "../replica/ballast.js";
 import type { Peers } from "../replica/types.js";
 import { Progress } from "./progress.js";
 import { Shipper } from "./shipper.js";
+import { awaitBackup } from "./shutdown.js";
 import { askMember, checkMsMax } from "./status.js";
 import type { BackupObserver, BackupReplica, ShipperOptions } from "./types.js";
 
@@ -48,7 +49,7 @@ const followMs = { behind: 500, idle: 30_000 } as const;
 const measureDiskMs = 1000;
 /** The unshipped log may take this share of the space that the member could otherwise use. */
 const diskShare = 1 / 4;
-/** How long a leader that stops or is deposed continues to ship its last entries. */
+/** How long a deposed leader continues to ship its last entries, and how long a stopping member waits for the backup. */
 const finishMs = 3000;
 /** Shorter than the time after which a stalled snapshot is cancelled. */
 const storeRetryMs = 20_000;
@@ -92,8 +93,9 @@ export class ContinuousBackup {
   #finishing: Promise<void> | undefined;
   #cancelTick: (() => void) | undefined;
   #retainedFrom = 0;
-  /** The applied index when a shipper last gave up on its remaining entries. */
-  #givenUpIndex = 0;
+  /** The term of the last shipper. A second one in that term would take the first one's objects for those of another cluster. */
+  #shipperTerm = 0;
+  #isStopped = false;
   #logBytesMax: number;
   #measuredMs = Number.NEGATIVE_INFINITY;
   /** When the last request to the leader ended. Infinity while one is in flight. */
@@ -116,26 +118,32 @@ export class ContinuousBackup {
   }
 
   async stop(): Promise<void> {
-    this.#cancelTick?.();
-    await this.#finishShipper();
+    const limit = deadline(this.#parts.clock, finishMs);
+    if (this.#cancelTick !== undefined) {
+      this.#cancelTick();
+      await awaitBackup(this.#parts, () => this.#shipLast(limit.signal), limit.signal);
+    }
+    await this.#finishShipper(limit.signal);
+    limit.cancel();
+    this.#isStopped = true;
     this.#parts.store.close();
-    this.#warnIfIncomplete();
   }
 
-  /** A backup that lacks the last writes of a stopped cluster looks complete. A follower's normal lag is no reason to warn. */
-  #warnIfIncomplete(): void {
-    const { progress, config, logger } = this.#parts;
-    const { safe, lastError } = progress;
-    const lagMs = progress.lagMs();
-    if ((safe?.index ?? 0) >= this.#givenUpIndex && lagMs <= config.intervalMs + finishMs) return;
-    logger.warn(
-      "stopping with changes that may not be in the backup; keep the data directory until the backup has them",
-      {
-        "safe-revision": safe?.revision ?? 0,
-        "lag-ms": lagMs,
-        ...(lastError && { "last-error": lastError.message }),
-      },
-    );
+  /** Replaces the tick during a shutdown. Returns false once this member, as the leader, has made its last attempt. */
+  #shipLast(signal: AbortSignal): boolean {
+    const { replica, clock } = this.#parts;
+    const { role, leader, term } = replica.status();
+    if (this.#finishing !== undefined) return true;
+    if (role === "leader" && term > this.#shipperTerm) this.#shipper ??= this.#newShipper();
+    if (this.#shipper !== undefined) void this.#finishShipper(signal);
+    else if (role === "leader") return false;
+    else if (leader !== undefined && clock.monotonicMs() - this.#followedMs >= tickMs) void this.#follow(leader, true);
+    return true;
+  }
+
+  #newShipper(): Shipper {
+    this.#shipperTerm = this.#parts.replica.status().term;
+    return new Shipper({ ...this.#parts, retainFrom: (index) => this.#retainFrom(index) });
   }
 
   #tick(): void {
@@ -149,31 +157,25 @@ export class ContinuousBackup {
     if (this.#shipper?.isLeader === false) void this.#finishShipper();
     if (this.#finishing !== undefined) return;
     if (role === "leader") {
-      this.#shipper ??= new Shipper({ ...this.#parts, retainFrom: (index) => this.#retainFrom(index) });
+      this.#shipper ??= this.#newShipper();
       this.#shipper.tick();
       if (this.#shipper.hasRecovered) progress.recovered();
     } else if (leader !== undefined && nowMs - this.#followedMs >= (isBehind ? followMs.behind : followMs.idle)) {
-      void this.#follow(leader);
+      void this.#follow(leader, false);
     }
   }
 
-  async #finishShipper(): Promise<void> {
+  async #finishShipper(signal?: AbortSignal): Promise<void> {
     const shipper = this.#shipper;
     this.#shipper = undefined;
-    if (shipper !== undefined) this.#finishing = this.#finish(shipper);
-    await this.#finishing;
-  }
-
-  async #finish(shipper: Shipper): Promise<void> {
-    const { replica, clock } = this.#parts;
-    const limit = deadline(clock, finishMs);
-    try {
-      const hasGivenUp = await shipper.finish(limit.signal);
-      if (hasGivenUp) this.#givenUpIndex = replica.status().appliedIndex;
-    } finally {
-      limit.cancel();
-      this.#finishing = undefined;
+    if (shipper !== undefined) {
+      const limit = deadline(this.#parts.clock, finishMs);
+      this.#finishing = shipper.finish(signal ?? limit.signal).finally(() => {
+        limit.cancel();
+        this.#finishing = undefined;
+      });
     }
+    await this.#finishing;
   }
 
   /** The entry at `index` is retained too, because its term links the next segment to the chain. */
@@ -200,16 +202,17 @@ export class ContinuousBackup {
     }
   }
 
-  async #follow(leader: bigint): Promise<void> {
+  /** With `check`, the leader first uploads its pending entries. */
+  async #follow(leader: bigint, check: boolean): Promise<void> {
     const { peers, progress, clock } = this.#parts;
     this.#followedMs = Number.POSITIVE_INFINITY;
-    const state = await askMember(peers, leader, false).catch((error: unknown) => {
+    const state = await askMember(peers, leader, check).catch((error: unknown) => {
       // The leader is changing or unreachable. The log stays retained, and the lag grows.
       if (error instanceof WireError) return undefined;
       throw error;
     });
     this.#followedMs = clock.monotonicMs();
-    if (state === undefined || state.safeIndex === 0n || this.#shipper !== undefined) return;
+    if (state === undefined || state.safeIndex === 0n || this.#shipper !== undefined || this.#isStopped) return;
     const { url, timeline, safeIndex, safeRevision, safeTimeMs } = state;
     progress.safe = {
       url,
@@ -233,6 +236,8 @@ export class ContinuousBackup {
       await pause(clock, tickMs);
     }
     const failure = check ? await this.#shipper?.check(checkMsMax) : undefined;
+    // The state may have been closed during the wait.
+    if (this.#isStopped) throw new WireError(status.Stopped);
     const unchecked = failure === undefined ? [] : [`cannot check the store: ${failure}`];
     const { safe, lastError } = progress;
     const timeline = replica.state.backupTimeline()?.id ?? "";

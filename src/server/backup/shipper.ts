@@ -9,6 +9,7 @@
  * No lock is needed. Only committed entries are shipped, so a deposed leader that is still uploading writes the same history as its
  * successor. Whenever the chain is in doubt, it is abandoned, and the next inspection decides how to continue.
  */
+import { snapshotFolder } from "../../backup/format/names.js";
 import { writeSegment } from "../../backup/format/segment.js";
 import { orAborted, pause } from "../../base/cancellation.js";
 import { cleanUp } from "./clean-up.js";
@@ -38,6 +39,8 @@ export class Shipper {
   #nextSegmentMs = 0;
   /** The bytes that had been appended to the log when the last complete segment was begun. */
   #shippedBytes = 0;
+  /** When the store last accepted a part of a snapshot. */
+  #partStoredMs = 0;
   #nextInspectionMs = 0;
   #nextCleanUpMs = 0;
   readonly #inspectionCounts = { started: 0, finished: 0 };
@@ -79,9 +82,12 @@ export class Shipper {
   /** Whether the store is still retrying the upload or listing during which the last error occurred. */
   get isRetrying(): boolean {
     const { lastError } = this.#options.progress;
-    return (
-      lastError !== undefined && [this.#segments, this.#inspections].some((lane) => lane.isRunningSince(lastError.atMs))
-    );
+    if (lastError === undefined) return false;
+    const { message, atMs } = lastError;
+    // The upload of a snapshot can continue for long after a retry has succeeded.
+    const isSnapshotStuck = this.#partStoredMs < atMs && message.includes(snapshotFolder(this.#chain.timeline));
+    const lanes = [this.#segments, this.#inspections, ...(isSnapshotStuck ? [this.#snapshots] : [])];
+    return lanes.some((lane) => lane.isRunningSince(atMs));
   }
 
   /** Whether all work that the last error can belong to has succeeded since. */
@@ -136,8 +142,8 @@ export class Shipper {
     return undefined;
   }
 
-  /** Ships the remaining entries of this term, unless that fails or the signal aborts. Then stops all work, and resolves to whether it gave up. */
-  async finish(signal: AbortSignal): Promise<boolean> {
+  /** Ships the remaining entries of this term, unless that fails or the signal aborts. Then stops all work. */
+  async finish(signal: AbortSignal): Promise<void> {
     const chain = this.#chain;
     const isStarting = (): boolean =>
       chain.isLeader && (chain.needsBase || chain.isInDoubt) && (this.#inspections.isRunning || !this.isFailing);
@@ -146,11 +152,13 @@ export class Shipper {
     this.#segments.allowRetry();
     this.#inspections.allowRetry();
     this.tick();
-    while (!signal.aborted && (this.#segments.isRunning || isStarting())) await pause(this.#options.clock, pollMs);
-    const hasGivenUp = signal.aborted || this.isFailing || chain.needsBase;
+    while (!signal.aborted && (this.#segments.isRunning || isStarting())) {
+      await pause(this.#options.clock, pollMs);
+      // An inspection can find the tail before it ends.
+      this.tick();
+    }
     this.#phase = "ended";
     await Promise.all(this.#lanes.map((lane) => lane.cancel()));
-    return hasGivenUp;
   }
 
   get #lanes(): readonly Lane[] {
@@ -217,7 +225,12 @@ export class Shipper {
   }
 
   async #shipSnapshot(signal: AbortSignal): Promise<void> {
-    await uploadSnapshot(this.#options, this.#chain, signal);
+    const { observer, clock } = this.#options;
+    const uploaded = (bytes: number): void => {
+      this.#partStoredMs = clock.monotonicMs();
+      observer.uploaded(bytes);
+    };
+    await uploadSnapshot({ ...this.#options, observer: { ...observer, uploaded } }, this.#chain, signal);
     this.#nextInspectionMs = 0;
     this.#nextCleanUpMs = 0;
   }

@@ -59,6 +59,14 @@ describe("doctor", () => {
     expect(text).toContain("Give every member the same --backup-recipient");
   });
 
+  it("advises on stale credentials, and reports them once when uploads fail too", () => {
+    const cause = "cannot get credentials for the web identity: HTTP 503";
+    const problems = [{ message: `${cause}; expiry of the previous ones: noon` }];
+    expect(toReport(diagnose(backedUp({ problems }))).text).toContain("Fix the leader's IAM role");
+    const { findings } = diagnose(backedUp({ problems, failing: true, lastError: `cannot write a: ${cause}` }));
+    expect(findings.map(({ name }) => name)).toEqual(["backup-behind"]);
+  });
+
   it("marks a revision that is only a lower bound in JSON", () => {
     const { data } = toReport(diagnose(backedUp({ safeRevisionOrLater: true })));
     expect(data["backup"]).toMatchObject({ safe_revision: 100n, revision_or_later: true });

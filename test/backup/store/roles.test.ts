@@ -165,7 +165,11 @@ describe("the credentials of a role", () => {
     }
     expect(service.requests).toHaveLength(3);
     expect(warnings).toEqual([
-      [expect.stringMatching(/^cannot get credentials for the web identity: .* HTTP 503; .* valid until \d{4}-/)],
+      [
+        expect.stringMatching(
+          /^cannot get credentials for the web identity: .* HTTP 503; expiry of the previous ones: \d{4}-/,
+        ),
+      ],
     ]);
     passMinutes(30);
     await expect(session()).rejects.toMatchObject({ kind: "unavailable" });

@@ -61,6 +61,40 @@ describe("a chain", () => {
     expect(await survey(folder)).toEqual({ spans: [[1, revision + 1]], findings: [] });
   });
 
+  it("has a follower's writes when that follower has stopped, and the follower warns otherwise", async () => {
+    using folder = new BackupFolder();
+    await using cluster = await Cluster.start({
+      program: litecd,
+      size: 3,
+      flags: [...folder.flags, "--backup-interval=10m"],
+    });
+    const leader = await settled(cluster);
+    const [one, other] = cluster.members.filter((member) => member !== leader) as [Member, Member];
+    // The first segment does not wait for the interval.
+    await expect.poll(async () => (await backupState(leader, true)).safeRevision).toBe(1n);
+    await write(leader).then(() => backupState(leader, true));
+    const revision = await write(one);
+    await one.end("SIGTERM");
+    expect(await survey(folder)).toEqual({ spans: [[1, revision]], findings: [] });
+    expect(one.log).not.toContain("may not be in the backup");
+
+    await write(other);
+    await leader.end("SIGKILL");
+    expect(await other.end("SIGTERM")).toBe(0);
+    await expect.poll(() => other.log).toContain("may not be in the backup");
+  });
+
+  it.runIf(hasS3Server())("counts as failing while the upload of a snapshot is retried", async () => {
+    const { s3, proxy } = await startProxiedS3();
+    proxy.inject(s3Error(503, "SlowDown"), /^PUT .*\/snapshots\//, Number.POSITIVE_INFINITY);
+    await using member = await Member.create(litecd, [`--backup-url=${s3.url("retried")}`, "--backup-interval=100ms"]);
+    await member.start();
+    await expect.poll(async () => (await backupState(member)).lastError).toContain("SlowDown");
+    expect((await backupState(member)).failing).toBe(true);
+    proxy.endOutage();
+    await caughtUp(member);
+  });
+
   it("is reported as incomplete by a shutdown during an outage, and completed by one just after it", async () => {
     using folder = new BackupFolder();
     await using member = await Member.create(litecd, folder.flags);
@@ -95,7 +129,7 @@ describe("a chain", () => {
       service.fault = (response) => response.writeHead(503).end();
       proxy.inject(s3Error(400, "ExpiredToken"), /^PUT /);
       await write(member);
-      const problem = { message: expect.stringMatching(/HTTP 503; .* valid until/), resolved: false };
+      const problem = { message: expect.stringMatching(/HTTP 503; expiry of/), resolved: false };
       expect((await caughtUp(member)).problems).toEqual([problem]);
       service.fault = undefined;
       await expect.poll(async () => (await backupState(member, true)).problems, { interval: 1000 }).toEqual([]);

@@ -139,9 +139,8 @@ it("starts no plaintext timeline beside an encrypted one", async () => {
   expect(chain.needsBase).toBe(false);
 });
 
-// The clock stands still, so a backoff never ends by itself and the check never times out.
-it.each(["put", "list"] as const)("stores the pending entries in the first check after a failed %s", async (call) => {
-  using backup = await BackupFixture.create();
+/** A new leader whose first entry follows the stored snapshot. */
+async function setUpSuccessor(backup: BackupFixture) {
   const base = await backup.writer.snapshot("base");
   const [index, term] = [base.index + 1, base.term + 1];
   const { options, timeline, signal } = setUp(backup, {
@@ -161,6 +160,13 @@ it.each(["put", "list"] as const)("stores the pending entries in the first check
       read: async () => [{ index, term, kind: "noop", data: new Uint8Array() }],
     },
   });
+  return { options, timeline, signal, base, index };
+}
+
+// The clock stands still, so a backoff never ends by itself and the check never times out.
+it.each(["put", "list"] as const)("stores the pending entries in the first check after a failed %s", async (call) => {
+  using backup = await BackupFixture.create();
+  const { options, timeline, signal, index } = await setUpSuccessor(backup);
   vi.spyOn(options.store, call).mockImplementationOnce(() => {
     throw new Error("outage");
   });
@@ -170,4 +176,15 @@ it.each(["put", "list"] as const)("stores the pending entries in the first check
   expect(await shipper.check(1)).toBeUndefined();
   expect([options.progress.safe, shipper.isFailing]).toMatchObject([{ timeline, index, revision: 7 }, false]);
   await shipper.finish(signal);
+});
+
+it("stores its entries if it stops before its first listing has ended", async () => {
+  using backup = await BackupFixture.create();
+  const { options, timeline, signal, base, index } = await setUpSuccessor(backup);
+  options.progress.safe = { ...base, url: options.store.url, timeline };
+  vi.spyOn(options.store, "list").mockImplementation(async function* (_, listing) {
+    yield* await delay(3_600_000, [], { signal: listing.signal });
+  });
+  await new Shipper(options).finish(signal);
+  expect(options.progress.safe).toMatchObject({ index, revision: 7 });
 });

@@ -60,7 +60,7 @@ export class RoleCredentials implements CredentialSource {
     if (this.#hasWarned || leftMs <= 0) return;
     this.#hasWarned = true;
     const expiry = new Date(Date.now() + leftMs).toISOString();
-    this.#options.onStaleCredentials?.(`${errorMessage(error)}; the previous ones are valid until ${expiry}`);
+    this.#options.onStaleCredentials?.(`${errorMessage(error)}; expiry of the previous ones: ${expiry}`);
   }
 
   /** All callers share one renewal, so no caller's signal cancels it. */
