@@ -185,7 +185,14 @@ async function openBackup(
   if (config.backup === undefined) return undefined;
   const { prepareBackup } = await import("./backup/continuous-backup.js");
   const logDir = config.walDir ?? memberDirectory(config);
-  return prepareBackup({ config: config.backup, logDir, metrics, clock: systemClock, logger: logger.in("backup") });
+  return prepareBackup({
+    config: config.backup,
+    logDir,
+    electionMs: config.electionTimeoutMs,
+    metrics,
+    clock: systemClock,
+    logger: logger.in("backup"),
+  });
 }
 
 function allListenUrls(config: ServerConfig): readonly string[] {

@@ -92,6 +92,12 @@ export async function readManifest(snapshot: Snapshot, options: Omit<ReadOptions
   return manifest;
 }
 
+/** Whether the snapshot was encrypted for exactly these recipients. */
+export function hasRecipients(manifest: Manifest, recipients: readonly string[]): boolean {
+  const normalize = (keys: readonly string[]): string => [...new Set(keys)].toSorted().join();
+  return normalize(manifest.recipients) === normalize(recipients);
+}
+
 export interface SnapshotRead extends Omit<ReadOptions, "identities"> {
   readonly manifest: Manifest;
   /** Called with the size of each downloaded chunk. */

@@ -26,6 +26,7 @@ export interface BackupOptions {
   readonly config: BackupConfig;
   /** The directory of the Raft log. */
   readonly logDir: string;
+  readonly electionMs: number;
   readonly metrics: Metrics;
   readonly clock: Clock;
   readonly logger: Logger;
@@ -33,7 +34,7 @@ export interface BackupOptions {
 
 export interface BackupMember {
   readonly replica: BackupReplica;
-  readonly peers: Pick<Peers, "ask">;
+  readonly peers: Pick<Peers, "ask" | "connectedSinceMs">;
   readonly origin: string | undefined;
 }
 
@@ -49,8 +50,11 @@ const followMs = { behind: 500, idle: 30_000 } as const;
 const measureDiskMs = 1000;
 /** The unshipped log may take this share of the space that the member could otherwise use. */
 const diskShare = 1 / 4;
-/** How long a deposed leader continues to ship its last entries, and how long a stopping member waits for the backup. */
-const finishMs = 3000;
+/**
+ * How long a deposed leader continues to ship its last entries, and how long a stopping member waits for the backup. A member needs up to
+ * two election timeouts to notice that its leader has gone.
+ */
+const finishWait = { elections: 3, msMin: 3000 } as const;
 /** Shorter than the time after which a stalled snapshot is cancelled. */
 const storeRetryMs = 20_000;
 
@@ -87,7 +91,8 @@ interface Parts
 }
 
 export class ContinuousBackup {
-  readonly #parts: Parts;
+  readonly #parts: Parts & ShipperOptions;
+  readonly #finishMs: number;
   #shipper: Shipper | undefined;
   /** Set while a shipper is finishing. */
   #finishing: Promise<void> | undefined;
@@ -104,7 +109,8 @@ export class ContinuousBackup {
   /** Must be created before the member starts, so that the log is retained from the first compaction on. */
   constructor(parts: Parts) {
     const { replica, metrics, progress, config } = parts;
-    this.#parts = parts;
+    this.#parts = { ...parts, retainFrom: (index) => this.#retainFrom(index) };
+    this.#finishMs = Math.max(finishWait.elections * parts.electionMs, finishWait.msMin);
     this.#logBytesMax = config.logBytesMax;
     this.#retainFrom(0);
     replica.backup.state = (check) => this.#status(check);
@@ -118,7 +124,7 @@ export class ContinuousBackup {
   }
 
   async stop(): Promise<void> {
-    const limit = deadline(this.#parts.clock, finishMs);
+    const limit = deadline(this.#parts.clock, this.#finishMs);
     if (this.#cancelTick !== undefined) {
       this.#cancelTick();
       await awaitBackup(this.#parts, () => this.#shipLast(limit.signal), limit.signal);
@@ -143,7 +149,7 @@ export class ContinuousBackup {
 
   #newShipper(): Shipper {
     this.#shipperTerm = this.#parts.replica.status().term;
-    return new Shipper({ ...this.#parts, retainFrom: (index) => this.#retainFrom(index) });
+    return new Shipper(this.#parts);
   }
 
   #tick(): void {
@@ -169,7 +175,7 @@ export class ContinuousBackup {
     const shipper = this.#shipper;
     this.#shipper = undefined;
     if (shipper !== undefined) {
-      const limit = deadline(this.#parts.clock, finishMs);
+      const limit = deadline(this.#parts.clock, this.#finishMs);
       this.#finishing = shipper.finish(signal ?? limit.signal).finally(() => {
         limit.cancel();
         this.#finishing = undefined;

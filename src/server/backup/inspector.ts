@@ -92,13 +92,13 @@ export class Inspector {
     );
   }
 
-  /** Whether the store has entries that this member cannot have written and has not applied. A deposed leader sees the same. */
+  /** Whether the store has entries that this member cannot have written or has not committed. A deposed leader sees the same. */
   #isAhead({ snapshots, segments }: Timeline): boolean {
     const { replica } = this.#options;
     const { term, hasWritten } = this.#chain;
-    const appliedIndex = Math.max(replica.status().appliedIndex, replica.state.appliedIndex());
+    const { committedIndex } = replica.status();
     const termMax = hasWritten ? term : term - 1;
-    return [...snapshots, ...segments].some((object) => object.term > termMax || lastIndex(object) > appliedIndex);
+    return [...snapshots, ...segments].some((object) => object.term > termMax || lastIndex(object) > committedIndex);
   }
 
   async #rejectTimeline(signal: AbortSignal): Promise<void> {

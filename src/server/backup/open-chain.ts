@@ -1,4 +1,4 @@
-/** The chain that a leader is extending. The lanes of the shipper share this state. */
+/** The chain that a leader, or a stopping member without a leader, is extending. The lanes of the shipper share this state. */
 import { toPoint } from "../../backup/format/chains.js";
 import type { RestorePoint } from "../../backup/format/errors.js";
 import type { WriteOptions } from "../../backup/format/payload.js";
@@ -11,7 +11,7 @@ import type { ShipperOptions } from "./types.js";
 export type Tail = RestorePoint & LogPosition;
 
 export class OpenChain {
-  /** The leader's term. */
+  /** The term in which the chain was opened. */
   readonly term: number;
   readonly schedule: SnapshotSchedule;
   /** Empty until the cluster has agreed on a timeline. */

@@ -10,13 +10,12 @@
  * successor. Whenever the chain is in doubt, it is abandoned, and the next inspection decides how to continue.
  */
 import { snapshotFolder } from "../../backup/format/names.js";
-import { writeSegment } from "../../backup/format/segment.js";
-import { orAborted, pause } from "../../base/cancellation.js";
+import { pause } from "../../base/cancellation.js";
 import { cleanUp } from "./clean-up.js";
 import { Inspector } from "./inspector.js";
 import { Lane } from "./lane.js";
-import { draftSegment } from "./log-segments.js";
 import { OpenChain } from "./open-chain.js";
+import { uploadSegment } from "./segment-upload.js";
 import { uploadSnapshot } from "./snapshot-upload.js";
 import type { ShipperOptions } from "./types.js";
 
@@ -193,33 +192,10 @@ export class Shipper {
   }
 
   async #shipSegment(signal: AbortSignal): Promise<void> {
-    const { replica, config, clock, observer } = this.#options;
-    const chain = this.#chain;
-    const [after, startedMs] = [chain.tail, clock.monotonicMs()];
-    if (after === undefined) return;
+    const { replica, config, clock } = this.#options;
+    const startedMs = clock.monotonicMs();
     const { appendedBytes } = replica.backup.usage;
-    await orAborted(replica.maintenance.commitState(), signal);
-    const state = replica.state.committedState();
-    const draft = await orAborted(
-      draftSegment({ log: replica.backup, clock, after, state, termMax: chain.term }),
-      signal,
-    );
-    signal.throwIfAborted();
-    if (draft === "lost" || (draft === undefined && state.term > chain.term)) return chain.abandon();
-    // The reader has not seen the commit yet.
-    if (draft === undefined) return await pause(clock, pollMs, signal);
-    const { last, term, revision, toMs, sizeBytes } = await writeSegment(draft, chain.startWrite(signal));
-    observer.uploaded(sizeBytes);
-    signal.throwIfAborted();
-    chain.advance({
-      index: last,
-      term,
-      revision: revision || after.revision,
-      timeMs: toMs || after.timeMs,
-      isRevisionMin: revision === 0,
-    });
-    chain.schedule.segmentStored(last, sizeBytes);
-    if (last !== state.index) return;
+    if (!(await uploadSegment(this.#options, this.#chain, signal))) return;
     this.#nextSegmentMs = startedMs + config.intervalMs;
     this.#shippedBytes = appendedBytes;
   }

@@ -1,13 +1,21 @@
 /**
- * The last backup work of a stopping member. When all members stop together, leadership can change several times within milliseconds, so
- * no member can leave its entries to a successor. Each waits until the backup has them, which also preserves the leader's quorum.
+ * The last backup work of a stopping member. When all members stop together, leadership can change several times within milliseconds, and
+ * the last member has no quorum. No member can therefore leave its entries to a successor. Each waits until the backup has them, and
+ * uploads them itself if no leader is left.
  */
 import { readTimeline } from "../../backup/format/catalog.js";
-import { StoreError } from "../../backup/store/types.js";
+import type { Snapshot } from "../../backup/format/names.js";
+import { hasRecipients, readManifest } from "../../backup/format/snapshot.js";
 import { pause } from "../../base/cancellation.js";
+import { quorumReachable } from "../replica/quorum-reachable.js";
+import type { Peers } from "../replica/types.js";
+import { OpenChain } from "./open-chain.js";
+import { uploadSegment } from "./segment-upload.js";
 import type { ShipperOptions } from "./types.js";
 
-type Member = Pick<ShipperOptions, "replica" | "store" | "progress" | "clock" | "logger">;
+interface Member extends ShipperOptions {
+  readonly peers: Pick<Peers, "connectedSinceMs">;
+}
 
 const pollMs = 10;
 const listingPauseMs = 200;
@@ -19,23 +27,22 @@ const listingPauseMs = 200;
 export async function awaitBackup(member: Member, ship: () => boolean, signal: AbortSignal): Promise<void> {
   const { replica, progress, clock, logger } = member;
   const { appliedIndex } = replica.status();
-  const listing = new AbortController();
-  let isListed = false;
-  const isSafe = (): boolean => isListed || (progress.safe?.index ?? 0) >= appliedIndex;
+  const waiting = new AbortController();
+  let isStored = false;
+  const isSafe = (): boolean => isStored || (progress.safe?.index ?? 0) >= appliedIndex;
   const watchStore = async (): Promise<void> => {
     try {
-      while (!isListed) {
-        await pause(clock, listingPauseMs, listing.signal);
-        isListed = await isStored(member, appliedIndex, listing.signal);
+      while (!isStored) {
+        await pause(clock, listingPauseMs, waiting.signal);
+        isStored = await completeChain(member, appliedIndex, waiting.signal);
       }
     } catch (error) {
-      if (error instanceof StoreError) progress.failed(error);
-      else if (!listing.signal.aborted) throw error;
+      if (!waiting.signal.aborted) progress.failed(error);
     }
   };
   const wait = async (): Promise<void> => {
     while (!isSafe() && !signal.aborted && ship()) await pause(clock, pollMs);
-    listing.abort();
+    waiting.abort();
   };
   await Promise.all([watchStore(), wait()]);
   if (isSafe()) return;
@@ -49,9 +56,41 @@ export async function awaitBackup(member: Member, ship: () => boolean, signal: A
   );
 }
 
-/** Whether segments lead from the known safe point to `index`. The leader may have exited without reporting its last upload. */
-async function isStored({ store, progress: { safe } }: Member, index: number, signal: AbortSignal): Promise<boolean> {
-  if (safe?.url !== store.url) return false;
-  const { segments } = await readTimeline(store, safe.timeline, { fromIndex: () => safe.index, signal });
-  return segments.reduce((end, { first, last }) => (first <= end + 1 ? Math.max(end, last) : end), safe.index) >= index;
+/**
+ * Resolves to whether segments lead from the known safe point to `index`. A member learns that point only from a leader that has compared
+ * the store with its log, so a rolled-back data directory never continues the chain here.
+ */
+async function completeChain(member: Member, index: number, signal: AbortSignal): Promise<boolean> {
+  const { store, replica, progress } = member;
+  const { safe } = progress;
+  if (safe?.url !== store.url || safe.timeline !== replica.state.backupTimeline()?.id) return false;
+  // The leader may have exited without reporting its last upload.
+  const { snapshots, segments } = await readTimeline(store, safe.timeline, { fromIndex: () => safe.index, signal });
+  const reach = segments.reduce((end, { first, last }) => (first <= end + 1 ? Math.max(end, last) : end), safe.index);
+  if (reach >= index) return true;
+  if (hasWorkingLeader(member)) return false;
+  await assertSameKeys(member, snapshots.at(-1), signal);
+  const term = await replica.backup.termAt(safe.index);
+  if (term === undefined) return false;
+  const chain = new OpenChain(member, () => {});
+  chain.timeline = safe.timeline;
+  chain.advance({ ...safe, term });
+  while (chain.tail !== undefined && chain.tail.index < index) await uploadSegment(member, chain, signal);
+  return chain.tail !== undefined;
+}
+
+/** Uploads are left to such a leader. Before its own first upload, it would take an object of its term for that of another cluster. */
+function hasWorkingLeader(member: Member): boolean {
+  const { leader, memberId } = member.replica.status();
+  if (leader === undefined) return false;
+  return leader === memberId ? quorumReachable(member) : member.peers.connectedSinceMs(leader) !== undefined;
+}
+
+/** A member with other flags must neither disclose the entries nor make a restore depend on another key. */
+async function assertSameKeys(member: Member, snapshot: Snapshot | undefined, signal: AbortSignal): Promise<void> {
+  const { store, replica, config } = member;
+  if (snapshot === undefined) throw new Error("the store no longer has a complete snapshot");
+  const isDowngrade = config.recipients.length === 0 && replica.state.backupTimeline()?.encryptedUrl === store.url;
+  if (isDowngrade || !hasRecipients(await readManifest(snapshot, { store, signal }), config.recipients))
+    throw new Error("there is no leader, and this member's --backup-recipient differs from the backup's");
 }

@@ -1,6 +1,6 @@
 /** Decides when a chain gets another snapshot. Snapshots bound the time of a restore, and let retention delete old segments. */
 import type { Snapshot } from "../../backup/format/names.js";
-import type { Manifest } from "../../backup/format/snapshot.js";
+import { hasRecipients, type Manifest } from "../../backup/format/snapshot.js";
 import { litecdVersion } from "../../base/versions.js";
 import type { Clock } from "../../runtime/clock.js";
 import type { BackupConfig } from "../config/config.js";
@@ -35,9 +35,8 @@ export class SnapshotSchedule {
   }
 
   /** After an upgrade or a change of keys, the latest state must not depend on older entries or keys. */
-  compareSettings({ litecdVersion: version, recipients }: Manifest): void {
-    const hasSameKeys = recipients.toSorted().join() === this.#config.recipients.toSorted().join();
-    if (version !== litecdVersion || !hasSameKeys) this.isDue = true;
+  compareSettings(manifest: Manifest): void {
+    this.isDue ||= manifest.litecdVersion !== litecdVersion || !hasRecipients(manifest, this.#config.recipients);
   }
 
   /** A snapshot becomes due only when a segment is stored, so that an idle cluster uploads nothing. */

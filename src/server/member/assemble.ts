@@ -7,10 +7,10 @@ import { WireError } from "../../../proto/status.js";
 import type { Clock } from "../../runtime/clock.js";
 import type { Logger } from "../../runtime/logger.js";
 import { RaftCore } from "../raft/core.js";
-import { majority } from "../raft/membership.js";
 import type { RaftLimits } from "../raft/types.js";
 import type { InitialState } from "../raft-log/types.js";
 import type { ReplicaOptions } from "../replica/options.js";
+import { quorumReachable } from "../replica/quorum-reachable.js";
 import { LocalReplica } from "../replica/replica.js";
 import type { AppliedListener, PeerListener, Peers, Replica } from "../replica/types.js";
 import { needsSpace } from "../state/alarms.js";
@@ -200,13 +200,6 @@ export function startEarlyElection(options: FirstElectionOptions): () => void {
   };
   check(undefined);
   return () => cancel?.();
-}
-
-function quorumReachable({ replica, peers }: FirstElectionOptions): boolean {
-  const { memberId } = replica.status();
-  const voters = sortedVoterIds(replica);
-  const reachable = voters.filter((id) => id === memberId || peers.connectedSinceMs(id) !== undefined);
-  return voters.includes(memberId) && reachable.length >= majority(voters.length);
 }
 
 /**

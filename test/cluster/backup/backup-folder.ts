@@ -3,14 +3,19 @@ import { mkdirSync, mkdtempSync, readdirSync, renameSync, rmSync } from "node:fs
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { pathToFileURL } from "node:url";
+import { generateIdentity, identityToRecipient } from "age-encryption";
 import { expect, vi } from "vitest";
 import type { BackupState } from "../../../proto/gen/litecd/backup.js";
 import { listTimelines, readTimeline, type Timeline } from "../../../src/backup/format/catalog.js";
+import { surveyTimeline } from "../../../src/backup/format/chains.js";
 import { openStore } from "../../../src/backup/store/open.js";
 import { createClient } from "../../../src/client/index.js";
 import type { Member } from "../../support/member.js";
 
 export const polling = { timeout: 30_000, interval: 25 };
+/** A stopping member waits 15 s for the backup, so that a busy machine does not cut its last upload short. */
+export const slowStop = ["--election-timeout=5000"];
+export const newRecipient = async () => `--backup-recipient=${await identityToRecipient(await generateIdentity())}`;
 
 export class BackupFolder {
   readonly root = mkdtempSync(join(tmpdir(), "litecd-backup-"));
@@ -50,6 +55,12 @@ export class BackupFolder {
     const timelines = await this.timelines();
     expect(timelines).toHaveLength(1);
     return timelines[0]!;
+  }
+
+  /** The first and last revision of each span, and the findings. */
+  async survey() {
+    const { spans, findings } = surveyTimeline(await this.onlyTimeline());
+    return { spans: spans.map(({ from, to }) => [from.revision, to.revision]), findings };
   }
 
   [Symbol.dispose](): void {

@@ -2,9 +2,7 @@
 import { cpSync, readFileSync, rmSync, truncateSync } from "node:fs";
 import { join } from "node:path";
 import { setTimeout as delay } from "node:timers/promises";
-import { generateIdentity, identityToRecipient } from "age-encryption";
 import { describe, expect, it, vi } from "vitest";
-import { surveyTimeline } from "../../../src/backup/format/chains.js";
 import { createClient } from "../../../src/client/index.js";
 import { restoreSnapshot } from "../../../src/server/offline/index.js";
 import { Cluster, quickTicks } from "../../support/cluster.js";
@@ -16,10 +14,9 @@ import { startProxiedS3 } from "../../support/proxied-s3.js";
 import { s3Error } from "../../support/s3-proxy.js";
 import { hasS3Server } from "../../support/s3-server.js";
 import { leaderAmong } from "../member-requests.js";
-import { BackupFolder, backupState, caughtUp, polling, write } from "./backup-folder.js";
+import { BackupFolder, backupState, caughtUp, newRecipient, polling, slowStop, write } from "./backup-folder.js";
 
 const shortLog = ["--snapshot-count=10", "--snapshot-catchup-entries=5"];
-const newRecipient = async () => `--backup-recipient=${await identityToRecipient(await generateIdentity())}`;
 
 async function startMember(folder: BackupFolder, flags: readonly string[] = []): Promise<Member> {
   const member = await Member.create(residentLitecd, [...folder.flags, ...flags]);
@@ -36,19 +33,13 @@ async function lead(member: Member, cluster: Cluster): Promise<void> {
   await settled(cluster);
 }
 
-/** The first and last revision of each span, and the findings. */
-async function survey(folder: BackupFolder) {
-  const { spans, findings } = surveyTimeline(await folder.onlyTimeline());
-  return { spans: spans.map(({ from, to }) => [from.revision, to.revision]), findings };
-}
-
 describe("a chain", () => {
   it("gets the last writes at shutdown, continues after a restart, and does not grow while idle", async () => {
     using folder = new BackupFolder();
-    await using member = await startMember(folder, ["--backup-interval=10m", ...shortLog]);
+    await using member = await startMember(folder, ["--backup-interval=10m", ...shortLog, ...slowStop]);
     const revision = await write(member, 50);
     await member.end("SIGTERM");
-    expect(await survey(folder)).toEqual({ spans: [[1, revision]], findings: [] });
+    expect(await folder.survey()).toEqual({ spans: [[1, revision]], findings: [] });
 
     await member.start(["--backup-interval=100ms"]);
     await write(member);
@@ -58,30 +49,7 @@ describe("a chain", () => {
     expect(await backupState(member, true)).toMatchObject({ problems: [], lastError: "" });
     expect(folder.names()).toEqual(names);
     expect((await folder.onlyTimeline()).snapshots).toHaveLength(1);
-    expect(await survey(folder)).toEqual({ spans: [[1, revision + 1]], findings: [] });
-  });
-
-  it("has a follower's writes when that follower has stopped, and the follower warns otherwise", async () => {
-    using folder = new BackupFolder();
-    await using cluster = await Cluster.start({
-      program: litecd,
-      size: 3,
-      flags: [...folder.flags, "--backup-interval=10m"],
-    });
-    const leader = await settled(cluster);
-    const [one, other] = cluster.members.filter((member) => member !== leader) as [Member, Member];
-    // The first segment does not wait for the interval.
-    await expect.poll(async () => (await backupState(leader, true)).safeRevision).toBe(1n);
-    await write(leader).then(() => backupState(leader, true));
-    const revision = await write(one);
-    await one.end("SIGTERM");
-    expect(await survey(folder)).toEqual({ spans: [[1, revision]], findings: [] });
-    expect(one.log).not.toContain("may not be in the backup");
-
-    await write(other);
-    await leader.end("SIGKILL");
-    expect(await other.end("SIGTERM")).toBe(0);
-    await expect.poll(() => other.log).toContain("may not be in the backup");
+    expect(await folder.survey()).toEqual({ spans: [[1, revision + 1]], findings: [] });
   });
 
   it.runIf(hasS3Server())("counts as failing while the upload of a snapshot is retried", async () => {
@@ -93,28 +61,6 @@ describe("a chain", () => {
     expect((await backupState(member)).failing).toBe(true);
     proxy.endOutage();
     await caughtUp(member);
-  });
-
-  it("is reported as incomplete by a shutdown during an outage, and completed by one just after it", async () => {
-    using folder = new BackupFolder();
-    await using member = await Member.create(litecd, folder.flags);
-    const writeDuringOutage = async () => {
-      await member.start();
-      await caughtUp(member);
-      folder.unmount();
-      await write(member);
-      await vi.waitFor(async () => expect(await backupState(member)).toMatchObject({ failing: true }), polling);
-    };
-    await writeDuringOutage();
-    expect(await member.end("SIGTERM")).toBe(0);
-    await expect.poll(() => member.log).toMatch(/may not be in the backup.*"safe-revision":1,.*cannot write/);
-    folder.mount();
-
-    await writeDuringOutage();
-    folder.mount();
-    await member.end("SIGTERM");
-    expect(await survey(folder)).toEqual({ spans: [[1, 3]], findings: [] });
-    expect(member.log).not.toContain("may not be in the backup");
   });
 
   it.runIf(hasS3Server())(
@@ -161,7 +107,7 @@ describe("a chain", () => {
     expect((await backupState(successor, true)).problems).toMatchObject(unchecked);
     folder.mount();
     await caughtUp(successor);
-    expect(await survey(folder)).toEqual({ spans: [[1, revision]], findings: [] });
+    expect(await folder.survey()).toEqual({ spans: [[1, revision]], findings: [] });
     expect((await folder.onlyTimeline()).snapshots).toHaveLength(1);
   });
 
@@ -190,7 +136,7 @@ describe("a chain", () => {
     await vi.waitFor(() => expect(member.log).toMatch(/backup failed; retrying[^]*backup recovered/), polling);
     expect(problems).toEqual([{ message: expect.stringContaining(`gap after revision ${before} `), resolved: true }]);
     expect([await metric("gaps_total"), await metric("lag_seconds")]).toEqual([1, 0]);
-    expect(await survey(folder)).toEqual({
+    expect(await folder.survey()).toEqual({
       spans: [
         [1, before],
         [after, after],
@@ -230,7 +176,7 @@ describe("a chain", () => {
       const { snapshots, segments } = await folder.onlyTimeline();
       expect(snapshots.at(-1)!.storedMs - snapshots[0]!.storedMs).toBeGreaterThanOrEqual(1000);
       expect(segments.filter(({ last }) => last <= snapshots[0]!.index)).toEqual([]);
-      expect(await survey(folder)).toEqual({ spans: [[snapshots[0]!.revision, Number(revision)]], findings: [] });
+      expect(await folder.survey()).toEqual({ spans: [[snapshots[0]!.revision, Number(revision)]], findings: [] });
     }, polling);
   });
 
@@ -281,7 +227,7 @@ describe("an encrypted backup", () => {
 
     await lead(keyed, cluster);
     await caughtUp(keyed);
-    expect(await survey(folder)).toEqual({ spans: [[1, after]], findings: [] });
+    expect(await folder.survey()).toEqual({ spans: [[1, after]], findings: [] });
     expect(folder.names().filter((name) => /\.(gz|br)$/.test(name))).toEqual([]);
   });
 });
@@ -300,7 +246,7 @@ describe("a check of the store", () => {
     const { problems } = await backupState(member, true);
     expect(problems.map((problem) => problem.message)).toEqual([expect.stringContaining(message)]);
     expect((await caughtUp(member)).problems).toMatchObject([{ resolved: true }]);
-    expect((await survey(folder)).spans.at(-1)?.[1]).toBe(4);
+    expect((await folder.survey()).spans.at(-1)?.[1]).toBe(4);
   });
 
   it("reports a truncated segment", async () => {

@@ -23,7 +23,10 @@ function setUp(backup: BackupFixture, replica: object = {}) {
   const clock = { ...systemClock, wallMs: () => startMs + 60_000, monotonicMs: () => 0 };
   const options = {
     config: { recipients: [], retentionMs: 1, snapshotIntervalMs: 1000 },
-    replica: { status: () => ({ role: "leader", term: 2, appliedIndex: 9, clusterId: 1n }), ...replica },
+    replica: {
+      status: () => ({ role: "leader", term: 2, appliedIndex: 9, committedIndex: 9, clusterId: 1n }),
+      ...replica,
+    },
     origin: "empty",
     store,
     progress: new Progress(clock, silentLogger),
@@ -77,7 +80,7 @@ it("continues a timeline that a member without a recorded origin started, if the
   const { options, chain, timeline, signal } = setUp(backup, {
     linearizableRead: vi.fn(),
     proposeAsLeader: vi.fn(),
-    state: { backupTimeline: () => ({ id: backup.writer.options.timeline, origin: "" }), appliedIndex: () => 9 },
+    state: { backupTimeline: () => ({ id: backup.writer.options.timeline, origin: "" }) },
   });
   await new Inspector(options, chain).inspect(signal);
   expect(chain.timeline).toBe(timeline);
@@ -116,9 +119,9 @@ it("refuses plaintext while the first encrypted upload of the previous leader is
   const { store, timeline: id } = backup.writer.options;
   const inspect = (encryptedUrl: string) => {
     const { options, chain, signal } = setUp(backup, {
-      status: () => ({ role: "leader", term: 9, appliedIndex: 9 }),
+      status: () => ({ role: "leader", term: 9, appliedIndex: 9, committedIndex: 9 }),
       linearizableRead: vi.fn(),
-      state: { backupTimeline: () => ({ id, origin: "", encryptedUrl }), appliedIndex: () => 9 },
+      state: { backupTimeline: () => ({ id, origin: "", encryptedUrl }) },
       backup: { termAt: async () => undefined },
     });
     return new Inspector(options, chain).inspect(signal);
@@ -133,7 +136,7 @@ it("starts no plaintext timeline beside an encrypted one", async () => {
   const { options, chain, signal } = setUp(backup, {
     linearizableRead: vi.fn(),
     proposeAsLeader: vi.fn(),
-    state: { backupTimeline: () => undefined, appliedIndex: () => 9 },
+    state: { backupTimeline: () => undefined },
   });
   await expect(new Inspector(options, chain).inspect(signal)).rejects.toThrow("the leader has no --backup-recipient");
   expect(chain.needsBase).toBe(false);
@@ -144,13 +147,12 @@ async function setUpSuccessor(backup: BackupFixture) {
   const base = await backup.writer.snapshot("base");
   const [index, term] = [base.index + 1, base.term + 1];
   const { options, timeline, signal } = setUp(backup, {
-    status: () => ({ role: "leader", term, appliedIndex: index }),
+    status: () => ({ role: "leader", term, appliedIndex: index, committedIndex: index }),
     linearizableRead: vi.fn(),
     // A check that does not wait for the segment ends before this.
     maintenance: { commitState: () => delay(100), openSnapshot: () => Promise.reject(new Error("no snapshot")) },
     state: {
       backupTimeline: () => ({ id: backup.writer.options.timeline, origin: "" }),
-      appliedIndex: () => index,
       committedState: () => ({ index, term, revision: 7, hash: 0 }),
       alarms: () => [{ type: "CORRUPT" }],
     },

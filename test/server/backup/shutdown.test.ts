@@ -1,29 +1,114 @@
-/** A stopping member whose leader has gone looks in the store for its last entries. */
+/** The last backup work of a stopping member, in situations that are hard to reach with real members. The replica is a stub. */
+import { generateIdentity, identityToRecipient } from "age-encryption";
 import { expect, it, vi } from "vitest";
 import { systemClock } from "../../../src/runtime/clock.js";
+import { prepareBackup } from "../../../src/server/backup/continuous-backup.js";
+import { Progress } from "../../../src/server/backup/progress.js";
 import { awaitBackup } from "../../../src/server/backup/shutdown.js";
+import { createMetrics } from "../../../src/serving/metrics/definitions.js";
 import { BackupFixture } from "../offline/backup/backup-fixture.js";
 
-it.each([
-  ["no", undefined, 0],
-  ["an earlier", 0, 1],
-  ["the last", 1, 1],
-] as const)("warns only of an incomplete chain: %s segment is missing", async (_, missing, warnings) => {
-  using backup = await BackupFixture.create();
+/** Member 1 of three, a follower of member 2. It has applied two entries that follow the stored snapshot. */
+async function setUp(backup: BackupFixture) {
   const { writer } = backup;
-  const { store, timeline, signal } = writer.options;
+  const { store, timeline: id, recipients, signal } = writer.options;
   const base = await writer.snapshot("base");
-  const segments = [await writer.put("a").ship(), await writer.put("b").ship()] as const;
-  if (missing !== undefined) await store.delete([segments[missing].name], signal);
-  const [list, warn] = [vi.spyOn(store, "list"), vi.fn()];
-  const member = {
-    store,
-    replica: { status: () => ({ appliedIndex: segments[1].last }) },
-    progress: { safe: { ...base, url: store.url, timeline }, lagMs: () => 0 },
-    clock: systemClock,
-    logger: { warn },
+  const segments = [await writer.newLeader().ship(), await writer.newLeader().ship()];
+  const entries = segments.map(({ last, term }) => ({ index: last, term, kind: "noop", data: new Uint8Array() }));
+  const { index, term } = writer.apply();
+  const status = { memberId: 1n, role: "follower", leader: 2n, term, appliedIndex: index, committedIndex: index };
+  const timeline = { id, origin: "" };
+  const connected = new Set([2n, 3n]);
+  const logger = { warn: vi.fn(), info: vi.fn() };
+  const progress = new Progress(systemClock, logger as never);
+  progress.safe = { ...base, url: store.url, timeline: id };
+  const replica = {
+    status: () => status,
+    linearizableRead: vi.fn(),
+    maintenance: { commitState: async () => {} },
+    state: {
+      backupTimeline: () => timeline,
+      committedState: () => writer.apply(),
+      members: () => [{ id: 1n }, { id: 2n }, { id: 3n }],
+    },
+    backup: { termAt: async () => base.term, read: async () => entries, retain: vi.fn(), usage: {} },
   };
-  // One check lists two folders, so a third listing means that the first check has ended.
-  await awaitBackup(member as never, () => list.mock.calls.length < 3, signal);
-  expect(warn).toHaveBeenCalledTimes(warnings);
+  const member = {
+    ...{ store, replica, progress, logger, clock: systemClock, retainFrom: vi.fn(), observer: { uploaded: vi.fn() } },
+    config: { url: store.url, recipients },
+    peers: { connectedSinceMs: (peer: bigint) => (connected.has(peer) ? 0 : undefined) },
+  };
+  const remove = (...positions: number[]) =>
+    store.delete(
+      positions.map((at) => segments[at]!.name),
+      signal,
+    );
+  /** Stops after one check of the store. A check lists two folders. */
+  const stop = async () => {
+    const [list, put] = [vi.spyOn(store, "list"), vi.spyOn(store, "put")];
+    await awaitBackup(member as never, () => list.mock.calls.length < 3 && progress.lastError === undefined, signal);
+    const warning = logger.warn.mock.calls.find(([message]) => message.includes("may not be in the backup"));
+    return { uploads: put.mock.calls.length, warning: warning?.[1] };
+  };
+  return { member, status, timeline, connected, remove, stop };
+}
+
+it.each([
+  ["no", []],
+  ["an earlier", [0]],
+  ["the last", [1]],
+])(
+  "leaves uploads to a connected leader, and warns of an incomplete chain: %s segment is missing",
+  async (_, missing) => {
+    using backup = await BackupFixture.create();
+    const { remove, stop } = await setUp(backup);
+    await remove(...missing);
+    const { uploads, warning } = await stop();
+    expect([uploads, warning === undefined]).toEqual([0, missing.length === 0]);
+  },
+);
+
+it.each([
+  ["knows no leader", undefined, []],
+  ["has lost the connection to its leader", 2n, [2n]],
+  ["leads without a quorum", 1n, [2n, 3n]],
+])("uploads its entries if it %s", async (_, leader, disconnected) => {
+  using backup = await BackupFixture.create({ isEncrypted: true });
+  const { status, connected, remove, stop } = await setUp(backup);
+  await remove(0, 1);
+  Object.assign(status, { leader });
+  for (const id of disconnected) connected.delete(id);
+  expect(await stop()).toEqual({ uploads: 1, warning: undefined });
+  expect(await backup.verify()).toMatchObject({ findings: [], point: { index: status.appliedIndex, hashes: 1 } });
+});
+
+it.each([
+  { what: "no key for an encrypted backup", isEncrypted: true, hasKey: false, isAnnounced: false },
+  { what: "another key", isEncrypted: true, hasKey: true, isAnnounced: true },
+  { what: "a key for a plaintext backup", isEncrypted: false, hasKey: true, isAnnounced: false },
+  { what: "no key just after encryption was turned on", isEncrypted: false, hasKey: false, isAnnounced: true },
+])("uploads nothing if it has $what", async ({ isEncrypted, hasKey, isAnnounced }) => {
+  using backup = await BackupFixture.create({ isEncrypted });
+  const { member, timeline, connected, remove, stop } = await setUp(backup);
+  await remove(0, 1);
+  connected.clear();
+  member.config.recipients = hasKey ? [await identityToRecipient(await generateIdentity())] : [];
+  if (isAnnounced) Object.assign(timeline, { encryptedUrl: member.store.url });
+  const warning = { "last-error": expect.stringContaining("--backup-recipient differs") };
+  expect(await stop()).toMatchObject({ uploads: 0, warning });
+});
+
+it("stores its entries if it becomes the leader while it stops", async () => {
+  using backup = await BackupFixture.create();
+  const { member, status, remove } = await setUp(backup);
+  await remove(0, 1);
+  Object.assign(status, { leader: undefined });
+  const options = { ...member, logDir: backup.tempDir, electionMs: 60_000, metrics: createMetrics() };
+  const continuous = (await prepareBackup(options as never))({ replica: member.replica, peers: member.peers } as never);
+  continuous.start();
+  const stopped = continuous.stop();
+  Object.assign(status, { role: "leader", leader: 1n });
+  await stopped;
+  expect(member.logger.warn).not.toHaveBeenCalled();
+  expect(await backup.verify()).toMatchObject({ findings: [], point: { index: status.appliedIndex } });
 });
