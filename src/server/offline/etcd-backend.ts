@@ -10,7 +10,7 @@ import { KeyValue } from "../../../proto/gen/etcd/kv.js";
 import { Lease as LeaseMessage } from "../../../proto/gen/etcd/lease.js";
 import { createScratchDirectory, firstStateFile } from "../sqlite/data-directory-files.js";
 import { permissionTypes } from "../state/auth-store.js";
-import { crc32c } from "../state/hash.js";
+import { crc32c } from "../state/crc32c.js";
 import { openStateReader } from "../state/open-reader.js";
 import { fitsInRowId, type LoadedAuth, type LoadedChange, StateLoader } from "../state/restore-and-import.js";
 import type { Lease, StateReader } from "../state/types.js";

@@ -10,14 +10,7 @@ import { crc32, type KeyRow } from "../sqlite/checksum.js";
 import type { Database } from "../sqlite/database.js";
 import { type KeyRef, keyColumns, type StoredKeyRow } from "./key-table.js";
 import { decodePair } from "./key-value-codec.js";
-import {
-  follows,
-  type RevisionRow,
-  revisionColumns,
-  revisionId,
-  revisionOf,
-  type StoredRevision,
-} from "./revision-table.js";
+import { follows, idMax, revisionId, revisionOf, type StoredRevision } from "./revision-table.js";
 import { SnapshotTables, type StateTables } from "./state-tables.js";
 import { contiguousHistoryStart } from "./watch-history.js";
 
@@ -46,7 +39,7 @@ export function checkConsistency(database: Database): void {
     checkCounters(tables, bounds);
     checkSmallTables(tables, bounds);
     const balance = new ReferenceBalance();
-    checkChanges(database, tables, bounds, balance);
+    checkChanges(tables, bounds, balance);
     checkKeys(database, tables, bounds, balance);
     assertConsistent(balance.isZero(), () => describeImbalance(database));
   });
@@ -141,21 +134,18 @@ function checkSmallTables(tables: StateTables, { convertedRevision }: HistoryBou
   assertConsistent(canLogIn || convertedRevision > 0, () => "authentication is enabled, but the user root is missing");
 }
 
-function checkChanges(database: Database, tables: StateTables, bounds: HistoryBounds, balance: ReferenceBalance): void {
-  const { revisions } = tables;
-  const rows = database.rawStatement<[], RevisionRow>(`SELECT ${revisionColumns} FROM rev r ORDER BY r.id`);
+function checkChanges({ revisions }: StateTables, bounds: HistoryBounds, balance: ReferenceBalance): void {
   let preceding = bounds.contiguousFrom - 1n;
-  for (const row of rows.iterate()) {
-    const change = revisions.checked(row);
-    const [id, previous] = row;
+  // A damaged id can be negative.
+  for (const { id, previous, kv } of revisions.between(-idMax - 1n, idMax)) {
     if (id >= bounds.contiguousFrom) {
       assertConsistent(follows(id, preceding), () => `its history has a gap before revision ${revisionOf(id)}`);
       preceding = id;
     }
-    const { key, version } = decodePair(change.kv);
+    const { key, version } = decodePair(kv);
     const keyHash = crc32(key);
     balance.add(keyHash, id, 1);
-    if (previous === null) continue;
+    if (previous === 0n) continue;
     const isStored =
       mustKeepPrevious(bounds, { id, previous, version }) || (id >= bounds.sweptUntil && revisions.has(previous));
     if (isStored) balance.add(keyHash, previous, -1);

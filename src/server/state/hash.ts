@@ -4,6 +4,7 @@
  */
 import { status, WireError } from "../../../proto/status.js";
 import { crc32 } from "../sqlite/checksum.js";
+import { crc32c } from "./crc32c.js";
 import { keyFieldBytes } from "./key-value-codec.js";
 import type { ReadableRevisions } from "./range.js";
 import { allKeys } from "./recent/view.js";
@@ -34,7 +35,7 @@ export function hashKv(
   // Hash the changes up to the compact revision first. Normally, these changes count only if they are still current at `hashRevision`. etcd
   // has one exception: if the store has no keys at `hashRevision`, it hashes the value that each key had at the compact revision.
   const bound = hasNoKeysBefore(store, end) ? uncompacted : end;
-  for (const row of scanner.pastChanges(bound, uncompacted)) hash = hashChange(revisions.checked(row), hash);
+  for (const change of scanner.pastChanges(bound, uncompacted)) hash = hashChange(change, hash);
   for (const change of revisions.between(uncompacted, end)) hash = hashChange(change, hash);
   return { hash, compactRevision, hashRevision, revision };
 }
@@ -62,14 +63,17 @@ function hasNoKeysBefore({ tables: { scanner } }: StateSource, bound: bigint): b
   return scanner.past({ interval: allKeys, order: "keyAscending", filter: undefined, rowsMax: 1 }, bound).length === 0;
 }
 
+/** The key under which etcd stores a change: the revision, "_" and the position. A tombstone also has a "t". */
+const tombstoneName = Buffer.alloc(18, "_").fill("t", 17);
+const putName = tombstoneName.subarray(0, -1);
+const nameView = new DataView(putName.buffer, putName.byteOffset, putName.length);
+
 function hashChange({ id, deleted, kv }: StoredRevision, hash: number): number {
-  const name = Buffer.alloc(deleted ? 18 : 17, "_");
-  name.writeBigInt64BE(id >> positionBits, 0);
-  name.writeBigInt64BE(id & positionMask, 9);
-  if (deleted) name.write("t", 17);
+  nameView.setBigInt64(0, id >> positionBits);
+  nameView.setBigInt64(9, id & positionMask);
   // etcd stores only the key in a tombstone.
   const stored = deleted ? kv.subarray(0, keyFieldBytes(kv)) : kv;
-  return crc32c(stored, crc32c(name, hash));
+  return crc32c(stored, crc32c(deleted ? tombstoneName : putName, hash));
 }
 
 /**
@@ -109,44 +113,6 @@ function hashTimestamps(
     if (last === undefined) return hash;
     from = last.first + 1;
   }
-}
-
-/**
- * The CRC-32C (Castagnoli) polynomial, which etcd uses for HashKV. This file implements the CRC itself, because Node provides only the IEEE
- * polynomial.
- */
-const polynomial = 0x82f63b78;
-
-/**
- * Number of input bytes per loop iteration (the slicing-by-8 algorithm). Hashing a gigabyte takes half a second this way, compared with
- * four seconds for a byte-by-byte loop.
- */
-const stepBytes = 8;
-/** The eight lookup tables of slicing-by-8, concatenated. Entry `b` of table `n` is the CRC of the byte `b` followed by `n` zero bytes. */
-const tables = new Int32Array(stepBytes * 256);
-for (let at = 0; at < tables.length; at++) {
-  let value = at < 256 ? at : (tables[at - 256] ?? 0);
-  for (let bit = 0; bit < 8; bit++) value = value & 1 ? (value >>> 1) ^ polynomial : value >>> 1;
-  tables[at] = value;
-}
-
-function tableEntry(followingBytes: number, byte: number | undefined): number {
-  return tables[followingBytes * 256 + ((byte ?? 0) & 0xff)] ?? 0;
-}
-
-/** Returns the CRC-32C of `bytes`. To hash data in parts, pass the CRC of the earlier parts as `previous`. */
-export function crc32c(bytes: Uint8Array, previous = 0): number {
-  let crc = ~previous;
-  let at = 0;
-  for (const end = bytes.length - stepBytes; at <= end; at += stepBytes) {
-    const first = tableEntry(7, crc ^ (bytes[at] ?? 0)) ^ tableEntry(6, (crc >>> 8) ^ (bytes[at + 1] ?? 0));
-    const second =
-      tableEntry(5, (crc >>> 16) ^ (bytes[at + 2] ?? 0)) ^ tableEntry(4, (crc >>> 24) ^ (bytes[at + 3] ?? 0));
-    const third = tableEntry(3, bytes[at + 4]) ^ tableEntry(2, bytes[at + 5]);
-    crc = first ^ second ^ third ^ tableEntry(1, bytes[at + 6]) ^ tableEntry(0, bytes[at + 7]);
-  }
-  for (; at < bytes.length; at++) crc = (crc >>> 8) ^ tableEntry(0, crc ^ (bytes[at] ?? 0));
-  return ~crc >>> 0;
 }
 
 const changeBytes = Buffer.alloc(21);

@@ -49,6 +49,8 @@ const noOverlay: Overlay = { live: [], replaced: [], lastKey: undefined };
 /** With more rows to skip than this, checking each row of the index costs more than checking the rows of the result. */
 const skippedRowsMax = 100;
 const extraRows = 32;
+/** The number of changes that a hash reads per query. */
+const changeBatchIds = 128;
 const backwardKeysMax = 10_000;
 const newest = Number.POSITIVE_INFINITY;
 
@@ -142,15 +144,19 @@ export class Scanner {
    * Returns the change that was current for each live key just before the change `bound`. The result is ordered by change id, and omits
    * changes with id >= `olderThan`. The older changes must be committed.
    */
-  pastChanges(bound: bigint, olderThan: bigint): IterableIterator<RevisionRow> {
+  *pastChanges(bound: bigint, olderThan: bigint): Generator<StoredRevision> {
     const { live, replaced } = this.#recent.overlay(allKeys, { revision: revisionOf(bound) - 1, keysMax: -1 });
     const lists = {
       replaced: idList(replaced),
       recent: idList(live.map(({ id }) => id).filter((id) => id < olderThan)),
     };
-    return this.#database
-      .rawStatement<Parameters, RevisionRow>(scanSql.pastChanges)
-      .iterate({ bound, olderThan, ...lists });
+    // Only the ids are sorted. Sorting the changes themselves would load all of their values into memory.
+    const sorted = this.#database.rawStatement<Parameters, [bigint]>(scanSql.pastChangeIds);
+    const ids: bigint[] = [];
+    for (const [id] of sorted.iterate({ bound, olderThan, ...lists })) {
+      if (ids.push(id) === changeBatchIds) yield* this.#revisions.putsAmong(ids.splice(0));
+    }
+    yield* this.#revisions.putsAmong(ids);
   }
 
   #overlay(scan: Scan, bound: bigint | undefined, visitsMax?: number): Overlay {

@@ -10,7 +10,7 @@ import { StorageFailure } from "../sqlite/storage-errors.js";
 export const positionBits = 20n;
 
 const positions = 2 ** Number(positionBits);
-const idMax = 2n ** 63n - 1n;
+export const idMax: bigint = 2n ** 63n - 1n;
 
 /** Maximum number of changes in one revision. */
 export const revisionChangesMax: number = positions - 1;
@@ -97,6 +97,7 @@ export class RevisionTable {
   readonly #path: string;
   readonly #recent: { readonly pending: UncommittedRows | undefined };
   readonly #listed: Statement<[string], PackedRow>;
+  readonly #listedPuts: Statement<[string], PackedRow>;
   readonly #listedBytes: Statement<[string], [bigint | null]>;
   readonly #insert: Statement<[bigint, bigint | null, number, number, Uint8Array]>;
   readonly #get: Statement<[bigint], RevisionRow>;
@@ -115,6 +116,7 @@ export class RevisionTable {
     this.#path = database.path;
     this.#recent = recent;
     this.#listed = database.rawStatement(revisionSql.listed);
+    this.#listedPuts = database.rawStatement(revisionSql.listedPuts);
     this.#listedBytes = database.rawStatement(revisionSql.listedBytes);
     this.#insert = database.statement("INSERT INTO rev(id, prev, del, crc, kv) VALUES (?, ?, ?, ?, ?)");
     this.#get = database.rawStatement(revisionSql.get);
@@ -184,6 +186,12 @@ export class RevisionTable {
     if (fitsOneRow) return unpackChanges(this, this.#listed.get(`[${ids}]`), { bytesMax });
     const parsed = ids.split(",").map((id) => BigInt(id));
     return this.getAll(parsed, bytesMax);
+  }
+
+  /** Yields the committed changes with the given ids, in that order. Skips tombstones and changes that do not exist. */
+  *putsAmong(ids: readonly bigint[]): Generator<StoredRevision> {
+    const rows = unpackChanges(this, this.#listedPuts.get(idList(ids)), { readLong: placeholder });
+    for (const row of rows) yield row.kv === unread ? this.get(row.id) : row;
   }
 
   /** Returns the total size of the pairs of the given changes. */
@@ -398,6 +406,9 @@ export function idList(ids: readonly bigint[]): string {
 export const revisionSql = {
   get: `SELECT ${revisionColumns} FROM rev r WHERE r.id = ?`,
   listed: packed(`SELECT j.value AS id, ${packedColumnsAfterId} FROM json_each(?) j LEFT JOIN rev r ON r.id = j.value`),
+  listedPuts: packed(
+    `SELECT ${packedColumns} FROM json_each(?) j CROSS JOIN rev r ON r.id = j.value WHERE r.del IS NOT 1`,
+  ),
   listedBytes: "SELECT sum(octet_length(r.kv)) FROM json_each(?) j CROSS JOIN rev r ON r.id = j.value",
   since: `SELECT ${revisionColumns} FROM rev r WHERE r.id >= ? AND r.id < ? ORDER BY r.id`,
   stepEnd: "SELECT max(id) FROM (SELECT id FROM rev WHERE id >= ? AND id < ? ORDER BY id LIMIT +?)",

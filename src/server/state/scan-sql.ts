@@ -103,10 +103,12 @@ export const scanSql = {
   pastIds: (scan: ScanShape): string =>
     `SELECT group_concat(id) FROM (SELECT ${idBeforeSql} AS id FROM cur c WHERE ${currentSql(scan)} AND ${wasLiveSql} ${orderAndLimitSql(scan)})`,
   countPast: (interval: Interval): string => `SELECT count(*) FROM ${pastKeysSql} AND ${intervalSql(interval)}`,
-  /** Orders only the ids. Sorting the changes themselves would load all of their values into memory. */
-  pastChanges: `SELECT ${revisionColumns} FROM rev r WHERE r.id IN (
-      SELECT r.id FROM ${pastKeysSql} AND r.id < @olderThan AND ${notReplacedSql} UNION ALL SELECT value FROM json_each(@recent)
-    ) ORDER BY r.id`,
+  /**
+   * Includes tombstones and compacted changes, because excluding them would read `rev` in random order. Without the LIMIT, SQLite would
+   * flatten the subquery and compute each id twice.
+   */
+  pastChangeIds: `SELECT id FROM (SELECT ${idBeforeSql} AS id FROM cur c WHERE ${notReplacedSql} LIMIT -1) WHERE id < @olderThan
+    UNION ALL SELECT value FROM json_each(@recent) ORDER BY 1`,
 } as const;
 
 function orderAndLimitSql({ order }: ScanShape): string {

@@ -74,6 +74,23 @@ function grantSeveral(): void {
   for (const id of [10n, 11n, 12n, 13n]) fixture.grant(id);
 }
 
+it.each([
+  "id = 0",
+  "id = -id",
+  "prev = 7",
+  "del = 2",
+  "crc = crc + (1 << 32)",
+  "crc = -1",
+  "kv = x''",
+  "kv = zeroblob(20000)",
+])("refuses a file whose oldest change has %s", (damage) => {
+  save("damaged.db");
+  const database = new BetterSqlite3(at("damaged.db"));
+  database.exec(`UPDATE rev SET ${damage} WHERE id = (SELECT min(id) FROM rev)`);
+  database.close();
+  expect(checkStateFile(at("damaged.db"))).toEqual({ kind: "refused", why: "it is damaged or not a state file" });
+});
+
 describe("a torn file", () => {
   it.each([
     [

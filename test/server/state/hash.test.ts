@@ -1,7 +1,7 @@
 /** Tests of the hashes: known values, and what they depend on. real-etcd.test.ts compares them with etcd's. */
 import { afterEach, beforeEach, describe, expect, it } from "vitest";
 import { status } from "../../../proto/status.js";
-import { crc32c } from "../../../src/server/state/hash.js";
+import { crc32c } from "../../../src/server/state/crc32c.js";
 import { StateFixture } from "./state-fixture.js";
 
 let fixture: StateFixture;
@@ -69,6 +69,19 @@ describe("HashKV", () => {
     fixture.sweep();
     const after = [10, 12, 14, 15].map((revision) => fixture.reader.hashKv(revision).hash);
     expect([between, after]).toEqual([before, before]);
+  });
+
+  it.each([127, 128, 129, 300])("is unchanged by compacting %i keys that were each written once", (count) => {
+    // The keys are not written in order, and some values are too large for a packed row.
+    for (let n = 0; n < count; n++) fixture.put(`k${(n * 7) % count}`, "v".repeat(n % 50 === 0 ? 20_000 : n));
+    const { hash } = fixture.reader.hashKv(0);
+    fixture.compact(count + 1);
+    expect(fixture.reader.hashKv(0).hash).toBe(hash);
+    fixture.put("deleted", "v");
+    fixture.del("deleted");
+    fixture.compact(count + 3);
+    fixture.reopen();
+    expect(fixture.reader.hashKv(0).hash).toBe(hash);
   });
 
   it("at revision 0 is unaffected by a compaction at revision 0, unlike in etcd", () => {

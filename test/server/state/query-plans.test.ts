@@ -118,9 +118,8 @@ describe("reading the newest state", () => {
   });
 
   it("reads the changes for a hash by id, without sorting their values in memory", () => {
-    const steps = plan(scanSql.pastChanges);
-    expect(steps[0]).toBe(byId);
-    expect(steps).not.toContain(sort);
+    expect(plan(revisionSql.listedPuts)).toEqual([expect.stringContaining("SCAN j"), byId]);
+    expect(plan(scanSql.pastChangeIds).filter((step) => step === "RECURSIVE STEP")).toHaveLength(1);
   });
 
   it("finds the keys of a lease through the partial index", () => {
