@@ -2,7 +2,7 @@
  * The names of backup objects. A name carries the object's unencrypted metadata, so one listing is enough to plan a restore or to apply
  * retention. docs/reference/backup-format.md describes the format, which every later version must still read.
  */
-import { createHash, randomBytes } from "node:crypto";
+import { randomBytes, subtle } from "node:crypto";
 
 export const formatVersion = 1;
 export const formatFolder = `v${formatVersion}/`;
@@ -81,9 +81,9 @@ export function snapshotFolder(timeline: string): string {
   return `${formatFolder}${timeline}/snapshots/`;
 }
 
-/** The checksum in a name: the first 128 bits of the SHA-256 of the stored bytes. */
-export function nameChecksum(bytes: Uint8Array): string {
-  return createHash("sha256").update(bytes).digest("hex").slice(0, 32);
+/** The checksum in a name: the first 128 bits of the SHA-256 of the stored bytes. It is computed in the thread pool. */
+export async function nameChecksum(bytes: Uint8Array): Promise<string> {
+  return Buffer.from(await subtle.digest("SHA-256", bytes), 0, 16).toString("hex");
 }
 
 /** Pads an index, so that names sort by it. */

@@ -2,6 +2,7 @@
 import { Readable, type Transform } from "node:stream";
 import { constants, createBrotliCompress, createBrotliDecompress, createGunzip, createGzip } from "node:zlib";
 import { errorCode, errorMessage } from "../../base/error-values.js";
+import { ByteReader } from "../byte-reader.js";
 import { DecryptionError, decrypt, encrypt } from "../encryption.js";
 import { type ObjectStore, StoreError } from "../store/types.js";
 import { BackupRefused, DamagedObject } from "./errors.js";
@@ -25,6 +26,11 @@ export interface WriteOptions {
 
 /** Each chunk is one round trip to the thread pool. */
 const chunkSize = 256 * 1024;
+/**
+ * The input of one round trip when an object is read. Only the main thread can start the next trip, and a restore keeps that thread busy.
+ * With small blocks, decompression would stall instead of running on another core.
+ */
+const readBlock = { bytesMin: 4096, bytesMax: 1024 * 1024 } as const;
 
 /**
  * The fastest levels, because the member that compresses also serves clients. Brotli takes a third of gzip's time for a similar size, but
@@ -44,19 +50,35 @@ export function seal(content: Chunks, extension: "gz" | "br", recipients: readon
 /** The inverse of {@link seal}. Throws DamagedObject, BackupRefused if no identity fits, or the error of `stored`. */
 export async function* unseal(
   stored: Chunks,
-  { name, isEncrypted }: { readonly name: string; readonly isEncrypted: boolean },
+  {
+    name,
+    isEncrypted,
+    sizeBytes,
+  }: { readonly name: string; readonly isEncrypted: boolean; readonly sizeBytes: number },
   identities: readonly string[],
 ): Chunks {
   if (isEncrypted && identities.length === 0)
     throw new BackupRefused(`${name} is encrypted: pass the file with its age identity as --identity`);
   const createDecompressor = /\.br(\.age)?$/.test(name) ? createBrotliDecompress : createGunzip;
+  const blockBytes = Math.min(Math.max(sizeBytes, readBlock.bytesMin), readBlock.bytesMax);
+  const buffering = { chunkSize: 4 * blockBytes, highWaterMark: 4 * blockBytes };
   try {
-    yield* through(isEncrypted ? decrypt(stored, identities) : stored, () => createDecompressor({ chunkSize }));
+    const compressed = isEncrypted ? decrypt(stored, identities) : stored;
+    yield* through(inBlocks(compressed, blockBytes), () => createDecompressor(buffering));
   } catch (error) {
     if (error instanceof DecryptionError && error.kind === "noIdentity")
       throw new BackupRefused(`none of the given identities can decrypt ${name}`);
     if (!(error instanceof DecryptionError || isZlibError(error))) throw error;
     throw new DamagedObject(name, `is damaged: ${errorMessage(error)}`, { cause: error });
+  }
+}
+
+async function* inBlocks(chunks: Chunks, blockBytes: number): Chunks {
+  const reader = new ByteReader(chunks);
+  try {
+    while (!(await reader.isAtEnd())) yield await reader.read(blockBytes);
+  } finally {
+    await reader.close();
   }
 }
 

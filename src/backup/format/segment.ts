@@ -78,7 +78,7 @@ export async function writeSegment(draft: SegmentDraft, options: WriteOptions): 
     ...info,
     revision: checkpoint?.revision ?? 0,
     sizeBytes: bytes.length,
-    checksum: nameChecksum(bytes),
+    checksum: await nameChecksum(bytes),
     isEncrypted: recipients.length > 0,
   };
   const name = segmentName(timeline, segment);
@@ -89,7 +89,7 @@ export async function writeSegment(draft: SegmentDraft, options: WriteOptions): 
 /** Downloads a segment and checks its checksum, which needs no key. Rejects with DamagedObject or StoreError. */
 export async function fetchSegment(segment: Segment, options: Omit<ReadOptions, "identities">): Promise<Uint8Array> {
   const bytes = await collect(readObject(segment.name, segment.sizeBytes, options));
-  if (nameChecksum(bytes) !== segment.checksum) throw wrongChecksum(segment.name);
+  if ((await nameChecksum(bytes)) !== segment.checksum) throw wrongChecksum(segment.name);
   return bytes;
 }
 

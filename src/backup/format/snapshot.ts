@@ -76,7 +76,7 @@ export async function writeSnapshot(
     recipients,
   };
   const text = Buffer.from(`${JSON.stringify(manifest, undefined, 2)}\n`);
-  const manifestChecksum = nameChecksum(text);
+  const manifestChecksum = await nameChecksum(text);
   const names = { name, manifestName: manifestName(name, stored.bytes, manifestChecksum) };
   await store.put(names.manifestName, text, signal);
   return { ...info, ...names, isEncrypted, manifestChecksum, sizeBytes: stored.bytes };
@@ -86,7 +86,7 @@ export async function writeSnapshot(
 export async function readManifest(snapshot: Snapshot, options: Omit<ReadOptions, "identities">): Promise<Manifest> {
   const { manifestName: name } = snapshot;
   const bytes = await collect(readObject(name, manifestBytesMax, options));
-  if (nameChecksum(bytes) !== snapshot.manifestChecksum) throw wrongChecksum(name);
+  if ((await nameChecksum(bytes)) !== snapshot.manifestChecksum) throw wrongChecksum(name);
   const manifest = JSON.parse(bytes.toString()) as Manifest;
   if (manifest.object !== snapshot.name) throw new DamagedObject(name, `was written for ${manifest.object}`);
   return manifest;

@@ -19,8 +19,8 @@ export interface Stop {
   readonly revision: number;
 }
 
-/** Signals are handled between batches. */
-const batchEntriesMax = 500;
+/** Between batches, the event loop handles signals, and advances the decryption and decompression of the next segment. */
+const batchEntriesMax = 200;
 const compactRowsMax = 10_000;
 
 /** The progress of a replay onto one snapshot. After a damaged segment, the replay can continue with other segments. */
