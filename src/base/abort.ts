@@ -1,4 +1,4 @@
-/** AbortSignal utilities: shared listeners, linked signals and an abortable sleep. */
+/** AbortSignal utilities: shared listeners, linked signals and abortable waits. */
 
 /**
  * Calls `callback` once when the signal aborts, or immediately if it already has. Returns a function that unsubscribes. All callbacks share
@@ -48,6 +48,18 @@ export function linkSignals(first: AbortSignal, second: AbortSignal | undefined)
       for (const each of unsubscribe) each();
     },
   };
+}
+
+/** Settles like `work`. If the signal aborts first, rejects immediately, by default with the signal's reason. */
+export function unlessAborted<T>(
+  work: Promise<T>,
+  signal: AbortSignal,
+  toError: (aborted: AbortSignal) => unknown = ({ reason }) => reason,
+): Promise<T> {
+  return new Promise((resolve, reject) => {
+    const unsubscribe = onAbort(signal, () => reject(toError(signal)));
+    void work.then(resolve, reject).finally(unsubscribe);
+  });
 }
 
 /** Resolves after `ms` or when the signal aborts, whichever is first. */

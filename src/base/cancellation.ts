@@ -1,6 +1,6 @@
 /** Cancellation and deadlines for the calls that a server or proxy handles. Failures are WireErrors, which can be sent to the client. */
 import { status, WireError, type WireStatus } from "../../proto/status.js";
-import { onAbort } from "./abort.js";
+import { unlessAborted } from "./abort.js";
 
 /** The timers of a real or simulated clock. `after` returns a function that cancels the timer. */
 interface Timers {
@@ -31,11 +31,7 @@ export function errorIfAborted(options: {
 
 /** Resolves or rejects with the outcome of `work`. If the signal aborts first, rejects immediately and ignores `work`. */
 export function orAborted<T>(work: Promise<T>, signal: AbortSignal | undefined): Promise<T> {
-  if (signal === undefined) return work;
-  return new Promise((resolve, reject) => {
-    const stopListening = onAbort(signal, () => reject(abortError(signal)));
-    work.then(resolve, reject).finally(stopListening);
-  });
+  return signal === undefined ? work : unlessAborted(work, signal, abortError);
 }
 
 /** Resolves after `delayMs`, or cancels the timer and rejects as soon as the signal aborts. */

@@ -537,10 +537,12 @@ export const messages: Readonly<Record<string, readonly JsonField[]>> = {
     {"number":17,"name":"configured_members","alias":"configuredMembers","kind":"string","repeated":true},
     {"number":18,"name":"recipients","kind":"string","repeated":true},
     {"number":19,"name":"safe_revision_or_later","alias":"safeRevisionOrLater","kind":"bool"},
+    {"number":20,"name":"last_error_cause","alias":"lastErrorCause","kind":"enum","type":"litecdpb.BackupCause"},
   ],
   "litecdpb.BackupProblem": [
     {"number":1,"name":"message","kind":"string"},
     {"number":2,"name":"resolved","kind":"bool"},
+    {"number":3,"name":"cause","kind":"enum","type":"litecdpb.BackupCause"},
   ],
   "litecdpb.RevisionAtRequest": [
     {"number":1,"name":"seconds","kind":"int64"},
@@ -586,6 +588,7 @@ export const enums: Readonly<Record<string, Readonly<Record<string, number>>>> =
   "etcdserverpb.DowngradeRequest.DowngradeAction": {"VALIDATE":0,"ENABLE":1,"CANCEL":2},
   "etcdserverpb.AlarmType": {"NONE":0,"NOSPACE":1,"CORRUPT":2},
   "grpc.health.v1.HealthCheckResponse.ServingStatus": {"UNKNOWN":0,"SERVING":1,"NOT_SERVING":2,"SERVICE_UNKNOWN":3},
+  "litecdpb.BackupCause": {"UNCLASSIFIED":0,"RECIPIENTS":1,"CREDENTIALS":2},
 };
 
 export interface JsonMethod {

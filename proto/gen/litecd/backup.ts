@@ -17,6 +17,23 @@ export const protobufFileName = "litecd/backup.proto";
  * Times are Unix times in milliseconds.
  */
 
+/** The setting that an operator must correct. Treat an unknown value as UNCLASSIFIED. */
+export const BackupCause = {
+  UNCLASSIFIED: 0,
+  /** RECIPIENTS - A member's --backup-recipient is missing, or differs from the others. */
+  RECIPIENTS: 1,
+  /** CREDENTIALS - The leader cannot obtain or renew its credentials for the store. */
+  CREDENTIALS: 2,
+} as const;
+
+export type BackupCause = typeof BackupCause[keyof typeof BackupCause];
+
+export namespace BackupCause {
+  export type UNCLASSIFIED = typeof BackupCause.UNCLASSIFIED;
+  export type RECIPIENTS = typeof BackupCause.RECIPIENTS;
+  export type CREDENTIALS = typeof BackupCause.CREDENTIALS;
+}
+
 export interface BackupStatusRequest {
   /** Also lists the object store to find missing objects, and asks every member for its settings. */
   check: boolean;
@@ -62,12 +79,14 @@ export interface BackupState {
   recipients: string[];
   /** Whether `safe_revision` is only a lower bound, because the newest segment does not record its revision. */
   safeRevisionOrLater: boolean;
+  lastErrorCause: BackupCause;
 }
 
 export interface BackupProblem {
   message: string;
   /** Whether the backup has recovered, so that the problem affects at most older restore points. */
   resolved: boolean;
+  cause: BackupCause;
 }
 
 function createBaseBackupStatusRequest(): BackupStatusRequest {
@@ -217,6 +236,7 @@ function createBaseBackupState(): BackupState {
     configuredMembers: [],
     recipients: [],
     safeRevisionOrLater: false,
+    lastErrorCause: 0,
   };
 }
 
@@ -305,6 +325,9 @@ export const BackupState: MessageFns<BackupState> = {
     }
     if (message.safeRevisionOrLater !== false) {
       writer.uint32(152).bool(message.safeRevisionOrLater);
+    }
+    if (message.lastErrorCause !== 0) {
+      writer.uint32(160).int32(message.lastErrorCause);
     }
     return writer;
   },
@@ -474,6 +497,14 @@ export const BackupState: MessageFns<BackupState> = {
             message.safeRevisionOrLater = reader.bool();
             continue;
           }
+          case 20: {
+            if (tag !== 160) {
+              break;
+            }
+
+            message.lastErrorCause = reader.int32() as any;
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -520,12 +551,13 @@ export const BackupState: MessageFns<BackupState> = {
     message.configuredMembers = object.configuredMembers?.map((e) => e) || [];
     message.recipients = object.recipients?.map((e) => e) || [];
     message.safeRevisionOrLater = object.safeRevisionOrLater ?? false;
+    message.lastErrorCause = object.lastErrorCause ?? 0;
     return message;
   },
 };
 
 function createBaseBackupProblem(): BackupProblem {
-  return { message: "", resolved: false };
+  return { message: "", resolved: false, cause: 0 };
 }
 
 export const BackupProblem: MessageFns<BackupProblem> = {
@@ -535,6 +567,9 @@ export const BackupProblem: MessageFns<BackupProblem> = {
     }
     if (message.resolved !== false) {
       writer.uint32(16).bool(message.resolved);
+    }
+    if (message.cause !== 0) {
+      writer.uint32(24).int32(message.cause);
     }
     return writer;
   },
@@ -568,6 +603,14 @@ export const BackupProblem: MessageFns<BackupProblem> = {
             message.resolved = reader.bool();
             continue;
           }
+          case 3: {
+            if (tag !== 24) {
+              break;
+            }
+
+            message.cause = reader.int32() as any;
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -587,6 +630,7 @@ export const BackupProblem: MessageFns<BackupProblem> = {
     const message = createBaseBackupProblem();
     message.message = object.message ?? "";
     message.resolved = object.resolved ?? false;
+    message.cause = object.cause ?? 0;
     return message;
   },
 };

@@ -1,5 +1,5 @@
 /** The `doctor` checks of continuous backup. They report nothing for a cluster without one. */
-import type { BackupState } from "../../../proto/gen/litecd/backup.js";
+import { BackupCause, type BackupState } from "../../../proto/gen/litecd/backup.js";
 import { type Probe, tryFetch } from "../members/member-reachability.js";
 import { type BackupFault, fetchBackupState, findBackupFaults } from "./backup-status.js";
 import { type Check, found, noFindings } from "./check-support.js";
@@ -60,7 +60,16 @@ function stopped(faults: readonly BackupFault[]): readonly Finding[] {
   }));
 }
 
-const sameRecipientsHelp = "Give every member the same --backup-recipient, and restart them one at a time.";
+const adviceByCause: Readonly<Partial<Record<BackupCause, Pick<Finding, "meaning" | "help">>>> = {
+  [BackupCause.RECIPIENTS]: {
+    meaning: "A leader change can stop the backup, or change the key that a restore needs.",
+    help: "Give every member the same --backup-recipient, and restart them one at a time.",
+  },
+  [BackupCause.CREDENTIALS]: {
+    meaning: "The backup stops when the leader's current credentials expire, or when the leader restarts.",
+    help: "Fix the leader's IAM role, token file or credentials file. The leader retries by itself.",
+  },
+};
 
 /** The lag, beyond the upload interval, at which a backup that is behind becomes critical. */
 const criticalLagMs = 15 * 60_000;
@@ -68,43 +77,27 @@ const criticalLagMs = 15 * 60_000;
 function behind(faults: readonly BackupFault[], state: BackupState): readonly Finding[] {
   const messages = messagesOf(faults, "empty", "behind", "failing");
   if (messages.length === 0) return [];
+  const advice = state.failing ? adviceByCause[state.lastErrorCause] : undefined;
   return [
     {
       level: state.lagMs - state.intervalMs > criticalLagMs ? "critical" : "warning",
       what: toSentence(messages.join("; ")),
       meaning: "Writes that are not in the backup would be lost with the cluster. The cluster itself is not affected.",
-      help:
-        state.failing && state.lastError.includes("--backup-recipient")
-          ? sameRecipientsHelp
-          : `Run 'litectl backup status', and check that the leader can write to ${state.url}.`,
+      help: advice?.help ?? `Run 'litectl backup status', and check that the leader can write to ${state.url}.`,
     },
   ];
 }
 
-function explainProblem(message: string): Pick<Finding, "meaning" | "help"> {
-  if (message.includes("--backup-recipient"))
-    return {
-      meaning: "A leader change can stop the backup, or change the key that a restore needs.",
-      help: sameRecipientsHelp,
-    };
-  if (/S3 credentials|cannot get credentials/.test(message)) {
-    return {
-      meaning: "The backup stops when the leader's current credentials expire, or when the leader restarts.",
-      help: "Fix the leader's IAM role, token file or credentials file. The leader retries by itself.",
-    };
-  }
-  return {
-    meaning: "Points in time are missing from the backup, or may go missing.",
-    help: "Run 'litectl backup status' for details, and 'litectl backup list URL' to see what can be restored.",
-  };
-}
-
 function problems(faults: readonly BackupFault[]): readonly Finding[] {
-  return messagesOf(faults, "problem").map((message) => ({
-    level: "warning",
-    what: toSentence(message),
-    ...explainProblem(message),
-  }));
+  return faults
+    .filter(({ kind }) => kind === "problem")
+    .map(({ message, cause = BackupCause.UNCLASSIFIED }) => ({
+      level: "warning",
+      what: toSentence(message),
+      meaning: "Points in time are missing from the backup, or may go missing.",
+      help: "Run 'litectl backup status' for details, and 'litectl backup list URL' to see what can be restored.",
+      ...adviceByCause[cause],
+    }));
 }
 
 const problemCheck: Check["run"] = (facts) => {

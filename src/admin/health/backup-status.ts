@@ -1,5 +1,5 @@
 /** Fetches and assesses the status of continuous backup, for `backup status` and `doctor`. */
-import { BackupState } from "../../../proto/gen/litecd/backup.js";
+import { BackupCause, type BackupProblem, BackupState } from "../../../proto/gen/litecd/backup.js";
 import { Code } from "../../../proto/status.js";
 import { formatDuration } from "../../base/go-formats.js";
 import { type CallOptions, isEtcdError, type RawClient } from "../../client/index.js";
@@ -26,6 +26,8 @@ export interface BackupFault {
   readonly kind: "off" | "stopped" | "empty" | "behind" | "failing" | "problem";
   /** A clause that can contain text from the server. */
   readonly message: string;
+  /** Only for "problem". */
+  readonly cause?: BackupCause;
 }
 
 /** How much longer than the upload interval a healthy backup may lag. */
@@ -56,14 +58,17 @@ export function findBackupFaults(
   }
   if (state.failing)
     faults.push({ kind: "failing", message: `the backup is failing: ${state.lastError || "see the leader's log"}` });
-  for (const { message, resolved } of state.problems) {
-    // A store that fails uploads usually fails the listing with the same error, and a failed renewal of credentials fails both.
-    const [cause = ""] = message.split("; ");
-    const isRepeated =
-      state.failing && state.lastError !== "" && (message.endsWith(state.lastError) || state.lastError.includes(cause));
-    if (!resolved && !isRepeated) faults.push({ kind: "problem", message });
-  }
-  return faults;
+  const open = state.problems.filter((problem) => !problem.resolved && !repeatsFailure(problem, state));
+  return [...faults, ...open.map(({ message, cause }) => ({ kind: "problem", message, cause }) as const)];
+}
+
+/** A store that fails uploads usually fails the listing with the same error, and a failed renewal of credentials fails both. */
+function repeatsFailure(
+  { message, cause }: BackupProblem,
+  { failing, lastError, lastErrorCause }: BackupState,
+): boolean {
+  if (!failing || lastError === "") return false;
+  return message.endsWith(lastError) || (cause === BackupCause.CREDENTIALS && lastErrorCause === cause);
 }
 
 export function describeSafeRevision({ safeRevision, safeRevisionOrLater }: BackupState): string {

@@ -94,8 +94,8 @@ export async function readManifest(snapshot: Snapshot, options: Omit<ReadOptions
 
 /** Whether the snapshot was encrypted for exactly these recipients. */
 export function hasRecipients(manifest: Manifest, recipients: readonly string[]): boolean {
-  const normalize = (keys: readonly string[]): string => [...new Set(keys)].toSorted().join();
-  return normalize(manifest.recipients) === normalize(recipients);
+  const { recipients: used } = manifest;
+  return used.every((key) => recipients.includes(key)) && recipients.every((key) => used.includes(key));
 }
 
 export interface SnapshotRead extends Omit<ReadOptions, "identities"> {

@@ -115,7 +115,7 @@ export class FileStore implements ObjectStore {
   close(): void {}
 
   #retries(verb: string, name: string, signal: AbortSignal): Retries {
-    return new Retries(`${verb} ${this.url}/${name}`, this.#options, signal);
+    return new Retries({ verb, url: this.url, name }, this.#options, signal);
   }
 
   async #readNames(folder: string, after: string, signal: AbortSignal): Promise<Iterable<readonly string[]>> {

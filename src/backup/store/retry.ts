@@ -23,16 +23,26 @@ export class AttemptError extends Error {
   }
 }
 
+/** A role's credentials could not be obtained. */
+export class CredentialsError extends AttemptError {}
+
+/** The parts of a message such as "cannot read s3://bucket/name". */
+export interface Operation {
+  readonly verb: string;
+  /** The URL of the store. */
+  readonly url: string;
+  readonly name: string;
+}
+
 /** The retry state of one operation. */
 export class Retries {
-  readonly #operation: string;
+  readonly #operation: Operation;
   readonly #options: StoreOptions;
   readonly #signal: AbortSignal;
   #failures = 0;
   #deadline = 0;
 
-  /** `operation` completes "cannot ...", as in "read s3://bucket/name". */
-  constructor(operation: string, options: StoreOptions, signal: AbortSignal) {
+  constructor(operation: Operation, options: StoreOptions, signal: AbortSignal) {
     this.#operation = operation;
     this.#options = options;
     this.#signal = signal;
@@ -75,6 +85,8 @@ export class Retries {
   }
 
   #toStoreError(error: AttemptError): StoreError {
-    return new StoreError(error.kind, `cannot ${this.#operation}: ${error.message}`);
+    const { verb, url, name } = this.#operation;
+    const details = { object: name, lacksCredentials: error instanceof CredentialsError };
+    return new StoreError(error.kind, `cannot ${verb} ${url}/${name}: ${error.message}`, details);
   }
 }

@@ -150,7 +150,7 @@ class S3Store implements ObjectStore {
   }
 
   #retries(verb: string, name: string, signal: AbortSignal): Retries {
-    return new Retries(`${verb} ${this.url}/${name}`, this.#options, signal);
+    return new Retries({ verb, url: this.url, name }, this.#options, signal);
   }
 
   #target(name: string): UploadTarget {
@@ -158,7 +158,7 @@ class S3Store implements ObjectStore {
     return {
       client: this.#client,
       key: this.#prefix + name,
-      operation: `write ${this.url}/${name}`,
+      operation: { verb: "write", url: this.url, name },
       options: this.#options,
     };
   }

@@ -3,7 +3,7 @@ import { randomUUID } from "node:crypto";
 import { linkSignals } from "../../base/abort.js";
 import { errorCode } from "../../base/error-values.js";
 import { ByteReader } from "../byte-reader.js";
-import { AttemptError, Retries } from "./retry.js";
+import { AttemptError, type Operation, Retries } from "./retry.js";
 import { blockBytes, createPayload, type Payload, type S3Client } from "./s3-client.js";
 import { elementText, textElement, xmlDocument } from "./s3-xml.js";
 import type { StoreOptions, UploadOptions } from "./types.js";
@@ -22,8 +22,7 @@ const contentType = { "content-type": "application/octet-stream" };
 export interface UploadTarget {
   readonly client: S3Client;
   readonly key: string;
-  /** For messages, as in "write s3://bucket/name". */
-  readonly operation: string;
+  readonly operation: Operation;
   readonly options: StoreOptions;
 }
 

@@ -56,10 +56,16 @@ export type StoreFailure = "missing" | "refused" | "unavailable";
 export class StoreError extends Error {
   override readonly name = "StoreError";
   readonly kind: StoreFailure;
+  /** The name of the object or folder that the operation was for, or "". */
+  readonly object: string;
+  /** Whether the operation failed because a role's credentials could not be obtained. */
+  readonly lacksCredentials: boolean;
 
-  constructor(kind: StoreFailure, message: string, options?: { cause?: unknown }) {
-    super(message, options);
+  constructor(kind: StoreFailure, message: string, { object = "", lacksCredentials = false } = {}) {
+    super(message);
     this.kind = kind;
+    this.object = object;
+    this.lacksCredentials = lacksCredentials;
   }
 }
 

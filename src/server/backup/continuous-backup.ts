@@ -2,7 +2,7 @@
  * Continuous backup on one member. While the member leads, a shipper writes the backup. Otherwise the member asks the leader how far the
  * backup reaches, and retains the rest of its log, so that it can continue the chain if it becomes the leader.
  */
-import { BackupState } from "../../../proto/gen/litecd/backup.js";
+import { BackupCause, BackupState } from "../../../proto/gen/litecd/backup.js";
 import { status, WireError } from "../../../proto/status.js";
 import { openStore } from "../../backup/store/open.js";
 import type { StoreOptions } from "../../backup/store/types.js";
@@ -244,15 +244,17 @@ export class ContinuousBackup {
     const failure = check ? await this.#shipper?.check(checkMsMax) : undefined;
     // The state may have been closed during the wait.
     if (this.#isStopped) throw new WireError(status.Stopped);
-    const unchecked = failure === undefined ? [] : [`cannot check the store: ${failure}`];
+    const unchecked =
+      failure === undefined ? [] : [{ message: `cannot check the store: ${failure.message}`, cause: failure.cause }];
     const { safe, lastError } = progress;
     const timeline = replica.state.backupTimeline()?.id ?? "";
     const isOwn = safe?.url === store.url && safe.timeline === timeline;
     // Only a listing can confirm a gap.
     if (failure !== undefined && isOwn && (await replica.backup.termAt(safe.index)) === undefined)
-      unchecked.push(
-        "the leader no longer retains the entries that the backup lacks (--backup-log-bytes), so expect a gap",
-      );
+      unchecked.push({
+        message: "the leader no longer retains the entries that the backup lacks (--backup-log-bytes), so expect a gap",
+        cause: BackupCause.UNCLASSIFIED,
+      });
     return BackupState.fromPartial({
       url: store.url,
       encrypted: config.recipients.length > 0 || (isOwn && safe.isEncrypted),
@@ -267,9 +269,10 @@ export class ContinuousBackup {
       snapshotTimeMs: BigInt(progress.snapshotTimeMs),
       uploadingSnapshot: this.#shipper?.isUploadingSnapshot ?? false,
       lastError: lastError?.message ?? "",
+      lastErrorCause: lastError?.cause ?? BackupCause.UNCLASSIFIED,
       lastErrorTimeMs: BigInt(Math.floor(lastError?.timeMs ?? 0)),
       failing: this.#shipper !== undefined && (this.#shipper.isFailing || this.#shipper.isRetrying),
-      problems: [...progress.problems(), ...unchecked.map((message) => ({ message, resolved: false }))],
+      problems: [...progress.problems(), ...unchecked],
     });
   }
 }

@@ -6,6 +6,7 @@ import { newTimelineId } from "../../backup/format/names.js";
 import { readManifest } from "../../backup/format/snapshot.js";
 import { timelineCommand } from "../state/backup-metadata.js";
 import type { OpenChain } from "./open-chain.js";
+import { WrongRecipients } from "./progress.js";
 import type { ShipperOptions } from "./types.js";
 
 export class Inspector {
@@ -86,7 +87,7 @@ export class Inspector {
   #refusePlaintext(listing: Timeline, end: RestorePoint | undefined): never {
     this.#chain.abandon();
     this.#chain.setSafe(end, isEncrypted(listing));
-    throw new Error(
+    throw new WrongRecipients(
       "encryption was turned on for this URL, but the leader has no --backup-recipient: give every member the flag, or use a new " +
         "--backup-url for a backup without encryption",
     );

@@ -1,6 +1,8 @@
 /** What a member knows about the backup: how far it reaches, how far it lags, and what went wrong. A follower learns this from the leader. */
-import type { BackupProblem } from "../../../proto/gen/litecd/backup.js";
+
+import { BackupCause, type BackupProblem } from "../../../proto/gen/litecd/backup.js";
 import type { RestorePoint } from "../../backup/format/errors.js";
+import { StoreError } from "../../backup/store/types.js";
 import { errorMessage } from "../../base/error-values.js";
 import type { Clock } from "../../runtime/clock.js";
 import type { Logger } from "../../runtime/logger.js";
@@ -10,6 +12,22 @@ export interface SafePoint extends RestorePoint {
   readonly url: string;
   readonly timeline: string;
   readonly isEncrypted: boolean;
+}
+
+/** This member must not write to the backup with its --backup-recipient. */
+export class WrongRecipients extends Error {
+  override readonly name = "WrongRecipients";
+}
+
+/** The message and cause of a problem. */
+export type Reason = Pick<BackupProblem, "message" | "cause">;
+
+interface Failure extends Reason {
+  /** The object or folder that could not be accessed, or "". */
+  readonly object: string;
+  readonly timeMs: number;
+  /** Monotonic. */
+  readonly atMs: number;
 }
 
 interface Sample {
@@ -28,7 +46,7 @@ export class Progress {
   safe: SafePoint | undefined;
   /** When the newest complete snapshot was taken, or 0. */
   snapshotTimeMs = 0;
-  lastError: { readonly message: string; readonly timeMs: number; readonly atMs: number } | undefined;
+  lastError: Failure | undefined;
   readonly #clock: Clock;
   readonly #logger: Logger;
   /** When this member had applied the entries that are not safe yet, oldest first. */
@@ -70,7 +88,8 @@ export class Progress {
   /** Records a failure, and logs it at a limited rate. */
   failed(error: unknown): void {
     const [message, nowMs] = [errorMessage(error), this.#clock.monotonicMs()];
-    this.lastError = { message, timeMs: this.#clock.wallMs(), atMs: nowMs };
+    const object = error instanceof StoreError ? error.object : "";
+    this.lastError = { message, cause: classify(error), object, timeMs: this.#clock.wallMs(), atMs: nowMs };
     // The cause follows the operation, which names another object each time.
     const cause = message.slice(message.indexOf(": ") + 1);
     if (nowMs - this.#failureLoggedMs < failureLogMs[cause === this.#loggedCause ? "repeated" : "changed"]) return;
@@ -86,7 +105,7 @@ export class Progress {
   }
 
   /** Records a problem and logs it. Returns false if it is already known. */
-  report({ message, resolved }: BackupProblem): boolean {
+  report({ message, resolved }: Omit<BackupProblem, "cause">): boolean {
     const known = this.#problems.get(message);
     if (known !== undefined && (resolved || !known.resolved)) return false;
     this.#problems.set(message, { resolved, atMs: this.#clock.monotonicMs() });
@@ -110,10 +129,16 @@ export class Progress {
 
   problems(): BackupProblem[] {
     const sinceMs = this.#clock.monotonicMs() - problemAgeMsMax;
-    const problems = [...this.#problems]
+    const problems: BackupProblem[] = [...this.#problems]
       .filter(([, { resolved, atMs }]) => !resolved || atMs >= sinceMs)
-      .map(([message, { resolved }]) => ({ message, resolved }));
-    if (this.#credentialsProblem !== undefined) problems.push({ message: this.#credentialsProblem, resolved: false });
+      .map(([message, { resolved }]) => ({ message, resolved, cause: BackupCause.UNCLASSIFIED }));
+    if (this.#credentialsProblem !== undefined)
+      problems.push({ message: this.#credentialsProblem, resolved: false, cause: BackupCause.CREDENTIALS });
     return problems;
   }
+}
+
+function classify(error: unknown): BackupCause {
+  if (error instanceof WrongRecipients) return BackupCause.RECIPIENTS;
+  return error instanceof StoreError && error.lacksCredentials ? BackupCause.CREDENTIALS : BackupCause.UNCLASSIFIED;
 }

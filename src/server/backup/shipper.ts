@@ -9,12 +9,14 @@
  * No lock is needed. Only committed entries are shipped, so a deposed leader that is still uploading writes the same history as its
  * successor. Whenever the chain is in doubt, it is abandoned, and the next inspection decides how to continue.
  */
+import { BackupCause } from "../../../proto/gen/litecd/backup.js";
 import { snapshotFolder } from "../../backup/format/names.js";
 import { pause } from "../../base/cancellation.js";
 import { cleanUp } from "./clean-up.js";
 import { Inspector } from "./inspector.js";
 import { Lane } from "./lane.js";
 import { OpenChain } from "./open-chain.js";
+import type { Reason } from "./progress.js";
 import { uploadSegment } from "./segment-upload.js";
 import { uploadSnapshot } from "./snapshot-upload.js";
 import type { ShipperOptions } from "./types.js";
@@ -82,9 +84,9 @@ export class Shipper {
   get isRetrying(): boolean {
     const { lastError } = this.#options.progress;
     if (lastError === undefined) return false;
-    const { message, atMs } = lastError;
+    const { object, atMs } = lastError;
     // The upload of a snapshot can continue for long after a retry has succeeded.
-    const isSnapshotStuck = this.#partStoredMs < atMs && message.includes(snapshotFolder(this.#chain.timeline));
+    const isSnapshotStuck = this.#partStoredMs < atMs && object.startsWith(snapshotFolder(this.#chain.timeline));
     const lanes = [this.#segments, this.#inspections, ...(isSnapshotStuck ? [this.#snapshots] : [])];
     return lanes.some((lane) => lane.isRunningSince(atMs));
   }
@@ -122,7 +124,7 @@ export class Shipper {
    * Ships the pending entries, lists the store, and leaves the findings in `progress`. Resolves to the reason if the listing fails or takes
    * too long.
    */
-  async check(timeoutMs: number): Promise<string | undefined> {
+  async check(timeoutMs: number): Promise<Reason | undefined> {
     const { progress, clock } = this.#options;
     const { lastError } = progress;
     const startedMs = clock.monotonicMs();
@@ -132,8 +134,9 @@ export class Shipper {
     this.#inspections.allowRetry();
     while (counts.finished < wanted && this.#phase === "running" && !this.#chain.needsBase) {
       const waitedMs = clock.monotonicMs() - startedMs;
-      if (progress.lastError !== lastError && waitedMs >= failureWaitMs) return progress.lastError?.message;
-      if (waitedMs >= timeoutMs) return `no listing within ${timeoutMs / 1000} s`;
+      if (progress.lastError !== lastError && waitedMs >= failureWaitMs) return progress.lastError;
+      if (waitedMs >= timeoutMs)
+        return { message: `no listing within ${timeoutMs / 1000} s`, cause: BackupCause.UNCLASSIFIED };
       if (counts.started < wanted) this.#nextInspectionMs = 0;
       this.tick();
       await pause(clock, pollMs);

@@ -10,6 +10,7 @@ import { pause } from "../../base/cancellation.js";
 import { quorumReachable } from "../replica/quorum-reachable.js";
 import type { Peers } from "../replica/types.js";
 import { OpenChain } from "./open-chain.js";
+import { WrongRecipients } from "./progress.js";
 import { uploadSegment } from "./segment-upload.js";
 import type { ShipperOptions } from "./types.js";
 
@@ -92,5 +93,5 @@ async function assertSameKeys(member: Member, snapshot: Snapshot | undefined, si
   if (snapshot === undefined) throw new Error("the store no longer has a complete snapshot");
   const isDowngrade = config.recipients.length === 0 && replica.state.backupTimeline()?.encryptedUrl === store.url;
   if (isDowngrade || !hasRecipients(await readManifest(snapshot, { store, signal }), config.recipients))
-    throw new Error("there is no leader, and this member's --backup-recipient differs from the backup's");
+    throw new WrongRecipients("there is no leader, and this member's --backup-recipient differs from the backup's");
 }

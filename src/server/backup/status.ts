@@ -1,5 +1,5 @@
 /** The BackupStatus call. Every member serves it, with or without --backup-url, by asking the leader. */
-import { BackupState } from "../../../proto/gen/litecd/backup.js";
+import { BackupCause, BackupState } from "../../../proto/gen/litecd/backup.js";
 import { status, WireError } from "../../../proto/status.js";
 import { orAborted } from "../../base/cancellation.js";
 import { failureToError } from "../replica/leader-calls.js";
@@ -41,7 +41,9 @@ export async function backupStatus(member: StatusMember, check: boolean, wait: W
   );
   const problems = members.flatMap((settings) => {
     const difference = describeDifference(settings, state);
-    return difference === undefined ? [] : [{ message: `member ${settings.name} has ${difference}`, resolved: false }];
+    if (difference === undefined) return [];
+    const cause = settings.url === state.url ? BackupCause.RECIPIENTS : BackupCause.UNCLASSIFIED;
+    return [{ message: `member ${settings.name} has ${difference}`, resolved: false, cause }];
   });
   return {
     ...state,

@@ -1,6 +1,6 @@
 /** How `doctor` fetches and shows the status of continuous backup. checks.test.ts covers the findings. */
 import { describe, expect, it } from "vitest";
-import type { BackupState } from "../../../proto/gen/litecd/backup.js";
+import { BackupCause, type BackupState } from "../../../proto/gen/litecd/backup.js";
 import { fetchBackup } from "../../../src/admin/health/backup-checks.js";
 import { diagnose } from "../../../src/admin/health/diagnosis.js";
 import type { Probe } from "../../../src/admin/members/member-reachability.js";
@@ -48,22 +48,28 @@ describe("doctor", () => {
   });
 
   it.each([
-    ["the leader has no --backup-recipient", "Give every member the same --backup-recipient"],
-    ["access denied", "check that the leader can write"],
-  ])("gives advice that fits the error %j", (lastError, advice) => {
-    expect(toReport(diagnose(backedUp({ failing: true, lastError }))).text).toContain(advice);
+    [BackupCause.RECIPIENTS, "Give every member the same --backup-recipient"],
+    [BackupCause.CREDENTIALS, "Fix the leader's IAM role"],
+    [BackupCause.UNCLASSIFIED, "check that the leader can write"],
+    [99 as BackupCause, "check that the leader can write"],
+  ])("gives advice that fits the cause %i, whatever the message says", (lastErrorCause, advice) => {
+    const lastError = "cannot write file:///--backup-recipient";
+    expect(toReport(diagnose(backedUp({ failing: true, lastError, lastErrorCause }))).text).toContain(advice);
   });
 
   it("advises the same recipients if a member lacks them", () => {
-    const { text } = toReport(diagnose(backedUp({ problems: [{ message: "member m1 has no --backup-recipient" }] })));
+    const problems = [{ message: "member m1 has no key", cause: BackupCause.RECIPIENTS }];
+    const { text } = toReport(diagnose(backedUp({ problems })));
     expect(text).toContain("Give every member the same --backup-recipient");
   });
 
   it("advises on stale credentials, and reports them once when uploads fail too", () => {
-    const cause = "cannot get credentials for the web identity: HTTP 503";
-    const problems = [{ message: `${cause}; expiry of the previous ones: noon` }];
+    const cause = BackupCause.CREDENTIALS;
+    const problems = [{ message: "the renewal failed", cause }];
     expect(toReport(diagnose(backedUp({ problems }))).text).toContain("Fix the leader's IAM role");
-    const { findings } = diagnose(backedUp({ problems, failing: true, lastError: `cannot write a: ${cause}` }));
+    const { findings } = diagnose(
+      backedUp({ problems, failing: true, lastError: "cannot write a", lastErrorCause: cause }),
+    );
     expect(findings.map(({ name }) => name)).toEqual(["backup-behind"]);
   });
 

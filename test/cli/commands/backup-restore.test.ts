@@ -120,6 +120,13 @@ No problem found.
     });
   });
 
+  it("passes with a warning for a gap that a new snapshot has ended", async () => {
+    using own = await BackupFixture.create();
+    await writeChain(own.writer);
+    await own.writer.mark(9000).put("unshipped").dropLog().snapshot("base");
+    expect(await run("backup", "verify", own.url)).toMatch(/gap between.*\nPassed with 1 warning\.\n$/);
+  });
+
   it("does not report a missing identity as a problem of the backup", async () => {
     expect(await litectl(["backup", "verify", backup.url])).toMatchObject({
       exitCode: 128,

@@ -3,6 +3,7 @@ import { cpSync, readFileSync, rmSync, truncateSync } from "node:fs";
 import { join } from "node:path";
 import { setTimeout as delay } from "node:timers/promises";
 import { describe, expect, it, vi } from "vitest";
+import { BackupCause } from "../../../proto/gen/litecd/backup.js";
 import { createClient } from "../../../src/client/index.js";
 import { restoreSnapshot } from "../../../src/server/offline/index.js";
 import { Cluster, quickTicks } from "../../support/cluster.js";
@@ -70,12 +71,19 @@ describe("a chain", () => {
       const service = await startCredentialService(s3.env);
       for (const [name, value] of Object.entries(service.env)) vi.stubEnv(name, value);
       await using member = await Member.create(litecd, [`--backup-url=${s3.url("role")}`, "--backup-interval=100ms"]);
+      service.fault = (response) => response.writeHead(503).end();
       await member.start();
+      await expect.poll(() => backupState(member)).toMatchObject({ lastErrorCause: BackupCause.CREDENTIALS });
+      service.fault = undefined;
       await caughtUp(member);
       service.fault = (response) => response.writeHead(503).end();
       proxy.inject(s3Error(400, "ExpiredToken"), /^PUT /);
       await write(member);
-      const problem = { message: expect.stringMatching(/HTTP 503; expiry of/), resolved: false };
+      const problem = {
+        message: expect.stringMatching(/HTTP 503; expiry of/),
+        resolved: false,
+        cause: BackupCause.CREDENTIALS,
+      };
       expect((await caughtUp(member)).problems).toEqual([problem]);
       service.fault = undefined;
       await expect.poll(async () => (await backupState(member, true)).problems, { interval: 1000 }).toEqual([]);
@@ -127,14 +135,20 @@ describe("a chain", () => {
     await vi.waitFor(async () => expect(await metric("failures_total")).toBeGreaterThan(0), polling);
     await vi.waitFor(async () => expect(await metric("lag_seconds")).toBeGreaterThan(0), polling);
     expect(await backupState(member, true)).toMatchObject({ safeRevision: BigInt(before), failing: true });
-    const comingGap = { message: expect.stringContaining("expect a gap"), resolved: false };
+    const comingGap = {
+      message: expect.stringContaining("expect a gap"),
+      resolved: false,
+      cause: BackupCause.UNCLASSIFIED,
+    };
     await vi.waitFor(async () => expect((await backupState(member, true)).problems).toContainEqual(comingGap), polling);
     expect(member.log).not.toContain("backup recovered");
 
     folder.mount();
     const { problems } = await caughtUp(member);
     await vi.waitFor(() => expect(member.log).toMatch(/backup failed; retrying[^]*backup recovered/), polling);
-    expect(problems).toEqual([{ message: expect.stringContaining(`gap after revision ${before} `), resolved: true }]);
+    expect(problems).toMatchObject([
+      { message: expect.stringContaining(`gap after revision ${before} `), resolved: true },
+    ]);
     expect([await metric("gaps_total"), await metric("lag_seconds")]).toEqual([1, 0]);
     expect(await folder.survey()).toEqual({
       spans: [
@@ -207,7 +221,10 @@ describe("an encrypted backup", () => {
     await bare.end("SIGTERM");
     await bare.start([await newRecipient()]);
     await lead(keyed, cluster);
-    const problems = async () => (await backupState(keyed, true)).problems.map(({ message }) => message);
+    const problems = async () =>
+      (await backupState(keyed, true)).problems
+        .filter(({ cause }) => cause === BackupCause.RECIPIENTS)
+        .map(({ message }) => message);
     expect(await problems()).toEqual([expect.stringContaining("m2 has a different --backup-recipient")]);
 
     await bare.end("SIGTERM");
@@ -223,6 +240,7 @@ describe("an encrypted backup", () => {
       failing: true,
       safeRevision: BigInt(before),
       lastError: expect.stringContaining("the leader has no --backup-recipient"),
+      lastErrorCause: BackupCause.RECIPIENTS,
     });
 
     await lead(keyed, cluster);

@@ -34,7 +34,13 @@ async function setUp(backup: BackupFixture) {
     backup: { termAt: async () => base.term, read: async () => entries, retain: vi.fn(), usage: {} },
   };
   const member = {
-    ...{ store, replica, progress, logger, clock: systemClock, retainFrom: vi.fn(), observer: { uploaded: vi.fn() } },
+    store,
+    replica,
+    progress,
+    logger,
+    clock: systemClock,
+    retainFrom: vi.fn(),
+    observer: { uploaded: vi.fn() },
     config: { url: store.url, recipients },
     peers: { connectedSinceMs: (peer: bigint) => (connected.has(peer) ? 0 : undefined) },
   };

@@ -1,7 +1,7 @@
 /** Caches the temporary credentials of a role, and renews them on use once half of their lifetime has passed. */
-import { onAbort } from "../../../base/abort.js";
+import { unlessAborted } from "../../../base/abort.js";
 import { errorMessage } from "../../../base/error-values.js";
-import { AttemptError } from "../retry.js";
+import { AttemptError, CredentialsError } from "../retry.js";
 import type { StoreOptions } from "../types.js";
 import type { CredentialSource, Credentials } from "./keys.js";
 import type { Role } from "./roles.js";
@@ -15,7 +15,7 @@ const lifetimeMsMin = 1000;
 
 export class RoleCredentials implements CredentialSource {
   readonly name: string;
-  renewalFailure: AttemptError | undefined;
+  renewalFailure: CredentialsError | undefined;
   readonly #role: Role;
   readonly #ca: string | undefined;
   readonly #options: StoreOptions;
@@ -94,18 +94,11 @@ export class RoleCredentials implements CredentialSource {
       if (!(error instanceof AttemptError)) throw error;
       const message = `cannot get credentials for ${name}: ${error.message}`;
       // The code is dropped, because callers would take it for that of S3.
-      this.renewalFailure = new AttemptError(error.kind, message, "", error.retryAfterMs);
+      this.renewalFailure = new CredentialsError(error.kind, message, "", error.retryAfterMs);
       throw this.renewalFailure;
     } finally {
       clearTimeout(timer);
       this.#renewal = undefined;
     }
   }
-}
-
-function unlessAborted<T>(work: Promise<T>, signal: AbortSignal): Promise<T> {
-  return new Promise((resolve, reject) => {
-    const unsubscribe = onAbort(signal, () => reject(signal.reason));
-    void work.then(resolve, reject).finally(unsubscribe);
-  });
 }
