@@ -10,6 +10,7 @@
  * successor. Whenever the chain is in doubt, it is abandoned, and the next inspection decides how to continue.
  */
 import { BackupCause } from "../../../proto/gen/litecd/backup.js";
+import { WireError } from "../../../proto/status.js";
 import { snapshotFolder } from "../../backup/format/names.js";
 import { pause } from "../../base/cancellation.js";
 import { cleanUp } from "./clean-up.js";
@@ -51,7 +52,11 @@ export class Shipper {
   constructor(options: ShipperOptions) {
     const { clock, observer } = options;
     this.#options = options;
-    const lane = { clock, onFailure: (error: unknown) => observer.failed(error), onEnd: () => this.tick() };
+    const onFailure = (error: unknown): void => {
+      // Losing the leadership fails pending reads and proposals. The next leader takes over that work.
+      if (this.isLeader || !(error instanceof WireError)) observer.failed(error);
+    };
+    const lane = { clock, onFailure, onEnd: () => this.tick() };
     this.#segments = new Lane({ ...lane, backoffMsMax: 4000 });
     this.#inspections = new Lane({ ...lane, backoffMsMax: 4000 });
     this.#cleanUps = new Lane({ ...lane, backoffMsMax: 4000 });

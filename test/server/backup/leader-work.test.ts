@@ -2,6 +2,7 @@
 import { existsSync } from "node:fs";
 import { setTimeout as delay } from "node:timers/promises";
 import { expect, it, vi } from "vitest";
+import { status, WireError } from "../../../proto/status.js";
 import { readTimeline } from "../../../src/backup/format/catalog.js";
 import { systemClock } from "../../../src/runtime/clock.js";
 import { silentLogger } from "../../../src/runtime/logger.js";
@@ -140,6 +141,25 @@ it("starts no plaintext timeline beside an encrypted one", async () => {
   });
   await expect(new Inspector(options, chain).inspect(signal)).rejects.toThrow("the leader has no --backup-recipient");
   expect(chain.needsBase).toBe(false);
+});
+
+it.each([
+  ["leader", 1],
+  ["follower", 0],
+])("counts a failed read as a failure of the backup only while it leads: %s", async (roleAfterRead, failures) => {
+  using backup = await BackupFixture.create();
+  let role = "leader";
+  const { options } = setUp(backup, {
+    status: () => ({ role, term: 2 }),
+    linearizableRead: async () => {
+      role = roleAfterRead;
+      throw new WireError(status.Timeout);
+    },
+  });
+  const shipper = new Shipper(options);
+  shipper.tick();
+  await expect.poll(() => shipper.isFailing).toBe(true);
+  expect(options.observer.failed).toHaveBeenCalledTimes(failures);
 });
 
 /** A new leader whose first entry follows the stored snapshot. */
