@@ -30,14 +30,18 @@ function hasBackupUrl({ metrics }: Pick<MemberFacts, "metrics">): boolean {
   return metrics.kind === "known" && metrics.value.sum("litecd_backup_lag_seconds") !== undefined;
 }
 
+/** A listing can time out because the backup is large. If uploads are also this late, the store has probably stopped responding. */
+const uncheckedLagMs = 3000;
+
 function withBackup(
   evaluate: (faults: readonly BackupFault[], state: BackupState) => readonly Finding[],
 ): Check["run"] {
   return ({ backup }) => {
     if (backup === undefined) return noFindings;
     if (backup.kind === "unknown") return { findings: [], unseen: [{ why: backup.why }] };
-    const { state } = backup.value;
-    return found(...evaluate(findBackupFaults(state), state));
+    const { state, whyUnchecked } = backup.value;
+    const lagMsMax = whyUnchecked === undefined ? undefined : Number(state.intervalMs) + uncheckedLagMs;
+    return found(...evaluate(findBackupFaults(state, lagMsMax), state));
   };
 }
 
@@ -63,7 +67,7 @@ function stopped(faults: readonly BackupFault[]): readonly Finding[] {
 const adviceByCause: Readonly<Partial<Record<BackupCause, Pick<Finding, "meaning" | "help">>>> = {
   [BackupCause.RECIPIENTS]: {
     meaning: "A leader change can stop the backup, or change the key that a restore needs.",
-    help: "Give every member the same --backup-recipient, and restart them one at a time.",
+    help: "Give every member the same --backup-recipient, and restart them one at a time. Keep all private keys that 'litectl backup verify' needs.",
   },
   [BackupCause.CREDENTIALS]: {
     meaning: "The backup stops when the leader's current credentials expire, or when the leader restarts.",

@@ -96,6 +96,15 @@ describe("doctor", () => {
     });
   });
 
+  it("reports a short lag only if the listing times out too", async () => {
+    const late = backupState({ lagMs: 9000n });
+    expect(await examine(configured, late)).toMatchObject({ exitCode: 0, found: [] });
+    expect(await examine(configured, late, new Error("timed out"))).toMatchObject({
+      exitCode: 1,
+      found: ["backup-behind"],
+    });
+  });
+
   it("mentions a denied call only if a member has a backup URL", async () => {
     const denied = new Error("permission denied");
     expect(await examine(plain, denied)).toEqual({ exitCode: 0, found: [], skipped: [] });
