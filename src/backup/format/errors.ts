@@ -34,6 +34,16 @@ export class DamagedObject extends Error {
   }
 }
 
+/** An intact segment that none of the identities can decrypt. A restore treats it as damaged, since other objects may have its entries. */
+export class UndecryptableSegment extends DamagedObject {
+  constructor(object: string) {
+    super(
+      object,
+      "cannot be decrypted with the given identities; if the cluster's key was replaced, pass both keys as --identity",
+    );
+  }
+}
+
 /** The request cannot be met from this backup. */
 export class BackupRefused extends Error {
   override readonly name = "BackupRefused";

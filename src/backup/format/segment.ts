@@ -1,5 +1,5 @@
 /** Writes and reads segments: objects that hold a range of committed Raft entries. */
-import { BackupRefused, DamagedObject } from "./errors.js";
+import { BackupRefused, DamagedObject, UndecryptableSegment } from "./errors.js";
 import { formatVersion, nameChecksum, type Segment, type SegmentInfo, segmentName } from "./names.js";
 import {
   collect,
@@ -93,7 +93,7 @@ export async function fetchSegment(segment: Segment, options: Omit<ReadOptions, 
   return bytes;
 }
 
-/** Decodes the result of {@link fetchSegment}. Rejects with DamagedObject, or with BackupRefused if no identity fits. */
+/** Decodes the result of {@link fetchSegment}. Rejects with DamagedObject, or with BackupRefused if it needs an identity and has none. */
 export async function openSegment(
   segment: Segment,
   stored: Uint8Array,
@@ -101,7 +101,7 @@ export async function openSegment(
 ): Promise<SegmentContent> {
   const payload = await collect(unseal(fromChunks([stored]), segment, identities)).catch((error: unknown) => {
     if (!(error instanceof BackupRefused) || identities.length === 0) throw error;
-    throw new BackupRefused(`${error.message}; if the cluster's key was replaced, pass both keys as --identity`);
+    throw new UndecryptableSegment(segment.name);
   });
   const headerEnd = payload.indexOf("\n");
   const header = parseHeader(payload.toString("utf8", 0, Math.max(headerEnd, 0)));

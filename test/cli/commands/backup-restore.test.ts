@@ -174,7 +174,25 @@ No problem found.
     });
     expect([(await verify(after, before)).exitCode, (await verify(after, "--skip-older")).exitCode]).toEqual([0, 0]);
     const restore = await litectl(["backup", "restore", own.url, before, "--rev=10", `--output=${own.path("x")}`]);
-    expect(restore.stderr).toContain("if the cluster's key was replaced, pass both keys");
+    expect(restore.stderr).toContain(`it was encrypted for ${await identityToRecipient(key)}`);
+  });
+
+  it("names the last point before a segment with another key, and bypasses that segment if it can", async () => {
+    using own = await BackupFixture.create({ isEncrypted: true });
+    await writeChain(own.writer);
+    const { recipients } = own.writer.options;
+    const short = await own.writer.mark(8000).put("one").ship();
+    Object.assign(own.writer.options, { recipients: [await identityToRecipient(await generateIdentity())] });
+    await own.writer.put("two").ship({ first: short.first });
+    const verify = () => litectl(["backup", "verify", own.url, `--identity=${own.path("key.txt")}`]);
+    const stdout = expect.stringMatching(/pass both keys.*last point that can be restored is revision 10 /);
+    expect(await verify()).toMatchObject({ exitCode: 1, stdout });
+    Object.assign(own.writer.options, { recipients });
+    await own.writer.put("three").ship({ first: short.last + 1 });
+    expect(await verify()).toMatchObject({
+      exitCode: 0,
+      stdout: expect.stringContaining("Trial restore: revision 12 "),
+    });
   });
 
   it("takes the timeline with the newest write", async () => {

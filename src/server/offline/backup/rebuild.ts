@@ -7,7 +7,13 @@ import {
   withDamage,
 } from "../../../backup/format/catalog.js";
 import { lastIndex, lostSnapshots } from "../../../backup/format/chains.js";
-import { BackupRefused, DamagedObject, describePoint, type RestorePoint } from "../../../backup/format/errors.js";
+import {
+  BackupRefused,
+  DamagedObject,
+  describePoint,
+  type RestorePoint,
+  UndecryptableSegment,
+} from "../../../backup/format/errors.js";
 import { describeTarget, type Plan, planRestore, startingSnapshot } from "../../../backup/format/plan.js";
 import { Replay } from "./replay.js";
 import { SegmentReader } from "./segment-reader.js";
@@ -35,7 +41,7 @@ export async function rebuildState(dir: string, request: BackupRequest, listed?:
     } catch (error) {
       if (error instanceof DamagedObject) {
         found.set(error.object, error.message);
-        request.onDamage?.(error);
+        if (!(error instanceof UndecryptableSegment)) request.onDamage?.(error);
       } else if (plan !== undefined || !isFirst) throw error;
     }
     // An older snapshot needs older segments. A new listing also lacks the objects that retention has deleted meanwhile.
