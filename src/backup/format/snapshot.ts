@@ -92,12 +92,6 @@ export async function readManifest(snapshot: Snapshot, options: Omit<ReadOptions
   return manifest;
 }
 
-/** Whether the snapshot was encrypted for exactly these recipients. */
-export function hasRecipients(manifest: Manifest, recipients: readonly string[]): boolean {
-  const { recipients: used } = manifest;
-  return used.every((key) => recipients.includes(key)) && recipients.every((key) => used.includes(key));
-}
-
 export interface SnapshotRead extends Omit<ReadOptions, "identities"> {
   readonly manifest: Manifest;
   /** Called with the size of each downloaded chunk. */

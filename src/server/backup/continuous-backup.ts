@@ -47,6 +47,8 @@ export class BackupMisconfigured extends Error {
 
 const tickMs = 100;
 const followMs = { behind: 500, idle: 30_000 } as const;
+/** A member cannot upload at shutdown until it knows where the backup ends. After a start or an election, it therefore asks sooner. */
+const discovery = { tickMs: 20, msMax: 5000 } as const;
 const measureDiskMs = 1000;
 /** The unshipped log may take this share of the space that the member could otherwise use. */
 const diskShare = 1 / 4;
@@ -100,6 +102,8 @@ export class ContinuousBackup {
   #retainedFrom = 0;
   /** The term of the last shipper. A second one in that term would take the first one's objects for those of another cluster. */
   #shipperTerm = 0;
+  /** The current term, and when this member first saw it. */
+  #seen = { term: -1, atMs: 0 };
   #isStopped = false;
   #logBytesMax: number;
   #measuredMs = Number.NEGATIVE_INFINITY;
@@ -154,9 +158,11 @@ export class ContinuousBackup {
 
   #tick(): void {
     const { replica, progress, clock } = this.#parts;
-    this.#cancelTick = clock.after(tickMs, () => this.#tick());
-    const { role, leader, appliedIndex } = replica.status();
+    const { role, leader, term, appliedIndex } = replica.status();
     const nowMs = clock.monotonicMs();
+    if (term !== this.#seen.term) this.#seen = { term, atMs: nowMs };
+    const isDiscovering = progress.safe === undefined && nowMs - this.#seen.atMs < discovery.msMax;
+    this.#cancelTick = clock.after(isDiscovering ? discovery.tickMs : tickMs, () => this.#tick());
     const isBehind = appliedIndex > (progress.safe?.index ?? 0);
     progress.sample(appliedIndex);
     if (isBehind && nowMs - this.#measuredMs >= measureDiskMs) void this.#measureDisk();
@@ -166,8 +172,9 @@ export class ContinuousBackup {
       this.#shipper ??= this.#newShipper();
       this.#shipper.tick();
       if (this.#shipper.hasRecovered) progress.recovered();
-    } else if (leader !== undefined && nowMs - this.#followedMs >= (isBehind ? followMs.behind : followMs.idle)) {
-      void this.#follow(leader, false);
+    } else if (leader !== undefined) {
+      const pauseMs = isDiscovering ? 0 : followMs[isBehind ? "behind" : "idle"];
+      if (nowMs - this.#followedMs >= pauseMs) void this.#follow(leader, false);
     }
   }
 

@@ -4,9 +4,10 @@ import { type Chain, explainEnd, findConflict, followChain, lastIndex } from "..
 import { DamagedObject, describePoint, type RestorePoint } from "../../backup/format/errors.js";
 import { newTimelineId } from "../../backup/format/names.js";
 import { readManifest } from "../../backup/format/snapshot.js";
+import { litecdVersion } from "../../base/versions.js";
 import { timelineCommand } from "../state/backup-metadata.js";
 import type { OpenChain } from "./open-chain.js";
-import { WrongRecipients } from "./progress.js";
+import { describeRecipients, hasRecordedRecipients, WrongRecipients, withRecipients } from "./recipients.js";
 import type { ShipperOptions } from "./types.js";
 
 export class Inspector {
@@ -64,8 +65,10 @@ export class Inspector {
       logger.info("started a backup timeline", { url: store.url, timeline: timeline.id });
     }
     const encrypts = config.recipients.length > 0;
-    if (encrypts && timeline.encryptedUrl !== store.url)
-      await replica.proposeAsLeader(timelineCommand({ ...timeline, encryptedUrl: store.url }), { signal });
+    if (encrypts && !hasRecordedRecipients(timeline, this.#options)) {
+      await replica.proposeAsLeader(timelineCommand(withRecipients(timeline, this.#options, chain.term)), { signal });
+      logger.info("encrypting the backup for new recipients", { recipients: describeRecipients(config.recipients) });
+    }
     chain.timeline = timeline.id;
     const safe = chain.knownSafe();
     if (safe === undefined) return chain.setSafe(undefined);
@@ -133,7 +136,7 @@ export class Inspector {
 
   /** Schedules the next snapshot. It is due at once if the newest one was lost, or was written with other settings. */
   async #reviewSnapshots({ snapshots, damaged }: Timeline, found: Chain, signal: AbortSignal): Promise<void> {
-    const { store, progress } = this.#options;
+    const { store, progress, replica } = this.#options;
     const chain = this.#chain;
     const { schedule } = chain;
     const { newest } = schedule;
@@ -156,7 +159,9 @@ export class Inspector {
       damaged.find(({ object }) => "index" in object && object.index > snapshot.index)?.message ??
       (newest !== undefined && newest.index > snapshot.index ? `${newest.name} is missing` : undefined) ??
       (manifest instanceof DamagedObject ? manifest.message : undefined);
-    if (!(manifest instanceof DamagedObject)) schedule.compareSettings(manifest);
+    // The latest state must not depend on an older release's entries or on other keys, even if only one segment has used them.
+    const isOtherRelease = !(manifest instanceof DamagedObject) && manifest.litecdVersion !== litecdVersion;
+    schedule.isDue = isOtherRelease || snapshot.term < (replica.state.backupTimeline()?.recipients?.sinceTerm ?? 0);
     if (loss === undefined) return;
     chain.report(loss);
     schedule.isDue = true;

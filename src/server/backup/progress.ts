@@ -6,17 +6,13 @@ import { StoreError } from "../../backup/store/types.js";
 import { errorMessage } from "../../base/error-values.js";
 import type { Clock } from "../../runtime/clock.js";
 import type { Logger } from "../../runtime/logger.js";
+import { WrongRecipients } from "./recipients.js";
 
 /** The newest point that can be restored, and where it is stored. */
 export interface SafePoint extends RestorePoint {
   readonly url: string;
   readonly timeline: string;
   readonly isEncrypted: boolean;
-}
-
-/** This member must not write to the backup with its --backup-recipient. */
-export class WrongRecipients extends Error {
-  override readonly name = "WrongRecipients";
 }
 
 /** The message and cause of a problem. */

@@ -4,13 +4,11 @@
  * uploads them itself if no leader is left.
  */
 import { readTimeline } from "../../backup/format/catalog.js";
-import type { Snapshot } from "../../backup/format/names.js";
-import { hasRecipients, readManifest } from "../../backup/format/snapshot.js";
 import { pause } from "../../base/cancellation.js";
 import { quorumReachable } from "../replica/quorum-reachable.js";
 import type { Peers } from "../replica/types.js";
 import { OpenChain } from "./open-chain.js";
-import { WrongRecipients } from "./progress.js";
+import { hasRecordedRecipients, WrongRecipients } from "./recipients.js";
 import { uploadSegment } from "./segment-upload.js";
 import type { ShipperOptions } from "./types.js";
 
@@ -50,7 +48,7 @@ export async function awaitBackup(member: Member, ship: () => boolean, signal: A
   logger.warn(
     "stopping with changes that may not be in the backup; keep the data directory until the backup has them",
     {
-      "safe-revision": progress.safe?.revision ?? 0,
+      ...(progress.safe && { "safe-revision": progress.safe.revision }),
       "lag-ms": progress.lagMs(),
       ...(progress.lastError && { "last-error": progress.lastError.message }),
     },
@@ -62,15 +60,19 @@ export async function awaitBackup(member: Member, ship: () => boolean, signal: A
  * the store with its log, so a rolled-back data directory never continues the chain here.
  */
 async function completeChain(member: Member, index: number, signal: AbortSignal): Promise<boolean> {
-  const { store, replica, progress } = member;
+  const { store, replica, progress, config } = member;
   const { safe } = progress;
-  if (safe?.url !== store.url || safe.timeline !== replica.state.backupTimeline()?.id) return false;
+  const timeline = replica.state.backupTimeline();
+  if (safe?.url !== store.url || safe.timeline !== timeline?.id) return false;
   // The leader may have exited without reporting its last upload.
   const { snapshots, segments } = await readTimeline(store, safe.timeline, { fromIndex: () => safe.index, signal });
+  if (snapshots.length === 0) throw new Error("the store no longer has a complete snapshot");
   const reach = segments.reduce((end, { first, last }) => (first <= end + 1 ? Math.max(end, last) : end), safe.index);
   if (reach >= index) return true;
   if (hasWorkingLeader(member)) return false;
-  await assertSameKeys(member, snapshots.at(-1), signal);
+  // A member with other flags must neither disclose the entries nor make a restore depend on another key.
+  if (!hasRecordedRecipients(timeline, member) || (safe.isEncrypted && config.recipients.length === 0))
+    throw new WrongRecipients("there is no leader, and this member's --backup-recipient differs from the backup's");
   const term = await replica.backup.termAt(safe.index);
   if (term === undefined) return false;
   const chain = new OpenChain(member, () => {});
@@ -85,13 +87,4 @@ function hasWorkingLeader(member: Member): boolean {
   const { leader, memberId } = member.replica.status();
   if (leader === undefined) return false;
   return leader === memberId ? quorumReachable(member) : member.peers.connectedSinceMs(leader) !== undefined;
-}
-
-/** A member with other flags must neither disclose the entries nor make a restore depend on another key. */
-async function assertSameKeys(member: Member, snapshot: Snapshot | undefined, signal: AbortSignal): Promise<void> {
-  const { store, replica, config } = member;
-  if (snapshot === undefined) throw new Error("the store no longer has a complete snapshot");
-  const isDowngrade = config.recipients.length === 0 && replica.state.backupTimeline()?.encryptedUrl === store.url;
-  if (isDowngrade || !hasRecipients(await readManifest(snapshot, { store, signal }), config.recipients))
-    throw new WrongRecipients("there is no leader, and this member's --backup-recipient differs from the backup's");
 }

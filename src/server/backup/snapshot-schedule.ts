@@ -1,7 +1,5 @@
 /** Decides when a chain gets another snapshot. Snapshots bound the time of a restore, and let retention delete old segments. */
 import type { Snapshot } from "../../backup/format/names.js";
-import { hasRecipients, type Manifest } from "../../backup/format/snapshot.js";
-import { litecdVersion } from "../../base/versions.js";
 import type { Clock } from "../../runtime/clock.js";
 import type { BackupConfig } from "../config/config.js";
 
@@ -32,11 +30,6 @@ export class SnapshotSchedule {
     this.isDue = false;
     this.#dueAtMs = this.#clock.monotonicMs() + this.#config.snapshotIntervalMs - ageMs;
     this.#segmentBytes = segmentBytes;
-  }
-
-  /** After an upgrade or a change of keys, the latest state must not depend on older entries or keys. */
-  compareSettings(manifest: Manifest): void {
-    this.isDue ||= manifest.litecdVersion !== litecdVersion || !hasRecipients(manifest, this.#config.recipients);
   }
 
   /** A snapshot becomes due only when a segment is stored, so that an idle cluster uploads nothing. */

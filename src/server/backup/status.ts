@@ -4,6 +4,7 @@ import { status, WireError } from "../../../proto/status.js";
 import { orAborted } from "../../base/cancellation.js";
 import { failureToError } from "../replica/leader-calls.js";
 import type { Peers, WaitOptions } from "../replica/types.js";
+import { describeRecipients } from "./recipients.js";
 import type { BackupReplica } from "./types.js";
 
 interface StatusMember {
@@ -64,7 +65,8 @@ function describeDifference({ url, recipients }: MemberSettings, leader: BackupS
   if (!leader.encrypted) return "a --backup-recipient, but the leader has none, so the backup is not encrypted";
   // A leader without a recipient reports that itself.
   if (leader.recipients.length === 0) return undefined;
-  return "a different --backup-recipient from the leader's, so the key that a restore needs changes with the leader";
+  const keys = `(${describeRecipients(recipients)}) from the leader's (${describeRecipients(leader.recipients)})`;
+  return `a different --backup-recipient ${keys}, so the key that a restore needs changes with the leader`;
 }
 
 async function stateOf({ replica, peers }: StatusMember, id: bigint, check: boolean): Promise<BackupState> {

@@ -12,8 +12,9 @@ import { unpackSpan } from "./timestamp-milliseconds.js";
 const timelineKey = "backup_timeline";
 
 export function timelineCommand(timeline: BackupTimeline): { $case: "memberPublish"; value: MemberPublish } {
-  const { id, origin, encryptedUrl } = timeline;
-  const clientUrls = encryptedUrl === undefined ? [origin] : [origin, encryptedUrl];
+  const { id, origin, encryptedUrl, recipients } = timeline;
+  const keys = recipients === undefined ? [] : [recipients.digest, String(recipients.sinceTerm)];
+  const clientUrls = encryptedUrl === undefined ? [origin] : [origin, encryptedUrl, ...keys];
   return { $case: "memberPublish", value: { id: 0n, name: id, clientUrls } };
 }
 
@@ -22,8 +23,9 @@ export function isTimelineCommand({ id }: MemberPublish): boolean {
 }
 
 export function setTimeline(meta: MetaTable, { name: id, clientUrls }: MemberPublish): void {
-  const [origin = "", encryptedUrl] = clientUrls;
-  meta.putText(timelineKey, JSON.stringify({ id, origin, encryptedUrl } satisfies BackupTimeline));
+  const [origin = "", encryptedUrl, digest, sinceTerm] = clientUrls;
+  const recipients = digest === undefined ? undefined : { digest, sinceTerm: Number(sinceTerm) };
+  meta.putText(timelineKey, JSON.stringify({ id, origin, encryptedUrl, recipients } satisfies BackupTimeline));
 }
 
 export function removeTimeline(meta: MetaTable): void {

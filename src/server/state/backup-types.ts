@@ -18,4 +18,6 @@ export interface BackupTimeline {
   readonly origin: string;
   /** The store in which a leader last encrypted. It is set before the first upload, so every later leader knows of uploads in flight. */
   readonly encryptedUrl?: string | undefined;
+  /** Identifies that leader's recipients, and the term since which all leaders have used them. */
+  readonly recipients?: { readonly digest: string; readonly sinceTerm: number } | undefined;
 }

@@ -210,6 +210,26 @@ describe("a chain", () => {
 });
 
 describe("an encrypted backup", () => {
+  it("gets a new snapshot after a leader with another key stored only segments, but not after a restart", async () => {
+    using folder = new BackupFolder();
+    await using member = await Member.create(residentLitecd, folder.flags);
+    const [usual, other] = [await newRecipient(), await newRecipient()];
+    const runWith = async (recipient: string, snapshots: number) => {
+      await member.start([recipient]);
+      await write(member).then(() => backupState(member, true));
+      await caughtUp(member);
+      await expect.poll(async () => (await folder.onlyTimeline()).snapshots).toHaveLength(snapshots);
+      await member.end("SIGTERM");
+    };
+    await runWith(usual, 1);
+    await runWith(other, 2);
+    // As if that leader had stopped before its snapshot.
+    for (const name of folder.names()) if (name.includes("_periodic_")) folder.remove(name);
+    expect((await folder.onlyTimeline()).snapshots).toHaveLength(1);
+    await runWith(usual, 2);
+    await runWith(usual, 2);
+  });
+
   it("stops while a member without a recipient leads, and then catches up", async () => {
     using folder = new BackupFolder();
     const flags = [...quickTicks, ...folder.flags];
@@ -225,7 +245,9 @@ describe("an encrypted backup", () => {
       (await backupState(keyed, true)).problems
         .filter(({ cause }) => cause === BackupCause.RECIPIENTS)
         .map(({ message }) => message);
-    expect(await problems()).toEqual([expect.stringContaining("m2 has a different --backup-recipient")]);
+    expect(await problems()).toEqual([
+      expect.stringMatching(/m2 has a different --backup-recipient \(age1.*the leader's \(age1/),
+    ]);
 
     await bare.end("SIGTERM");
     await bare.start();

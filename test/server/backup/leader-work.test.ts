@@ -156,10 +156,11 @@ it.each([
       throw new WireError(status.Timeout);
     },
   });
+  const failed = vi.spyOn(options.observer, "failed");
   const shipper = new Shipper(options);
   shipper.tick();
   await expect.poll(() => shipper.isFailing).toBe(true);
-  expect(options.observer.failed).toHaveBeenCalledTimes(failures);
+  expect(failed).toHaveBeenCalledTimes(failures);
 });
 
 /** A new leader whose first entry follows the stored snapshot. */

@@ -1,9 +1,12 @@
 /** The last backup work of a stopping member, in situations that are hard to reach with real members. The replica is a stub. */
+import { setImmediate as nextTick } from "node:timers/promises";
 import { generateIdentity, identityToRecipient } from "age-encryption";
 import { expect, it, vi } from "vitest";
+import { BackupState } from "../../../proto/gen/litecd/backup.js";
 import { systemClock } from "../../../src/runtime/clock.js";
 import { prepareBackup } from "../../../src/server/backup/continuous-backup.js";
 import { Progress } from "../../../src/server/backup/progress.js";
+import { withRecipients } from "../../../src/server/backup/recipients.js";
 import { awaitBackup } from "../../../src/server/backup/shutdown.js";
 import { createMetrics } from "../../../src/serving/metrics/definitions.js";
 import { BackupFixture } from "../offline/backup/backup-fixture.js";
@@ -22,6 +25,8 @@ async function setUp(backup: BackupFixture) {
   const logger = { warn: vi.fn(), info: vi.fn() };
   const progress = new Progress(systemClock, logger as never);
   progress.safe = { ...base, url: store.url, timeline: id };
+  const settings = { store, config: { url: store.url, recipients } };
+  if (base.isEncrypted) Object.assign(timeline, withRecipients(timeline, settings, 1));
   const replica = {
     status: () => status,
     linearizableRead: vi.fn(),
@@ -34,14 +39,13 @@ async function setUp(backup: BackupFixture) {
     backup: { termAt: async () => base.term, read: async () => entries, retain: vi.fn(), usage: {} },
   };
   const member = {
-    store,
+    ...settings,
     replica,
     progress,
     logger,
     clock: systemClock,
     retainFrom: vi.fn(),
     observer: { uploaded: vi.fn() },
-    config: { url: store.url, recipients },
     peers: { connectedSinceMs: (peer: bigint) => (connected.has(peer) ? 0 : undefined) },
   };
   const remove = (...positions: number[]) =>
@@ -99,7 +103,7 @@ it.each([
   await remove(0, 1);
   connected.clear();
   member.config.recipients = hasKey ? [await identityToRecipient(await generateIdentity())] : [];
-  if (isAnnounced) Object.assign(timeline, { encryptedUrl: member.store.url });
+  Object.assign(timeline, { encryptedUrl: isAnnounced ? member.store.url : "s3://elsewhere" });
   const warning = { "last-error": expect.stringContaining("--backup-recipient differs") };
   expect(await stop()).toMatchObject({ uploads: 0, warning });
 });
@@ -117,4 +121,37 @@ it("stores its entries if it becomes the leader while it stops", async () => {
   await stopped;
   expect(member.logger.warn).not.toHaveBeenCalled();
   expect(await backup.verify()).toMatchObject({ findings: [], point: { index: status.appliedIndex } });
+});
+
+it("asks the leader at every tick until it knows where the backup ends, but only for 5 s of a term", async () => {
+  using backup = await BackupFixture.create();
+  const { member, status } = await setUp(backup);
+  let [nowMs, advance] = [0, vi.fn<() => void>()];
+  const after = (ms: number, tick: () => void) => {
+    advance = vi.fn(() => {
+      nowMs += ms;
+      tick();
+    });
+  };
+  const value = BackupState.create();
+  const ask = vi.fn(async () => ({ kind: { $case: "backup", value } }));
+  const options = {
+    ...member,
+    clock: { monotonicMs: () => nowMs, after },
+    logDir: backup.tempDir,
+    metrics: createMetrics(),
+  };
+  (await prepareBackup(options as never))({ replica: member.replica, peers: { ask } } as never).start();
+  const requestsUntil = async (endMs: number) => {
+    ask.mockClear();
+    for (let atMs = nowMs; atMs < endMs; atMs = nowMs) await nextTick().then(() => advance());
+    return ask.mock.calls.length;
+  };
+  expect(await requestsUntil(200)).toBe(10);
+  await requestsUntil(5000);
+  expect(await requestsUntil(6000)).toBe(2);
+  status.term++;
+  expect(await requestsUntil(6200)).toBe(6);
+  value.safeIndex = 1n;
+  expect(await requestsUntil(6500)).toBe(0);
 });
