@@ -338,6 +338,7 @@ function toRunningServer({
   let closing: Promise<void> | undefined;
   const close = async (): Promise<void> => {
     version.stop();
+    backup?.prepareToStop();
     await space.stop();
     await member.handOver();
     await ports.close();

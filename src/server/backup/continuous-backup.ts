@@ -17,6 +17,7 @@ import type { BackupConfig } from "../config/config.js";
 import { diskSpace, freeBytesMin } from "../replica/ballast.js";
 import type { Peers } from "../replica/types.js";
 import { Progress } from "./progress.js";
+import { hasRecordedRecipients, WrongRecipients } from "./recipients.js";
 import { Shipper } from "./shipper.js";
 import { awaitBackup } from "./shutdown.js";
 import { askMember, checkMsMax } from "./status.js";
@@ -104,6 +105,7 @@ export class ContinuousBackup {
   #shipperTerm = 0;
   /** The current term, and when this member first saw it. */
   #seen = { term: -1, atMs: 0 };
+  #isStopping = false;
   #isStopped = false;
   #logBytesMax: number;
   #measuredMs = Number.NEGATIVE_INFINITY;
@@ -127,6 +129,11 @@ export class ContinuousBackup {
     this.#tick();
   }
 
+  /** Call when the member begins to shut down. The backup continues until {@link ContinuousBackup.stop}. */
+  prepareToStop(): void {
+    this.#isStopping = true;
+  }
+
   async stop(): Promise<void> {
     const limit = deadline(this.#parts.clock, this.#finishMs);
     if (this.#cancelTick !== undefined) {
@@ -142,18 +149,27 @@ export class ContinuousBackup {
   /** Replaces the tick during a shutdown. Returns false once this member, as the leader, has made its last attempt. */
   #shipLast(signal: AbortSignal): boolean {
     const { replica, clock } = this.#parts;
-    const { role, leader, term } = replica.status();
+    const { role, leader } = replica.status();
     if (this.#finishing !== undefined) return true;
-    if (role === "leader" && term > this.#shipperTerm) this.#shipper ??= this.#newShipper();
+    if (role === "leader") this.#startShipper();
     if (this.#shipper !== undefined) void this.#finishShipper(signal);
     else if (role === "leader") return false;
     else if (leader !== undefined && clock.monotonicMs() - this.#followedMs >= tickMs) void this.#follow(leader, true);
     return true;
   }
 
-  #newShipper(): Shipper {
-    this.#shipperTerm = this.#parts.replica.status().term;
-    return new Shipper(this.#parts);
+  #startShipper(): void {
+    const { replica, progress } = this.#parts;
+    const { term } = replica.status();
+    if (this.#shipper !== undefined || term <= this.#shipperTerm) return;
+    this.#shipperTerm = term;
+    const timeline = replica.state.backupTimeline();
+    // A stopping member has no time for the snapshot that must follow a change of keys.
+    if (this.#isStopping && timeline !== undefined && !hasRecordedRecipients(timeline, this.#parts))
+      progress.failed(
+        new WrongRecipients("this member is stopping, and its --backup-recipient differs from the backup's"),
+      );
+    else this.#shipper = new Shipper(this.#parts);
   }
 
   #tick(): void {
@@ -169,9 +185,9 @@ export class ContinuousBackup {
     if (this.#shipper?.isLeader === false) void this.#finishShipper();
     if (this.#finishing !== undefined) return;
     if (role === "leader") {
-      this.#shipper ??= this.#newShipper();
-      this.#shipper.tick();
-      if (this.#shipper.hasRecovered) progress.recovered();
+      this.#startShipper();
+      this.#shipper?.tick();
+      if (this.#shipper?.hasRecovered === true) progress.recovered();
     } else if (leader !== undefined) {
       const pauseMs = isDiscovering ? 0 : followMs[isBehind ? "behind" : "idle"];
       if (nowMs - this.#followedMs >= pauseMs) void this.#follow(leader, false);

@@ -108,19 +108,35 @@ it.each([
   expect(await stop()).toMatchObject({ uploads: 0, warning });
 });
 
-it("stores its entries if it becomes the leader while it stops", async () => {
-  using backup = await BackupFixture.create();
+async function leadWhileStopping(backup: BackupFixture, recipients: readonly string[]) {
   const { member, status, remove } = await setUp(backup);
+  member.config.recipients = recipients;
   await remove(0, 1);
   Object.assign(status, { leader: undefined });
   const options = { ...member, logDir: backup.tempDir, electionMs: 60_000, metrics: createMetrics() };
   const continuous = (await prepareBackup(options as never))({ replica: member.replica, peers: member.peers } as never);
   continuous.start();
+  continuous.prepareToStop();
   const stopped = continuous.stop();
   Object.assign(status, { role: "leader", leader: 1n });
   await stopped;
-  expect(member.logger.warn).not.toHaveBeenCalled();
-  expect(await backup.verify()).toMatchObject({ findings: [], point: { index: status.appliedIndex } });
+  return { warnings: JSON.stringify(member.logger.warn.mock.calls), ...(await backup.verify()) };
+}
+
+it("stores its entries if it becomes the leader while it stops", async () => {
+  using backup = await BackupFixture.create({ isEncrypted: true });
+  const result = await leadWhileStopping(backup, backup.writer.options.recipients);
+  expect(result).toMatchObject({ warnings: "[]", findings: [], point: { entries: 2 } });
+});
+
+it("does not change the key if it becomes the leader while it stops", async () => {
+  using backup = await BackupFixture.create({ isEncrypted: true });
+  const result = await leadWhileStopping(backup, [await identityToRecipient(await generateIdentity())]);
+  expect(result).toMatchObject({
+    warnings: expect.stringContaining("--backup-recipient differs"),
+    findings: [],
+    point: { entries: 0 },
+  });
 });
 
 it("asks the leader at every tick until it knows where the backup ends, but only for 5 s of a term", async () => {
