@@ -6,6 +6,7 @@ import { ByteReader } from "../byte-reader.js";
 import { DecryptionError, decrypt, encrypt } from "../encryption.js";
 import { type ObjectStore, StoreError } from "../store/types.js";
 import { BackupRefused, DamagedObject } from "./errors.js";
+import type { Segment } from "./names.js";
 
 export type Chunks = AsyncIterable<Uint8Array>;
 
@@ -30,7 +31,7 @@ const chunkSize = 256 * 1024;
  * The input of one round trip when an object is read. Only the main thread can start the next trip, and a restore keeps that thread busy.
  * With small blocks, decompression would stall instead of running on another core.
  */
-const readBlock = { bytesMin: 4096, bytesMax: 1024 * 1024 } as const;
+const readBlock = { bytesMin: 64 * 1024, bytesMax: 1024 * 1024 } as const;
 
 /**
  * The fastest levels, because the member that compresses also serves clients. Brotli takes a third of gzip's time for a similar size, but
@@ -50,11 +51,7 @@ export function seal(content: Chunks, extension: "gz" | "br", recipients: readon
 /** The inverse of {@link seal}. Throws DamagedObject, BackupRefused if no identity fits, or the error of `stored`. */
 export async function* unseal(
   stored: Chunks,
-  {
-    name,
-    isEncrypted,
-    sizeBytes,
-  }: { readonly name: string; readonly isEncrypted: boolean; readonly sizeBytes: number },
+  { name, isEncrypted, sizeBytes }: Pick<Segment, "name" | "isEncrypted" | "sizeBytes">,
   identities: readonly string[],
 ): Chunks {
   if (isEncrypted && identities.length === 0)
