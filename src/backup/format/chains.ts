@@ -144,7 +144,8 @@ export function surveyTimeline(timeline: Timeline): Survey {
   for (const { name, index } of timeline.unfinished) {
     const isCovered = spans.some(({ from, to }) => from.index <= index && index <= to.index);
     const hasSuccessor = timeline.segments.some((segment) => continuesAt(segment, index + 1));
-    const message = `the manifest of ${name} is missing, or its upload did not finish`;
+    const effect = isCovered ? "; no restore point needs it" : "";
+    const message = `the manifest of ${name} is missing, or its upload did not finish${effect}`;
     findings.push({ severity: !isCovered && hasSuccessor ? "error" : "warning", message });
   }
   findings.push(...explainStart(timeline));

@@ -47,15 +47,21 @@ export class UndecryptableSegment extends DamagedObject {
 /** The request cannot be met from this backup. */
 export class BackupRefused extends Error {
   override readonly name = "BackupRefused";
-  /** The last point before the requested one that can be restored. The message names it too. */
+  /** The message without the last point. */
+  readonly reason: string;
+  /**
+   * The last point before the requested one that can be restored. The message recommends its revision, because its time is refused if a
+   * lost object may have more writes with that time.
+   */
   readonly lastPoint: RestorePoint | undefined;
 
   constructor(reason: string, lastPoint?: RestorePoint) {
     super(
       lastPoint === undefined
         ? reason
-        : `${reason}; the last point that can be restored is ${describePoint(lastPoint)}`,
+        : `${reason}; the last point that can be restored is ${describePoint(lastPoint)} (--rev ${lastPoint.revision})`,
     );
+    this.reason = reason;
     this.lastPoint = lastPoint;
   }
 }

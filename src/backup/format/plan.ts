@@ -20,6 +20,8 @@ export interface Plan {
   readonly segments: readonly Segment[];
   /** The earliest time mark in the rest of the chain, or Infinity. */
   readonly laterFromMs: number;
+  /** Why the chain does not continue, if the timeline has later changes. */
+  readonly obstacle?: string | undefined;
 }
 
 /** Clocks of successive leaders may differ by this much. A larger step back makes a time ambiguous. */
@@ -49,7 +51,7 @@ export function planRestore(whole: Timeline, target: Target): Plan {
   if (chain !== undefined && segments !== undefined) {
     const later = chain.segments.slice(segments.length);
     const laterFromMs = later.reduce((earliest, { fromMs }) => Math.min(earliest, fromMs || earliest), Infinity);
-    return { snapshot: chain.snapshot, segments, laterFromMs };
+    return { snapshot: chain.snapshot, segments, laterFromMs, obstacle };
   }
   const exact = timeline.snapshots.findLast(
     ({ revision }) => target.kind === "revision" && revision === target.revision,

@@ -6,7 +6,7 @@ import {
   type Timeline,
   withDamage,
 } from "../../../backup/format/catalog.js";
-import { lastIndex, lostSnapshots } from "../../../backup/format/chains.js";
+import { followChain, lastIndex, lostSnapshots } from "../../../backup/format/chains.js";
 import {
   BackupRefused,
   DamagedObject,
@@ -14,6 +14,7 @@ import {
   type RestorePoint,
   UndecryptableSegment,
 } from "../../../backup/format/errors.js";
+import type { Snapshot } from "../../../backup/format/names.js";
 import { describeTarget, type Plan, planRestore, startingSnapshot } from "../../../backup/format/plan.js";
 import { Replay } from "./replay.js";
 import { SegmentReader } from "./segment-reader.js";
@@ -36,7 +37,7 @@ export async function rebuildState(dir: string, request: BackupRequest, listed?:
     const timeline = withDamage(listing, found);
     let plan: Plan | undefined;
     try {
-      plan = planRestore(timeline, target);
+      plan = found.size === 0 ? planRestore(timeline, target) : await rebuild.planAfterDamage(timeline);
       return await rebuild.run(timeline, plan);
     } catch (error) {
       if (error instanceof DamagedObject) {
@@ -61,11 +62,34 @@ class Rebuild {
     this.#reader = new SegmentReader(request);
   }
 
+  /**
+   * Like {@link planRestore}, but replays up to a refusal's last point before naming it. A listing does not show whether the objects before
+   * an unreadable one are unreadable too, as they usually are if a key is missing.
+   */
+  async planAfterDamage(timeline: Timeline): Promise<Plan> {
+    const { target } = this.#request;
+    try {
+      return planRestore(timeline, target);
+    } catch (error) {
+      if (!(error instanceof BackupRefused) || error.lastPoint === undefined) throw error;
+      const { index, timeMs } = error.lastPoint;
+      const snapshot = startingSnapshot(timeline, target);
+      if (snapshot === undefined || snapshot.index > index) throw error;
+      const replay = await this.#replayFor(snapshot);
+      await replay.run(
+        followChain(timeline, snapshot).segments,
+        { index, revision: Number.POSITIVE_INFINITY },
+        this.#reader,
+      );
+      throw new BackupRefused(error.reason, { index, timeMs, revision: replay.position.revision });
+    }
+  }
+
   async run(timeline: Timeline, plan: Plan): Promise<ReachedPoint> {
     const { target } = this.#request;
-    const { snapshot, segments } = plan;
+    const { snapshot, segments, obstacle = "the backup does not reach it" } = plan;
     const findStop = target.kind === "time" ? await findTimeStop(plan, target, this.#reader) : undefined;
-    const replay = await this.#replayFor(plan);
+    const replay = await this.#replayFor(snapshot);
     const timeStop = findStop?.(replay.snapshot.hasTime);
     const stop = {
       index: timeStop?.index ?? segments.at(-1)?.last ?? snapshot.index,
@@ -75,7 +99,7 @@ class Rebuild {
     const { index, revision } = replay.position;
     const point = { index, revision, timeMs: index === snapshot.index ? snapshot.timeMs : replay.position.timeMs };
     if (target.kind === "revision" ? revision !== target.revision : index !== stop.index)
-      throw new BackupRefused(`cannot restore ${describeTarget(target)}: the backup does not reach it`, point);
+      throw new BackupRefused(`cannot restore ${describeTarget(target)}: ${obstacle}`, point);
     const undated = `the writes that follow ${describePoint(point)} have no reliable time, and are not included; to include them, use --rev`;
     return {
       ...point,
@@ -88,7 +112,7 @@ class Rebuild {
   }
 
   /** Continues the previous attempt if that started from the same snapshot. */
-  async #replayFor({ snapshot }: Plan): Promise<Replay> {
+  async #replayFor(snapshot: Snapshot): Promise<Replay> {
     if (this.#replay?.snapshot.name === snapshot.name) return this.#replay;
     this.#replay = undefined;
     this.#replay = new Replay(await loadSnapshot(snapshot, this.#dir, this.#request), this.#dir, this.#request);

@@ -1,0 +1,23 @@
+/** The last point that a refused restore names can itself be restored. */
+import { generateIdentity, identityToRecipient } from "age-encryption";
+import { expect, it } from "vitest";
+import { atMs, atRevision, BackupFixture, latest } from "./backup-fixture.js";
+
+it.each([
+  ["have another key", "pass both keys"],
+  ["are damaged", "checksum does not match"],
+])("precedes several segments that %s, and is exact without a checkpoint", async (how, cause) => {
+  using backup = await BackupFixture.create({ isEncrypted: true });
+  const { writer } = backup;
+  await writer.newLeader().mark(0).snapshot("base");
+  await writer.mark(1000).put("a").put("b").ship({ checkpoint: undefined });
+  if (how === "have another key")
+    Object.assign(writer.options, { recipients: [await identityToRecipient(await generateIdentity())] });
+  for (const ms of [2000, 3000, 4000]) {
+    const { name } = await writer.mark(ms).put("c").ship();
+    if (how === "are damaged") backup.damage(name, "flipped");
+  }
+  for (const target of [latest, atRevision(5), atMs(3500)])
+    await expect(backup.restore(target)).rejects.toThrow(new RegExp(`${cause}.* is revision 3 at \\S+ \\(--rev 3\\)$`));
+  expect(await backup.restore(atRevision(3))).toMatchObject({ state: { keys: ["a=v", "b=v"] } });
+});
