@@ -99,6 +99,8 @@ export class Shipper {
   /** Whether all work that the last error can belong to has succeeded since. */
   get hasRecovered(): boolean {
     const errorMs = this.#options.progress.lastError?.atMs ?? Number.NEGATIVE_INFINITY;
+    // Abandoning a chain ends its failed uploads, but only the next listing shows whether the store is back.
+    if (this.#chain.isInDoubt) return false;
     if (this.#inspectionCounts.finished === 0 || this.isFailing || this.#cleanUps.hasFailed) return false;
     return !this.#lanes.some((lane) => lane.isRunningSince(errorMs));
   }

@@ -211,3 +211,24 @@ it("stores its entries if it stops before its first listing has ended", async ()
   await new Shipper(options).finish(signal);
   expect(options.progress.safe).toMatchObject({ index, revision: 7 });
 });
+
+it("has not recovered while it lists the store after losing the unshipped entries", async () => {
+  using backup = await BackupFixture.create();
+  const { options } = await setUpSuccessor(backup);
+  const shipper = new Shipper(options);
+  expect(await shipper.check(1)).toBeUndefined();
+  await expect.poll(() => shipper.hasRecovered).toBe(true);
+  const list = vi.spyOn(options.store, "list").mockImplementation(async function* (_, listing) {
+    yield* await delay(3_600_000, [], { signal: listing.signal });
+  });
+  const { replica } = options;
+  const [current, state] = [replica.status(), replica.state.committedState()];
+  vi.spyOn(replica, "status").mockReturnValue({ ...current, appliedIndex: 99 });
+  vi.spyOn(replica.state, "committedState").mockReturnValue({ ...state, index: 99 });
+  const read = vi.spyOn(replica.backup, "read").mockResolvedValue(undefined);
+  Object.assign(replica.backup.usage, { appendedBytes: 1e9 });
+  shipper.tick();
+  await expect.poll(() => read.mock.calls.length > 0 && list.mock.calls.length > 0).toBe(true);
+  expect(shipper.hasRecovered).toBe(false);
+  await shipper.finish(AbortSignal.abort());
+});
