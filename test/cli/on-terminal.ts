@@ -14,7 +14,7 @@ export type Typing = readonly [shown: string, typed: string];
 export interface TerminalRun {
   /** The exit code as a shell reports it: 128 plus the signal number if the program was killed. */
   readonly exitCode: number;
-  /** All terminal output, including echo, with newlines as the program wrote them. */
+  /** The terminal output, including echo, with newlines as the program wrote them. See {@link withoutSlowConnectionNotice}. */
   readonly output: string;
   /** Whether echo, line mode and signal keys are enabled at the end. */
   readonly isSane: boolean;
@@ -54,6 +54,11 @@ print(json.dumps({"exitCode": code, "isSane": bool(local & termios.ECHO and loca
   "output": output.replace(b"\\r\\n", b"\\n").decode("latin-1")}))
 `;
 
+/** Removes the notice that any command prints if a busy machine takes a second to connect. Notices of failed connections remain. */
+export function withoutSlowConnectionNotice(output: string): string {
+  return output.replace(/waiting for [^\r\n]*: no response yet\p{Cc}\[K\n/gu, "");
+}
+
 /** Resolves when the program exits. Kills it after one minute. */
 export async function onTerminal(
   argv: readonly string[],
@@ -62,5 +67,6 @@ export async function onTerminal(
   const running = run("python3", ["-c", script], { timeout: 90_000 });
   const all = { PATH: process.env["PATH"], TERM: "xterm", LANG: "C.UTF-8", ...env };
   writeStdin(running.child, JSON.stringify({ argv, env: all, typings }));
-  return JSON.parse((await running).stdout) as TerminalRun;
+  const ended = JSON.parse((await running).stdout) as TerminalRun;
+  return { ...ended, output: withoutSlowConnectionNotice(ended.output) };
 }

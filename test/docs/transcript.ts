@@ -6,6 +6,7 @@
  */
 import { type ChildProcess, spawn } from "node:child_process";
 import { once } from "node:events";
+import { withoutSlowConnectionNotice } from "../cli/on-terminal.js";
 
 /** The character that Ctrl-C sends. */
 const interrupt = "\u0003";
@@ -222,6 +223,6 @@ const colour = /[^ -\uffff]\[[\d;]*m/g;
 
 /** Returns the text that remains on the screen, without erased progress lines, colours, carriage returns and prompts. */
 function visibleText(output: string): string {
-  const lines = output.replaceAll(prompt, "").replaceAll(colour, "").split("\n");
+  const lines = withoutSlowConnectionNotice(output).replaceAll(prompt, "").replaceAll(colour, "").split("\n");
   return lines.map((line) => (line.split(eraseLine).at(-1) ?? "").replace(/\r$/, "")).join("\n");
 }

@@ -102,12 +102,12 @@ describe("a signal", () => {
     const { port } = silent.address() as { port: number };
     const path = join(bundled.directory, `snapshot-${exitCode}`);
     const typings: Typing[] = [
-      ["waiting for", ""],
+      [`waiting for http://127.0.0.1:${port}: no response yet`, ""],
       ["receiving the snapshot: 0 B\r", signal],
     ];
     const ended = await litectl(["snapshot", "save", path], typings, { ETCDCTL_ENDPOINTS: `127.0.0.1:${port}` });
     expect(ended).toMatchObject({ exitCode, isSane: true });
-    const drawn = ended.output.replace(/\^C|waiting for .*\n/g, "").split(wiped);
+    const drawn = ended.output.replace("^C", "").split(wiped);
     expect([drawn[0], drawn.at(-1), drawn[1]]).toEqual(["", "", "receiving the snapshot: 0 B\r"]);
     expect([existsSync(`${path}.part`), existsSync(path)]).toEqual([true, false]);
   });
