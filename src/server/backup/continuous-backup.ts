@@ -166,7 +166,7 @@ export class ContinuousBackup {
     const timeline = replica.state.backupTimeline();
     // A stopping member has no time for the snapshot that must follow a change of keys.
     if (this.#isStopping && timeline !== undefined && !hasRecordedRecipients(timeline, this.#parts))
-      progress.failed(
+      progress.record(
         new WrongRecipients("this member is stopping, and its --backup-recipient differs from the backup's"),
       );
     else this.#shipper = new Shipper(this.#parts);

@@ -81,11 +81,17 @@ export class Progress {
       this.#samples[at] = { index: oldest.index, atMs: this.#clock.monotonicMs() - lagMs };
   }
 
-  /** Records a failure, and logs it at a limited rate. */
-  failed(error: unknown): void {
-    const [message, nowMs] = [errorMessage(error), this.#clock.monotonicMs()];
+  /** Records a failure without logging it. */
+  record(error: unknown): Failure {
     const object = error instanceof StoreError ? error.object : "";
-    this.lastError = { message, cause: classify(error), object, timeMs: this.#clock.wallMs(), atMs: nowMs };
+    const times = { timeMs: this.#clock.wallMs(), atMs: this.#clock.monotonicMs() };
+    this.lastError = { message: errorMessage(error), cause: classify(error), object, ...times };
+    return this.lastError;
+  }
+
+  /** Records a failure that will be retried, and logs it at a limited rate. */
+  failed(error: unknown): void {
+    const { message, atMs: nowMs } = this.record(error);
     // The cause follows the operation, which names another object each time.
     const cause = message.slice(message.indexOf(": ") + 1);
     if (nowMs - this.#failureLoggedMs < failureLogMs[cause === this.#loggedCause ? "repeated" : "changed"]) return;

@@ -47,6 +47,8 @@ export class Shipper {
   #nextCleanUpMs = 0;
   readonly #inspectionCounts = { started: 0, finished: 0 };
   readonly #damagedSnapshots = new Set<string>();
+  /** Abandoning a chain ends its failed uploads, but only the next listing shows whether the store is back. */
+  #wasAbandonedAfterFailure = false;
   #phase: "running" | "finishing" | "ended" = "running";
 
   constructor(options: ShipperOptions) {
@@ -63,6 +65,7 @@ export class Shipper {
     // Each attempt reads the state from its beginning.
     this.#snapshots = new Lane({ ...lane, backoffMsMax: 300_000 });
     this.#chain = new OpenChain(options, () => {
+      this.#wasAbandonedAfterFailure = this.#segments.hasFailed;
       void this.#segments.cancel();
       void this.#snapshots.cancel();
     });
@@ -76,10 +79,11 @@ export class Shipper {
 
   /** Whether a failure keeps the backup from advancing or from being checked. */
   get isFailing(): boolean {
-    const { needsBase, tail, schedule, hasUnshippedEntries } = this.#chain;
+    const { needsBase, tail, schedule, hasUnshippedEntries, isInDoubt } = this.#chain;
     const needsSnapshot = needsBase || tail === undefined || schedule.isDue;
     return (
       this.#inspections.hasFailed ||
+      (isInDoubt && this.#wasAbandonedAfterFailure) ||
       (hasUnshippedEntries && this.#segments.hasFailed) ||
       (needsSnapshot && this.#snapshots.hasFailed)
     );
@@ -99,7 +103,6 @@ export class Shipper {
   /** Whether all work that the last error can belong to has succeeded since. */
   get hasRecovered(): boolean {
     const errorMs = this.#options.progress.lastError?.atMs ?? Number.NEGATIVE_INFINITY;
-    // Abandoning a chain ends its failed uploads, but only the next listing shows whether the store is back.
     if (this.#chain.isInDoubt) return false;
     if (this.#inspectionCounts.finished === 0 || this.isFailing || this.#cleanUps.hasFailed) return false;
     return !this.#lanes.some((lane) => lane.isRunningSince(errorMs));

@@ -30,13 +30,14 @@ export async function awaitBackup(member: Member, ship: () => boolean, signal: A
   let isStored = false;
   const isSafe = (): boolean => isStored || (progress.safe?.index ?? 0) >= appliedIndex;
   const watchStore = async (): Promise<void> => {
-    try {
-      while (!isStored) {
+    while (!isStored && !waiting.signal.aborted) {
+      try {
         await pause(clock, listingPauseMs, waiting.signal);
         isStored = await completeChain(member, appliedIndex, waiting.signal);
+      } catch (error) {
+        // The store may come back, or another member may upload the entries. No failure may keep this member from closing its files.
+        if (!waiting.signal.aborted) progress.failed(error);
       }
-    } catch (error) {
-      if (!waiting.signal.aborted) progress.failed(error);
     }
   };
   const wait = async (): Promise<void> => {

@@ -5,7 +5,7 @@ import type { BackupConfig } from "../config/config.js";
 
 /** A snapshot is also due when the segments after it are this large, and larger than the snapshot itself. */
 const segmentBytesMin = 256 * 1024 * 1024;
-/** Or when they hold this many entries, which take about a minute to replay. */
+/** Or when they hold this many entries, which take a few minutes to replay. */
 const entriesMax = 5_000_000;
 
 type Newest = Pick<Snapshot, "name" | "index" | "timeMs" | "sizeBytes">;

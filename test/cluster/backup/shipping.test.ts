@@ -146,8 +146,12 @@ describe("a chain", () => {
     folder.mount();
     const { problems } = await caughtUp(member);
     await vi.waitFor(() => expect(member.log).toMatch(/backup failed; retrying[^]*backup recovered/), polling);
-    expect(problems).toMatchObject([
-      { message: expect.stringContaining(`gap after revision ${before} `), resolved: true },
+    expect(problems).toEqual([
+      {
+        message: expect.stringContaining(`gap after revision ${before} `),
+        resolved: true,
+        cause: BackupCause.UNCLASSIFIED,
+      },
     ]);
     expect([await metric("gaps_total"), await metric("lag_seconds")]).toEqual([1, 0]);
     expect(await folder.survey()).toEqual({
@@ -241,20 +245,18 @@ describe("an encrypted backup", () => {
     await bare.end("SIGTERM");
     await bare.start([await newRecipient()]);
     await lead(keyed, cluster);
-    const problems = async () =>
-      (await backupState(keyed, true)).problems
-        .filter(({ cause }) => cause === BackupCause.RECIPIENTS)
-        .map(({ message }) => message);
-    expect(await problems()).toEqual([
-      expect.stringMatching(/m2 has a different --backup-recipient \(age1.*the leader's \(age1/),
-    ]);
+    const expectProblem = async (pattern: RegExp) => {
+      const problem = { message: expect.stringMatching(pattern), resolved: false, cause: BackupCause.RECIPIENTS };
+      expect((await backupState(keyed, true)).problems).toEqual([problem]);
+    };
+    await expectProblem(/m2 has a different --backup-recipient \(age1.*the leader's \(age1/);
 
     await bare.end("SIGTERM");
     await bare.start();
     await lead(keyed, cluster);
     const before = await write(keyed);
     await caughtUp(keyed);
-    expect(await problems()).toEqual([expect.stringContaining("m2 has no --backup-recipient")]);
+    await expectProblem(/m2 has no --backup-recipient/);
     await lead(bare, cluster);
     const after = await write(bare);
     expect(await backupState(bare, true)).toMatchObject({

@@ -1,5 +1,4 @@
 /** A stopping member leaves all its writes in the backup, or warns. */
-import { setTimeout as delay } from "node:timers/promises";
 import { expect, it, vi } from "vitest";
 import { Cluster } from "../../support/cluster.js";
 import { settled } from "../../support/leader.js";
@@ -48,30 +47,35 @@ it("stores a follower's writes with and without a leader, and the restarted clus
   expect(await folder.survey()).toEqual({ spans: [[1, third]], findings: [] });
 });
 
-it("stores every acknowledged write when the followers stop just after the leader", async () => {
-  using folder = new BackupFolder();
-  await using cluster = await createCluster(folder);
-  const [leader, ...followers] = await startMembers(cluster);
-  let acknowledged = 0;
-  const writers = cluster.members.map(async ({ endpoint }) => {
-    for (;;) {
-      const request = { method: "POST", body: '{"key":"YQ=="}' };
-      const response = await fetch(`http://${endpoint}/v3/kv/put`, request);
-      const { header } = (await response.json()) as { header?: { revision: string } };
-      acknowledged = Math.max(acknowledged, Number(header?.revision ?? 0));
-    }
-  });
-  // Each writer ends when its member refuses the connection.
-  const written = Promise.allSettled(writers);
-  await expect.poll(() => acknowledged).toBeGreaterThan(20);
-  leader.signal("SIGTERM");
-  await delay(30);
-  await Promise.all([leader.gone(), ...followers.map((member) => member.end("SIGTERM")), written]);
-  const { spans, findings } = await folder.survey();
-  expect([spans.length, findings]).toEqual([1, []]);
-  expect(spans[0]?.[1]).toBeGreaterThanOrEqual(acknowledged);
-  for (const { log } of cluster.members) expect(log).not.toContain(warning);
-});
+it.each(["with the leader", "once one of them leads"])(
+  "stores every acknowledged write when the followers stop %s",
+  async (when) => {
+    using folder = new BackupFolder();
+    await using cluster = await createCluster(folder);
+    const [leader, ...followers] = await startMembers(cluster);
+    let [acknowledged, term] = [0, 0];
+    const writers = cluster.members.map(async ({ endpoint }) => {
+      for (;;) {
+        const request = { method: "POST", body: '{"key":"YQ=="}' };
+        const response = await fetch(`http://${endpoint}/v3/kv/put`, request);
+        const { header } = (await response.json()) as { header?: { revision: string; raft_term: string } };
+        acknowledged = Math.max(acknowledged, Number(header?.revision ?? 0));
+        term = Math.max(term, Number(header?.raft_term ?? 0));
+      }
+    });
+    // Each writer ends when its member refuses the connection.
+    const written = Promise.allSettled(writers);
+    await expect.poll(() => acknowledged).toBeGreaterThan(20);
+    const oldTerm = term;
+    leader.signal("SIGTERM");
+    if (when !== "with the leader") await expect.poll(() => term, { interval: 1 }).toBeGreaterThan(oldTerm);
+    await Promise.all([leader.gone(), ...followers.map((member) => member.end("SIGTERM")), written]);
+    const { spans, findings } = await folder.survey();
+    expect([spans.length, findings]).toEqual([1, []]);
+    expect(spans[0]?.[1]).toBeGreaterThanOrEqual(acknowledged);
+    for (const { log } of cluster.members) expect(log).not.toContain(warning);
+  },
+);
 
 it("warns during an outage of the store, and completes the backup just after one", async () => {
   using folder = new BackupFolder();

@@ -232,3 +232,35 @@ it("has not recovered while it lists the store after losing the unshipped entrie
   expect(shipper.hasRecovered).toBe(false);
   await shipper.finish(AbortSignal.abort());
 });
+
+it("is still failing while it lists the store after an outage has outlasted the retained log", async () => {
+  using backup = await BackupFixture.create();
+  const { options } = await setUpSuccessor(backup);
+  vi.spyOn(options.store, "put").mockRejectedValue(new Error("outage"));
+  const shipper = new Shipper(options);
+  shipper.tick();
+  await expect.poll(() => shipper.isFailing).toBe(true);
+  const read = vi.spyOn(options.replica.backup, "read").mockResolvedValue(undefined);
+  const list = vi.spyOn(options.store, "list").mockImplementation(async function* (_, listing) {
+    yield* await delay(3_600_000, [], { signal: listing.signal });
+  });
+  vi.spyOn(options.clock, "monotonicMs").mockReturnValue(1000);
+  shipper.tick();
+  await expect.poll(() => read.mock.calls.length > 0 && list.mock.calls.length > 0).toBe(true);
+  expect(shipper.isFailing).toBe(true);
+  await shipper.finish(AbortSignal.abort());
+});
+
+it.each([
+  ["keeps", "committed but not applied", 0],
+  ["gives up", "not committed", 1],
+])("%s a timeline with an entry that it has %s", async (_, __, uncommitted) => {
+  using backup = await BackupFixture.create();
+  const { options, timeline, signal, index } = await setUpSuccessor(backup);
+  await backup.writer.newLeader().ship();
+  const behind = { ...options.replica.status(), appliedIndex: index - 1, committedIndex: index - uncommitted };
+  vi.spyOn(options.replica, "status").mockReturnValue(behind);
+  const chain = Object.assign(new OpenChain(options, vi.fn()), { hasWritten: true });
+  await new Inspector(options, chain).inspect(signal);
+  expect(chain.timeline).toBe(uncommitted === 0 ? timeline : "");
+});

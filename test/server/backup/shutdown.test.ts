@@ -1,14 +1,17 @@
 /** The last backup work of a stopping member, in situations that are hard to reach with real members. The replica is a stub. */
 import { setImmediate as nextTick } from "node:timers/promises";
 import { generateIdentity, identityToRecipient } from "age-encryption";
-import { expect, it, vi } from "vitest";
+import { expect, it, onTestFinished, vi } from "vitest";
 import { BackupState } from "../../../proto/gen/litecd/backup.js";
 import { systemClock } from "../../../src/runtime/clock.js";
-import { prepareBackup } from "../../../src/server/backup/continuous-backup.js";
+import { silentLogger } from "../../../src/runtime/logger.js";
+import { ContinuousBackup, prepareBackup } from "../../../src/server/backup/continuous-backup.js";
 import { Progress } from "../../../src/server/backup/progress.js";
 import { withRecipients } from "../../../src/server/backup/recipients.js";
 import { awaitBackup } from "../../../src/server/backup/shutdown.js";
+import { startServerWith } from "../../../src/server/server.js";
 import { createMetrics } from "../../../src/serving/metrics/definitions.js";
+import { configOf } from "../config/parse.js";
 import { BackupFixture } from "../offline/backup/backup-fixture.js";
 
 /** Member 1 of three, a follower of member 2. It has applied two entries that follow the stored snapshot. */
@@ -108,6 +111,17 @@ it.each([
   expect(await stop()).toMatchObject({ uploads: 0, warning });
 });
 
+it("tries again if its upload fails", async () => {
+  using backup = await BackupFixture.create();
+  const { member, status, connected, remove } = await setUp(backup);
+  await remove(0, 1);
+  connected.clear();
+  vi.spyOn(member.store, "put").mockRejectedValueOnce(new Error("outage"));
+  await awaitBackup(member as never, () => true, AbortSignal.timeout(30_000));
+  expect(member.logger.warn.mock.calls).toEqual([["backup failed; retrying", { error: "outage", "lag-ms": 0 }]]);
+  expect(await backup.verify()).toMatchObject({ findings: [], point: { index: status.appliedIndex } });
+});
+
 async function leadWhileStopping(backup: BackupFixture, recipients: readonly string[]) {
   const { member, status, remove } = await setUp(backup);
   member.config.recipients = recipients;
@@ -137,6 +151,20 @@ it("does not change the key if it becomes the leader while it stops", async () =
     findings: [],
     point: { entries: 0 },
   });
+  expect(result.warnings).not.toContain("retrying");
+});
+
+it("learns of the server's shutdown at once, while the clients' requests are still ending", async () => {
+  using backup = await BackupFixture.create();
+  const urls = ["listen-peer", "listen-client", "advertise-client"].map((name) => `--${name}-urls=http://127.0.0.1:0`);
+  const config = configOf(`${urls.join(" ")} --data-dir=${backup.path("data")} --backup-url=${backup.url}`);
+  const prepareToStop = vi.spyOn(ContinuousBackup.prototype, "prepareToStop");
+  onTestFinished(() => prepareToStop.mockRestore());
+  const server = await startServerWith({ config, logger: silentLogger, onFatal: vi.fn() }, "inline");
+  const closed = server.close();
+  const { length } = prepareToStop.mock.calls;
+  await closed;
+  expect(length).toBe(1);
 });
 
 it("asks the leader at every tick until it knows where the backup ends, but only for 5 s of a term", async () => {
