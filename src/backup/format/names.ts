@@ -81,9 +81,14 @@ export function snapshotFolder(timeline: string): string {
   return `${formatFolder}${timeline}/snapshots/`;
 }
 
-/** The checksum in a name: the first 128 bits of the SHA-256 of the stored bytes. It is computed in the thread pool. */
-export async function nameChecksum(bytes: Uint8Array): Promise<string> {
-  return Buffer.from(await subtle.digest("SHA-256", bytes), 0, 16).toString("hex");
+/** Returns the SHA-256 in hexadecimal. It is computed in the thread pool. */
+export async function sha256Of(bytes: Uint8Array): Promise<string> {
+  return Buffer.from(await subtle.digest("SHA-256", bytes)).toString("hex");
+}
+
+/** The checksum in a name: the first 128 bits of the SHA-256 of the stored bytes. */
+export function nameChecksum(sha256: string): string {
+  return sha256.slice(0, 32);
 }
 
 /** Pads an index, so that names sort by it. */

@@ -1,6 +1,7 @@
 /** Compression and optional encryption of an object's content, and reading a whole object. */
 import { Readable, type Transform } from "node:stream";
-import { constants, createBrotliCompress, createBrotliDecompress, createGunzip, createGzip } from "node:zlib";
+import { promisify } from "node:util";
+import { brotliCompress, constants, createBrotliDecompress, createGunzip, createGzip } from "node:zlib";
 import { errorCode, errorMessage } from "../../base/error-values.js";
 import { ByteReader } from "../byte-reader.js";
 import { DecryptionError, decrypt, encrypt } from "../encryption.js";
@@ -34,21 +35,28 @@ const chunkSize = 256 * 1024;
 const readBlock = { bytesMin: 64 * 1024, bytesMax: 1024 * 1024 } as const;
 
 /**
- * The fastest levels, because the member that compresses also serves clients. Brotli takes a third of gzip's time for a similar size, but
- * every machine has a tool for gzip. The largest `memLevel` halves gzip's time for values with random text.
+ * Compresses a snapshot with gzip, for which every machine has a tool, and encrypts it. The level is the fastest, because the member also
+ * serves clients. The largest `memLevel` halves the time for values with random text.
  */
-const compressors = {
-  gz: () => createGzip({ level: 1, memLevel: 9, chunkSize }),
-  br: () => createBrotliCompress({ params: { [constants.BROTLI_PARAM_QUALITY]: 0 }, chunkSize }),
-} as const;
-
-/** Compresses and encrypts. `extension` must be the one in the object's name. */
-export function seal(content: Chunks, extension: "gz" | "br", recipients: readonly string[]): Chunks {
-  const compressed = through(content, compressors[extension]);
+export function sealStream(content: Chunks, recipients: readonly string[]): Chunks {
+  const compressed = through(content, () => createGzip({ level: 1, memLevel: 9, chunkSize }));
   return recipients.length === 0 ? compressed : encrypt(compressed, recipients);
 }
 
-/** The inverse of {@link seal}. Throws DamagedObject, BackupRefused if no identity fits, or the error of `stored`. */
+/**
+ * Compresses a segment with Brotli, which takes a third of gzip's time for a similar size, and encrypts it. The output fits in one chunk,
+ * because on a busy member each round trip to the thread pool waits for a batch of requests.
+ */
+export async function sealBytes(content: Uint8Array, recipients: readonly string[]): Promise<Buffer> {
+  const options = {
+    params: { [constants.BROTLI_PARAM_QUALITY]: 0 },
+    chunkSize: content.length + constants.Z_MIN_CHUNK,
+  };
+  const compressed = await promisify(brotliCompress)(content, options);
+  return recipients.length === 0 ? compressed : await collect(encrypt(fromChunks([compressed]), recipients));
+}
+
+/** Decrypts and decompresses. Throws DamagedObject, BackupRefused if no identity fits, or the error of `stored`. */
 export async function* unseal(
   stored: Chunks,
   { name, isEncrypted, sizeBytes }: Pick<Segment, "name" | "isEncrypted" | "sizeBytes">,

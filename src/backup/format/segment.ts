@@ -1,12 +1,12 @@
 /** Writes and reads segments: objects that hold a range of committed Raft entries. */
 import { BackupRefused, DamagedObject, UndecryptableSegment } from "./errors.js";
-import { formatVersion, nameChecksum, type Segment, type SegmentInfo, segmentName } from "./names.js";
+import { formatVersion, nameChecksum, type Segment, type SegmentInfo, segmentName, sha256Of } from "./names.js";
 import {
   collect,
   fromChunks,
   type ReadOptions,
   readObject,
-  seal,
+  sealBytes,
   unseal,
   type WriteOptions,
   wrongChecksum,
@@ -49,12 +49,13 @@ const prefixBytes = 13;
 
 export function encodeEntries(entries: readonly LogEntry[]): Uint8Array {
   const bytes = Buffer.allocUnsafe(entries.reduce((sum, { data }) => sum + prefixBytes + data.length, 0));
+  const view = new DataView(bytes.buffer, bytes.byteOffset, bytes.length);
   let at = 0;
   for (const { kind, term, data } of entries) {
     bytes[at] = kinds.indexOf(kind);
-    bytes.writeUInt32BE(Math.floor(term / 2 ** 32), at + 1);
-    bytes.writeUInt32BE(term % 2 ** 32, at + 5);
-    bytes.writeUInt32BE(data.length, at + 9);
+    view.setUint32(at + 1, Math.floor(term / 2 ** 32));
+    view.setUint32(at + 5, term);
+    view.setUint32(at + 9, data.length);
     bytes.set(data, at + prefixBytes);
     at += prefixBytes + data.length;
   }
@@ -72,24 +73,25 @@ export async function writeSegment(draft: SegmentDraft, options: WriteOptions): 
   const { encoded, checkpoint, ...info } = draft;
   const { first, last, previousTerm, term } = info;
   const header: Header = { format: formatVersion, timeline, first, last, previousTerm, term, checkpoint };
-  const content = fromChunks([Buffer.from(`${JSON.stringify(header)}\n`), ...encoded]);
-  const bytes = await collect(seal(content, "br", recipients));
+  const content = Buffer.concat([Buffer.from(`${JSON.stringify(header)}\n`), ...encoded]);
+  const bytes = await sealBytes(content, recipients);
+  const sha256 = await sha256Of(bytes);
   const segment = {
     ...info,
     revision: checkpoint?.revision ?? 0,
     sizeBytes: bytes.length,
-    checksum: await nameChecksum(bytes),
+    checksum: nameChecksum(sha256),
     isEncrypted: recipients.length > 0,
   };
   const name = segmentName(timeline, segment);
-  await store.put(name, bytes, signal);
+  await store.put(name, bytes, signal, sha256);
   return { ...segment, name };
 }
 
 /** Downloads a segment and checks its checksum, which needs no key. Rejects with DamagedObject or StoreError. */
 export async function fetchSegment(segment: Segment, options: Omit<ReadOptions, "identities">): Promise<Uint8Array> {
   const bytes = await collect(readObject(segment.name, segment.sizeBytes, options));
-  if ((await nameChecksum(bytes)) !== segment.checksum) throw wrongChecksum(segment.name);
+  if (nameChecksum(await sha256Of(bytes)) !== segment.checksum) throw wrongChecksum(segment.name);
   return bytes;
 }
 

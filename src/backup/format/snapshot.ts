@@ -12,13 +12,14 @@ import {
   newSnapshotName,
   type Snapshot,
   type SnapshotInfo,
+  sha256Of,
 } from "./names.js";
 import {
   type Chunks,
   collect,
   type ReadOptions,
   readObject,
-  seal,
+  sealStream,
   unseal,
   type WriteOptions,
   wrongChecksum,
@@ -64,7 +65,7 @@ export async function writeSnapshot(
   const name = newSnapshotName(timeline, info, isEncrypted);
   const stored = new Digest();
   const sizeBytesMax = Math.ceil(fileBytes * growthMax) + manifestBytesMax;
-  await store.upload(name, stored.follow(seal(content, "gz", recipients)), { sizeBytesMax, onBytes, signal });
+  await store.upload(name, stored.follow(sealStream(content, recipients)), { sizeBytesMax, onBytes, signal });
   await beforeManifest?.();
   const manifest: Manifest = {
     format: formatVersion,
@@ -76,7 +77,7 @@ export async function writeSnapshot(
     recipients,
   };
   const text = Buffer.from(`${JSON.stringify(manifest, undefined, 2)}\n`);
-  const manifestChecksum = await nameChecksum(text);
+  const manifestChecksum = nameChecksum(await sha256Of(text));
   const names = { name, manifestName: manifestName(name, stored.bytes, manifestChecksum) };
   await store.put(names.manifestName, text, signal);
   return { ...info, ...names, isEncrypted, manifestChecksum, sizeBytes: stored.bytes };
@@ -86,7 +87,7 @@ export async function writeSnapshot(
 export async function readManifest(snapshot: Snapshot, options: Omit<ReadOptions, "identities">): Promise<Manifest> {
   const { manifestName: name } = snapshot;
   const bytes = await collect(readObject(name, manifestBytesMax, options));
-  if ((await nameChecksum(bytes)) !== snapshot.manifestChecksum) throw wrongChecksum(name);
+  if (nameChecksum(await sha256Of(bytes)) !== snapshot.manifestChecksum) throw wrongChecksum(name);
   const manifest = JSON.parse(bytes.toString()) as Manifest;
   if (manifest.object !== snapshot.name) throw new DamagedObject(name, `was written for ${manifest.object}`);
   return manifest;

@@ -37,19 +37,17 @@ export const blockBytes: number = 256 * 1024;
 const documentBytesMax = 8 * 1024 * 1024;
 const emptyPayload: Payload = { blocks: [], sizeBytes: 0, sha256: createHash("sha256").digest("hex") };
 
-/** Hashes the data in blocks, and lets the event loop run between them. */
-export async function createPayload(chunks: readonly Uint8Array[]): Promise<Payload> {
-  const hash = createHash("sha256");
+/** Splits the data into blocks. Unless its `sha256` is given, hashes them, and lets the event loop run between them. */
+export async function createPayload(chunks: readonly Uint8Array[], sha256?: string): Promise<Payload> {
   const blocks: Uint8Array[] = [];
-  let sizeBytes = 0;
-  for (const chunk of chunks) {
-    for (let at = 0; at < chunk.length; at += blockBytes) {
-      if (sizeBytes > 0) await setImmediate();
-      const block = chunk.subarray(at, at + blockBytes);
-      hash.update(block);
-      blocks.push(block);
-      sizeBytes += block.length;
-    }
+  for (const chunk of chunks)
+    for (let at = 0; at < chunk.length; at += blockBytes) blocks.push(chunk.subarray(at, at + blockBytes));
+  const sizeBytes = chunks.reduce((sum, { length }) => sum + length, 0);
+  if (sha256 !== undefined) return { blocks, sizeBytes, sha256 };
+  const hash = createHash("sha256");
+  for (const [at, block] of blocks.entries()) {
+    if (at > 0) await setImmediate();
+    hash.update(block);
   }
   return { blocks, sizeBytes, sha256: hash.digest("hex") };
 }

@@ -92,8 +92,8 @@ class S3Store implements ObjectStore {
     return [...names].toSorted();
   }
 
-  async put(name: string, bytes: Uint8Array, signal: AbortSignal): Promise<void> {
-    await putObject(this.#target(name), await createPayload([bytes]), signal);
+  async put(name: string, bytes: Uint8Array, signal: AbortSignal, sha256?: string): Promise<void> {
+    await putObject(this.#target(name), await createPayload([bytes], sha256), signal);
   }
 
   async upload(name: string, chunks: AsyncIterable<Uint8Array>, options: UploadOptions): Promise<void> {

@@ -32,7 +32,8 @@ export interface ObjectStore {
   list(folder: string, options: ListOptions): AsyncIterable<StoredObject>;
   /** Returns the sorted names of a folder's subfolders, without the folder and without a slash. */
   folders(folder: string, signal: AbortSignal): Promise<readonly string[]>;
-  put(name: string, bytes: Uint8Array, signal: AbortSignal): Promise<void>;
+  /** A caller that has the SHA-256 of the bytes, in hexadecimal, can save the store from computing it again. */
+  put(name: string, bytes: Uint8Array, signal: AbortSignal, sha256?: string): Promise<void>;
   /** Stores a large object in bounded memory. If `chunks` throws, nothing is stored and the same error is thrown. */
   upload(name: string, chunks: AsyncIterable<Uint8Array>, options: UploadOptions): Promise<void>;
   /** Reads an object, and resumes after a dropped connection. */
