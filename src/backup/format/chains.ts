@@ -99,7 +99,7 @@ export function explainEnd(timeline: Timeline, end: RestorePoint): Finding | und
     .map((object) => ({ name: object.name, from: "first" in object ? object.first : object.index + 1 }))
     .toSorted((a, b) => a.from - b.from);
   if (next === undefined) return undefined;
-  const lost = lostSnapshots(timeline, end.index);
+  const lost = lostSnapshots(timeline, end.index, snapshot?.index);
   const missing = `the object with log entries ${end.index + 1} to ${next.from - 1} is missing, before ${next.name}`;
   return { severity: "error", message: [missing, ...lost].join("; ") };
 }
@@ -108,11 +108,12 @@ function continuesAt(object: Damage["object"], index: number): boolean {
   return "first" in object && object.first <= index && index <= object.last;
 }
 
-/** Describes the snapshots after an index that cannot be used. */
-export function lostSnapshots({ damaged, unfinished }: Timeline, afterIndex = -1): readonly string[] {
+/** Describes the snapshots between two indexes that cannot be used. */
+export function lostSnapshots({ damaged, unfinished }: Timeline, after = -1, before = Infinity): readonly string[] {
+  const isBetween = ({ index }: SnapshotInfo): boolean => after < index && index < before;
   return [
-    ...damaged.filter(({ object }) => "index" in object && object.index > afterIndex).map(({ message }) => message),
-    ...unfinished.filter(({ index }) => index > afterIndex).map(({ name }) => `the manifest of ${name} is missing`),
+    ...damaged.filter(({ object }) => "index" in object && isBetween(object)).map(({ message }) => message),
+    ...unfinished.filter(isBetween).map(({ name }) => `the manifest of ${name} is missing`),
   ];
 }
 

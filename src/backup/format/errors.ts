@@ -49,19 +49,19 @@ export class BackupRefused extends Error {
   override readonly name = "BackupRefused";
   /** The message without the last point. */
   readonly reason: string;
-  /**
-   * The last point before the requested one that can be restored. The message recommends its revision, because its time is refused if a
-   * lost object may have more writes with that time.
-   */
+  /** The last point before the requested one that can be restored. */
   readonly lastPoint: RestorePoint | undefined;
 
   constructor(reason: string, lastPoint?: RestorePoint) {
     super(
       lastPoint === undefined
         ? reason
-        : `${reason}; the last point that can be restored is ${describePoint(lastPoint)} (--rev ${lastPoint.revision})`,
+        : `${reason}; the last point that can be restored is ${describePoint(lastPoint)}`,
     );
     this.reason = reason;
     this.lastPoint = lastPoint;
   }
 }
+
+/** An intact snapshot that none of the identities can decrypt. A restore does not search older ones, so that a wrong key fails quickly. */
+export class UndecryptableSnapshot extends BackupRefused {}

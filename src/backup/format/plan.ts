@@ -53,13 +53,21 @@ export function planRestore(whole: Timeline, target: Target): Plan {
     const laterFromMs = later.reduce((earliest, { fromMs }) => Math.min(earliest, fromMs || earliest), Infinity);
     return { snapshot: chain.snapshot, segments, laterFromMs, obstacle };
   }
-  const exact = timeline.snapshots.findLast(
-    ({ revision }) => target.kind === "revision" && revision === target.revision,
-  );
-  if (exact !== undefined) return { snapshot: exact, segments: [], laterFromMs: Infinity };
+  const exact = planWithoutReplay(whole, target);
+  if (exact !== undefined) return exact;
   if (chain === undefined) throw new BackupRefused(conflict?.message ?? noSnapshotReason(timeline, target));
   const reason = obstacle ?? "the backup has nothing later";
   throw new BackupRefused(`cannot restore ${describeTarget(target)}: ${reason}`, toPoint(chain.end));
+}
+
+/** The fallback for a revision that a replay cannot reach: a snapshot that was taken at that revision, if there is one. */
+export function planWithoutReplay(timeline: Timeline, target: Target): Plan | undefined {
+  if (target.kind !== "revision") return undefined;
+  const indexMax = findConflict(timeline)?.index ?? Infinity;
+  const snapshot = timeline.snapshots.findLast(
+    ({ index, revision }) => index <= indexMax && revision === target.revision,
+  );
+  return snapshot && { snapshot, segments: [], laterFromMs: Infinity };
 }
 
 export function describeTarget(target: Target): string {
@@ -115,7 +123,7 @@ function assertUnambiguous({ snapshot, segments }: Chain, at: number, target: Ta
 export function ambiguousTime(target: Target, revision: number): BackupRefused {
   return new BackupRefused(
     `${describeTarget(target)} is ambiguous: the cluster's clock passed it near revision ${revision}, and was then set back; ` +
-      "choose a revision from 'litectl backup list --objects', and pass it as --rev",
+      "choose a revision from 'litectl backup list --objects' instead",
   );
 }
 

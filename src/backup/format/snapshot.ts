@@ -4,7 +4,7 @@
  */
 import { createHash } from "node:crypto";
 import { litecdVersion } from "../../base/versions.js";
-import { BackupRefused, DamagedObject } from "./errors.js";
+import { BackupRefused, DamagedObject, UndecryptableSnapshot } from "./errors.js";
 import {
   formatVersion,
   manifestName,
@@ -123,7 +123,7 @@ export async function* readSnapshot(snapshot: Snapshot, options: SnapshotRead & 
     if (!(error instanceof BackupRefused) || identities.length === 0) throw error;
     // Damage to the age header looks like a wrong key.
     await checkSnapshot(snapshot, options);
-    throw new BackupRefused(`${error.message}; it was encrypted for ${manifest.recipients.join(", ")}`);
+    throw new UndecryptableSnapshot(`${error.message}; it was encrypted for ${manifest.recipients.join(", ")}`);
   }
 }
 

@@ -131,11 +131,13 @@ export interface BackupSource {
   readonly identity: readonly string[];
   readonly timeline: string;
   readonly target: Target;
+  /** The command's flag for a revision, if it is not `--rev`. */
+  readonly revisionFlag?: string;
 }
 
 /** Opens the store, reads the identities and chooses the timeline, with a prompt if necessary. */
 export async function withBackupSource<T>(
-  { url, identity, timeline: prefix, target }: BackupSource,
+  { url, identity, timeline: prefix, target, revisionFlag = "--rev" }: BackupSource,
   work: (request: Omit<BackupRequest, keyof Controls>) => Promise<T>,
 ): Promise<T> {
   return await withBackupStore(url, async (store) => {
@@ -146,7 +148,9 @@ export async function withBackupSource<T>(
     } catch (error) {
       if (!(error instanceof BackupRefused)) throw error;
       const advice = await suggestTimelines(store, timeline, target);
-      throw advice === undefined ? error : new BackupRefused(`${error.message}; ${advice}`);
+      // The point's time is refused if a lost object may have more writes with that time.
+      const flag = error.lastPoint === undefined ? "" : ` (${revisionFlag} ${error.lastPoint.revision})`;
+      throw new BackupRefused(`${error.message}${flag}${advice === undefined ? "" : `; ${advice}`}`);
     }
   });
 }

@@ -68,7 +68,7 @@ export async function withBackupKeys(
       await writeError(`Warning: the backup is from cluster ${printable(backupId)}, but this is cluster ${liveId}`);
     return id;
   });
-  await withRestoredState({ ...source, timeline }, async (reader, point) => {
+  await withRestoredState({ ...source, timeline, revisionFlag: "--to" }, async (reader, point) => {
     await writeError(`Read ${describePoint(point)} from timeline ${timeline} of the backup.`);
     await work({
       revision: BigInt(point.revision),

@@ -81,8 +81,21 @@ describe("surveyTimeline", () => {
 
   it("reports a missing manifest as an error only if restore points depend on it", async () => {
     const [data, log] = [snapshot(10).slice(0, 1), segment(11, 20)];
-    expect(survey(await timelineOf(data, log, snapshot(20)))).toEqual(["20-20", matching(/^error: the manifest of/)]);
-    expect(survey(await timelineOf(snapshot(10), data, log))).toEqual(["10-20", matching(/^warning: the manifest of/)]);
+    expect(survey(await timelineOf(data, log, snapshot(20)))).toEqual([
+      "20-20",
+      matching(/^error: the manifest of.*did not finish$/),
+    ]);
+    expect(survey(await timelineOf(snapshot(10), data, log))).toEqual([
+      "10-20",
+      matching(/^warning: the manifest of.*; no restore point needs it$/),
+    ]);
+  });
+
+  it("blames a gap only on the unfinished snapshots that would have shortened it", async () => {
+    const [within, later] = [snapshot(20).slice(0, 1), snapshot(40).slice(0, 1)];
+    const [, , gap] = survey(await timelineOf(snapshot(10), within, segment(21, 30), snapshot(30), later));
+    expect(gap).toContain(within[0]?.name);
+    expect(gap).not.toContain(later[0]?.name);
   });
 
   it("reports foreign objects, and a timeline without a snapshot", async () => {

@@ -177,7 +177,7 @@ No problem found.
     expect(restore.stderr).toContain(`it was encrypted for ${await identityToRecipient(key)}`);
   });
 
-  it("names the last point before a segment with another key, and bypasses that segment if it can", async () => {
+  it("names the last point before a segment with another key, and reports that segment even if it can be bypassed", async () => {
     using own = await BackupFixture.create({ isEncrypted: true });
     await writeChain(own.writer);
     const { recipients } = own.writer.options;
@@ -187,11 +187,19 @@ No problem found.
     const verify = () => litectl(["backup", "verify", own.url, `--identity=${own.path("key.txt")}`]);
     const stdout = expect.stringMatching(/pass both keys.*last point that can be restored is revision 10 /);
     expect(await verify()).toMatchObject({ exitCode: 1, stdout });
+    const restore = [
+      "backup",
+      "restore",
+      own.url,
+      `--identity=${own.path("key.txt")}`,
+      `--data-dir=${own.path("new")}`,
+    ];
+    expect((await litectl(restore)).stderr).toMatch(/is revision 10 at \S+ \(--rev 10\)\n$/);
     Object.assign(own.writer.options, { recipients });
     await own.writer.put("three").ship({ first: short.last + 1 });
     expect(await verify()).toMatchObject({
-      exitCode: 0,
-      stdout: expect.stringContaining("Trial restore: revision 12 "),
+      exitCode: 1,
+      stdout: expect.stringMatching(/Trial restore: revision 12 .*none of the given identities can decrypt 1 object /s),
     });
   });
 

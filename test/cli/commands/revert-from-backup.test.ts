@@ -176,7 +176,7 @@ describe("with a continuous backup of another cluster", () => {
     const beyond = await revert("--to=5", "--timeline", timeline);
     expect(beyond).toMatchObject({
       exitCode: 1,
-      stderr: containing("the last point that can be restored is revision 4"),
+      stderr: expect.stringMatching(/the last point that can be restored is revision 4 at \S+ \(--to 4\)/),
     });
     expect((await client.get("k"))?.value).toBe("two");
   });

@@ -13,14 +13,23 @@ import {
   describePoint,
   type RestorePoint,
   UndecryptableSegment,
+  UndecryptableSnapshot,
 } from "../../../backup/format/errors.js";
 import type { Snapshot } from "../../../backup/format/names.js";
-import { describeTarget, type Plan, planRestore, startingSnapshot } from "../../../backup/format/plan.js";
+import {
+  describeTarget,
+  type Plan,
+  planRestore,
+  planWithoutReplay,
+  startingSnapshot,
+} from "../../../backup/format/plan.js";
 import { Replay } from "./replay.js";
 import { SegmentReader } from "./segment-reader.js";
 import { loadSnapshot } from "./snapshot-download.js";
 import { findTimeStop } from "./time-stop.js";
 import type { BackupRequest, ReachedPoint } from "./types.js";
+
+const bypassNote = "the state was restored from other objects";
 
 /**
  * Writes the first state file in `dir`, without a sync. The caller must delete the directory's files after a failure. `listed` is the whole
@@ -37,7 +46,7 @@ export async function rebuildState(dir: string, request: BackupRequest, listed?:
     const timeline = withDamage(listing, found);
     let plan: Plan | undefined;
     try {
-      plan = found.size === 0 ? planRestore(timeline, target) : await rebuild.planAfterDamage(timeline);
+      plan = isFirst ? planRestore(timeline, target) : await rebuild.planAgain(timeline, found.size > 0);
       return await rebuild.run(timeline, plan);
     } catch (error) {
       if (error instanceof DamagedObject) {
@@ -63,16 +72,17 @@ class Rebuild {
   }
 
   /**
-   * Like {@link planRestore}, but replays up to a refusal's last point before naming it. A listing does not show whether the objects before
-   * an unreadable one are unreadable too, as they usually are if a key is missing.
+   * Like {@link planRestore}, but replays up to a refusal's last point if the listing leaves it in doubt. A listing does not show the revision
+   * of a segment without a checkpoint, nor whether the objects before an unreadable one are unreadable too, as they are if a key is missing.
    */
-  async planAfterDamage(timeline: Timeline): Promise<Plan> {
+  async planAgain(timeline: Timeline, hasUnreadableObjects: boolean): Promise<Plan> {
     const { target } = this.#request;
     try {
       return planRestore(timeline, target);
     } catch (error) {
       if (!(error instanceof BackupRefused) || error.lastPoint === undefined) throw error;
-      const { index, timeMs } = error.lastPoint;
+      const { index, timeMs, isRevisionMin = false } = error.lastPoint;
+      if (!hasUnreadableObjects && !isRevisionMin) throw error;
       const snapshot = startingSnapshot(timeline, target);
       if (snapshot === undefined || snapshot.index > index) throw error;
       const replay = await this.#replayFor(snapshot);
@@ -86,6 +96,19 @@ class Rebuild {
   }
 
   async run(timeline: Timeline, plan: Plan): Promise<ReachedPoint> {
+    try {
+      return await this.#follow(timeline, plan);
+    } catch (error) {
+      if (!(error instanceof UndecryptableSnapshot)) throw error;
+      // The first snapshot after a change of keys does not need the old key.
+      const fallback = planWithoutReplay(timeline, this.#request.target);
+      if (fallback === undefined || fallback.snapshot === plan.snapshot) throw error;
+      const point = await this.#follow(timeline, fallback);
+      return { ...point, warnings: [`${error.message}; ${bypassNote}`, ...point.warnings] };
+    }
+  }
+
+  async #follow(timeline: Timeline, plan: Plan): Promise<ReachedPoint> {
     const { target } = this.#request;
     const { snapshot, segments, obstacle = "the backup does not reach it" } = plan;
     const findStop = target.kind === "time" ? await findTimeStop(plan, target, this.#reader) : undefined;
@@ -100,7 +123,7 @@ class Rebuild {
     const point = { index, revision, timeMs: index === snapshot.index ? snapshot.timeMs : replay.position.timeMs };
     if (target.kind === "revision" ? revision !== target.revision : index !== stop.index)
       throw new BackupRefused(`cannot restore ${describeTarget(target)}: ${obstacle}`, point);
-    const undated = `the writes that follow ${describePoint(point)} have no reliable time, and are not included; to include them, use --rev`;
+    const undated = `the writes that follow ${describePoint(point)} have no reliable time, and are not included; to include them, choose a revision instead of a time`;
     return {
       ...point,
       timeline: timeline.id,
@@ -128,5 +151,5 @@ function bypassed(timeline: Timeline, { snapshot, segments }: Plan, point: Resto
     lastIndex(object) >= fromIndex && ("first" in object ? object.first : object.index) <= point.index;
   const damaged = timeline.damaged.filter(({ object }) => isInRange(object)).map(({ message }) => message);
   const unfinished = lostSnapshots({ ...timeline, damaged: [], unfinished: timeline.unfinished.filter(isInRange) });
-  return [...damaged, ...unfinished].map((message) => `${message}; the state was restored from other objects`);
+  return [...damaged, ...unfinished].map((message) => `${message}; ${bypassNote}`);
 }

@@ -22,7 +22,7 @@ export class SegmentReader {
     const stored = await this.#fetch(segment, this.#request.signal);
     this.#cachedBytes += stored.length;
     if (this.#cachedBytes <= ahead.bytesMax) this.#cache.set(segment.name, stored);
-    return openSegment(segment, stored, this.#request);
+    return this.#open(segment, stored);
   }
 
   /** Yields the segments in order. The error of a segment is thrown only when the reader gets to that segment. */
@@ -42,7 +42,7 @@ export class SegmentReader {
       }
       bytes -= segment.sizeBytes;
       const download = downloads.shift() as Promise<Uint8Array>;
-      return awaitedLater(download.then((stored) => openSegment(segment, stored, this.#request)));
+      return awaitedLater(download.then((stored) => this.#open(segment, stored)));
     };
     let opened: Promise<SegmentContent> | undefined;
     try {
@@ -62,10 +62,13 @@ export class SegmentReader {
   }
 
   async #fetch(segment: Segment, signal: AbortSignal): Promise<Uint8Array> {
-    const { store, onChecked } = this.#request;
-    const stored = this.#cache.get(segment.name) ?? (await fetchSegment(segment, { store, signal }));
-    onChecked?.(segment.name);
-    return stored;
+    return this.#cache.get(segment.name) ?? (await fetchSegment(segment, { store: this.#request.store, signal }));
+  }
+
+  async #open(segment: Segment, stored: Uint8Array): Promise<SegmentContent> {
+    const content = await openSegment(segment, stored, this.#request);
+    this.#request.onChecked?.(segment.name);
+    return content;
   }
 }
 

@@ -13,7 +13,7 @@ export interface BackupRequest extends ReadOptions {
   readonly timeline: string;
   readonly target: Target;
   readonly onProgress?: ((progress: BackupProgress) => void) | undefined;
-  /** Called with the name of each snapshot or segment whose checksum has matched. */
+  /** Called with the name of each snapshot or segment that needs no further check of its checksum or its key. */
   readonly onChecked?: ((name: string) => void) | undefined;
   readonly onDamage?: ((damage: DamagedObject) => void) | undefined;
 }

@@ -6,6 +6,7 @@ import { atMs, atRevision, BackupFixture, latest } from "./backup-fixture.js";
 it.each([
   ["have another key", "pass both keys"],
   ["are damaged", "checksum does not match"],
+  ["are deleted", "is missing"],
 ])("precedes several segments that %s, and is exact without a checkpoint", async (how, cause) => {
   using backup = await BackupFixture.create({ isEncrypted: true });
   const { writer } = backup;
@@ -16,8 +17,28 @@ it.each([
   for (const ms of [2000, 3000, 4000]) {
     const { name } = await writer.mark(ms).put("c").ship();
     if (how === "are damaged") backup.damage(name, "flipped");
+    if (how === "are deleted" && ms < 4000) backup.damage(name, "deleted");
   }
   for (const target of [latest, atRevision(5), atMs(3500)])
-    await expect(backup.restore(target)).rejects.toThrow(new RegExp(`${cause}.* is revision 3 at \\S+ \\(--rev 3\\)$`));
+    await expect(backup.restore(target)).rejects.toThrow(new RegExp(`${cause}.* is revision 3 at \\S+$`));
   expect(await backup.restore(atRevision(3))).toMatchObject({ state: { keys: ["a=v", "b=v"] } });
+});
+
+it("can be the revision of the first snapshot with the given key", async () => {
+  using backup = await BackupFixture.create({ isEncrypted: true });
+  const { writer } = backup;
+  const { recipients } = writer.options;
+  const oldKey = await identityToRecipient(await generateIdentity());
+  Object.assign(writer.options, { recipients: [oldKey] });
+  await writer.newLeader().mark(0).snapshot("base");
+  await writer.mark(1000).put("a").put("b").ship();
+  Object.assign(writer.options, { recipients });
+  await writer.snapshot("periodic");
+  backup.damage((await writer.mark(2000).put("c").ship()).name, "flipped");
+  await expect(backup.restore()).rejects.toThrow("the last point that can be restored is revision 3 ");
+  expect(await backup.restore(atRevision(3))).toMatchObject({
+    state: { keys: ["a=v", "b=v"] },
+    warnings: [expect.stringContaining(oldKey)],
+  });
+  await expect(backup.restore(atRevision(2))).rejects.toThrow(`it was encrypted for ${oldKey}`);
 });
