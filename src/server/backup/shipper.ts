@@ -103,7 +103,7 @@ export class Shipper {
   /** Whether all work that the last error can belong to has succeeded since. */
   get hasRecovered(): boolean {
     const errorMs = this.#options.progress.lastError?.atMs ?? Number.NEGATIVE_INFINITY;
-    if (this.#chain.isInDoubt) return false;
+    if (this.#chain.isInDoubt || this.#chain.needsBase) return false;
     if (this.#inspectionCounts.finished === 0 || this.isFailing || this.#cleanUps.hasFailed) return false;
     return !this.#lanes.some((lane) => lane.isRunningSince(errorMs));
   }
@@ -158,11 +158,12 @@ export class Shipper {
   async finish(signal: AbortSignal): Promise<void> {
     const chain = this.#chain;
     const isStarting = (): boolean =>
-      chain.isLeader && (chain.needsBase || chain.isInDoubt) && (this.#inspections.isRunning || !this.isFailing);
+      chain.isLeader &&
+      (chain.needsBase || chain.isInDoubt) &&
+      (this.#inspections.isRunning || this.#snapshots.isRunning || !this.isFailing);
     this.#phase = "finishing";
     // The store may have come back since the last failure.
-    this.#segments.allowRetry();
-    this.#inspections.allowRetry();
+    for (const lane of this.#lanes) lane.allowRetry();
     this.tick();
     while (!signal.aborted && (this.#segments.isRunning || isStarting())) {
       await pause(this.#options.clock, pollMs);

@@ -264,3 +264,43 @@ it.each([
   await new Inspector(options, chain).inspect(signal);
   expect(chain.timeline).toBe(uncommitted === 0 ? timeline : "");
 });
+
+/** A leader that finds no snapshot in the store. */
+async function setUpWithoutChain(backup: BackupFixture) {
+  const { options, signal, base, index } = await setUpSuccessor(backup);
+  await options.store.delete([base.name, base.manifestName], signal);
+  const position = { index, term: base.term + 1, revision: 7 };
+  const stream = { ...position, sizeBytes: 1, read: vi.fn().mockResolvedValueOnce(Buffer.of(1)), close: vi.fn() };
+  // A shutdown that does not wait for the snapshot ends before this.
+  const open = vi
+    .spyOn(options.replica.maintenance, "openSnapshot")
+    .mockImplementation(() => delay(100, stream as never));
+  vi.spyOn(options.replica, "status").mockReturnValue({ ...options.replica.status(), clusterId: 1n });
+  vi.spyOn(options.replica.state, "committedState").mockReturnValue({ ...position, hash: 0, timeMs: 0 });
+  return { shipper: new Shipper(options), options, signal, open };
+}
+
+it("has not recovered before a new chain has its snapshot", async () => {
+  using backup = await BackupFixture.create();
+  const { shipper, signal, open } = await setUpWithoutChain(backup);
+  let wasRecovered: boolean | undefined;
+  const openSnapshot = open.getMockImplementation()!;
+  open.mockImplementation((wait) => {
+    wasRecovered = shipper.hasRecovered;
+    return openSnapshot(wait);
+  });
+  shipper.tick();
+  await expect.poll(() => shipper.hasRecovered).toBe(true);
+  expect(wasRecovered).toBe(false);
+  await shipper.finish(signal);
+});
+
+it("tries a new chain's failed snapshot again when it stops", async () => {
+  using backup = await BackupFixture.create();
+  const { shipper, options, signal, open } = await setUpWithoutChain(backup);
+  open.mockRejectedValueOnce(new Error("outage"));
+  shipper.tick();
+  await expect.poll(() => shipper.isFailing).toBe(true);
+  await shipper.finish(signal);
+  expect(options.progress.safe).toMatchObject({ revision: 7 });
+});
