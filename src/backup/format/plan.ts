@@ -2,7 +2,7 @@
 import type { SnapshotListing, Timeline } from "./catalog.js";
 import { type Chain, explainEnd, findConflict, followChain, lastIndex, lostSnapshots, toPoint } from "./chains.js";
 import { BackupRefused, describePoint, describeTime, type RestorePoint } from "./errors.js";
-import { isAgentTimeline, type Segment, type Snapshot } from "./names.js";
+import { isAgentTimeline, type Segment, type Snapshot, type SnapshotInfo } from "./names.js";
 
 export type Target =
   | { readonly kind: "latest" }
@@ -29,15 +29,26 @@ export const clockDriftMsMax = 2000;
 
 /** Returns the snapshot that a restore normally starts from. Segments that end before it need not be listed. */
 export function startingSnapshot({ snapshots }: SnapshotListing, target: Target): Snapshot | undefined {
-  switch (target.kind) {
-    case "latest":
-      return snapshots.at(-1);
-    case "revision":
-      // A snapshot at the revision itself may include later changes to users and leases.
-      return snapshots.findLast(({ revision }) => revision < target.revision);
-    case "time":
-      return snapshots.findLast(({ timeMs }) => timeMs <= target.toMs);
-  }
+  return snapshots.findLast((snapshot) => precedes(snapshot, target));
+}
+
+function precedes({ revision, timeMs }: SnapshotInfo, target: Target): boolean {
+  // A snapshot at the revision itself may include later changes to users and leases.
+  if (target.kind === "revision") return revision < target.revision;
+  return target.kind === "latest" || timeMs <= target.toMs;
+}
+
+/** Describes the unusable snapshots that a restore would have preferred to its starting snapshot. */
+export function lostStarts(timeline: Timeline, target: Target): readonly string[] {
+  const damaged = timeline.damaged.filter(({ object }) => "index" in object && precedes(object, target));
+  const unfinished = timeline.unfinished.filter((snapshot) => precedes(snapshot, target));
+  return lostSnapshots({ ...timeline, damaged, unfinished }, startingSnapshot(timeline, target)?.index);
+}
+
+/** Whether a chain ends at this point because the next segment is missing or damaged. */
+export function endsAtLoss(timeline: Timeline, end: RestorePoint): boolean {
+  if (isAgentTimeline(timeline.id) || findConflict(timeline) !== undefined) return false;
+  return explainEnd(timeline, end)?.severity === "error";
 }
 
 /** Throws BackupRefused, which names the obstacle and the last point before the target that can be restored. */

@@ -18,6 +18,8 @@ import {
 import type { Snapshot } from "../../../backup/format/names.js";
 import {
   describeTarget,
+  endsAtLoss,
+  lostStarts,
   type Plan,
   planRestore,
   planWithoutReplay,
@@ -52,11 +54,17 @@ export async function rebuildState(dir: string, request: BackupRequest, listed?:
       if (error instanceof DamagedObject) {
         found.set(error.object, error.message);
         if (!(error instanceof UndecryptableSegment)) request.onDamage?.(error);
-      } else if (plan !== undefined || !isFirst) throw error;
+      } else if (plan !== undefined || !isFirst)
+        throw error instanceof BackupRefused ? withCauses(error, lostStarts(timeline, target)) : error;
     }
     // An older snapshot needs older segments. A new listing also lacks the objects that retention has deleted meanwhile.
     if (isFirst) listing = await readTimeline(store, id, { signal });
   }
+}
+
+/** Adds the causes that the refusal does not name yet. */
+function withCauses({ reason, lastPoint }: BackupRefused, causes: readonly string[]): BackupRefused {
+  return new BackupRefused([reason, ...causes.filter((cause) => !reason.includes(cause))].join("; "), lastPoint);
 }
 
 class Rebuild {
@@ -73,7 +81,7 @@ class Rebuild {
 
   /**
    * Like {@link planRestore}, but replays up to a refusal's last point if the listing leaves it in doubt. A listing does not show the revision
-   * of a segment without a checkpoint, nor whether the objects before an unreadable one are unreadable too, as they are if a key is missing.
+   * of a segment without a checkpoint, nor whether the objects before a lost one can be read. They usually cannot if a key is missing.
    */
   async planAgain(timeline: Timeline, hasUnreadableObjects: boolean): Promise<Plan> {
     const { target } = this.#request;
@@ -82,7 +90,7 @@ class Rebuild {
     } catch (error) {
       if (!(error instanceof BackupRefused) || error.lastPoint === undefined) throw error;
       const { index, timeMs, isRevisionMin = false } = error.lastPoint;
-      if (!hasUnreadableObjects && !isRevisionMin) throw error;
+      if (!hasUnreadableObjects && !isRevisionMin && !endsAtLoss(timeline, error.lastPoint)) throw error;
       const snapshot = startingSnapshot(timeline, target);
       if (snapshot === undefined || snapshot.index > index) throw error;
       const replay = await this.#replayFor(snapshot);

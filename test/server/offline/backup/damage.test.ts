@@ -1,4 +1,5 @@
 /** Damages each object of a small chain in turn. `verify` and `restore` must report it, and never return a wrong state. */
+import { generateIdentity } from "age-encryption";
 import { describe, expect, it } from "vitest";
 import { listSnapshots } from "../../../../src/backup/format/catalog.js";
 import type { Snapshot } from "../../../../src/backup/format/names.js";
@@ -64,6 +65,16 @@ describe("restore", () => {
     const { name, sizeBytes } = await backup.writer.snapshot("base");
     using _ = backup.damage(name, "flipped", 90 / sizeBytes);
     await expect(backup.restore()).rejects.toThrow(`${name} is damaged`);
+  });
+
+  it.each(["deleted", "flipped"] as const)("names a %s snapshot if the older objects fail too", async (how) => {
+    using backup = await BackupFixture.create({ isEncrypted: true });
+    const { base, periodic, segments } = await writeChain(backup.writer);
+    backup.damage(periodic.name, how);
+    const identities = [await generateIdentity()];
+    await expect(backup.restore(latest, { identities })).rejects.toThrow(new RegExp(`${base.name}.*${periodic.name}`));
+    backup.damage(segments[1]!, "flipped");
+    await expect(backup.restore()).rejects.toThrow(new RegExp(`${segments[1]}.*${periodic.name}.* is revision 4 `));
   });
 
   it("continues with an overlapping segment, without downloading the snapshot again", async () => {

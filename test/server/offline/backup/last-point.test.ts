@@ -1,7 +1,7 @@
 /** The last point that a refused restore names can itself be restored. */
 import { generateIdentity, identityToRecipient } from "age-encryption";
 import { expect, it } from "vitest";
-import { atMs, atRevision, BackupFixture, latest } from "./backup-fixture.js";
+import { atMs, atRevision, BackupFixture, latest, writeChain } from "./backup-fixture.js";
 
 it.each([
   ["have another key", "pass both keys"],
@@ -41,4 +41,12 @@ it("can be the revision of the first snapshot with the given key", async () => {
     warnings: [expect.stringContaining(oldKey)],
   });
   await expect(backup.restore(atRevision(2))).rejects.toThrow(`it was encrypted for ${oldKey}`);
+});
+
+it.each(["deleted", "truncated"] as const)("precedes a flipped segment that comes before a %s one", async (how) => {
+  using backup = await BackupFixture.create();
+  const { segments } = await writeChain(backup.writer);
+  backup.damage(segments[0]!, "flipped");
+  backup.damage(segments[1]!, how);
+  await expect(backup.restore(atRevision(5))).rejects.toThrow("the last point that can be restored is revision 2 ");
 });
