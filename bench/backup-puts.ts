@@ -20,6 +20,8 @@ const valueBytes = 200;
 /** The backup must keep up, or the member would only have postponed the work. */
 const lagMsMax = 5000n;
 const turnMs = 250;
+/** Twice the default. The interval also passes while the member is paused, which would otherwise double its uploads per put. */
+const interval = "--backup-interval=4s";
 
 export const backupColumns: readonly string[] = ["with backup", "without"];
 
@@ -62,7 +64,7 @@ async function measureRound(program: Program, round: number): Promise<readonly S
   await using _ = { [Symbol.asyncDispose]: () => s3.stop() };
   Object.assign(process.env, s3.env);
   const recipient = await identityToRecipient(await generateIdentity());
-  const args = [...program.args, `--backup-url=${s3.url("bench")}`, `--backup-recipient=${recipient}`];
+  const args = [...program.args, interval, `--backup-url=${s3.url("bench")}`, `--backup-recipient=${recipient}`];
   await using backedUp = await ServerUnderTest.start({ name: "", program: { ...program, args } });
   await using plain = await ServerUnderTest.start({ name: "", program });
   const servers = [backedUp, plain];
