@@ -93,14 +93,18 @@ class Rebuild {
       if (!hasUnreadableObjects && !isRevisionMin && !endsAtLoss(timeline, error.lastPoint)) throw error;
       const snapshot = startingSnapshot(timeline, target);
       if (snapshot === undefined || snapshot.index > index) throw error;
-      const replay = await this.#replayFor(snapshot);
-      await replay.run(
-        followChain(timeline, snapshot).segments,
-        { index, revision: Number.POSITIVE_INFINITY },
-        this.#reader,
-      );
-      throw new BackupRefused(error.reason, { index, timeMs, revision: replay.position.revision });
+      const revision = await this.#revisionAt(timeline, snapshot, index).catch((failure: unknown) => {
+        if (!(failure instanceof BackupRefused)) throw failure;
+        throw new BackupRefused(`${error.reason}; ${failure.reason}`, failure.lastPoint);
+      });
+      throw new BackupRefused(error.reason, { index, timeMs, revision });
     }
+  }
+
+  async #revisionAt(timeline: Timeline, snapshot: Snapshot, index: number): Promise<number> {
+    const replay = await this.#replayFor(snapshot);
+    await replay.run(followChain(timeline, snapshot).segments, { index, revision: Infinity }, this.#reader);
+    return replay.position.revision;
   }
 
   async run(timeline: Timeline, plan: Plan): Promise<ReachedPoint> {

@@ -50,3 +50,15 @@ it.each(["deleted", "truncated"] as const)("precedes a flipped segment that come
   backup.damage(segments[1]!, how);
   await expect(backup.restore(atRevision(5))).rejects.toThrow("the last point that can be restored is revision 2 ");
 });
+
+it("is omitted if a missing key prevents the replay, but the lost object is still named", async () => {
+  using backup = await BackupFixture.create({ isEncrypted: true });
+  const { segments } = await writeChain(backup.writer);
+  backup.damage(segments[2]!, "deleted");
+  for (const identities of [[], [await generateIdentity()]]) {
+    await expect(backup.restore(latest, { identities })).rejects.toMatchObject({
+      message: expect.stringMatching(/the object with log entries \d+ to \d+ is missing.*identit/),
+      lastPoint: undefined,
+    });
+  }
+});
