@@ -83,7 +83,7 @@ describe("litectl and etcdctl agree on", () => {
       const at = (etcd: RealEtcd): string[] => splitArgs(line.replaceAll("ID", id).replace("EP", etcd.endpoint));
       const expected = real("etcdctl", at(theirs), theirs.endpoint);
       // Both tools write to the same temporary file next to the target.
-      if (line.includes("DIR")) await expected;
+      if (line.startsWith("snapshot save")) await expected;
       const got = await litectl(at(ours), at(ours).some(isEndpoints) ? {} : { ETCDCTL_ENDPOINTS: ours.endpoint });
       check(normalize(got, ours.endpoint), line).toEqual(normalize(await expected, theirs.endpoint));
     }
