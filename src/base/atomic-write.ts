@@ -11,7 +11,7 @@ import { errorCode } from "./error-values.js";
 /**
  * Calls `work` to write the temporary file `name` + `suffix`, and then renames that file to `name`. On failure, removes the temporary file,
  * leaves any existing file unchanged and rejects with the system error. `name` need not be valid UTF-8. If `name` is a pipe, the call waits
- * for a reader.
+ * for a reader. If two calls use the same temporary file at once, the earlier one fails.
  */
 export async function writeAtomically<T>(
   name: string | Buffer,
@@ -23,18 +23,39 @@ export async function writeAtomically<T>(
   const destination = await followSymlinks(given);
   const tempPath = Buffer.concat([destination, Buffer.from(suffix)]);
   const file = await openTemporaryFile(tempPath);
+  let isOwn: boolean | undefined;
   try {
     const result = await work(toPendingFile(file, tempPath, () => file.datasync()));
     await syncHandle(file);
+    isOwn = await isAt(file, tempPath);
+    if (!isOwn) throw replacedError(tempPath, destination);
     await file.close();
     await rename(tempPath, destination);
     await syncFolder(parentDirectory(destination));
     return result;
   } catch (error) {
+    // A failure of the cleanup must not hide the first error.
+    isOwn ??= await isAt(file, tempPath).catch(() => false);
     await file.close();
-    await rm(tempPath, { force: true });
+    if (isOwn) await rm(tempPath, { force: true });
     throw error;
   }
+}
+
+/** Whether `path` still names the open file. Another writer cannot tell a temporary file in use from a leftover, and replaces it. */
+async function isAt(file: FileHandle, path: Buffer): Promise<boolean> {
+  try {
+    return (await file.stat({ bigint: true })).ino === (await lstat(path, { bigint: true })).ino;
+  } catch (error) {
+    if (errorCode(error) === "ENOENT") return false;
+    throw error;
+  }
+}
+
+/** Has the fields of a system error, so that callers report it like any other failed rename. */
+function replacedError(tempPath: Buffer, destination: Buffer): Error {
+  const fields = { code: "ESTALE", syscall: "rename", path: tempPath.toString(), dest: destination.toString() };
+  return Object.assign(new Error("another process replaced or removed the temporary file"), fields);
 }
 
 /** A file that is being written. */

@@ -1,5 +1,6 @@
 /** Atomic file writes: the target is never incomplete, and symlinks, pipes and devices are not replaced. */
 import { execFile, execFileSync } from "node:child_process";
+import { once } from "node:events";
 import {
   chmodSync,
   lstatSync,
@@ -72,6 +73,34 @@ describe("a file", () => {
     writeFileSync(at("db.part"), "a part that is longer", { mode: 0o666 });
     await save(at("db"), "new");
     expect([readFileSync(at("db"), "utf8"), statSync(at("db")).mode & 0o777]).toEqual(["new", 0o600]);
+  });
+
+  it.each([
+    ["completes", () => Promise.resolve(), "another process replaced or removed the temporary file"],
+    ["fails", failMidway, "interrupted"],
+  ])("is left to a later writer when an overlapping earlier one %s", async (_, finish, message) => {
+    writeFileSync(at("db"), "old");
+    const [earlierStarted, laterStarted] = [new AbortController(), new AbortController()];
+    const earlier = writeAtomically(at("db"), ".part", async (draft) => {
+      earlierStarted.abort();
+      await once(laterStarted.signal, "abort");
+      await finish(draft);
+    });
+    await once(earlierStarted.signal, "abort");
+    await writeAtomically(at("db"), ".part", async ({ write }) => {
+      await write("ne");
+      laterStarted.abort();
+      await expect(earlier).rejects.toThrow(message);
+      expect(readFileSync(at("db"), "utf8")).toBe("old");
+      await write("w");
+    });
+    expect([readdirSync(folder), readFileSync(at("db"), "utf8")]).toEqual([["db"], "new"]);
+  });
+
+  it("leaves no temporary file when the rename fails", async () => {
+    mkdirSync(at("db"));
+    await expect(save(at("db"), "new")).rejects.toMatchObject({ code: "EISDIR" });
+    expect(readdirSync(folder)).toEqual(["db"]);
   });
 
   it("may have a name that is not valid UTF-8", async () => {
