@@ -83,8 +83,10 @@ async function make(system) {
   await mkdir(directory, { recursive: true });
   const runtime = runtimeFor(system);
   const modules = join(runtime, "../../../..");
+  const offline = await analyze(["src/server/offline/index.ts"]);
   const { metafile: client } = await build({
     ...program,
+    plugins: [...program.plugins, importSources(offline.inputs)],
     entryPoints: ["src/cli/main.ts", ...oclifEntryPoints],
     outdir: join(code, "dist/cli"),
     external: unused,
@@ -132,17 +134,40 @@ async function make(system) {
     platform: "browser",
     write: false,
   });
-  const server = await build({
-    ...program,
-    entryPoints: ["src/litecd/main.ts", "bcryptjs"],
-    outdir: code,
-    write: false,
-  });
-  const files = [client, server.metafile, page.metafile].flatMap(({ inputs }) => Object.keys(inputs));
+  const server = await analyze(["src/litecd/main.ts", "bcryptjs"]);
+  const files = [client, offline, server, page.metafile].flatMap(({ inputs }) => Object.keys(inputs));
   const inside = new Set(files.flatMap((file) => /^(?:.*\/)?node_modules\/(?:@[^/]+\/)?[^/]+/.exec(file) ?? []));
   const native = ["better-sqlite3", "node-addon-api", "node-api-headers", `@oven/bun-${systems[system].runtime}`];
   for (const name of native) inside.add(join(modules, name));
   await writeFile(join(directory, "packages.json"), `${JSON.stringify([...inside].toSorted(), undefined, 2)}\n`);
+}
+
+/** Returns esbuild's metafile, which lists the modules that the entry points import. */
+async function analyze(entryPoints) {
+  return (await build({ ...program, entryPoints, outdir: out, write: false })).metafile;
+}
+
+/**
+ * Leaves the modules of a metafile out of litectl's bundle. Bun compiles them from the sources, so that a restore runs the same fast code as
+ * the server. The packages that they import are left out too, because `instanceof` fails between two copies of a class.
+ */
+function importSources(modules) {
+  const imports = Object.entries(modules).flatMap(([path, module]) => (isInPackage(path) ? [] : module.imports));
+  const packages = new Set(imports.filter(({ path }) => isInPackage(path)).map(({ original }) => original));
+  return {
+    name: "import-sources",
+    setup({ onResolve }) {
+      onResolve({ filter: /^[^.]/ }, ({ path }) => (packages.has(path) ? { path, external: true } : undefined));
+      onResolve({ filter: /^\..*\.js$/ }, ({ path, resolveDir }) => {
+        const source = relative(".", join(resolveDir, path)).replaceAll("\\", "/").replace(/\.js$/, ".ts");
+        return Object.hasOwn(modules, source) ? { path: `@sources/${source}`, external: true } : undefined;
+      });
+    },
+  };
+}
+
+function isInPackage(path) {
+  return path.includes("node_modules/");
 }
 
 function isServerSource(path) {
@@ -154,6 +179,9 @@ async function copySources(code) {
     await cp(path, join(code, path), { recursive: true, filter: isServerSource });
   await mkdir(join(code, "src/cli"));
   for (const [path, target] of Object.entries(entries)) await writeFile(join(code, path), `import "${target}";`);
+  // An absolute path in litectl's bundle would make the names of its chunks depend on the build directory.
+  const compilerOptions = { paths: { "@sources/*": ["../../*"] } };
+  await writeFile(join(code, "dist/cli/tsconfig.json"), JSON.stringify({ compilerOptions }));
   // These two lead to bundles, which have no type declarations.
   const forward = (path, source) => writeFile(join(code, path), `// @ts-nocheck\n${source}`);
   await forward("src/cli/main.ts", 'export * from "../../dist/cli/main.js";');

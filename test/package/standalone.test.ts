@@ -165,6 +165,10 @@ describe.skipIf(skipReason !== undefined)("the standalone binary, in a chroot wi
     await expect.poll(verified, { interval: 500 }).toMatch(/revision 2\b/);
     const onNode = [join(root, "bin/litectl.js"), "backup", "verify", url, `--identity=${chrootDir}/data/key.txt`];
     expect((await run(process.execPath, onNode, { env: s3.env })).stdout).toMatch(/revision 2\b/);
+    // This response is decoded partly by litectl's bundle, and partly by the modules that it shares with the server.
+    expect(await inChroot("/bin/litectl", "backup", "status", `--endpoints=127.0.0.1:${client}`)).toMatch(
+      /revision 2\b/,
+    );
     expect(await server.end()).toBe(0);
   });
 
