@@ -125,14 +125,19 @@ export class BackupWriter implements Disposable {
     return this;
   }
 
-  /** Stores a snapshot of the current state. The next segment follows a `base` snapshot. */
-  async snapshot(kind: Snapshot["kind"], overrides: Partial<SnapshotInfo> = {}): Promise<Omit<Snapshot, "storedMs">> {
+  /** Stores a snapshot of the current state, after `edit` has changed its file. The next segment follows a `base` snapshot. */
+  async snapshot(
+    kind: Snapshot["kind"],
+    overrides: Partial<SnapshotInfo> = {},
+    edit?: (path: string) => void,
+  ): Promise<Omit<Snapshot, "storedMs">> {
     const { index, term, revision, timeMs: recordedMs } = this.apply();
     const timeMs = Math.max(this.timeMs, recordedMs);
     if (kind === "base") this.#shipped = index;
     const path = join(this.#dir, "snapshot.db");
     this.state.exportTo(path);
     try {
+      edit?.(path);
       const hash = createHash("sha256");
       for await (const chunk of createReadStream(path)) hash.update(chunk as Buffer);
       appendFileSync(path, hash.digest());

@@ -10,7 +10,7 @@ import type { Bootstrap } from "../raft-log/types.js";
 import { firstStateFile, syncDirectory } from "../sqlite/data-directory-files.js";
 import { copyWal } from "../sqlite/read-offline.js";
 import { findDamage, migrateStateFile } from "../state/inspect-state-file.js";
-import { RevisionLimit, restoreState } from "../state/restore-and-import.js";
+import { type RestoreStateOptions, RevisionLimit, restoreState } from "../state/restore-and-import.js";
 import type { Member } from "../state/types.js";
 import { lockContainingDirectory } from "./directory-lock.js";
 import { type ConvertOptions, convertBackend, type EtcdBackend, withBackend } from "./etcd-backend.js";
@@ -108,13 +108,14 @@ function assertSound(path: string, snapshot: string): void {
  */
 export async function finishMember(
   target: NewDirectory,
-  options: NewMember & Pick<RestoreOptions, "bumpRevision" | "signal">,
+  options: NewMember & Pick<RestoreOptions, "bumpRevision" | "signal"> & Pick<RestoreStateOptions, "timeline">,
 ): Promise<Restored> {
-  const { bumpRevision, signal } = options;
+  const { bumpRevision, timeline, signal } = options;
   const { dir } = target;
   const { identity, members } = newCluster(options);
   await throwIfInterrupted(signal);
-  const digest = restoreState({ dir, file: firstStateFile, clusterId: identity.clusterId, members, bumpRevision });
+  const { clusterId } = identity;
+  const digest = restoreState({ dir, file: firstStateFile, clusterId, members, bumpRevision, timeline });
   writeOriginRecord(dir, { origin: restoredOrigin(digest) });
   syncDirectory(dir);
   await throwIfInterrupted(signal);

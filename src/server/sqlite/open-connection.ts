@@ -25,6 +25,8 @@ export interface DatabaseOptions {
   readonly synchronous: Synchronous;
   /** `exclusive` locks out every other connection, which keeps a second server from opening the file. */
   readonly lockingMode: "exclusive" | "normal";
+  /** Defaults to `wal`. With `delete`, a rollback journal, new pages are written only once, but a write blocks all other connections. */
+  readonly journalMode?: "wal" | "delete";
   /** Page size of a new file. Defaults to the standard size. */
   readonly newPageBytes?: number;
   /** A commit runs a checkpoint once the WAL has this many pages. 0 disables automatic checkpoints. */
@@ -84,7 +86,9 @@ function setPragmas(connection: BetterSqlite3.Database, options: DatabaseOptions
   // The locking mode must be set before the first access to the file. The exclusive lock keeps a second server out of the directory.
   set("locking_mode", options.lockingMode);
   if (options.newPageBytes !== undefined) connection.pragma(`page_size = ${options.newPageBytes}`);
-  set("journal_mode", "wal");
+  // A change of the journal mode is a transaction, which would sync the whole file.
+  if (options.synchronous === "OFF") set("synchronous", "OFF", synchronousCode.OFF);
+  set("journal_mode", options.journalMode ?? "wal");
   set("synchronous", options.synchronous, synchronousCode[options.synchronous]);
   // On macOS, fsync does not flush the drive's volatile cache. Other systems ignore these two pragmas.
   const full = options.synchronous === "OFF" ? 0 : 1;

@@ -81,6 +81,11 @@ function hashChange({ id, deleted, kv }: StoredRevision, hash: number): number {
  * be compared between litecd members, but not with etcd.
  */
 export function hashAll(store: StateSource, readable: ReadableRevisions): number {
+  return hashMetadata(store, readable, hashKv(store, readable, 0).hash);
+}
+
+/** Adds everything except the keys to a hash; see {@link hashAll}. */
+export function hashMetadata(store: StateSource, readable: ReadableRevisions, initialHash: number): number {
   const { leases, members, removed, alarms, marks, meta, users, roles, permissions } = store.tables;
   const otherState = [
     [readable.revision, readable.compactRevision],
@@ -95,7 +100,7 @@ export function hashAll(store: StateSource, readable: ReadableRevisions): number
   const text = JSON.stringify(otherState, (_key, value: unknown) =>
     typeof value === "bigint" ? value.toString() : value,
   );
-  return crc32c(Buffer.from(text), hashTimestamps(store, readable, hashKv(store, readable, 0).hash));
+  return crc32c(Buffer.from(text), hashTimestamps(store, readable, initialHash));
 }
 
 /** Adds the revision timestamps to a hash. Timestamps that compaction will delete are excluded. */

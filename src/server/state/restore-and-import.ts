@@ -1,10 +1,11 @@
 /** Builds the state file of a new cluster, either from a litecd snapshot or by importing another store's history. */
 import { invariant } from "../../base/invariant.js";
+import { crc32 } from "../sqlite/checksum.js";
 import type { StoredPermission } from "./auth-tables.js";
 import type { User } from "./auth-types.js";
 import { removeTimeline } from "./backup-metadata.js";
 import { compact } from "./compaction-step.js";
-import { hashAll } from "./hash.js";
+import { hashAll, hashMetadata } from "./hash.js";
 import { openGap } from "./history-gaps.js";
 import { encodePair, type Pair, toKeyValue, tombstonePair } from "./key-value-codec.js";
 import { revisionChangesMax, revisionId } from "./revision-table.js";
@@ -30,6 +31,11 @@ export interface RestoreStateOptions {
    * the snapshot gets a compaction error instead of silently resuming. With 0, the revision is unchanged and nothing is compacted.
    */
   readonly bumpRevision: bigint;
+  /**
+   * The timeline, if the state comes from a continuous backup. A timeline has one initial state, and the rolling hash covers every later
+   * change, so the digest then does not need to read the keys.
+   */
+  readonly timeline?: string | undefined;
 }
 
 /**
@@ -46,24 +52,30 @@ export interface RestoredDigest {
  * StorageRefused or StorageFailure.
  */
 export function restoreState(options: RestoreStateOptions): RestoredDigest {
-  const store = new StateStore({ dir: options.dir, file: options.file, mode: "existing" });
-  try {
+  return withStore(options, (store) => {
     assertBumpFits(store, options.bumpRevision);
     store.writeDurably(() => rewrite(store, options));
-    return store.read(() => digest(store));
-  } finally {
-    store.close();
-  }
+    return store.read(() => digest(store, options.timeline));
+  });
 }
 
 /** Bumps the revision as {@link restoreState} does, and changes nothing else. Throws the same errors. */
 export function raiseRevision(options: Pick<RestoreStateOptions, "dir" | "file" | "bumpRevision">): void {
-  const store = new StateStore({ dir: options.dir, file: options.file, mode: "existing" });
-  try {
+  withStore(options, (store) => {
     assertBumpFits(store, options.bumpRevision);
     store.write(() => bump(store, Number(options.bumpRevision)));
-  } finally {
+  });
+}
+
+function withStore<T>({ dir, file }: Pick<RestoreStateOptions, "dir" | "file">, work: (store: StateStore) => T): T {
+  const store = new StateStore({ dir, file, mode: "existing" });
+  try {
+    const result = work(store);
     store.close();
+    return result;
+  } finally {
+    // After a failure, only this closes the file, so that deleting it frees its space.
+    store.abandon();
   }
 }
 
@@ -77,10 +89,12 @@ function assertBumpFits(store: StateStore, by: bigint): void {
  * Computes the digest of a restored state. The result for a given snapshot must never change, because the members of one cluster may be
  * restored by different versions of litectl.
  */
-function digest(store: StateStore): RestoredDigest {
+function digest(store: StateStore, timeline: string | undefined): RestoredDigest {
   const { meta } = store.tables;
   const revision = meta.number("revision") ?? 1;
-  return { revision, hash: hashAll(store, { revision, compactRevision: meta.number("compact_revision") ?? -1 }) };
+  const readable = { revision, compactRevision: meta.number("compact_revision") ?? -1 };
+  const hash = timeline === undefined ? hashAll(store, readable) : hashMetadata(store, readable, crc32(timeline));
+  return { revision, hash };
 }
 
 function rewrite(store: StateStore, { clusterId, members, bumpRevision }: RestoreStateOptions): void {

@@ -45,7 +45,9 @@ export interface StateStoreOptions {
    * the WAL has at least {@link checkpointFramesMin} frames.
    */
   readonly defersCheckpoint?: boolean | undefined;
-  /** Disables fsync. For tests. */
+  /** Speeds up large transactions on a file without other connections, with a rollback journal and a larger page cache. */
+  readonly isBulkLoad?: boolean | undefined;
+  /** Disables fsync. For tests, and for a file that is discarded after a crash. */
   readonly unsafeNoFsync?: boolean | undefined;
   /** Called with every StorageFailure before it is thrown, because corruption found by a read must also end the process. */
   readonly onFailure?: ((failure: StorageFailure) => void) | undefined;
@@ -80,6 +82,8 @@ const truncateWaitMs = 50;
 const writerCacheKib = 32 * 1024;
 /** Page cache of a secondary connection and of a copy. It is small, because checkpoints, copies and hashes visit each page only once. */
 const secondaryCacheKib = 8 * 1024;
+/** Holds the key index of about a million keys. */
+const bulkCacheKib = 64 * 1024;
 
 /** Owns the connection to a member's current state file. */
 export class StateStore implements StateSource {
@@ -385,7 +389,7 @@ function hasUnmergedChanges(path: string): boolean {
   }
 }
 
-function openDatabase(path: string, { mode, unsafeNoFsync, onFailure }: StateStoreOptions): Database {
+function openDatabase(path: string, { mode, isBulkLoad, unsafeNoFsync, onFailure }: StateStoreOptions): Database {
   return new Database({
     path,
     synchronous: unsafeNoFsync === true ? "OFF" : "NORMAL",
@@ -397,5 +401,6 @@ function openDatabase(path: string, { mode, unsafeNoFsync, onFailure }: StateSto
     busyTimeoutMs: 5000,
     schema: stateSchema,
     onFailure,
+    ...(isBulkLoad === true && { journalMode: "delete", cacheSizeKib: bulkCacheKib }),
   });
 }

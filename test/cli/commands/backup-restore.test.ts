@@ -31,6 +31,25 @@ afterAll(() => backup[Symbol.dispose]());
 const json = async (...argv: string[]): Promise<unknown> => JSON.parse(await run(...argv, "-w", "json"));
 const span = "from revision 2 at 2026-12-10T00:00:00.000Z to revision 9 at 2026-12-10T00:00:07.000Z";
 
+/** Creates an agent's backup of an etcd with one key. */
+async function etcdBackup(value: string): Promise<BackupFixture> {
+  const own = await BackupFixture.create({ timeline: agentTimeline(5n) });
+  await using etcd = await startRealEtcd();
+  await run("put", "from", value, `--endpoints=${etcd.endpoint}`);
+  await run("snapshot", "save", own.path("etcd.db"), `--endpoints=${etcd.endpoint}`);
+  const file = { content: createReadStream(own.path("etcd.db")), fileBytes: statSync(own.path("etcd.db")).size };
+  await writeSnapshot(
+    { index: 0, term: 0, kind: "base", revision: 2, timeMs: startMs, clusterId: 5n, ...file },
+    own.writer.options,
+  );
+  return own;
+}
+
+async function restoredOrigin(from: BackupFixture, dir = "data") {
+  expect(await litectl(["backup", "restore", from.url, `--data-dir=${from.path(dir)}`])).toMatchObject({ exitCode: 0 });
+  return readOriginRecord(from.path(dir, "member"))?.origin;
+}
+
 /** Creates a plain backup with the timelines aaaa… (the chain) and ab00…, which ends a minute later at a revision above a billion. */
 async function twoTimelines(): Promise<BackupFixture> {
   const two = await BackupFixture.create();
@@ -318,16 +337,33 @@ describe("backup restore", () => {
     expect(later).not.toEqual(first);
   });
 
+  it("derives the origin from the point, whichever snapshot the restore starts from", async () => {
+    using own = await BackupFixture.create();
+    const { periodic } = await writeChain(own.writer);
+    // Different versions of litectl may restore the members of one cluster, so this value must never change.
+    const origin = "snapshot-rev2000000000-2fdafaee";
+    expect(await restoredOrigin(own, "periodic")).toBe(origin);
+    using _ = own.damage(periodic.name, "flipped");
+    expect(await restoredOrigin(own, "base")).toBe(origin);
+  });
+
+  it("gives different origins to different timelines, and to different values at one revision", async () => {
+    const originOf = async (timeline: string, value: string) => {
+      using own = await BackupFixture.create({ timeline: timeline.repeat(16) });
+      await own.writer.newLeader().mark(0).put("a", value).snapshot("base");
+      return await restoredOrigin(own);
+    };
+    expect(new Set([await originOf("a", "1"), await originOf("a", "2"), await originOf("b", "1")]).size).toBe(3);
+  });
+
+  it("gives different origins to snapshots of etcd that differ only in a value", async () => {
+    using first = await etcdBackup("1");
+    using second = await etcdBackup("2");
+    expect(await restoredOrigin(first)).not.toBe(await restoredOrigin(second));
+  });
+
   it("converts a snapshot of etcd", async () => {
-    using own = await BackupFixture.create({ timeline: agentTimeline(5n) });
-    await using etcd = await startRealEtcd();
-    await run("put", "from", "etcd", `--endpoints=${etcd.endpoint}`);
-    await run("snapshot", "save", own.path("etcd.db"), `--endpoints=${etcd.endpoint}`);
-    const file = { content: createReadStream(own.path("etcd.db")), fileBytes: statSync(own.path("etcd.db")).size };
-    await writeSnapshot(
-      { index: 0, term: 0, kind: "base", revision: 2, timeMs: startMs, clusterId: 5n, ...file },
-      own.writer.options,
-    );
+    using own = await etcdBackup("etcd");
     expect(await own.restore()).toMatchObject({ revision: 2, timeMs: startMs, state: { keys: ["from=etcd"] } });
     await run("backup", "restore", own.url, `--output=${own.path("out.db")}`);
     expect(await json("snapshot", "verify", own.path("out.db"))).toMatchObject({ revision: 2e9, totalKey: 1 });

@@ -3,6 +3,7 @@ import { createHash } from "node:crypto";
 import { lstatSync, renameSync, rmSync } from "node:fs";
 import { open } from "node:fs/promises";
 import { dirname, join } from "node:path";
+import { isAgentTimeline } from "../../../backup/format/names.js";
 import { syncHandle } from "../../../base/disk-sync.js";
 import { errorCode } from "../../../base/error-values.js";
 import { isSystemError, systemErrorMessage } from "../../../base/system-errors.js";
@@ -41,10 +42,12 @@ export async function restoreBackupToDirectory(
     request.onProgress?.({ step: "finish" });
     syncFile(closedStateFile(target.dir));
     const bumpRevision = request.bump(point);
+    // An agent's timeline only names a cluster ID, and a snapshot of etcd has no rolling hash.
+    const timeline = isAgentTimeline(point.timeline) ? undefined : point.timeline;
     return {
       point,
       bumpRevision,
-      ...(await finishMember(target, { ...member, bumpRevision, signal: request.signal })),
+      ...(await finishMember(target, { ...member, bumpRevision, timeline, signal: request.signal })),
     };
   } catch (error) {
     target.discard();

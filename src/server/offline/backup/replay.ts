@@ -4,10 +4,12 @@ import { BackupRefused, DamagedObject, type RestorePoint } from "../../../backup
 import type { Segment } from "../../../backup/format/names.js";
 import type { Checkpoint, LogEntry } from "../../../backup/format/segment.js";
 import { errorMessage } from "../../../base/error-values.js";
+import { limitGarbage } from "../../../runtime/bun-garbage.js";
 import { firstStateFile } from "../../sqlite/data-directory-files.js";
 import { StorageFailure } from "../../sqlite/storage-errors.js";
 import type { CommittedState } from "../../state/backup-types.js";
 import { openState } from "../../state/open-state.js";
+import { defaultLimits, privateRecentMemory, type RecentLimits } from "../../state/recent/memory.js";
 import type { Applied, State } from "../../state/types.js";
 import type { SegmentReader } from "./segment-reader.js";
 import type { LoadedSnapshot } from "./snapshot-download.js";
@@ -22,6 +24,8 @@ export interface Stop {
 /** Between batches, the event loop handles signals, and advances the decryption and decompression of the next segment. */
 const batchEntriesMax = 200;
 const compactRowsMax = 10_000;
+/** A member merges its key index early to restart quickly after a crash. A replay never restarts. */
+const recentLimits: RecentLimits = { ...defaultLimits, pairBytesMax: Number.POSITIVE_INFINITY };
 
 /** The progress of a replay onto one snapshot. After a damaged segment, the replay can continue with other segments. */
 export class Replay {
@@ -53,6 +57,8 @@ export class Replay {
       file: firstStateFile,
       clusterId,
       groupCommit: true,
+      isBulkLoad: true,
+      recent: privateRecentMemory(recentLimits),
       unsafeNoFsync: true,
     });
     try {
@@ -102,6 +108,7 @@ export class Replay {
       this.revisionIndex = applied.findLast(({ changes }) => changes !== undefined)?.index ?? this.revisionIndex;
       onProgress?.({ step: "replay", done: index - this.snapshot.index, total: stop.index - this.snapshot.index });
       if (applied.some(({ compaction }) => compaction !== undefined)) await deleteCompacted(state, signal);
+      limitGarbage();
       await nextTick();
       signal.throwIfAborted();
     }

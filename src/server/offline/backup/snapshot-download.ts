@@ -36,7 +36,7 @@ export async function loadSnapshot(snapshot: Snapshot, dir: string, request: Bac
     await downloadDatabase(snapshot, download, { ...request, manifest });
     request.onProgress?.({ step: "check" });
     await toStateFile(download, dir, request.signal);
-    const why = migrateStateFile(path) ? findDamage(path) : "it is not a state file";
+    const why = upgradeAndFindDamage(path);
     if (why !== undefined) throw new OfflineRefused("damaged", why);
   } catch (error) {
     throw explain(error, snapshot, manifest);
@@ -92,6 +92,16 @@ async function toStateFile(download: string, dir: string, signal: AbortSignal): 
   if (!isBboltFile(download)) throw new OfflineRefused("damaged", "it is not a snapshot of litecd or etcd");
   const onProgress = (): void => signal.throwIfAborted();
   await withBackend(download, (backend) => convertSnapshot(backend, { dir, file: firstStateFile, onProgress }));
+}
+
+/** Upgrades only a file that needs it, because an upgrade syncs the whole file. */
+function upgradeAndFindDamage(path: string): string | undefined {
+  try {
+    return findDamage(path);
+  } catch (error) {
+    if (!(error instanceof StorageRefused && error.reason === "olderVersion")) throw error;
+    return migrateStateFile(path) ? findDamage(path) : "it is not a state file";
+  }
 }
 
 function explain(error: unknown, { name }: Snapshot, { litecdVersion }: Manifest): unknown {

@@ -3,11 +3,13 @@ import { randomBytes } from "node:crypto";
 import { readdirSync, statSync } from "node:fs";
 import { describe, expect, it } from "vitest";
 import { encodeEntries } from "../../../../src/backup/format/segment.js";
+import { errorMessage } from "../../../../src/base/error-values.js";
 import {
   type BackupProgress,
   restoreBackupToDirectory,
   restoreBackupToFile,
 } from "../../../../src/server/offline/index.js";
+import { checkStateFile } from "../../../../src/server/state/inspect-state-file.js";
 import { startMs } from "../../../support/backup-writer.js";
 import { noSmallDisk, SmallDisk } from "../../../support/small-disk.js";
 import { atMs, atRevision, BackupFixture, describeState, latest, writeChain } from "./backup-fixture.js";
@@ -108,26 +110,36 @@ describe("a restore", () => {
     },
   );
 
-  it.skipIf(noSmallDisk !== undefined)("reports a full disk, and leaves nothing on it", async () => {
-    using backup = await BackupFixture.create();
-    await backup.writer.snapshot("base");
-    await backup.writer.put("large", randomBytes(1_200_000)).ship();
-    const disk = new SmallDisk(backup.path("small"), 2);
-    try {
-      const request = { ...backup.request(), bump: () => 0n };
-      // The first limit is reached by the checkpoint, the second by the replay, and the third by the download.
-      for (const freeBytes of [1_900_000, 600_000, 20_000]) {
-        disk.fill(freeBytes);
-        const [before, message] = [disk.freeBytes, /^(the disk of \S+ is full|not enough disk space)/];
-        await expect(restoreBackupToFile(request, backup.path("small/out.db"))).rejects.toThrow(message);
-        await expect(restoreBackupToDirectory(request, memberIn(backup.path("small/data")))).rejects.toThrow(message);
-        expect(readdirSync(disk.path, { recursive: true })).toEqual(["filler"]);
-        expect(disk.freeBytes).toBe(before);
+  it.skipIf(noSmallDisk !== undefined).each(["file", "directory"])(
+    "to a %s reports a full disk at any step, and leaves nothing on it",
+    async (kind) => {
+      using backup = await BackupFixture.create();
+      await backup.writer.snapshot("base");
+      await backup.writer.put("large", randomBytes(300_000)).ship();
+      const disk = new SmallDisk(backup.path("small"), 2);
+      try {
+        const [request, out] = [{ ...backup.request(), bump: () => 10n }, backup.path("small/out")];
+        const restore = () =>
+          kind === "file" ? restoreBackupToFile(request, out) : restoreBackupToDirectory(request, memberIn(out));
+        disk.fill(0);
+        let freeBytes = 0;
+        for (; freeBytes < 1_000_000; freeBytes += 8192) {
+          disk.release(freeBytes);
+          const before = disk.freeBytes;
+          const failure = await restore().then(() => undefined, errorMessage);
+          if (failure === undefined) break;
+          expect(failure).toMatch(/^(the disk of \S+ is full|not enough disk space)/);
+          expect([readdirSync(disk.path, { recursive: true }), disk.freeBytes]).toEqual([["filler"], before]);
+        }
+        expect(freeBytes).toBeGreaterThan(300_000);
+        disk.release(1_000_000);
+        const restored = checkStateFile(kind === "file" ? out : `${out}/member/state-1.db`);
+        expect(restored).toMatchObject({ kind: "intact", facts: { revision: 12 } });
+      } finally {
+        disk.remove();
       }
-    } finally {
-      disk.remove();
-    }
-  });
+    },
+  );
 
   it("creates private files", async () => {
     using backup = await BackupFixture.create();
