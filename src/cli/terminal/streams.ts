@@ -3,9 +3,10 @@
  * by line or in full.
  */
 
-import { fstatSync } from "node:fs";
+import { closeSync, constants, fstatSync, openSync } from "node:fs";
 import { isatty, ReadStream } from "node:tty";
 import { type CommandInput, virtualProcess } from "../../base/command-process.js";
+import { errorCode } from "../../base/error-values.js";
 import { byteText, byteTextToBytes, jsonObject, jsonString } from "../../base/go-formats.js";
 import { utf8Chunks } from "../../base/text-encoding.js";
 import { escapeControls, escapeLineFeeds } from "./control-characters.js";
@@ -184,13 +185,27 @@ async function* readStandardInput(): AsyncGenerator<Buffer> {
   if (fstatSync(0).isDirectory()) return;
   yield* process.stdin as AsyncIterable<Buffer>;
   // A closed terminal looks like Ctrl-D, but the input is incomplete.
-  if (process.stdin.isTTY && !isatty(0)) hangUp();
+  if (process.stdin.isTTY && isTerminalClosed()) hangUp();
+}
+
+/**
+ * Linux hangs up a terminal's descriptors one at a time, and Bun reads stdin through its own. The input can therefore end while descriptor 0
+ * still works. By then, the terminal can no longer be opened.
+ */
+function isTerminalClosed(): boolean {
+  try {
+    closeSync(openSync("/proc/self/fd/0", constants.O_RDONLY | constants.O_NOCTTY | constants.O_NONBLOCK));
+  } catch (error) {
+    // Other errors say nothing about a hang-up: /proc may be missing, or the terminal may belong to another user.
+    if (errorCode(error) === "EIO") return true;
+  }
+  return !isatty(0);
 }
 
 /** Ctrl-D ends the stream of a terminal, but not the terminal. A prompt calls this first, in case the command has read a value up to there. */
 export function reopenTerminal(): void {
   if (!process.stdin.isTTY || !process.stdin.readableEnded) return;
-  if (!isatty(0)) return hangUp();
+  if (isTerminalClosed()) return hangUp();
   Object.defineProperty(process, "stdin", { value: new ReadStream(0), configurable: true });
   standardInput.restart();
 }

@@ -1,4 +1,5 @@
 /** Tests that a prompt takes only its own reply from the terminal, and restores the terminal after a signal. */
+import { writeFile } from "node:fs/promises";
 import { join } from "node:path";
 import { beforeEach, describe, expect, it } from "vitest";
 import { programsDirectory } from "../../support/settings.js";
@@ -176,8 +177,8 @@ describe.each([
 });
 
 /** `setsid` takes away the controlling terminal. The shell survives the hang-up and reports litectl's exit code. */
-const exitCodeAfterClose = async (args: string[], typings: Typing[]) => {
-  const env = { ETCDCTL_ENDPOINTS: server.endpoint };
+const exitCodeAfterClose = async (args: string[], typings: Typing[], variables = {}) => {
+  const env = { ETCDCTL_ENDPOINTS: server.endpoint, ...variables };
   const run = await onTerminal(["sh", "-c", 'trap "" HUP; setsid "$@" 2>/dev/null; exit $?', "sh", program, ...args], {
     env,
     typings,
@@ -203,6 +204,14 @@ describe("a terminal that closes without sending SIGHUP", () => {
       await exitCodeAfterClose(["user", "add", "eve", "--interactive=false"], typeAndClose(`typed${ctrlD}`)),
     ).not.toBe(0);
     expect((await client.raw.auth.userList({})).users).not.toContain("eve");
+  });
+
+  it("does not complete a value if the hang-up has not reached descriptor 0 yet", async () => {
+    const preload = join(folder, "still-a-terminal.cjs");
+    await writeFile(preload, 'require("node:tty").isatty = () => true;');
+    const variables = { NODE_OPTIONS: `--require=${preload}` };
+    expect(await exitCodeAfterClose(["put", "k"], typeAndClose("half\rtyped"), variables)).not.toBe(0);
+    expect(await value("k")).toBe("[1]");
   });
 
   it("does not change the exit code of a running command, although Node cannot restore the terminal", async () => {
