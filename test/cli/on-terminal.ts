@@ -54,7 +54,10 @@ print(json.dumps({"exitCode": code, "isSane": bool(local & termios.ECHO and loca
   "output": output.replace(b"\\r\\n", b"\\n").decode("latin-1")}))
 `;
 
-/** Removes the notice that any command prints if a busy machine takes a second to connect. Notices of failed connections remain. */
+/**
+ * Removes the notice that any command prints if it takes a second to connect. On Node 20, a TLS connection needs about 200 ms of CPU time,
+ * so a few busy processes are enough to cause it. Notices of failed connections remain.
+ */
 export function withoutSlowConnectionNotice(output: string): string {
   return output.replace(/waiting for [^\r\n]*: no response yet\p{Cc}\[K\n/gu, "");
 }
