@@ -11,10 +11,11 @@ import { pathToFileURL } from "node:url";
 import { promisify } from "node:util";
 import { generateIdentity, identityToRecipient } from "age-encryption";
 import { BackupWriter } from "../test/support/backup-writer.js";
-import { litectl } from "../test/support/member.js";
+import type { Program } from "../test/support/member.js";
 import { cpuTimeUs, diskBytes, memoryUsage } from "./processes.js";
 import type { Row } from "./report.js";
 import { type Progress, rounds } from "./rounds.js";
+import { type Contender, litectlBeside } from "./runtimes.js";
 import { setting } from "./settings.js";
 
 /** As in a cluster with 2 500 puts per second, which uploads a segment every 2 s. */
@@ -24,27 +25,33 @@ const keys = setting("LITECD_BENCH_RESTORE_KEYS", 1_000_000, { min: segmentPuts,
 const valueRandomBytes = 450;
 const sampleMs = 20;
 
-export const restoreColumns: readonly string[] = ["litectl"];
+type Sample = Readonly<Record<"seconds" | "cpuSeconds" | "mebibytes", number>>;
 
-export async function backupRestoreRows(progress: Progress): Promise<Row[]> {
+export async function backupRestoreRows(contenders: readonly Contender[], progress: Progress): Promise<Row[]> {
   const directory = await mkdtemp(join(tmpdir(), "restore-"));
   const path = (name: string): string => join(directory, name);
   const identity = await generateIdentity();
   await writeFile(path("key.txt"), identity);
   const { revision, storeBytes } = await writeBackup(path("backup"), await identityToRecipient(identity), progress);
-  const samples: Awaited<ReturnType<typeof measure>>[] = [];
+  const flags = [`--identity=${path("key.txt")}`, `--data-dir=${path("data")}`];
+  const argv = ["backup", "restore", pathToFileURL(path("backup")).href, ...flags];
+  const samples = contenders.map((): Sample[] => []);
   for (let round = 0; round < rounds; round++) {
-    const flags = [`--identity=${path("key.txt")}`, `--data-dir=${path("data")}`];
-    samples.push(await measure(["backup", "restore", pathToFileURL(path("backup")).href, ...flags], revision));
-    await rm(path("data"), { recursive: true });
-    progress(`restore: round ${round + 1} of ${rounds}`);
+    for (const [at, { name, program }] of contenders.entries()) {
+      const sample = await measure(litectlBeside(program), argv, revision);
+      samples[at]?.push(sample);
+      await rm(path("data"), { recursive: true });
+      progress(`restore: ${name} ${sample.seconds.toFixed(1)} s, ${Math.round(sample.mebibytes)} MiB`);
+    }
   }
+  const backupBytes = await diskBytes(path("backup"));
+  const each = (pick: (sample: Sample) => number): number[][] => samples.map((column) => column.map(pick));
   return [
-    { name: "store at the snapshot", unit: "GB", samples: [[storeBytes / 1e9]] },
-    { name: "backup", unit: "GB", samples: [[(await diskBytes(path("backup"))) / 1e9]] },
-    { name: `restore with ${keys} later puts`, unit: "s", samples: [samples.map(({ seconds }) => seconds)] },
-    { name: "restore: CPU time", unit: "s", samples: [samples.map(({ cpuSeconds }) => cpuSeconds)] },
-    { name: "restore: peak resident memory", unit: "MiB", samples: [samples.map(({ mebibytes }) => mebibytes)] },
+    { name: "store at the snapshot", unit: "GB", samples: each(() => storeBytes / 1e9) },
+    { name: "backup", unit: "GB", samples: each(() => backupBytes / 1e9) },
+    { name: `restore with ${keys} later puts`, unit: "s", samples: each(({ seconds }) => seconds) },
+    { name: "restore: CPU time", unit: "s", samples: each(({ cpuSeconds }) => cpuSeconds) },
+    { name: "restore: peak resident memory", unit: "MiB", samples: each(({ mebibytes }) => mebibytes) },
   ];
 }
 
@@ -73,7 +80,7 @@ async function writeBackup(path: string, recipient: string, progress: Progress) 
   return { revision: writer.apply().revision, storeBytes };
 }
 
-async function measure(argv: readonly string[], revision: number) {
+async function measure(litectl: Program, argv: readonly string[], revision: number): Promise<Sample> {
   const startMs = performance.now();
   const running = promisify(execFile)(litectl.command, [...litectl.args, ...argv]);
   const { pid = 0 } = running.child;

@@ -9,7 +9,7 @@ import { etcdIn, litecd, type Program } from "../test/support/member.js";
 import { realEtcdDirectory } from "../test/support/real-etcd.js";
 import { applyColumns, applyRows } from "./apply.js";
 import { backupColumns, backupPutRows } from "./backup-puts.js";
-import { backupRestoreRows, restoreColumns } from "./backup-restore.js";
+import { backupRestoreRows } from "./backup-restore.js";
 import { consoleRows } from "./console.js";
 import { failoverRows } from "./failover/rows.js";
 import { largeTables } from "./large/tables.js";
@@ -61,7 +61,11 @@ const benchmarks: Readonly<Record<string, (setup: Setup) => Promise<string[]>>> 
   apply: async ({ programs }) => [table(applyColumns, await applyRows(programs, progress))],
   times: async ({ programs: [ours] }) => [table(timesColumns, await timesRows(ours, progress))],
   backup: async ({ runtimes }) => [table(backupColumns, await backupPutRows(await runtimes(), progress))],
-  restore: async () => [table(restoreColumns, await backupRestoreRows(progress))],
+  restore: async ({ runtimes }) => {
+    const contenders = await runtimes();
+    const columns = contenders.map(({ name }) => name);
+    return [table(columns, await backupRestoreRows(contenders, progress))];
+  },
   start: async ({ programs: [, etcd], etcdctl }) => [await startTable(etcd, etcdctl, progress)],
 };
 

@@ -3,7 +3,7 @@
  * a list of paths, separated as in PATH. Each path is a Node, a Bun or a standalone litecd binary.
  */
 import { execFile } from "node:child_process";
-import { cp, mkdir, symlink, writeFile } from "node:fs/promises";
+import { cp, mkdir, readdir, symlink, writeFile } from "node:fs/promises";
 import { homedir } from "node:os";
 import { delimiter, dirname, join } from "node:path";
 import { promisify } from "node:util";
@@ -26,9 +26,6 @@ const manifest = {
   dependencies: { "better-sqlite3": "13", node: "24" },
   allowScripts: { "better-sqlite3": true, node: true },
 };
-
-/** The server's bundle does not contain these. */
-const backupPackages = ["age-encryption", "aws4fetch"];
 
 /** Prepares litecd on each runtime. The `scratch` directory must exist for as long as the servers run. */
 export async function litecdOnRuntimes(scratch: string, progress: (line: string) => void): Promise<Contender[]> {
@@ -57,6 +54,13 @@ export async function buildStandaloneBinary(): Promise<{ readonly litecd: Progra
   const folder = join(root, "dist/single", `${process.platform}-${process.arch}`);
   const named = (name: string): Program => ({ name, command: join(folder, name), args: [] });
   return { litecd: named("litecd"), litectl: named("litectl") };
+}
+
+/** Returns the litectl in the same folder as a litecd. */
+export function litectlBeside({ command, args: [script] }: Program): Program {
+  return script === undefined
+    ? { name: "litectl", command: join(dirname(command), "litectl"), args: [] }
+    : { name: "litectl", command, args: [join(dirname(script), "litectl.js")] };
 }
 
 interface Runtime {
@@ -93,14 +97,15 @@ async function install(): Promise<string> {
   return join(directory, "node_modules");
 }
 
-/** Copies the package's server files next to the given node_modules, and resolves to the path of the entry script. */
+/** Copies the package's programs next to the given node_modules, and resolves to the path of litecd's entry script. */
 async function copyPackage(directory: string, modules: string): Promise<string> {
   await symlink(modules, join(directory, "node_modules"));
-  for (const part of ["bin", join("dist", "server"), "package.json"]) {
+  for (const part of ["bin", "dist/cli", "dist/server", "oclif.manifest.json", "package.json"]) {
     await cp(join(root, part), join(directory, "litecd", part), { recursive: true });
   }
   const linked = join(directory, "litecd", "node_modules");
   await mkdir(linked);
-  for (const name of backupPackages) await symlink(join(root, "node_modules", name), join(linked, name));
+  for (const name of await readdir(join(root, "node_modules")))
+    if (name !== "better-sqlite3") await symlink(join(root, "node_modules", name), join(linked, name));
   return join(directory, "litecd", "bin", "litecd.js");
 }
