@@ -8,7 +8,9 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { promisify } from "node:util";
 import { afterAll, afterEach, beforeAll, describe, expect, it, vi } from "vitest";
+import { restoreBackupToDirectory, restoreBackupToFile } from "../../src/server/offline/index.js";
 import { restoreSnapshot } from "../../src/server/offline/snapshot-restore.js";
+import { BackupFixture } from "../server/offline/backup/backup-fixture.js";
 import { Cluster, quickTicks } from "../support/cluster.js";
 import { onLitecdCluster } from "../support/cluster-targets.js";
 import { litectl, Member } from "../support/member.js";
@@ -17,6 +19,14 @@ import { leaderAmong, withClient } from "./member-requests.js";
 const force = ["--force-new-cluster"];
 const mismatch = "the members started from different data";
 const key = Buffer.from("key");
+
+const newMember = (cluster: Cluster, member: Member) => ({
+  dataDir: member.dataDir,
+  walDir: undefined,
+  initialCluster: cluster.members.map(({ name, peerUrl }) => ({ name, peerUrls: [peerUrl] })),
+  name: member.name,
+  clusterToken: "etcd-cluster",
+});
 
 onLitecdCluster("Separate histories", ({ program, flags: baseFlags }) => {
   const flags = [...baseFlags, ...quickTicks, "--strict-reconfig-check=false"];
@@ -62,15 +72,28 @@ onLitecdCluster("Separate histories", ({ program, flags: baseFlags }) => {
       await rm(member.dataDir, { recursive: true, force: true });
       await restoreSnapshot({
         snapshot: join(folder, snapshot),
-        dataDir: member.dataDir,
-        walDir: undefined,
-        initialCluster: cluster.members.map(({ name, peerUrl }) => ({ name, peerUrls: [peerUrl] })),
-        name: member.name,
-        clusterToken: "etcd-cluster",
+        ...newMember(cluster, member),
         hashCheck: "check",
         bumpRevision: 0n,
       });
     }
+
+    it("forms a cluster from a continuous backup, and tells a member that came from its snapshot file why it is refused", async () => {
+      using backup = await BackupFixture.create();
+      await backup.writer.newLeader().snapshot("base");
+      await backup.writer.put("key", "a").ship();
+      const request = { ...backup.request(), bump: () => 10n };
+      const cluster = await created(3);
+      const [first, second, odd] = [cluster.member(1), cluster.member(2), cluster.member(3)];
+      for (const member of [first, second]) await restoreBackupToDirectory(request, newMember(cluster, member));
+      await Promise.all([first.start(), second.start()]);
+      expect(await get(second)).toBe("a");
+      await restoreBackupToFile(request, join(folder, "from-backup"));
+      await restore(cluster, odd, "from-backup");
+      odd.launch();
+      await waitForLog(odd, "restore every member with the same command");
+      expect(odd.log).toContain("backup-rev2-bump10-");
+    });
 
     it("keeps out a member with a different snapshot or no snapshot until it is restored like the others", async () => {
       const cluster = await created(3);

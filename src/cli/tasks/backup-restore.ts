@@ -95,8 +95,8 @@ function memberSteps({ point, bumpRevision }: RestoredBackup, member: NewMember)
     return [...start, "All members need identical data. Restore the other members with these flags:", `  ${same}`];
   }
   return [
-    "All members need identical data, or they refuse each other. No --rev selects exactly this state, because leases, users or members may",
-    "have changed after its revision. Restore once with --output FILE instead, then run 'litectl snapshot restore FILE' for every member,",
-    "including this one.",
+    "All members need identical data, or they refuse each other. This state cannot be selected with --rev, because leases, users or members",
+    "may have changed after its revision. Restore once with --output FILE instead, then run 'litectl snapshot restore FILE' for every member.",
+    `For this member, first delete ${[dataDir, ...(walDir === undefined ? [] : [walDir])].map(shellQuote).join(" and ")}.`,
   ];
 }

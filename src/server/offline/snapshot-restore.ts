@@ -5,7 +5,7 @@ import { setImmediate as nextTick } from "node:timers/promises";
 import { compareVersions, serverVersion } from "../../base/versions.js";
 import { computeClusterId, computeMemberId } from "../config/bootstrap-checks.js";
 import type { InitialMember } from "../config/config.js";
-import { restoredOrigin, writeOriginRecord } from "../raft-log/origin.js";
+import { backupOrigin, restoredOrigin, writeOriginRecord } from "../raft-log/origin.js";
 import type { Bootstrap } from "../raft-log/types.js";
 import { firstStateFile, syncDirectory } from "../sqlite/data-directory-files.js";
 import { copyWal } from "../sqlite/read-offline.js";
@@ -116,7 +116,8 @@ export async function finishMember(
   await throwIfInterrupted(signal);
   const { clusterId } = identity;
   const digest = restoreState({ dir, file: firstStateFile, clusterId, members, bumpRevision, timeline });
-  writeOriginRecord(dir, { origin: restoredOrigin(digest) });
+  const origin = timeline === undefined ? restoredOrigin(digest) : backupOrigin(digest, Number(bumpRevision));
+  writeOriginRecord(dir, { origin });
   syncDirectory(dir);
   await throwIfInterrupted(signal);
   target.finish(restoredBootstrap(identity, members));

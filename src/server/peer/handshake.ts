@@ -10,7 +10,7 @@ import { litecdVersion } from "../../base/versions.js";
 import { parseStatus, statusFields } from "../../grpc/frames.js";
 import type { FieldMap } from "../../http2/headers.js";
 import type { MemberId } from "../raft/types.js";
-import { isForcedOrigin } from "../raft-log/origin.js";
+import { isBackupOrigin, isForcedOrigin } from "../raft-log/origin.js";
 
 /**
  * Version of the peer protocol. Increment it whenever a release sends something that older releases cannot understand. That release must
@@ -144,11 +144,15 @@ function checkOrigin(from: MemberId, theirs: string | undefined, gate: Handshake
   if (ours === undefined || theirs === ours) return undefined;
   if (theirs === undefined && isNonMember?.(from) !== true) return undefined;
   const origins = `member ${from.toString(16)} has origin ${theirs ?? "unknown"}, member ${memberId.toString(16)} has ${ours}`;
+  const sameRestore =
+    isBackupOrigin(ours) || isBackupOrigin(theirs)
+      ? "restore every member with the same command ('backup restore' or 'snapshot restore'), to the same point and"
+      : "restore every member from the same snapshot";
   const remedy =
     isForcedOrigin(ours) || isForcedOrigin(theirs)
       ? "--force-new-cluster has split the cluster into two groups; stop the members of one group, " +
         "then add them to the other group with empty data directories"
-      : "restore every member from the same snapshot with the same --bump-revision; " +
+      : `${sameRestore} with the same --bump-revision; ` +
         "alternatively, remove the member that has the wrong data, then add it again with an empty data directory";
   return { kind: "origin", reason: `the members started from different data (${origins}): ${remedy}` };
 }

@@ -17,6 +17,7 @@ const originFile = "origin.json";
 /** The format of a valid origin. It is restricted because origins are sent in HTTP headers and printed in logs. */
 const originPattern = /^[\w.-]{1,128}$/;
 const forcedPrefix = "forced-";
+const backupPrefix = "backup-";
 
 export interface OriginRecord {
   /**
@@ -27,9 +28,23 @@ export interface OriginRecord {
   readonly forceFlagUsed?: boolean | undefined;
 }
 
+interface Digest {
+  readonly revision: number;
+  readonly hash: number;
+}
+
 /** Returns the origin of a cluster restored from a snapshot. It is derived from the revision and the hash of the restored state. */
-export function restoredOrigin({ revision, hash }: { readonly revision: number; readonly hash: number }): string {
+export function restoredOrigin({ revision, hash }: Digest): string {
   return `snapshot-rev${revision}-${hash.toString(16).padStart(8, "0")}`;
+}
+
+/** Like {@link restoredOrigin}, for a point of a continuous backup. It shows the restore's `--rev` and `--bump-revision`. */
+export function backupOrigin({ revision, hash }: Digest, bump: number): string {
+  return `${backupPrefix}rev${revision - bump}-bump${bump}-${hash.toString(16).padStart(8, "0")}`;
+}
+
+export function isBackupOrigin(origin: string | undefined): boolean {
+  return origin?.startsWith(backupPrefix) === true;
 }
 
 /** Returns the origin of a cluster started with `--force-new-cluster`. `nonce` is a random number. */
