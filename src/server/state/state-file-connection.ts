@@ -401,6 +401,7 @@ function openDatabase(path: string, { mode, isBulkLoad, unsafeNoFsync, onFailure
     busyTimeoutMs: 5000,
     schema: stateSchema,
     onFailure,
-    ...(isBulkLoad === true && { journalMode: "delete", cacheSizeKib: bulkCacheKib }),
+    // With the exclusive lock, SQLite reuses the journal file instead of creating one for each transaction.
+    ...(isBulkLoad === true && { journalMode: "delete", lockingMode: "exclusive", cacheSizeKib: bulkCacheKib }),
   });
 }
