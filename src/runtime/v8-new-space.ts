@@ -8,6 +8,7 @@ import type { ResourceLimits } from "node:worker_threads";
 
 const newSpaceMebibytesMax = 32;
 const hasLargeNewSpace = process.versions["bun"] === undefined && Number.parseInt(process.versions.v8, 10) >= 13;
+let isBounded = false;
 
 /** The same limit for a worker thread. V8 reserves a third of the young generation for large objects. */
 export const threadLimits: ResourceLimits = { maxYoungGenerationSizeMb: 1.5 * newSpaceMebibytesMax };
@@ -15,10 +16,11 @@ export const threadLimits: ResourceLimits = { maxYoungGenerationSizeMb: 1.5 * ne
 /**
  * Stops the growth of new space while the main thread's is at the limit. V8 reads the maximum size only at process start, but reads the
  * growth factor each time. The factor also stops the growth in worker threads, so these start at half the limit and never shrink below it.
- * Call only from a program's entry point, before it starts a thread.
+ * It affects the whole process, so library code must not call it. Call it before starting threads.
  */
 export function boundNewSpace(): void {
-  if (!hasLargeNewSpace) return;
+  if (!hasLargeNewSpace || isBounded) return;
+  isBounded = true;
   // New space consists of two semi-spaces. The flag applies only to threads that start later.
   setFlagsFromString(`--min-semi-space-size=${newSpaceMebibytesMax / 4}`);
   let factor = 2;

@@ -17,6 +17,7 @@ export async function withOfflineTools<T>(
   operation = "open",
 ): Promise<T> {
   const tools = await import("../../server/offline/index.js");
+  tools.boundNewSpace();
   try {
     return await work(tools);
   } catch (error) {

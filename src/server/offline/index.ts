@@ -1,5 +1,6 @@
 /** Entry point for offline operations on snapshots and data directories, used by `litectl utl`. Importing it loads the storage layer. */
 export { WireError } from "../../../proto/status.js";
+export { boundNewSpace } from "../../runtime/v8-new-space.js";
 export { StorageFailure, StorageRefused } from "../sqlite/storage-errors.js";
 export type { StateReader } from "../state/types.js";
 export {
