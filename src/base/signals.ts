@@ -40,7 +40,13 @@ export function reraiseSignal(signal: AbortSignal): void {
 export function exitWithSignal(name: NodeJS.Signals): void {
   const commandProcess = virtualProcess();
   if (commandProcess !== undefined) return commandProcess.end(name);
-  process.removeAllListeners(name);
+  killProcess(name);
+}
+
+/** Like {@link exitWithSignal}, but also ends `litectl shell`. */
+export function killProcess(name: NodeJS.Signals): void {
+  // Bun keeps ignoring a signal that its parent ignored. Removing the last listener restores the default action.
+  process.on(name, () => undefined).removeAllListeners(name);
   process.kill(process.pid, name);
 }
 

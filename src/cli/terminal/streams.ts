@@ -8,6 +8,7 @@ import { isatty, ReadStream } from "node:tty";
 import { type CommandInput, virtualProcess } from "../../base/command-process.js";
 import { errorCode } from "../../base/error-values.js";
 import { byteText, byteTextToBytes, jsonObject, jsonString } from "../../base/go-formats.js";
+import { killProcess } from "../../base/signals.js";
 import { utf8Chunks } from "../../base/text-encoding.js";
 import { escapeControls, escapeLineFeeds } from "./control-characters.js";
 
@@ -215,7 +216,7 @@ export function reopenTerminal(): void {
  * is not the controlling terminal.
  */
 export function hangUp(): void {
-  process.removeAllListeners("SIGHUP").kill(process.pid, "SIGHUP");
+  killProcess("SIGHUP");
 }
 
 /** Calls `restore` and then {@link hangUp} if the terminal closes while it is in raw mode. Returns a function that stops listening. */
