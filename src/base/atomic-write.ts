@@ -7,6 +7,7 @@ import { type FileHandle, lstat, open, readlink, rename, rm, stat } from "node:f
 import { dirname, isAbsolute } from "node:path";
 import { syncHandle } from "./disk-sync.js";
 import { errorCode } from "./error-values.js";
+import { nodeCrypto } from "./lazy-builtins.js";
 
 /**
  * Calls `work` to write the temporary file `name` + `suffix`, and then renames that file to `name`. On failure, removes the temporary file,
@@ -29,8 +30,12 @@ export async function writeAtomically<T>(
     await syncHandle(file);
     isOwn = await isAt(file, tempPath);
     if (!isOwn) throw replacedError(tempPath, destination);
+    const { size } = await file.stat();
     await file.close();
-    await rename(tempPath, destination);
+    const privatePath = Buffer.concat([parentDirectory(tempPath), Buffer.from(`/.${nodeCrypto().randomUUID()}.part`)]);
+    await rename(tempPath, privatePath);
+    isOwn = false;
+    await publish(privatePath, { tempPath, destination, size });
     await syncFolder(parentDirectory(destination));
     return result;
   } catch (error) {
@@ -39,6 +44,24 @@ export async function writeAtomically<T>(
     await file.close();
     if (isOwn) await rm(tempPath, { force: true });
     throw error;
+  }
+}
+
+/**
+ * Checks the file again under a name that no other writer uses, because it may have been replaced just before it got that name. The size
+ * identifies it here: some file systems cannot rename an open file, or change the inode number in a rename.
+ */
+async function publish(
+  privatePath: Buffer,
+  { tempPath, destination, size }: { readonly tempPath: Buffer; readonly destination: Buffer; readonly size: number },
+): Promise<void> {
+  try {
+    if ((await lstat(privatePath)).size !== size) throw replacedError(tempPath, destination);
+    await rename(privatePath, destination);
+  } catch (error) {
+    await rm(privatePath, { force: true });
+    // Messages name the temporary file, as etcdctl's do.
+    throw Object.assign(error as Error, { path: tempPath.toString() });
   }
 }
 

@@ -9,17 +9,23 @@ import {
   readdirSync,
   readFileSync,
   readlinkSync,
+  renameSync,
   rmSync,
   statSync,
   symlinkSync,
   writeFileSync,
 } from "node:fs";
-import { type FileHandle, open } from "node:fs/promises";
+import { type FileHandle, open, rename } from "node:fs/promises";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { promisify } from "node:util";
 import { beforeEach, describe, expect, it, vi } from "vitest";
 import { type PendingFile, writeAtomically } from "../../src/base/atomic-write.js";
+
+vi.mock("node:fs/promises", async (original) => {
+  const real = await original<typeof import("node:fs/promises")>();
+  return { ...real, rename: vi.fn(real.rename) };
+});
 
 const run = promisify(execFile);
 let folder: string;
@@ -97,9 +103,21 @@ describe("a file", () => {
     expect([readdirSync(folder), readFileSync(at("db"), "utf8")]).toEqual([["db"], "new"]);
   });
 
+  it("is unchanged if another writer replaces the temporary file just before the rename", async () => {
+    writeFileSync(at("db"), "old");
+    vi.mocked(rename).mockImplementationOnce((from, to) => {
+      rmSync(at("db.part"));
+      writeFileSync(at("db.part"), "ne");
+      renameSync(from, to);
+      return Promise.resolve();
+    });
+    await expect(save(at("db"), "new")).rejects.toThrow("another process replaced or removed the temporary file");
+    expect([readdirSync(folder), readFileSync(at("db"), "utf8")]).toEqual([["db"], "old"]);
+  });
+
   it("leaves no temporary file when the rename fails", async () => {
     mkdirSync(at("db"));
-    await expect(save(at("db"), "new")).rejects.toMatchObject({ code: "EISDIR" });
+    await expect(save(at("db"), "new")).rejects.toMatchObject({ code: "EISDIR", path: at("db.part") });
     expect(readdirSync(folder)).toEqual(["db"]);
   });
 
