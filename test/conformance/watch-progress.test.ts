@@ -123,9 +123,9 @@ conformance(
     test("follow the store's revision", async (t) => {
       const watch = await t.watch({ key: t.key("mine"), rangeEnd: new Uint8Array(0), progressNotify: true });
       await t.putAll("a", "b");
-      const deadline = Date.now() + 15_000;
+      const deadline = performance.now() + 15_000;
       let revision = 0n;
-      while (revision < t.base + 2n && Date.now() < deadline) revision = getHeader(await watch.next()).revision;
+      while (revision < t.base + 2n && performance.now() < deadline) revision = getHeader(await watch.next()).revision;
       expect(revision).toBe(t.base + 2n);
     });
 

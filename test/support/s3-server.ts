@@ -77,11 +77,11 @@ export async function startS3Server(
     await rm(directory, { recursive: true, force: true });
   };
   const untilSuccess: UntilSuccess = async (attempt) => {
-    for (const deadline = Date.now() + 60_000; ; await sleep(25)) {
+    for (const deadline = performance.now() + 60_000; ; await sleep(25)) {
       try {
         return await attempt();
       } catch (error) {
-        if (child.exitCode === null && Date.now() < deadline) continue;
+        if (child.exitCode === null && performance.now() < deadline) continue;
         throw new Error(`${program} did not start: ${log}`, { cause: error });
       }
     }
