@@ -16,4 +16,7 @@ console.log(
 const timed = files.filter(({ seconds }) => seconds > 0).toSorted((a, b) => b.seconds - a.seconds);
 for (const { file, seconds } of timed.slice(0, slowestMax)) console.log(`${seconds} s in ${file}`);
 for (const { file, retried } of files) for (const name of retried) console.log(`FLAKY ${file} > ${name}`);
-for (const { file, name, why } of failures) console.log(`FAILED ${file} > ${name}\n${why}`);
+for (const { file, name, why, tookMs } of failures) {
+  console.log(`FAILED ${file} > ${name}\n${why}`);
+  if (tookMs !== undefined) console.log(`    after ${Math.round(tookMs)} ms`);
+}

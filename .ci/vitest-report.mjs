@@ -2,6 +2,7 @@
 import { writeFileSync } from "node:fs";
 
 const linesMax = 15;
+const actualLengthMax = 1000;
 
 export default class Report {
   onTestRunEnd(modules, errors) {
@@ -16,7 +17,7 @@ export default class Report {
 
 function outcome(module) {
   const tests = [...module.children.allTests()];
-  const results = tests.map((test) => ({ name: test.fullName, ...test.result() }));
+  const results = tests.map((test) => ({ name: test.fullName, tookMs: test.diagnostic()?.duration, ...test.result() }));
   const reasons = {
     pending: "did not finish",
     ...(module.project.name === "quick" && { skipped: "the quick suite may skip nothing" }),
@@ -31,7 +32,10 @@ function outcome(module) {
       .filter((test) => test.diagnostic()?.flaky && !module.relativeModuleId.startsWith("test/ci/"))
       .map(({ fullName }) => fullName),
     failed: [
-      ...failed.map(({ name, state, errors }) => failure(name, errors ?? [{ message: reasons[state] }])),
+      ...failed.map(({ name, state, errors, tookMs }) => ({
+        ...failure(name, errors ?? [{ message: reasons[state] }]),
+        tookMs,
+      })),
       ...suites.map((suite) => failure(suite.fullName ?? "the file itself", suite.errors())),
     ],
   };
@@ -41,8 +45,18 @@ function failure(name, errors) {
   return { name, why: errors.flatMap(errorLines).slice(0, linesMax).join("\n") };
 }
 
-/** Returns the message and the stack frames in project files. A timeout's stack lacks the message, and most frames are vitest's. */
-function errorLines({ message, stack = "", cause }) {
+/**
+ * Returns the message, the actual value if the message abbreviates it, and the stack frames in project files. A timeout's stack lacks the
+ * message, and most frames are vitest's.
+ */
+function errorLines({ message, actual, stack = "", cause }) {
   const frames = stack.split("\n").filter((line) => /^\s+at /.test(line) && !/node_modules|<anonymous>/.test(line));
-  return [...String(message).split("\n"), ...frames, ...(cause?.message ? [`caused by: ${cause.message}`] : [])];
+  const isAbbreviated = typeof actual === "string" && String(message).includes("…");
+  const value = isAbbreviated ? [`actual: ${actual.replaceAll(/[\s\p{Cc}]+/gu, " ").slice(0, actualLengthMax)}`] : [];
+  return [
+    ...String(message).split("\n"),
+    ...value,
+    ...frames,
+    ...(cause?.message ? [`caused by: ${cause.message}`] : []),
+  ];
 }

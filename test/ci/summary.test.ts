@@ -10,6 +10,7 @@ const root = fileURLToPath(new URL("../..", import.meta.url));
 const fixtures: Readonly<Record<string, string>> = {
   "test/good.test.ts": `it("passes", () => {}); it.skip("is left out", () => {});`,
   "test/bad.test.ts": `it("is wrong", () => expect(1).toBe(2)); it("is right", () => {});`,
+  "test/long.test.ts": `it("is long", () => expect({ code: 1, text: "x".repeat(99) + " end" }).toMatchObject({ code: 0, text: "" }));`,
   "test/moody.test.ts": `let attempts = 0; it("fails once", { ["retry"]: 1 }, () => expect((attempts += 1)).toBe(2));`,
   "test/broken.test.ts": `throw new Error("it cannot be loaded");`,
   "test/hook.test.ts": `describe("a group", () => { beforeAll(() => { throw new Error("no ground"); }); it("waits", () => {}); });`,
@@ -54,7 +55,7 @@ describe("the summary of a test run", () => {
 
   it("counts every kind of failure with its reason, and lists retried tests", async () => {
     const [counts, ...lines] = await summarize("server");
-    expect(counts).toBe("4 5");
+    expect(counts).toBe("4 6");
     expect(lines.filter((line) => line.startsWith("FLAKY"))).toEqual(["FLAKY test/moody.test.ts > fails once"]);
     expect(
       lines
@@ -67,6 +68,7 @@ describe("the summary of a test run", () => {
       expect.stringMatching(/^test\/broken.test.ts > the file itself\nit cannot be loaded/),
       expect.stringMatching(/^test\/hangs.test.ts > never ends\nTest timed out in 300ms/),
       expect.stringMatching(/^test\/hook.test.ts > a group\nno ground/),
+      expect.stringMatching(/^test\/long.test.ts > is long\nexpected .*….*\nactual: .*x{99} end.*\n {4}after \d+ ms/s),
       expect.stringMatching(/^vitest > outside of the tests, near leaves a promise\nnobody waits/),
     ]);
   });
