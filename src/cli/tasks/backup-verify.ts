@@ -6,7 +6,6 @@ import { describePoint } from "../../backup/format/errors.js";
 import { startingSnapshot, type Target } from "../../backup/format/plan.js";
 import type { ObjectStore } from "../../backup/store/types.js";
 import { formatCount } from "../../base/format-numbers.js";
-import { formatDuration } from "../../base/go-formats.js";
 import { mapConcurrently } from "../../base/map-concurrently.js";
 import type { Verification } from "../../server/offline/index.js";
 import { badArguments, ExitCode, Failure } from "../failure.js";
@@ -20,6 +19,7 @@ import {
   readTimelineEnd,
   suggestTimelines,
 } from "./backup-timelines.js";
+import { ageProblem } from "./max-age.js";
 
 export interface VerifyFlags {
   readonly restores: boolean;
@@ -83,12 +83,10 @@ async function newestTimeline(store: ObjectStore): Promise<Choice> {
 
 function checkAge(spans: readonly Span[], nowMs: number, ageNsMax: bigint): readonly Finding[] {
   const newest = spans.at(-1)?.to;
-  if (newest === undefined || ageNsMax === 0n) return [];
-  const ageNs = BigInt(Math.round((nowMs - newest.timeMs) / 1000)) * 1_000_000_000n;
-  const excess = `is ${formatDuration(ageNs)} old, which exceeds --max-age ${formatDuration(ageNsMax)}`;
-  return ageNs > ageNsMax
-    ? [{ severity: "error", message: `the newest point, ${describePoint(newest)}, ${excess}` }]
-    : [];
+  if (newest === undefined) return [];
+  const problem = ageProblem(nowMs - newest.timeMs, ageNsMax);
+  if (problem === undefined) return [];
+  return [{ severity: "error", message: `the newest point, ${describePoint(newest)}, ${problem}` }];
 }
 
 function toReport({ id, among }: Choice, { findings, spans, objects, checked, point }: Verification): Report {

@@ -3,7 +3,6 @@
  * after a new one is stored.
  */
 
-import { setTimeout as delay } from "node:timers/promises";
 import { lacksPassword } from "../../admin/connection/endpoints.js";
 import { toError } from "../../base/error-values.js";
 import { abortOnInterrupt, reraiseSignal } from "../../base/signals.js";
@@ -14,6 +13,7 @@ import { writeOut } from "../terminal/streams.js";
 import { type AfterSave, runAfterSave } from "./agent/after-save.js";
 import type { Destination, SavedSnapshot } from "./agent/destination.js";
 import { DirectoryDestination } from "./agent/directory-destination.js";
+import { DueTime } from "./agent/due-time.js";
 import type { StorePlan } from "./agent/store-destination.js";
 import { failureReason } from "./agent/take-snapshot.js";
 import type { Retention } from "./snapshot-retention.js";
@@ -88,8 +88,6 @@ type Attempt =
 /** Initial retry delay. The delay doubles after each failure, up to `retryMsMax` or the snapshot interval, whichever is shorter. */
 const retryMsMin = 10_000;
 const retryMsMax = 5 * 60 * 1000;
-/** Maximum time to sleep before checking the clock again. A single long sleep would miss a clock adjustment or a system suspend. */
-const sleepMsMax = 60_000;
 
 class SnapshotAgent {
   readonly #options: AgentOptions;
@@ -117,34 +115,34 @@ class SnapshotAgent {
    */
   async run(signal: AbortSignal): Promise<void> {
     const { intervalMs, report } = this.#options;
-    let dueMs = await this.#firstDue(signal);
-    if (dueMs > Date.now()) await report("info", "waiting", { next: new Date(dueMs).toISOString() });
-    for (let failures = 0; await sleepUntil(dueMs, signal); ) {
-      const startedMs = Date.now();
+    let due = await this.#firstDue(signal);
+    if (due.leftMs > 0) await report("info", "waiting", { next: due.toISOString() });
+    for (let failures = 0; await due.wait(signal); ) {
+      due = new DueTime(intervalMs);
       const attempt = await this.#attempt(signal);
       if (signal.aborted) return;
       if (attempt.kind === "failed") {
-        dueMs = await this.#scheduleRetry(attempt.error, failures++);
+        due = await this.#scheduleRetry(attempt.error, failures++);
         continue;
       }
-      [failures, dueMs] = [0, startedMs + intervalMs];
-      await this.#followUntil(dueMs, signal);
+      failures = 0;
+      await this.#followUntil(due, signal);
     }
   }
 
   /** Reports a failure, and returns the time of the next attempt. */
-  async #scheduleRetry(error: unknown, earlierFailures: number): Promise<number> {
+  async #scheduleRetry(error: unknown, earlierFailures: number): Promise<DueTime> {
     const { intervalMs, report } = this.#options;
-    const dueMs = Date.now() + Math.min(retryMsMin * 2 ** earlierFailures, retryMsMax, intervalMs);
-    await report("warn", "snapshot failed", { error: failureReason(error), next: new Date(dueMs).toISOString() });
-    return dueMs;
+    const due = new DueTime(Math.min(retryMsMin * 2 ** earlierFailures, retryMsMax, intervalMs));
+    await report("warn", "snapshot failed", { error: failureReason(error), next: due.toISOString() });
+    return due;
   }
 
   /** Retries the after-save command until it has succeeded for all snapshots or the next snapshot is due. */
-  async #followUntil(dueMs: number, signal: AbortSignal): Promise<void> {
+  async #followUntil(due: DueTime, signal: AbortSignal): Promise<void> {
     for (let failures = 0; (await this.#follow(signal)) !== undefined; failures++) {
-      const nextMs = Date.now() + Math.min(retryMsMin * 2 ** failures, retryMsMax);
-      if (nextMs >= dueMs || !(await sleepUntil(nextMs, signal))) return;
+      const delayMs = Math.min(retryMsMin * 2 ** failures, retryMsMax);
+      if (delayMs >= due.leftMs || !(await new DueTime(delayMs).wait(signal))) return;
     }
   }
 
@@ -169,20 +167,19 @@ class SnapshotAgent {
   }
 
   /** For an object store, retries until the cluster and the store have responded, or the signal aborts. */
-  async #firstDue(signal: AbortSignal): Promise<number> {
+  async #firstDue(signal: AbortSignal): Promise<DueTime> {
     const { destination, intervalMs } = this.#options;
     for (let failures = 0; !signal.aborted; failures++) {
       try {
         const newestMs = await destination.newestMs(signal);
-        const nowMs = Date.now();
         // If the clock was set back, the newest snapshot's timestamp is in the future. Count the interval from now in that case.
-        return newestMs === undefined ? nowMs : Math.min(newestMs, nowMs) + intervalMs;
+        return new DueTime(newestMs === undefined ? 0 : intervalMs - Math.max(Date.now() - newestMs, 0));
       } catch (error) {
         if (destination.kind === "directory") throw error;
-        if (!signal.aborted) await sleepUntil(await this.#scheduleRetry(error, failures), signal);
+        if (!signal.aborted) await (await this.#scheduleRetry(error, failures)).wait(signal);
       }
     }
-    return 0;
+    return new DueTime(0);
   }
 
   /** Takes one snapshot and removes old ones. */
@@ -216,15 +213,4 @@ class SnapshotAgent {
       return toError(error);
     }
   }
-}
-
-/** Sleeps until `timeMs` and returns true, or returns false if the signal aborts. */
-async function sleepUntil(timeMs: number, signal: AbortSignal): Promise<boolean> {
-  while (!signal.aborted) {
-    const leftMs = timeMs - Date.now();
-    if (leftMs <= 0) return true;
-    // The delay rejects only when the signal aborts, which ends the loop.
-    await delay(Math.min(leftMs, sleepMsMax), undefined, { signal }).catch(() => undefined);
-  }
-  return false;
 }

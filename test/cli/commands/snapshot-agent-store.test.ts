@@ -136,6 +136,17 @@ describe("snapshot agent --once with a URL", () => {
     expect(await objects("age")).toEqual([saved?.["file"], expect.stringMatching(/\.json$/), ...future]);
   });
 
+  it("makes backup verify --max-age fail if the agent's clock was far ahead", async () => {
+    {
+      using _ = vi.spyOn(Date, "now").mockReturnValue(Date.now() + 2 * dayMs);
+      await once("ahead");
+    }
+    expect(await litectl(["backup", "verify", url("ahead"), "--max-age=2h"])).toMatchObject({
+      exitCode: 1,
+      stdout: expect.stringMatching(/the newest point, .*, is dated 4[78]h\w+ in the future.*\n1 problem found/),
+    });
+  });
+
   it("removes nothing and exits with 5 if the upload fails", async () => {
     const planted = [...(await plant("failing", 2)), ...(await plant("failing", 1))];
     using _ = vi.spyOn(FileStore.prototype, "upload").mockRejectedValue(new StoreError("unavailable", "no route"));

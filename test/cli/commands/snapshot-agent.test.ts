@@ -1,7 +1,8 @@
 /** Tests `snapshot agent` and `snapshot verify` end to end. Needs `dist`. */
+import { existsSync } from "node:fs";
 import { copyFile, mkdir, readdir, readFile, stat, utimes, writeFile } from "node:fs/promises";
 import { join } from "node:path";
-import { afterAll, beforeAll, describe, expect, it } from "vitest";
+import { afterAll, beforeAll, describe, expect, it, vi } from "vitest";
 import { startTestServer } from "../../../src/server/testing/index.js";
 import { startRealEtcd } from "../../support/real-etcd.js";
 import { waitedOutMs } from "../../support/timing.js";
@@ -19,6 +20,7 @@ const once = (directory: string, ...flags: string[]) =>
   litectl(["snapshot", "agent", "--once", "-w", "json", ...flags, directory]);
 const at = (...endpoints: string[]) => ["--endpoints", endpoints.join(",")];
 const deadEndpoint = "127.0.0.1:1";
+const futureSnapshot = "snapshot-2200-01-01T00-00-00Z.db";
 
 /** Creates a directory with empty snapshot files named for these hours of 1 January 2020. */
 async function directoryWithSnapshots(name: string, hours: readonly string[]): Promise<string> {
@@ -54,6 +56,15 @@ describe("snapshot agent --once", () => {
       ["snapshot removed", "age"],
       ["snapshot removed", "age"],
     ]);
+  });
+
+  it("keeps the new snapshot and passes it to --after-save if the clock was set back", async () => {
+    const directory = await directoryWithSnapshots("set-back", ["01"]);
+    await writeFile(join(directory, futureSnapshot), "");
+    const { stdout } = await once(directory, "--keep=1", '--after-save=test -s "$1"', ...at(source.member.endpoint));
+    const events = eventsIn(stdout);
+    expect((await readdir(directory)).toSorted()).toEqual([events[0]?.["file"], futureSnapshot]);
+    expect(events.map(({ msg }) => msg)).toEqual(["snapshot saved", "snapshot removed", "after-save done"]);
   });
 
   it("removes nothing and exits with 5 if the snapshot fails", async () => {
@@ -178,7 +189,28 @@ describe("snapshot agent", () => {
     agent.child.kill("SIGTERM");
     expect(await agent.gone).toBe(0);
     const names = (await readFile(sent, "utf8")).trim().split("\n");
-    expect(names).toEqual((await readdir(directory)).toSorted().slice(0, names.length));
+    // Two snapshots in the same second have the same name.
+    const saved = eventsIn(agent.text).flatMap(({ msg, file }) => (msg === "snapshot saved" ? [file] : []));
+    expect(names).toEqual(saved.slice(0, names.length));
+    expect(await readdir(directory)).toEqual(expect.arrayContaining(names));
+  });
+
+  it.each([
+    ["is set back", -1, "200ms"],
+    ["jumps forward, as after a suspend", 1, "1h"],
+  ])("takes the next snapshot on time if the clock %s", async (_name, days, interval) => {
+    const [directory, log] = [source.path(`jump${days}`), source.path(`jump${days}.log`)];
+    const { now } = Date;
+    // The clock jumps by a day when the first after-save command has created the log.
+    using _ = vi.spyOn(Date, "now").mockImplementation(() => now() + (existsSync(log) ? days * 86_400_000 : 0));
+    const flags = [`--interval=${interval}`, `--after-save=echo saved >> '${log}'`, ...at(source.member.endpoint)];
+    const running = litectl(["snapshot", "agent", ...flags, directory]);
+    try {
+      await expect.poll(() => readFile(log, "utf8")).toContain("saved\nsaved\n");
+    } finally {
+      process.emit("SIGINT", "SIGINT");
+      await running;
+    }
   });
 
   it("waits for the next interval on startup if a recent snapshot exists", async () => {
@@ -206,6 +238,25 @@ describe("snapshot verify", () => {
     expect(old).toMatchObject({
       exitCode: 1,
       stderr: expect.stringMatching(/by-hand\.db is 2h5m\ds old, which exceeds --max-age 2h0m0s\n$/),
+    });
+    expect(await verify()).toMatchObject({ exitCode: 0 });
+  });
+
+  it("fails --max-age if a snapshot from the future hides the age of the others, but allows clock skew", async () => {
+    const directory = await directoryWithSnapshots("future", []);
+    const verify = (...flags: string[]) => litectl(["snapshot", "verify", directory, ...flags]);
+    await copyFile(source.snapshot, join(directory, "skewed.db"));
+    for (const [aheadSeconds, ageMax] of [
+      [290, "2m"],
+      [3_600, "2h"],
+    ] as const) {
+      await utimes(join(directory, "skewed.db"), new Date(0), Date.now() / 1000 + aheadSeconds);
+      expect(await verify("--max-age", ageMax)).toMatchObject({ exitCode: 0, stderr: "" });
+    }
+    await copyFile(source.snapshot, join(directory, futureSnapshot));
+    expect(await verify("--max-age=2h")).toMatchObject({
+      exitCode: 1,
+      stderr: expect.stringMatching(/2200-01-01T00-00-00Z\.db is dated \d+h\w+ in the future/),
     });
     expect(await verify()).toMatchObject({ exitCode: 0 });
   });

@@ -4,10 +4,10 @@ import { stat } from "node:fs/promises";
 import { join } from "node:path";
 import * as Args from "@oclif/core/args";
 import { utf8Path } from "../../../base/file-names.js";
-import { formatDuration } from "../../../base/go-formats.js";
 import { BaseCommand, type Call } from "../../base-command.js";
 import { duration, type FlagTable } from "../../command-line/flags.js";
 import { badArguments, ExitCode, Failure } from "../../failure.js";
+import { ageProblem } from "../../tasks/max-age.js";
 import { withOfflineTools } from "../../tasks/offline-tools.js";
 import { newestSnapshot, type SnapshotFile } from "../../tasks/snapshot-retention.js";
 import { writeOut } from "../../terminal/streams.js";
@@ -36,13 +36,8 @@ export default class SnapshotVerify extends UtlCommand<typeof SnapshotVerify> {
     const printer = await this.printer("snapshotStatus");
     const path = utf8Path(given);
     const { name, takenMs } = await snapshotAt(path);
-    const ageNs = BigInt(Math.max(0, Math.round((Date.now() - takenMs) / 1000))) * 1_000_000_000n;
-    if (ageNsMax > 0n && ageNs > ageNsMax) {
-      throw new Failure(
-        ExitCode.Error,
-        `${name} is ${formatDuration(ageNs)} old, which exceeds --max-age ${formatDuration(ageNsMax)}`,
-      );
-    }
+    const problem = ageProblem(Date.now() - takenMs, ageNsMax);
+    if (problem !== undefined) throw new Failure(ExitCode.Error, `${name} ${problem}`);
     const status = await withOfflineTools((tools) => tools.verifySnapshot(name));
     await writeOut(printer.print({ kind: "snapshotStatus", status }));
   }

@@ -41,13 +41,15 @@ export class DirectoryDestination implements Destination {
       file,
       location,
       exists: async () => (await directory.snapshots()).some(({ name }) => name === file),
-      removeExpired: (retention) => this.#removeExpired(retention),
+      removeExpired: (retention) => this.#removeExpired(retention, file),
     };
   }
 
-  async *#removeExpired(retention: Retention): AsyncIterable<RemovedSnapshot> {
+  async *#removeExpired(retention: Retention, savedName: string): AsyncIterable<RemovedSnapshot> {
     await this.#directory.sync();
     for (const old of selectExpired(await this.#directory.snapshots(), retention, Date.now())) {
+      // The new snapshot is not the newest by its name if the clock was set back.
+      if (old.name === savedName) continue;
       await this.#directory.remove(old);
       yield old;
     }
