@@ -1,5 +1,6 @@
 /** Tests folders with one file per key: hidden files, links, and exports that fail. */
 import { execFileSync } from "node:child_process";
+import { readdirSync } from "node:fs";
 import { mkdir, mkdtemp, readdir, rm, stat, symlink, writeFile } from "node:fs/promises";
 import { tmpdir } from "node:os";
 import { dirname, join } from "node:path";
@@ -93,6 +94,25 @@ describe("writing a folder", () => {
       /^cannot write the key "\/c\/x+"…: its name is too long/,
     );
     expect(await listing(parent)).toEqual([]);
+  });
+
+  it("fails if a second export starts, which then writes exactly its own files", async () => {
+    // An export yields to the event loop after every 1 000 files.
+    const [first = [], second = []] = ["a", "b"].map((name) => Array.from({ length: 1_500 }, (_, at) => name + at));
+    expect(await Promise.allSettled([write(first), write(second)])).toMatchObject([
+      { status: "rejected", reason: { message: expect.stringContaining("another export") } },
+      { status: "fulfilled" },
+    ]);
+    expect(await listing()).toEqual(second.toSorted());
+  });
+
+  it("marks the folder as incomplete while it writes", async () => {
+    const writing = write(Array.from({ length: 1_500 }, (_, at) => `k${at}`));
+    const marks = readdirSync(folder);
+    await writing;
+    expect(marks).toHaveLength(1);
+    await fill({ [`${marks[0]}/k`]: "v" });
+    await expect(read()).rejects.toThrow("an export to this folder did not finish");
   });
 
   it("leaves nothing if it is interrupted", async () => {

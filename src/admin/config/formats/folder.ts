@@ -5,6 +5,7 @@
  * A segment that cannot be a file name is escaped: the name begins with "%", and each "%XX" after that is a byte. A file and a folder for
  * the same segment are distinguished by escaping the file's name, or by a final "%" if the name is escaped already.
  */
+import { randomBytes } from "node:crypto";
 import * as fs from "node:fs";
 import { setImmediate as nextTick } from "node:timers/promises";
 import { errorCode } from "../../../base/error-values.js";
@@ -13,8 +14,8 @@ import { type KeyText, keyBytes, keyText } from "../../../base/keys.js";
 import { type ConfigEntry, ConfigError, type EntryList, limits, nameText, tooDeep } from "../entries.js";
 import { type Branch, buildTree, cannotHold } from "../key-tree.js";
 
-/** An export is written to this folder inside the target, and then moved up. The folder therefore marks an incomplete export. */
-const stagingName = ".litectl-export";
+/** Each export is written to its own folder inside the target, and then moved up. Such a folder therefore marks an incomplete export. */
+const stagingName = /^\.litectl-export(?:-[\da-f]{16})?$/;
 /** Hidden files that are skipped without a warning. */
 const expectedHidden = /^\.(?:git.*|keep|DS_Store)$/;
 const skippedShownMax = 5;
@@ -32,7 +33,8 @@ export function readFolder(folder: string, entries: EntryList): void {
     for (const fileName of fileNames) {
       const path = directory + fileName;
       const origin = byteText(keyBytes(path));
-      if (fileName === stagingName) throw new ConfigError(origin, "an export to this folder did not finish: repeat it");
+      if (stagingName.test(fileName))
+        throw new ConfigError(origin, "an export to this folder did not finish: repeat it");
       if (fileName.startsWith(".")) {
         if (!expectedHidden.test(fileName)) skipped.push(goQuote(origin));
         continue;
@@ -91,20 +93,19 @@ function needsEscape(segment: KeyText): boolean {
 
 /**
  * Writes the entries to `folder`, which must be absent or contain only hidden files. Only the owner can read the new files. If the export
- * fails or `signal` aborts, no file is left. Throws ConfigError or a system error.
+ * fails or `signal` aborts, no file is left. A later export to the same folder makes this one fail.
+ * Throws ConfigError or a system error.
  */
 export async function writeFolder(folder: string, entries: readonly ConfigEntry[], signal: AbortSignal): Promise<void> {
   const root = keyText(byteTextToBytes(folder));
-  const isNew = !fs.existsSync(systemPath(root));
-  if (isNew) fs.mkdirSync(systemPath(root), 0o700);
-  else if (fs.readdirSync(systemPath(root), "latin1").some((name) => !name.startsWith(".")))
-    throw new ConfigError(undefined, "the folder is not empty: delete its files, or choose a new folder");
-  const staging = `${root}/${stagingName}`;
+  const isNew = attempt(() => fs.mkdirSync(systemPath(root), 0o700), "EEXIST");
+  assertEmpty(root);
+  const staging = `${root}/.litectl-export-${randomBytes(8).toString("hex")}`;
   const moved: KeyText[] = [];
-  const remove = (path: KeyText): void => fs.rmSync(systemPath(path), { recursive: true, force: true });
   try {
-    remove(staging);
     fs.mkdirSync(systemPath(staging), 0o700);
+    removeOtherExports(root, staging);
+    assertEmpty(root); // another export may have finished meanwhile
     let count = 0;
     for (const _ of writeBranches(staging, buildTree(entries))) {
       if (++count % 1_000 === 0) await nextTick();
@@ -116,8 +117,41 @@ export async function writeFolder(folder: string, entries: readonly ConfigEntry[
     }
     fs.rmdirSync(systemPath(staging));
   } catch (error) {
+    const isReplaced = errorCode(error) === "ENOENT" && !fs.existsSync(systemPath(staging));
     for (const path of [...moved, staging]) remove(path);
-    if (isNew) fs.rmdirSync(systemPath(root));
+    if (isNew) attempt(() => fs.rmdirSync(systemPath(root)), "ENOTEMPTY", "ENOENT");
+    throw isReplaced ? new ConfigError(undefined, "another export or program removed the unfinished files") : error;
+  }
+}
+
+function assertEmpty(root: KeyText): void {
+  if (fs.readdirSync(systemPath(root), "latin1").some((name) => !name.startsWith(".")))
+    throw new ConfigError(undefined, "the folder is not empty: delete its files, or choose a new folder");
+}
+
+/**
+ * Removes the folders of killed or running exports. Each is first moved into `staging`, so that a running export loses all its files at
+ * once and fails, and so that two exports cannot remove each other.
+ */
+function removeOtherExports(root: KeyText, staging: KeyText): void {
+  for (const name of fs.readdirSync(systemPath(root), "latin1")) {
+    const [from, to] = [`${root}/${name}`, `${staging}/${name}`];
+    if (from === staging || !stagingName.test(name)) continue;
+    if (attempt(() => fs.renameSync(systemPath(from), systemPath(to)), "ENOENT")) remove(to);
+  }
+}
+
+function remove(path: KeyText): void {
+  fs.rmSync(systemPath(path), { recursive: true, force: true });
+}
+
+/** Runs `act`, and returns false if it fails with one of the expected error codes. */
+function attempt(act: () => void, ...expected: readonly string[]): boolean {
+  try {
+    act();
+    return true;
+  } catch (error) {
+    if (expected.includes(errorCode(error))) return false;
     throw error;
   }
 }
