@@ -81,9 +81,10 @@ export function formatSpan(ms: number): string {
   return formatDuration(BigInt(Math.round(ms / stepMs) * stepMs) * 1_000_000n);
 }
 
-/** Formats the age of a server's timestamp. A timestamp in the future, from a clock that is ahead, counts as now. */
+/** Formats the age of a server's timestamp. Clocks differ a little, so a timestamp up to a minute in the future counts as now. */
 export function formatAge(timeMs: bigint, nowMs: number): string {
-  return `${formatSpan(Math.max(0, nowMs - Number(timeMs)))} ago`;
+  const ageMs = nowMs - Number(timeMs);
+  return ageMs < -60_000 ? `${formatSpan(-ageMs)} in the future` : `${formatSpan(Math.max(0, ageMs))} ago`;
 }
 
 /** Converts a time of the status to RFC 3339. Returns null for 0, which means unknown, and for a time that a Date cannot hold. */

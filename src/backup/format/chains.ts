@@ -6,6 +6,9 @@ import type { Damage, Timeline } from "./catalog.js";
 import { describePoint, type RestorePoint } from "./errors.js";
 import { isAgentTimeline, type Segment, type Snapshot, type SnapshotInfo } from "./names.js";
 
+/** Clocks of successive leaders may differ by this much. A larger step back makes a time ambiguous. */
+export const clockDriftMsMax = 2000;
+
 export interface Chain {
   readonly snapshot: Snapshot;
   /** Each segment ends after the previous one, and begins no later than the entry that follows it. */
@@ -45,7 +48,9 @@ export function followChain(timeline: Timeline, snapshot: Snapshot): Chain {
     if (other.index < snapshot.index || other.index > index) continue;
     if (other.index === index) isRevisionMin = false;
     revision = Math.max(revision, other.revision);
-    if (other === snapshot || other.index === index) timeMs = Math.max(timeMs, other.timeMs);
+    // A snapshot that is much later than the writes after it comes from a clock that was then set back.
+    const isPlausible = other === snapshot && other.timeMs <= timeMs + clockDriftMsMax;
+    if (isPlausible || other.index === index) timeMs = Math.max(timeMs, other.timeMs);
   }
   return { snapshot, segments, end: { ...toPoint({ index, revision, timeMs, isRevisionMin }), term } };
 }
@@ -149,7 +154,7 @@ export function surveyTimeline(timeline: Timeline): Survey {
     const message = `the manifest of ${name} is missing, or its upload did not finish${effect}`;
     findings.push({ severity: !isCovered && hasSuccessor ? "error" : "warning", message });
   }
-  findings.push(...explainStart(timeline));
+  findings.push(...explainStart(timeline), ...explainRevisionDrop(timeline));
   if (spans.length === 0) findings.push({ severity: "error", message: "the timeline has no complete snapshot" });
   for (const name of timeline.unknown)
     findings.push({ severity: "warning", message: `${name} is not a backup object` });
@@ -165,6 +170,16 @@ function explainStart(timeline: Timeline): readonly Finding[] {
   return [
     { severity: "warning", message: `the segments before ${describePoint(oldest)} cannot be restored: ${cause}` },
   ];
+}
+
+/** The snapshots of `snapshot agent` are ordered only by its clock, so the newest one may not hold the latest state. */
+export function explainRevisionDrop({ id, snapshots }: Timeline): readonly Finding[] {
+  const newest = snapshots.at(-1)?.revision ?? 0;
+  const highest = snapshots.reduce((most, { revision }) => Math.max(most, revision), 0);
+  if (!isAgentTimeline(id) || newest === highest) return [];
+  const problem = `the newest snapshot has revision ${newest}, but one with an earlier time has revision ${highest}`;
+  const advice = `unless the cluster was restored or emptied in between, check the agent's clock and use --rev ${highest}`;
+  return [{ severity: "warning", message: `${problem}: ${advice}` }];
 }
 
 export function toPoint({ index, revision, timeMs, isRevisionMin }: RestorePoint): RestorePoint {

@@ -1,6 +1,15 @@
 /** Chooses the snapshot and the segments that a restore needs. */
 import type { SnapshotListing, Timeline } from "./catalog.js";
-import { type Chain, explainEnd, findConflict, followChain, lastIndex, lostSnapshots, toPoint } from "./chains.js";
+import {
+  type Chain,
+  clockDriftMsMax,
+  explainEnd,
+  findConflict,
+  followChain,
+  lastIndex,
+  lostSnapshots,
+  toPoint,
+} from "./chains.js";
 import { BackupRefused, describePoint, describeTime, type RestorePoint } from "./errors.js";
 import { isAgentTimeline, type Segment, type Snapshot, type SnapshotInfo } from "./names.js";
 
@@ -23,9 +32,6 @@ export interface Plan {
   /** Why the chain does not continue, if the timeline has later changes. */
   readonly obstacle?: string | undefined;
 }
-
-/** Clocks of successive leaders may differ by this much. A larger step back makes a time ambiguous. */
-export const clockDriftMsMax = 2000;
 
 /** Returns the snapshot that a restore normally starts from. Segments that end before it need not be listed. */
 export function startingSnapshot({ snapshots }: SnapshotListing, target: Target): Snapshot | undefined {
@@ -140,6 +146,12 @@ export function ambiguousTime(target: Target, revision: number): BackupRefused {
 
 function noSnapshotReason(timeline: Timeline, target: Target): string {
   const first: RestorePoint | undefined = timeline.snapshots[0];
+  if (first !== undefined && target.kind === "time") {
+    const beforeMs = Math.min(target.toMs, first.timeMs - clockDriftMsMax);
+    const isSetBack = ({ first: index, fromMs }: Segment): boolean =>
+      index > first.index && fromMs !== 0 && fromMs <= beforeMs;
+    if (timeline.segments.some(isSetBack)) return ambiguousTime(target, first.revision).reason;
+  }
   const reason =
     first === undefined
       ? `timeline ${timeline.id} has no complete snapshot, so no point can be restored`

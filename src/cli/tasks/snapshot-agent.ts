@@ -171,9 +171,11 @@ class SnapshotAgent {
     const { destination, intervalMs } = this.#options;
     for (let failures = 0; !signal.aborted; failures++) {
       try {
-        const newestMs = await destination.newestMs(signal);
-        // If the clock was set back, the newest snapshot's timestamp is in the future. Count the interval from now in that case.
-        return new DueTime(newestMs === undefined ? 0 : intervalMs - Math.max(Date.now() - newestMs, 0));
+        const timesMs = await destination.timesMs(signal);
+        const nowMs = Date.now();
+        // If the clock was set back, some snapshots are in the future. Their age is unknown.
+        const newestMs = timesMs.find((timeMs) => timeMs <= nowMs);
+        return new DueTime(newestMs === undefined ? 0 : newestMs + intervalMs - nowMs);
       } catch (error) {
         if (destination.kind === "directory") throw error;
         if (!signal.aborted) await (await this.#scheduleRetry(error, failures)).wait(signal);

@@ -104,13 +104,17 @@ function parseTimestamp(name: string): number | undefined {
   return Number.isNaN(takenMs) ? undefined : takenMs;
 }
 
-/** Returns the snapshots to remove, oldest first. Never includes the newest. `snapshots` must be sorted newest first. */
+/**
+ * Returns the snapshots to remove, oldest first. Never includes the newest. `snapshots` must be sorted newest first. Those from the future
+ * are kept and not counted, because their age is unknown.
+ */
 export function selectExpired<Snapshot extends SnapshotFile>(
   snapshots: readonly Snapshot[],
   { countMax, ageMsMax }: Retention,
   nowMs: number,
 ): readonly Expired<Snapshot>[] {
   return snapshots
+    .filter(({ takenMs }) => takenMs <= nowMs)
     .flatMap((snapshot, at): Expired<Snapshot>[] => {
       if (at === 0) return [];
       if (countMax > 0 && at >= countMax) return [{ ...snapshot, reason: "count" }];

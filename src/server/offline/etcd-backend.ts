@@ -207,7 +207,7 @@ class LiveKeyCounter {
 }
 
 /** Revision of a store that was never written to. */
-const firstRevision = 1;
+export const firstRevision = 1;
 
 /** Maximum number of changes and bytes that the conversion writes in one SQLite transaction. */
 const batchChangesMax = 5000;

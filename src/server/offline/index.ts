@@ -16,4 +16,4 @@ export { mayLackWrites, wasKilled } from "./killed-member.js";
 export type { SnapshotStatus } from "./snapshot-files.js";
 export { OfflineRefused } from "./snapshot-files.js";
 export { type NewMember, type Restored, type RestoreOptions, restoreSnapshot } from "./snapshot-restore.js";
-export { hashKvAt, snapshotStatus, verifySnapshot } from "./snapshot-status.js";
+export { hashKvAt, restoredRevision, snapshotStatus, verifySnapshot } from "./snapshot-status.js";

@@ -10,7 +10,7 @@ import { openStateReader } from "../state/open-reader.js";
 import { stateSchema } from "../state/schema.js";
 import type { HashResult, StateReader } from "../state/types.js";
 import { lockContainingDirectory, ReadLock } from "./directory-lock.js";
-import { backendStatus, type EtcdBackend, withBackend, withBackendReader } from "./etcd-backend.js";
+import { backendStatus, type EtcdBackend, firstRevision, withBackend, withBackendReader } from "./etcd-backend.js";
 import {
   assertLitecdFile,
   copyDatabase,
@@ -50,6 +50,15 @@ export async function verifySnapshot(path: string, signal?: AbortSignal): Promis
   const onProgress = (): void => signal?.throwIfAborted();
   await copyDatabase({ from: path, hashCheck: "check", onProgress, prepare: () => undefined });
   return snapshotStatus(path);
+}
+
+/**
+ * Returns the revision that a restore of this snapshot has. The status of an etcd snapshot has the revision of its last stored change, which
+ * is lower if the store is new or a compaction has removed that change.
+ */
+export async function restoredRevision(path: string, { revision }: SnapshotStatus): Promise<number> {
+  if (!isBboltFile(path)) return revision;
+  return withBackend(path, ({ meta }) => Math.max(revision, meta.compactRevision, firstRevision));
 }
 
 async function etcdSnapshotStatus(backend: EtcdBackend): Promise<SnapshotStatus> {

@@ -24,6 +24,14 @@ async function examine(one: typeof plain, quick: BackupState | Error, full = qui
 }
 
 describe("doctor", () => {
+  it.each([
+    ["12:00:30", "0s ago"],
+    ["14:00:00", "2h0m0s in the future"],
+  ])("shows a write of %s at noon as %s", (time, age) => {
+    const safeTimeMs = BigInt(Date.parse(`2026-06-01T${time}Z`));
+    expect(toReport(diagnose(backedUp({ safeTimeMs }))).text).toContain(`as of ${age};`);
+  });
+
   it("shows the age of the newest safe write", () => {
     const { text, data } = toReport(diagnose(backedUp({ lagMs: 1250n })));
     expect(text).toContain("The newest write in the backup is revision 100, as of 1m30s ago; the lag is 1.3s.\n");

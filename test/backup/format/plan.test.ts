@@ -106,6 +106,13 @@ describe("planRestore", () => {
     expect(() => plan(timeline, second(15))).toThrow("is ambiguous");
   });
 
+  it("takes the end from the segments, and explains a refused time, if the snapshot's clock was ahead", async () => {
+    const timeline = await timelineOf(snapshot(10, { timeMs: 900_000 }), segment(11, 20));
+    expect(() => plan(timeline, revision(21))).toThrow("is revision 20 at 1970-01-01T00:00:20.000Z");
+    expect(() => plan(timeline, second(15))).toThrow(/set back; choose a revision/);
+    expect(plan(timeline, revision(15))).toBe("10 11-20");
+  });
+
   it("restores only the whole snapshots of snapshot agent", async () => {
     const agent = agentTimeline(1n);
     const taken = [5, 9].map((at) => snapshot(0, { term: 0, revision: at, timeMs: at * 1000, kind: "base" }, agent));

@@ -24,7 +24,7 @@ export class Agent implements AsyncDisposable {
   constructor(...argv: string[]) {
     const words = [...program.args, "snapshot", "agent", "-w", "json", ...argv];
     this.child = spawn(program.command, words, { stdio: ["ignore", "pipe", "inherit"] });
-    this.gone = new Promise((resolve) => this.child.once("close", resolve));
+    this.gone = new Promise((resolve) => this.child.once("exit", resolve));
     this.child.stdout?.on("data", (data: Buffer) => {
       this.text += data.toString();
     });

@@ -13,11 +13,13 @@ import { FileStore } from "../../../src/backup/store/file-store.js";
 import { StoreError } from "../../../src/backup/store/types.js";
 import { StagingFolder } from "../../../src/cli/tasks/agent/staging-folder.js";
 import { startCredentialService } from "../../support/credential-service.js";
+import { etcdIn } from "../../support/member.js";
 import { isInstalled } from "../../support/programs.js";
 import { startProxiedS3 } from "../../support/proxied-s3.js";
 import { realEtcdDirectory, startRealEtcd } from "../../support/real-etcd.js";
 import { s3Error } from "../../support/s3-proxy.js";
 import { hasS3Server, startS3Server } from "../../support/s3-server.js";
+import { cacheDirectory } from "../../support/settings.js";
 import { litectl } from "../captured.js";
 import { FilledMember, run } from "../utl/filled-member.js";
 import { Agent, eventsIn } from "./agent-process.js";
@@ -145,6 +147,35 @@ describe("snapshot agent --once with a URL", () => {
       exitCode: 1,
       stdout: expect.stringMatching(/the newest point, .*, is dated 4[78]h\w+ in the future.*\n1 problem found/),
     });
+  });
+
+  it("makes verify and restore warn if a wrong clock has put a lower revision last", async () => {
+    await using etcd = await startRealEtcd();
+    const target = url("reordered");
+    const save = () => onceAt(target, agentFlags(etcd.endpoint));
+    {
+      using _ = vi.spyOn(Date, "now").mockReturnValue(Date.now() + dayMs);
+      await save();
+    }
+    await etcd.etcdctl(["put", "k", "v"]);
+    await save();
+    const backup = (...words: string[]) => litectl(["backup", ...words, target]);
+    const warning = expect.stringMatching(/the newest snapshot has revision 1, .* use --rev 2\b/);
+    expect(await backup("verify")).toMatchObject({ exitCode: 0, stdout: warning });
+    expect(await backup("restore", "--output", source.path("1.db"))).toMatchObject({ exitCode: 0, stderr: warning });
+    expect(await backup("restore", "--output", source.path("2.db"), "--rev=2")).toMatchObject({
+      stdout: expect.stringContaining("Restored revision 2 "),
+      stderr: "",
+    });
+  });
+
+  it("records the revision of an old etcd whose compaction has removed the last change", async () => {
+    await using etcd = await startRealEtcd({ program: etcdIn(join(cacheDirectory, "etcd-3.4")) });
+    for (const command of ["put a 1", "put b 2", "del b", "compact --physical 4"])
+      await etcd.etcdctl(command.split(" "));
+    expect((await onceAt(url("compacted"), agentFlags(etcd.endpoint))).events).toMatchObject([{ revision: 4 }]);
+    const restored = await litectl(["backup", "restore", url("compacted"), "--rev=4", "--output", source.path("4.db")]);
+    expect(restored.stdout).toContain("Restored revision 4 ");
   });
 
   it("removes nothing and exits with 5 if the upload fails", async () => {

@@ -1,5 +1,5 @@
 /** Tests `snapshot agent` and `snapshot verify` end to end. Needs `dist`. */
-import { existsSync } from "node:fs";
+import { existsSync, readdirSync } from "node:fs";
 import { copyFile, mkdir, readdir, readFile, stat, utimes, writeFile } from "node:fs/promises";
 import { join } from "node:path";
 import { afterAll, beforeAll, describe, expect, it, vi } from "vitest";
@@ -61,10 +61,28 @@ describe("snapshot agent --once", () => {
   it("keeps the new snapshot and passes it to --after-save if the clock was set back", async () => {
     const directory = await directoryWithSnapshots("set-back", ["01"]);
     await writeFile(join(directory, futureSnapshot), "");
+    // The clock passes the other snapshot's time before the cleanup, which therefore counts it.
+    const isSaved = () => readdirSync(directory).filter((name) => name.endsWith(".db")).length > 2;
+    using _ = vi.spyOn(Date, "now").mockImplementation(() => Date.parse(isSaved() ? "2201" : "2199"));
     const { stdout } = await once(directory, "--keep=1", '--after-save=test -s "$1"', ...at(source.member.endpoint));
     const events = eventsIn(stdout);
     expect((await readdir(directory)).toSorted()).toEqual([events[0]?.["file"], futureSnapshot]);
     expect(events.map(({ msg }) => msg)).toEqual(["snapshot saved", "snapshot removed", "after-save done"]);
+  });
+
+  it("does not count snapshots from the future toward --keep", async () => {
+    const directory = await directoryWithSnapshots("uncounted", ["01", "02"]);
+    await writeFile(join(directory, futureSnapshot), "");
+    const { stdout } = await once(directory, "--keep=2", ...at(source.member.endpoint));
+    expect(eventsIn(stdout).slice(1)).toMatchObject([{ file: "snapshot-2020-01-01T01-00-00Z.db" }]);
+  });
+
+  it("does not overwrite a snapshot of the same second", async () => {
+    const directory = await directoryWithSnapshots("same-second", ["01"]);
+    const offsetMs = Date.parse("2020-01-01T01:00:00Z") - performance.now();
+    using _ = vi.spyOn(Date, "now").mockImplementation(() => Math.ceil(offsetMs + performance.now()));
+    await once(directory, ...at(source.member.endpoint));
+    expect(await readdir(directory)).toHaveLength(2);
   });
 
   it("removes nothing and exits with 5 if the snapshot fails", async () => {
@@ -189,10 +207,7 @@ describe("snapshot agent", () => {
     agent.child.kill("SIGTERM");
     expect(await agent.gone).toBe(0);
     const names = (await readFile(sent, "utf8")).trim().split("\n");
-    // Two snapshots in the same second have the same name.
-    const saved = eventsIn(agent.text).flatMap(({ msg, file }) => (msg === "snapshot saved" ? [file] : []));
-    expect(names).toEqual(saved.slice(0, names.length));
-    expect(await readdir(directory)).toEqual(expect.arrayContaining(names));
+    expect(names).toEqual((await readdir(directory)).toSorted().slice(0, names.length));
   });
 
   it.each([
@@ -211,6 +226,14 @@ describe("snapshot agent", () => {
       process.emit("SIGINT", "SIGINT");
       await running;
     }
+  });
+
+  it("does not wait on startup because of a snapshot from the future", async () => {
+    const directory = await directoryWithSnapshots("overdue", ["01"]);
+    await writeFile(join(directory, futureSnapshot), "");
+    await using agent = new Agent(...at(source.member.endpoint), directory);
+    await expect.poll(() => agent.messages).not.toEqual([]);
+    expect(agent.messages).toEqual(["snapshot saved"]);
   });
 
   it("waits for the next interval on startup if a recent snapshot exists", async () => {

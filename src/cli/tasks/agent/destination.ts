@@ -5,8 +5,8 @@ import type { TakenSnapshot } from "./take-snapshot.js";
 
 export interface Destination {
   readonly kind: "directory" | "store";
-  /** Returns the time of the newest snapshot in Unix ms, or undefined if there is none. */
-  newestMs(signal: AbortSignal): Promise<number | undefined>;
+  /** Returns the times of the snapshots in Unix ms, newest first. */
+  timesMs(signal: AbortSignal): Promise<readonly number[]>;
   /** Takes, verifies and stores a snapshot. */
   save(signal: AbortSignal): Promise<SavedSnapshot>;
   close?(): void;

@@ -1,11 +1,16 @@
 /** Saves the snapshots of `snapshot agent` as plain files in a directory. */
+import { existsSync } from "node:fs";
 import { basename } from "node:path";
+import { setTimeout as delay } from "node:timers/promises";
 import { systemErrorMessage } from "../../../base/system-errors.js";
 import { ExitCode, Failure } from "../../failure.js";
 import type { Session } from "../../session/session.js";
 import { type Retention, SnapshotDirectory, selectExpired } from "../snapshot-retention.js";
 import type { Destination, RemovedSnapshot, SavedSnapshot } from "./destination.js";
 import { takeSnapshot } from "./take-snapshot.js";
+
+/** Maximum wait for an unused file name. If every second has a snapshot, replacing one is better than not taking a new one. */
+const nameWaitSecondsMax = 3;
 
 export class DirectoryDestination implements Destination {
   readonly kind = "directory";
@@ -26,15 +31,15 @@ export class DirectoryDestination implements Destination {
     }
   }
 
-  async newestMs(): Promise<number | undefined> {
-    return (await this.#directory.snapshots())[0]?.takenMs;
+  async timesMs(): Promise<readonly number[]> {
+    return (await this.#directory.snapshots()).map(({ takenMs }) => takenMs);
   }
 
   async save(signal: AbortSignal): Promise<SavedSnapshot> {
     const directory = this.#directory;
     await directory.removePartialFiles(Date.now());
     await using session = await this.#connect();
-    const location = directory.pathAt(Date.now());
+    const location = await this.#nextPath(signal);
     const file = basename(location);
     return {
       ...(await takeSnapshot(session, location, signal)),
@@ -43,6 +48,15 @@ export class DirectoryDestination implements Destination {
       exists: async () => (await directory.snapshots()).some(({ name }) => name === file),
       removeExpired: (retention) => this.#removeExpired(retention, file),
     };
+  }
+
+  /** A file is named after its second, which occurs again if the clock is set back. */
+  async #nextPath(signal: AbortSignal): Promise<string> {
+    for (let waits = 0; ; waits++) {
+      const path = this.#directory.pathAt(Date.now());
+      if (waits === nameWaitSecondsMax || !existsSync(path)) return path;
+      await delay(1_000, undefined, { signal });
+    }
   }
 
   async *#removeExpired(retention: Retention, savedName: string): AsyncIterable<RemovedSnapshot> {

@@ -62,10 +62,10 @@ export class StoreDestination implements Destination {
     return new StoreDestination(store, plan, connect);
   }
 
-  async newestMs(signal: AbortSignal): Promise<number | undefined> {
+  async timesMs(signal: AbortSignal): Promise<readonly number[]> {
     await using session = await this.#connect();
     const { snapshots } = await listSnapshots(this.#store, await fetchTimeline(session, signal), signal);
-    return snapshots.at(-1)?.timeMs;
+    return snapshots.map(({ timeMs }) => timeMs).toReversed();
   }
 
   async save(signal: AbortSignal): Promise<SavedSnapshot> {

@@ -49,7 +49,7 @@ function selectRemovals(listing: SnapshotListing, retention: Retention, nowMs: n
   const sound = listing.snapshots.map((snapshot) => ({ ...snapshot, takenMs: snapshot.timeMs })).toReversed();
   const expired = selectExpired(sound, retention, nowMs);
   const cutoffMs = Math.max(
-    sound[retention.countMax - 1]?.timeMs ?? 0,
+    sound.filter(({ timeMs }) => timeMs <= nowMs)[retention.countMax - 1]?.timeMs ?? 0,
     retention.ageMsMax > 0 ? nowMs - retention.ageMsMax : 0,
   );
   const damaged = listing.damaged.flatMap(({ object }) =>

@@ -49,7 +49,10 @@ export async function takeSnapshot(session: Session, path: string, signal: Abort
       },
       examine: async (part) => {
         idle.stop();
-        facts = await withOfflineTools((tools) => tools.verifySnapshot(part, signal));
+        facts = await withOfflineTools(async (tools) => {
+          const verified = await tools.verifySnapshot(part, signal);
+          return { ...verified, revision: await tools.restoredRevision(part, verified) };
+        });
       },
     });
   } finally {

@@ -6,7 +6,7 @@ import {
   type Timeline,
   withDamage,
 } from "../../../backup/format/catalog.js";
-import { followChain, lastIndex, lostSnapshots } from "../../../backup/format/chains.js";
+import { explainRevisionDrop, followChain, lastIndex, lostSnapshots } from "../../../backup/format/chains.js";
 import {
   BackupRefused,
   DamagedObject,
@@ -142,7 +142,11 @@ class Rebuild {
       entries: index - snapshot.index,
       hashes: replay.hashes,
       isAtRevision: target.kind === "revision" || replay.revisionIndex === index,
-      warnings: [...bypassed(timeline, plan, point), ...(timeStop?.omitsUndatedWrites === true ? [undated] : [])],
+      warnings: [
+        ...bypassed(timeline, plan, point),
+        ...(timeStop?.omitsUndatedWrites === true ? [undated] : []),
+        ...(target.kind === "latest" ? explainRevisionDrop(timeline).map(({ message }) => message) : []),
+      ],
     };
   }
 

@@ -5,8 +5,9 @@
  * and the leader's first mark get the time of that mark, and the entries after a mark with an unusable time get none. The restore therefore
  * ends with the entries of the last mark that is not too late. See state/timestamp-recorder.ts.
  */
+import { clockDriftMsMax } from "../../../backup/format/chains.js";
 import type { Segment } from "../../../backup/format/names.js";
-import { ambiguousTime, clockDriftMsMax, type Plan, type Target } from "../../../backup/format/plan.js";
+import { ambiguousTime, type Plan, type Target } from "../../../backup/format/plan.js";
 import type { LogEntry } from "../../../backup/format/segment.js";
 import { decodeCommand } from "../../state/command-codec.js";
 import { unpackSpan } from "../../state/timestamp-milliseconds.js";
