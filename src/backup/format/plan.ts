@@ -136,25 +136,27 @@ function assertUnambiguous({ snapshot, segments }: Chain, at: number, target: Ta
   throw ambiguousTime(target, before.revision);
 }
 
+const revisionAdvice = "choose a revision from 'litectl backup list --objects' instead";
+
 /** The error for a time that the cluster's clock passed more than once. `revision` is at or shortly before the first pass. */
 export function ambiguousTime(target: Target, revision: number): BackupRefused {
   return new BackupRefused(
     `${describeTarget(target)} is ambiguous: the cluster's clock passed it near revision ${revision}, and was then set back; ` +
-      "choose a revision from 'litectl backup list --objects' instead",
+      revisionAdvice,
   );
 }
 
 function noSnapshotReason(timeline: Timeline, target: Target): string {
   const first: RestorePoint | undefined = timeline.snapshots[0];
-  if (first !== undefined && target.kind === "time") {
-    const beforeMs = Math.min(target.toMs, first.timeMs - clockDriftMsMax);
-    const isSetBack = ({ first: index, fromMs }: Segment): boolean =>
-      index > first.index && fromMs !== 0 && fromMs <= beforeMs;
-    if (timeline.segments.some(isSetBack)) return ambiguousTime(target, first.revision).reason;
-  }
   const reason =
     first === undefined
       ? `timeline ${timeline.id} has no complete snapshot, so no point can be restored`
       : `the first point that can be restored is ${describePoint(first)}`;
-  return `cannot restore ${describeTarget(target)}: ${[...lostSnapshots(timeline), reason].join("; ")}`;
+  const isSetBack = first !== undefined && target.kind === "time" && isSetBackAfter(timeline, first);
+  const advice = isSetBack ? ["the cluster's clock was then set back", revisionAdvice] : [];
+  return `cannot restore ${describeTarget(target)}: ${[...lostSnapshots(timeline), reason, ...advice].join("; ")}`;
+}
+
+function isSetBackAfter({ segments }: Timeline, { index, timeMs }: RestorePoint): boolean {
+  return segments.some(({ first, fromMs }) => first > index && fromMs !== 0 && fromMs < timeMs - clockDriftMsMax);
 }

@@ -1,16 +1,24 @@
 /** The `--max-age` check of `snapshot verify` and `backup verify`. */
 import { formatDuration } from "../../base/go-formats.js";
 
-const secondNs = 1_000_000_000n;
 /** The writer's clock may be ahead by this much, or by `--max-age` if that is longer. */
-const skewNsMax = 300n * secondNs;
+const skewMsMax = 5 * 60_000;
 
 /** Returns the problem with a backup of this age, if any, as a sentence without a subject. An `ageNsMax` of 0 is no limit. */
 export function ageProblem(ageMs: number, ageNsMax: bigint): string | undefined {
   if (ageNsMax === 0n) return undefined;
-  const ageNs = BigInt(Math.round(ageMs / 1000)) * secondNs;
+  const ageNs = roundedNs(ageMs);
   if (ageNs > ageNsMax) return `is ${formatDuration(ageNs)} old, which exceeds --max-age ${formatDuration(ageNsMax)}`;
-  if (-ageNs <= ageNsMax || -ageNs <= skewNsMax) return undefined;
-  // Such a backup would pass until that date, even if no further backup were taken.
-  return `is dated ${formatDuration(-ageNs)} in the future, so its age is unknown: check the clocks`;
+  // A backup from the future would pass until its date, even if no further backup were taken.
+  return -ageNs > ageNsMax ? futureProblem(ageMs) : undefined;
+}
+
+/** Like {@link ageProblem}, but only for a date in the future. */
+export function futureProblem(ageMs: number): string | undefined {
+  if (-ageMs <= skewMsMax) return undefined;
+  return `is dated ${formatDuration(roundedNs(-ageMs))} in the future, so its age is unknown: a clock is or was wrong`;
+}
+
+function roundedNs(ms: number): bigint {
+  return BigInt(Math.round(ms / 1000)) * 1_000_000_000n;
 }

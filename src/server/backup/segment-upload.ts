@@ -36,6 +36,6 @@ export async function uploadSegment(options: ShipperOptions, chain: OpenChain, s
     timeMs: toMs || after.timeMs,
     isRevisionMin: revision === 0,
   });
-  chain.schedule.segmentStored(last, sizeBytes);
+  chain.schedule.segmentStored({ last, sizeBytes, toMs }, state.timeMs);
   return last === state.index;
 }

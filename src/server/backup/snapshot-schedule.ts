@@ -1,5 +1,5 @@
 /** Decides when a chain gets another snapshot. Snapshots bound the time of a restore, and let retention delete old segments. */
-import type { Snapshot } from "../../backup/format/names.js";
+import type { Segment, Snapshot } from "../../backup/format/names.js";
 import type { Clock } from "../../runtime/clock.js";
 import type { BackupConfig } from "../config/config.js";
 
@@ -7,6 +7,8 @@ import type { BackupConfig } from "../config/config.js";
 const segmentBytesMin = 256 * 1024 * 1024;
 /** Or when they hold this many entries, which take a few minutes to replay. */
 const entriesMax = 5_000_000;
+/** Or when the clock was corrected to this long before the snapshot. A restore to a time needs a snapshot that is dated earlier. */
+const correctionMsMin = 60_000;
 
 type Newest = Pick<Snapshot, "name" | "index" | "timeMs" | "sizeBytes">;
 
@@ -33,11 +35,14 @@ export class SnapshotSchedule {
   }
 
   /** A snapshot becomes due only when a segment is stored, so that an idle cluster uploads nothing. */
-  segmentStored(last: number, sizeBytes: number): void {
+  segmentStored({ last, sizeBytes, toMs }: Pick<Segment, "last" | "sizeBytes" | "toMs">, stateTimeMs: number): void {
     const { newest } = this;
     if (newest === undefined || last <= newest.index) return;
     this.#segmentBytes += sizeBytes;
+    // A new snapshot would get this time, so a correction causes only one.
+    const timeMs = Math.max(this.#clock.wallMs(), stateTimeMs);
     this.isDue ||=
+      (toMs !== 0 && timeMs < newest.timeMs - correctionMsMin) ||
       this.#clock.monotonicMs() >= this.#dueAtMs ||
       this.#segmentBytes >= Math.max(segmentBytesMin, newest.sizeBytes) ||
       last - newest.index >= entriesMax;

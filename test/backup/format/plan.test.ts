@@ -109,7 +109,7 @@ describe("planRestore", () => {
   it("takes the end from the segments, and explains a refused time, if the snapshot's clock was ahead", async () => {
     const timeline = await timelineOf(snapshot(10, { timeMs: 900_000 }), segment(11, 20));
     expect(() => plan(timeline, revision(21))).toThrow("is revision 20 at 1970-01-01T00:00:20.000Z");
-    expect(() => plan(timeline, second(15))).toThrow(/set back; choose a revision/);
+    for (const time of [5, 15]) expect(() => plan(timeline, second(time))).toThrow(/set back; choose a revision/);
     expect(plan(timeline, revision(15))).toBe("10 11-20");
   });
 

@@ -269,19 +269,19 @@ describe("snapshot verify", () => {
     const directory = await directoryWithSnapshots("future", []);
     const verify = (...flags: string[]) => litectl(["snapshot", "verify", directory, ...flags]);
     await copyFile(source.snapshot, join(directory, "skewed.db"));
-    for (const [aheadSeconds, ageMax] of [
-      [290, "2m"],
-      [3_600, "2h"],
+    for (const [aheadSeconds, ageMax, stderr] of [
+      [290, "2m", /^$/],
+      [3_600, "2h", /^Warning: .*skewed\.db is dated/],
     ] as const) {
       await utimes(join(directory, "skewed.db"), new Date(0), Date.now() / 1000 + aheadSeconds);
-      expect(await verify("--max-age", ageMax)).toMatchObject({ exitCode: 0, stderr: "" });
+      expect(await verify("--max-age", ageMax)).toMatchObject({ exitCode: 0, stderr: expect.stringMatching(stderr) });
     }
     await copyFile(source.snapshot, join(directory, futureSnapshot));
     expect(await verify("--max-age=2h")).toMatchObject({
       exitCode: 1,
       stderr: expect.stringMatching(/2200-01-01T00-00-00Z\.db is dated \d+h\w+ in the future/),
     });
-    expect(await verify()).toMatchObject({ exitCode: 0 });
+    expect(await verify()).toMatchObject({ exitCode: 0, stderr: expect.stringMatching(/^Warning: .* in the future/) });
   });
 
   it("detects a flipped bit that snapshot status misses", async () => {

@@ -34,7 +34,7 @@ export function readFolder(folder: string, entries: EntryList): void {
       const path = directory + fileName;
       const origin = byteText(keyBytes(path));
       if (stagingName.test(fileName))
-        throw new ConfigError(origin, "an export to this folder did not finish: repeat it");
+        throw new ConfigError(origin, "an export to this folder did not finish: delete its files, and repeat it");
       if (fileName.startsWith(".")) {
         if (!expectedHidden.test(fileName)) skipped.push(goQuote(origin));
         continue;

@@ -7,10 +7,10 @@ import { utf8Path } from "../../../base/file-names.js";
 import { BaseCommand, type Call } from "../../base-command.js";
 import { duration, type FlagTable } from "../../command-line/flags.js";
 import { badArguments, ExitCode, Failure } from "../../failure.js";
-import { ageProblem } from "../../tasks/max-age.js";
+import { ageProblem, futureProblem } from "../../tasks/max-age.js";
 import { withOfflineTools } from "../../tasks/offline-tools.js";
 import { newestSnapshot, type SnapshotFile } from "../../tasks/snapshot-retention.js";
-import { writeOut } from "../../terminal/streams.js";
+import { writeError, writeOut } from "../../terminal/streams.js";
 import { UtlCommand } from "../../utl-command.js";
 
 export default class SnapshotVerify extends UtlCommand<typeof SnapshotVerify> {
@@ -36,8 +36,12 @@ export default class SnapshotVerify extends UtlCommand<typeof SnapshotVerify> {
     const printer = await this.printer("snapshotStatus");
     const path = utf8Path(given);
     const { name, takenMs } = await snapshotAt(path);
-    const problem = ageProblem(Date.now() - takenMs, ageNsMax);
+    const ageMs = Date.now() - takenMs;
+    const problem = ageProblem(ageMs, ageNsMax);
     if (problem !== undefined) throw new Failure(ExitCode.Error, `${name} ${problem}`);
+    // In a directory, such a snapshot may hide newer ones.
+    const warning = name === path ? undefined : futureProblem(ageMs);
+    if (warning !== undefined) await writeError(`Warning: ${name} ${warning}`);
     const status = await withOfflineTools((tools) => tools.verifySnapshot(name));
     await writeOut(printer.print({ kind: "snapshotStatus", status }));
   }
