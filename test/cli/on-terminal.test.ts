@@ -3,6 +3,7 @@ import { mkdtemp, rm, writeFile } from "node:fs/promises";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { expect, it, onTestFinished, vi } from "vitest";
+import { waitedOutMs } from "../support/timing.js";
 import { onTerminal } from "./on-terminal.js";
 
 it("does not kill a program when the wall clock jumps forward", async () => {
@@ -25,7 +26,7 @@ it("reports the expected text, the output and the threads of a program that does
       ["", "echoed\n"],
       ["never shown", "y"],
     ],
-    timeoutMs: 3_000,
+    timeoutMs: waitedOutMs,
   });
   await expect(running).rejects.toThrow(
     /^cat did not exit within 3 s\nstill expected: \["never shown"]\nlast output: "echoed\\n/,
@@ -35,7 +36,9 @@ it("reports the expected text, the output and the threads of a program that does
 
 it("times out if a program survives a hang-up", async () => {
   const argv = ["sh", "-c", 'trap "" HUP; echo ready; exec sleep 100'];
-  await expect(onTerminal(argv, { typings: [["ready", "HANGUP"]], timeoutMs: 1_000 })).rejects.toThrow("did not exit");
+  await expect(onTerminal(argv, { typings: [["ready", "HANGUP"]], timeoutMs: waitedOutMs })).rejects.toThrow(
+    /did not exit.*\nstill expected: \[]/,
+  );
 });
 
 it("does not mistake another process's SIGKILL for a timeout", async () => {

@@ -51,10 +51,10 @@ export async function listTimelines(store: ObjectStore, signal: AbortSignal): Pr
   return (await store.folders(formatFolder, signal)).filter(isTimelineId);
 }
 
-/** Whether the newest snapshot of any timeline is encrypted. */
+/** Whether any timeline has an encrypted snapshot. */
 export async function hasEncryptedTimeline(store: ObjectStore, signal: AbortSignal): Promise<boolean> {
   for (const id of (await store.folders(formatFolder, signal)).filter(isTimelineId)) {
-    if ((await listSnapshots(store, id, signal)).snapshots.at(-1)?.isEncrypted === true) return true;
+    if ((await listSnapshots(store, id, signal)).snapshots.some(({ isEncrypted }) => isEncrypted)) return true;
   }
   return false;
 }

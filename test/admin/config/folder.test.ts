@@ -1,13 +1,18 @@
 /** Tests folders with one file per key: hidden files, links, and exports that fail. */
 import { execFileSync } from "node:child_process";
-import { readdirSync } from "node:fs";
+import { readdirSync, renameSync } from "node:fs";
 import { mkdir, mkdtemp, readdir, rm, stat, symlink, writeFile } from "node:fs/promises";
 import { tmpdir } from "node:os";
 import { dirname, join } from "node:path";
-import { afterEach, beforeEach, describe, expect, it } from "vitest";
+import { afterEach, beforeEach, describe, expect, it, vi } from "vitest";
 import { writeFolder } from "../../../src/admin/config/formats/folder.js";
 import { readConfig } from "../../../src/admin/config/read-config.js";
 import { chunksOf, pairsIn } from "./read.js";
+
+vi.mock("node:fs", async (original) => {
+  const real = await original<typeof import("node:fs")>();
+  return { ...real, renameSync: vi.fn(real.renameSync) };
+});
 
 let parent: string;
 let folder: string;
@@ -104,6 +109,16 @@ describe("writing a folder", () => {
       { status: "fulfilled" },
     ]);
     expect(await listing()).toEqual(second.toSorted());
+  });
+
+  it("leaves the folder marked as incomplete if the export that it replaces has just published a file", async () => {
+    await fill({ ".litectl-export/a": "1", ".litectl-export/b": "2" });
+    vi.mocked(renameSync).mockImplementationOnce((from, to) => {
+      renameSync(join(folder, ".litectl-export/a"), join(folder, "a"));
+      renameSync(from, to);
+    });
+    await expect(write(["c"])).rejects.toThrow("the folder is not empty");
+    await expect(read()).rejects.toThrow("an export to this folder did not finish");
   });
 
   it("marks the folder as incomplete while it writes", async () => {

@@ -138,6 +138,28 @@ describe("snapshot agent --once with a URL", () => {
     expect(await objects("age")).toEqual([saved?.["file"], expect.stringMatching(/\.json$/), ...future]);
   });
 
+  it("keeps the new snapshot if the clock passes another snapshot's time during the upload", async () => {
+    const other = await plant("passed", -1);
+    const { now } = Date;
+    using upload = vi.spyOn(FileStore.prototype, "upload");
+    using _ = vi.spyOn(Date, "now").mockImplementation(() => now() + (upload.mock.calls.length > 0 ? 2 * dayMs : 0));
+    const [saved] = (await once("passed", "--keep=1")).events;
+    expect(await objects("passed")).toEqual([saved?.["file"], expect.stringMatching(/\.json$/), ...other]);
+  });
+
+  it.each(["own", "other"])(
+    "adds no plaintext if an old plaintext snapshot of the %s cluster is dated in the future",
+    async (whose) => {
+      const [name, id] = [`hidden-${whose}`, whose === "own" ? timeline : "agent-0000000000000001"];
+      await plant(name, -1, { id });
+      await plant(name, 1, { id, isEncrypted: true });
+      expect(await once(name)).toMatchObject({
+        exitCode: 5,
+        events: [{ error: expect.stringContaining("are encrypted") }],
+      });
+    },
+  );
+
   it("makes backup verify --max-age fail if the agent's clock was far ahead", async () => {
     {
       using _ = vi.spyOn(Date, "now").mockReturnValue(Date.now() + 2 * dayMs);

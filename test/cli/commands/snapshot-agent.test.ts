@@ -3,6 +3,7 @@ import { existsSync, readdirSync } from "node:fs";
 import { copyFile, mkdir, readdir, readFile, stat, utimes, writeFile } from "node:fs/promises";
 import { join } from "node:path";
 import { afterAll, beforeAll, describe, expect, it, vi } from "vitest";
+import { SnapshotDirectory } from "../../../src/cli/tasks/snapshot-retention.js";
 import { startTestServer } from "../../../src/server/testing/index.js";
 import { startRealEtcd } from "../../support/real-etcd.js";
 import { waitedOutMs } from "../../support/timing.js";
@@ -79,8 +80,9 @@ describe("snapshot agent --once", () => {
 
   it("does not overwrite a snapshot of the same second", async () => {
     const directory = await directoryWithSnapshots("same-second", ["01"]);
-    const offsetMs = Date.parse("2020-01-01T01:00:00Z") - performance.now();
-    using _ = vi.spyOn(Date, "now").mockImplementation(() => Math.ceil(offsetMs + performance.now()));
+    // The clock advances by a second whenever a name is chosen.
+    using names = vi.spyOn(SnapshotDirectory.prototype, "pathAt");
+    using _ = vi.spyOn(Date, "now").mockImplementation(() => Date.UTC(2020, 0, 1, 1, 0, names.mock.calls.length));
     await once(directory, ...at(source.member.endpoint));
     expect(await readdir(directory)).toHaveLength(2);
   });

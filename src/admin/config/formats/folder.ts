@@ -101,11 +101,13 @@ export async function writeFolder(folder: string, entries: readonly ConfigEntry[
   const isNew = attempt(() => fs.mkdirSync(systemPath(root), 0o700), "EEXIST");
   assertEmpty(root);
   const staging = `${root}/.litectl-export-${randomBytes(8).toString("hex")}`;
-  const moved: KeyText[] = [];
+  const written = new Set([staging]);
   try {
     fs.mkdirSync(systemPath(staging), 0o700);
-    removeOtherExports(root, staging);
-    assertEmpty(root); // another export may have finished meanwhile
+    // Another export may have published files meanwhile. If that one is now removed, this staging folder must mark them as incomplete.
+    if (removeOtherExports(root, staging)) written.delete(staging);
+    assertEmpty(root);
+    written.add(staging);
     let count = 0;
     for (const _ of writeBranches(staging, buildTree(entries))) {
       if (++count % 1_000 === 0) await nextTick();
@@ -113,32 +115,39 @@ export async function writeFolder(folder: string, entries: readonly ConfigEntry[
     }
     for (const name of fs.readdirSync(systemPath(staging), "latin1")) {
       fs.renameSync(systemPath(`${staging}/${name}`), systemPath(`${root}/${name}`));
-      moved.push(`${root}/${name}`);
+      written.add(`${root}/${name}`);
     }
     fs.rmdirSync(systemPath(staging));
   } catch (error) {
     const isReplaced = errorCode(error) === "ENOENT" && !fs.existsSync(systemPath(staging));
-    for (const path of [...moved, staging]) remove(path);
+    for (const path of [...written].toReversed()) remove(path);
     if (isNew) attempt(() => fs.rmdirSync(systemPath(root)), "ENOTEMPTY", "ENOENT");
     throw isReplaced ? new ConfigError(undefined, "another export or program removed the unfinished files") : error;
   }
 }
 
-function assertEmpty(root: KeyText): void {
-  if (fs.readdirSync(systemPath(root), "latin1").some((name) => !name.startsWith(".")))
+/** Returns the names of the hidden files. */
+function assertEmpty(root: KeyText): readonly KeyText[] {
+  const names = fs.readdirSync(systemPath(root), "latin1");
+  if (names.some((name) => !name.startsWith(".")))
     throw new ConfigError(undefined, "the folder is not empty: delete its files, or choose a new folder");
+  return names;
 }
 
 /**
  * Removes the folders of killed or running exports. Each is first moved into `staging`, so that a running export loses all its files at
- * once and fails, and so that two exports cannot remove each other.
+ * once and fails, and so that two exports cannot remove each other. Returns whether it removed any.
  */
-function removeOtherExports(root: KeyText, staging: KeyText): void {
-  for (const name of fs.readdirSync(systemPath(root), "latin1")) {
+function removeOtherExports(root: KeyText, staging: KeyText): boolean {
+  let hasRemoved = false;
+  for (const name of assertEmpty(root)) {
     const [from, to] = [`${root}/${name}`, `${staging}/${name}`];
     if (from === staging || !stagingName.test(name)) continue;
-    if (attempt(() => fs.renameSync(systemPath(from), systemPath(to)), "ENOENT")) remove(to);
+    if (!attempt(() => fs.renameSync(systemPath(from), systemPath(to)), "ENOENT")) continue;
+    remove(to);
+    hasRemoved = true;
   }
+  return hasRemoved;
 }
 
 function remove(path: KeyText): void {

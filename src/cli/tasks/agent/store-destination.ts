@@ -122,7 +122,10 @@ async function fetchTimeline(session: Session, signal: AbortSignal): Promise<str
 /** Fails if the store is unreachable, so that the cluster does not send a snapshot for every retry during an outage. */
 async function prepareTimeline({ store, timeline, recipients, signal }: WriteOptions): Promise<void> {
   const { snapshots } = await listSnapshots(store, timeline, signal);
-  if (recipients.length === 0 && (snapshots.at(-1)?.isEncrypted ?? (await hasEncryptedTimeline(store, signal)))) {
+  // If a clock was wrong, the last snapshot of the listing is not the latest.
+  const hasEncrypted = async (): Promise<boolean> =>
+    snapshots.length > 0 ? snapshots.some(({ isEncrypted }) => isEncrypted) : hasEncryptedTimeline(store, signal);
+  if (recipients.length === 0 && (await hasEncrypted())) {
     const advice = "pass --recipient, or use another URL for snapshots without encryption";
     throw new Failure(ExitCode.Error, `the snapshots at ${store.url} are encrypted: ${advice}`);
   }
