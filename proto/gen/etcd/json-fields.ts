@@ -538,6 +538,15 @@ export const messages: Readonly<Record<string, readonly JsonField[]>> = {
     {"number":18,"name":"recipients","kind":"string","repeated":true},
     {"number":19,"name":"safe_revision_or_later","alias":"safeRevisionOrLater","kind":"bool"},
     {"number":20,"name":"last_error_cause","alias":"lastErrorCause","kind":"enum","type":"litecdpb.BackupCause"},
+    {"number":21,"name":"warnings","kind":"string","repeated":true},
+    {"number":22,"name":"unbroken_since_revision","alias":"unbrokenSinceRevision","kind":"int64"},
+    {"number":23,"name":"unbroken_since_ms","alias":"unbrokenSinceMs","kind":"int64"},
+    {"number":24,"name":"settings","kind":"message","type":"litecdpb.BackupSettings"},
+    {"number":25,"name":"probe_error","alias":"probeError","kind":"string"},
+  ],
+  "litecdpb.BackupSettings": [
+    {"number":1,"name":"retention_ms","alias":"retentionMs","kind":"int64"},
+    {"number":2,"name":"store","kind":"string"},
   ],
   "litecdpb.BackupProblem": [
     {"number":1,"name":"message","kind":"string"},
@@ -588,7 +597,7 @@ export const enums: Readonly<Record<string, Readonly<Record<string, number>>>> =
   "etcdserverpb.DowngradeRequest.DowngradeAction": {"VALIDATE":0,"ENABLE":1,"CANCEL":2},
   "etcdserverpb.AlarmType": {"NONE":0,"NOSPACE":1,"CORRUPT":2},
   "grpc.health.v1.HealthCheckResponse.ServingStatus": {"UNKNOWN":0,"SERVING":1,"NOT_SERVING":2,"SERVICE_UNKNOWN":3},
-  "litecdpb.BackupCause": {"UNCLASSIFIED":0,"RECIPIENTS":1,"CREDENTIALS":2},
+  "litecdpb.BackupCause": {"UNCLASSIFIED":0,"RECIPIENTS":1,"CREDENTIALS":2,"RETENTION":3},
 };
 
 export interface JsonMethod {

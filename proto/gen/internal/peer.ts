@@ -179,6 +179,8 @@ export interface SpaceAnswer {
 export interface BackupQuestion {
   /** As in litecdpb.BackupStatusRequest. */
   check: boolean;
+  /** The name of a manifest that the leader can read. The member tries to read it too. Earlier releases ignore this field. */
+  probe: string;
 }
 
 /** Requests the state of a member's CA file during a CA rotation. */
@@ -2098,13 +2100,16 @@ export const SpaceAnswer: MessageFns<SpaceAnswer> = {
 };
 
 function createBaseBackupQuestion(): BackupQuestion {
-  return { check: false };
+  return { check: false, probe: "" };
 }
 
 export const BackupQuestion: MessageFns<BackupQuestion> = {
   encode(message: BackupQuestion, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
     if (message.check !== false) {
       writer.uint32(8).bool(message.check);
+    }
+    if (message.probe !== "") {
+      writer.uint32(18).string(message.probe);
     }
     return writer;
   },
@@ -2130,6 +2135,14 @@ export const BackupQuestion: MessageFns<BackupQuestion> = {
             message.check = reader.bool();
             continue;
           }
+          case 2: {
+            if (tag !== 18) {
+              break;
+            }
+
+            message.probe = reader.string();
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -2148,6 +2161,7 @@ export const BackupQuestion: MessageFns<BackupQuestion> = {
   fromPartial<I extends Exact<DeepPartial<BackupQuestion>, I>>(object: I): BackupQuestion {
     const message = createBaseBackupQuestion();
     message.check = object.check ?? false;
+    message.probe = object.probe ?? "";
     return message;
   },
 };

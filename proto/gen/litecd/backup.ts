@@ -24,6 +24,8 @@ export const BackupCause = {
   RECIPIENTS: 1,
   /** CREDENTIALS - The leader cannot obtain or renew its credentials for the store. */
   CREDENTIALS: 2,
+  /** RETENTION - The members' --backup-retention differs. */
+  RETENTION: 3,
 } as const;
 
 export type BackupCause = typeof BackupCause[keyof typeof BackupCause];
@@ -32,6 +34,7 @@ export namespace BackupCause {
   export type UNCLASSIFIED = typeof BackupCause.UNCLASSIFIED;
   export type RECIPIENTS = typeof BackupCause.RECIPIENTS;
   export type CREDENTIALS = typeof BackupCause.CREDENTIALS;
+  export type RETENTION = typeof BackupCause.RETENTION;
 }
 
 export interface BackupStatusRequest {
@@ -80,6 +83,24 @@ export interface BackupState {
   /** Whether `safe_revision` is only a lower bound, because the newest segment does not record its revision. */
   safeRevisionOrLater: boolean;
   lastErrorCause: BackupCause;
+  /** Findings that do not make the backup unhealthy, such as paused retention. */
+  warnings: string[];
+  /** Every point from this one to the newest safe write can be restored. Both are 0 until the leader has listed the whole timeline. */
+  unbrokenSinceRevision: bigint;
+  unbrokenSinceMs: bigint;
+  /** Absent without a --backup-url, and in earlier releases. */
+  settings:
+    | BackupSettings
+    | undefined;
+  /** Only between members: why the responding member cannot read the object that the request named. */
+  probeError: string;
+}
+
+export interface BackupSettings {
+  /** The member's --backup-retention. 0 keeps everything. */
+  retentionMs: bigint;
+  /** The store's endpoint and options, as text. */
+  store: string;
 }
 
 export interface BackupProblem {
@@ -237,6 +258,11 @@ function createBaseBackupState(): BackupState {
     recipients: [],
     safeRevisionOrLater: false,
     lastErrorCause: 0,
+    warnings: [],
+    unbrokenSinceRevision: 0n,
+    unbrokenSinceMs: 0n,
+    settings: undefined,
+    probeError: "",
   };
 }
 
@@ -328,6 +354,27 @@ export const BackupState: MessageFns<BackupState> = {
     }
     if (message.lastErrorCause !== 0) {
       writer.uint32(160).int32(message.lastErrorCause);
+    }
+    for (const v of message.warnings) {
+      writer.uint32(170).string(v!);
+    }
+    if (message.unbrokenSinceRevision !== 0n) {
+      if (BigInt.asIntN(64, message.unbrokenSinceRevision) !== message.unbrokenSinceRevision) {
+        throw new globalThis.Error("value provided for field message.unbrokenSinceRevision of type int64 too large");
+      }
+      writer.uint32(176).int64(message.unbrokenSinceRevision);
+    }
+    if (message.unbrokenSinceMs !== 0n) {
+      if (BigInt.asIntN(64, message.unbrokenSinceMs) !== message.unbrokenSinceMs) {
+        throw new globalThis.Error("value provided for field message.unbrokenSinceMs of type int64 too large");
+      }
+      writer.uint32(184).int64(message.unbrokenSinceMs);
+    }
+    if (message.settings !== undefined) {
+      BackupSettings.encode(message.settings, writer.uint32(194).fork()).join();
+    }
+    if (message.probeError !== "") {
+      writer.uint32(202).string(message.probeError);
     }
     return writer;
   },
@@ -505,6 +552,46 @@ export const BackupState: MessageFns<BackupState> = {
             message.lastErrorCause = reader.int32() as any;
             continue;
           }
+          case 21: {
+            if (tag !== 170) {
+              break;
+            }
+
+            message.warnings.push(reader.string());
+            continue;
+          }
+          case 22: {
+            if (tag !== 176) {
+              break;
+            }
+
+            message.unbrokenSinceRevision = reader.int64() as bigint;
+            continue;
+          }
+          case 23: {
+            if (tag !== 184) {
+              break;
+            }
+
+            message.unbrokenSinceMs = reader.int64() as bigint;
+            continue;
+          }
+          case 24: {
+            if (tag !== 194) {
+              break;
+            }
+
+            message.settings = BackupSettings.decode(reader, reader.uint32());
+            continue;
+          }
+          case 25: {
+            if (tag !== 202) {
+              break;
+            }
+
+            message.probeError = reader.string();
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -552,6 +639,90 @@ export const BackupState: MessageFns<BackupState> = {
     message.recipients = object.recipients?.map((e) => e) || [];
     message.safeRevisionOrLater = object.safeRevisionOrLater ?? false;
     message.lastErrorCause = object.lastErrorCause ?? 0;
+    message.warnings = object.warnings?.map((e) => e) || [];
+    message.unbrokenSinceRevision =
+      (object.unbrokenSinceRevision !== undefined && object.unbrokenSinceRevision !== null)
+        ? BigInt(object.unbrokenSinceRevision)
+        : 0n;
+    message.unbrokenSinceMs = (object.unbrokenSinceMs !== undefined && object.unbrokenSinceMs !== null)
+      ? BigInt(object.unbrokenSinceMs)
+      : 0n;
+    message.settings = (object.settings !== undefined && object.settings !== null)
+      ? BackupSettings.fromPartial(object.settings)
+      : undefined;
+    message.probeError = object.probeError ?? "";
+    return message;
+  },
+};
+
+function createBaseBackupSettings(): BackupSettings {
+  return { retentionMs: 0n, store: "" };
+}
+
+export const BackupSettings: MessageFns<BackupSettings> = {
+  encode(message: BackupSettings, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    if (message.retentionMs !== 0n) {
+      if (BigInt.asIntN(64, message.retentionMs) !== message.retentionMs) {
+        throw new globalThis.Error("value provided for field message.retentionMs of type int64 too large");
+      }
+      writer.uint32(8).int64(message.retentionMs);
+    }
+    if (message.store !== "") {
+      writer.uint32(18).string(message.store);
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): BackupSettings {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error("protobuf decode recursion limit exceeded");
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseBackupSettings();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 8) {
+              break;
+            }
+
+            message.retentionMs = reader.int64() as bigint;
+            continue;
+          }
+          case 2: {
+            if (tag !== 18) {
+              break;
+            }
+
+            message.store = reader.string();
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        reader.skip(tag & 7);
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  create<I extends Exact<DeepPartial<BackupSettings>, I>>(base?: I): BackupSettings {
+    return BackupSettings.fromPartial(base ?? ({} as any));
+  },
+  fromPartial<I extends Exact<DeepPartial<BackupSettings>, I>>(object: I): BackupSettings {
+    const message = createBaseBackupSettings();
+    message.retentionMs = (object.retentionMs !== undefined && object.retentionMs !== null)
+      ? BigInt(object.retentionMs)
+      : 0n;
+    message.store = object.store ?? "";
     return message;
   },
 };

@@ -38,10 +38,20 @@ export interface Manifest {
   /** The version of the program that wrote the snapshot. */
   readonly litecdVersion: string;
   readonly recipients: readonly string[];
+  /** Absent in the snapshots of earlier releases and of `snapshot agent`. */
+  readonly writer?: Writer | undefined;
+}
+
+/** The member that wrote a snapshot. Copies of a cluster can have the same cluster id, but rarely the same host. */
+export interface Writer {
+  readonly name: string;
+  readonly host: string;
+  readonly clientUrls: readonly string[];
 }
 
 export interface SnapshotUpload extends SnapshotInfo {
   readonly clusterId: bigint;
+  readonly writer?: Writer | undefined;
   /** The snapshot file, including its digest. A chunk must not be modified after it was yielded. */
   readonly content: Chunks;
   readonly fileBytes: number;
@@ -60,7 +70,7 @@ export async function writeSnapshot(
   options: WriteOptions,
 ): Promise<Omit<Snapshot, "storedMs">> {
   const { store, timeline, recipients, signal } = options;
-  const { clusterId, content, fileBytes, onBytes, beforeManifest, ...info } = upload;
+  const { clusterId, writer, content, fileBytes, onBytes, beforeManifest, ...info } = upload;
   const isEncrypted = recipients.length > 0;
   const name = newSnapshotName(timeline, info, isEncrypted);
   const stored = new Digest();
@@ -75,6 +85,7 @@ export async function writeSnapshot(
     clusterId: clusterId.toString(16),
     litecdVersion,
     recipients,
+    writer,
   };
   const text = Buffer.from(`${JSON.stringify(manifest, undefined, 2)}\n`);
   const manifestChecksum = nameChecksum(await sha256Of(text));

@@ -5,6 +5,8 @@ export interface StoredObject {
   readonly sizeBytes: number;
   /** When the object was written, in Unix ms by the store's clock. */
   readonly modifiedMs: number;
+  /** Whether the listing shows an archive storage class. Only a read is conclusive, because the object may have a temporary copy. */
+  readonly isArchived?: boolean;
 }
 
 export interface ListOptions {
@@ -28,6 +30,8 @@ export interface UploadOptions {
 export interface ObjectStore {
   /** The URL for messages, without a trailing slash. It contains no secret. */
   readonly url: string;
+  /** The settings other than the URL that decide where and how objects are stored, such as the endpoint, for messages. No secret. */
+  readonly settings?: string;
   /** Lists the objects directly in a folder, sorted by name. A missing folder is empty. */
   list(folder: string, options: ListOptions): AsyncIterable<StoredObject>;
   /** Returns the sorted names of a folder's subfolders, without the folder and without a slash. */
@@ -48,10 +52,12 @@ export interface ObjectStore {
 
 /**
  * - `missing`: the object does not exist.
+ * - `archived`: the object is in archive storage, and cannot be read until it is retrieved.
+ * - `locked`: a lock or retention rule of the store forbids deleting the object yet.
  * - `refused`: retrying will not help, as with wrong credentials or a missing bucket.
  * - `unavailable`: a temporary failure outlasted the retries.
  */
-export type StoreFailure = "missing" | "refused" | "unavailable";
+export type StoreFailure = "missing" | "archived" | "locked" | "refused" | "unavailable";
 
 /** The message names the operation, the URL and the cause. It contains no secret. */
 export class StoreError extends Error {

@@ -23,7 +23,7 @@ const askMs = 1000;
 /** A member without --backup-url has an empty state, and so has a release without continuous backup. Rejects with a WireError. */
 export async function askMember(peers: StatusMember["peers"], id: bigint, check: boolean): Promise<BackupState> {
   const timeoutMs = askMs + (check ? checkMsMax : 0);
-  const { kind } = await peers.ask(id, { kind: { $case: "backup", value: { check } } }, { timeoutMs });
+  const { kind } = await peers.ask(id, { kind: { $case: "backup", value: { check, probe: "" } } }, { timeoutMs });
   if (kind?.$case === "backup") return kind.value;
   if (kind?.$case === "failure" && kind.value.message !== status.UnknownMethod.message)
     throw failureToError(kind.value);
