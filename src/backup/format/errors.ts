@@ -34,6 +34,13 @@ export class DamagedObject extends Error {
   }
 }
 
+/** An object that a lifecycle rule has moved to a storage class from which it cannot be read. */
+export class ArchivedObject extends DamagedObject {
+  constructor(object: string) {
+    super(object, "is in archive storage: retrieve it, and exclude the backup from the bucket's lifecycle rules");
+  }
+}
+
 /** An intact segment that none of the identities can decrypt. A restore treats it as damaged, since other objects may have its entries. */
 export class UndecryptableSegment extends DamagedObject {
   constructor(object: string) {

@@ -6,7 +6,7 @@ import { errorCode, errorMessage } from "../../base/error-values.js";
 import { ByteReader } from "../byte-reader.js";
 import { DecryptionError, decrypt, encrypt } from "../encryption.js";
 import { type ObjectStore, StoreError } from "../store/types.js";
-import { BackupRefused, DamagedObject } from "./errors.js";
+import { ArchivedObject, BackupRefused, DamagedObject } from "./errors.js";
 import type { Segment } from "./names.js";
 
 export type Chunks = AsyncIterable<Uint8Array>;
@@ -113,7 +113,7 @@ export async function collect(chunks: Chunks): Promise<Buffer> {
   return Buffer.concat(all);
 }
 
-/** Reads an object of at most `bytesMax`. Throws DamagedObject if it is missing or larger. */
+/** Reads an object of at most `bytesMax`. Throws DamagedObject if it is missing, archived or larger. */
 export async function* readObject(
   name: string,
   bytesMax: number,
@@ -127,6 +127,7 @@ export async function* readObject(
       yield chunk;
     }
   } catch (error) {
+    if (error instanceof StoreError && error.kind === "archived") throw new ArchivedObject(name);
     throw error instanceof StoreError && error.kind === "missing" ? new DamagedObject(name, "is missing") : error;
   }
 }
