@@ -14,6 +14,7 @@ import {
   type SnapshotData,
   segmentsFrom,
   snapshotFolder,
+  startFolder,
 } from "./names.js";
 
 /** A snapshot or segment that cannot be used. */
@@ -33,12 +34,16 @@ export interface SnapshotListing {
   readonly damaged: readonly Damage[];
   /** Names that are not part of the format. */
   readonly unknown: readonly string[];
+  /** The names that are listed with an archive storage class. They stay in the other lists, because a retrieved copy can be read. */
+  readonly archived: readonly string[];
 }
 
 export interface Timeline extends SnapshotListing {
   readonly id: string;
   /** Sorted by their first index. */
   readonly segments: readonly Segment[];
+  /** The index of the newest start marker. 0 if there is none, or if only part of the timeline was listed. */
+  readonly startIndex: number;
 }
 
 /** Returns the ids of all timelines. Rejects with BackupRefused if a later version of litecd has written to the store. */
@@ -63,7 +68,9 @@ export async function listSnapshots(store: ObjectStore, id: string, signal: Abor
   const data = new Map<string, SnapshotData & StoredObject>();
   const manifests: Snapshot[] = [];
   const unknown: string[] = [];
+  const archived: string[] = [];
   for await (const object of store.list(snapshotFolder(id), { signal })) {
+    if (object.isArchived === true) archived.push(object.name);
     const parsed = parseSnapshotName(object.name);
     const manifest = parseManifestName(object.name, object.modifiedMs);
     if (parsed !== undefined) data.set(object.name, { ...parsed, ...object });
@@ -78,7 +85,20 @@ export async function listSnapshots(store: ObjectStore, id: string, signal: Abor
     else damaged.push(damage);
     data.delete(snapshot.name);
   }
-  return { snapshots, unfinished: [...data.values()], damaged, unknown };
+  return { snapshots, unfinished: [...data.values()], damaged, unknown, archived };
+}
+
+/** Returns the indexes of the start markers, in ascending order. */
+export async function listStartMarkers(
+  store: ObjectStore,
+  id: string,
+  signal: AbortSignal,
+): Promise<readonly number[]> {
+  const indexes: number[] = [];
+  for await (const { name } of store.list(startFolder(id), { signal })) {
+    if (/\/\d{16}$/.test(name)) indexes.push(Number(name.slice(-16)));
+  }
+  return indexes;
 }
 
 export interface TimelineOptions {
@@ -94,18 +114,23 @@ export async function readTimeline(store: ObjectStore, id: string, options: Time
   const segments: Segment[] = [];
   const damaged = [...listing.damaged];
   const unknown = [...listing.unknown];
+  const archived = [...listing.archived];
   const after = fromIndex && segmentsFrom(id, fromIndex(listing));
-  for await (const { name, sizeBytes } of store.list(logFolder(id), { after, signal })) {
+  for await (const { name, sizeBytes, isArchived } of store.list(logFolder(id), { after, signal })) {
+    if (isArchived === true) archived.push(name);
     const segment = parseSegmentName(name);
     const damage = segment && sizeDamage(segment, sizeBytes);
     if (segment === undefined) unknown.push(name);
     else if (damage === undefined) segments.push(segment);
     else damaged.push(damage);
   }
-  return { ...listing, id, segments: segments.toSorted((a, b) => a.first - b.first), damaged, unknown };
+  // Retention writes its marker first, so the marker covers everything that was deleted during the listing.
+  const startIndex = fromIndex === undefined ? ((await listStartMarkers(store, id, signal)).at(-1) ?? 0) : 0;
+  segments.sort((a, b) => a.first - b.first);
+  return { ...listing, id, segments, damaged, unknown, archived, startIndex };
 }
 
-function sizeDamage(object: Segment | Snapshot, foundBytes: number | undefined): Damage | undefined {
+export function sizeDamage(object: Segment | Snapshot, foundBytes: number | undefined): Damage | undefined {
   const { name, sizeBytes } = object;
   if (foundBytes === sizeBytes) return undefined;
   const problem =

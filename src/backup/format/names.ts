@@ -81,6 +81,15 @@ export function snapshotFolder(timeline: string): string {
   return `${formatFolder}${timeline}/snapshots/`;
 }
 
+export function startFolder(timeline: string): string {
+  return `${formatFolder}${timeline}/start/`;
+}
+
+/** A start marker records that the points before the snapshot with this index were given up on purpose. */
+export function startMarkerName(timeline: string, index: number): string {
+  return startFolder(timeline) + padded(index);
+}
+
 /** Returns the SHA-256 in hexadecimal. It is computed in the thread pool. */
 export async function sha256Of(bytes: Uint8Array): Promise<string> {
   return Buffer.from(await subtle.digest("SHA-256", bytes)).toString("hex");

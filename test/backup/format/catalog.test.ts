@@ -1,9 +1,10 @@
 /** Object names, listings, surveys and retention. */
-import { describe, expect, it } from "vitest";
+import { describe, expect, it, vi } from "vitest";
 import { listTimelines, readTimeline, type Timeline } from "../../../src/backup/format/catalog.js";
 import { surveyTimeline } from "../../../src/backup/format/chains.js";
 import { parseSegmentName, parseSnapshotName, segmentName } from "../../../src/backup/format/names.js";
 import { deleteBefore, oldestNeeded } from "../../../src/backup/format/retention.js";
+import { StoreError } from "../../../src/backup/store/types.js";
 import { id, NameStore, segment, signal, snapshot, timelineOf } from "./listings.js";
 
 const object = (name: string) => [{ name, sizeBytes: 1, modifiedMs: 0 }];
@@ -124,5 +125,28 @@ describe("retention", () => {
     expect(await deleteBefore(needed, { store: names.store, timeline: id, listing, signal })).toBe(3);
     expect(names.deleted.map((name) => /(json|db\.gz|log\.br)$/.exec(name)?.[0])).toEqual(["json", "db.gz", "log.br"]);
     expect(survey(await names.read())).toEqual(["20-50"]);
+  });
+
+  it("deletes up to a locked snapshot, and leaves that snapshot's chain whole", async () => {
+    const names = chain();
+    const listing = await names.read();
+    const remove = names.delete.bind(names);
+    vi.spyOn(names, "delete").mockImplementation(async (batch) => {
+      if (batch.includes(listing.snapshots[1]!.manifestName)) throw new StoreError("locked", "locked");
+      await remove(batch);
+    });
+    expect(await deleteBefore(listing.snapshots[2]!, { store: names.store, timeline: id, listing, signal })).toBe(3);
+    expect(survey(await names.read())).toEqual(["20-50"]);
+  });
+
+  it("leaves one marker of the new start, also if the store was full", async () => {
+    const names = chain();
+    for (const startIndex of [20, 50]) {
+      const listing = await names.read();
+      await deleteBefore(listing.snapshots[1]!, { store: names.store, timeline: id, listing, signal });
+      expect(await names.read()).toMatchObject({ startIndex, snapshots: { 0: { index: startIndex } } });
+      vi.spyOn(names, "put").mockRejectedValueOnce(new StoreError("refused", "no space left"));
+    }
+    expect(names.objects.filter(({ name }) => name.includes("/start/"))).toHaveLength(1);
   });
 });

@@ -31,7 +31,7 @@ export function snapshot(index: number, more: Partial<SnapshotInfo> = {}, timeli
   }));
 }
 
-/** A store that can only list and delete. */
+/** A store that has only names. */
 export class NameStore {
   readonly url = "s3://bucket";
   objects: StoredObject[];
@@ -52,6 +52,10 @@ export class NameStore {
   async folders(folder: string): Promise<string[]> {
     const inside = this.objects.filter(({ name }) => name.startsWith(folder));
     return [...new Set(inside.map(({ name }) => name.slice(folder.length).split("/")[0] ?? ""))];
+  }
+
+  async put(name: string): Promise<void> {
+    this.objects = new NameStore(this.objects, [{ name, sizeBytes: 1, modifiedMs: 0 }]).objects;
   }
 
   async delete(names: readonly string[]): Promise<void> {
