@@ -3,6 +3,7 @@ import { once } from "node:events";
 import { createServer, type IncomingHttpHeaders, type IncomingMessage, request, type ServerResponse } from "node:http";
 import type { AddressInfo } from "node:net";
 import { pipeline } from "node:stream";
+import { text } from "node:stream/consumers";
 import type { S3Server, S3Variables } from "./s3-server.js";
 
 export interface SeenRequest {
@@ -40,6 +41,8 @@ export function s3Error(
 
 export const throttle: Fault = s3Error(503, "SlowDown");
 
+export const lockedObject: Fault = s3Error(409, "ObjectLockedByBucketPolicy");
+
 interface Rule {
   readonly fault: Fault;
   readonly pattern: RegExp;
@@ -49,6 +52,10 @@ interface Rule {
 export class S3Proxy {
   /** Every request so far, including those that met a fault. */
   readonly requests: SeenRequest[] = [];
+  /** Objects whose key matches are listed as GLACIER, and cannot be read. */
+  archived: RegExp | undefined;
+  /** Objects whose key matches cannot be deleted. While this is set, batch deletes are refused as a whole. */
+  locked: RegExp | undefined;
   readonly #target: S3Server;
   readonly #server = createServer({ requestTimeout: 0 }, (incoming, response) => this.#handle(incoming, response));
   #rules: Rule[] = [];
@@ -99,11 +106,25 @@ export class S3Proxy {
     this.requests.push({ method, url, headers });
     const rule = this.#rules.find(({ pattern, times }) => times > 0 && pattern.test(`${method} ${url}`));
     if (rule !== undefined && this.#outage === undefined) rule.times--;
-    const fault = this.#outage ?? rule?.fault;
+    const fault = this.#outage ?? rule?.fault ?? this.#objectFault(method, url);
     if (fault?.kind === "drop") response.destroy();
     else if (fault?.kind === "respond") {
       incoming.resume().on("end", () => response.writeHead(fault.status, fault.headers).end(fault.body));
     } else if (fault?.kind !== "hang") this.#forward(incoming, response, fault);
+  }
+
+  #objectFault(method: string, url: string): Fault | undefined {
+    if (this.locked !== undefined && url.endsWith("?delete=")) return lockedObject;
+    if (url.includes("?")) return undefined;
+    const key = decodeURIComponent(url).split("/").slice(2).join("/");
+    if (method === "GET" && this.archived?.test(key)) return s3Error(403, "InvalidObjectState");
+    return method === "DELETE" && this.locked?.test(key) ? lockedObject : undefined;
+  }
+
+  #markArchived(listing: string): string {
+    return listing.replace(/(<Key>(.*?)<\/Key>.*?<StorageClass>)\w+/gs, (entry, start: string, key: string) =>
+      this.archived?.test(key) ? `${start}GLACIER` : entry,
+    );
   }
 
   #forward(incoming: IncomingMessage, response: ServerResponse, fault: Fault | undefined): void {
@@ -114,6 +135,13 @@ export class S3Proxy {
       reply.on("error", () => response.destroy());
       if (fault?.kind === "loseResponse") {
         reply.resume().on("end", () => response.destroy());
+        return;
+      }
+      if (fault === undefined && this.archived !== undefined && path?.includes("list-type=")) {
+        text(reply).then(
+          (listing) => response.writeHead(reply.statusCode ?? 502).end(this.#markArchived(listing)),
+          () => response.destroy(),
+        );
         return;
       }
       response.writeHead(reply.statusCode ?? 502, reply.headers);

@@ -10,6 +10,8 @@ import { firstVariable, readVariable } from "./variables.js";
 export interface BucketAddress {
   /** The bucket's HTTP URL, without a trailing slash. */
   readonly url: string;
+  /** The server's URL, which is the same for both styles of addressing. */
+  readonly endpoint: string;
   readonly region: string;
   /** PEM certificates that replace the default CAs. */
   readonly ca: string | undefined;
@@ -31,7 +33,7 @@ export async function findBucketAddress(location: S3Location, env: StoreOptions[
   const url = isPathStyle
     ? `${endpoint.origin}${path}/${location.bucket}`
     : `${endpoint.protocol}//${location.bucket}.${endpoint.host}${path}`;
-  return { url, region, ca: await readCaBundle(readVariable(env, "AWS_CA_BUNDLE")) };
+  return { url, endpoint: endpoint.origin + path, region, ca: await readCaBundle(readVariable(env, "AWS_CA_BUNDLE")) };
 }
 
 export function awsEndpoint(service: "s3" | "sts", region: string): string {

@@ -2,7 +2,7 @@
  * Sends single signed requests to a bucket; aws4fetch computes the signatures. For compatibility with other providers than AWS, every body
  * has a Content-Length and a real SHA-256, and there is no chunked encoding or checksum trailer.
  */
-import { createHash } from "node:crypto";
+import { createHash, type Hash } from "node:crypto";
 import { setImmediate } from "node:timers/promises";
 import { isDeepStrictEqual } from "node:util";
 import type * as Aws4Fetch from "aws4fetch";
@@ -11,16 +11,20 @@ import { findCredentials } from "./credentials/find.js";
 import type { CredentialSource, Credentials } from "./credentials/keys.js";
 import { HttpConnections, type HttpResponse, readText } from "./http-exchange.js";
 import { AttemptError, defaultStallMs } from "./retry.js";
-import { type BucketAddress, findBucketAddress } from "./s3-address.js";
+import type { BucketAddress } from "./s3-address.js";
 import { entryError, mayHaveExpired, notS3Error, responseError } from "./s3-errors.js";
 import { rootName } from "./s3-xml.js";
 import type { StoreOptions } from "./types.js";
-import type { S3Location } from "./url.js";
 
 export interface Payload {
   readonly blocks: readonly Uint8Array[];
   readonly sizeBytes: number;
   readonly sha256: string;
+  /**
+   * The header that Amazon requires for batch deletes, and for uploads to a bucket with Object Lock. Only Content-MD5 is accepted by every
+   * provider, so the other header is used only where MD5 is unavailable.
+   */
+  readonly checksum: { readonly "content-md5"?: string; readonly "x-amz-checksum-sha256"?: string };
 }
 
 export interface S3Request {
@@ -35,25 +39,38 @@ export interface S3Request {
 export const blockBytes: number = 256 * 1024;
 /** A page of 1000 keys with the maximum length takes less than 2 MiB. */
 const documentBytesMax = 8 * 1024 * 1024;
-const emptyPayload: Payload = { blocks: [], sizeBytes: 0, sha256: createHash("sha256").digest("hex") };
+const emptyPayload: Payload = { blocks: [], sizeBytes: 0, sha256: createHash("sha256").digest("hex"), checksum: {} };
 
-/** Splits the data into blocks. Unless its `sha256` is given, hashes them, and lets the event loop run between them. */
+/** Splits the data into blocks, hashes them, and lets the event loop run between them. A given `sha256` is not computed again. */
 export async function createPayload(chunks: readonly Uint8Array[], sha256?: string): Promise<Payload> {
   const blocks: Uint8Array[] = [];
   for (const chunk of chunks)
     for (let at = 0; at < chunk.length; at += blockBytes) blocks.push(chunk.subarray(at, at + blockBytes));
   const sizeBytes = chunks.reduce((sum, { length }) => sum + length, 0);
-  if (sha256 !== undefined) return { blocks, sizeBytes, sha256 };
-  const hash = createHash("sha256");
+  const [hash, md5] = [createHash("sha256"), createMd5()];
   for (const [at, block] of blocks.entries()) {
     if (at > 0) await setImmediate();
-    hash.update(block);
+    if (sha256 === undefined) hash.update(block);
+    md5?.update(block);
   }
-  return { blocks, sizeBytes, sha256: hash.digest("hex") };
+  const hex = sha256 ?? hash.digest("hex");
+  const checksum =
+    md5 === undefined
+      ? { "x-amz-checksum-sha256": Buffer.from(hex, "hex").toString("base64") }
+      : { "content-md5": md5.digest("base64") };
+  return { blocks, sizeBytes, sha256: hex, checksum };
 }
 
-export async function openS3Client(location: S3Location, options: StoreOptions): Promise<S3Client> {
-  const address = await findBucketAddress(location, options.env);
+/** Returns undefined if OpenSSL refuses MD5, as it does in FIPS mode. */
+function createMd5(): Hash | undefined {
+  try {
+    return createHash("md5");
+  } catch {
+    return undefined;
+  }
+}
+
+export async function openS3Client(address: BucketAddress, options: StoreOptions): Promise<S3Client> {
   const credentials = await findCredentials(options, address);
   const { AwsV4Signer } = await import("aws4fetch").catch(explainMissing("aws4fetch", "an s3:// URL"));
   return new S3Client(address, credentials, AwsV4Signer, options.stallMs ?? defaultStallMs);
@@ -91,7 +108,7 @@ export class S3Client {
     let response = await this.#exchange(request, credentials, signal);
     if (response.status < 300) return response;
     let error = await this.#readError(response);
-    if ([400, 401, 403].includes(response.status)) {
+    if ([400, 401, 403].includes(response.status) && error.kind !== "locked" && error.kind !== "archived") {
       const rotated = await this.#credentials.get(true, signal);
       if (isDeepStrictEqual(rotated, credentials))
         throw mayHaveExpired(error.code) ? (this.#credentials.renewalFailure ?? error) : error;
@@ -124,7 +141,8 @@ export class S3Client {
 
   /** Sends an object or a part, and returns its ETag. A web server that responds with 200 to anything sends none, or sends a page. */
   async put(request: Omit<S3Request, "method">, signal: AbortSignal): Promise<string> {
-    const response = await this.send({ method: "PUT", ...request }, signal);
+    const headers = { ...request.headers, ...request.payload?.checksum };
+    const response = await this.send({ method: "PUT", ...request, headers }, signal);
     const etag = response.header("etag");
     if (etag === undefined || /<(!doctype|html)/i.test(response.text)) throw this.unexpected();
     return etag;

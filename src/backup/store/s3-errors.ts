@@ -20,6 +20,10 @@ const temporaryCodes: readonly string[] = [
   "IncompleteBody",
   "XAmzContentSHA256Mismatch",
 ];
+/** The codes of R2 and Google Cloud Storage. */
+const lockCodes: readonly string[] = ["ObjectLockedByBucketPolicy", "RetentionPolicyNotMet", "ObjectUnderActiveHold"];
+/** Amazon and MinIO use a general code, such as AccessDenied, so only the message identifies a lock. */
+const lockMessage = /\bby object lock\b|\bWORM protected\b/i;
 /** S3 rejects requests whose time is further off than this. */
 const skewMsMax = 15 * 60_000;
 
@@ -41,6 +45,11 @@ export function responseError(response: HttpResponse, body: string, context: Err
   if (isTemporaryFailure(status, code)) {
     return new AttemptError("unavailable", summary, code, retryAfterMs(response));
   }
+  if (isLocked(code, field("Message"))) return new AttemptError("locked", summary, code);
+  if (code === "InvalidObjectState") {
+    const remedy = "retrieve it, and exclude the backup from the bucket's archive rules";
+    return new AttemptError("archived", `the object is in archive storage (${code}); ${remedy}`, code);
+  }
   const region = field("Region") || (response.header("x-amz-bucket-region") ?? "");
   const advice =
     regionAdvice(status, region, context) ??
@@ -53,16 +62,17 @@ export function isTemporaryFailure(status: number, code: string): boolean {
   return status === 408 || status === 429 || (status >= 500 && status !== 501) || temporaryCodes.includes(code);
 }
 
+function isLocked(code: string, message: string): boolean {
+  return lockCodes.includes(code) || lockMessage.test(message);
+}
+
 /** An error in one entry of a batch delete. */
 export function entryError(entry: string, secrets: readonly string[]): AttemptError {
-  const [key, code = "", message] = ["Key", "Code", "Message"].map((name) =>
+  const [key, code = "", message = ""] = ["Key", "Code", "Message"].map((name) =>
     sanitize(elementText(entry, name), secrets),
   );
-  return new AttemptError(
-    temporaryCodes.includes(code) ? "unavailable" : "refused",
-    `${key}: ${code}: ${message}`,
-    code,
-  );
+  const kind = isLocked(code, message) ? "locked" : "refused";
+  return new AttemptError(temporaryCodes.includes(code) ? "unavailable" : kind, `${key}: ${code}: ${message}`, code);
 }
 
 export function notS3Error(host: string): AttemptError {

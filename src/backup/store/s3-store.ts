@@ -1,15 +1,25 @@
 /** An object store in a bucket of S3 or a compatible server. */
-import { createHash } from "node:crypto";
 import { errorCode } from "../../base/error-values.js";
 import { afterWithin, assertFolderName, assertObjectName } from "./object-names.js";
 import { AttemptError, Retries } from "./retry.js";
+import { findBucketAddress } from "./s3-address.js";
 import { createPayload, openS3Client, type S3Client } from "./s3-client.js";
 import { abortUpload, putObject, type UploadTarget, uploadObject } from "./s3-upload.js";
 import { elements, elementText, textElement, xmlDocument } from "./s3-xml.js";
-import type { ListOptions, ObjectStore, StoredObject, StoreOptions, UploadOptions } from "./types.js";
+import {
+  type ListOptions,
+  type ObjectStore,
+  type StoredObject,
+  StoreError,
+  type StoreOptions,
+  type UploadOptions,
+} from "./types.js";
 import type { S3Location } from "./url.js";
 
 const keysPerDelete = 1000;
+/** Other cold classes, such as GLACIER_IR and Google's ARCHIVE, can be read at once. */
+const archiveClasses: readonly string[] = ["GLACIER", "DEEP_ARCHIVE"];
+const noBatchCodes = /^(NotImplemented|MethodNotAllowed|InvalidArgument|InvalidRequest|MissingContentMD5)$/;
 
 type Query = Readonly<Record<string, string>>;
 
@@ -34,18 +44,25 @@ interface Download {
 }
 
 export async function openS3Store(location: S3Location, options: StoreOptions): Promise<ObjectStore> {
-  return new S3Store(location, options, await openS3Client(location, options));
+  const address = await findBucketAddress(location, options.env);
+  return new S3Store(location, address.endpoint, options, await openS3Client(address, options));
 }
 
 class S3Store implements ObjectStore {
   readonly url: string;
+  readonly settings: string;
+  readonly #objectHeaders: Record<string, string> = { "content-type": "application/octet-stream" };
   readonly #prefix: string;
   readonly #options: StoreOptions;
   readonly #client: S3Client;
   #hasBatchDelete = true;
 
-  constructor(location: S3Location, options: StoreOptions, client: S3Client) {
+  constructor(location: S3Location, endpoint: string, options: StoreOptions, client: S3Client) {
     this.url = location.url;
+    const { sse, kmsKeyId } = location;
+    this.settings = `endpoint=${endpoint}${sse ? `&sse=${sse}` : ""}${kmsKeyId ? `&sse-kms-key-id=${kmsKeyId}` : ""}`;
+    if (sse !== undefined) this.#objectHeaders["x-amz-server-side-encryption"] = sse;
+    if (kmsKeyId !== undefined) this.#objectHeaders["x-amz-server-side-encryption-aws-kms-key-id"] = kmsKeyId;
     this.#prefix = location.prefix;
     this.#options = options;
     this.#client = client;
@@ -75,7 +92,8 @@ class S3Store implements ObjectStore {
         if (bytes.compare(previous) <= 0)
           throw fail(new AttemptError("refused", "the server does not list objects in order"));
         previous = bytes;
-        yield { name: key.slice(this.#prefix.length), sizeBytes, modifiedMs };
+        const isArchived = archiveClasses.includes(elementText(entry, "StorageClass"));
+        yield { name: key.slice(this.#prefix.length), sizeBytes, modifiedMs, ...(isArchived ? { isArchived } : {}) };
       }
     }
   }
@@ -119,14 +137,20 @@ class S3Store implements ObjectStore {
 
   async delete(names: readonly string[], signal: AbortSignal): Promise<void> {
     for (const name of names) assertObjectName(name);
+    let locked: StoreError | undefined;
+    const deferLocked = (error: unknown): void => {
+      if (!(error instanceof StoreError) || error.kind !== "locked") throw error;
+      locked ??= error;
+    };
     for (let at = 0; at < names.length; at += keysPerDelete) {
       const batch = names.slice(at, at + keysPerDelete);
       if (batch.length > 1 && this.#hasBatchDelete) {
-        this.#hasBatchDelete = await this.#deleteBatch(batch, signal);
+        await this.#deleteBatch(batch, signal).catch(deferLocked);
         if (this.#hasBatchDelete) continue;
       }
-      for (const name of batch) await this.#deleteOne(name, signal);
+      for (const name of batch) await this.#deleteOne(name, signal).catch(deferLocked);
     }
+    if (locked !== undefined) throw locked;
   }
 
   /** MinIO does not list uploads by folder, but discards them itself after a day. */
@@ -158,6 +182,7 @@ class S3Store implements ObjectStore {
     return {
       client: this.#client,
       key: this.#prefix + name,
+      headers: this.#objectHeaders,
       operation: { verb: "write", url: this.url, name },
       options: this.#options,
     };
@@ -220,27 +245,25 @@ class S3Store implements ObjectStore {
     if (download.position !== download.sizeBytes) throw new AttemptError("unavailable", "the download ended early");
   }
 
-  /** Returns false if the server lacks the operation, as Google Cloud Storage does. */
-  async #deleteBatch(names: readonly string[], signal: AbortSignal): Promise<boolean> {
+  /** Turns batches off if the server lacks the operation, as Google Cloud Storage does, or refuses a whole batch because of a lock. */
+  async #deleteBatch(names: readonly string[], signal: AbortSignal): Promise<void> {
     const objects = names.map((name) => `<Object>${textElement("Key", this.#prefix + name)}</Object>`);
-    const body = xmlDocument("Delete", [textElement("Quiet", "true"), ...objects]);
-    const headers = {
-      "content-md5": createHash("md5").update(body).digest("base64"),
-      "content-type": "application/xml",
-    };
-    const request = { method: "POST", query: { delete: "" }, headers, payload: await createPayload([body]) } as const;
-    return await this.#retries("delete objects in", "", signal).run(async () => {
-      try {
-        const result = await this.#client.document(request, "DeleteResult", signal);
-        // The status is 200 even if no object could be deleted.
-        const failed = elements(result, "Error").find((entry) => elementText(entry, "Code") !== "NoSuchKey");
-        if (failed !== undefined) throw this.#client.entryError(failed);
-        return true;
-      } catch (error) {
-        if (["NotImplemented", "MethodNotAllowed", "InvalidArgument", "InvalidRequest"].includes(errorCode(error)))
-          return false;
-        throw error;
-      }
+    const payload = await createPayload([xmlDocument("Delete", [textElement("Quiet", "true"), ...objects])]);
+    const headers = { ...payload.checksum, "content-type": "application/xml" };
+    const request = { method: "POST", query: { delete: "" }, headers, payload } as const;
+    await this.#retries("delete objects in", "", signal).run(async () => {
+      const result = await this.#client.document(request, "DeleteResult", signal).catch((error: unknown) => {
+        if (!(error instanceof AttemptError) || (error.kind !== "locked" && !noBatchCodes.test(error.code)))
+          throw error;
+        this.#hasBatchDelete = false;
+        return "";
+      });
+      // The status is 200 even if no object could be deleted.
+      const errors = elements(result, "Error")
+        .map((entry) => this.#client.entryError(entry))
+        .filter(({ code }) => code !== "NoSuchKey");
+      const failed = errors.find(({ kind }) => kind !== "locked") ?? errors[0];
+      if (failed !== undefined) throw failed;
     });
   }
 

@@ -1,5 +1,5 @@
 /** Uploads a stream to S3: with one PUT if it fits in a part, otherwise as a multipart upload. At most two parts are in memory. */
-import { randomUUID } from "node:crypto";
+import { createHash, randomUUID } from "node:crypto";
 import { linkSignals } from "../../base/abort.js";
 import { errorCode } from "../../base/error-values.js";
 import { ByteReader } from "../byte-reader.js";
@@ -17,11 +17,12 @@ const partsMax = 10_000;
 const abortMs = 2000;
 /** Object metadata that identifies the upload which created the object. */
 const markHeader = "x-amz-meta-litecd-upload";
-const contentType = { "content-type": "application/octet-stream" };
 
 export interface UploadTarget {
   readonly client: S3Client;
   readonly key: string;
+  /** The headers of the request that creates the object. S3 refuses the encryption headers in other requests. */
+  readonly headers: Readonly<Record<string, string>>;
   readonly operation: Operation;
   readonly options: StoreOptions;
 }
@@ -31,8 +32,18 @@ export function choosePartBytes(sizeBytesMax: number): number {
 }
 
 export async function putObject(target: UploadTarget, payload: Payload, signal: AbortSignal): Promise<void> {
-  const { client, key, operation, options } = target;
-  await new Retries(operation, options, signal).run(() => client.put({ key, headers: contentType, payload }, signal));
+  const { client, key, headers, operation, options } = target;
+  await new Retries(operation, options, signal).run(async () => {
+    try {
+      await client.put({ key, headers, payload }, signal);
+    } catch (error) {
+      if (!(error instanceof AttemptError) || error.kind !== "locked") throw error;
+      // A lock in a bucket without versions also forbids repeating a write whose response was lost.
+      const hash = createHash("sha256");
+      for await (const chunk of (await client.open({ method: "GET", key }, signal)).body) hash.update(chunk);
+      if (hash.digest("hex") !== payload.sha256) throw error;
+    }
+  });
 }
 
 export async function uploadObject(
@@ -53,7 +64,7 @@ export async function uploadObject(
       onBytes?.(first.sizeBytes);
       return;
     }
-    await upload.create();
+    await upload.create(first);
     for (let part = first; part.sizeBytes > 0; part = await readPart(reader, partBytes, linked.signal)) {
       await sending;
       // A failed part also stops the reading of the next one.
@@ -90,7 +101,8 @@ class MultipartUpload {
   readonly #signal: AbortSignal;
   readonly #retries: Retries;
   readonly #mark = randomUUID();
-  readonly #etags: string[] = [];
+  /** The XML element of each part that the store has accepted. */
+  readonly #parts: string[] = [];
   #uploadId = "";
 
   constructor(target: UploadTarget, signal: AbortSignal) {
@@ -99,9 +111,10 @@ class MultipartUpload {
     this.#retries = new Retries(target.operation, target.options, signal);
   }
 
-  async create(): Promise<void> {
+  async create(first: Payload): Promise<void> {
     const { client, key } = this.#target;
-    const headers = { ...contentType, [markHeader]: this.#mark };
+    const algorithm = "x-amz-checksum-sha256" in first.checksum ? { "x-amz-checksum-algorithm": "SHA256" } : {};
+    const headers = { ...this.#target.headers, ...algorithm, [markHeader]: this.#mark };
     await this.#retries.run(async () => {
       const request = { method: "POST", key, query: { uploads: "" }, headers } as const;
       this.#uploadId = elementText(
@@ -114,20 +127,20 @@ class MultipartUpload {
 
   async sendPart(payload: Payload): Promise<void> {
     const { client, key } = this.#target;
-    const query = { partNumber: String(this.#etags.length + 1), uploadId: this.#uploadId };
+    const query = { partNumber: String(this.#parts.length + 1), uploadId: this.#uploadId };
     await this.#retries.run(async () => {
-      if (this.#etags.length === partsMax)
+      if (this.#parts.length === partsMax)
         throw new AttemptError("refused", `the object needs more than ${partsMax} parts`);
-      this.#etags.push(await client.put({ key, query, payload }, this.#signal));
+      const etag = textElement("ETag", await client.put({ key, query, payload }, this.#signal));
+      const sha256 = payload.checksum["x-amz-checksum-sha256"];
+      const checksum = sha256 === undefined ? "" : textElement("ChecksumSHA256", sha256);
+      this.#parts.push(`<Part>${textElement("PartNumber", query.partNumber)}${etag}${checksum}</Part>`);
     });
   }
 
   async complete(): Promise<void> {
     const { client, key } = this.#target;
-    const parts = this.#etags.map(
-      (etag, at) => `<Part>${textElement("PartNumber", at + 1)}${textElement("ETag", etag)}</Part>`,
-    );
-    const payload = await createPayload([xmlDocument("CompleteMultipartUpload", parts)]);
+    const payload = await createPayload([xmlDocument("CompleteMultipartUpload", this.#parts)]);
     const headers = { "content-type": "application/xml" };
     const request = { method: "POST", key, query: { uploadId: this.#uploadId }, headers, payload } as const;
     let attempts = 0;
@@ -137,7 +150,7 @@ class MultipartUpload {
         await client.document(request, "CompleteMultipartUploadResult", this.#signal);
       } catch (error) {
         // An earlier attempt may have succeeded although its response was lost. The upload id is then no longer valid.
-        const isRefused = error instanceof AttemptError && error.kind === "refused";
+        const isRefused = error instanceof AttemptError && error.kind !== "unavailable";
         if (attempts === 1 || !isRefused || !(await this.#isStored())) throw error;
       }
     });

@@ -42,7 +42,7 @@ export interface ObjectStore {
   upload(name: string, chunks: AsyncIterable<Uint8Array>, options: UploadOptions): Promise<void>;
   /** Reads an object, and resumes after a dropped connection. */
   get(name: string, signal: AbortSignal): AsyncIterable<Uint8Array>;
-  /** Deletes objects. A missing object is not an error. */
+  /** Deletes objects. A missing object is not an error. If some are locked, deletes the others and then rejects with `locked`. */
   delete(names: readonly string[], signal: AbortSignal): Promise<void>;
   /** Frees the space of uploads into a folder that began before `beforeMs` and never finished. */
   discardUnfinished(folder: string, beforeMs: number, signal: AbortSignal): Promise<void>;
@@ -53,7 +53,7 @@ export interface ObjectStore {
 /**
  * - `missing`: the object does not exist.
  * - `archived`: the object is in archive storage, and cannot be read until it is retrieved.
- * - `locked`: a lock or retention rule of the store forbids deleting the object yet.
+ * - `locked`: a lock or retention rule of the store forbids deleting or replacing the object yet.
  * - `refused`: retrying will not help, as with wrong credentials or a missing bucket.
  * - `unavailable`: a temporary failure outlasted the retries.
  */

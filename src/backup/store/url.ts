@@ -19,6 +19,9 @@ export interface S3Location {
   readonly endpoint: string | undefined;
   readonly region: string | undefined;
   readonly isPathStyle: boolean | undefined;
+  /** The algorithm of server-side encryption. */
+  readonly sse: string | undefined;
+  readonly kmsKeyId: string | undefined;
 }
 
 export type StoreLocation = FileLocation | S3Location;
@@ -50,7 +53,7 @@ function parseFile(text: string): FileLocation {
   return { kind: "file", url: `file://${text.replace(/^file:\/\/[^/]*/i, "").replace(/\/+$/, "")}`, path };
 }
 
-const s3Options: readonly string[] = ["endpoint", "region", "path-style"];
+const s3Options: readonly string[] = ["endpoint", "region", "path-style", "sse", "sse-kms-key-id"];
 const useVariables = "set AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY instead";
 
 function parseS3(text: string): S3Location {
@@ -76,16 +79,28 @@ function parseS3(text: string): S3Location {
   if (endpoint !== undefined) parseEndpoint(endpoint, "backup URL option endpoint");
   if (region !== undefined) assertRegion(region, "backup URL option region");
   const isPathStyle = pathStyle === undefined ? undefined : pathStyle === "true";
-  return { kind: "s3", url: `s3://${[bucket, ...rest].join("/")}`, bucket, prefix, endpoint, region, isPathStyle };
+  const url = `s3://${[bucket, ...rest].join("/")}`;
+  return { kind: "s3", url, bucket, prefix, endpoint, region, isPathStyle, ...parseEncryption(options) };
+}
+
+function parseEncryption(options: ReadonlyMap<string, string>): Pick<S3Location, "sse" | "kmsKeyId"> {
+  const [sse, kmsKeyId] = [options.get("sse"), options.get("sse-kms-key-id")];
+  if (sse !== undefined && !["AES256", "aws:kms", "aws:kms:dsse"].includes(sse))
+    throw invalid("sse must be AES256, aws:kms or aws:kms:dsse");
+  if (kmsKeyId !== undefined && !sse?.startsWith("aws:kms")) throw invalid("sse-kms-key-id needs sse=aws:kms");
+  if (kmsKeyId !== undefined && !/^[\w:/.-]{1,2048}$/.test(kmsKeyId))
+    throw invalid("sse-kms-key-id must be the ID, alias or ARN of a KMS key");
+  return { sse, kmsKeyId };
 }
 
 function parseOptions(query: string): ReadonlyMap<string, string> {
   const options = new Map<string, string>();
   for (const [name, value] of new URLSearchParams(query)) {
     if (!s3Options.includes(name)) {
-      if (/key|secret|token|password/i.test(name)) throw invalid(`it must not contain credentials; ${useVariables}`);
+      if (/key|secret|token|password/i.test(name) && !/kms/i.test(name))
+        throw invalid(`it must not contain credentials; ${useVariables}`);
       const shown = /^[\w-]{1,19}$/.test(name) ? ` "${name}"` : "";
-      throw invalid(`unknown option${shown}; the options are endpoint, region and path-style`);
+      throw invalid(`unknown option${shown}; the options are ${s3Options.join(", ")}`);
     }
     if (options.has(name)) throw invalid(`the option ${name} is given twice`);
     options.set(name, value);

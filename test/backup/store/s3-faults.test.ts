@@ -8,9 +8,17 @@ import { afterAll, beforeAll, describe, expect, it, onTestFinished, vi } from "v
 import { openStore } from "../../../src/backup/store/open.js";
 import { choosePartBytes } from "../../../src/backup/store/s3-upload.js";
 import type { StoreError, StoreOptions } from "../../../src/backup/store/types.js";
-import { type Fault, S3Proxy, s3Error, throttle } from "../../support/s3-proxy.js";
+import { type Fault, lockedObject, S3Proxy, s3Error, throttle } from "../../support/s3-proxy.js";
 import { hasS3Server, type S3Server, startS3Server } from "../../support/s3-server.js";
 import { collect, concat, inChunks, mebibyte, scratchDirectory, signal } from "./streams.js";
+
+const openSsl = vi.hoisted(() => ({ isFips: false }));
+vi.mock(import("node:crypto"), async (original) => {
+  const crypto = await original();
+  const createAllowed = (algorithm: string) =>
+    crypto.createHash(openSsl.isFips && algorithm === "md5" ? "unsupported" : algorithm);
+  return { ...crypto, createHash: createAllowed };
+});
 
 const data = randomBytes(600_000);
 const twoParts = randomBytes(8 * mebibyte + 1000);
@@ -40,12 +48,16 @@ describe.runIf(hasS3Server())("an S3 store", () => {
   });
   afterAll(() => server.stop());
 
-  async function setUp(options: Partial<StoreOptions> = {}) {
+  async function setUp(options: Partial<StoreOptions> = {}, query = "") {
     const proxy = await S3Proxy.start(server);
     const prefix = randomUUID();
     const retried: StoreError[] = [];
     const env = { ...proxy.env, ...options.env };
-    const store = await openStore(server.url(prefix), { onRetry: (error) => retried.push(error), ...options, env });
+    const store = await openStore(server.url(prefix) + query, {
+      onRetry: (error) => retried.push(error),
+      ...options,
+      env,
+    });
     onTestFinished(async () => {
       store.close();
       await proxy.stop();
@@ -220,6 +232,77 @@ describe.runIf(hasS3Server())("an S3 store", () => {
     proxy.inject(s3Error(501, "NotImplemented"), /^POST/, 100);
     await store.delete(["a", "b"], signal);
     expect(await names()).toEqual([]);
+  });
+
+  it.each([
+    ["md5", "content-md5"],
+    ["sha256", "x-amz-checksum-sha256"],
+  ])("sends the %s of every object and part", async (algorithm, header) => {
+    openSsl.isFips = algorithm !== "md5";
+    onTestFinished(() => {
+      openSsl.isFips = false;
+    });
+    const { proxy, store, names } = await setUp();
+    await store.put("small", data, signal, createHash("sha256").update(data).digest("hex"));
+    await store.put("empty", Buffer.alloc(0), signal);
+    await store.upload("big", inChunks(twoParts), uploadOptions);
+    const bodies = [data, "", twoParts.subarray(0, 8 * mebibyte), twoParts.subarray(8 * mebibyte)];
+    expect(proxy.requests.filter(({ method }) => method === "PUT").map(({ headers }) => headers[header])).toEqual(
+      bodies.map((bytes) => createHash(algorithm).update(bytes).digest("base64")),
+    );
+    await store.delete(["small", "empty"], signal);
+    expect(await names()).toEqual(["big"]);
+  });
+
+  it("sends the encryption headers only with the requests that create an object", async () => {
+    const { proxy, store } = await setUp({}, "?sse-kms-key-id=alias/backup&sse=aws:kms");
+    expect(store.settings).toBe(`endpoint=${proxy.env.AWS_ENDPOINT_URL_S3}&sse=aws:kms&sse-kms-key-id=alias/backup`);
+    await store.put("small", data, signal);
+    await store.upload("big", inChunks(twoParts), uploadOptions);
+    await concat(store.get("small", signal));
+    const name = "x-amz-server-side-encryption";
+    const sent = proxy.requests.map(({ headers }) => [headers[name], headers[`${name}-aws-kms-key-id`]].join());
+    expect(sent).toEqual(["aws:kms,alias/backup", "aws:kms,alias/backup", ",", ",", ",", ","]);
+  });
+
+  it("reports archived objects in a listing, and does not retry reading them", async () => {
+    const { proxy, store, retried } = await setUp();
+    for (const name of ["cold", "warm"]) await store.put(name, data, signal);
+    proxy.archived = /cold$/;
+    expect((await collect(store.list("", { signal }))).map(({ isArchived }) => isArchived)).toEqual([true, undefined]);
+    await expect(concat(store.get("cold", signal))).rejects.toMatchObject({ kind: "archived", object: "cold" });
+    expect(retried).toEqual([]);
+  });
+
+  it.each([
+    ["AccessDenied", "Access Denied because object protected by object lock.", "locked"],
+    ["InvalidRequest", "Object is WORM protected and cannot be overwritten", "locked"],
+    ["RetentionPolicyNotMet", "", "locked"],
+    ["ObjectUnderActiveHold", "", "locked"],
+    ["AccessDenied", "Access Denied", "refused"],
+  ])("classifies a deletion that fails with %s %j as %s", async (code, message, kind) => {
+    const { proxy, store } = await setUp();
+    proxy.inject(s3Error(403, code, {}, message));
+    await expect(store.delete(["a"], signal)).rejects.toMatchObject({ kind });
+    const entries = `<Error><Code>ObjectLockedByBucketPolicy</Code></Error><Error><Code>${code}</Code><Message>${message}</Message></Error>`;
+    proxy.inject(respond(`<DeleteResult>${entries}</DeleteResult>`));
+    await expect(store.delete(["a", "b"], signal)).rejects.toMatchObject({ kind });
+  });
+
+  it("deletes the objects that follow a locked one", async () => {
+    const { proxy, store, names } = await setUp();
+    for (const name of ["a", "b"]) await store.put(name, data, signal);
+    proxy.locked = /a$/;
+    await expect(store.delete(["a", "b"], signal)).rejects.toMatchObject({ kind: "locked" });
+    expect(await names()).toEqual(["a"]);
+  });
+
+  it("accepts a repeated write to a locked name only if the object has the same bytes", async () => {
+    const { proxy, store } = await setUp();
+    proxy.inject({ kind: "loseResponse" });
+    proxy.inject(lockedObject, /^PUT/, 2);
+    await store.put("a", data, signal);
+    await expect(store.put("a", data.subarray(1), signal)).rejects.toMatchObject({ kind: "locked" });
   });
 
   it.each([200, 404])("does not mistake a web page with status %i for data, or for its absence", async (status) => {
