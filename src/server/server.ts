@@ -2,6 +2,7 @@
  * Starts a server: opens the member, creates the API services, publishes the member to its cluster and serves clients. Shutdown runs in
  * reverse order. This file and member/member.ts only wire the components together.
  */
+import { hostname } from "node:os";
 import { resolve } from "node:path";
 import { memberVersion } from "../base/versions.js";
 import { systemClock, systemRandom } from "../runtime/clock.js";
@@ -187,6 +188,7 @@ async function openBackup(
   const logDir = config.walDir ?? memberDirectory(config);
   return prepareBackup({
     config: config.backup,
+    writer: { name: config.name, host: hostname(), clientUrls: config.advertiseClientUrls },
     logDir,
     electionMs: config.electionTimeoutMs,
     metrics,

@@ -48,7 +48,7 @@ const modules: readonly Module[] = [
   { prefix: "src/http2/", mayImport: [] },
   { prefix: "src/certificates/", mayImport: [base] },
   // Object stores, encryption and the backup format, shared by the server and litectl.
-  { prefix: backup, mayImport: [base] },
+  { prefix: backup, mayImport: [base, "proto/gen/litecd/backup.ts"] },
   // gRPC framing, shared by the client, the server and peer connections.
   { prefix: "src/grpc/", mayImport: [base, "src/http2/", "proto/"] },
 
@@ -65,7 +65,17 @@ const modules: readonly Module[] = [
     mayImport: ["src/client/index.ts", base],
   })),
   // Logic shared by litectl and the console.
-  { prefix: admin, mayImport: [base, sdk, "src/certificates/", "src/client/transport/endpoint-urls.ts", "proto/"] },
+  {
+    prefix: admin,
+    mayImport: [
+      base,
+      sdk,
+      `${backup}verdict.ts`,
+      "src/certificates/",
+      "src/client/transport/endpoint-urls.ts",
+      "proto/",
+    ],
+  },
   // The modules of litectl, lowest layer first.
   { prefix: "src/cli/terminal/", mayImport: [base, failure] },
   { prefix: "src/cli/command-line/", mayImport: [base, failure] },

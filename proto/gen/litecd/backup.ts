@@ -38,7 +38,7 @@ export namespace BackupCause {
 }
 
 export interface BackupStatusRequest {
-  /** Also lists the object store to find missing objects, and asks every member for its settings. */
+  /** Lists the object store and asks every member for its settings now. Without this, the status has the results of the last such check. */
   check: boolean;
 }
 
@@ -76,7 +76,7 @@ export interface BackupState {
   problems: BackupProblem[];
   /** The ID of the leader. */
   leader: bigint;
-  /** Only with `check`: the names of the members that have a --backup-url. */
+  /** The names of the members that have a --backup-url. */
   configuredMembers: string[];
   /** The leader's --backup-recipient values, sorted. */
   recipients: string[];

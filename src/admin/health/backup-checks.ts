@@ -30,6 +30,12 @@ function hasBackupUrl({ metrics }: Pick<MemberFacts, "metrics">): boolean {
   return metrics.kind === "known" && metrics.value.sum("litecd_backup_lag_seconds") !== undefined;
 }
 
+/** Without a leader, the metric is always 0, and other checks report the cause. */
+function exportsUnhealthy({ metrics }: Pick<MemberFacts, "metrics">): boolean {
+  if (metrics.kind !== "known") return false;
+  return metrics.value.sum("litecd_backup_healthy") === 0 && metrics.value.sum("etcd_server_has_leader") === 1;
+}
+
 /** A listing can time out because the backup is large. If uploads are also this late, the store has probably stopped responding. */
 const uncheckedLagMs = 3000;
 
@@ -69,6 +75,10 @@ const adviceByCause: Readonly<Partial<Record<BackupCause, Pick<Finding, "meaning
     meaning: "A leader change can stop the backup, or change the key that a restore needs.",
     help: "Give every member the same --backup-recipient, and restart them one at a time. Keep all private keys that 'litectl backup verify' needs.",
   },
+  [BackupCause.RETENTION]: {
+    meaning: "Older restore points are deleted as soon as no member has the longer retention.",
+    help: "Give every member the same --backup-retention, and restart them one at a time.",
+  },
   [BackupCause.CREDENTIALS]: {
     meaning: "The backup stops when the leader's current credentials expire, or when the leader restarts.",
     help: "Fix the leader's IAM role, token file or credentials file. The leader retries by itself.",
@@ -106,6 +116,10 @@ function problems(faults: readonly BackupFault[]): readonly Finding[] {
 
 const problemCheck: Check["run"] = (facts) => {
   const outcome = withBackup(problems)(facts);
+  if (facts.backup?.kind === "unknown" && facts.members.some(exportsUnhealthy))
+    return found(
+      ...problems([{ kind: "problem", message: "the members' metrics report that the backup is unhealthy" }]),
+    );
   const why = facts.backup?.kind === "known" ? facts.backup.value.whyUnchecked : undefined;
   return why === undefined ? outcome : { ...outcome, unseen: [{ why: `listing the backup: ${why}` }] };
 };

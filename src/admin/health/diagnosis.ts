@@ -48,6 +48,8 @@ interface SafeWrite {
   readonly sentence: string;
   /** Problems that no longer hold up the backup, such as a past gap. They do not count as findings. */
   readonly earlierProblems: readonly string[];
+  /** These do not count as findings either, because the backup is healthy despite them. */
+  readonly warnings: readonly string[];
 }
 
 /** Gathers facts and runs all checks. Throws OperationError if no endpoint returns the member list. */
@@ -88,11 +90,11 @@ export function diagnose(facts: Facts): Diagnosis {
 }
 
 function findSafeWrite(state: BackupState, nowMs: number): SafeWrite | undefined {
-  const { safeRevision: revision, safeTimeMs, lagMs } = state;
+  const { safeRevision: revision, safeTimeMs, lagMs, warnings } = state;
   if (revision === 0n) return undefined;
   const time = toTimestamp(safeTimeMs);
   const age = time === null ? "" : `, as of ${formatAge(safeTimeMs, nowMs)}`;
   const sentence = `The newest write in the backup is ${describeSafeRevision(state)}${age}; the lag is ${formatSpan(Number(lagMs))}.`;
   const earlierProblems = state.problems.filter(({ resolved }) => resolved).map(({ message }) => message);
-  return { revision, isRevisionMin: state.safeRevisionOrLater, time, lagMs, sentence, earlierProblems };
+  return { revision, isRevisionMin: state.safeRevisionOrLater, time, lagMs, sentence, earlierProblems, warnings };
 }

@@ -81,7 +81,7 @@ export async function listSnapshots(store: ObjectStore, id: string, signal: Abor
   const damaged: Damage[] = [];
   for (const snapshot of manifests.toSorted((a, b) => a.index - b.index || a.timeMs - b.timeMs)) {
     const damage = sizeDamage(snapshot, data.get(snapshot.name)?.sizeBytes);
-    if (damage === undefined) snapshots.push(snapshot);
+    if (damage === undefined) snapshots.push({ ...snapshot, dataStoredMs: data.get(snapshot.name)?.modifiedMs });
     else damaged.push(damage);
     data.delete(snapshot.name);
   }

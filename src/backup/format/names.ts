@@ -54,6 +54,8 @@ export interface Snapshot extends SnapshotData {
   readonly sizeBytes: number;
   /** When the manifest was written, by the store's clock. */
   readonly storedMs: number;
+  /** The same for the data, if it was listed. */
+  readonly dataStoredMs?: number | undefined;
 }
 
 export function newTimelineId(): string {

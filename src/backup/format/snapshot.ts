@@ -40,6 +40,10 @@ export interface Manifest {
   readonly recipients: readonly string[];
   /** Absent in the snapshots of earlier releases and of `snapshot agent`. */
   readonly writer?: Writer | undefined;
+  /** The last time mark up to the snapshot's index, in Unix ms, or 0 if unknown. A later leader compares it with its own log. */
+  readonly markMs?: number | undefined;
+  /** Older objects that the leader found unreadable, so that a later leader checks them too. */
+  readonly unreadable?: readonly string[] | undefined;
 }
 
 /** The member that wrote a snapshot. Copies of a cluster can have the same cluster id, but rarely the same host. */
@@ -49,9 +53,8 @@ export interface Writer {
   readonly clientUrls: readonly string[];
 }
 
-export interface SnapshotUpload extends SnapshotInfo {
+export interface SnapshotUpload extends SnapshotInfo, Pick<Manifest, "writer" | "markMs" | "unreadable"> {
   readonly clusterId: bigint;
-  readonly writer?: Writer | undefined;
   /** The snapshot file, including its digest. A chunk must not be modified after it was yielded. */
   readonly content: Chunks;
   readonly fileBytes: number;
@@ -70,7 +73,7 @@ export async function writeSnapshot(
   options: WriteOptions,
 ): Promise<Omit<Snapshot, "storedMs">> {
   const { store, timeline, recipients, signal } = options;
-  const { clusterId, writer, content, fileBytes, onBytes, beforeManifest, ...info } = upload;
+  const { clusterId, writer, markMs, unreadable, content, fileBytes, onBytes, beforeManifest, ...info } = upload;
   const isEncrypted = recipients.length > 0;
   const name = newSnapshotName(timeline, info, isEncrypted);
   const stored = new Digest();
@@ -86,6 +89,8 @@ export async function writeSnapshot(
     litecdVersion,
     recipients,
     writer,
+    markMs,
+    unreadable,
   };
   const text = Buffer.from(`${JSON.stringify(manifest, undefined, 2)}\n`);
   const manifestChecksum = nameChecksum(await sha256Of(text));

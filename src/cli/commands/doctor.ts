@@ -29,7 +29,7 @@ The exit code is 0 if the cluster is healthy, 1 if something needs attention, an
 -w json prints {"well": boolean, "members": number, "findings": [{"name", "level": "critical" or "warning", "member", "what",
 "meaning", "help"}], "unseen": [{"name", "member", "why"}]}. Check names are stable. "member" is omitted for cluster-wide entries,
 and "members" is 0 if the number is unknown. With a continuous backup, there is also "backup": {"safe_revision", "safe_time", "lag_ms",
-"earlier_problems"}.`;
+"earlier_problems"}, and "warnings" in it if there are any.`;
   static override category = "cluster";
   static override isDestructive = false;
   static override examples = ["litectl doctor", "litectl doctor -w json | jq -r '.findings[].name'"];
@@ -102,6 +102,7 @@ export function toReport(diagnosis: Diagnosis): ResultOf<"report"> {
       safe_time: backup.time,
       lag_ms: backup.lagMs,
       earlier_problems: backup.earlierProblems,
+      warnings: backup.warnings.length === 0 ? undefined : backup.warnings,
     },
   };
   const rows = findings.map(({ level, name, member = "", what }) => [level, name, member, what]);
@@ -146,7 +147,11 @@ function formatDiagnosis(diagnosis: Diagnosis, paint: Paint): string {
 
 function backupLines({ backup }: Diagnosis): readonly string[] {
   if (backup === undefined) return [];
-  return [backup.sentence, ...backup.earlierProblems.map((message) => `Earlier backup problem: ${message}`)];
+  return [
+    backup.sentence,
+    ...backup.warnings.map((message) => `Backup warning: ${message}`),
+    ...backup.earlierProblems.map((message) => `Earlier backup problem: ${message}`),
+  ];
 }
 
 /** Lists the skipped checks, one line per reason. */

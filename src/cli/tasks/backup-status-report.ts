@@ -43,6 +43,11 @@ export function backupStatusReport(
       last_error: state.lastError || null,
       last_error_time: toTimestamp(state.lastErrorTimeMs),
       problems: state.problems.map(({ message, resolved }) => ({ message, resolved })),
+      warnings: state.warnings.length === 0 ? undefined : state.warnings,
+      unbroken_since:
+        state.unbrokenSinceRevision === 0n
+          ? undefined
+          : { revision: state.unbrokenSinceRevision, time: toTimestamp(state.unbrokenSinceMs) },
     },
   };
 }
@@ -67,10 +72,13 @@ function detailRows(state: BackupState, nowMs: number): readonly Row[] {
     state.uploadingSnapshot ? "uploading one now" : undefined,
   ];
   const error = [formatTime(state.lastErrorTimeMs), state.failing ? undefined : "recovered"];
+  const since = joinKnown([`revision ${state.unbrokenSinceRevision}`, formatTime(state.unbrokenSinceMs)]);
   return [
+    ...state.warnings.map((message): Row => ["Warning", message]),
     ["URL", state.url],
     ["Timeline", state.timeline || "none yet"],
     ["Encryption", state.encrypted ? "age" : "none"],
+    ...(state.unbrokenSinceRevision === 0n ? [] : [["Unbroken since", since] as const]),
     ["Newest safe write", safeIndex === 0n ? absent : joinKnown(safe) || "unknown"],
     ["Cluster revision", String(state.revision)],
     ["Lag", formatSpan(Number(state.lagMs))],

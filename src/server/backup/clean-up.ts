@@ -12,16 +12,17 @@ const abandonedUploadMs = 3_600_000;
 
 interface CleanUpRun {
   readonly isUploading: () => boolean;
-  /** The names of the snapshots that earlier runs found damaged. This run adds to them. */
-  readonly damaged: Set<string>;
+  /** Whether each snapshot that earlier runs downloaded was intact. Locked objects can make many runs need the same one. */
+  readonly checked: Map<string, boolean>;
   readonly signal: AbortSignal;
 }
 
 export async function cleanUp(options: ShipperOptions, listing: Timeline, run: CleanUpRun): Promise<void> {
-  const { config, store, clock, logger, progress } = options;
+  const { config, store, clock, logger, progress, members } = options;
   const { isUploading, signal } = run;
-  const { retentionMs } = config;
-  const needed = retentionMs === 0 ? undefined : oldestNeeded(listing, { nowMs: clock.wallMs(), retentionMs });
+  const { longestMs: retentionMs, isKnown } = members.retention(config.retentionMs);
+  const needed =
+    retentionMs === 0 || !isKnown ? undefined : oldestNeeded(listing, { nowMs: clock.wallMs(), retentionMs });
   try {
     const mayDelete = needed && (needed === listing.snapshots[0] || (await isIntact(options, needed, run)));
     const objects = mayDelete ? await deleteBefore(needed, { store, timeline: listing.id, listing, signal }) : 0;
@@ -39,15 +40,18 @@ export async function cleanUp(options: ShipperOptions, listing: Timeline, run: C
 async function isIntact(
   { store, progress }: ShipperOptions,
   snapshot: Snapshot,
-  { damaged, signal }: CleanUpRun,
+  { checked, signal }: CleanUpRun,
 ): Promise<boolean> {
-  if (damaged.has(snapshot.name)) return false;
+  const known = checked.get(snapshot.name);
+  if (known !== undefined) return known;
+  checked.clear();
   try {
     await checkSnapshot(snapshot, { store, signal, manifest: await readManifest(snapshot, { store, signal }) });
+    checked.set(snapshot.name, true);
     return true;
   } catch (error) {
     if (!(error instanceof DamagedObject)) throw error;
-    damaged.add(snapshot.name);
+    checked.set(snapshot.name, false);
     progress.report({ message: `${error.message}; older objects are retained in its place`, resolved: true });
     return false;
   }

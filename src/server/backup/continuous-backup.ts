@@ -2,10 +2,14 @@
  * Continuous backup on one member. While the member leads, a shipper writes the backup. Otherwise the member asks the leader how far the
  * backup reaches, and retains the rest of its log, so that it can continue the chain if it becomes the leader.
  */
+
+import type { BackupQuestion } from "../../../proto/gen/internal/peer.js";
 import { BackupCause, BackupState } from "../../../proto/gen/litecd/backup.js";
 import { status, WireError } from "../../../proto/status.js";
+import type { Writer } from "../../backup/format/snapshot.js";
 import { openStore } from "../../backup/store/open.js";
-import type { StoreOptions } from "../../backup/store/types.js";
+import type { ObjectStore, StoreOptions } from "../../backup/store/types.js";
+import { findBackupFaults } from "../../backup/verdict.js";
 import { deadline, pause } from "../../base/cancellation.js";
 import { errorMessage } from "../../base/error-values.js";
 import { isSystemError } from "../../base/system-errors.js";
@@ -16,15 +20,17 @@ import type { Metrics } from "../../serving/metrics/definitions.js";
 import type { BackupConfig } from "../config/config.js";
 import { diskSpace, freeBytesMin } from "../replica/ballast.js";
 import type { Peers } from "../replica/types.js";
+import { askMember, checkMsMax, MemberSettings } from "./member-settings.js";
 import { Progress } from "./progress.js";
 import { hasRecordedRecipients, WrongRecipients } from "./recipients.js";
 import { Shipper } from "./shipper.js";
 import { awaitBackup } from "./shutdown.js";
-import { askMember, checkMsMax } from "./status.js";
+import { StoreProbe } from "./store-probe.js";
 import type { BackupObserver, BackupReplica, ShipperOptions } from "./types.js";
 
 export interface BackupOptions {
   readonly config: BackupConfig;
+  readonly writer: Writer;
   /** The directory of the Raft log. */
   readonly logDir: string;
   readonly electionMs: number;
@@ -47,7 +53,11 @@ export class BackupMisconfigured extends Error {
 }
 
 const tickMs = 100;
-const followMs = { behind: 500, idle: 30_000 } as const;
+const followMs = { behind: 500, idle: 5000 } as const;
+/** A follower's metric repeats the leader's verdict for this long. */
+const verdictAgeMsMax = 15_000;
+/** The time between two requests for the members' settings: after a change, after a failed probe, and otherwise. */
+const refreshMs = { changed: 500, failed: 5000, idle: 30_000 } as const;
 /** A member cannot upload at shutdown until it knows where the backup ends. After a start or an election, it therefore asks sooner. */
 const discovery = { tickMs: 20, msMax: 5000 } as const;
 const measureDiskMs = 1000;
@@ -80,10 +90,13 @@ export async function prepareBackup(options: BackupOptions): Promise<(member: Ba
     onRetry: (error) => observer.failed(error),
     onStaleCredentials: (problem) => progress.setCredentialsProblem(problem),
   };
-  const store = await openStore(config.url, storeOptions).catch((error: unknown) => {
-    throw new BackupMisconfigured(`cannot use --backup-url: ${errorMessage(error)}`, { cause: error });
-  });
-  return (member) => new ContinuousBackup({ ...options, ...member, metrics, store, progress, observer });
+  const open = (settings: StoreOptions): Promise<ObjectStore> =>
+    openStore(config.url, settings).catch((error: unknown) => {
+      throw new BackupMisconfigured(`cannot use --backup-url: ${errorMessage(error)}`, { cause: error });
+    });
+  const store = await open(storeOptions);
+  const probe = new StoreProbe(await open({ env: process.env, retryMs: 0 }), clock);
+  return (member) => new ContinuousBackup({ ...options, ...member, metrics, store, probe, progress, observer });
 }
 
 interface Parts
@@ -91,10 +104,12 @@ interface Parts
     BackupMember,
     Pick<ShipperOptions, "store" | "progress" | "observer"> {
   readonly metrics: BackupMetrics;
+  readonly probe: StoreProbe;
 }
 
 export class ContinuousBackup {
   readonly #parts: Parts & ShipperOptions;
+  readonly #members: MemberSettings;
   readonly #finishMs: number;
   #shipper: Shipper | undefined;
   /** Set while a shipper is finishing. */
@@ -111,15 +126,23 @@ export class ContinuousBackup {
   #measuredMs = Number.NEGATIVE_INFINITY;
   /** When the last request to the leader ended. Infinity while one is in flight. */
   #followedMs = Number.NEGATIVE_INFINITY;
+  /** Until when the last leader that this member asked counts as healthy. */
+  #healthyUntilMs = Number.NEGATIVE_INFINITY;
+  /** When the members were last asked for their settings, and the manifest that they were to read. */
+  #refreshed: { readonly atMs: number; readonly manifest?: string | undefined } = { atMs: Number.NEGATIVE_INFINITY };
+  /** When a refresh was last considered. Infinity while one is in flight. */
+  #consideredMs = Number.NEGATIVE_INFINITY;
 
   /** Must be created before the member starts, so that the log is retained from the first compaction on. */
   constructor(parts: Parts) {
     const { replica, metrics, progress, config } = parts;
-    this.#parts = { ...parts, retainFrom: (index) => this.#retainFrom(index) };
+    this.#members = new MemberSettings(parts);
+    this.#parts = { ...parts, members: this.#members, retainFrom: (index) => this.#retainFrom(index) };
     this.#finishMs = Math.max(finishWait.elections * parts.electionMs, finishWait.msMin);
     this.#logBytesMax = config.logBytesMax;
     this.#retainFrom(0);
-    replica.backup.state = (check) => this.#status(check);
+    replica.backup.state = (request) => this.#status(request);
+    metrics.healthy.readFrom(() => Number(this.#isHealthy()));
     metrics.lagSeconds.readFrom(() => progress.lagMs() / 1000);
     metrics.safeTimestampSeconds.readFrom(() => (progress.safe?.timeMs ?? 0) / 1000);
     metrics.snapshotTimestampSeconds.readFrom(() => progress.snapshotTimeMs / 1000);
@@ -144,6 +167,7 @@ export class ContinuousBackup {
     limit.cancel();
     this.#isStopped = true;
     this.#parts.store.close();
+    this.#parts.probe.close();
   }
 
   /** Replaces the tick during a shutdown. Returns false once this member, as the leader, has made its last attempt. */
@@ -182,6 +206,7 @@ export class ContinuousBackup {
     const isBehind = appliedIndex > (progress.safe?.index ?? 0);
     progress.sample(appliedIndex);
     if (isBehind && nowMs - this.#measuredMs >= measureDiskMs) void this.#measureDisk();
+    if (nowMs - this.#consideredMs >= refreshMs.changed) void this.#refreshIfDue(nowMs);
     if (this.#shipper?.isLeader === false) void this.#finishShipper();
     if (this.#finishing !== undefined) return;
     if (role === "leader") {
@@ -192,6 +217,22 @@ export class ContinuousBackup {
       const pauseMs = isDiscovering ? 0 : followMs[isBehind ? "behind" : "idle"];
       if (nowMs - this.#followedMs >= pauseMs) void this.#follow(leader, false);
     }
+  }
+
+  async #refreshIfDue(nowMs: number): Promise<void> {
+    const { atMs, manifest } = this.#refreshed;
+    const hasChanged = this.#members.hasNewConnection || manifest !== this.#shipper?.newestManifest;
+    this.#consideredMs = Number.POSITIVE_INFINITY;
+    if (hasChanged || nowMs - atMs >= refreshMs[this.#members.hasFailedProbe ? "failed" : "idle"])
+      await this.#refresh();
+    this.#consideredMs = this.#parts.clock.monotonicMs();
+  }
+
+  async #refresh(): Promise<void> {
+    const { probe, clock } = this.#parts;
+    const name = this.#shipper?.newestManifest;
+    this.#refreshed = { atMs: clock.monotonicMs(), manifest: name };
+    await this.#members.refresh(name === undefined ? undefined : { name, isReadable: () => probe.read(name) });
   }
 
   async #finishShipper(signal?: AbortSignal): Promise<void> {
@@ -233,15 +274,19 @@ export class ContinuousBackup {
 
   /** With `check`, the leader first uploads its pending entries. */
   async #follow(leader: bigint, check: boolean): Promise<void> {
-    const { peers, progress, clock } = this.#parts;
+    const { progress, clock } = this.#parts;
     this.#followedMs = Number.POSITIVE_INFINITY;
-    const state = await askMember(peers, leader, check).catch((error: unknown) => {
+    const state = await askMember(this.#parts, leader, { check }).catch((error: unknown) => {
       // The leader is changing or unreachable. The log stays retained, and the lag grows.
       if (error instanceof WireError) return undefined;
       throw error;
     });
     this.#followedMs = clock.monotonicMs();
-    if (state === undefined || state.safeIndex === 0n || this.#shipper !== undefined || this.#isStopped) return;
+    if (state === undefined || this.#shipper !== undefined || this.#isStopped) return;
+    // A leader of an earlier release does not compare the members' settings.
+    const faults = findBackupFaults(state.settings === undefined ? this.#members.addFindings(state) : state);
+    this.#healthyUntilMs = this.#followedMs + (faults.length === 0 ? verdictAgeMsMax : 0);
+    if (state.safeIndex === 0n) return;
     const { url, timeline, safeIndex, safeRevision, safeTimeMs } = state;
     progress.safe = {
       url,
@@ -257,28 +302,48 @@ export class ContinuousBackup {
     this.#retainFrom(progress.safe.index);
   }
 
-  async #status(check: boolean): Promise<BackupState> {
-    const { replica, progress, store, config, clock } = this.#parts;
+  #isHealthy(): boolean {
+    const { replica, clock } = this.#parts;
+    if (this.#isStopped || replica.status().leader === undefined) return false;
+    return this.#shipper ? findBackupFaults(this.#state()).length === 0 : clock.monotonicMs() < this.#healthyUntilMs;
+  }
+
+  async #status({ check, probe: manifest }: BackupQuestion): Promise<BackupState> {
+    const { replica, probe, clock } = this.#parts;
+    if (manifest !== "") await probe.read(manifest);
     if (check && this.#shipper === undefined) {
       // A new leader gets its shipper at the next tick.
       await this.#finishing;
       await pause(clock, tickMs);
     }
     const failure = check ? await this.#shipper?.check(checkMsMax) : undefined;
+    if (check && !this.#isStopped) await this.#refresh();
     // The state may have been closed during the wait.
     if (this.#isStopped) throw new WireError(status.Stopped);
-    const unchecked =
-      failure === undefined ? [] : [{ message: `cannot check the store: ${failure.message}`, cause: failure.cause }];
+    const state = { ...this.#state(), probeError: manifest === "" ? "" : probe.error };
+    if (failure === undefined) return state;
+    const problems = [{ message: `cannot check the store: ${failure.message}`, cause: failure.cause, resolved: false }];
+    // Only a listing can confirm a gap.
+    if (state.safeIndex > 0n && (await replica.backup.termAt(Number(state.safeIndex))) === undefined)
+      problems.push({
+        message: "the leader no longer retains the entries that the backup lacks (--backup-log-bytes), so expect a gap",
+        cause: BackupCause.UNCLASSIFIED,
+        resolved: false,
+      });
+    return { ...state, problems: [...state.problems, ...problems] };
+  }
+
+  #state(): BackupState {
+    const { replica, progress, store, config } = this.#parts;
     const { safe, lastError } = progress;
     const timeline = replica.state.backupTimeline()?.id ?? "";
     const isOwn = safe?.url === store.url && safe.timeline === timeline;
-    // Only a listing can confirm a gap.
-    if (failure !== undefined && isOwn && (await replica.backup.termAt(safe.index)) === undefined)
-      unchecked.push({
-        message: "the leader no longer retains the entries that the backup lacks (--backup-log-bytes), so expect a gap",
-        cause: BackupCause.UNCLASSIFIED,
-      });
-    return BackupState.fromPartial({
+    const findings = this.#shipper?.findings();
+    const current = findings?.problems ?? [];
+    const events = progress.problems().filter((event) => !current.some(({ message }) => message === event.message));
+    const state = BackupState.fromPartial({
+      ...findings,
+      settings: { retentionMs: BigInt(Math.ceil(config.retentionMs)), store: store.settings ?? "" },
       url: store.url,
       encrypted: config.recipients.length > 0 || (isOwn && safe.isEncrypted),
       recipients: [...new Set(config.recipients)].toSorted(),
@@ -295,7 +360,8 @@ export class ContinuousBackup {
       lastErrorCause: lastError?.cause ?? BackupCause.UNCLASSIFIED,
       lastErrorTimeMs: BigInt(Math.floor(lastError?.timeMs ?? 0)),
       failing: this.#shipper !== undefined && (this.#shipper.isFailing || this.#shipper.isRetrying),
-      problems: [...progress.problems(), ...unchecked],
+      problems: [...events, ...current],
     });
+    return this.#members.addFindings(state);
   }
 }

@@ -2,19 +2,35 @@
 import { hasEncryptedTimeline, readTimeline, type Timeline } from "../../backup/format/catalog.js";
 import { type Chain, explainEnd, findConflict, followChain, lastIndex } from "../../backup/format/chains.js";
 import { DamagedObject, describePoint, type RestorePoint } from "../../backup/format/errors.js";
-import { newTimelineId } from "../../backup/format/names.js";
-import { readManifest } from "../../backup/format/snapshot.js";
+import { newTimelineId, type Snapshot } from "../../backup/format/names.js";
+import { type Manifest, readManifest } from "../../backup/format/snapshot.js";
 import { litecdVersion } from "../../base/versions.js";
 import { timelineCommand } from "../state/backup-metadata.js";
+import { compareHistory, passedThrough } from "./history-check.js";
 import type { OpenChain } from "./open-chain.js";
 import { describeRecipients, hasRecordedRecipients, WrongRecipients, withRecipients } from "./recipients.js";
 import type { ShipperOptions } from "./types.js";
+
+const differs =
+  "has entries that differ from this cluster's log, so the backup continues in a new timeline; " +
+  "the data directory was rolled back, or a copy of it ran with the same --backup-url";
+const isTooOld =
+  "ends at a point that this cluster cannot confirm as its own, so the backup continues in a new timeline; " +
+  "the backup was interrupted for long, or the data directory was rolled back";
+
+/** The newest snapshot, with its manifest or the reason why that cannot be read. */
+interface Newest {
+  readonly snapshot: Snapshot;
+  readonly manifest: Manifest | DamagedObject;
+}
 
 export class Inspector {
   readonly #options: ShipperOptions;
   readonly #chain: OpenChain;
   /** A timeline that holds another history. */
   #rejectedTimeline: string | undefined;
+  /** The newest snapshot of the last listing. The next listing starts there, so that every new segment is compared. */
+  #listedIndex = Infinity;
 
   constructor(options: ShipperOptions, chain: OpenChain) {
     this.#options = options;
@@ -28,28 +44,62 @@ export class Inspector {
     if (chain.timeline === "") await this.#begin(signal);
     const [expected, newest] = [chain.knownSafe(), chain.schedule.newest];
     const listing = await readTimeline(store, chain.timeline, {
-      fromIndex: ({ snapshots }) => snapshots.at(-1)?.index ?? 0,
+      fromIndex: ({ snapshots }) => Math.min(snapshots.at(-1)?.index ?? 0, this.#listedIndex),
       signal,
     });
     const isDowngrade = await this.#isDowngrade(listing, signal);
-    const snapshot = listing.snapshots.at(-1);
-    const found = snapshot && followChain(listing, snapshot);
-    const isAhead = this.#isAhead(listing);
-    const ownTerm = found === undefined || isAhead ? undefined : await replica.backup.termAt(found.end.index);
-    const isForeign =
-      isAhead || (ownTerm !== undefined && ownTerm !== found?.end.term) || findConflict(listing) !== undefined;
-    if (isDowngrade) this.#refusePlaintext(listing, isForeign ? undefined : found?.end);
-    if (isForeign) {
-      await this.#rejectTimeline(signal);
+    const stored = await this.#readNewest(listing, signal);
+    const found = stored && followChain(listing, stored.snapshot);
+    const manifest = stored?.manifest instanceof DamagedObject ? undefined : stored?.manifest;
+    const contradicts = this.#isAhead(listing) || findConflict(listing) !== undefined;
+    const history = contradicts ? "foreign" : await compareHistory(this.#options, chain, { listing, found, manifest });
+    const hasEntries =
+      !contradicts && found !== undefined && (await replica.backup.termAt(found.end.index)) !== undefined;
+    const isRejected = history === "foreign" || (found !== undefined && !hasEntries && !this.#isOwnEnd(found, history));
+    if (isDowngrade) this.#refusePlaintext(listing, isRejected ? undefined : found?.end);
+    if (isRejected) {
+      await this.#rejectTimeline(history === "foreign" ? differs : isTooOld, signal);
       return undefined;
     }
-    if (found === undefined) this.#startChain(listing, expected);
+    if (stored === undefined || found === undefined) this.#startChain(listing, expected);
     else {
       // A snapshot that finished during the listing may not be in it.
-      if (chain.schedule.newest === newest) await this.#reviewSnapshots(listing, found, signal);
-      this.#continueChain(listing, found, { expected, hasEntries: ownTerm !== undefined });
+      if (chain.schedule.newest === newest) {
+        this.#reviewSnapshots(listing, found, stored.manifest);
+        if (history === "unproven") chain.unprovenIndex ??= found.end.index;
+        this.#markCompared(listing, found);
+      }
+      this.#continueChain(listing, found, { expected, hasEntries });
     }
     return listing;
+  }
+
+  /** A listing does not reveal a truncated manifest. */
+  async #readNewest({ snapshots }: Timeline, signal: AbortSignal): Promise<Newest | undefined> {
+    const last = snapshots.at(-1);
+    if (last === undefined) return undefined;
+    // If the clock was set back, a replacement sorts before the damaged snapshot with the same index.
+    const { newest } = this.#chain.schedule;
+    const snapshot = snapshots.find(({ name, index }) => name === newest?.name && index === last.index) ?? last;
+    const manifest = await readManifest(snapshot, { store: this.#options.store, signal }).catch((error: unknown) => {
+      if (error instanceof DamagedObject) return error;
+      throw error;
+    });
+    return { snapshot, manifest };
+  }
+
+  /** Whether a chain whose last entry the log no longer has is this cluster's, so that it can be followed by a gap. */
+  #isOwnEnd({ end }: Chain, history: "own" | "unproven"): boolean {
+    const chain = this.#chain;
+    const isKnown = chain.tail !== undefined || end.term === chain.term || end.index <= (chain.knownSafe()?.index ?? 0);
+    return history === "own" || isKnown || passedThrough(this.#options, end);
+  }
+
+  #markCompared({ segments }: Timeline, { snapshot }: Chain): void {
+    const { compared } = this.#chain;
+    this.#listedIndex = snapshot.index;
+    for (const object of [snapshot, ...segments]) compared.set(object.name, lastIndex(object));
+    for (const [name, index] of compared) if (index < snapshot.index) compared.delete(name);
   }
 
   /** Finds or starts the timeline. Shipping begins at once if the previous leader reported its position, since a listing can be slow. */
@@ -105,21 +155,16 @@ export class Inspector {
     return [...snapshots, ...segments].some((object) => object.term > termMax || lastIndex(object) > committedIndex);
   }
 
-  async #rejectTimeline(signal: AbortSignal): Promise<void> {
-    const { replica, progress } = this.#options;
+  async #rejectTimeline(reason: string, signal: AbortSignal): Promise<void> {
+    const { replica, progress, observer } = this.#options;
     const chain = this.#chain;
     // Only a quorum can confirm that the objects are not those of a later leader.
     await replica.linearizableRead({ signal });
     if (!chain.isLeader) return;
-    const message =
-      `timeline ${chain.timeline} has entries that differ from this cluster's log, so the backup continues in a new timeline; ` +
-      "the data directory was rolled back, or a copy of it ran with the same --backup-url";
-    progress.report({ message, resolved: true });
+    progress.report({ message: `timeline ${chain.timeline} ${reason}`, resolved: true });
+    observer.gap();
     this.#rejectedTimeline = chain.timeline;
-    chain.abandon();
-    chain.setSafe(undefined);
-    chain.timeline = "";
-    progress.snapshotTimeMs = 0;
+    chain.leaveTimeline();
   }
 
   #startChain({ damaged }: Timeline, expected: RestorePoint | undefined): void {
@@ -135,21 +180,15 @@ export class Inspector {
   }
 
   /** Schedules the next snapshot. It is due at once if the newest one was lost, or was written with other settings. */
-  async #reviewSnapshots({ snapshots, damaged }: Timeline, found: Chain, signal: AbortSignal): Promise<void> {
-    const { store, progress, replica } = this.#options;
+  #reviewSnapshots({ damaged }: Timeline, found: Chain, manifest: Newest["manifest"]): void {
+    const { progress, replica } = this.#options;
     const chain = this.#chain;
     const { schedule } = chain;
-    const { newest } = schedule;
-    // If the clock was set back, a replacement sorts before the damaged snapshot with the same index.
-    const known = snapshots.find(({ name, index }) => name === newest?.name && index === found.snapshot.index);
-    const snapshot = known ?? found.snapshot;
-    // A listing does not reveal a truncated manifest.
-    const manifest = await readManifest(snapshot, { store, signal }).catch((error: unknown) => {
-      if (error instanceof DamagedObject) return error;
-      throw error;
-    });
-    if (schedule.newest !== newest) return;
-    if (known !== undefined && !(manifest instanceof DamagedObject)) return;
+    const [{ newest }, { snapshot }] = [schedule, found];
+    if (!(manifest instanceof DamagedObject)) {
+      if (snapshot.name === newest?.name) return;
+      for (const name of manifest.unreadable ?? []) chain.readBack.unreadable.add(name);
+    }
     schedule.restart(
       snapshot,
       found.segments.reduce((sum, { sizeBytes }) => sum + sizeBytes, 0),

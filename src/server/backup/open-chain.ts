@@ -4,6 +4,7 @@ import type { RestorePoint } from "../../backup/format/errors.js";
 import type { WriteOptions } from "../../backup/format/payload.js";
 import type { LogPosition } from "./log-segments.js";
 import type { SafePoint } from "./progress.js";
+import { ReadBack } from "./read-back.js";
 import { SnapshotSchedule } from "./snapshot-schedule.js";
 import type { ShipperOptions } from "./types.js";
 
@@ -22,6 +23,11 @@ export class OpenChain {
   needsBase = false;
   /** Whether this leader has begun to store anything. Until then, no object of this cluster can have its term. */
   hasWritten = false;
+  /** The objects that this leader has written or compared with its log, each with its last index. */
+  readonly compared = new Map<string, number>();
+  /** Set while the entries up to this index may belong to another history. A snapshot makes the latest state independent of them. */
+  unprovenIndex: number | undefined;
+  readBack = new ReadBack();
   readonly #options: ShipperOptions;
   readonly #cancelUploads: () => void;
   /** The index that the backup must reach before the reported problems count as resolved. */
@@ -42,6 +48,10 @@ export class OpenChain {
   /** Whether an inspection must decide how to continue. */
   get isInDoubt(): boolean {
     return this.tail === undefined && !this.needsBase;
+  }
+
+  get isSnapshotDue(): boolean {
+    return this.schedule.isDue || this.unprovenIndex !== undefined;
   }
 
   get hasUnshippedEntries(): boolean {
@@ -80,6 +90,18 @@ export class OpenChain {
     this.#cancelUploads();
     this.tail = undefined;
     this.needsBase = false;
+  }
+
+  /** Forgets everything about the timeline, so that the next inspection starts another. */
+  leaveTimeline(): void {
+    this.abandon();
+    this.setSafe(undefined);
+    this.timeline = "";
+    this.unprovenIndex = undefined;
+    this.compared.clear();
+    this.readBack = new ReadBack();
+    this.schedule.newest = undefined;
+    this.#options.progress.snapshotTimeMs = 0;
   }
 
   /** Reports a problem that lasts until everything applied so far is safe. Returns false if it is already known. */

@@ -26,7 +26,8 @@ export async function uploadSegment(options: ShipperOptions, chain: OpenChain, s
     await pause(clock, pollMs, signal);
     return false;
   }
-  const { last, term, revision, toMs, sizeBytes } = await writeSegment(draft, chain.startWrite(signal));
+  const { name, last, term, revision, toMs, sizeBytes } = await writeSegment(draft, chain.startWrite(signal));
+  chain.compared.set(name, last);
   observer.uploaded(sizeBytes);
   signal.throwIfAborted();
   chain.advance({

@@ -1,18 +1,20 @@
 /**
- * Writes the backup during one term of a leader. Four lanes run side by side, so that none delays another:
+ * Writes the backup during one term of a leader. Five lanes run side by side, so that none delays another:
  *
  * - `segments` stores the committed entries that follow the tail of the chain.
  * - `snapshots` stores a snapshot, to start a chain or because one is due.
  * - `inspections` lists the store, to find the tail and to notice lost objects.
+ * - `audits` checks that the whole retention period can be read.
  * - `cleanUps` applies retention.
  *
  * No lock is needed. Only committed entries are shipped, so a deposed leader that is still uploading writes the same history as its
  * successor. Whenever the chain is in doubt, it is abandoned, and the next inspection decides how to continue.
  */
-import { BackupCause } from "../../../proto/gen/litecd/backup.js";
+import { BackupCause, type BackupState } from "../../../proto/gen/litecd/backup.js";
 import { WireError } from "../../../proto/status.js";
 import { snapshotFolder } from "../../backup/format/names.js";
 import { pause } from "../../base/cancellation.js";
+import { type Audit, auditTimeline } from "./audit.js";
 import { cleanUp } from "./clean-up.js";
 import { Inspector } from "./inspector.js";
 import { Lane } from "./lane.js";
@@ -22,7 +24,14 @@ import { uploadSegment } from "./segment-upload.js";
 import { uploadSnapshot } from "./snapshot-upload.js";
 import type { ShipperOptions } from "./types.js";
 
-const inspectionIntervalMs = 10 * 60_000;
+/** Listings are billed, so the pause after one grows with its length. */
+const inspectionPause = { msMin: 30_000, msPerObject: 30, msMax: 600_000 } as const;
+const auditPause = { msMin: 300_000, msPerObject: 12 } as const;
+const cleanUpIntervalMs = 300_000;
+/** A check waits this long for an audit. After a slower audit of more objects, checks use its result for `reuseFactor` times its duration. */
+const checkedAudit = { waitMs: 2000, objectsMax: 1000, reuseFactor: 10 } as const;
+/** The minimum time between two snapshots that replace unreadable objects, in case the store damages every upload. */
+const repairIntervalMs = 600_000;
 const pollMs = 10;
 /** The bounds of the backlog at which a segment is shipped before the interval has passed. */
 const backlogBytesMin = 64 * 1024;
@@ -37,6 +46,7 @@ export class Shipper {
   readonly #segments: Lane;
   readonly #snapshots: Lane;
   readonly #inspections: Lane;
+  readonly #audits: Lane;
   readonly #cleanUps: Lane;
   #nextSegmentMs = 0;
   /** The bytes that had been appended to the log when the last complete segment was begun. */
@@ -46,7 +56,12 @@ export class Shipper {
   #nextInspectionMs = 0;
   #nextCleanUpMs = 0;
   readonly #inspectionCounts = { started: 0, finished: 0 };
-  readonly #damagedSnapshots = new Set<string>();
+  readonly #auditCounts = { started: 0, finished: 0 };
+  #audit: Audit | undefined;
+  #nextAuditMs = 0;
+  #auditReusedUntilMs = 0;
+  #nextRepairMs = 0;
+  readonly #checkedSnapshots = new Map<string, boolean>();
   /** Abandoning a chain ends its failed uploads, but only the next listing shows whether the store is back. */
   #wasAbandonedAfterFailure = false;
   #phase: "running" | "finishing" | "ended" = "running";
@@ -62,12 +77,14 @@ export class Shipper {
     this.#segments = new Lane({ ...lane, backoffMsMax: 4000 });
     this.#inspections = new Lane({ ...lane, backoffMsMax: 4000 });
     this.#cleanUps = new Lane({ ...lane, backoffMsMax: 4000 });
+    this.#audits = new Lane({ ...lane, backoffMsMax: auditPause.msMin });
     // Each attempt reads the state from its beginning.
     this.#snapshots = new Lane({ ...lane, backoffMsMax: 300_000 });
     this.#chain = new OpenChain(options, () => {
       this.#wasAbandonedAfterFailure = this.#segments.hasFailed;
       void this.#segments.cancel();
       void this.#snapshots.cancel();
+      void this.#audits.cancel();
     });
     this.#inspector = new Inspector(options, this.#chain);
   }
@@ -79,10 +96,11 @@ export class Shipper {
 
   /** Whether a failure keeps the backup from advancing or from being checked. */
   get isFailing(): boolean {
-    const { needsBase, tail, schedule, hasUnshippedEntries, isInDoubt } = this.#chain;
-    const needsSnapshot = needsBase || tail === undefined || schedule.isDue;
+    const { needsBase, tail, isSnapshotDue, hasUnshippedEntries, isInDoubt } = this.#chain;
+    const needsSnapshot = needsBase || tail === undefined || isSnapshotDue;
     return (
       this.#inspections.hasFailed ||
+      this.#audits.hasFailed ||
       (isInDoubt && this.#wasAbandonedAfterFailure) ||
       (hasUnshippedEntries && this.#segments.hasFailed) ||
       (needsSnapshot && this.#snapshots.hasFailed)
@@ -112,6 +130,31 @@ export class Shipper {
     return this.#snapshots.isRunning;
   }
 
+  /** The manifest of the newest snapshot, while the store works. */
+  get newestManifest(): string | undefined {
+    return this.isFailing ? undefined : this.#chain.schedule.newest?.manifestName;
+  }
+
+  /** The conditions that hold now. Events are recorded in `progress` instead. */
+  findings(): Pick<BackupState, "problems" | "warnings" | "unbrokenSinceRevision" | "unbrokenSinceMs"> {
+    const { timeline, unprovenIndex, needsBase } = this.#chain;
+    const audit = this.#audit?.timeline === timeline && !needsBase ? this.#audit : undefined;
+    const messages = [audit?.newestDamage, audit?.loss].filter((message) => message !== undefined);
+    if (unprovenIndex !== undefined && !needsBase)
+      messages.push(
+        "the leader cannot confirm that the stored chain is this cluster's history until it has stored a snapshot",
+      );
+    if (this.#mayBeCorrupt())
+      messages.push("the cluster has a CORRUPT alarm, so snapshots are paused, and the recorded hashes may be wrong");
+    const unchecked = this.#audits.isRunning ? ["the leader has not finished reading the stored objects yet"] : [];
+    return {
+      problems: messages.map((message) => ({ message, resolved: false, cause: BackupCause.UNCLASSIFIED })),
+      warnings: [...(audit?.warnings ?? unchecked)],
+      unbrokenSinceRevision: BigInt(audit?.since?.revision ?? 0),
+      unbrokenSinceMs: BigInt(audit?.since?.timeMs ?? 0),
+    };
+  }
+
   /** Starts whatever work is due. Call regularly. */
   tick(): void {
     if (this.#phase === "ended") return;
@@ -124,10 +167,11 @@ export class Shipper {
     const { isBackingOff } = this.#snapshots;
     // Starting a chain directly follows an inspection. The state is then not read while the store is down, nor for an outdated reason.
     if (chain.needsBase && isBackingOff) chain.abandon();
-    if (chain.needsBase || (isRunning && chain.schedule.isDue && chain.tail !== undefined && !this.#mayBeCorrupt()))
+    if (chain.needsBase || (isRunning && chain.isSnapshotDue && chain.tail !== undefined && !this.#mayBeCorrupt()))
       this.#snapshots.start((signal) => this.#shipSnapshot(signal));
     if ((chain.isInDoubt && !isBackingOff) || (isRunning && !chain.needsBase && nowMs >= this.#nextInspectionMs))
       this.#inspections.start((signal) => this.#inspect(signal));
+    if (this.#canAudit && nowMs >= this.#nextAuditMs) this.#audits.start((signal) => this.#runAudit(signal));
   }
 
   /**
@@ -151,6 +195,7 @@ export class Shipper {
       this.tick();
       await pause(clock, pollMs);
     }
+    await this.#awaitAudit(Math.min(clock.monotonicMs() + checkedAudit.waitMs, startedMs + timeoutMs));
     return undefined;
   }
 
@@ -175,7 +220,55 @@ export class Shipper {
   }
 
   get #lanes(): readonly Lane[] {
-    return [this.#segments, this.#snapshots, this.#inspections, this.#cleanUps];
+    return [this.#segments, this.#snapshots, this.#inspections, this.#audits, this.#cleanUps];
+  }
+
+  get #canAudit(): boolean {
+    const { tail, needsBase } = this.#chain;
+    const isInspected = this.#inspectionCounts.finished > 0 && !this.#inspections.hasFailed;
+    return this.#phase === "running" && isInspected && tail !== undefined && !needsBase;
+  }
+
+  async #awaitAudit(endMs: number): Promise<void> {
+    const { clock } = this.#options;
+    const counts = this.#auditCounts;
+    const wanted = counts.started + 1;
+    while (counts.finished < wanted && this.#canAudit) {
+      const nowMs = clock.monotonicMs();
+      if (nowMs >= endMs || nowMs < this.#auditReusedUntilMs) return;
+      if (counts.started < wanted) {
+        this.#nextAuditMs = 0;
+        this.#audits.allowRetry();
+      }
+      this.tick();
+      await pause(clock, pollMs);
+    }
+  }
+
+  async #runAudit(signal: AbortSignal): Promise<void> {
+    const { clock, logger } = this.#options;
+    const { schedule } = this.#chain;
+    const [number, startedMs, newest] = [++this.#auditCounts.started, clock.monotonicMs(), schedule.newest];
+    const audit = await auditTimeline(this.#options, this.#chain, signal).finally(
+      () => (this.#auditCounts.finished = number),
+    );
+    const nowMs = clock.monotonicMs();
+    for (const field of ["newestDamage", "loss"] as const) {
+      const problem = audit[field];
+      if (problem !== undefined && problem !== this.#audit?.[field]) logger.warn("backup problem", { problem });
+    }
+    this.#audit = audit;
+    // A snapshot has finished meanwhile, so the next audit is due at once.
+    if (schedule.newest !== newest) return;
+    const tookMs = nowMs - startedMs;
+    this.#nextAuditMs = nowMs + Math.max(auditPause.msMin, audit.objects * auditPause.msPerObject);
+    if (tookMs > checkedAudit.waitMs && audit.objects > checkedAudit.objectsMax)
+      this.#auditReusedUntilMs = nowMs + tookMs * checkedAudit.reuseFactor;
+    if (audit.newestDamage === undefined) this.#nextRepairMs = 0;
+    else if (nowMs >= this.#nextRepairMs) {
+      this.#nextRepairMs = nowMs + repairIntervalMs;
+      schedule.isDue = true;
+    }
   }
 
   async #flush(endMs: number): Promise<void> {
@@ -222,6 +315,7 @@ export class Shipper {
     };
     await uploadSnapshot({ ...this.#options, observer: { ...observer, uploaded } }, this.#chain, signal);
     this.#nextInspectionMs = 0;
+    this.#nextAuditMs = 0;
     this.#nextCleanUpMs = 0;
   }
 
@@ -229,15 +323,20 @@ export class Shipper {
     const { clock } = this.#options;
     const counts = this.#inspectionCounts;
     const number = ++counts.started;
-    this.#nextInspectionMs = clock.monotonicMs() + inspectionIntervalMs;
+    this.#nextInspectionMs = Infinity;
     const listing = await this.#inspector.inspect(signal).catch((error: unknown) => {
       this.#nextInspectionMs = 0;
       throw error;
     });
     counts.finished = number;
-    if (listing === undefined || this.#chain.needsBase || clock.monotonicMs() < this.#nextCleanUpMs) return;
-    this.#nextCleanUpMs = clock.monotonicMs() + inspectionIntervalMs / 2;
-    const run = { isUploading: () => this.#snapshots.isRunning, damaged: this.#damagedSnapshots };
+    const { msMin, msPerObject, msMax } = inspectionPause;
+    const pauseMs = Math.min(Math.max(msMin, (listing?.segments.length ?? 0) * msPerObject), msMax);
+    this.#nextInspectionMs = Math.min(this.#nextInspectionMs, clock.monotonicMs() + pauseMs);
+    const { needsBase, unprovenIndex } = this.#chain;
+    if (listing === undefined || needsBase || unprovenIndex !== undefined || clock.monotonicMs() < this.#nextCleanUpMs)
+      return;
+    this.#nextCleanUpMs = clock.monotonicMs() + cleanUpIntervalMs;
+    const run = { isUploading: () => this.#snapshots.isRunning, checked: this.#checkedSnapshots };
     this.#cleanUps.start((cancelled) => cleanUp(this.#options, listing, { ...run, signal: cancelled }));
   }
 }

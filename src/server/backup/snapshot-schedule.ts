@@ -10,7 +10,7 @@ const entriesMax = 5_000_000;
 /** Or when the clock was corrected to this long before the snapshot. A restore to a time needs a snapshot that is dated earlier. */
 const correctionMsMin = 60_000;
 
-type Newest = Pick<Snapshot, "name" | "index" | "timeMs" | "sizeBytes">;
+type Newest = Pick<Snapshot, "name" | "manifestName" | "index" | "timeMs" | "sizeBytes">;
 
 export class SnapshotSchedule {
   isDue = false;

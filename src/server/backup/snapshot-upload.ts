@@ -1,8 +1,9 @@
 /** Streams a snapshot of the leader's live state to the store. */
 import { createHash } from "node:crypto";
-import { writeSnapshot } from "../../backup/format/snapshot.js";
+import { readManifest, writeSnapshot } from "../../backup/format/snapshot.js";
 import { pause } from "../../base/cancellation.js";
 import type { SnapshotStream } from "../replica/types.js";
+import { lastMarkMs } from "./log-segments.js";
 import type { OpenChain } from "./open-chain.js";
 import type { ShipperOptions } from "./types.js";
 
@@ -11,7 +12,7 @@ const digestBytes = 32;
 const pollMs = 50;
 
 export async function uploadSnapshot(options: ShipperOptions, chain: OpenChain, signal: AbortSignal): Promise<void> {
-  const { replica, clock, logger, observer, progress } = options;
+  const { replica, clock, logger, observer, progress, store, writer } = options;
   const kind = chain.needsBase ? "base" : "periodic";
   const startedMs = clock.monotonicMs();
   const stream = await replica.maintenance.openSnapshot({ signal });
@@ -29,13 +30,22 @@ export async function uploadSnapshot(options: ShipperOptions, chain: OpenChain, 
     const file = { content: fileChunks(stream), fileBytes: stream.sizeBytes + digestBytes };
     const info = { index, term, revision, timeMs, kind, clusterId: replica.status().clusterId } as const;
     const onBytes = (bytes: number): void => observer.uploaded(bytes);
-    const snapshot = await writeSnapshot({ ...info, ...file, onBytes, beforeManifest }, chain.startWrite(signal));
+    const markMs = await lastMarkMs({ log: replica.backup, clock }, index);
+    const notes = { writer, markMs, unreadable: [...chain.readBack.unreadable] };
+    const snapshot = await writeSnapshot(
+      { ...info, ...notes, ...file, onBytes, beforeManifest },
+      chain.startWrite(signal),
+    );
+    chain.compared.set(snapshot.name, index);
+    // A store that cannot return what it accepts would otherwise get one replacement after another, without a backoff.
+    await readManifest({ ...snapshot, storedMs: 0 }, { store, signal });
     signal.throwIfAborted();
     const seconds = Math.round(clock.monotonicMs() - startedMs) / 1000;
     logger.info("stored a backup snapshot", { object: snapshot.name, revision, bytes: snapshot.sizeBytes, seconds });
     progress.snapshotTimeMs = timeMs;
     chain.schedule.restart(snapshot, 0);
     chain.needsBase = false;
+    if (index >= (chain.unprovenIndex ?? 0)) chain.unprovenIndex = undefined;
     if (chain.tail !== undefined) chain.advance(chain.tail);
   } finally {
     stream.close();

@@ -1,10 +1,13 @@
 /** The dependencies of the parts that write the backup. */
+
+import type { Writer } from "../../backup/format/snapshot.js";
 import type { ObjectStore } from "../../backup/store/types.js";
 import type { Clock } from "../../runtime/clock.js";
 import type { Logger } from "../../runtime/logger.js";
 import type { BackupConfig } from "../config/config.js";
 import type { BackupAccess } from "../replica/backup-access.js";
 import type { Replica } from "../replica/types.js";
+import type { MemberSettings } from "./member-settings.js";
 import type { Progress } from "./progress.js";
 
 export type BackupReplica = Replica & { readonly backup: BackupAccess };
@@ -22,6 +25,8 @@ export interface ShipperOptions {
   /** The origin of this member's data (raft-log/origin.ts). */
   readonly origin: string | undefined;
   readonly store: ObjectStore;
+  readonly writer: Writer;
+  readonly members: Pick<MemberSettings, "retention">;
   readonly progress: Progress;
   readonly observer: BackupObserver;
   readonly clock: Clock;

@@ -1,4 +1,5 @@
 /** What continuous backup (server/backup/) needs from the replica: committed entries, their retention, and a peer RPC. */
+import type { BackupQuestion } from "../../../proto/gen/internal/peer.js";
 import { BackupState } from "../../../proto/gen/litecd/backup.js";
 import type { RaftCore } from "../raft/core.js";
 import type { Entry } from "../raft/types.js";
@@ -21,7 +22,7 @@ const pinnedEntriesMax = 200_000;
 
 export class BackupAccess {
   /** Returns this member's view of the backup. A member with --backup-url replaces it. */
-  state: (check: boolean) => Promise<BackupState> = () => Promise.resolve(BackupState.create());
+  state: (request: BackupQuestion) => Promise<BackupState> = () => Promise.resolve(BackupState.create());
   readonly #options: BackupAccessOptions;
 
   constructor(options: BackupAccessOptions) {
@@ -36,6 +37,11 @@ export class BackupAccess {
   get usage(): { readonly appendedBytes: number; readonly bytesMax: number } {
     const { appendedWeight, backup } = this.#options.retainedLog;
     return { appendedBytes: appendedWeight, bytesMax: backup?.bytesMax ?? 0 };
+  }
+
+  /** The first entry that {@link BackupAccess.read} can return. */
+  get firstIndex(): number {
+    return this.#options.retainedLog.firstIndex;
   }
 
   /** Returns the index after which entries should stay in memory. */

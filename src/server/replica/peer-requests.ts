@@ -87,7 +87,7 @@ export class PeerRequestHandler {
       case "ca":
         throw new WireError(status.UnknownMethod);
       case "backup":
-        return { $case: "backup", value: await this.options.backup.state(request.value.check) };
+        return { $case: "backup", value: await this.options.backup.state(request.value) };
       case "hashKv": {
         const { hash, compactRevision } = await this.options.hashKv(Number(request.value.revision));
         return { $case: "hashKv", value: { hash, compactRevision: BigInt(compactRevision) } };

@@ -52,6 +52,10 @@ export class RetainedLog {
     this.loaded = { lastIndex, excessBytes: Math.max(loadedBytes - logBytesMax, 0) };
   }
 
+  get firstIndex(): number {
+    return this.discardedIndex + 1;
+  }
+
   /** The total size of the entries appended since the start, as the backup's limit counts it. */
   get appendedWeight(): number {
     return this.appendedBytes + this.appendedEntries * entryOverheadBytes;

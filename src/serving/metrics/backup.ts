@@ -2,6 +2,10 @@
 import { counter, gauge, type Instruments, type Metrics, register } from "./definitions.js";
 
 const definitions = {
+  healthy: gauge(
+    "litecd_backup_healthy",
+    "1 if the backup is healthy, as litectl backup status reports it. 0 if it is not, or if this member cannot reach a leader.",
+  ),
   lagSeconds: gauge(
     "litecd_backup_lag_seconds",
     "Age of the oldest applied log entry that cannot be restored from the backup yet, or 0 if the backup has caught up.",

@@ -19,7 +19,7 @@ import { startMs } from "../../support/backup-writer.js";
 import { BackupFixture, writeChain } from "../offline/backup/backup-fixture.js";
 
 /** A leader in term 2. */
-function setUp(backup: BackupFixture, replica: object = {}) {
+function setUp(backup: BackupFixture, replica: { state?: object; backup?: object; [other: string]: unknown } = {}) {
   const { store, timeline, signal } = backup.writer.options;
   const clock = { ...systemClock, wallMs: () => startMs + 60_000, monotonicMs: () => 0 };
   const options = {
@@ -27,7 +27,11 @@ function setUp(backup: BackupFixture, replica: object = {}) {
     replica: {
       status: () => ({ role: "leader", term: 2, appliedIndex: 9, committedIndex: 9, clusterId: 1n }),
       ...replica,
+      state: { timestamp: () => ({ kind: "none" }), ...replica.state },
+      backup: { firstIndex: Infinity, ...replica.backup },
     },
+    writer: { name: "one", host: "host", clientUrls: [] },
+    members: { retention: (longestMs: number) => ({ longestMs, isKnown: true }) },
     origin: "empty",
     store,
     progress: new Progress(clock, silentLogger),
@@ -47,9 +51,9 @@ it.each(["name", "manifestName"] as const)("keeps older objects if the oldest ne
   const { options, signal, list } = setUp(backup);
   const listed = await list();
   const snapshots = listed.snapshots.map((snapshot, at) => ({ ...snapshot, storedMs: at * 1000 }));
-  const run = (damaged: Set<string>) =>
-    cleanUp(options, { ...listed, snapshots }, { isUploading: () => false, damaged, signal });
-  const damaged = new Set<string>();
+  const run = (checked: Map<string, boolean>) =>
+    cleanUp(options, { ...listed, snapshots }, { isUploading: () => false, checked, signal });
+  const damaged = new Map<string, boolean>();
   {
     using _ = backup.damage(periodic[part], "flipped");
     await run(damaged);
@@ -59,7 +63,7 @@ it.each(["name", "manifestName"] as const)("keeps older objects if the oldest ne
   // The snapshot is not downloaded again by the same leader.
   await run(damaged);
   expect(existsSync(backup.path("store", base.name))).toBe(true);
-  await run(new Set());
+  await run(new Map());
   expect(existsSync(backup.path("store", base.name))).toBe(false);
 });
 

@@ -28,7 +28,7 @@ async function setUp(backup: BackupFixture) {
   const logger = { warn: vi.fn(), info: vi.fn() };
   const progress = new Progress(systemClock, logger as never);
   progress.safe = { ...base, url: store.url, timeline: id };
-  const settings = { store, config: { url: store.url, recipients } };
+  const settings = { store, config: { url: store.url, recipients, retentionMs: 0, intervalMs: 0 } };
   if (base.isEncrypted) Object.assign(timeline, withRecipients(timeline, settings, 1));
   const replica = {
     status: () => status,
@@ -37,9 +37,16 @@ async function setUp(backup: BackupFixture) {
     state: {
       backupTimeline: () => timeline,
       committedState: () => writer.apply(),
+      alarms: () => [],
       members: () => [{ id: 1n }, { id: 2n }, { id: 3n }],
     },
-    backup: { termAt: async () => base.term, read: async () => entries, retain: vi.fn(), usage: {} },
+    backup: {
+      firstIndex: Infinity,
+      termAt: async () => base.term,
+      read: async () => entries,
+      retain: vi.fn(),
+      usage: {},
+    },
   };
   const member = {
     ...settings,
@@ -49,7 +56,7 @@ async function setUp(backup: BackupFixture) {
     clock: systemClock,
     retainFrom: vi.fn(),
     observer: { uploaded: vi.fn() },
-    peers: { connectedSinceMs: (peer: bigint) => (connected.has(peer) ? 0 : undefined) },
+    peers: { ask: async () => ({}), connectedSinceMs: (peer: bigint) => (connected.has(peer) ? 0 : undefined) },
   };
   const remove = (...positions: number[]) =>
     store.delete(
@@ -177,6 +184,8 @@ it("asks the leader at every tick until it knows where the backup ends, but only
       tick();
     });
   };
+  // Leaves out the requests for the members' settings.
+  member.replica.state.members = () => [];
   const value = BackupState.create();
   const ask = vi.fn(async () => ({ kind: { $case: "backup", value } }));
   const options = {

@@ -8,11 +8,13 @@ export default class BackupStatus extends BaseCommand<typeof BackupStatus> {
   static override description =
     "Shows the newest write that can be restored, the lag, the last snapshot and the last error, as the leader reports them. The\n" +
     "lag is the age of the oldest change that cannot be restored yet, so it is 0 in an idle cluster. The leader also lists the\n" +
-    "object store to find missing objects, which can take several seconds. With authentication enabled, the root role is required.\n\n" +
+    "object store to find missing and unreadable objects, which can take several seconds. With authentication enabled, the root\n" +
+    "role is required.\n\n" +
     "The exit code is 0 if the backup is healthy. It is 1 if the backup is not configured, is failing, has an unresolved problem,\n" +
-    "cannot restore anything yet, or lags by more than --max-lag.\n\n" +
+    "cannot restore anything yet, or lags by more than --max-lag. A warning does not change the exit code.\n\n" +
     "-w json prints {healthy, reasons, url, timeline, encrypted, revision, safe_revision, safe_time, lag_ms, snapshot_time,\n" +
-    "uploading_snapshot, failing, last_error, last_error_time, problems: [{message, resolved}]}. Unknown values are null.";
+    "uploading_snapshot, failing, last_error, last_error_time, problems: [{message, resolved}]}. Unknown values are null. Where they\n" +
+    "apply, it also has warnings and unbroken_since: {revision, time}.";
   static override isDestructive = false;
   static override examples = ["litectl backup status", "litectl backup status --max-lag 5m -w json"];
   static override flags = {

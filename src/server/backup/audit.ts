@@ -1,0 +1,147 @@
+/** Checks that every point of the retention period can be restored. An inspection covers only the newest chain, and reads no data. */
+import {
+  type Damage,
+  listSnapshots,
+  listStartMarkers,
+  type SnapshotListing,
+  sizeDamage,
+  type Timeline,
+  withDamage,
+} from "../../backup/format/catalog.js";
+import { explainEnd, followChain, lastIndex, lostSnapshots } from "../../backup/format/chains.js";
+import { describePoint, type RestorePoint } from "../../backup/format/errors.js";
+import { logFolder, parseSegmentName, type Segment, type Snapshot, segmentsFrom } from "../../backup/format/names.js";
+import { readManifest } from "../../backup/format/snapshot.js";
+import { shellQuote } from "../../base/shell-quote.js";
+import type { OpenChain } from "./open-chain.js";
+import type { ShipperOptions } from "./types.js";
+
+export interface Audit {
+  readonly timeline: string;
+  /** The number of listed segments. */
+  readonly objects: number;
+  /** The start of the newest unbroken span. */
+  readonly since: RestorePoint | undefined;
+  /** Why the newest snapshot or a later segment cannot be read. Another snapshot repairs that. */
+  readonly newestDamage: string | undefined;
+  /** The newest loss of restore points within the period. */
+  readonly loss: string | undefined;
+  readonly warnings: readonly string[];
+}
+
+interface Scan extends Timeline {
+  readonly objects: number;
+  readonly newestDamage: string | undefined;
+}
+
+const warningsMax = 5;
+
+/** Rejects with StoreError. */
+export async function auditTimeline(options: ShipperOptions, chain: OpenChain, signal: AbortSignal): Promise<Audit> {
+  const { members, config, clock } = options;
+  const { longestMs } = members.retention(config.retentionMs);
+  const fromMs = longestMs === 0 ? 0 : clock.wallMs() - longestMs;
+  const scan = await scanTimeline(options, chain, signal);
+  const { id, objects, newestDamage, startIndex } = scan;
+  const warnings: string[] = [];
+  let [since, end, loss]: [Snapshot?, RestorePoint?, string?] = [];
+  for (const snapshot of scan.snapshots) {
+    if (snapshot.index <= (end?.index ?? -1)) continue;
+    if (snapshot.timeMs > fromMs && snapshot.index > startIndex) {
+      const finding = end ? explainEnd(scan, end) : await explainStart(options, scan, snapshot, signal);
+      const range = end ? `between ${describePoint(end)} and` : "before";
+      const command = `litectl backup accept-loss ${shellQuote(config.url)} --timeline ${id} --before-rev ${snapshot.revision}`;
+      if (finding?.severity === "warning") warnings.push(finding.message);
+      else if (finding !== undefined)
+        loss = `the points ${range} ${describePoint(snapshot)} cannot be restored: ${finding.message}. If the objects cannot be recovered, run: ${command}`;
+    }
+    [since, end] = [snapshot, followChain(scan, snapshot).end];
+  }
+  for (const { object, message } of newestDamage === undefined ? scan.damaged : []) {
+    if (lastIndex(object) >= Math.max(since?.index ?? 0, startIndex) && loss === undefined) warnings.push(message);
+  }
+  return { timeline: id, objects, since, newestDamage, loss, warnings: warnings.slice(-warningsMax) };
+}
+
+/** Explains why the oldest usable snapshot is younger than the period. A timeline begins with a `base` snapshot or at a start marker. */
+async function explainStart(
+  { store }: ShipperOptions,
+  scan: Scan,
+  oldest: Snapshot,
+  signal: AbortSignal,
+): Promise<ReturnType<typeof explainEnd>> {
+  const lost = scan.damaged.flatMap(({ object }) => ("index" in object && object.index <= oldest.index ? object : []));
+  // The snapshot replaces one with the same keys.
+  if (lost.length > 0 && lost.every(({ revision }) => revision === oldest.revision)) return undefined;
+  const hasRemains = lost.length > 0 || scan.startIndex > 0;
+  const cause =
+    lostSnapshots(scan, -1, oldest.index).at(-1) ?? "older objects were deleted, for example by a lifecycle rule";
+  const warning = { severity: "warning", message: `the backup begins at ${describePoint(oldest)}: ${cause}` } as const;
+  // The leader that started this chain has reported the gap.
+  if (oldest.kind === "base") return hasRemains ? warning : undefined;
+  // An earlier release wrote no marker, and the retention may have been shorter then.
+  const isExplained = !hasRemains && (await readManifest(oldest, { store, signal })).writer === undefined;
+  return isExplained ? warning : { severity: "error", message: cause };
+}
+
+/** Lists and reads the timeline. It can have millions of segments, so each run of adjacent ones is merged into one. */
+async function scanTimeline(options: ShipperOptions, chain: OpenChain, signal: AbortSignal): Promise<Scan> {
+  const { store, clock } = options;
+  const { timeline: id, readBack } = chain;
+  const access = { store, signal };
+  const readStart = async (): Promise<number> => (await listStartMarkers(store, id, signal)).at(-1) ?? 0;
+  const listing = fromStart(await listSnapshots(store, id, signal), await readStart());
+  const [oldest, newest] = [listing.snapshots[0], listing.snapshots.at(-1)];
+  const [segments, damaged, unreadable] = [[] as Segment[], [...listing.damaged], new Map<string, string>()];
+  let [objects, newestDamage]: [number, string?] = [0];
+  if (oldest === undefined || newest === undefined)
+    return { ...listing, id, segments, startIndex: 0, objects, newestDamage };
+  readBack.begin(newest, clock.monotonicMs());
+  for (const snapshot of listing.snapshots) {
+    const isArchived = [snapshot.name, snapshot.manifestName].some((name) => listing.archived.includes(name));
+    const listed = { isArchived, modifiedMs: Math.max(snapshot.storedMs, snapshot.dataStoredMs ?? 0) };
+    let damage = await readBack.checkSnapshot(snapshot, listed, access);
+    if (snapshot === oldest || snapshot === newest) damage ??= await readBack.checkAccess(snapshot, access);
+    if (damage !== undefined) unreadable.set(snapshot.name, damage.message);
+    // If the clock was set back, a replacement sorts before the damaged snapshot with the same index.
+    const isReplaced = listing.snapshots.some(({ index, name }) => index === newest.index && !unreadable.has(name));
+    if (snapshot === newest && !isReplaced) newestDamage = damage?.message;
+  }
+  let previous: Damage | undefined;
+  for await (const listed of store.list(logFolder(id), { after: segmentsFrom(id, oldest.index + 1), signal })) {
+    const segment = parseSegmentName(listed.name);
+    if (segment === undefined) continue;
+    objects++;
+    let damage = sizeDamage(segment, listed.sizeBytes);
+    const failure = damage === undefined ? await readBack.checkSegment(segment, listed, access) : undefined;
+    if (failure !== undefined) damage = { name: segment.name, message: failure.message, object: segment };
+    if (failure !== undefined && segment.last > newest.index) newestDamage ??= failure.message;
+    const isAfterSnapshot = (): boolean =>
+      listing.snapshots.some(({ index }) => segment.first <= index + 1 && index < segment.last);
+    if (damage === undefined) append(segments, segment);
+    else if (previous === undefined || isAfterSnapshot()) damaged.push(damage);
+    previous = damage;
+  }
+  readBack.end();
+  segments.sort((a, b) => a.first - b.first);
+  // Retention may have run meanwhile.
+  const timeline = { ...listing, id, segments, damaged, startIndex: await readStart() };
+  return { ...withDamage(timeline, unreadable), objects, newestDamage };
+}
+
+/** Leaves out the snapshots that have expired or were given up. */
+function fromStart(listing: SnapshotListing, startIndex: number): SnapshotListing {
+  const first = listing.snapshots.findLast(({ index }) => index <= startIndex)?.index ?? 0;
+  return {
+    ...listing,
+    snapshots: listing.snapshots.filter(({ index }) => index >= first),
+    damaged: listing.damaged.filter(({ object }) => lastIndex(object) >= first),
+  };
+}
+
+function append(runs: Segment[], segment: Segment): void {
+  const run = runs.at(-1);
+  if (run === undefined || segment.first > run.last + 1 || segment.first < run.first) return void runs.push(segment);
+  const { last, term, revision, toMs } = segment;
+  runs[runs.length - 1] = { ...run, last, term, revision: revision || run.revision, toMs: toMs || run.toMs };
+}

@@ -1,0 +1,135 @@
+/**
+ * Finds listed objects that cannot be read. The leader downloads the newest chain and every object that is new or modified, once. Older
+ * objects are read a few at a time. Checksums need no key.
+ */
+import { ArchivedObject, DamagedObject } from "../../backup/format/errors.js";
+import type { Segment, Snapshot } from "../../backup/format/names.js";
+import { type ReadOptions, readObject } from "../../backup/format/payload.js";
+import { fetchSegment } from "../../backup/format/segment.js";
+import { checkSnapshot, readManifest } from "../../backup/format/snapshot.js";
+import type { StoredObject } from "../../backup/store/types.js";
+
+type Access = Omit<ReadOptions, "identities">;
+type Listed = Pick<StoredObject, "modifiedMs" | "isArchived">;
+
+/** What one audit may spend on older objects, and on testing objects that are listed as archived. */
+const budget = { objects: 200, bytes: 32 * 1024 * 1024, archived: 8 } as const;
+/** Every object is read again after this long, or as soon afterwards as the budget allows. */
+const rereadMs = 7 * 86_400_000;
+const unreadableMax = 1000;
+
+export class ReadBack {
+  /** The names of the objects whose last read failed. A new leader takes them from the newest manifest. */
+  readonly unreadable = new Set<string>();
+  #snapshots = new Map<string, { readonly modifiedMs: number; readonly damage: DamagedObject | undefined }>();
+  /** Objects above `index`, or modified after `modifiedMs`, are new. Older ones were read up to `oldIndex`, of which `endIndex` is the goal. */
+  #read = { index: 0, modifiedMs: Infinity, oldIndex: 0, endIndex: 0 };
+  #nextPassMs = Number.NEGATIVE_INFINITY;
+  #run: Run = { ...budget, isArchived: false, modifiedMs: 0, names: new Set() };
+
+  /** Call before the objects of a listing are checked. */
+  begin(newest: Snapshot, nowMs: number): void {
+    this.#run = { ...budget, isArchived: false, modifiedMs: 0, names: new Set() };
+    if (nowMs < this.#nextPassMs || this.#read.oldIndex < this.#read.endIndex) return;
+    this.#nextPassMs = nowMs + rereadMs;
+    this.#read = { ...this.#read, index: newest.index, oldIndex: 0, endIndex: newest.index };
+    this.#snapshots.clear();
+  }
+
+  /** Call after a whole listing. Forgets the objects that are gone. */
+  end(): void {
+    const { names, modifiedMs, objects, bytes } = this.#run;
+    this.#read.modifiedMs = modifiedMs;
+    if (objects > 0 && bytes > 0) this.#read.oldIndex = this.#read.endIndex;
+    for (const name of this.unreadable) if (!names.has(name)) this.unreadable.delete(name);
+    this.#snapshots = new Map([...this.#snapshots].filter(([name]) => names.has(name)));
+  }
+
+  /** Segments must be passed in the order of their names. Rejects with StoreError. */
+  async checkSegment(segment: Segment, listed: Listed, access: Access): Promise<DamagedObject | undefined> {
+    const { name, last } = segment;
+    const read = this.#read;
+    this.#run.modifiedMs = Math.max(this.#run.modifiedMs, listed.modifiedMs);
+    if (listed.isArchived === true && (await this.#isArchived(segment, access))) return new ArchivedObject(name);
+    const isNew = last > read.index || listed.modifiedMs > read.modifiedMs;
+    const isOld = last > read.oldIndex && last <= read.endIndex && this.#spend(segment);
+    if (!isNew && !isOld && !this.unreadable.has(name)) return undefined;
+    const damage = this.#record(segment, await findDamage(fetchSegment(segment, access)));
+    read.index = Math.max(read.index, last);
+    if (isOld) read.oldIndex = last;
+    return damage;
+  }
+
+  /** `listed` covers both the data and the manifest. Rejects with StoreError. */
+  async checkSnapshot(snapshot: Snapshot, listed: Listed, access: Access): Promise<DamagedObject | undefined> {
+    const { name, index, sizeBytes } = snapshot;
+    const { modifiedMs } = listed;
+    this.#run.names.add(name);
+    if (listed.isArchived === true && (await this.#isArchived(snapshot, access))) return new ArchivedObject(name);
+    const known = this.#snapshots.get(name);
+    // An object can be retrieved from the archive without being modified.
+    if (known?.modifiedMs === modifiedMs && !(known.damage instanceof ArchivedObject)) return known.damage;
+    const isDue = known !== undefined || index >= this.#read.endIndex || this.unreadable.has(name);
+    const isWhole = isDue || (sizeBytes <= this.#run.bytes && this.#spend(snapshot));
+    const read = async (): Promise<void> =>
+      checkSnapshot(snapshot, { ...access, manifest: await readManifest(snapshot, access) });
+    const damage = await findDamage(isWhole ? read() : readStart(snapshot, access));
+    this.#snapshots.set(name, { modifiedMs, damage });
+    return this.#record(snapshot, damage);
+  }
+
+  /** Some archive tiers, and a revoked key, change nothing in the listing. Rejects with StoreError. */
+  async checkAccess(snapshot: Snapshot, access: Access): Promise<DamagedObject | undefined> {
+    return await findDamage(readStart(snapshot, access));
+  }
+
+  /** Some servers can read every storage class. After a few tests, the last result stands for the remaining objects. */
+  async #isArchived(object: Segment | Snapshot, access: Access): Promise<boolean> {
+    const run = this.#run;
+    if (!("first" in object) || run.archived-- > 0)
+      run.isArchived = (await findDamage(readStart(object, access))) instanceof ArchivedObject;
+    return run.isArchived;
+  }
+
+  #spend({ sizeBytes }: Segment | Snapshot): boolean {
+    const run = this.#run;
+    if (run.objects <= 0 || run.bytes <= 0) return false;
+    run.objects--;
+    run.bytes -= sizeBytes;
+    return true;
+  }
+
+  #record({ name }: Segment | Snapshot, damage: DamagedObject | undefined): DamagedObject | undefined {
+    if (damage === undefined) this.unreadable.delete(name);
+    else {
+      this.#run.names.add(name);
+      this.unreadable.add(name);
+      // The newest losses decide from where on the backup is unbroken.
+      const [oldest = ""] = this.unreadable;
+      if (this.unreadable.size > unreadableMax) this.unreadable.delete(oldest);
+    }
+    return damage;
+  }
+}
+
+/** The remaining budget of one audit, and what it has seen. */
+interface Run extends Record<keyof typeof budget | "modifiedMs", number> {
+  isArchived: boolean;
+  /** The snapshots and the unreadable segments. */
+  readonly names: Set<string>;
+}
+
+async function readStart(object: Segment | Snapshot, access: Access): Promise<void> {
+  if ("manifestName" in object) await readManifest(object, access);
+  for await (const _ of readObject(object.name, object.sizeBytes, access)) break;
+}
+
+async function findDamage(read: Promise<unknown>): Promise<DamagedObject | undefined> {
+  try {
+    await read;
+    return undefined;
+  } catch (error) {
+    if (error instanceof DamagedObject) return error;
+    throw error;
+  }
+}
