@@ -5,10 +5,10 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { pathToFileURL } from "node:url";
 import { PutRequest } from "../../proto/gen/etcd/rpc.js";
-import { newTimelineId, type Segment, type Snapshot, type SnapshotInfo } from "../../src/backup/format/names.js";
+import { newTimelineId, type Segment, type Snapshot } from "../../src/backup/format/names.js";
 import type { WriteOptions } from "../../src/backup/format/payload.js";
 import { encodeEntries, type SegmentDraft, writeSegment } from "../../src/backup/format/segment.js";
-import { writeSnapshot } from "../../src/backup/format/snapshot.js";
+import { type SnapshotUpload, writeSnapshot } from "../../src/backup/format/snapshot.js";
 import { openStore } from "../../src/backup/store/open.js";
 import type { Entry } from "../../src/server/raft/types.js";
 import { encodeCommand, encodeTimeMark } from "../../src/server/state/command-codec.js";
@@ -128,7 +128,7 @@ export class BackupWriter implements Disposable {
   /** Stores a snapshot of the current state, after `edit` has changed its file. The next segment follows a `base` snapshot. */
   async snapshot(
     kind: Snapshot["kind"],
-    overrides: Partial<SnapshotInfo> = {},
+    overrides: Partial<SnapshotUpload> = {},
     edit?: (path: string) => void,
   ): Promise<Omit<Snapshot, "storedMs">> {
     const { index, term, revision, timeMs: recordedMs } = this.apply();

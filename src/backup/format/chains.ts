@@ -3,7 +3,7 @@
  * successive leaders can ship the same entries. Committed entries never differ, so any segment that covers an index will do.
  */
 import type { Damage, Timeline } from "./catalog.js";
-import { describePoint, type RestorePoint } from "./errors.js";
+import { archivedProblem, describePoint, mergeArchived, type RestorePoint } from "./errors.js";
 import { isAgentTimeline, type Segment, type Snapshot, type SnapshotInfo } from "./names.js";
 
 /** Clocks of successive leaders may differ by this much. A larger step back makes a time ambiguous. */
@@ -74,11 +74,49 @@ export function findConflict({ segments, snapshots }: Pick<Timeline, "segments" 
   const at = positions.findIndex(({ term }, position) => term < (positions[position - 1]?.term ?? 0));
   const [one, other] = [positions[at - 1], positions[at]];
   if (one === undefined || other === undefined) return undefined;
-  const cause = "a copy of the cluster's data directory probably ran with the same --backup-url";
-  return {
-    index: Math.min(one.from, other.from),
-    message: `${one.name} and ${other.name} contradict each other: ${cause}`,
-  };
+  return { index: Math.min(one.from, other.from), message: contradiction(one, other) };
+}
+
+export const copyCause = "a copy of the cluster's data directory probably ran with the same --backup-url";
+
+export function contradiction(...objects: readonly { readonly name: string }[]): string {
+  return `${objects.map(({ name }) => name).join(" and ")} contradict each other: ${copyCause}`;
+}
+
+/** Returns the timeline without the objects that end after an index. */
+export function until(timeline: Timeline, index: number): Timeline {
+  const isBefore = (object: Segment | Snapshot): boolean => lastIndex(object) <= index;
+  return { ...timeline, snapshots: timeline.snapshots.filter(isBefore), segments: timeline.segments.filter(isBefore) };
+}
+
+/** Follows a chain up to its first conflict. A snapshot is a whole state, so the conflicts before it do not matter. */
+export function followSoundChain(
+  timeline: Timeline,
+  snapshot: Snapshot,
+): Chain & { readonly conflict: Conflict | undefined } {
+  const follows = (segment: Segment): boolean =>
+    segment.first > snapshot.index ||
+    (segment.last > snapshot.index && findConflict({ snapshots: [snapshot], segments: [segment] }) === undefined);
+  const snapshots = timeline.snapshots.filter(
+    ({ index, term }) => index > snapshot.index || (index === snapshot.index && term === snapshot.term),
+  );
+  const later = { ...timeline, snapshots, segments: timeline.segments.filter(follows) };
+  const conflict = findConflict(later);
+  return { ...followChain(until(later, conflict?.index ?? Infinity), snapshot), conflict };
+}
+
+/** Whether only the points before the start marker need an object. Those points have expired, or their loss was accepted. */
+export function isExpired({ startIndex }: Timeline, object: Segment | SnapshotInfo): boolean {
+  return "last" in object ? object.last <= startIndex : object.index < startIndex;
+}
+
+/** Returns the snapshots and segments that are listed as archived, each with the name that is listed so. */
+export function archivedObjects({ archived, snapshots, segments }: Timeline): readonly Damage[] {
+  const names = new Set(archived);
+  return [...segments, ...snapshots].flatMap((object) => {
+    const name = "manifestName" in object && !names.has(object.name) ? object.manifestName : object.name;
+    return names.has(name) ? { name, object, message: `${name} ${archivedProblem}` } : [];
+  });
 }
 
 export interface Finding {
@@ -116,10 +154,10 @@ function continuesAt(object: Damage["object"], index: number): boolean {
 /** Describes the snapshots between two indexes that cannot be used. */
 export function lostSnapshots({ damaged, unfinished }: Timeline, after = -1, before = Infinity): readonly string[] {
   const isBetween = ({ index }: SnapshotInfo): boolean => after < index && index < before;
-  return [
+  return mergeArchived([
     ...damaged.filter(({ object }) => "index" in object && isBetween(object)).map(({ message }) => message),
     ...unfinished.filter(isBetween).map(({ name }) => `the manifest of ${name} is missing`),
-  ];
+  ]);
 }
 
 /** A period in which every point can be restored. */
@@ -137,22 +175,33 @@ export interface Survey {
 /** Reports what a whole timeline can restore, as far as its listing shows. */
 export function surveyTimeline(timeline: Timeline): Survey {
   const spans: Span[] = [];
-  const findings: Finding[] = timeline.damaged.map(({ message }) => ({ severity: "error", message }));
+  const { startIndex, snapshots } = timeline;
+  const findings = explainDamage(timeline);
+  const reported = new Set(timeline.damaged.map(({ message }) => message));
   const conflict = findConflict(timeline);
-  if (conflict !== undefined) findings.push({ severity: "error", message: conflict.message });
-  for (const snapshot of timeline.snapshots) {
-    if (!isAgentTimeline(timeline.id) && snapshot.index <= (spans.at(-1)?.to.index ?? -1)) continue;
-    const { end } = followChain(timeline, snapshot);
-    spans.push({ from: toPoint(snapshot), to: toPoint(end) });
-    const finding = explainEnd(timeline, end);
-    if (finding !== undefined && !findings.some(({ message }) => message === finding.message)) findings.push(finding);
+  if (conflict !== undefined) {
+    const start = snapshots.find(({ index }) => index === startIndex);
+    const current = start === undefined ? conflict : followSoundChain(timeline, start).conflict;
+    findings.push({ severity: current === undefined ? "warning" : "error", message: (current ?? conflict).message });
   }
-  for (const { name, index } of timeline.unfinished) {
+  for (const snapshot of snapshots) {
+    if (!isAgentTimeline(timeline.id) && snapshot.index <= (spans.at(-1)?.to.index ?? -1)) continue;
+    const sound = conflict && followSoundChain(timeline, snapshot);
+    const { end } = sound ?? followChain(timeline, snapshot);
+    spans.push({ from: toPoint(snapshot), to: toPoint(end) });
+    const finding = sound?.conflict === undefined ? explainEnd(timeline, end) : undefined;
+    if (finding === undefined || reported.has(finding.message)) continue;
+    reported.add(finding.message);
+    findings.push(end.index < startIndex ? { ...finding, severity: "warning" } : finding);
+  }
+  for (const { name, index } of timeline.unfinished.filter((data) => !isExpired(timeline, data))) {
     const isCovered = spans.some(({ from, to }) => from.index <= index && index <= to.index);
     const hasSuccessor = timeline.segments.some((segment) => continuesAt(segment, index + 1));
-    const effect = isCovered ? "; no restore point needs it" : "";
+    // Retention deletes a manifest before its data, and earlier releases write no start marker.
+    const mayHaveExpired = startIndex === 0 && index < (snapshots[0]?.index ?? 0);
+    const effect = isCovered ? "; no restore point needs it" : mayHaveExpired ? ", or retention is deleting it" : "";
     const message = `the manifest of ${name} is missing, or its upload did not finish${effect}`;
-    findings.push({ severity: !isCovered && hasSuccessor ? "error" : "warning", message });
+    findings.push({ severity: !isCovered && !mayHaveExpired && hasSuccessor ? "error" : "warning", message });
   }
   findings.push(...explainStart(timeline), ...explainRevisionDrop(timeline));
   if (spans.length === 0) findings.push({ severity: "error", message: "the timeline has no complete snapshot" });
@@ -161,10 +210,28 @@ export function surveyTimeline(timeline: Timeline): Survey {
   return { spans, findings };
 }
 
+function explainDamage(timeline: Timeline): Finding[] {
+  const all = [...timeline.damaged, ...archivedObjects(timeline)];
+  return (["error", "warning"] as const).flatMap((severity) => {
+    const damaged = all.filter(({ object }) => isExpired(timeline, object) === (severity === "warning"));
+    return mergeArchived(damaged.map(({ message }) => message)).map((message) => ({ severity, message }));
+  });
+}
+
 /** Retention leaves no segment before the oldest snapshot, unless it is interrupted. */
 function explainStart(timeline: Timeline): readonly Finding[] {
   const [oldest] = timeline.snapshots;
-  if (oldest?.kind !== "periodic" || lostSnapshots(timeline).length > 0) return [];
+  if (
+    oldest === undefined ||
+    oldest.index <= timeline.startIndex ||
+    lostSnapshots(timeline, timeline.startIndex - 1, oldest.index).length > 0
+  )
+    return [];
+  if (timeline.startIndex > 0) {
+    const message = `the points before ${describePoint(oldest)} were deleted, but not by this release's retention`;
+    return [{ severity: "warning", message: `${message}: check the bucket's lifecycle rules` }];
+  }
+  if (oldest.kind !== "periodic") return [];
   if (!timeline.segments.some(({ last }) => last <= oldest.index)) return [];
   const cause = "their snapshot was deleted, or retention has not finished";
   return [

@@ -34,10 +34,24 @@ export class DamagedObject extends Error {
   }
 }
 
+export const archivedProblem =
+  "is in archive storage: retrieve it, and exclude the backup from the bucket's lifecycle rules";
+
+/** After this many reads of archived objects have failed, the others that are listed as archived are not tried. */
+export const archivedReadsMax = 16;
+
+/** Merges the messages about archived objects into the last of them, because a lifecycle rule moves thousands. */
+export function mergeArchived(messages: readonly string[]): readonly string[] {
+  const archived = messages.filter((message) => message.endsWith(archivedProblem));
+  if (archived.length < 2) return messages;
+  const merged = `${archived.at(-1)} (and ${archived.length - 1} more; see 'litectl backup list --objects')`;
+  return [...messages.filter((message) => !message.endsWith(archivedProblem)), merged];
+}
+
 /** An object that a lifecycle rule has moved to a storage class from which it cannot be read. */
 export class ArchivedObject extends DamagedObject {
   constructor(object: string) {
-    super(object, "is in archive storage: retrieve it, and exclude the backup from the bucket's lifecycle rules");
+    super(object, archivedProblem);
   }
 }
 
@@ -69,6 +83,9 @@ export class BackupRefused extends Error {
     this.lastPoint = lastPoint;
   }
 }
+
+/** A replay has left the history that the cluster recorded. `lastPoint` has the last hash that matched. */
+export class DivergedHistory extends BackupRefused {}
 
 /** An intact snapshot that none of the identities can decrypt. A restore does not search older ones, so that a wrong key fails quickly. */
 export class UndecryptableSnapshot extends BackupRefused {}

@@ -1,15 +1,6 @@
 /** Chooses the snapshot and the segments that a restore needs. */
 import type { SnapshotListing, Timeline } from "./catalog.js";
-import {
-  type Chain,
-  clockDriftMsMax,
-  explainEnd,
-  findConflict,
-  followChain,
-  lastIndex,
-  lostSnapshots,
-  toPoint,
-} from "./chains.js";
+import { type Chain, clockDriftMsMax, explainEnd, followSoundChain, lostSnapshots, toPoint, until } from "./chains.js";
 import { BackupRefused, describePoint, describeTime, type RestorePoint } from "./errors.js";
 import { isAgentTimeline, type Segment, type Snapshot, type SnapshotInfo } from "./names.js";
 
@@ -51,28 +42,24 @@ export function lostStarts(timeline: Timeline, target: Target): readonly string[
   return lostSnapshots({ ...timeline, damaged, unfinished }, startingSnapshot(timeline, target)?.index);
 }
 
-/** Whether a chain ends at this point because the next segment is missing or damaged. */
-export function endsAtLoss(timeline: Timeline, end: RestorePoint): boolean {
-  if (isAgentTimeline(timeline.id) || findConflict(timeline) !== undefined) return false;
-  return explainEnd(timeline, end)?.severity === "error";
-}
-
 /** Throws BackupRefused, which names the obstacle and the last point before the target that can be restored. */
-export function planRestore(whole: Timeline, target: Target): Plan {
-  const conflict = findConflict(whole);
-  const timeline = conflict === undefined ? whole : until(whole, conflict.index);
+export function planRestore(timeline: Timeline, target: Target): Plan {
   const snapshot = startingSnapshot(timeline, target);
-  const chain = snapshot && followChain(timeline, snapshot);
-  const obstacle = chain && (conflict?.message ?? findObstacle(timeline, chain, target));
+  const chain = snapshot && followSoundChain(timeline, snapshot);
+  const obstacle = chain && (chain.conflict?.message ?? findObstacle(timeline, chain, target));
   const segments = chain && segmentsFor(timeline, chain, target, obstacle !== undefined);
   if (chain !== undefined && segments !== undefined) {
     const later = chain.segments.slice(segments.length);
     const laterFromMs = later.reduce((earliest, { fromMs }) => Math.min(earliest, fromMs || earliest), Infinity);
     return { snapshot: chain.snapshot, segments, laterFromMs, obstacle };
   }
-  const exact = planWithoutReplay(whole, target);
+  const exact = planWithoutReplay(timeline, target);
   if (exact !== undefined) return exact;
-  if (chain === undefined) throw new BackupRefused(conflict?.message ?? noSnapshotReason(timeline, target));
+  if (chain === undefined) throw new BackupRefused(noSnapshotReason(timeline, target));
+  // After a rollback within the timeline, only the older history may have reached the revision.
+  const older = timeline.segments.findLast(({ revision }) => target.kind === "revision" && revision >= target.revision);
+  if (obstacle === undefined && older !== undefined && older.last < chain.snapshot.index)
+    return planRestore(until(timeline, older.last), target);
   const reason = obstacle ?? "the backup has nothing later";
   throw new BackupRefused(`cannot restore ${describeTarget(target)}: ${reason}`, toPoint(chain.end));
 }
@@ -80,10 +67,7 @@ export function planRestore(whole: Timeline, target: Target): Plan {
 /** The fallback for a revision that a replay cannot reach: a snapshot that was taken at that revision, if there is one. */
 export function planWithoutReplay(timeline: Timeline, target: Target): Plan | undefined {
   if (target.kind !== "revision") return undefined;
-  const indexMax = findConflict(timeline)?.index ?? Infinity;
-  const snapshot = timeline.snapshots.findLast(
-    ({ index, revision }) => index <= indexMax && revision === target.revision,
-  );
+  const snapshot = timeline.snapshots.findLast(({ revision }) => revision === target.revision);
   return snapshot && { snapshot, segments: [], laterFromMs: Infinity };
 }
 
@@ -96,11 +80,6 @@ export function describeTarget(target: Target): string {
     case "time":
       return describeTime(target.fromMs);
   }
-}
-
-function until(timeline: Timeline, index: number): Timeline {
-  const isBefore = (object: Segment | Snapshot): boolean => lastIndex(object) <= index;
-  return { ...timeline, snapshots: timeline.snapshots.filter(isBefore), segments: timeline.segments.filter(isBefore) };
 }
 
 function findObstacle(timeline: Timeline, { snapshot, end }: Chain, target: Target): string | undefined {

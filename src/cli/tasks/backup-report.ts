@@ -3,7 +3,7 @@ import type { ReportData } from "../../admin/values/report-json.js";
 import type { Finding, Span } from "../../backup/format/chains.js";
 import { describeTime, type RestorePoint } from "../../backup/format/errors.js";
 import type { Result } from "../output/results.js";
-import { printable } from "./backup-timelines.js";
+import { printable, type TimelineSource } from "./backup-timelines.js";
 
 export type Report = Extract<Result, { kind: "report" }>;
 
@@ -23,6 +23,14 @@ export function pointData({ revision, timeMs, index, isRevisionMin }: RestorePoi
 
 export function spanData({ from, to }: Span): ReportData {
   return { from: pointData(from), to: pointData(to) };
+}
+
+export function sourceData(source: TimelineSource | undefined): ReportData {
+  const { clusterId, writer } = source ?? {};
+  return {
+    cluster_id: clusterId,
+    writer: writer && { name: writer.name, host: writer.host, client_urls: writer.clientUrls },
+  };
 }
 
 export function findingsData(findings: readonly Finding[]): ReportData {

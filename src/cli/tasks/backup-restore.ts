@@ -7,7 +7,7 @@ import { shellQuote } from "../../base/shell-quote.js";
 import type { NewMember, ReachedPoint, Restored, RestoredBackup } from "../../server/offline/index.js";
 import { joinLines, pointData, type Report, timeData } from "./backup-report.js";
 import { type BackupSource, printWarnings, withBackupProgress, withBackupSource } from "./backup-source.js";
-import { findTimelines, readTimelineEnd } from "./backup-timelines.js";
+import { findTimelines, readLastRevision } from "./backup-timelines.js";
 
 /** Exceeds the writes that a lost cluster can have made after its last upload, even during a long outage of the store. */
 const revisionMargin = 1_000_000_000n;
@@ -34,8 +34,8 @@ export async function restoreBackup(
 
 /** Clients may have seen the revisions of any timeline, including those of an earlier restore. */
 async function highestRevision(store: ObjectStore): Promise<number> {
-  const ends = await mapConcurrently(await findTimelines(store, ""), (id) => readTimelineEnd(store, id));
-  return ends.reduce((highest, { revision }) => Math.max(highest, revision), 0);
+  const ends = await mapConcurrently(await findTimelines(store, ""), (id) => readLastRevision(store, id));
+  return ends.reduce((highest, revision) => Math.max(highest, revision), 0);
 }
 
 function roundRevisionAbove(revision: number): bigint {
@@ -73,12 +73,16 @@ function toReport(restored: RestoredBackup & Partial<Restored>, destination: New
   };
 }
 
+const backupAdvice =
+  "Pass the original's --backup-url only if this cluster replaces it. Give a rehearsal copy another URL, or none.";
+
 function fileSteps(path: string): readonly string[] {
   return [
     "Next, create a cluster from the file, and add the other members with 'litecd join':",
-    `  litecd init --snapshot ${shellQuote(path)}`,
-    "Add your usual flags, including those of the backup, and --ca-keys so that client certificates keep working.",
+    `  litecd init --snapshot ${shellQuote(path)} --advertise HOST --data-dir NEW-DIR`,
+    "Add your usual flags, and --ca-keys so that client certificates keep working.",
     "With --initial-cluster instead, run 'litectl snapshot restore' with this file on each member.",
+    backupAdvice,
   ];
 }
 
@@ -86,8 +90,10 @@ function memberSteps({ point, bumpRevision }: RestoredBackup, member: NewMember)
   const { name, dataDir, walDir, initialCluster } = member;
   const flags = ["--name", name, "--data-dir", dataDir, ...(walDir === undefined ? [] : ["--wal-dir", walDir])];
   const start = [
-    "Next, start the member, adding its usual URL, TLS and backup flags:",
+    "Next, start the member, adding its usual URL and TLS flags:",
     `  litecd ${flags.map(shellQuote).join(" ")}`,
+    backupAdvice,
+    "'litecd init' and 'litecd join' cannot use this directory. For them, restore with --output FILE instead of --data-dir.",
   ];
   if (initialCluster.length === 1) return start;
   if (point.isAtRevision) {

@@ -1,9 +1,10 @@
-/** Finds and chooses the timelines of a backup. Reads only listings. */
-import { listTimelines, readTimeline, type Timeline } from "../../backup/format/catalog.js";
+/** Finds and chooses the timelines of a backup. Reads only listings and manifests. */
+import { listTimelines, readTimeline, type SnapshotListing, type Timeline } from "../../backup/format/catalog.js";
 import { type Span, surveyTimeline } from "../../backup/format/chains.js";
-import { BackupRefused, describePoint } from "../../backup/format/errors.js";
+import { BackupRefused, DamagedObject, describePoint } from "../../backup/format/errors.js";
 import { describeTarget, planRestore, type Target } from "../../backup/format/plan.js";
-import type { ObjectStore } from "../../backup/store/types.js";
+import { readManifest, type Writer } from "../../backup/format/snapshot.js";
+import { type ObjectStore, StoreError } from "../../backup/store/types.js";
 import { goQuote } from "../../base/go-formats.js";
 import { mapConcurrently } from "../../base/map-concurrently.js";
 import { badArguments, ExitCode, Failure } from "../failure.js";
@@ -67,7 +68,7 @@ export async function suggestTimelines(
   return flags === "" ? undefined : `another timeline has ${describeTarget(target)}: use ${flags}`;
 }
 
-function canRestore(timeline: Timeline, target: Target): boolean {
+export function canRestore(timeline: Timeline, target: Target): boolean {
   try {
     planRestore(timeline, target);
     return true;
@@ -80,15 +81,46 @@ function canRestore(timeline: Timeline, target: Target): boolean {
 /** Returns one line for each timeline, with the most recent one last. */
 async function describeTimelines(store: ObjectStore, ids: readonly string[]): Promise<string> {
   const found = await mapConcurrently(ids, async (id) => {
-    const { spans } = surveyTimeline(await readTimeline(store, id, { signal: neverAborted() }));
-    return { id, first: spans[0], last: spans.at(-1) };
+    const timeline = await readTimeline(store, id, { signal: neverAborted() });
+    const { spans } = surveyTimeline(timeline);
+    return { id, first: spans[0], last: spans.at(-1), source: await readSource(store, timeline) };
   });
   return found
     .toSorted((a, b) => (a.last?.to.timeMs ?? 0) - (b.last?.to.timeMs ?? 0))
-    .map(({ id, first, last }) => {
-      return `  ${id}  ${first && last ? describeSpan({ from: first.from, to: last.to }) : "no complete snapshot"}`;
+    .map(({ id, first, last, source }) => {
+      const span = first && last ? describeSpan({ from: first.from, to: last.to }) : "no complete snapshot";
+      return `  ${id}  ${span}${source === undefined ? "" : `; ${describeSource(source)}`}`;
     })
     .join("\n");
+}
+
+/** The cluster that wrote a timeline. All of it is untrusted text. */
+export interface TimelineSource {
+  readonly clusterId: string;
+  readonly writer: Writer | undefined;
+}
+
+const manifestReadsMax = 3;
+
+/** Resolves to undefined if the newest manifests cannot be read, for example with credentials that can only list. */
+export async function readSource(
+  store: ObjectStore,
+  { snapshots }: SnapshotListing,
+): Promise<TimelineSource | undefined> {
+  for (const snapshot of snapshots.slice(-manifestReadsMax).toReversed()) {
+    try {
+      const { clusterId, writer } = await readManifest(snapshot, { store, signal: neverAborted() });
+      return { clusterId, writer: Array.isArray(writer?.clientUrls) ? writer : undefined };
+    } catch (error) {
+      if (!(error instanceof DamagedObject || (error instanceof StoreError && error.kind === "refused"))) throw error;
+    }
+  }
+  return undefined;
+}
+
+export function describeSource({ clusterId, writer }: TimelineSource): string {
+  const member = writer && `, member ${writer.name} on ${writer.host} (${writer.clientUrls.join(", ")})`;
+  return printable(`cluster ${clusterId}${member ?? ""}`);
 }
 
 export function describeSpan({ from, to }: Span): string {
@@ -96,26 +128,20 @@ export function describeSpan({ from, to }: Span): string {
   return first === last ? first : `from ${first} to ${last}`;
 }
 
-/** The newest that a timeline's names show, including those of damaged objects. */
-export interface TimelineEnd {
-  readonly id: string;
-  readonly timeMs: number;
-  /** An upper bound, if the last segments have no checkpoint. */
-  readonly revision: number;
-}
-
-/** Lists only the segments after the newest snapshot. */
-export async function readTimelineEnd(store: ObjectStore, id: string): Promise<TimelineEnd> {
+/**
+ * Returns the highest revision that a timeline's names show, including those of damaged objects. It is an upper bound if the last segments
+ * have no checkpoint. Lists only the segments after the newest snapshot.
+ */
+export async function readLastRevision(store: ObjectStore, id: string): Promise<number> {
   const timeline = await readTimeline(store, id, {
     fromIndex: (listing) => listing.snapshots.at(-1)?.index ?? 0,
     signal: neverAborted(),
   });
   const { snapshots, unfinished, segments, damaged } = timeline;
-  let [timeMs, revision, uncounted] = [0, 0, 0];
+  let [revision, uncounted] = [0, 0];
   for (const object of [...snapshots, ...unfinished, ...segments, ...damaged.map((damage) => damage.object)]) {
-    timeMs = Math.max(timeMs, "toMs" in object ? object.toMs : object.timeMs);
     revision = Math.max(revision, object.revision);
     if ("first" in object && object.revision === 0) uncounted += object.last - object.first + 1;
   }
-  return { id, timeMs, revision: revision + uncounted };
+  return revision + uncounted;
 }

@@ -1,22 +1,24 @@
 /** Reads the old keys for `revert --from-backup`. The backup's revisions identify only its own states, and never reach the cluster. */
 import { KeyValue as WirePair } from "../../../proto/gen/etcd/kv.js";
 import { RangeRequest } from "../../../proto/gen/etcd/rpc.js";
+import { fetchBackupState } from "../../admin/health/backup-status.js";
 import type { State } from "../../admin/keys/compare-and-swap.js";
 import type { Pages } from "../../admin/keys/compare-keys.js";
 import { listSnapshots } from "../../backup/format/catalog.js";
-import { DamagedObject, describePoint } from "../../backup/format/errors.js";
-import { readManifest } from "../../backup/format/snapshot.js";
+import { describePoint } from "../../backup/format/errors.js";
+import { isAgentTimeline } from "../../backup/format/names.js";
 import type { ObjectStore } from "../../backup/store/types.js";
 import { parseStoreUrl } from "../../backup/store/url.js";
 import { errorMessage } from "../../base/error-values.js";
 import { keyBytesAfter, prefixEnd } from "../../base/keys.js";
-import type { KeyValue } from "../../client/index.js";
+import { mapConcurrently } from "../../base/map-concurrently.js";
+import { isEtcdError, type KeyValue } from "../../client/index.js";
 import type { StateReader } from "../../server/offline/index.js";
 import { badArguments } from "../failure.js";
 import type { Session } from "../session/session.js";
 import { writeError } from "../terminal/streams.js";
 import { type BackupSource, parseTarget, withBackupStore, withRestoredState } from "./backup-source.js";
-import { chooseTimeline, neverAborted, printable } from "./backup-timelines.js";
+import { chooseTimeline, findTimelines, neverAborted, printable, readSource } from "./backup-timelines.js";
 
 export interface RevertSource extends BackupSource {
   readonly tempDir: string;
@@ -62,8 +64,9 @@ export async function withBackupKeys(
   const probe = { ...range, limit: 1n, keysOnly: true, revision: scope.until };
   const { header } = await session.raw.kv.range(probe, session.deadline());
   const timeline = await withBackupStore(source.url, async (store) => {
-    const id = await chooseTimeline(store, source.timeline);
-    const [backupId, liveId] = [await readClusterId(store, id), header?.clusterId.toString(16)];
+    const liveId = header?.clusterId.toString(16);
+    const id = await chooseTimeline(store, source.timeline || (await findOwnTimeline(session, store, liveId)));
+    const backupId = await readClusterId(store, id);
     if (backupId !== undefined && backupId !== liveId)
       await writeError(`Warning: the backup is from cluster ${printable(backupId)}, but this is cluster ${liveId}`);
     return id;
@@ -87,15 +90,29 @@ function toRange({ key, isPrefix }: RevertScope): Range {
 
 /** Returns the cluster ID in hexadecimal, or undefined if no manifest can be read. The restore then reports the damage. */
 async function readClusterId(store: ObjectStore, timeline: string): Promise<string | undefined> {
-  const signal = neverAborted();
-  for (const snapshot of (await listSnapshots(store, timeline, signal)).snapshots.toReversed()) {
-    try {
-      return (await readManifest(snapshot, { store, signal })).clusterId;
-    } catch (error) {
-      if (!(error instanceof DamagedObject)) throw error;
-    }
+  return (await readSource(store, await listSnapshots(store, timeline, neverAborted())))?.clusterId;
+}
+
+/** Returns the connected cluster's timeline among several, and prints how it was found. Returns "" if it is not certain. */
+async function findOwnTimeline(session: Session, store: ObjectStore, clusterId: string | undefined): Promise<string> {
+  const ids = await findTimelines(store, "");
+  if (ids.length === 1) return "";
+  const state = await fetchBackupState(session.raw, false, session.deadline()).catch(async (error: unknown) => {
+    if (!isEtcdError(error)) throw error;
+    await writeError(`Warning: cannot ask the cluster for its timeline: ${printable(error.message)}`);
+    return { timeline: "" };
+  });
+  if (state !== undefined && ids.includes(state.timeline)) {
+    await writeError(`Using timeline ${state.timeline}, to which this cluster writes.`);
+    return state.timeline;
   }
-  return undefined;
+  // Any other continuous timeline is foreign if the server has named its own, or has no continuous backup.
+  const candidates = state?.timeline === "" ? ids : ids.filter(isAgentTimeline);
+  const clusterIds = await mapConcurrently(candidates, (id) => readClusterId(store, id));
+  const [only, other] = candidates.filter((_, at) => clusterIds[at] === clusterId);
+  if (only === undefined || other !== undefined || clusterIds.includes(undefined)) return "";
+  await writeError(`Using timeline ${only}, the only one that matches this cluster's ID.`);
+  return only;
 }
 
 /** A page also ends after a few megabytes. */

@@ -70,14 +70,20 @@ export async function writeMemberFiles(dataDir: string, { member, ca }: MemberFi
 
 export const replaceAdvice = "empty the data directory, and litecd join adds the machine as a new member";
 
+/** For a directory that has data: explains why litecd init and litecd join cannot use it, unless one of them created it. */
+export function explainUnmanaged(dataDir: string): string | undefined {
+  if (existsSync(dirname(memberFilePath(dataDir)))) return undefined;
+  return (
+    `${dataDir} has data but no pki directory, so it was not created by litecd init or litecd join: start it with ` +
+    "etcd's flags, or run litecd init --snapshot FILE with an empty --data-dir. FILE is the snapshot that was restored, or " +
+    "comes from litectl backup restore URL --output FILE, or from litectl snapshot save FILE while the member runs"
+  );
+}
+
 /** Reads the files of a member that has data. Throws BootstrapRefused. */
 export function readMemberFiles(dataDir: string): MemberFiles {
-  if (!existsSync(dirname(memberFilePath(dataDir)))) {
-    throw new BootstrapRefused(
-      `${dataDir} has data but no pki directory, so it was not created by litecd init or litecd join: start it with ` +
-        "etcd's flags, or move its data to a new cluster with litectl snapshot save and litecd init --snapshot",
-    );
-  }
+  const unmanaged = explainUnmanaged(dataDir);
+  if (unmanaged !== undefined) throw new BootstrapRefused(unmanaged);
   const member = readOrRefuse(() => readMemberFile(memberFilePath(dataDir)), replaceAdvice);
   return { member, ca: readOrRefuse(() => readCaFile(caFilePath(dataDir)), "copy pki/ca.json from another member") };
 }

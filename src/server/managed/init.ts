@@ -26,7 +26,7 @@ import type { Replica, WaitOptions } from "../replica/types.js";
 import { createDirectory, syncDirectory } from "../sqlite/data-directory-files.js";
 import { createCas } from "./ca-rotation.js";
 import type { InitConfig } from "./config.js";
-import { deleteMemberDirectory, memberIdOf, writeMemberFiles, writeSecretFile } from "./files.js";
+import { deleteMemberDirectory, explainUnmanaged, memberIdOf, writeMemberFiles, writeSecretFile } from "./files.js";
 import { createToken, formatToken } from "./join-token.js";
 import { ProbeListeners } from "./probe-listeners.js";
 import type { ManagedOptions } from "./start.js";
@@ -38,7 +38,10 @@ class AlreadyInitialized extends BootstrapRefused {
   readonly exitCode = 2;
 
   constructor(dataDir: string) {
-    super(`${dataDir} already has a member's data: litecd init runs only once, and litecd join starts a member again`);
+    super(
+      explainUnmanaged(dataDir) ??
+        `${dataDir} already has a member's data: litecd init runs only once, and litecd join starts a member again`,
+    );
   }
 }
 

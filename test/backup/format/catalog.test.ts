@@ -82,7 +82,7 @@ describe("surveyTimeline", () => {
 
   it("reports a missing manifest as an error only if restore points depend on it", async () => {
     const [data, log] = [snapshot(10).slice(0, 1), segment(11, 20)];
-    expect(survey(await timelineOf(data, log, snapshot(20)))).toEqual([
+    expect(survey({ ...(await timelineOf(data, log, snapshot(20))), startIndex: 10 })).toEqual([
       "20-20",
       matching(/^error: the manifest of.*did not finish$/),
     ]);

@@ -71,7 +71,7 @@ const killAtReplay = `data:text/javascript,${encodeURIComponent(`
 describe("backup list", () => {
   it("shows the span, and each object with --objects", async () => {
     expect(await run("backup", "list", backup.url)).toMatch(
-      new RegExp(`^Timeline a{16}: 2 snapshots, 4 log segments, [\\d.]+ kB, encrypted\n  ${span}\n$`),
+      new RegExp(`^Timeline a{16}: 2 snapshots, 4 log segments, [\\d.]+ kB, encrypted\n  cluster c1\n  ${span}\n$`),
     );
     expect(await run("backup", "list", backup.url, "-w", "table")).toMatch(/ 2-9 . +2 .* age /);
     const objects = [
@@ -117,6 +117,8 @@ describe("the backup commands", () => {
     [["restore", "--bump-revision=0", "--mark-compacted"], 128, "omit --mark-compacted"],
     [["restore", "--timeline=b"], 128, `has no timeline "b"; it has:\n  aaaaaaaaaaaaaaaa  ${span}`],
     [["verify", "--skip-restore", "--rev=3"], 128, "--rev cannot be used with --skip-restore"],
+    [["verify", "--skip-timeline=b"], 128, "must match exactly one of aaaa"],
+    [["verify", "--skip-timeline=a"], 128, "leaves no timeline"],
     [["verify", "--identity=/dev/null"], 3, "contains no secret key"],
   ])("refuse %j", async ([command = "", ...flags], exitCode, message) => {
     const result = await litectl(["backup", command, backup.url, ...flags]);
@@ -222,11 +224,34 @@ No problem found.
     });
   });
 
-  it("takes the timeline with the newest write", async () => {
-    using two = await twoTimelines();
-    expect(await run("backup", "verify", two.url, "--skip-restore")).toMatch(
-      /^Timeline ab0+, which has the newest write of 2 /,
+  it("checks every timeline, so that a running copy does not hide a stale or damaged one", async () => {
+    using two = await BackupFixture.create();
+    const { segments } = await writeChain(two.writer);
+    using copy = await BackupWriter.open({ path: two.path("store"), timeline: "b".repeat(16) });
+    const [timeMs, writer] = [Date.now(), { name: "m\n1", host: "drill", clientUrls: ["http://drill:2379"] }];
+    await copy.snapshot("base", { timeMs, writer });
+    expect(await run("backup", "list", two.url)).toContain(
+      String.raw`cluster c1, member m\x0a1 on drill (http://drill:2379)`,
     );
+    const verify = (...flags: string[]) => litectl(["backup", "verify", two.url, ...flags]);
+    for (const flag of ["--rev=5", "--at=2026-12-10T00:00:03Z"])
+      expect((await verify(flag)).stdout).toMatch(
+        /Trial restore: revision 5 .*latest state was checked.*All 2 timelines passed/s,
+      );
+    for (const flag of ["--max-age=1h", `--at=${new Date(timeMs).toISOString()}`])
+      expect(await verify(flag)).toMatchObject({
+        exitCode: 1,
+        stdout: expect.stringContaining("1 of 2 timelines failed: aaaa"),
+      });
+    two.damage(segments[0]!, "flipped");
+    expect(JSON.parse((await verify("-w=json")).stdout)).toMatchObject({
+      timeline: "a".repeat(16),
+      timelines: 2,
+      sound: false,
+      problems: [expect.stringMatching(/^timeline a{16}: /)],
+      results: [{ sound: false }, { sound: true, writer: { host: "drill" } }],
+    });
+    expect(await verify("--max-age=1h", "--skip-timeline=a")).toMatchObject({ exitCode: 0 });
   });
 });
 
@@ -244,6 +269,9 @@ describe("backup restore", () => {
     expect(text).toMatch(
       /^Restored revision 5 at 2026-12-10T00:00:03.000Z of timeline a{16} to .*\n.* raised to 2000000000,/,
     );
+    expect(text).toMatch(/rehearsal copy another URL.*\n.*restore with --output FILE/);
+    const init = ["bin/litecd.js", "init", "--no-serve", "--advertise=127.0.0.1", `--data-dir=${member.dataDir}`];
+    expect(spawnSync(process.execPath, init).stderr.toString()).toContain("backup restore URL --output FILE");
     await member.start();
     const at = `--endpoints=${member.endpoint}`;
     expect(await run("get", "", "--prefix", at)).toBe("a\n2\nb\n1\nc\n1\nleased\n1\n");
@@ -271,7 +299,7 @@ describe("backup restore", () => {
     const { exitCode, stderr } = await litectl([...argv, "--timeline=a"]);
     expect([exitCode, stderr]).toEqual([
       128,
-      expect.stringContaining(`--timeline:\n  aaaaaaaaaaaaaaaa  ${span}\n  ab00`),
+      expect.stringContaining(`--timeline:\n  aaaaaaaaaaaaaaaa  ${span}; cluster c1\n  ab00`),
     ]);
     expect(await json(...argv, "--timeline=aa")).toMatchObject({ revision: 9, new_revision: 3e9 });
     rmSync(two.path("out.db"));
@@ -288,7 +316,7 @@ describe("backup restore", () => {
     const at = "--at=2026-12-10T00:00:03Z";
     const advice = "another timeline has 2026-12-10T00:00:03.000Z: use --timeline aaaaaaaaaaaaaaaa\n";
     expect(await restore(at)).toMatchObject({ exitCode: 1, stderr: expect.stringContaining(advice) });
-    expect(await litectl(["backup", "verify", two.url, at])).toMatchObject({
+    expect(await litectl(["backup", "verify", two.url, "--timeline=ab", at])).toMatchObject({
       exitCode: 1,
       stdout: expect.stringContaining(advice),
     });

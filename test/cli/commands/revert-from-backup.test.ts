@@ -3,7 +3,7 @@ import { randomBytes } from "node:crypto";
 import { mkdir, mkdtemp, readdir, rm, writeFile } from "node:fs/promises";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
-import { pathToFileURL } from "node:url";
+import { fileURLToPath, pathToFileURL } from "node:url";
 import { generateIdentity, identityToRecipient } from "age-encryption";
 import { afterAll, beforeAll, describe, expect, it } from "vitest";
 import { createClient, op } from "../../../src/client/index.js";
@@ -48,8 +48,16 @@ onServers((server) => {
       expect(await readdir(path("temp"))).toEqual([]);
       return result;
     };
-    return { revert, revision, timeline: String(saved?.["timeline"]) };
+    return { revert, url, revision, timeline: String(saved?.["timeline"]) };
   }
+
+  it("chooses the agent's timeline by the cluster ID", async () => {
+    await server.client.put("k", "old");
+    const { revert, url, timeline } = await backUp();
+    using other = await BackupWriter.open({ path: fileURLToPath(url), timeline: "agent-00000000000000c1" });
+    await other.snapshot("base");
+    expect(await revert("k")).toMatchObject({ exitCode: 0, stderr: containing(`Using timeline ${timeline}`) });
+  });
 
   it("reverts a prefix and a single key after the history was compacted", async () => {
     const { client } = server;
@@ -143,6 +151,25 @@ it("reverts a restored cluster to a time that its predecessor backed up", async 
   const reverted = await run("revert", "k", "--at", at, "--from-backup", url, "--timeline", timeline);
   expect(reverted).toMatchObject({ exitCode: 0, stdout: "@@ -1 +1 @@\n-bad\n+good\nOK\n" });
   expect(reverted.stderr).toMatch(/^Read revision 2 at /);
+  // Both timelines have the same cluster ID.
+  await expect.poll(list).toContain("revision 2000000001");
+  await run("put", "k", "worse");
+  const own = ["revert", "k", "--to=2000000001", "--from-backup", url];
+  expect(await run(...own)).toMatchObject({ exitCode: 0, stderr: containing("to which this cluster writes") });
+  for (const command of [
+    "user add root:r",
+    "user grant-role root root",
+    "user add ann:a",
+    "role add app",
+    "role grant-permission app readwrite k",
+    "user grant-role ann app",
+    "auth enable",
+  ])
+    await run(...command.split(" "));
+  expect(await run(...own, "--user=ann:a")).toMatchObject({
+    exitCode: 128,
+    stderr: containing("choose one with --timeline"),
+  });
 });
 
 describe("with a continuous backup of another cluster", () => {

@@ -9,8 +9,8 @@ export default class BackupList extends BaseCommand<typeof BackupList> {
   static override summary = "Lists the times and revisions that a backup can restore";
   static override description =
     "Shows each timeline at s3://BUCKET/PREFIX or file:///PATH, with the most recent one last. A timeline is the history of one\n" +
-    "cluster, and each restore starts a new one. Reads only the names and sizes of the objects, so it needs no cluster and no\n" +
-    "identity. To check the content, use 'backup verify'.";
+    "cluster, and each restore starts a new one. Names the cluster and the member that wrote its newest snapshot. Needs no cluster\n" +
+    "and no identity. To check the content, use 'backup verify'.";
   static override examples = [
     "litectl backup list s3://bucket/prod",
     "litectl backup list file:///mnt/backup --objects",

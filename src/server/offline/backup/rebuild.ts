@@ -1,4 +1,5 @@
 /** Rebuilds a cluster's state at one point of a backup: plans, downloads the snapshot, replays, and works around damaged objects. */
+import { rmSync } from "node:fs";
 import {
   type Damage,
   readTimeline,
@@ -6,25 +7,39 @@ import {
   type Timeline,
   withDamage,
 } from "../../../backup/format/catalog.js";
-import { explainRevisionDrop, followChain, lastIndex, lostSnapshots } from "../../../backup/format/chains.js";
 import {
+  archivedObjects,
+  copyCause,
+  explainRevisionDrop,
+  findConflict,
+  followSoundChain,
+  lastIndex,
+  lostSnapshots,
+} from "../../../backup/format/chains.js";
+import {
+  ArchivedObject,
+  archivedReadsMax,
   BackupRefused,
   DamagedObject,
+  DivergedHistory,
   describePoint,
+  mergeArchived,
   type RestorePoint,
   UndecryptableSegment,
   UndecryptableSnapshot,
 } from "../../../backup/format/errors.js";
-import type { Snapshot } from "../../../backup/format/names.js";
+import { isAgentTimeline, type Snapshot } from "../../../backup/format/names.js";
 import {
   describeTarget,
-  endsAtLoss,
   lostStarts,
   type Plan,
   planRestore,
   planWithoutReplay,
   startingSnapshot,
 } from "../../../backup/format/plan.js";
+import { readSettledTimeline } from "../../../backup/format/settled-listing.js";
+import { createScratchDirectory } from "../../sqlite/data-directory-files.js";
+import { checkAhead, findFork } from "./history-check.js";
 import { Replay } from "./replay.js";
 import { SegmentReader } from "./segment-reader.js";
 import { loadSnapshot } from "./snapshot-download.js";
@@ -32,6 +47,8 @@ import { findTimeStop } from "./time-stop.js";
 import type { BackupRequest, ReachedPoint } from "./types.js";
 
 const bypassNote = "the state was restored from other objects";
+/** How often a restore lists the timeline again, because retention has deleted the objects that it was about to read. */
+const listingsMax = 10;
 
 /**
  * Writes the first state file in `dir`, without a sync. The caller must delete the directory's files after a failure. `listed` is the whole
@@ -44,22 +61,34 @@ export async function rebuildState(dir: string, request: BackupRequest, listed?:
   const fromIndex = (listing: SnapshotListing): number => startingSnapshot(listing, target)?.index ?? 0;
   request.onProgress?.({ step: "list" });
   let listing = listed ?? (await readTimeline(store, id, { fromIndex, signal }));
+  let [listings, archivedReads] = [0, 0];
   for (let isFirst = true; ; isFirst = false) {
     const timeline = withDamage(listing, found);
     let plan: Plan | undefined;
+    let isOutdated = isFirst;
     try {
-      plan = isFirst ? planRestore(timeline, target) : await rebuild.planAgain(timeline, found.size > 0);
+      plan = isFirst ? planRestore(timeline, target) : await rebuild.planAgain(timeline);
       return await rebuild.run(timeline, plan);
     } catch (error) {
       if (error instanceof DamagedObject) {
         found.set(error.object, error.message);
         if (!(error instanceof UndecryptableSegment)) request.onDamage?.(error);
+        isOutdated ||= error.message.endsWith(" is missing");
+        if (error instanceof ArchivedObject && ++archivedReads === archivedReadsMax)
+          for (const { name, message } of archivedObjects(timeline)) found.set(name, message);
       } else if (plan !== undefined || !isFirst)
-        throw error instanceof BackupRefused ? withCauses(error, lostStarts(timeline, target)) : error;
+        throw error instanceof BackupRefused
+          ? withCauses(error, [...lostStarts(timeline, target), ...(archivedReads > 0 ? archiveAdvice(timeline) : [])])
+          : error;
     }
     // An older snapshot needs older segments. A new listing also lacks the objects that retention has deleted meanwhile.
-    if (isFirst) listing = await readTimeline(store, id, { signal });
+    if (isOutdated && listings++ < listingsMax) listing = await readSettledTimeline(store, id, signal);
   }
+}
+
+/** A retrieval takes hours, so the operator must not learn of the objects one at a time. */
+function archiveAdvice({ archived: { length } }: Timeline): readonly string[] {
+  return length < 2 ? [] : [`'litectl backup list --objects' shows all ${length} archived objects`];
 }
 
 /** Adds the causes that the refusal does not name yet. */
@@ -67,7 +96,13 @@ function withCauses({ reason, lastPoint }: BackupRefused, causes: readonly strin
   return new BackupRefused([reason, ...causes.filter((cause) => !reason.includes(cause))].join("; "), lastPoint);
 }
 
-class Rebuild {
+/** Warnings about the history of a restored state. */
+interface Doubts {
+  readonly fork?: string | undefined;
+  readonly unconfirmed?: string;
+}
+
+export class Rebuild {
   readonly #dir: string;
   readonly #request: BackupRequest;
   readonly #reader: SegmentReader;
@@ -80,20 +115,20 @@ class Rebuild {
   }
 
   /**
-   * Like {@link planRestore}, but replays up to a refusal's last point if the listing leaves it in doubt. A listing does not show the revision
-   * of a segment without a checkpoint, nor whether the objects before a lost one can be read. They usually cannot if a key is missing.
+   * Like {@link planRestore}, but replays up to a refusal's last point. A listing does not show the revision of a segment without a
+   * checkpoint, nor whether the objects before that point can be read and belong to one history.
    */
-  async planAgain(timeline: Timeline, hasUnreadableObjects: boolean): Promise<Plan> {
+  async planAgain(timeline: Timeline): Promise<Plan> {
     const { target } = this.#request;
     try {
       return planRestore(timeline, target);
     } catch (error) {
       if (!(error instanceof BackupRefused) || error.lastPoint === undefined) throw error;
-      const { index, timeMs, isRevisionMin = false } = error.lastPoint;
-      if (!hasUnreadableObjects && !isRevisionMin && !endsAtLoss(timeline, error.lastPoint)) throw error;
+      const { index, timeMs } = error.lastPoint;
+      if (isAgentTimeline(timeline.id) && timeline.damaged.length === 0) throw error;
       const snapshot = startingSnapshot(timeline, target);
       if (snapshot === undefined || snapshot.index > index) throw error;
-      const revision = await this.#revisionAt(timeline, snapshot, index).catch((failure: unknown) => {
+      const revision = await this.checkUpTo(timeline, snapshot, index).catch((failure: unknown) => {
         if (!(failure instanceof BackupRefused)) throw failure;
         throw new BackupRefused(`${error.reason}; ${failure.reason}`, failure.lastPoint);
       });
@@ -101,22 +136,67 @@ class Rebuild {
     }
   }
 
-  async #revisionAt(timeline: Timeline, snapshot: Snapshot, index: number): Promise<number> {
+  /** Replays a chain up to an index, and resolves to the revision there. Leaves no usable state. Rejects as a restore of that point would. */
+  async checkUpTo(timeline: Timeline, snapshot: Snapshot, index: number): Promise<number> {
     const replay = await this.#replayFor(snapshot);
-    await replay.run(followChain(timeline, snapshot).segments, { index, revision: Infinity }, this.#reader);
-    return replay.position.revision;
+    const segments = followSoundChain(timeline, snapshot).segments.filter(({ first }) => first <= index);
+    await replay.run(segments, { index, revision: Infinity });
+    const { revision } = replay.position;
+    this.#replay = undefined;
+    await this.#confirm(replay, timeline, { snapshot, segments }, !replay.isConfirmed);
+    return revision;
+  }
+
+  /** Rejects with DivergedHistory. With `looksAhead`, the replay's file becomes unusable. */
+  async #confirm(
+    replay: Replay,
+    timeline: Timeline,
+    plan: Pick<Plan, "snapshot" | "segments">,
+    looksAhead: boolean,
+  ): Promise<Doubts> {
+    const { position, isConfirmed } = replay;
+    const replayed = timeline.segments.filter(
+      ({ first, last }) => last > plan.snapshot.index && first <= position.index,
+    );
+    const found =
+      (await findFork(replayed, this.#reader)) ?? findConflict({ snapshots: [plan.snapshot], segments: replayed });
+    const fork = found !== undefined && found.index < position.index ? found.message : undefined;
+    const reason = looksAhead ? await checkAhead(replay, timeline, plan) : undefined;
+    if (reason === undefined || isConfirmed)
+      return { fork: fork && `${fork}; the restored state may be that of the copy` };
+    if (fork !== undefined) throw replay.diverged(fork);
+    return { unconfirmed: `revision ${position.revision} could not be checked against a recorded hash: ${reason}` };
+  }
+
+  /** Looks ahead on a copy of the state. If there is no space for one, looks ahead in place, and then rebuilds the state. */
+  async #confirmAndKeep(replay: Replay, timeline: Timeline, plan: Plan): Promise<Doubts> {
+    const { index, hash } = replay.position;
+    const scratch = createScratchDirectory(this.#dir);
+    try {
+      const copy = await replay.copyTo(scratch);
+      if (copy !== undefined) return await this.#confirm(copy, timeline, plan, true);
+    } finally {
+      rmSync(scratch, { recursive: true, force: true });
+    }
+    this.#replay = undefined;
+    const doubts = await this.#confirm(replay, timeline, plan, true);
+    const again = await this.#replayFor(plan.snapshot);
+    await again.run(plan.segments, { index, revision: Infinity });
+    // The first replay may have begun with the segments of an earlier plan.
+    if (again.position.hash !== hash) throw again.diverged(`overlapping segments differ: ${copyCause}`);
+    return doubts;
   }
 
   async run(timeline: Timeline, plan: Plan): Promise<ReachedPoint> {
     try {
       return await this.#follow(timeline, plan);
     } catch (error) {
-      if (!(error instanceof UndecryptableSnapshot)) throw error;
-      // The first snapshot after a change of keys does not need the old key.
+      if (!(error instanceof UndecryptableSnapshot || error instanceof DivergedHistory)) throw error;
+      // The first snapshot after a change of keys does not need the old key, and the first after a rollback does not need the old history.
       const fallback = planWithoutReplay(timeline, this.#request.target);
       if (fallback === undefined || fallback.snapshot === plan.snapshot) throw error;
       const point = await this.#follow(timeline, fallback);
-      return { ...point, warnings: [`${error.message}; ${bypassNote}`, ...point.warnings] };
+      return { ...point, warnings: [`${error.reason}; ${bypassNote}`, ...point.warnings] };
     }
   }
 
@@ -130,9 +210,15 @@ class Rebuild {
       index: timeStop?.index ?? segments.at(-1)?.last ?? snapshot.index,
       revision: target.kind === "revision" ? target.revision : Number.POSITIVE_INFINITY,
     };
-    await replay.run(segments, stop, this.#reader);
+    await replay.run(segments, stop);
+    const { hashes, revisionIndex, isConfirmed } = replay;
     const { index, revision } = replay.position;
     const point = { index, revision, timeMs: index === snapshot.index ? snapshot.timeMs : replay.position.timeMs };
+    // Only the later entries show that nothing changed between the point and the requested time.
+    const isEarlier = target.kind === "time" && point.timeMs < target.fromMs && index < (segments.at(-1)?.last ?? 0);
+    const { fork, unconfirmed } = await (isConfirmed && !isEarlier
+      ? this.#confirm(replay, timeline, plan, false)
+      : this.#confirmAndKeep(replay, timeline, plan));
     if (target.kind === "revision" ? revision !== target.revision : index !== stop.index)
       throw new BackupRefused(`cannot restore ${describeTarget(target)}: ${obstacle}`, point);
     const undated = `the writes that follow ${describePoint(point)} have no reliable time, and are not included; to include them, choose a revision instead of a time`;
@@ -140,9 +226,11 @@ class Rebuild {
       ...point,
       timeline: timeline.id,
       entries: index - snapshot.index,
-      hashes: replay.hashes,
-      isAtRevision: target.kind === "revision" || replay.revisionIndex === index,
+      hashes: hashes + (isConfirmed || unconfirmed !== undefined ? 0 : 1),
+      unconfirmed,
+      isAtRevision: target.kind === "revision" || revisionIndex === index,
       warnings: [
+        ...[fork, unconfirmed].filter((doubt) => doubt !== undefined),
         ...bypassed(timeline, plan, point),
         ...(timeStop?.omitsUndatedWrites === true ? [undated] : []),
         ...(target.kind === "latest" ? explainRevisionDrop(timeline).map(({ message }) => message) : []),
@@ -154,7 +242,12 @@ class Rebuild {
   async #replayFor(snapshot: Snapshot): Promise<Replay> {
     if (this.#replay?.snapshot.name === snapshot.name) return this.#replay;
     this.#replay = undefined;
-    this.#replay = new Replay(await loadSnapshot(snapshot, this.#dir, this.#request), this.#dir, this.#request);
+    this.#replay = new Replay(
+      await loadSnapshot(snapshot, this.#dir, this.#request),
+      this.#dir,
+      this.#request,
+      this.#reader,
+    );
     return this.#replay;
   }
 }
@@ -167,5 +260,5 @@ function bypassed(timeline: Timeline, { snapshot, segments }: Plan, point: Resto
     lastIndex(object) >= fromIndex && ("first" in object ? object.first : object.index) <= point.index;
   const damaged = timeline.damaged.filter(({ object }) => isInRange(object)).map(({ message }) => message);
   const unfinished = lostSnapshots({ ...timeline, damaged: [], unfinished: timeline.unfinished.filter(isInRange) });
-  return [...damaged, ...unfinished].map((message) => `${message}; ${bypassNote}`);
+  return [...mergeArchived(damaged), ...unfinished].map((message) => `${message}; ${bypassNote}`);
 }

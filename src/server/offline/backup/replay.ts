@@ -1,9 +1,14 @@
 /** Applies a backup's segments to a state file with the server's state machine, and compares the result with the recorded hashes. */
+import { constants, statfsSync, statSync } from "node:fs";
+import { copyFile } from "node:fs/promises";
+import { join } from "node:path";
 import { setImmediate as nextTick } from "node:timers/promises";
-import { BackupRefused, DamagedObject, type RestorePoint } from "../../../backup/format/errors.js";
-import type { Segment } from "../../../backup/format/names.js";
+import { copyCause } from "../../../backup/format/chains.js";
+import { BackupRefused, DamagedObject, DivergedHistory } from "../../../backup/format/errors.js";
+import type { Segment, Snapshot } from "../../../backup/format/names.js";
 import type { Checkpoint, LogEntry } from "../../../backup/format/segment.js";
 import { errorMessage } from "../../../base/error-values.js";
+import { freeBytesIn } from "../../../base/free-space.js";
 import { limitGarbage } from "../../../runtime/bun-garbage.js";
 import { firstStateFile } from "../../sqlite/data-directory-files.js";
 import { StorageFailure } from "../../sqlite/storage-errors.js";
@@ -12,7 +17,7 @@ import { openState } from "../../state/open-state.js";
 import { defaultLimits, privateRecentMemory, type RecentLimits } from "../../state/recent/memory.js";
 import type { Applied, State } from "../../state/types.js";
 import type { SegmentReader } from "./segment-reader.js";
-import type { LoadedSnapshot } from "./snapshot-download.js";
+import { type LoadedSnapshot, loadSnapshot } from "./snapshot-download.js";
 import type { BackupRequest } from "./types.js";
 
 /** The replay ends as soon as it has reached either bound. */
@@ -23,6 +28,8 @@ export interface Stop {
 
 /** Between batches, the event loop handles signals, and advances the decryption and decompression of the next segment. */
 const batchEntriesMax = 200;
+/** The disk space that a copy of the state must leave free for the entries that are applied to it. */
+const spareBytesMin = 1024 ** 3;
 const compactRowsMax = 10_000;
 /** A member merges its key index early to restart quickly after a crash. A replay never restarts. */
 const recentLimits: RecentLimits = { ...defaultLimits, pairBytesMax: Number.POSITIVE_INFINITY };
@@ -35,20 +42,49 @@ export class Replay {
   /** The index of the last replayed entry that created a revision. */
   revisionIndex: number | undefined;
   /** The last point that is known to equal the cluster's state. */
-  #confirmed: RestorePoint;
+  #confirmed: CommittedState;
   readonly #dir: string;
   readonly #request: BackupRequest;
+  readonly #reader: SegmentReader;
 
-  constructor(snapshot: LoadedSnapshot, dir: string, request: BackupRequest) {
+  constructor(snapshot: LoadedSnapshot, dir: string, request: BackupRequest, reader: SegmentReader) {
     this.snapshot = snapshot;
     this.position = snapshot;
     this.#confirmed = snapshot;
     this.#dir = dir;
     this.#request = request;
+    this.#reader = reader;
+  }
+
+  /** Whether the state has not changed since a recorded hash matched. */
+  get isConfirmed(): boolean {
+    return isSameState(this.position, this.#confirmed);
+  }
+
+  /** Returns a replay that continues on a copy of the state in `dir`, or undefined if the disk is short of space. */
+  async copyTo(dir: string): Promise<Replay | undefined> {
+    const path = join(this.#dir, firstStateFile);
+    if (freeBytesIn(statfsSync(dir)) < statSync(path).size + spareBytesMin) return undefined;
+    await copyFile(path, join(dir, firstStateFile), constants.COPYFILE_FICLONE);
+    const copy = new Replay(this.snapshot, dir, this.#request, this.#reader);
+    copy.position = this.position;
+    copy.#confirmed = this.#confirmed;
+    return copy;
+  }
+
+  /** `position` is the state that the replay had at the snapshot's index. The snapshot replaces the replay's file. */
+  async compareWithSnapshot(snapshot: Snapshot, position: CommittedState): Promise<void> {
+    this.position = position;
+    this.#compare(snapshot, await loadSnapshot(snapshot, this.#dir, this.#request));
+  }
+
+  /** Returns the error for entries of another history. */
+  diverged(reason: string): DivergedHistory {
+    return new DivergedHistory(reason, this.#confirmed);
   }
 
   /** Does not sync the file. After DamagedObject, the state is that of the previous segment. After any other error, it is unusable. */
-  async run(segments: readonly Segment[], stop: Stop, reader: SegmentReader): Promise<void> {
+  async run(segments: readonly Segment[], stop: Stop): Promise<void> {
     const needed = segments.filter(({ first, last }) => last > this.position.index && first <= stop.index);
     if (needed.length === 0 || this.#hasReached(stop)) return;
     const { clusterId } = this.snapshot;
@@ -62,7 +98,7 @@ export class Replay {
       unsafeNoFsync: true,
     });
     try {
-      for await (const { segment, entries, checkpoint } of reader.read(needed)) {
+      for await (const { segment, entries, checkpoint } of this.#reader.read(needed)) {
         await this.#apply(state, segment, this.#newEntries(segment, entries), stop);
         state.commit();
         this.position = state.reader.committedState();
@@ -88,11 +124,7 @@ export class Replay {
     const { index, term } = this.position;
     const overlap = index + 1 - segment.first;
     if ((overlap === 0 ? segment.previousTerm : entries[overlap - 1]?.term) === term) return entries.slice(overlap);
-    const cause = "a copy of the cluster's data directory probably ran with the same --backup-url";
-    throw new BackupRefused(
-      `${segment.name} does not continue log entry ${index} of term ${term}: ${cause}`,
-      this.position,
-    );
+    throw this.diverged(`${segment.name} does not continue log entry ${index} of term ${term}: ${copyCause}`);
   }
 
   async #apply(state: State, segment: Segment, entries: readonly LogEntry[], stop: Stop): Promise<void> {
@@ -120,17 +152,16 @@ export class Replay {
     } catch (error) {
       if (error instanceof StorageFailure) throw error;
       const message = errorMessage(error);
-      const problem = /newer litecd|this version does not support/.test(message)
-        ? "was written by a newer litecd: use a newer litectl"
-        : `has a log entry that cannot be applied: ${message}`;
-      throw new BackupRefused(`${name} ${problem}`, this.#confirmed);
+      if (/newer litecd|this version does not support/.test(message))
+        throw new BackupRefused(`${name} was written by a newer litecd: use a newer litectl`, this.#confirmed);
+      throw this.diverged(`${name} has a log entry that cannot be applied: ${message}`);
     }
   }
 
-  #compare({ name }: Segment, recorded: Checkpoint): void {
-    if (this.position.revision !== recorded.revision || this.position.hash !== recorded.hash) {
+  #compare({ name }: Segment | Snapshot, recorded: Checkpoint): void {
+    if (!isSameState(this.position, recorded)) {
       const states = `${describeState(this.position)}, but the cluster recorded ${describeState(recorded)}`;
-      throw new BackupRefused(`the state after ${name} has ${states}`, this.#confirmed);
+      throw this.diverged(`the state after ${name} has ${states}`);
     }
     this.#confirmed = this.position;
     this.hashes++;
@@ -141,6 +172,10 @@ export class Replay {
 async function deleteCompacted(state: State, signal: AbortSignal): Promise<void> {
   state.commit();
   while (!signal.aborted && state.compactStep(compactRowsMax)) await nextTick();
+}
+
+function isSameState(one: Checkpoint, other: Checkpoint): boolean {
+  return one.revision === other.revision && one.hash === other.hash;
 }
 
 function describeState({ revision, hash }: Checkpoint): string {

@@ -1,15 +1,37 @@
 /** Verifies one timeline of a backup: its listing, the checksums of its objects, and a trial restore. */
-import { type Damage, readTimeline, type Timeline, withDamage } from "../../../backup/format/catalog.js";
-import { lastIndex, type Survey, surveyTimeline } from "../../../backup/format/chains.js";
-import { BackupRefused, DamagedObject } from "../../../backup/format/errors.js";
+import { type Damage, type Timeline, withDamage } from "../../../backup/format/catalog.js";
+import {
+  archivedObjects,
+  type Finding,
+  findConflict,
+  isExpired,
+  lastIndex,
+  type Span,
+  type Survey,
+  surveyTimeline,
+  toPoint,
+  until,
+} from "../../../backup/format/chains.js";
+import {
+  ArchivedObject,
+  archivedReadsMax,
+  BackupRefused,
+  DamagedObject,
+  DivergedHistory,
+  type RestorePoint,
+  UndecryptableSegment,
+} from "../../../backup/format/errors.js";
 import type { Segment, Snapshot } from "../../../backup/format/names.js";
 import { fetchSegment } from "../../../backup/format/segment.js";
+import { readSettledTimeline } from "../../../backup/format/settled-listing.js";
 import { checkSnapshot, readManifest } from "../../../backup/format/snapshot.js";
 import { formatCount } from "../../../base/format-numbers.js";
 import { mapConcurrently } from "../../../base/map-concurrently.js";
 import { inTemporaryFolder } from "./destinations.js";
+import { findFork, overlaps } from "./history-check.js";
 import { KeyCheck } from "./key-check.js";
-import { rebuildState } from "./rebuild.js";
+import { Rebuild, rebuildState } from "./rebuild.js";
+import { SegmentReader } from "./segment-reader.js";
 import type { BackupRequest, ReachedPoint } from "./types.js";
 
 export interface VerifyOptions {
@@ -31,7 +53,7 @@ export interface Verification extends Survey {
 /** A problem of the backup is a finding. Rejects only if the check cannot be made, for example with StoreError. */
 export async function verifyBackup(given: BackupRequest, { tempDir, checksAll }: VerifyOptions): Promise<Verification> {
   const { store, timeline: id, signal } = given;
-  const listed = await readTimeline(store, id, { signal });
+  const listed = await readSettledTimeline(store, id, signal);
   const [checked, damaged] = [new Set<string>(), new Map<string, string>()];
   const request = {
     ...given,
@@ -39,6 +61,10 @@ export async function verifyBackup(given: BackupRequest, { tempDir, checksAll }:
     onDamage: ({ object, message }: DamagedObject) => damaged.set(object, message),
   };
   const trial = tempDir === undefined ? undefined : await tryRestore(request, listed, tempDir);
+  const splices =
+    tempDir !== undefined && checksAll
+      ? await inTemporaryFolder(tempDir, (dir) => findSplices(dir, request, withDamage(listed, damaged)))
+      : [];
   const isDone = (object: Segment | Snapshot): boolean =>
     checked.has(object.name) ||
     damaged.has(object.name) ||
@@ -47,12 +73,38 @@ export async function verifyBackup(given: BackupRequest, { tempDir, checksAll }:
   const isRefused = trial instanceof BackupRefused;
   // A wrong key has already failed the trial restore.
   const keys = trial === undefined || isRefused ? undefined : new KeyCheck(request);
-  const others = checksAll ? all.filter((object) => !isDone(object)) : [];
-  await checkObjects(request, others, keys);
+  const archived = archivedObjects(listed).map(({ object }) => object);
+  const others = (checksAll ? all : archived).filter((object) => !isDone(object));
+  await checkObjects(request, listed, others, keys);
   const point = isRefused ? undefined : trial;
-  const checkedIndex = all.reduce((end, object) => Math.max(end, lastIndex(object)), point?.index ?? 0);
-  const { spans, findings } = surveyUpTo(await confirmDamage(request, listed, damaged), checkedIndex);
-  const result: Verification = {
+  // The reads have shown which of the archived objects are unusable.
+  const current = { ...(await confirmDamage(request, listed, damaged)), archived: [] };
+  const checkedIndex = all.reduce(
+    (end, object) => Math.max(end, lastIndex(object)),
+    Math.max(point?.index ?? 0, current.snapshots[0]?.index ?? 0),
+  );
+  // The spans end at the last checked index, because objects that were stored during the check are not verified.
+  let { spans } = surveyTimeline(until(current, checkedIndex));
+  for (const { lastPoint } of [...splices, ...(isRefused ? [trial] : [])])
+    spans = spans.flatMap((span) => cutSpan(span, lastPoint, current));
+  const remaining = new Set(
+    [...current.snapshots, ...current.segments, ...current.damaged.map(({ object }) => object)].map(({ name }) => name),
+  );
+  const expired = all.filter(({ name }) => checksAll && !checked.has(name) && !remaining.has(name)).length;
+  const retrieved = archived.filter((object) => checked.has(object.name) && !isExpired(current, object)).length;
+  const warnings = [
+    point?.unconfirmed,
+    expired > 0 ? `${formatCount(expired, "object")} expired during the check` : undefined,
+    retrieved > 0
+      ? `${formatCount(retrieved, "object")} in archive storage can be read only until the retrieved copies expire`
+      : undefined,
+  ];
+  const findings: readonly Finding[] = [
+    ...surveyTimeline(current).findings,
+    ...splices.map(({ message }) => ({ severity: "error", message }) as const),
+    ...warnings.flatMap((message) => (message === undefined ? [] : ({ severity: "warning", message } as const))),
+  ];
+  return {
     findings: [
       // The refusal quotes the damage that caused it.
       ...findings.filter(({ message }) => !(isRefused && trial.message.includes(message))),
@@ -63,15 +115,52 @@ export async function verifyBackup(given: BackupRequest, { tempDir, checksAll }:
     checked: all.filter(({ name }) => checked.has(name)).length,
     point,
   };
-  return checksAll ? explainUnchecked(result) : result;
 }
 
-/** Without an error, an object can only have gone unchecked because it was deleted during the run and is no longer needed. */
-function explainUnchecked(result: Verification): Verification {
-  const { findings, objects, checked } = result;
-  if (checked === objects || findings.some(({ severity }) => severity === "error")) return result;
-  const message = `${formatCount(objects - checked, "object")} expired during the check`;
-  return { ...result, findings: [...findings, { severity: "warning", message }] };
+/**
+ * Finds the places where another history enters the timeline. That takes a new term or a second writer, so the log between two snapshots is
+ * replayed only if it has a change of term or overlapping segments.
+ */
+async function findSplices(dir: string, request: BackupRequest, timeline: Timeline): Promise<readonly BackupRefused[]> {
+  const archived = new Set(timeline.archived);
+  const segments = timeline.segments.filter((segment) => !isExpired(timeline, segment));
+  const suspects = [
+    ...segments.filter(({ previousTerm, term }) => previousTerm !== term),
+    ...[...overlaps(segments)].flat(),
+  ];
+  const fork = await findFork(
+    segments.filter(({ name }) => !archived.has(name)),
+    new SegmentReader(request),
+  );
+  // The survey reports the segments whose terms contradict each other.
+  const isReported = findConflict({ segments, snapshots: [] }) !== undefined;
+  const splices = fork === undefined || isReported ? [] : [new BackupRefused(fork.message)];
+  for (const [at, snapshot] of timeline.snapshots.entries()) {
+    const end = timeline.snapshots[at + 1]?.index ?? Infinity;
+    if (isExpired(timeline, snapshot) || (end === Infinity && request.target.kind === "latest")) continue;
+    const suspect = suspects.reduce((most, { first, last }) => (first <= end + 1 ? Math.max(most, last) : most), 0);
+    // The segment after an overlap can come from the other writer.
+    const index = Math.min(suspect + 1, end);
+    if (Math.min(suspect, end) <= snapshot.index) continue;
+    await new Rebuild(dir, request).checkUpTo(timeline, snapshot, index).catch((error: unknown) => {
+      // The key check reports the objects that cannot be decrypted.
+      if (error instanceof UndecryptableSegment) return;
+      if (error instanceof DivergedHistory) splices.push(error);
+      else if (error instanceof DamagedObject) request.onDamage?.(error);
+      else if (!(error instanceof BackupRefused)) throw error;
+    });
+  }
+  return splices;
+}
+
+/** Removes the points between the last one that a replay could reach and the next snapshot. */
+function cutSpan({ from, to }: Span, last: RestorePoint | undefined, { snapshots }: Timeline): readonly Span[] {
+  if (last === undefined || last.index < from.index || last.index >= to.index) return [{ from, to }];
+  const next = snapshots.find(({ index }) => last.index < index && index <= to.index);
+  return [
+    { from, to: last.index === from.index ? from : toPoint(last) },
+    ...(next === undefined ? [] : [{ from: toPoint(next), to }]),
+  ];
 }
 
 async function tryRestore(
@@ -89,18 +178,26 @@ async function tryRestore(
 
 async function checkObjects(
   request: BackupRequest,
+  timeline: Timeline,
   objects: readonly (Segment | Snapshot)[],
-  keys: KeyCheck | undefined,
+  keyCheck: KeyCheck | undefined,
 ): Promise<void> {
   const total = objects.reduce((sum, { sizeBytes }) => sum + sizeBytes, 0);
   let done = 0;
   const onBytes = (bytes: number): void => request.onProgress?.({ step: "checksums", done: (done += bytes), total });
   // After a failure, the other downloads end too.
   const failures: unknown[] = [];
-  await mapConcurrently(objects, async (object) => {
+  const archived = new Map(archivedObjects(timeline).map(({ object, name }) => [object, name]));
+  let archivedReads = 0;
+  // The newest objects go first, because they are the likeliest to have been retrieved from an archive.
+  const newestFirst = objects.toSorted((a, b) => lastIndex(b) - lastIndex(a));
+  await mapConcurrently(newestFirst, async (object) => {
     if (failures.length > 0) return;
+    const keys = isExpired(timeline, object) ? undefined : keyCheck;
+    const skipped = archivedReads < archivedReadsMax ? undefined : archived.get(object);
     try {
       request.signal.throwIfAborted();
+      if (skipped !== undefined) throw new ArchivedObject(skipped);
       if ("first" in object) {
         const stored = await fetchSegment(object, request);
         onBytes(stored.length);
@@ -112,6 +209,7 @@ async function checkObjects(
       }
       request.onChecked?.(object.name);
     } catch (error) {
+      if (error instanceof ArchivedObject) archivedReads++;
       if (error instanceof DamagedObject) request.onDamage?.(error);
       else failures.push(error);
     }
@@ -130,17 +228,10 @@ async function confirmDamage(
 ): Promise<Timeline> {
   const first = withDamage(listed, damaged);
   if (damaged.size === 0 && surveyTimeline(first).findings.length === 0) return first;
-  const second = withDamage(await readTimeline(request.store, listed.id, request), damaged);
+  const second = withDamage(await readSettledTimeline(request.store, listed.id, request.signal), damaged);
   // Retention deletes nothing after the oldest snapshot. Without this, the loss of the newest object would look like an earlier end.
   const oldest = second.snapshots[0]?.index ?? -1;
   const confirmed = new Set(second.damaged.map(({ object }) => object.name));
   const isLost = ({ object }: Damage): boolean => lastIndex(object) > oldest && !confirmed.has(object.name);
   return { ...second, damaged: [...second.damaged, ...first.damaged.filter(isLost)] };
-}
-
-/** The spans end at the last checked index, because objects that were stored during the check are not verified. */
-function surveyUpTo(timeline: Timeline, index: number): Survey {
-  const isOld = (object: Segment | Snapshot): boolean => lastIndex(object) <= index;
-  const old = { ...timeline, snapshots: timeline.snapshots.filter(isOld), segments: timeline.segments.filter(isOld) };
-  return { spans: surveyTimeline(old).spans, findings: surveyTimeline(timeline).findings };
 }

@@ -1,10 +1,12 @@
 /** Damages each object of a small chain in turn. `verify` and `restore` must report it, and never return a wrong state. */
+
 import { generateIdentity } from "age-encryption";
 import { describe, expect, it } from "vitest";
-import { listSnapshots } from "../../../../src/backup/format/catalog.js";
+import { listSnapshots, readTimeline } from "../../../../src/backup/format/catalog.js";
+import { surveyTimeline } from "../../../../src/backup/format/chains.js";
 import type { Snapshot } from "../../../../src/backup/format/names.js";
-import { deleteBefore } from "../../../../src/backup/format/retention.js";
-import type { ObjectStore } from "../../../../src/backup/store/types.js";
+import { deleteBefore, markStart } from "../../../../src/backup/format/retention.js";
+import { type ObjectStore, StoreError } from "../../../../src/backup/store/types.js";
 import { verifyBackup } from "../../../../src/server/offline/index.js";
 import { atRevision, BackupFixture, latest, writeChain } from "./backup-fixture.js";
 
@@ -27,7 +29,7 @@ describe.each([false, true])("a damaged backup (encrypted: %s)", (isEncrypted) =
         continue;
       }
       const named = how === "deleted" ? (data ?? "the object with log entries") : name;
-      const severity = how === "deleted" && name === periodic.manifestName ? "warning" : "error";
+      const severity = how === "deleted" && name.endsWith(".json") ? "warning" : "error";
       expect(findings, name).toContainEqual({ severity, message: expect.stringContaining(named) });
       const repeated = findings.filter((one) =>
         findings.some((other) => other !== one && other.message.includes(one.message)),
@@ -96,7 +98,99 @@ describe("restore", () => {
   });
 });
 
+describe("archived objects", () => {
+  it("give one finding after a bounded number of reads, and only a warning once they are retrieved", async () => {
+    using backup = await BackupFixture.create();
+    const { store: real, timeline, signal } = backup.writer.options;
+    await backup.writer.snapshot("base");
+    for (let count = 0; count < 60; count++) await backup.writer.put("a").ship();
+    await backup.writer.snapshot("periodic");
+    let [reads, isRetrieved] = [0, false];
+    const store = observed(real, (name) => {
+      if (name.includes("/log/") && !isRetrieved) throw new StoreError("archived", `read ${++reads}`);
+    });
+    store.list = async function* (folder, options) {
+      for await (const object of real.list(folder, options)) yield { ...object, isArchived: folder.endsWith("/log/") };
+    };
+    const findings = [{ severity: "error", message: expect.stringMatching(/is in archive storage.*and 59 more/) }];
+    expect(
+      await verifyBackup(backup.request(latest, { store }), { tempDir: backup.tempDir, checksAll: false }),
+    ).toMatchObject({ findings });
+    expect(reads).toBeLessThan(40);
+    expect(surveyTimeline(await readTimeline(store, timeline, { signal }))).toMatchObject({ findings });
+    await expect(backup.restore(atRevision(9), { store })).rejects.toThrow(
+      /in archive storage.*all 60 archived objects/,
+    );
+    isRetrieved = true;
+    expect((await backup.verify({ store })).findings).toMatchObject([{ severity: "warning" }]);
+  });
+});
+
 describe("verify", () => {
+  it("passes wherever a retention without a marker starts or stops", async () => {
+    using backup = await BackupFixture.create();
+    const { base, periodic, segments } = await writeChain(backup.writer);
+    await backup.writer.snapshot("periodic");
+    const order = [
+      base.manifestName,
+      base.name,
+      ...segments.slice(0, 2),
+      periodic.manifestName,
+      periodic.name,
+      ...segments.slice(2),
+    ];
+    const real = backup.writer.options.store;
+    for (const perListing of [1, 4]) {
+      for (let start = 0; start < 6; start++) {
+        const deleted: Disposable[] = [];
+        const [left, store] = [[...order], observed(real, () => undefined)];
+        let listings = 0;
+        store.list = (folder, options) => {
+          if (listings++ >= start && folder.endsWith("/log/"))
+            for (const name of left.splice(0, perListing)) deleted.push(backup.damage(name, "deleted"));
+          return real.list(folder, options);
+        };
+        for (let runs = 0; runs < 2; runs++) {
+          const { findings, spans } = await verifyBackup(backup.request(latest, { store }), {
+            tempDir: undefined,
+            checksAll: true,
+          });
+          expect([findings.filter(({ severity }) => severity === "error"), spans.at(-1)?.to.revision]).toEqual([[], 9]);
+        }
+        for (const object of deleted) object[Symbol.dispose]();
+      }
+    }
+  });
+
+  it("follows a retention that overtakes the trial restore twice", async () => {
+    using backup = await BackupFixture.create();
+    const { writer } = backup;
+    await writer.snapshot("base");
+    let rounds = 0;
+    const store = observed(writer.options.store, async () => {
+      if (rounds++ >= 2) return;
+      await writer.put("a").ship();
+      await writer.snapshot("periodic");
+      const listing = await listSnapshots(store, writer.options.timeline, writer.options.signal);
+      await deleteBefore(listing.snapshots.at(-1) as Snapshot, { ...writer.options, listing });
+    });
+    expect(await backup.verify({ store })).toMatchObject({
+      findings: [{ severity: "warning" }],
+      point: { revision: 3 },
+    });
+  });
+
+  it.each(["deleted", "flipped"] as const)("only warns of a %s object before the start marker", async (how) => {
+    using backup = await BackupFixture.create();
+    const { periodic, segments } = await writeChain(backup.writer);
+    await markStart(periodic.index, backup.writer.options);
+    backup.damage(segments[1]!, how);
+    expect((await backup.verify()).findings).toMatchObject([{ severity: "warning" }]);
+    expect(await backup.restore(atRevision(3))).toMatchObject({ warnings: [] });
+    backup.damage(segments[2]!, how);
+    expect((await backup.verify()).findings.at(-1)).toMatchObject({ severity: "error" });
+  });
+
   it("does not report points that were stored during the check", async () => {
     using backup = await BackupFixture.create();
     const { base } = await writeChain(backup.writer);
