@@ -21,12 +21,10 @@ import {
   archivedReadsMax,
   BackupRefused,
   DamagedObject,
-  DivergedHistory,
   describePoint,
   mergeArchived,
   type RestorePoint,
   UndecryptableSegment,
-  UndecryptableSnapshot,
 } from "../../../backup/format/errors.js";
 import { isAgentTimeline, type Snapshot } from "../../../backup/format/names.js";
 import {
@@ -191,7 +189,7 @@ export class Rebuild {
     try {
       return await this.#follow(timeline, plan);
     } catch (error) {
-      if (!(error instanceof UndecryptableSnapshot || error instanceof DivergedHistory)) throw error;
+      if (!(error instanceof BackupRefused)) throw error;
       // The first snapshot after a change of keys does not need the old key, and the first after a rollback does not need the old history.
       const fallback = planWithoutReplay(timeline, this.#request.target);
       if (fallback === undefined || fallback.snapshot === plan.snapshot) throw error;

@@ -43,6 +43,14 @@ it("can be the revision of the first snapshot with the given key", async () => {
   await expect(backup.restore(atRevision(2))).rejects.toThrow(`it was encrypted for ${oldKey}`);
 });
 
+it("can be a snapshot after a chain whose last revision is not recorded", async () => {
+  using backup = await BackupFixture.create();
+  await backup.writer.snapshot("base");
+  await backup.writer.put("a").ship({ checkpoint: undefined });
+  await backup.writer.put("b").dropLog().snapshot("base");
+  expect(await backup.restore(atRevision(3))).toMatchObject({ state: { keys: ["a=v", "b=v"] } });
+});
+
 it.each(["deleted", "truncated"] as const)("precedes a flipped segment that comes before a %s one", async (how) => {
   using backup = await BackupFixture.create();
   const { segments } = await writeChain(backup.writer);
