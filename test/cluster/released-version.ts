@@ -17,6 +17,9 @@ export const releasedCommits = {
 /** Has the current member version, so it mixes with current members without a downgrade. It records times in whole seconds. */
 export const wholeSecondsCommit = "ebcdee7d9a566986bc5b11286f299b89476effb3";
 
+/** The first release with continuous backup. */
+export const firstBackupCommit = "1548cd9e6b30dcaac75bbb51aafa5276594adae8";
+
 /** False in a shallow clone or a source archive. */
 export const hasReleasedCommits: boolean = Object.values(releasedCommits).every(
   (commit) => spawnSync("git", ["cat-file", "-e", `${commit}^{commit}`], { cwd: root }).status === 0,

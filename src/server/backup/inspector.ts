@@ -31,6 +31,8 @@ export class Inspector {
   #rejectedTimeline: string | undefined;
   /** The newest snapshot of the last listing. The next listing starts there, so that every new segment is compared. */
   #listedIndex = Infinity;
+  /** Whether an earlier leader began the timeline. */
+  #isInherited = true;
 
   constructor(options: ShipperOptions, chain: OpenChain) {
     this.#options = options;
@@ -112,6 +114,7 @@ export class Inspector {
     if (timeline === undefined || timeline.id === this.#rejectedTimeline || !isSameOrigin(origin, timeline.origin)) {
       timeline = { id: newTimelineId(), origin: origin ?? "" };
       await replica.proposeAsLeader(timelineCommand(timeline), { signal });
+      this.#isInherited = false;
       logger.info("started a backup timeline", { url: store.url, timeline: timeline.id });
     }
     const encrypts = config.recipients.length > 0;
@@ -171,6 +174,8 @@ export class Inspector {
     const chain = this.#chain;
     const reasons = damaged.map(({ message }) => message).slice(0, 1);
     if (expected !== undefined) reasons.push(`the backup had reached ${describePoint(expected)}`);
+    else if (this.#isInherited && !chain.hasWritten && this.#options.replica.state.committedState().revision > 1)
+      reasons.push("its objects were deleted, --backup-url has changed, or the first upload never finished");
     if (reasons.length > 0 && chain.report(`the store no longer has a complete snapshot: ${reasons.join("; ")}`))
       this.#options.observer.gap();
     chain.abandon();

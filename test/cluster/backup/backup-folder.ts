@@ -5,12 +5,17 @@ import { join } from "node:path";
 import { pathToFileURL } from "node:url";
 import { generateIdentity, identityToRecipient } from "age-encryption";
 import { expect, vi } from "vitest";
+import { RangeRequest } from "../../../proto/gen/etcd/rpc.js";
 import type { BackupState } from "../../../proto/gen/litecd/backup.js";
 import { listTimelines, readTimeline, type Timeline } from "../../../src/backup/format/catalog.js";
 import { surveyTimeline } from "../../../src/backup/format/chains.js";
 import { openStore } from "../../../src/backup/store/open.js";
+import { findBackupFaults } from "../../../src/backup/verdict.js";
 import { createClient } from "../../../src/client/index.js";
-import type { Member } from "../../support/member.js";
+import { openRestoredState } from "../../../src/server/offline/index.js";
+import type { Cluster } from "../../support/cluster.js";
+import { settled } from "../../support/leader.js";
+import { Member, residentLitecd } from "../../support/member.js";
 
 export const polling = { timeout: 30_000, interval: 25 };
 /** A stopping member waits 15 s for the backup, so that a busy machine does not cut its last upload short. */
@@ -63,6 +68,17 @@ export class BackupFolder {
     return { spans: spans.map(({ from, to }) => [from.revision, to.revision]), findings };
   }
 
+  /** Restores a revision or the latest state, and returns its keys in the order of their creation. */
+  async restoreKeys(timeline: string, revision?: number, identities: readonly string[] = []): Promise<string[]> {
+    const target = revision === undefined ? ({ kind: "latest" } as const) : ({ kind: "revision", revision } as const);
+    const [store, { signal }] = [await openStore(this.url, { env: {} }), new AbortController()];
+    using restored = await openRestoredState({ store, timeline, target, identities, signal }, this.root);
+    const { kvs } = restored.reader.range(RangeRequest.fromPartial({ key: Buffer.of(0), rangeEnd: Buffer.of(0) }));
+    return kvs
+      .toSorted((a, b) => Number(a.createRevision - b.createRevision))
+      .map(({ key }) => Buffer.from(key).toString());
+  }
+
   [Symbol.dispose](): void {
     rmSync(this.root, { recursive: true, force: true });
   }
@@ -88,4 +104,35 @@ export async function write(member: Member, count = 1, value = "value"): Promise
   let revision = 0n;
   for (let at = 0; at < count; at++) ({ revision } = (await client.put(`key-${at}`, value)).header);
   return Number(revision);
+}
+
+export const shortLog = ["--snapshot-count=10", "--snapshot-catchup-entries=5"];
+
+export async function startMember(folder: BackupFolder, flags: readonly string[] = []): Promise<Member> {
+  const member = await Member.create(residentLitecd, [...folder.flags, ...flags]);
+  await member.start();
+  await caughtUp(member);
+  return member;
+}
+
+export async function lead(member: Member, cluster: Cluster): Promise<void> {
+  await settled(cluster);
+  await using client = createClient({ endpoints: cluster.endpoints });
+  const { header, leader } = await client.maintenance.status({ target: { endpoint: member.endpoint } });
+  if (leader !== header.memberId) await client.maintenance.moveLeader(header.memberId);
+  await settled(cluster);
+}
+
+/** Checks the store, and returns why the backup is unhealthy. */
+export async function faults(member: Member): Promise<string[]> {
+  return findBackupFaults(await backupState(member, true)).map(({ message }) => message);
+}
+
+/** Waits until a check finds the backup healthy and complete. */
+export function healthy(member: Member): Promise<BackupState> {
+  return vi.waitFor(async () => {
+    const state = await backupState(member, true);
+    expect([findBackupFaults(state), state.safeRevision, state.uploadingSnapshot]).toEqual([[], state.revision, false]);
+    return state;
+  }, polling);
 }

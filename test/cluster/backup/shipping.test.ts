@@ -15,24 +15,18 @@ import { startProxiedS3 } from "../../support/proxied-s3.js";
 import { s3Error } from "../../support/s3-proxy.js";
 import { hasS3Server } from "../../support/s3-server.js";
 import { leaderAmong } from "../member-requests.js";
-import { BackupFolder, backupState, caughtUp, newRecipient, polling, slowStop, write } from "./backup-folder.js";
-
-const shortLog = ["--snapshot-count=10", "--snapshot-catchup-entries=5"];
-
-async function startMember(folder: BackupFolder, flags: readonly string[] = []): Promise<Member> {
-  const member = await Member.create(residentLitecd, [...folder.flags, ...flags]);
-  await member.start();
-  await caughtUp(member);
-  return member;
-}
-
-async function lead(member: Member, cluster: Cluster): Promise<void> {
-  await settled(cluster);
-  await using client = createClient({ endpoints: cluster.endpoints });
-  const { header, leader } = await client.maintenance.status({ target: { endpoint: member.endpoint } });
-  if (leader !== header.memberId) await client.maintenance.moveLeader(header.memberId);
-  await settled(cluster);
-}
+import {
+  BackupFolder,
+  backupState,
+  caughtUp,
+  lead,
+  newRecipient,
+  polling,
+  shortLog,
+  slowStop,
+  startMember,
+  write,
+} from "./backup-folder.js";
 
 describe("a chain", () => {
   it("gets the last writes at shutdown, continues after a restart, and does not grow while idle", async () => {

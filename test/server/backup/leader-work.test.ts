@@ -4,9 +4,12 @@ import { setTimeout as delay } from "node:timers/promises";
 import { expect, it, vi } from "vitest";
 import { status, WireError } from "../../../proto/status.js";
 import { readTimeline } from "../../../src/backup/format/catalog.js";
+import { followChain } from "../../../src/backup/format/chains.js";
+import { fetchSegment, openSegment } from "../../../src/backup/format/segment.js";
 import { systemClock } from "../../../src/runtime/clock.js";
 import { silentLogger } from "../../../src/runtime/logger.js";
 import { cleanUp } from "../../../src/server/backup/clean-up.js";
+import { compareHistory } from "../../../src/server/backup/history-check.js";
 import { Inspector } from "../../../src/server/backup/inspector.js";
 import { OpenChain } from "../../../src/server/backup/open-chain.js";
 import { Progress } from "../../../src/server/backup/progress.js";
@@ -27,7 +30,7 @@ function setUp(backup: BackupFixture, replica: { state?: object; backup?: object
     replica: {
       status: () => ({ role: "leader", term: 2, appliedIndex: 9, committedIndex: 9, clusterId: 1n }),
       ...replica,
-      state: { timestamp: () => ({ kind: "none" }), ...replica.state },
+      state: { committedState: () => ({ revision: 1 }), timestamp: () => ({ kind: "none" }), ...replica.state },
       backup: { firstIndex: Infinity, ...replica.backup },
     },
     writer: { name: "one", host: "host", clientUrls: [] },
@@ -165,6 +168,33 @@ it.each([
   shipper.tick();
   await expect.poll(() => shipper.isFailing).toBe(true);
   expect(failed).toHaveBeenCalledTimes(failures);
+});
+
+it.each([
+  { stored: 5, own: 5, history: "own" },
+  { stored: 5, own: 6, history: "foreign" },
+  { stored: 5, own: undefined, history: "foreign" },
+  { stored: undefined, own: 5, history: "foreign" },
+  { stored: undefined, own: undefined, history: "unproven" },
+])("takes a term that began at $stored in the store and at $own in the log as $history", async (row) => {
+  using backup = await BackupFixture.create();
+  using other = await BackupFixture.create();
+  const run = async ({ writer }: BackupFixture, offsetMs: number | undefined) => {
+    await writer.mark(0).snapshot("base");
+    writer.newLeader();
+    return await (offsetMs === undefined ? writer.undatedMark() : writer.mark(offsetMs)).put("key").ship();
+  };
+  await run(backup, row.stored);
+  const segment = await run(other, row.own);
+  const source = { ...other.writer.options, identities: [] };
+  const { entries } = await openSegment(segment, await fetchSegment(segment, source), source);
+  const termAt = async (index: number) => entries[index - segment.first]?.term;
+  const { options, chain, list } = setUp(backup, {
+    backup: { firstIndex: segment.first, termAt, read: async () => entries },
+  });
+  const listing = await list();
+  const found = followChain(listing, listing.snapshots[0]!);
+  expect(await compareHistory(options, chain, { listing, found, manifest: undefined })).toBe(row.history);
 });
 
 /** A new leader whose first entry follows the stored snapshot. */

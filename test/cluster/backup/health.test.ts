@@ -1,0 +1,292 @@
+/** The ways in which a backup can be unusable although its uploads succeed: another history, lost or unreadable objects, differing flags. */
+
+import { execFileSync } from "node:child_process";
+import { cpSync, readFileSync, rmSync, writeFileSync } from "node:fs";
+import { join } from "node:path";
+import { describe, expect, it, onTestFinished, vi } from "vitest";
+import { createClient } from "../../../src/client/index.js";
+import { litectl } from "../../cli/captured.js";
+import { scrape } from "../../server/metrics/scrape.js";
+import { Cluster, quickTicks } from "../../support/cluster.js";
+import { litecd, Member, residentLitecd } from "../../support/member.js";
+import { startProxiedS3 } from "../../support/proxied-s3.js";
+import { S3Proxy, s3Error } from "../../support/s3-proxy.js";
+import { hasS3Server } from "../../support/s3-server.js";
+import { buildReleasedVersion, firstBackupCommit, hasReleasedCommits } from "../released-version.js";
+import {
+  BackupFolder,
+  backupState,
+  caughtUp,
+  faults,
+  healthy,
+  lead,
+  newRecipient,
+  polling,
+  shortLog,
+  startMember,
+  write,
+} from "./backup-folder.js";
+
+const frequentSnapshots = "--backup-snapshot-interval=100ms";
+const gauge = async ({ endpoint }: Member) => (await scrape(endpoint)).value("litecd_backup_healthy");
+const expectFault = (member: Member, pattern: RegExp) =>
+  expect.poll(() => faults(member), polling).toEqual([expect.stringMatching(pattern)]);
+
+/** Writes until the leader has stored this many more snapshots. */
+async function addSnapshots(member: Member, count: number) {
+  const times = new Set([(await caughtUp(member)).snapshotTimeMs]);
+  while (times.size <= count) times.add((await write(member).then(() => caughtUp(member))).snapshotTimeMs);
+}
+
+/** Changes one byte, or changes it back. */
+function flip(folder: BackupFolder, name: string) {
+  const bytes = readFileSync(join(folder.path, name));
+  bytes[20]! ^= 1;
+  writeFileSync(join(folder.path, name), bytes);
+}
+
+/** Runs the member once with `flags`, rolls it back, and runs it in the same term with `laterFlags`. Returns the timeline. */
+async function rollBack(
+  member: Member,
+  flags: string[],
+  laterFlags: string[],
+  change: (member: Member) => Promise<unknown> = write,
+) {
+  const copy = join(member.directory, "copy");
+  await member.start(flags);
+  const { timeline } = await healthy(member);
+  await member.end("SIGTERM");
+  cpSync(member.dataDir, copy, { recursive: true });
+  await member.start(flags);
+  await change(member).then(() => healthy(member));
+  await member.end("SIGTERM");
+  rmSync(member.dataDir, { recursive: true });
+  cpSync(copy, member.dataDir, { recursive: true });
+  await member.start(laterFlags);
+  await write(member, 30, "after the rollback");
+  await member.end("SIGTERM");
+  return timeline;
+}
+
+async function addRole({ endpoint }: Member) {
+  await using client = createClient({ endpoints: endpoint });
+  await client.raw.auth.roleAdd({ name: "abandoned" });
+}
+
+describe("a member that ran without its backup", () => {
+  it.each([
+    ["a write", [], write],
+    ["a change without a revision", [], addRole],
+    ["a write, and has compacted its log", shortLog, write],
+  ])("starts a new timeline if a rollback undid %s", async (_, laterFlags, change) => {
+    using folder = new BackupFolder();
+    await using member = await Member.create(residentLitecd);
+    const flags = [...folder.flags, await newRecipient()];
+    const timeline = await rollBack(member, flags, laterFlags, change);
+    const before = folder.names();
+    await member.start(flags);
+    expect((await healthy(member)).timeline).not.toBe(timeline);
+    expect(folder.names().filter((name) => name.includes(timeline))).toEqual(before);
+  });
+
+  it("keeps its own timeline, and warns of the gap after every restart", async () => {
+    using folder = new BackupFolder();
+    await using member = await Member.create(residentLitecd, shortLog);
+    for (const flags of [folder.flags, [], folder.flags]) {
+      await member.start(flags);
+      if (flags.length > 0) await healthy(member);
+      await write(member, 30);
+      await member.end("SIGTERM");
+    }
+    await member.start(folder.flags);
+    await expect
+      .poll(() => healthy(member), polling)
+      .toMatchObject({
+        timeline: (await folder.onlyTimeline()).id,
+        unbrokenSinceRevision: 61n,
+        warnings: [expect.stringMatching(/gap between revision 31 .* and revision 61 /)],
+      });
+  });
+});
+
+describe("a loss within the retention period", () => {
+  it("counts as a gap if the store was emptied while the cluster was stopped", async () => {
+    using folder = new BackupFolder();
+    await using member = await startMember(folder);
+    await write(member).then(() => member.end("SIGTERM"));
+    for (const name of folder.names()) folder.remove(name);
+    await member.start();
+    expect((await healthy(member)).problems).toMatchObject([{ message: expect.stringContaining("were deleted") }]);
+    expect((await scrape(member.endpoint)).value("litecd_backup_gaps_total")).toBe(1);
+  });
+
+  it.each(["deleted", "overwritten", "expired"])(
+    "is unhealthy until it is accepted: old objects are %s",
+    async (how) => {
+      using folder = new BackupFolder();
+      await using member = await startMember(folder, [frequentSnapshots]);
+      await addSnapshots(member, 3);
+      await healthy(member);
+      const { snapshots, segments } = await folder.onlyTimeline();
+      const old = segments.filter(({ last }) => last <= snapshots[2]!.index).map(({ name }) => name);
+      if (how === "deleted") folder.remove(old.at(-1)!);
+      else if (how === "overwritten") flip(folder, old.at(-1)!);
+      else
+        for (const name of [...old, ...snapshots.slice(0, 2).flatMap((each) => [each.name, each.manifestName])])
+          folder.remove(name);
+      await expectFault(member, /cannot be restored/);
+      expect(await gauge(member)).toBe(0);
+      await member.end("SIGTERM");
+      await member.start();
+      await expectFault(member, /cannot be restored/);
+
+      const command = /run: litectl (.*)/.exec((await faults(member)).join())![1]!;
+      expect(await litectl(command.split(" "))).toMatchObject({ exitCode: 0 });
+      await healthy(member);
+      expect(await gauge(member)).toBe(1);
+      expect(await litectl(["backup", "verify", folder.url])).toMatchObject({ exitCode: 0 });
+    },
+  );
+
+  it.each([".db.gz", ".log.br"])(
+    "of the newest %s causes a snapshot, and ends when the object is recovered",
+    async (kind) => {
+      using folder = new BackupFolder();
+      await using member = await startMember(folder);
+      const { timeline } = await write(member, 2).then(() => healthy(member));
+      const name = folder.names().findLast((each) => each.endsWith(kind))!;
+      flip(folder, name);
+      await expectFault(member, /cannot be restored: .*checksum does not match/);
+      expect(await folder.restoreKeys(timeline)).toEqual(["key-0", "key-1"]);
+      flip(folder, name);
+      expect(await healthy(member)).toMatchObject({ unbrokenSinceRevision: 1n, warnings: [] });
+    },
+  );
+
+  it.runIf(hasS3Server())("includes objects that are archived, or that may not be read", async () => {
+    const { s3, proxy } = await startProxiedS3();
+    await using member = await Member.create(litecd, [
+      `--backup-url=${s3.url("cold")}`,
+      "--backup-interval=100ms",
+      frequentSnapshots,
+    ]);
+    await member.start();
+    await addSnapshots(member, 2);
+    for (const archived of [/_base_.*gz$/, /\/log\//]) {
+      proxy.archived = archived;
+      await expectFault(member, /cannot be restored: .* is in archive storage/);
+      proxy.archived = undefined;
+      await healthy(member);
+    }
+    proxy.inject(s3Error(403, "AccessDenied"), /^GET .*gz$/, Infinity);
+    await expectFault(member, /cannot read .*AccessDenied/);
+    proxy.endOutage();
+    await healthy(member);
+  });
+});
+
+describe("members with different flags", () => {
+  const flags = [...quickTicks, frequentSnapshots, "--backup-retention=1ms"];
+  const hasBase = (folder: BackupFolder) => folder.names().some((name) => name.includes("_base_"));
+
+  it("delete nothing until all have the short retention", { timeout: 120_000 }, async () => {
+    using folder = new BackupFolder();
+    await using cluster = await Cluster.create({
+      program: residentLitecd,
+      size: 3,
+      flags: [...folder.flags, ...flags],
+    });
+    const [first, second, odd] = [cluster.member(1), cluster.member(2), cluster.member(3)];
+    await Promise.all([first.start(), second.start()]);
+    await addSnapshots(first, 3);
+    expect((await healthy(first)).warnings).toContainEqual(
+      expect.stringMatching(/has not reported .* nothing is deleted/),
+    );
+    expect((await litectl(["doctor", `--endpoints=${first.endpoint}`])).stdout).toContain("Backup warning: member ");
+    for (const retention of ["0", "90d"]) {
+      await odd.start([`--backup-retention=${retention}`]);
+      await lead(first, cluster);
+      await expectFault(second, new RegExp(`m3 has a different --backup-retention \\(${retention}`));
+      await expect.poll(() => Promise.all(cluster.members.map(gauge)), polling).toEqual([0, 0, 0]);
+      await odd.end("SIGTERM");
+      await addSnapshots(first, 3);
+    }
+    expect(hasBase(folder)).toBe(true);
+
+    await odd.start();
+    await expect.poll(() => write(first).then(() => hasBase(folder)), polling).toBe(false);
+    // What retention has deleted is no loss when the period is then raised.
+    await Promise.all(cluster.members.map((member) => member.end("SIGTERM")));
+    await Promise.all(cluster.members.map((member) => member.start(["--backup-retention=0"])));
+    await expect.poll(async () => (await healthy(first)).unbrokenSinceRevision, polling).toBeGreaterThan(1n);
+  });
+
+  it.runIf(hasS3Server())("are unhealthy if the same URL leads a follower to another store", async () => {
+    const { s3 } = await startProxiedS3();
+    const other = await S3Proxy.start(s3);
+    onTestFinished(() => other.stop());
+    await using cluster = await Cluster.create({
+      program: litecd,
+      size: 2,
+      flags: [`--backup-url=${s3.url("place")}`],
+    });
+    const [leader, follower] = [cluster.member(1), cluster.member(2)];
+    await Promise.all([
+      leader.start(),
+      follower.start([`--backup-url=${s3.url("place")}?endpoint=${other.env.AWS_ENDPOINT_URL_S3}`]),
+    ]);
+    await lead(leader, cluster);
+    expect((await healthy(leader)).warnings).toContainEqual(expect.stringContaining("m2 has different store settings"));
+    other.startOutage(s3Error(404, "NoSuchKey"));
+    await expectFault(leader, /m2 cannot read the leader's backup/);
+    other.endOutage();
+    await healthy(leader);
+  });
+
+  it.runIf(hasReleasedCommits)("work with the release that introduced the backup", { timeout: 300_000 }, async () => {
+    await using released = await buildReleasedVersion(firstBackupCommit);
+    using folder = new BackupFolder();
+    await using cluster = await Cluster.create({
+      program: residentLitecd,
+      size: 2,
+      flags: [...folder.flags, ...flags],
+    });
+    const [current, old] = [cluster.member(1), cluster.member(2)];
+    old.program = released;
+    await Promise.all([current.start(), old.start(["--backup-retention=0"])]);
+    for (const leader of [old, current]) {
+      await lead(leader, cluster);
+      await addSnapshots(current, 3);
+      expect((await healthy(current)).warnings).toContainEqual(
+        expect.stringMatching(/m2 runs an earlier release.* deletes by its own/),
+      );
+    }
+    expect(hasBase(folder)).toBe(true);
+    await old.end("SIGTERM");
+    old.program = residentLitecd;
+    await old.start();
+    await vi.waitFor(async () => expect(await write(current).then(() => hasBase(folder))).toBe(false), polling);
+    const { revision } = await backupState(current, true);
+    await Promise.all(cluster.members.map((member) => member.end("SIGTERM")));
+    const restore = [
+      join(released.args[0]!, "../litectl.js"),
+      "backup",
+      "restore",
+      folder.url,
+      `--output=${folder.root}/db`,
+    ];
+    expect(execFileSync(released.command, restore, { encoding: "utf8" })).toContain(`Restored revision ${revision} `);
+
+    // That release splices two histories. After the upgrade, the log no longer shows where.
+    using spliced = new BackupFolder();
+    await using member = await Member.create(released);
+    const timeline = await rollBack(member, spliced.flags, []);
+    await member.start([...spliced.flags, ...shortLog]);
+    for (let round = 0; round < 2; round++) await write(member, 30).then(() => caughtUp(member));
+    await member.end("SIGTERM");
+    await expect(spliced.restoreKeys(timeline)).rejects.toThrow("hash");
+    member.program = residentLitecd;
+    await member.start(spliced.flags);
+    expect(await spliced.restoreKeys((await healthy(member)).timeline)).toHaveLength(30);
+  });
+});
