@@ -222,16 +222,11 @@ function explainDamage(timeline: Timeline): Finding[] {
 function explainStart(timeline: Timeline): readonly Finding[] {
   const [oldest] = timeline.snapshots;
   if (
-    oldest === undefined ||
+    oldest?.kind !== "periodic" ||
     oldest.index <= timeline.startIndex ||
     lostSnapshots(timeline, timeline.startIndex - 1, oldest.index).length > 0
   )
     return [];
-  if (timeline.startIndex > 0) {
-    const message = `the points before ${describePoint(oldest)} were deleted, but not by this release's retention`;
-    return [{ severity: "warning", message: `${message}: check the bucket's lifecycle rules` }];
-  }
-  if (oldest.kind !== "periodic") return [];
   if (!timeline.segments.some(({ last }) => last <= oldest.index)) return [];
   const cause = "their snapshot was deleted, or retention has not finished";
   return [

@@ -18,6 +18,7 @@ import {
   BackupRefused,
   DamagedObject,
   DivergedHistory,
+  describePoint,
   type RestorePoint,
   UndecryptableSegment,
 } from "../../../backup/format/errors.js";
@@ -101,6 +102,7 @@ export async function verifyBackup(given: BackupRequest, { tempDir, checksAll }:
   ];
   const findings: readonly Finding[] = [
     ...surveyTimeline(current).findings,
+    ...(await checkStart(request, current)),
     ...splices.map(({ message }) => ({ severity: "error", message }) as const),
     ...warnings.flatMap((message) => (message === undefined ? [] : ({ severity: "warning", message } as const))),
   ];
@@ -151,6 +153,34 @@ async function findSplices(dir: string, request: BackupRequest, timeline: Timeli
     });
   }
   return splices;
+}
+
+/**
+ * A timeline begins with a `base` snapshot or at its start marker. That does not hold after the retention of an earlier release, whose
+ * manifests name no writer.
+ */
+async function checkStart(request: BackupRequest, timeline: Timeline): Promise<readonly Finding[]> {
+  const { snapshots, startIndex, damaged } = timeline;
+  const [oldest] = snapshots;
+  if (
+    oldest?.kind !== "periodic" ||
+    oldest.index <= startIndex ||
+    damaged.some(({ object }) => !isExpired(timeline, object))
+  )
+    return [];
+  try {
+    for (const snapshot of snapshots) if ((await readManifest(snapshot, request)).writer === undefined) return [];
+  } catch (error) {
+    if (error instanceof DamagedObject) return [];
+    throw error;
+  }
+  const advice = "check the bucket's lifecycle rules, and see 'litectl backup accept-loss --help'";
+  return [
+    {
+      severity: "error",
+      message: `the points before ${describePoint(oldest)} were deleted, but not by retention: ${advice}`,
+    },
+  ];
 }
 
 /** Removes the points between the last one that a replay could reach and the next snapshot. */

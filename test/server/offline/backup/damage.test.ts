@@ -162,6 +162,20 @@ describe("verify", () => {
     }
   });
 
+  it("fails if the oldest snapshot of a release that writes start markers is gone without one", async () => {
+    using backup = await BackupFixture.create();
+    const base = await backup.writer.snapshot("base");
+    await backup.writer.put("a").ship();
+    const { index } = await backup.writer.snapshot("periodic", { writer: { name: "m", host: "h", clientUrls: [] } });
+    backup.damage(base.manifestName, "deleted");
+    expect((await backup.verify()).findings).toContainEqual({
+      severity: "error",
+      message: expect.stringContaining("not by retention"),
+    });
+    await markStart(index, backup.writer.options);
+    expect((await backup.verify()).findings).toEqual([]);
+  });
+
   it("follows a retention that overtakes the trial restore twice", async () => {
     using backup = await BackupFixture.create();
     const { writer } = backup;
