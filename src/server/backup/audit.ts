@@ -9,7 +9,7 @@ import {
   withDamage,
 } from "../../backup/format/catalog.js";
 import { explainEnd, followChain, lastIndex, lostSnapshots } from "../../backup/format/chains.js";
-import { describePoint, type RestorePoint } from "../../backup/format/errors.js";
+import { DamagedObject, describePoint, type RestorePoint } from "../../backup/format/errors.js";
 import { logFolder, parseSegmentName, type Segment, type Snapshot, segmentsFrom } from "../../backup/format/names.js";
 import { readManifest } from "../../backup/format/snapshot.js";
 import { shellQuote } from "../../base/shell-quote.js";
@@ -60,12 +60,16 @@ export async function auditTimeline(options: ShipperOptions, chain: OpenChain, s
   for (const { object, message } of newestDamage === undefined ? scan.damaged : []) {
     if (lastIndex(object) >= Math.max(since?.index ?? 0, startIndex) && loss === undefined) warnings.push(message);
   }
+  if (since !== undefined && (await isFromEarlierRelease(options, since, signal)))
+    warnings.push(
+      "an earlier release stored the oldest points, and could miss a rollback: 'litectl backup verify' checks them",
+    );
   return { timeline: id, objects, since, newestDamage, loss, warnings: warnings.slice(-warningsMax) };
 }
 
 /** Explains why the oldest usable snapshot is younger than the period. A timeline begins with a `base` snapshot or at a start marker. */
 async function explainStart(
-  { store }: ShipperOptions,
+  options: ShipperOptions,
   scan: Scan,
   oldest: Snapshot,
   signal: AbortSignal,
@@ -80,8 +84,22 @@ async function explainStart(
   // The leader that started this chain has reported the gap.
   if (oldest.kind === "base") return hasRemains ? warning : undefined;
   // An earlier release wrote no marker, and the retention may have been shorter then.
-  const isExplained = !hasRemains && (await readManifest(oldest, { store, signal })).writer === undefined;
+  const isExplained = !hasRemains && (await isFromEarlierRelease(options, oldest, signal));
   return isExplained ? warning : { severity: "error", message: cause };
+}
+
+async function isFromEarlierRelease(
+  { store }: ShipperOptions,
+  snapshot: Snapshot,
+  signal: AbortSignal,
+): Promise<boolean> {
+  try {
+    return (await readManifest(snapshot, { store, signal })).writer === undefined;
+  } catch (error) {
+    // Retention has just deleted the snapshot.
+    if (error instanceof DamagedObject) return false;
+    throw error;
+  }
 }
 
 /** Lists and reads the timeline. It can have millions of segments, so each run of adjacent ones is merged into one. */
@@ -126,7 +144,11 @@ async function scanTimeline(options: ShipperOptions, chain: OpenChain, signal: A
   segments.sort((a, b) => a.first - b.first);
   // Retention may have run meanwhile.
   const timeline = { ...listing, id, segments, damaged, startIndex: await readStart() };
-  return { ...withDamage(timeline, unreadable), objects, newestDamage };
+  return {
+    ...withDamage(timeline, unreadable),
+    objects,
+    newestDamage: newest.index < timeline.startIndex ? undefined : newestDamage,
+  };
 }
 
 /** Leaves out the snapshots that have expired or were given up. */

@@ -252,7 +252,8 @@ const backup = {
   ),
   "backup-retention": durationWithDays(
     "168h",
-    "Period within which every point remains restorable. Older objects are deleted; 0 keeps everything.",
+    "Period within which every point remains restorable. Older objects are deleted; 0 keeps everything. " +
+      "If the members differ, the longest period holds.",
   ),
   "backup-log-bytes": integer(
     268_435_456,

@@ -288,5 +288,6 @@ describe("members with different flags", () => {
     member.program = residentLitecd;
     await member.start(spliced.flags);
     expect(await spliced.restoreKeys((await healthy(member)).timeline)).toHaveLength(30);
+    await expect.poll(async () => (await healthy(member)).warnings.join(), polling).toContain("could miss a rollback");
   });
 });
