@@ -15,7 +15,7 @@ it.each([
 ])("is due early if $when: $isDue", ({ wallMs, toMs, stateMs, isDue }) => {
   const clock = { ...systemClock, wallMs: () => wallMs, monotonicMs: () => 0 };
   const schedule = new SnapshotSchedule({ snapshotIntervalMs: 3_600_000 } as BackupConfig, clock);
-  schedule.restart({ name: "snapshot", index: 1, timeMs: late, sizeBytes: 1 }, 0);
+  schedule.restart({ name: "snapshot", manifestName: "", index: 1, timeMs: late, sizeBytes: 1 }, 0);
   schedule.segmentStored({ last: 2, sizeBytes: 1, toMs }, stateMs);
   expect(schedule.isDue).toBe(isDue);
 });
