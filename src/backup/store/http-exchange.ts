@@ -6,8 +6,10 @@ import { promises as dns, type LookupAddress } from "node:dns";
 import * as http from "node:http";
 import * as https from "node:https";
 import type { LookupFunction } from "node:net";
+import { type ConnectionOptions, connect } from "node:tls";
 import { onAbort } from "../../base/abort.js";
 import { errorCode, errorMessage, toError } from "../../base/error-values.js";
+import { openTunnel, requestProxy } from "./http-proxy.js";
 import { AttemptError } from "./retry.js";
 
 export interface HttpRequest {
@@ -30,7 +32,15 @@ const idleMs = 15_000;
 const continueWaitMs = 1000;
 const uploadFactorMax = 8;
 
+/** An agent passes a request's options on to `createConnection`, except for `signal`. */
+type TunnelOptions = http.ClientRequestArgs &
+  Pick<ConnectionOptions, "servername"> & { readonly cancelled?: AbortSignal };
+
 export class HttpConnections {
+  /** The server and the proxy, for messages. */
+  readonly name: string;
+  /** The proxy for a server without TLS. Such requests are forwarded, because proxies usually allow tunnels only to port 443. */
+  readonly #forwarder: URL | undefined;
   readonly #agent: http.Agent;
   readonly #send: typeof http.request;
   readonly #ca: { readonly ca?: string };
@@ -41,29 +51,45 @@ export class HttpConnections {
    */
   #uploadFactor = 1;
 
-  constructor(url: URL, ca: string | undefined, stallMs: number) {
-    const { Agent, request } = url.protocol === "https:" ? https : http;
+  constructor(url: URL, ca: string | undefined, stallMs: number, proxy?: URL) {
+    this.name = proxy === undefined ? url.host : `${url.host} (through the proxy ${proxy.host})`;
+    this.#forwarder = url.protocol === "http:" ? proxy : undefined;
+    const { Agent, request } = (this.#forwarder ?? url).protocol === "https:" ? https : http;
     this.#agent = new Agent({ keepAlive: true, timeout: idleMs });
     this.#send = request;
     this.#ca = ca === undefined ? {} : { ca };
     this.#stallMs = stallMs;
+    if (proxy === undefined || this.#forwarder !== undefined) return;
+    this.#agent.createConnection = ({ host, servername, cancelled }: TunnelOptions, done): undefined => {
+      openTunnel({ proxy, server: url }, { ...this.#ca, lookup: sharedLookup, signal: cancelled })
+        .then((socket) => done?.(null, connect({ ...this.#ca, socket, host: host ?? "", servername })))
+        .catch(done as (error: unknown) => void);
+    };
   }
 
   /** Resolves when the response's headers arrive. Rejects, as does the body, with an {@link AttemptError} or the signal's reason. */
   async exchange({ method, url, headers, blocks }: HttpRequest, signal: AbortSignal): Promise<HttpResponse> {
     signal.throwIfAborted();
     const expect = blocks.length > 1 ? { expect: "100-continue" } : {};
+    const cancel = new AbortController();
     const options = {
+      cancelled: cancel.signal,
       method,
-      headers: { ...headers, ...expect },
+      headers: { ...headers, ...expect, host: url.host },
       agent: this.#agent,
       lookup: sharedLookup,
       ...this.#ca,
     };
-    const request = this.#send(url, options);
+    const request =
+      this.#forwarder === undefined
+        ? this.#send(url, options)
+        : requestProxy(this.#forwarder, { ...options, path: url.href });
     const [isLarge, startedMs] = [blocks.length > 1, performance.now()];
     const stallMs = this.#stallMs * (isLarge ? this.#uploadFactor : 1);
-    const watchdog = new Watchdog(url.host, stallMs, signal, () => request.destroy());
+    const watchdog = new Watchdog(this.name, stallMs, signal, () => {
+      request.destroy();
+      cancel.abort();
+    });
     const responded = new Promise<http.IncomingMessage>((resolve, reject) => {
       request.on("response", (message) => resolve(message.on("error", () => {})));
       request.on("error", reject);
@@ -198,6 +224,7 @@ const networkProblems: Readonly<Record<string, string>> = {
 
 /** The original error is dropped, because it may refer to the request and its credentials. */
 function networkError(error: unknown, host: string): AttemptError {
+  if (error instanceof AttemptError) return error;
   const code = errorCode(error);
   const message = errorMessage(error);
   if (code.includes("ALTNAME"))

@@ -15,6 +15,8 @@ export interface BucketAddress {
   readonly region: string;
   /** PEM certificates that replace the default CAs. */
   readonly ca: string | undefined;
+  /** The source of the proxy variables. Empty unless the URL enables them. */
+  readonly proxyEnv: StoreOptions["env"];
 }
 
 export async function findBucketAddress(location: S3Location, env: StoreOptions["env"]): Promise<BucketAddress> {
@@ -33,7 +35,13 @@ export async function findBucketAddress(location: S3Location, env: StoreOptions[
   const url = isPathStyle
     ? `${endpoint.origin}${path}/${location.bucket}`
     : `${endpoint.protocol}//${location.bucket}.${endpoint.host}${path}`;
-  return { url, endpoint: endpoint.origin + path, region, ca: await readCaBundle(readVariable(env, "AWS_CA_BUNDLE")) };
+  return {
+    url,
+    endpoint: endpoint.origin + path,
+    region,
+    proxyEnv: location.usesProxy ? env : {},
+    ca: await readCaBundle(readVariable(env, "AWS_CA_BUNDLE")),
+  };
 }
 
 export function awsEndpoint(service: "s3" | "sts", region: string): string {

@@ -10,6 +10,7 @@ import { explainMissing } from "../optional-packages.js";
 import { findCredentials } from "./credentials/find.js";
 import type { CredentialSource, Credentials } from "./credentials/keys.js";
 import { HttpConnections, type HttpResponse, readText } from "./http-exchange.js";
+import { findProxy } from "./http-proxy.js";
 import { AttemptError, defaultStallMs } from "./retry.js";
 import type { BucketAddress } from "./s3-address.js";
 import { entryError, mayHaveExpired, notS3Error, responseError } from "./s3-errors.js";
@@ -96,10 +97,10 @@ export class S3Client {
   ) {
     const url = new URL(address.url);
     this.#address = address;
-    this.#host = url.host;
     this.#credentials = credentials;
     this.#Signer = Signer;
-    this.#connections = new HttpConnections(url, address.ca, stallMs);
+    this.#connections = new HttpConnections(url, address.ca, stallMs, findProxy(url, address.proxyEnv));
+    this.#host = this.#connections.name;
   }
 
   /** Returns a successful response, whose body the caller must read. */

@@ -92,6 +92,7 @@ export function mayHaveExpired(code: string): boolean {
 
 /** Go's HTTP server and nginx both mention HTTPS when they receive plain HTTP on a TLS port. */
 function endpointAdvice(status: number, body: string): string {
+  if (status === 407) return "check the user and password in HTTP_PROXY";
   const needsTls = status === 400 && /\bHTTPS (server|port)\b/.test(body);
   return needsTls ? "the endpoint must start with https://" : "check that the endpoint is an S3 server";
 }

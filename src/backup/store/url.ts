@@ -19,6 +19,8 @@ export interface S3Location {
   readonly endpoint: string | undefined;
   readonly region: string | undefined;
   readonly isPathStyle: boolean | undefined;
+  /** Whether the proxy variables apply. They are often set for other programs, with a proxy that cannot reach the store. */
+  readonly usesProxy: boolean;
   /** The algorithm of server-side encryption. */
   readonly sse: string | undefined;
   readonly kmsKeyId: string | undefined;
@@ -53,7 +55,7 @@ function parseFile(text: string): FileLocation {
   return { kind: "file", url: `file://${text.replace(/^file:\/\/[^/]*/i, "").replace(/\/+$/, "")}`, path };
 }
 
-const s3Options: readonly string[] = ["endpoint", "region", "path-style", "sse", "sse-kms-key-id"];
+const s3Options: readonly string[] = ["endpoint", "region", "path-style", "proxy", "sse", "sse-kms-key-id"];
 const useVariables = "set AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY instead";
 
 function parseS3(text: string): S3Location {
@@ -79,8 +81,11 @@ function parseS3(text: string): S3Location {
   if (endpoint !== undefined) parseEndpoint(endpoint, "backup URL option endpoint");
   if (region !== undefined) assertRegion(region, "backup URL option region");
   const isPathStyle = pathStyle === undefined ? undefined : pathStyle === "true";
+  const usesProxy = options.has("proxy");
+  if (usesProxy && options.get("proxy") !== "env")
+    throw invalid("use proxy=env, and put the proxy's address in HTTPS_PROXY or HTTP_PROXY");
   const url = `s3://${[bucket, ...rest].join("/")}`;
-  return { kind: "s3", url, bucket, prefix, endpoint, region, isPathStyle, ...parseEncryption(options) };
+  return { kind: "s3", url, bucket, prefix, endpoint, region, isPathStyle, usesProxy, ...parseEncryption(options) };
 }
 
 function parseEncryption(options: ReadonlyMap<string, string>): Pick<S3Location, "sse" | "kmsKeyId"> {

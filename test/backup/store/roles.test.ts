@@ -17,7 +17,7 @@ import { isNightly } from "../../support/settings.js";
 import { concat, scratchDirectory, signal } from "./streams.js";
 
 const keys = { AWS_ACCESS_KEY_ID: "role-id", AWS_SECRET_ACCESS_KEY: "hunter2-secret" };
-const bucket = { url: "http://127.0.0.1/b", region: "eu-west-1", ca: undefined };
+const bucket = { url: "http://127.0.0.1/b", region: "eu-west-1", ca: undefined, endpoint: "", proxyEnv: {} };
 const atAws = { ...bucket, url: "https://b.s3.eu-west-1.amazonaws.com" };
 const arn = "arn:aws:iam::123456789012:role/backup";
 const kinds = ["web", "container", "instance"] as const;
@@ -60,6 +60,14 @@ const stsError = (code: string, message: string) =>
   `<ErrorResponse><Error><Type>Sender</Type><Code>${code}</Code><Message>${message}</Message></Error></ErrorResponse>`;
 
 describe("the settings of a role", () => {
+  it.each(kinds)("apply the proxy only to STS: %s", async (kind) => {
+    const proxy = await listenDuringTest(createServer((_, response) => response.writeHead(407).end()));
+    const env = { ...(await startRoles())[kind], HTTP_PROXY: proxy };
+    const source = await findCredentials({ env }, { ...bucket, proxyEnv: env });
+    const outcome = await source.get(false, signal).then(({ accessKeyId }) => accessKeyId, String);
+    expect(outcome).toContain(kind === "web" ? "HTTP 407" : "role-id");
+  });
+
   it("rank keys, a web identity, the default profile, a container and an instance in this order", async () => {
     const named = (AWS_ACCESS_KEY_ID: string) => startRoles({ ...keys, AWS_ACCESS_KEY_ID });
     const HOME = scratchDirectory();

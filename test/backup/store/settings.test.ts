@@ -1,10 +1,15 @@
 /** Backup URLs, the `AWS_*` variables and the shared credentials file. */
+
+import { once } from "node:events";
 import { mkdirSync, rmSync, writeFileSync } from "node:fs";
 import { createServer as createPlainServer } from "node:http";
 import { createServer } from "node:https";
+import { connect, type Socket } from "node:net";
 import { join } from "node:path";
+import { pipeline } from "node:stream";
 import { describe, expect, it, onTestFinished, vi } from "vitest";
 import { findCredentials } from "../../../src/backup/store/credentials/find.js";
+import { findProxy } from "../../../src/backup/store/http-proxy.js";
 import { openStore } from "../../../src/backup/store/open.js";
 import { findBucketAddress } from "../../../src/backup/store/s3-address.js";
 import { isStoreUrl, parseStoreUrl, type S3Location } from "../../../src/backup/store/url.js";
@@ -41,6 +46,7 @@ describe("a backup URL", () => {
     ["s3://b/p?region=a&region=b", "given twice"],
     ["s3://b/p?region=", "region name"],
     ["s3://b/p?path-style=yes", "true or false"],
+    ["s3://b/p?proxy=http://id:hunter2@host", "use proxy=env"],
     ["s3://b/p?sse=kms", "sse must be"],
     ["s3://b/p?kms-key=k", "unknown option"],
     ["s3://b/p?sse=AES256&sse-kms-key-id=k", "needs sse=aws:kms"],
@@ -55,6 +61,90 @@ describe("a backup URL", () => {
   ])("%j is refused", (text, message) => {
     expect(() => parseStoreUrl(text)).toThrow(message);
     expect(() => parseStoreUrl(text)).not.toThrow("hunter2");
+  });
+});
+
+describe("an HTTP proxy", () => {
+  const login = `Basic ${btoa("me:hunter2/@")}`;
+  const list = async (query: string, env: Record<string, string>, until = signal) => {
+    const store = await openStore(`s3://b?${query}`, { env: { ...keys, ...env }, retryMs: 0 });
+    using _ = { [Symbol.dispose]: () => store.close() };
+    return [...(await store.folders("", until)), ...(await store.folders("", until))];
+  };
+
+  it.each([
+    ["s3.a.test", "*", true],
+    ["s3.a.test", "b.test, A.test", true],
+    ["s3.a.test", "*.a.test:443", true],
+    ["s3.a.test", "a.test:80,3.a.test,", false],
+    ["10.1.2.3", "10.0.0.0/8", true],
+    ["10.1.2.3", "2.3,10.0.0.0/16,10.0.0.0/99,10.0.0.0/,::/0", false],
+    ["[fd00::1]:9000", "[fd00::1]:9000", true],
+    ["[fd00::443]", "fd00::443", true],
+  ])("is bypassed for %s with NO_PROXY=%s: %s", (host, NO_PROXY, isDirect) => {
+    const proxy = findProxy(new URL(`https://${host}`), { https_proxy: "proxy.test:3128", NO_PROXY });
+    expect(proxy?.host).toBe(isDirect ? undefined : "proxy.test:3128");
+  });
+
+  it.each(["socks5://me:hunter2@host", "http://me:12/hunter2@host"])("cannot be %s", (HTTPS_PROXY) => {
+    expect(() => findProxy(new URL("https://a.test"), { HTTPS_PROXY })).toThrow(/^invalid HTTPS_PROXY(?!.*hunter2)/);
+  });
+
+  it("forwards plain requests, but only with proxy=env", async () => {
+    const seen: unknown[] = [];
+    const address = await listenDuringTest(
+      createPlainServer(({ url, headers }, response) => {
+        seen.push([url?.split("?")[0], headers["proxy-authorization"]]);
+        response.end("<ListBucketResult/>");
+      }),
+    );
+    for (const option of ["", "&proxy=env"])
+      await list(`endpoint=http://${address}${option}`, { HTTP_PROXY: `http://me:hunter2%2F%40@${address}` });
+    expect(seen.slice(1, 3)).toEqual([
+      ["/b", undefined],
+      [`http://${address}/b`, login],
+    ]);
+  });
+
+  it.each(["http", "https"])(
+    "with %s reuses a tunnel, in which the server's certificate is checked",
+    async (scheme) => {
+      const ca = await TestCa.create("private");
+      onTestFinished(() => ca.remove());
+      const issue = (name: string) => ca.issue({ commonName: "s3", names: [name] });
+      const server = await listenDuringTest(
+        createServer(await issue("DNS:localhost"), (_, response) => response.end("<ListBucketResult/>")),
+      );
+      const port = Number(server.split(":")[1]);
+      const proxy = scheme === "http" ? createPlainServer() : createServer(await issue("IP:127.0.0.1"));
+      const tunnels: unknown[] = [];
+      proxy.on("connect", ({ url, headers }, socket: Socket) => {
+        tunnels.push(url);
+        socket.write(`HTTP/1.1 ${headers["proxy-authorization"] === login ? 200 : 407} Status\r\n\r\n`);
+        pipeline(socket, connect(port, "127.0.0.1"), socket, () => {});
+      });
+      const address = await listenDuringTest(proxy);
+      const listAt = (host: string, password = "hunter2%2F%40") =>
+        list(`proxy=env&endpoint=https://${host}:${port}`, {
+          AWS_CA_BUNDLE: ca.caFile,
+          HTTPS_PROXY: `${scheme}://me:${password}@${address}`,
+        });
+      await listAt("localhost");
+      expect(tunnels).toEqual([`localhost:${port}`]);
+      await expect(listAt("127.0.0.1")).rejects.toThrow(`(through the proxy ${address}) is for another host`);
+      await expect(listAt("localhost", "hunter2")).rejects.toThrow(`: the proxy ${address} returned HTTP 407`);
+    },
+  );
+
+  it("is disconnected if a request ends while it waits for the tunnel", async () => {
+    const [proxy, stop] = [createPlainServer(), new AbortController()];
+    const HTTPS_PROXY = await listenDuringTest(proxy);
+    const outcome = list(`proxy=env&endpoint=https://${HTTPS_PROXY}`, { HTTPS_PROXY }, stop.signal).catch(String);
+    const [, socket] = (await once(proxy, "connect")) as [unknown, Socket];
+    stop.abort("stopped");
+    await once(socket.resume(), "end");
+    socket.destroy();
+    expect(await outcome).toBe("stopped");
   });
 });
 
@@ -120,7 +210,7 @@ describe("the address of a bucket", () => {
   });
 });
 
-const bucket = { url: "http://127.0.0.1/b", region: "us-east-1", ca: undefined };
+const bucket = { url: "http://127.0.0.1/b", region: "us-east-1", ca: undefined, endpoint: "", proxyEnv: {} };
 const credentialsIn = async (env: Record<string, string>) =>
   await (await findCredentials({ env }, bucket)).get(false, signal);
 function homeWith(text: string): string {

@@ -4,6 +4,7 @@
  */
 import { isIPv4 } from "node:net";
 import { errorCode } from "../../../base/error-values.js";
+import { findProxy } from "../http-proxy.js";
 import { AttemptError } from "../retry.js";
 import { awsEndpoint, type BucketAddress } from "../s3-address.js";
 import type { StoreOptions } from "../types.js";
@@ -32,6 +33,7 @@ export async function findWebIdentity(env: Variables, bucket: BucketAddress): Pr
   const url = findStsUrl(env, bucket);
   // MinIO can take the policy from the token instead.
   if (arn === undefined && isAtAws(url)) throw noCredentials("AWS_WEB_IDENTITY_TOKEN_FILE needs AWS_ROLE_ARN");
+  const proxy = findProxy(url, bucket.proxyEnv);
   const readToken = await openTokenFile(...file);
   const parameters = {
     Action: "AssumeRoleWithWebIdentity",
@@ -46,7 +48,7 @@ export async function findWebIdentity(env: Variables, bucket: BucketAddress): Pr
       const token = await readToken(signal);
       const body = new URLSearchParams({ ...parameters, WebIdentityToken: token }).toString();
       const headers = { "content-type": "application/x-www-form-urlencoded" };
-      return await client.credentials({ method: "POST", url, headers, body, token });
+      return await client.credentials({ method: "POST", url, headers, body, token, proxy });
     },
   };
 }

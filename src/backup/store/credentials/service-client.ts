@@ -9,6 +9,8 @@ export interface ServiceRequest {
   readonly method: "GET" | "PUT" | "POST";
   readonly url: URL;
   readonly headers: Readonly<Record<string, string>>;
+  /** Only for STS. The services of a container or an instance identify the caller by its address. */
+  readonly proxy?: URL | undefined;
   readonly body?: string;
   /** The secret in the request, which an error must not quote. */
   readonly token?: string | undefined;
@@ -62,10 +64,13 @@ export class ServiceClient {
 
   async #send(request: ServiceRequest): Promise<{ readonly text: string; readonly nowMs: number }> {
     const { ca, stallMs, signal } = this.#options;
-    const { method, url, body } = request;
+    const { method, url, body, proxy } = request;
     const headers = { ...request.headers, connection: "close", "user-agent": "litecd" };
     const blocks = body === undefined ? [] : [Buffer.from(body)];
-    const response = await new HttpConnections(url, ca, stallMs).exchange({ method, url, headers, blocks }, signal);
+    const response = await new HttpConnections(url, ca, stallMs, proxy).exchange(
+      { method, url, headers, blocks },
+      signal,
+    );
     const text = await readText(response, responseBytesMax);
     if (text === undefined) throw unexpected(request);
     const { status } = response;
