@@ -141,6 +141,7 @@ describe("a non-UTF-8 file name", () => {
       expect((await ours("snapshot", "agent", "--once", name())).exitCode).toBe(0);
       expect(found()).toEqual([cafe]);
       expect(readdirSync(Buffer.concat([Buffer.from(`${folder}/`), cafe]))).toEqual([
+        ".litectl-agent.json",
         expect.stringMatching(/^snapshot-.*Z\.db$/) as string,
       ]);
     });

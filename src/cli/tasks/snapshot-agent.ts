@@ -192,6 +192,7 @@ class SnapshotAgent {
       const { file, endpoint, revision, keys, sizeBytes, tookMs, details } = saved;
       const seconds = Math.round(tookMs) / 1000;
       await report("info", "snapshot saved", { file, endpoint, revision, keys, bytes: sizeBytes, seconds, ...details });
+      for (const { message, fields } of saved.warnings) await report("warn", message, fields);
       if (this.#options.afterSave !== undefined) this.#waiting.push(saved);
       return { kind: "saved", cleanupError: await this.#cleanUp(saved, signal) };
     } catch (error) {

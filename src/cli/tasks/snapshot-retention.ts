@@ -24,7 +24,7 @@ const partAgeMsMax = 60 * 60 * 1000;
 
 /** The agent's snapshot directory. Each snapshot's file name holds its timestamp. Files with other names are left alone. */
 export class SnapshotDirectory {
-  private readonly path: string;
+  readonly path: string;
 
   private constructor(path: string) {
     this.path = path;

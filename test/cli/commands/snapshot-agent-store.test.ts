@@ -61,9 +61,9 @@ const once = (name: string, ...flags: string[]) => onceAt(url(name), [...agentFl
 async function plant(
   name: string,
   ageDays: number,
-  { id = timeline, omit = "", isEncrypted = false } = {},
+  { id = timeline, omit = "", isEncrypted = false, revision = 1 } = {},
 ): Promise<[string, string]> {
-  const info = { index: 0, term: 0, revision: 1, timeMs: Date.now() - ageDays * dayMs, kind: "base" } as const;
+  const info = { index: 0, term: 0, revision, timeMs: Date.now() - ageDays * dayMs, kind: "base" } as const;
   const data = newSnapshotName(id, info, isEncrypted);
   const manifest = manifestName(data, 1, "0".repeat(32));
   await mkdir(join(source.path(name), snapshotFolder(id)), { recursive: true });
@@ -136,6 +136,47 @@ describe("snapshot agent --once with a URL", () => {
     const future = await plant("age", -1);
     const [saved] = (await once("age", "--keep=1")).events;
     expect(await objects("age")).toEqual([saved?.["file"], expect.stringMatching(/\.json$/), ...future]);
+  });
+
+  it("protects the snapshots from before each fall of the revision, until they are deleted", async () => {
+    const save = async () => (await once("fall", "--keep=1", "--keep-for=1h")).events;
+    const remove = (names: readonly string[]) =>
+      Promise.all(names.map((name) => rm(join(source.path("fall"), snapshotFolder(timeline), name))));
+    const [low, high] = [await plant("fall", 3), await plant("fall", 2, { revision: 8 })];
+    const [first, ...rest] = await save();
+    expect(rest).toMatchObject([{ level: "warn", msg: "snapshots protected", files: `${low[0]}* ${high[0]}*` }]);
+    // The revisions that remain show no fall.
+    await remove(high);
+    expect((await save()).slice(1)).toMatchObject([
+      { files: `${low[0]}*` },
+      { file: first?.["file"], reason: "count" },
+    ]);
+    await plant("fall", -1, { revision: 9 });
+    expect((await save()).slice(1)).toMatchObject([{ count: 3 }]);
+    await remove(await objects("fall"));
+    expect(await save()).toHaveLength(1);
+    expect(await readdir(join(source.path("fall"), "v1", timeline, "protected")).catch(() => [])).toEqual([]);
+  });
+
+  it("names the folder of the earlier snapshots once after the cluster ID has changed", async () => {
+    const id = "agent-0000000000000001";
+    await plant("new-id", 1, { id });
+    expect((await once("new-id")).events.slice(1)).toMatchObject([{ msg: "other clusters found", files: id }]);
+    expect((await once("new-id")).events).toHaveLength(1);
+  });
+
+  it.skipIf(!hasS3Server())("does not count archived snapshots, and removes locked ones later", async () => {
+    const { s3, proxy } = await startProxiedS3();
+    const save = async (keep: number) =>
+      (await onceAt(s3.url("cold"), [...agentFlags(), `--keep=${keep}`], proxy.env)).events;
+    const [first, second] = [(await save(2))[0]?.["file"], (await save(2))[0]?.["file"]];
+    proxy.archived = new RegExp(`${second}$`);
+    const [third, ...rest] = await save(2);
+    expect(rest).toMatchObject([{ msg: "snapshots archived", files: `${second}*` }]);
+    proxy.locked = new RegExp(`${first}_`);
+    expect((await save(1)).slice(2)).toMatchObject([{ file: third?.["file"] }, { file: second, reason: "archived" }]);
+    proxy.locked = undefined;
+    expect((await save(2)).slice(1)).toMatchObject([{ file: first, reason: "count" }]);
   });
 
   it("keeps the new snapshot if the clock passes another snapshot's time during the upload", async () => {

@@ -1,6 +1,6 @@
 /** Tests `snapshot agent` and `snapshot verify` end to end. Needs `dist`. */
 import { existsSync, readdirSync } from "node:fs";
-import { copyFile, mkdir, readdir, readFile, stat, utimes, writeFile } from "node:fs/promises";
+import { copyFile, mkdir, readdir, readFile, rm, stat, utimes, writeFile } from "node:fs/promises";
 import { join } from "node:path";
 import { afterAll, beforeAll, describe, expect, it, vi } from "vitest";
 import { SnapshotDirectory } from "../../../src/cli/tasks/snapshot-retention.js";
@@ -20,6 +20,7 @@ afterAll(() => source[Symbol.asyncDispose]());
 const once = (directory: string, ...flags: string[]) =>
   litectl(["snapshot", "agent", "--once", "-w", "json", ...flags, directory]);
 const at = (...endpoints: string[]) => ["--endpoints", endpoints.join(",")];
+const visibleFiles = async (directory: string) => (await readdir(directory)).filter((name) => !name.startsWith("."));
 const deadEndpoint = "127.0.0.1:1";
 const futureSnapshot = "snapshot-2200-01-01T00-00-00Z.db";
 
@@ -43,7 +44,7 @@ describe("snapshot agent --once", () => {
       { msg: "snapshot removed", file: "snapshot-2020-01-01T02-00-00Z.db", reason: "count" },
     ]);
     const file = String(saved?.["file"]);
-    expect((await readdir(directory)).toSorted()).toEqual(["snapshot-2020-01-01T03-00-00Z.db", file]);
+    expect((await visibleFiles(directory)).toSorted()).toEqual(["snapshot-2020-01-01T03-00-00Z.db", file]);
     const path = join(directory, file);
     expect((await stat(path)).mode & 0o777).toBe(0o600);
     await run("snapshot", "restore", path, "--data-dir", source.path("from-agent"));
@@ -67,7 +68,7 @@ describe("snapshot agent --once", () => {
     using _ = vi.spyOn(Date, "now").mockImplementation(() => Date.parse(isSaved() ? "2201" : "2199"));
     const { stdout } = await once(directory, "--keep=1", '--after-save=test -s "$1"', ...at(source.member.endpoint));
     const events = eventsIn(stdout);
-    expect((await readdir(directory)).toSorted()).toEqual([events[0]?.["file"], futureSnapshot]);
+    expect((await visibleFiles(directory)).toSorted()).toEqual([events[0]?.["file"], futureSnapshot]);
     expect(events.map(({ msg }) => msg)).toEqual(["snapshot saved", "snapshot removed", "after-save done"]);
   });
 
@@ -78,13 +79,47 @@ describe("snapshot agent --once", () => {
     expect(eventsIn(stdout).slice(1)).toMatchObject([{ file: "snapshot-2020-01-01T01-00-00Z.db" }]);
   });
 
+  it.each([
+    ["the revision falls", (text: string) => text.replace('"revision":7', '"revision":8')],
+    ["the cluster ID changes", (text: string) => text.replace('"clusterId":"', '"clusterId":"f')],
+    ["its record is damaged", () => "{"],
+  ])("protects the earlier snapshots each time %s, until they are deleted", async (name, change) => {
+    const directory = source.path(name);
+    const record = join(directory, ".litectl-agent.json");
+    using now = vi.spyOn(Date, "now");
+    const save = async () => {
+      now.mockReturnValue(Date.now() + 60_000);
+      return eventsIn((await once(directory, "--keep=1", "--keep-for=1s", ...at(source.member.endpoint))).stdout);
+    };
+    const files: string[] = [];
+    for (let falls = 0; falls < 2; falls++) {
+      files.push(String((await save())[0]?.["file"]));
+      await writeFile(record, change(await readFile(record, "utf8")));
+      const warning = { level: "warn", msg: "snapshots protected", folder: directory, files: files.join(" ") };
+      expect((await save()).slice(1)).toMatchObject([warning]);
+    }
+    for (const file of files) await rm(join(directory, file));
+    expect(await save()).toMatchObject([{ msg: "snapshot saved" }, { msg: "snapshot removed" }]);
+  });
+
+  it("protects the snapshots in a directory without a record from an empty cluster", async () => {
+    const directory = await directoryWithSnapshots("no-record", ["01", "03"]);
+    await run("snapshot", "save", join(directory, "snapshot-2020-01-01T02-00-00Z.db"), ...at(source.member.endpoint));
+    await using empty = await startTestServer();
+    const { exitCode, stdout } = await once(directory, "--keep=1", ...at(empty.endpoint));
+    expect([exitCode, eventsIn(stdout)]).toMatchObject([
+      0,
+      [{ revision: 1 }, { msg: "snapshots protected", count: 3 }],
+    ]);
+  });
+
   it("does not overwrite a snapshot of the same second", async () => {
     const directory = await directoryWithSnapshots("same-second", ["01"]);
     // The clock advances by a second whenever a name is chosen.
     using names = vi.spyOn(SnapshotDirectory.prototype, "pathAt");
     using _ = vi.spyOn(Date, "now").mockImplementation(() => Date.UTC(2020, 0, 1, 1, 0, names.mock.calls.length));
     await once(directory, ...at(source.member.endpoint));
-    expect(await readdir(directory)).toHaveLength(2);
+    expect(await visibleFiles(directory)).toHaveLength(2);
   });
 
   it("removes nothing and exits with 5 if the snapshot fails", async () => {
@@ -99,7 +134,7 @@ describe("snapshot agent --once", () => {
     expect(eventsIn(stdout)).toMatchObject([
       { level: "warn", msg: "snapshot failed", error: expect.stringContaining("ECONNREFUSED") },
     ]);
-    expect(await readdir(directory)).toHaveLength(2);
+    expect(await visibleFiles(directory)).toHaveLength(2);
   });
 
   it("passes the file to --after-save, and fails but keeps the snapshot if that command fails or times out", async () => {
@@ -124,7 +159,7 @@ describe("snapshot agent --once", () => {
       5,
       { msg: "after-save failed", error: "the after-save command timed out after 0.2 s" },
     ]);
-    expect(await readdir(directory)).not.toHaveLength(0);
+    expect(await visibleFiles(directory)).not.toHaveLength(0);
   });
 
   it("kills the children of a hung --after-save command, even if they outlive its shell", async () => {
@@ -193,8 +228,8 @@ describe("snapshot agent", () => {
     await expect.poll(() => agent.messages.filter((message) => message === "snapshot removed").length).toBe(2);
     agent.child.kill("SIGTERM");
     expect(await agent.gone).toBe(0);
-    expect((await readdir(directory)).filter((name) => name.endsWith(".part"))).toEqual([]);
-    expect(await readdir(directory)).not.toHaveLength(0);
+    expect((await visibleFiles(directory)).filter((name) => name.endsWith(".part"))).toEqual([]);
+    expect(await visibleFiles(directory)).not.toHaveLength(0);
   });
 
   it("retries a failed --after-save command for every snapshot", async () => {
@@ -209,7 +244,7 @@ describe("snapshot agent", () => {
     agent.child.kill("SIGTERM");
     expect(await agent.gone).toBe(0);
     const names = (await readFile(sent, "utf8")).trim().split("\n");
-    expect(names).toEqual((await readdir(directory)).toSorted().slice(0, names.length));
+    expect(names).toEqual((await visibleFiles(directory)).toSorted().slice(0, names.length));
   });
 
   it.each([
@@ -245,7 +280,7 @@ describe("snapshot agent", () => {
     await expect.poll(() => agent.messages).toEqual(["waiting"]);
     agent.child.kill("SIGINT");
     expect(await agent.gone).toBe(0);
-    expect(await readdir(directory)).toHaveLength(1);
+    expect(await visibleFiles(directory)).toHaveLength(1);
   });
 });
 

@@ -14,6 +14,7 @@ export default class SnapshotAgentCommand extends BaseCommand<typeof SnapshotAge
   static override description =
     "Saves a snapshot from the first endpoint that responds, verifies it, and then removes snapshots beyond --keep or\n" +
     "older than --keep-for. The newest is always kept. A failed snapshot is retried without waiting for --interval.\n" +
+    "If the revision falls or the cluster ID changes, the agent warns, and keeps earlier snapshots until you delete them.\n" +
     "Use --after-save to copy snapshots elsewhere. If that command fails or times out, it is retried while the snapshot\n" +
     "exists. --keep also removes snapshots that were not copied. With --once, a failure gives exit code 5.\n" +
     "Prints one line per event (an object with -w json) and exits on SIGTERM or SIGINT. Other files in the directory are\n" +

@@ -6,7 +6,8 @@ import { systemErrorMessage } from "../../../base/system-errors.js";
 import { ExitCode, Failure } from "../../failure.js";
 import type { Session } from "../../session/session.js";
 import { type Retention, SnapshotDirectory, selectExpired } from "../snapshot-retention.js";
-import type { Destination, RemovedSnapshot, SavedSnapshot } from "./destination.js";
+import { type Destination, type RemovedSnapshot, type SavedSnapshot, warnAbout } from "./destination.js";
+import { readDirectoryState, writeDirectoryState } from "./directory-state.js";
 import { takeSnapshot } from "./take-snapshot.js";
 
 /** Maximum wait for an unused file name. If every second has a snapshot, replacing one is better than not taking a new one. */
@@ -38,15 +39,23 @@ export class DirectoryDestination implements Destination {
   async save(signal: AbortSignal): Promise<SavedSnapshot> {
     const directory = this.#directory;
     await directory.removePartialFiles(Date.now());
+    const earlier = (await directory.snapshots()).map(({ name }) => name);
+    const last = await readDirectoryState(directory.path, earlier);
     await using session = await this.#connect();
     const location = await this.#nextPath(signal);
     const file = basename(location);
+    const taken = await takeSnapshot(session, location, signal);
+    const clusterId = taken.clusterId.toString(16);
+    const isContinued = taken.revision >= last.revision && clusterId === (last.clusterId ?? clusterId);
+    const protectedNames = isContinued ? earlier.filter((name) => last.protectedNames.includes(name)) : earlier;
+    await writeDirectoryState(directory.path, { revision: taken.revision, clusterId, protectedNames });
     return {
-      ...(await takeSnapshot(session, location, signal)),
+      ...taken,
+      warnings: warnAbout("snapshots protected", directory.path, protectedNames),
       file,
       location,
       exists: async () => (await directory.snapshots()).some(({ name }) => name === file),
-      removeExpired: (retention) => this.#removeExpired(retention, file),
+      removeExpired: (retention) => this.#removeExpired(retention, file, new Set(protectedNames)),
     };
   }
 
@@ -59,9 +68,14 @@ export class DirectoryDestination implements Destination {
     }
   }
 
-  async *#removeExpired(retention: Retention, savedName: string): AsyncIterable<RemovedSnapshot> {
+  async *#removeExpired(
+    retention: Retention,
+    savedName: string,
+    protectedNames: ReadonlySet<string>,
+  ): AsyncIterable<RemovedSnapshot> {
     await this.#directory.sync();
-    for (const old of selectExpired(await this.#directory.snapshots(), retention, Date.now())) {
+    const snapshots = (await this.#directory.snapshots()).filter(({ name }) => !protectedNames.has(name));
+    for (const old of selectExpired(snapshots, retention, Date.now())) {
       // The new snapshot is not the newest by its name if the clock was set back.
       if (old.name === savedName) continue;
       await this.#directory.remove(old);

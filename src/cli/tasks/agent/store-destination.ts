@@ -4,7 +4,7 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { basename } from "node:path/posix";
 import { assertRecipient } from "../../../backup/age-keys.js";
-import { hasEncryptedTimeline, listSnapshots } from "../../../backup/format/catalog.js";
+import { hasEncryptedTimeline, listSnapshots, type SnapshotListing } from "../../../backup/format/catalog.js";
 import { agentTimeline } from "../../../backup/format/names.js";
 import type { WriteOptions } from "../../../backup/format/payload.js";
 import { writeSnapshot } from "../../../backup/format/snapshot.js";
@@ -17,7 +17,7 @@ import type { Session } from "../../session/session.js";
 import { selectSource } from "../save-snapshot.js";
 import type { Destination, SavedSnapshot } from "./destination.js";
 import { StagingFolder } from "./staging-folder.js";
-import { discardOldUploads, removeExpiredObjects } from "./store-retention.js";
+import { discardOldUploads, isArchived, protectEarlier, removeExpiredObjects } from "./store-retention.js";
 import { takeSnapshot } from "./take-snapshot.js";
 
 export interface StorePlan {
@@ -64,20 +64,19 @@ export class StoreDestination implements Destination {
 
   async timesMs(signal: AbortSignal): Promise<readonly number[]> {
     await using session = await this.#connect();
-    const { snapshots } = await listSnapshots(this.#store, await fetchTimeline(session, signal), signal);
-    return snapshots.map(({ timeMs }) => timeMs).toReversed();
+    const listing = await listSnapshots(this.#store, await fetchTimeline(session, signal), signal);
+    return listing.snapshots
+      .filter((snapshot) => !isArchived(snapshot, listing))
+      .map(({ timeMs }) => timeMs)
+      .toReversed();
   }
 
   async save(signal: AbortSignal): Promise<SavedSnapshot> {
     const startedMs = performance.now();
     const store = this.#store;
     await using session = await this.#connect();
-    await prepareTimeline({
-      store,
-      timeline: await fetchTimeline(session, signal),
-      recipients: this.#plan.recipients,
-      signal,
-    });
+    const timeline = await fetchTimeline(session, signal);
+    const earlier = await prepareTimeline({ store, timeline, recipients: this.#plan.recipients, signal });
     using folder = createFolder(this.#plan);
     const path = join(folder.path, "snapshot.db");
     const taken = await takeSnapshot(session, path, signal);
@@ -85,7 +84,12 @@ export class StoreDestination implements Destination {
     // The upload reads the open file, so even SIGKILL leaves no plaintext from here on.
     folder.remove();
     const { clusterId, revision, timeMs } = taken;
-    const timeline = agentTimeline(clusterId);
+    if (agentTimeline(clusterId) !== timeline)
+      throw new Failure(
+        ExitCode.Error,
+        "the cluster ID changed during the snapshot: check that all endpoints belong to one cluster",
+      );
+    const warnings = await protectEarlier({ store, timeline, signal }, earlier, revision);
     const { size: fileBytes } = await file.stat();
     const content = file.createReadStream({ highWaterMark: chunkBytes });
     const { name, sizeBytes } = await writeSnapshot(
@@ -98,6 +102,7 @@ export class StoreDestination implements Destination {
       tookMs: performance.now() - startedMs,
       file: basename(name),
       location,
+      warnings,
       details: { timeline, stored_bytes: sizeBytes },
       exists: async (later) =>
         (await listSnapshots(store, timeline, later)).snapshots.some((snapshot) => snapshot.name === name),
@@ -120,8 +125,9 @@ async function fetchTimeline(session: Session, signal: AbortSignal): Promise<str
 }
 
 /** Fails if the store is unreachable, so that the cluster does not send a snapshot for every retry during an outage. */
-async function prepareTimeline({ store, timeline, recipients, signal }: WriteOptions): Promise<void> {
-  const { snapshots } = await listSnapshots(store, timeline, signal);
+async function prepareTimeline({ store, timeline, recipients, signal }: WriteOptions): Promise<SnapshotListing> {
+  const listing = await listSnapshots(store, timeline, signal);
+  const { snapshots } = listing;
   // If a clock was wrong, the last snapshot of the listing is not the latest.
   const hasEncrypted = async (): Promise<boolean> =>
     snapshots.length > 0 ? snapshots.some(({ isEncrypted }) => isEncrypted) : hasEncryptedTimeline(store, signal);
@@ -131,4 +137,5 @@ async function prepareTimeline({ store, timeline, recipients, signal }: WriteOpt
   }
   // Old uploads may occupy the space that the snapshot needs. The cleanup after the upload repeats this step, and reports a failure.
   await discardOldUploads({ store, timeline, signal }).catch(() => undefined);
+  return listing;
 }

@@ -1,10 +1,10 @@
 /** Applies `--keep` and `--keep-for` to the timeline of `snapshot agent` in an object store. */
 import { basename } from "node:path/posix";
 import { listSnapshots, type SnapshotListing } from "../../../backup/format/catalog.js";
-import { snapshotFolder } from "../../../backup/format/names.js";
-import type { ObjectStore } from "../../../backup/store/types.js";
+import { formatFolder, isAgentTimeline, type Snapshot, snapshotFolder } from "../../../backup/format/names.js";
+import { type ObjectStore, StoreError } from "../../../backup/store/types.js";
 import { type Retention, selectExpired } from "../snapshot-retention.js";
-import type { RemovedSnapshot } from "./destination.js";
+import { type AgentWarning, type RemovedSnapshot, warnAbout } from "./destination.js";
 
 /** An upload of this age is assumed to belong to an agent that was killed. A more recent one may belong to another running agent. */
 const unfinishedAgeMsMax = 24 * 60 * 60 * 1000;
@@ -26,27 +26,100 @@ export function discardOldUploads({ store, timeline, signal }: TimelineAccess): 
   return store.discardUnfinished(snapshotFolder(timeline), Date.now() - unfinishedAgeMsMax, signal);
 }
 
-/** Yields each snapshot after it was removed. The newest snapshot and the one named `savedName` are always kept. */
+export function isArchived({ name, manifestName }: Snapshot, { archived }: SnapshotListing): boolean {
+  return archived.includes(name) || archived.includes(manifestName);
+}
+
+/** Returns the name of the object that exempts a snapshot from retention. Markers are never read or rewritten, so locks do not affect them. */
+function markerName(snapshotName: string): string {
+  return snapshotName.replace("/snapshots/", "/protected/");
+}
+
+async function listMarkers({ store, timeline, signal }: TimelineAccess): Promise<Set<string>> {
+  const markers = new Set<string>();
+  for await (const { name } of store.list(markerName(snapshotFolder(timeline)), { signal })) markers.add(name);
+  return markers;
+}
+
+/**
+ * Protects the earlier snapshots if the revision has fallen, and returns the warnings about them. They must have been listed before the new
+ * snapshot was taken, because another agent may have stored a higher revision since.
+ */
+export async function protectEarlier(
+  access: TimelineAccess,
+  earlier: SnapshotListing,
+  revision: number,
+): Promise<readonly AgentWarning[]> {
+  const { store, timeline, signal } = access;
+  const markers = await listMarkers(access);
+  const unmarked = earlier.snapshots.filter(({ name }) => !markers.has(markerName(name)));
+  const hasFallen = unmarked.some((snapshot) => snapshot.revision > revision);
+  // The highest revision is marked last, so that the next attempt detects the fall again after an interruption.
+  for (const { name } of hasFallen ? unmarked.toSorted((a, b) => a.revision - b.revision) : [])
+    await store.put(markerName(name), Buffer.from("\n"), signal);
+  const folder = `${store.url}/${snapshotFolder(timeline)}`;
+  // A pattern matches the data and the manifest.
+  const patterns = (isIncluded: (snapshot: Snapshot) => boolean): readonly string[] =>
+    earlier.snapshots.filter(isIncluded).map(({ name }) => `${basename(name)}*`);
+  // Clusters may share a URL, so only a cluster's first snapshot reports the others.
+  const timelines = earlier.snapshots.length === 0 ? await store.folders(formatFolder, signal) : [];
+  const others = timelines.filter((id) => isAgentTimeline(id) && id !== timeline);
+  return [
+    ...warnAbout(
+      "snapshots protected",
+      folder,
+      patterns(({ name }) => hasFallen || markers.has(markerName(name))),
+    ),
+    ...warnAbout(
+      "snapshots archived",
+      folder,
+      patterns((snapshot) => isArchived(snapshot, earlier)),
+    ),
+    ...warnAbout("other clusters found", `${store.url}/${formatFolder}`, others),
+  ];
+}
+
+/** Yields each snapshot after it was removed. Protected snapshots, the newest and the one named `savedName` are always kept. */
 export async function* removeExpiredObjects(
   access: TimelineAccess,
   retention: Retention,
   savedName: string,
 ): AsyncIterable<RemovedSnapshot> {
   const { store, timeline, signal } = access;
-  const removals = selectRemovals(await listSnapshots(store, timeline, signal), retention, Date.now());
+  const markers = await listMarkers(access);
+  const listing = await listSnapshots(store, timeline, signal);
+  const isUnmarked = ({ name }: Pick<Snapshot, "name">): boolean => !markers.has(markerName(name));
+  const [snapshots, unfinished] = [listing.snapshots.filter(isUnmarked), listing.unfinished.filter(isUnmarked)];
+  const removals = selectRemovals({ ...listing, snapshots, unfinished }, retention, Date.now());
   // The new snapshot is not the newest by its name if the clock was set back.
   for (const { name, manifestName, reason } of removals.filter((removal) => removal.name !== savedName)) {
     // A manifest without its data would be reported as damage.
-    if (manifestName !== undefined) await store.delete([manifestName], signal);
-    await store.delete([name], signal);
-    yield { name: basename(name), reason };
+    if (manifestName !== undefined && !(await deleteUnlessLocked(access, [manifestName]))) continue;
+    if (await deleteUnlessLocked(access, [name])) yield { name: basename(name), reason };
   }
+  // The markers that remain belong to snapshots that the operator has deleted.
+  for (const { name } of [...listing.snapshots, ...listing.unfinished]) markers.delete(markerName(name));
+  await deleteUnlessLocked(access, [...markers]);
   await discardOldUploads(access);
 }
 
-/** Only sound snapshots count towards the limit. A damaged snapshot is removed when a sound one of its age would be. */
+/** Returns false if an object is locked. A later cleanup deletes it. */
+async function deleteUnlessLocked({ store, signal }: TimelineAccess, names: readonly string[]): Promise<boolean> {
+  try {
+    await store.delete(names, signal);
+    return true;
+  } catch (error) {
+    if (error instanceof StoreError && error.kind === "locked") return false;
+    throw error;
+  }
+}
+
+/** Only sound snapshots count towards the limit. A damaged or archived snapshot is removed when a sound one of its age would be. */
 function selectRemovals(listing: SnapshotListing, retention: Retention, nowMs: number): readonly Removal[] {
-  const sound = listing.snapshots.map((snapshot) => ({ ...snapshot, takenMs: snapshot.timeMs })).toReversed();
+  const sound = listing.snapshots
+    .filter((snapshot) => !isArchived(snapshot, listing))
+    .map((snapshot) => ({ ...snapshot, takenMs: snapshot.timeMs }))
+    .toReversed();
   const expired = selectExpired(sound, retention, nowMs);
   const cutoffMs = Math.max(
     sound.filter(({ timeMs }) => timeMs <= nowMs)[retention.countMax - 1]?.timeMs ?? 0,
@@ -55,8 +128,11 @@ function selectRemovals(listing: SnapshotListing, retention: Retention, nowMs: n
   const damaged = listing.damaged.flatMap(({ object }) =>
     "manifestName" in object && object.timeMs < cutoffMs ? [{ ...object, reason: "damaged" as const }] : [],
   );
+  const archived = listing.snapshots.flatMap((snapshot) =>
+    isArchived(snapshot, listing) && snapshot.timeMs < cutoffMs ? [{ ...snapshot, reason: "archived" as const }] : [],
+  );
   const unfinished = listing.unfinished
     .filter(({ timeMs }) => nowMs - timeMs > unfinishedAgeMsMax)
     .map(({ name }) => ({ name, reason: "unfinished" as const }));
-  return [...expired, ...damaged, ...unfinished];
+  return [...expired, ...damaged, ...archived, ...unfinished];
 }
