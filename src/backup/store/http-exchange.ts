@@ -60,10 +60,10 @@ export class HttpConnections {
     this.#ca = ca === undefined ? {} : { ca };
     this.#stallMs = stallMs;
     if (proxy === undefined || this.#forwarder !== undefined) return;
-    this.#agent.createConnection = ({ host, servername, cancelled }: TunnelOptions, done): undefined => {
+    this.#agent.createConnection = ({ host, servername, cancelled }: TunnelOptions, respond): undefined => {
       openTunnel({ proxy, server: url }, { ...this.#ca, lookup: sharedLookup, signal: cancelled })
-        .then((socket) => done?.(null, connect({ ...this.#ca, socket, host: host ?? "", servername })))
-        .catch(done as (error: unknown) => void);
+        .then((socket) => respond?.(null, connect({ ...this.#ca, socket, host: host ?? "", servername })))
+        .catch(respond as (error: unknown) => void);
     };
   }
 

@@ -24,10 +24,13 @@ const partAgeMsMax = 60 * 60 * 1000;
 
 /** The agent's snapshot directory. Each snapshot's file name holds its timestamp. Files with other names are left alone. */
 export class SnapshotDirectory {
+  /** The path for messages. It differs from `path` if it is not valid UTF-8. */
+  readonly name: string;
   readonly path: string;
 
-  private constructor(path: string) {
-    this.path = path;
+  private constructor(name: string) {
+    this.name = name;
+    this.path = utf8Path(name);
   }
 
   /**
@@ -35,11 +38,11 @@ export class SnapshotDirectory {
    */
   static async open(name: string): Promise<SnapshotDirectory> {
     await mkdir(fileName(name), { recursive: true, mode: 0o700 });
-    const path = utf8Path(name);
-    const probe = join(path, `.litectl-${process.pid}`);
+    const directory = new SnapshotDirectory(name);
+    const probe = join(directory.path, `.litectl-${process.pid}`);
     await (await open(probe, "w", 0o600)).close();
     await rm(probe);
-    return new SnapshotDirectory(path);
+    return directory;
   }
 
   /** Returns the path for a snapshot taken at `nowMs`. */

@@ -64,13 +64,14 @@ describe("a backup URL", () => {
   });
 });
 
+const list = async (query: string, env: Record<string, string>, until = signal) => {
+  const store = await openStore(`s3://b?${query}`, { env: { ...keys, ...env }, retryMs: 0 });
+  using _ = { [Symbol.dispose]: () => store.close() };
+  return [...(await store.folders("", until)), ...(await store.folders("", until))];
+};
+
 describe("an HTTP proxy", () => {
   const login = `Basic ${btoa("me:hunter2/@")}`;
-  const list = async (query: string, env: Record<string, string>, until = signal) => {
-    const store = await openStore(`s3://b?${query}`, { env: { ...keys, ...env }, retryMs: 0 });
-    using _ = { [Symbol.dispose]: () => store.close() };
-    return [...(await store.folders("", until)), ...(await store.folders("", until))];
-  };
 
   it.each([
     ["s3.a.test", "*", true],

@@ -139,7 +139,8 @@ describe("snapshot agent --once with a URL", () => {
   });
 
   it("protects the snapshots from before each fall of the revision, until they are deleted", async () => {
-    const save = async () => (await once("fall", "--keep=1", "--keep-for=1h")).events;
+    const limits = ["--keep=1", "--keep-for=1h"];
+    const save = async () => (await once("fall", ...limits)).events;
     const remove = (names: readonly string[]) =>
       Promise.all(names.map((name) => rm(join(source.path("fall"), snapshotFolder(timeline), name))));
     const [low, high] = [await plant("fall", 3), await plant("fall", 2, { revision: 8 })];

@@ -51,7 +51,7 @@ export class DirectoryDestination implements Destination {
     await writeDirectoryState(directory.path, { revision: taken.revision, clusterId, protectedNames });
     return {
       ...taken,
-      warnings: warnAbout("snapshots protected", directory.path, protectedNames),
+      warnings: warnAbout("snapshots protected", directory.name, protectedNames),
       file,
       location,
       exists: async () => (await directory.snapshots()).some(({ name }) => name === file),
