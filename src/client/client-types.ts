@@ -144,6 +144,9 @@ export interface Kv<V = string> {
    * Atomically reads, modifies and writes a key, and resolves with the written entry. `change` receives the current value (undefined if the
    * key does not exist) and returns the new value. If another client writes the key between the read and the write, `change` runs again.
    *
+   * With `json(schema)`, fields that `change` leaves unchanged keep their stored form. If the schema would reject a changed field or
+   * transform it again, the call rejects with a TypeError, and nothing is written.
+   *
    * An update is never applied twice: if a response is lost, the call rejects with the outcome "unknown". A client runs its updates of the
    * same key one at a time, in call order. To prevent deadlocks, updates that are called while a slow `change` is running wait for it for at
    * most 250 ms, and earlier calls for at most 2 s.

@@ -3,6 +3,8 @@ import { types } from "node:util";
 import { optionNames } from "../base/option-names.js";
 import { type Bytes, describeType, valueBytes } from "./bytes.js";
 import { codecError } from "./errors.js";
+import { JsonRewrite } from "./json-rewrite.js";
+import { toTree } from "./json-tree.js";
 
 /**
  * Converts values to and from bytes. Both methods must be synchronous. Errors that they throw are passed on to the caller (see
@@ -15,6 +17,18 @@ export interface Codec<T> {
   decode(bytes: Bytes): T;
   /** Set to true if `decode` keeps no reference to its input. The client then does not need to copy the input. Defaults to false. */
   readonly borrows?: boolean;
+  /**
+   * Returns the function that replaces `encode` in a read-modify-write. Call it before `decoded` can be mutated.
+   *
+   * @internal
+   */
+  startRewrite?(stored: Bytes | undefined, decoded: T | undefined): ((value: T) => Bytes) | undefined;
+  /**
+   * Returns an object that is the same for codecs that can use each other's rewrites.
+   *
+   * @internal
+   */
+  rewriteGroup?(): object;
 }
 
 const encoder = new TextEncoder();
@@ -82,6 +96,9 @@ export interface JsonOptions {
   readonly validateWrites?: boolean | undefined;
 }
 
+/** Matches JSON that may have a number that JavaScript would round. */
+const inexactNumber = /[:,[]\s*-?(?:[\d.]{16}|[\d.]+e)|^\s*-?[\d.]{16}/i;
+
 const knownJsonOptions = optionNames<JsonOptions>()("json()", ["validateWrites"]).strict();
 
 /** Returns a codec for JSON text that validates decoded values and, with `validateWrites`, encoded values too. */
@@ -94,7 +111,8 @@ export function json<T>(schema: StandardSchema<T>, options: JsonOptions): Codec<
 export function json<T = unknown>(schema?: StandardSchema<T>): Codec<T>;
 export function json<T>(schema?: StandardSchema<T>, options: JsonOptions = {}): Codec<T> {
   const writeSchema = validatesWrites(options) ? (schema ?? refuseMissingSchema()) : undefined;
-  return {
+  const validate = (parsed: unknown): T => (schema === undefined ? (parsed as T) : validated(schema, parsed));
+  const plain: Codec<T> = {
     encode: (value) => {
       // `JSON.stringify` would silently encode a Promise as `{}`.
       if (types.isPromise(value)) throw new TypeError("cannot encode a Promise as JSON: await it first");
@@ -103,11 +121,27 @@ export function json<T>(schema?: StandardSchema<T>, options: JsonOptions = {}): 
       if (writeSchema !== undefined) validated(writeSchema, JSON.parse(text));
       return encoder.encode(text);
     },
-    decode: (value) => {
-      const parsed = parse(value);
-      return schema === undefined ? (parsed as T) : validated(schema, parsed);
-    },
+    decode: (value) => validate(parse(value)),
     borrows: true,
+  };
+  // A codec that was derived from this one, for example to encrypt, has its own stored form.
+  const isDerived = (codec: Codec<T>): boolean => codec.encode !== plain.encode || codec.decode !== plain.decode;
+  return {
+    ...plain,
+    rewriteGroup() {
+      return isDerived(this) ? this : (schema ?? json);
+    },
+    startRewrite(stored, decoded) {
+      if (isDerived(this)) return undefined;
+      const text = decoder.decode(stored);
+      if (schema === undefined && !inexactNumber.test(text)) return undefined;
+      const old = stored && toTree(decoded);
+      return (value) => {
+        if (types.isPromise(value) || ["undefined", "function", "symbol"].includes(typeof value))
+          return plain.encode(value);
+        return encoder.encode(new JsonRewrite(schema && validate, text, old).write(value));
+      };
+    },
   };
 }
 

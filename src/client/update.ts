@@ -4,7 +4,7 @@ import { linkSignals, sleep } from "../base/abort.js";
 import { formatCount } from "../base/format-numbers.js";
 import { keyText } from "../base/keys.js";
 import { conflictBackoffMs } from "../base/timers.js";
-import { type Key, keyBytes } from "./bytes.js";
+import { type Bytes, type Key, keyBytes } from "./bytes.js";
 import type { AttemptOptions } from "./calls/failover.js";
 import type { Codec } from "./codecs.js";
 import { compareAndPut, conflict, type PutAttempt, type StoredKey, type View } from "./conditional-writes.js";
@@ -62,9 +62,9 @@ export async function update<V>(
   const keys = [keyBytes(key)];
   const expiry = ttl === undefined ? undefined : new TtlLease(calls, { called, ttl, keys, bounds, spareLeases });
 
-  const write = async (value: V, current: StoredKey | undefined): Promise<[rpc.PutRequest, PutAttempt]> => {
+  const write = async (value: Bytes, current: StoredKey | undefined): Promise<[rpc.PutRequest, PutAttempt]> => {
     const keepLease = current === undefined ? {} : ({ lease: "keep" } as const);
-    const request = putRequest(key, codec.encode(value), { ...keepLease, ...binding });
+    const request = putRequest(key, value, { ...keepLease, ...binding });
     const send = (put: rpc.PutRequest): Promise<PutAttempt> =>
       writeWithLeases(held, safely(), (bound) =>
         compareAndPut(calls, { put, revision: current?.modRevision ?? 0n, called }, bound),
@@ -89,9 +89,10 @@ export async function update<V>(
       // backoff.
       const [current] = (await readRange(calls, rangeRequest(key, {}), safely(), called)).kvs;
       const old = current === undefined ? undefined : decodeOld(current, codec);
+      const rewrite = codec.startRewrite?.(current?.value, old?.value);
       const next = await slot.run(() => updates.awaitCallback(change(old?.value), whole));
       if (next === undefined) return old;
-      const [put, attempt] = await write(next, current);
+      const [put, attempt] = await write(rewrite?.(next) ?? codec.encode(next), current);
       if (attempt.succeeded) return toKeyValue(entryAfterPut(put, current, attempt.header.revision), codec);
       onConflict?.();
       if (attempts >= maxAttempts) throw conflict(attempt.current, attempts, called);

@@ -1,0 +1,326 @@
+/**
+ * Writes a change to a decoded value back into the stored JSON. A schema cannot be run backwards, so its output is not safe to store: it
+ * lacks unknown fields, and would be transformed again. Only the changed parts are written, and the result is decoded to check it.
+ */
+import { identifyingFields, joinParts, pairItems, parseTree, type Tree, toTree, typeTag } from "./json-tree.js";
+
+type Path = readonly string[];
+
+/** A part that does not read back as the caller gave it. */
+interface Difference {
+  readonly path: Path;
+  readonly old: Tree | undefined;
+  readonly given: Tree | undefined;
+  readonly read: Tree | undefined;
+}
+
+/** Applies the schema to parsed JSON. Throws if the value is invalid. */
+type Validate = (parsed: unknown) => unknown;
+
+export class JsonRewrite {
+  private readonly validate: Validate | undefined;
+  private readonly text: string;
+  private readonly old: Tree | undefined;
+  /** The stored form of each old part that has one. */
+  private readonly stored = new Map<Tree | undefined, Tree>();
+  /** The old objects by identity, to recognize them after a move. */
+  private readonly objects = new Map<unknown, Tree>();
+  /** The old part from which each new part was made. */
+  private readonly origins = new Map<Tree | undefined, Tree | undefined>();
+  /** Defaults that differ from read to read, such as random IDs, and the parts around them. They are stored so that they stop changing. */
+  private readonly generated = new Set<Tree>();
+  /** Unchanged fields without a stored form that would read differently, such as the defaults of another variant of a union. */
+  private readonly shiftedDefaults: Path[] = [];
+  private readonly probes = new Map<string, boolean>();
+  /** Whether unchanged parts are written too. That suits a schema that converts an old layout, and accepts its own output. */
+  private isMigration = false;
+
+  /** `old` is what the caller received for the stored `text`. It is undefined for a new key. */
+  constructor(validate: Validate | undefined, text: string, old: Tree | undefined) {
+    this.validate = validate;
+    this.text = text;
+    this.old = old;
+  }
+
+  /** Returns the JSON to store. Throws a TypeError if readers would get another value. Call it only once. */
+  write(value: unknown): string {
+    const { old, text } = this;
+    const given = toTree(value);
+    // Most schemas only validate, and then there is nothing to merge.
+    if (old?.content === text && this.probe(given.content, [])?.content === given.content) return given.content;
+    if (old !== undefined) this.link(old, parseTree(text), this.probe(text, []), []);
+    const attempt = (): string => this.check(this.merge(given, this.old, []) ?? "", given);
+    try {
+      return attempt();
+    } catch (error) {
+      // If two decodings differ, probes cannot show which fields a migration may drop.
+      if (this.probe(this.text, [])?.content !== this.old?.content) throw error;
+      this.isMigration = true;
+      try {
+        this.check(given.content, given);
+        return attempt();
+      } catch {
+        throw error;
+      }
+    }
+  }
+
+  /** Finds the stored form of an old part. `again` is that part in a second decoding. */
+  private link(old: Tree, stored: Tree | undefined, again: Tree | undefined, path: Path): void {
+    if (stored === undefined) {
+      const varies = old.content !== again?.content || hasCurrentTime(old);
+      if (varies && this.isInput(this.text, this.old, path)) this.generated.add(old);
+      return;
+    }
+    this.stored.set(old, stored);
+    if (typeof old.value === "object" && old.value !== null) this.objects.set(old.value, old);
+    if (old.kind !== stored.kind) return;
+    const moved = findMovedItems(old, stored);
+    for (const [key, part] of old.parts) {
+      this.link(part, moved ? moved.get(part) : stored.parts.get(key), again?.parts.get(key), [...path, key]);
+      if (this.generated.has(part)) this.generated.add(old);
+    }
+  }
+
+  /** Returns the stored fields or items that are missing from the schema's output. */
+  private hiddenParts(old: Tree): (readonly [string, Tree])[] {
+    const shown = new Set([...old.parts.values()].map((part) => this.stored.get(part)));
+    return [...(this.stored.get(old)?.parts ?? [])].filter(([, part]) => !shown.has(part));
+  }
+
+  private hidesData(old: Tree): boolean {
+    return this.hiddenParts(old).length > 0 || [...old.parts.values()].some((part) => this.hidesData(part));
+  }
+
+  private isUnchanged(given: Tree, old: Tree | undefined): boolean {
+    if (this.isMigration || given.content !== old?.content || this.generated.has(old)) return false;
+    // Objects that look equal can differ in their hidden fields.
+    const isInPlace = (this.objects.get(given.value) ?? old) === old || given.value === old.value;
+    return isInPlace && [...given.parts].every(([key, part]) => this.isUnchanged(part, old.parts.get(key)));
+  }
+
+  /** Returns the JSON of a new part, or undefined if JSON omits it. */
+  private merge(given: Tree, replaced: Tree | undefined, path: Path): string | undefined {
+    const old = given.value === replaced?.value ? replaced : (this.objects.get(given.value) ?? replaced);
+    this.origins.set(given, old);
+    const stored = this.stored.get(old);
+    if (stored !== undefined && this.isUnchanged(given, old)) return stored.text;
+    if (given.kind === "leaf") return given.content === stored?.content ? stored.text : JSON.stringify(given.value);
+    const base = old?.kind === given.kind && stored?.kind === given.kind ? old : undefined;
+    const pairs = base?.kind === "array" ? this.traceItems(given, base, path) : undefined;
+    const parts: (readonly [string, string])[] = [];
+    for (const [key, part] of given.parts) {
+      const before = pairs ? pairs.get(part) : base?.parts.get(key);
+      if (!pairs && !this.stored.has(before) && this.isUnchanged(part, before)) continue;
+      const text = this.merge(part, before, [...path, key]);
+      if (text !== undefined || given.kind === "array") parts.push([key, text ?? "null"]);
+    }
+    const storedPath = stored?.path ?? [];
+    for (const [key, { text = "" }] of base ? this.hiddenParts(base) : []) {
+      if (!pairs && given.parts.has(key)) continue;
+      // A migration drops what the schema has converted, and keeps what the schema ignores.
+      const isConverted = (): boolean => this.probe(this.text, [[[...storedPath, key]]])?.content !== this.old?.content;
+      if (!this.isMigration || !(pairs || this.cached(`converted ${key}`, this.old, storedPath, isConverted)))
+        parts.push([key, text]);
+    }
+    return joinParts(given.kind, parts);
+  }
+
+  /** Finds the old item behind each item of a changed array. Throws if a wrong guess would lose hidden fields or misplace them. */
+  private traceItems(given: Tree, old: Tree, path: Path): ReadonlyMap<Tree, Tree> {
+    const kept = new Set([...given.parts.values()].map(({ value }) => this.objects.get(value)));
+    const copies = [...given.parts].filter(([, { value }]) => !this.objects.has(value));
+    const free = new Set([...old.parts.values()].filter((item) => !kept.has(item)));
+    const pairs = pairItems(
+      copies.map(([, item]) => item),
+      [...free],
+      [...old.parts.values()],
+    );
+    for (const [item, match] of pairs) {
+      if (itemId(item) !== itemId(match) && this.hidesData(match)) pairs.delete(item);
+      else free.delete(match);
+    }
+    const added = copies.filter(([, item]) => !pairs.has(item) && item.kind !== "leaf");
+    const isInOrder =
+      given.parts.size === old.parts.size &&
+      [...given.parts].every(([key, item]) =>
+        [undefined, old.parts.get(key)].includes(this.objects.get(item.value) ?? pairs.get(item)),
+      );
+    const keepsNames = [...(old.parts.get("0")?.parts.keys() ?? [])].some((field) => {
+      const names = [...old.parts.values()].map((item) => item.parts.get(field)?.value);
+      const isKept = names.every(
+        (name, at) => typeof name === "string" && name === partAt(given, [`${at}`, field])?.value,
+      );
+      return isKept && new Set(names).size === names.length;
+    });
+    const byId = new Map([...free].map((item) => [itemId(item), item]));
+    const hasIds = byId.size === free.size && !byId.has(undefined);
+    for (const [key, item] of added) {
+      const match = hasIds ? byId.get(itemId(item)) : old.parts.get(key);
+      if (match === undefined) continue;
+      const isAlike =
+        hasIds || (isInOrder && (keepsNames || identifyingFields(item).join() === identifyingFields(match).join()));
+      if ((isAlike || !this.hidesData(match)) && free.delete(match)) pairs.set(item, match);
+    }
+    const isUnclear = added.some(([, item]) => !pairs.has(item) && !(hasIds && itemId(item) !== undefined));
+    if (!isUnclear || ![...free].some((item) => this.hidesData(item))) return pairs;
+    throw new TypeError(
+      `cannot write ${describePath(path)}: its items have fields that the schema omits, and it is unclear which items were edited ` +
+        "and which were replaced; edit the items in place, or remove and add items in separate updates",
+    );
+  }
+
+  /** Returns `text` if it reads back as `given`, or differs only by a normalization such as trimming. */
+  private check(text: string, given: Tree): string {
+    if (this.validate === undefined) return text;
+    const output = toTree(this.validate(JSON.parse(text)));
+    const differences = this.compare({ path: [], old: this.old, given, read: output }, !this.isMigration);
+    const shifted = this.shiftedDefaults.splice(0).find((path) => this.isInput(text, given, path));
+    if (shifted !== undefined) throw refusal(shifted, "would give that field another default");
+    if (differences.length === 0) return text;
+    const isLossless = this.old !== undefined && !this.hidesData(this.old);
+    const inputs = differences.filter((one) => {
+      if (this.isInput(text, given, one.path)) return one.given !== undefined;
+      // The schema computes this field from others.
+      if (isLossless && (one.given === undefined || one.given.content === one.old?.content)) return false;
+      if (one.old === undefined && this.cached("computed", given, one.path, () => this.isComputed(text, given, one)))
+        return false;
+      throw refusal(one.path, "does not read that field from the stored value");
+    });
+    // A normalization leaves its own output alone. A value of another type than the output is already in the stored form.
+    for (const [written, expected] of [
+      ["given", "read"],
+      ["read", "read"],
+      ["old", "old"],
+    ] as const) {
+      const tried = inputs.filter((one) => typeTag(one[written]?.value) === typeTag(one.given?.value));
+      const result = this.probe(
+        text,
+        tried.map((one) => [one.path, one[written]?.content]),
+      );
+      const wrong = tried.find((one) => partAt(result, one.path)?.content !== one[expected]?.content);
+      if (wrong !== undefined) throw refusal(wrong.path, "would transform the new value again when it is read");
+    }
+    return text;
+  }
+
+  /** Whether an output field changes with one of the fields beside it. A new object may have a placeholder there. */
+  private isComputed(text: string, given: Tree, { path, read }: Difference): boolean {
+    const parent = path.slice(0, -1);
+    return [...(partAt(given, parent)?.parts ?? [])].some(([key, { value }]) => {
+      const other =
+        typeof value === "number"
+          ? value + 1
+          : typeof value === "string"
+            ? `x${value}`
+            : Array.isArray(value)
+              ? value.slice(1)
+              : !value;
+      const result = this.probe(text, [[[...parent, key], JSON.stringify(other)]]);
+      return result !== undefined && partAt(result, path)?.content !== read?.content;
+    });
+  }
+
+  /** `skipsUnchanged` is for fields that kept their stored form and their place. They may depend on a changed field. */
+  private compare({ path, old: replaced, given, read }: Difference, skipsUnchanged: boolean): readonly Difference[] {
+    const old = this.origins.get(given) ?? replaced;
+    const isSame = given?.content === old?.content;
+    if (given?.content === read?.content) return [];
+    if (skipsUnchanged && isSame && old === replaced) {
+      if (given !== undefined && !this.stored.has(old)) this.shiftedDefaults.push(path);
+      return [];
+    }
+    if (given === undefined) return read?.content === old?.content ? [{ path, old, given, read }] : [];
+    if (given.kind === "leaf" || given.kind !== read?.kind || findMovedItems(given, read))
+      return [{ path, old, given, read }];
+    const isObject = given.kind === "object";
+    return [...new Set([...given.parts.keys(), ...read.parts.keys()])].flatMap((key) => {
+      const part = {
+        path: [...path, key],
+        old: old?.parts.get(key),
+        given: given.parts.get(key),
+        read: read.parts.get(key),
+      };
+      // The caller may add a field that the schema does not know, or keep one that belongs to another variant of a union.
+      const isOmitted = part.read === undefined && !Object.hasOwn(read.value as object, key);
+      if (isOmitted && (part.old === undefined || this.stored.has(part.old))) return [];
+      return this.compare(part, isObject && !isSame && !this.isMigration && this.stored.get(old)?.kind === "object");
+    });
+  }
+
+  /** Whether the schema takes the output at `path` from the same place in `text`. It does not for a renamed or computed field. */
+  private isInput(text: string, value: Tree | undefined, path: Path): boolean {
+    return this.cached(text === this.text ? "old input" : "input", value, path, () => {
+      const own = partAt(value, path)?.content;
+      const [first, array, empty, last] = [own, "[[]]", "null", own].map((json) => {
+        const result = this.probe(text, [[path, json]]);
+        return result && (partAt(result, path)?.content ?? "");
+      });
+      // The last probe detects a field that changes by itself, such as the time of the read.
+      return first !== undefined && first === last && (array !== first || empty !== first);
+    });
+  }
+
+  /** Each probe decodes the whole value, so the items of a collection share one result. */
+  private cached(name: string, value: Tree | undefined, path: Path, test: () => boolean): boolean {
+    const shape = path.map((key, at) => {
+      const parent = partAt(value, path.slice(0, at));
+      return parent?.kind === "array" || (parent?.parts.size ?? 0) > 100 ? "" : key;
+    });
+    const id = JSON.stringify([name, this.isMigration, shape]);
+    if (!this.probes.has(id)) this.probes.set(id, test());
+    return this.probes.get(id) === true;
+  }
+
+  /** Decodes `text` with some parts replaced or deleted. Returns undefined if the result is invalid. */
+  private probe(text: string, edits: readonly (readonly [path: Path, json?: string | undefined])[]): Tree | undefined {
+    try {
+      const holder = { root: JSON.parse(text) as unknown };
+      for (const [path, json] of edits) {
+        const steps = ["root", ...path];
+        const key = steps.pop() ?? "";
+        // Only own properties are used, because a key can be "__proto__".
+        const parent = steps.reduce<object>((at, step) => Object.getOwnPropertyDescriptor(at, step)?.value, holder);
+        if (json === undefined) Reflect.deleteProperty(parent, key);
+        else Object.defineProperties(parent, Object.getOwnPropertyDescriptors({ [key]: JSON.parse(json) }));
+      }
+      return toTree(this.validate?.(holder.root));
+    } catch {
+      return undefined;
+    }
+  }
+}
+
+/** Pairs the items of two arrays if a schema has sorted or filtered them. */
+function findMovedItems(one: Tree, other: Tree): ReadonlyMap<Tree, Tree> | undefined {
+  if (one.kind !== "array" || one.content === other.content) return undefined;
+  const pairs = pairItems([...one.parts.values()], [...other.parts.values()]);
+  const isSorted =
+    pairs.size === one.parts.size && [...one.parts].some(([key, item]) => pairs.get(item) !== other.parts.get(key));
+  return isSorted || one.parts.size !== other.parts.size ? pairs : undefined;
+}
+
+/** A default that is the current time can be equal in two decodings. */
+function hasCurrentTime({ value, parts }: Tree): boolean {
+  const time = typeof value === "string" ? Date.parse(value) : value instanceof Date ? value.getTime() : value;
+  if (typeof time !== "number") return [...parts.values()].some(hasCurrentTime);
+  return [time, time * 1000].some((ms) => Math.abs(ms - Date.now()) < 60_000);
+}
+
+function itemId(item: Tree): string | undefined {
+  return item.parts.get("id")?.content;
+}
+
+function partAt(tree: Tree | undefined, path: Path): Tree | undefined {
+  return path.reduce((part, key) => part?.parts.get(key), tree);
+}
+
+function describePath(path: Path): string {
+  return path.length === 0 ? "the value" : JSON.stringify(path.join("."));
+}
+
+function refusal(path: Path, why: string): TypeError {
+  return new TypeError(
+    `cannot write ${describePath(path)}: the schema ${why}; change the stored form through json() without a schema`,
+  );
+}

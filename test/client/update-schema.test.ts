@@ -1,0 +1,298 @@
+/** Read-modify-write through `json(schema)`, with zod and valibot: what is stored, and what is refused. */
+import { randomUUID } from "node:crypto";
+import fc from "fast-check";
+import * as v from "valibot";
+import { afterAll, describe, expect, it } from "vitest";
+import { z } from "zod";
+import { stm } from "../../src/client/concurrency/index.js";
+import { type Codec, createClient, json, type StandardSchema } from "../../src/client/index.js";
+import { litecd, Member } from "../support/member.js";
+
+const member = await Member.create(litecd, ["--unsafe-no-fsync"]);
+await member.start();
+const client = createClient({ endpoints: member.endpoint, timeoutMs: 60_000 });
+afterAll(async () => {
+  await client.close();
+  await member.dispose();
+});
+
+const text = async (key = "key") => (await client.get(key))?.value;
+
+/** Returns the stored value after the update, or the message of a refusal that wrote nothing. */
+async function updated<T>(schema: StandardSchema<T>, stored: unknown, change: (old: T) => unknown): Promise<unknown> {
+  await (stored === undefined ? client.delete("key") : client.put("key", JSON.stringify(stored)));
+  try {
+    await client.as(json(schema)).update("key", (old) => change(old as T) as T);
+  } catch (error) {
+    expect([error instanceof TypeError, await text()]).toEqual([true, JSON.stringify(stored)]);
+    return (error as Error).message;
+  }
+  return JSON.parse((await text()) ?? "");
+}
+
+const set = (fields: object) => (old: object) => ({ ...old, ...fields });
+const variant = (kind: string, port: number) => z.object({ kind: z.literal(kind), port: z.number().default(port) });
+const toMs = (seconds: number) => seconds * 1000;
+const seconds = z.number().transform(toMs);
+const zodJob = z.object({
+  name: z.string().trim(),
+  timeout: seconds,
+  tries: z.number().default(3),
+  at: z.coerce.date().optional(),
+});
+const valibotJob = v.object({
+  name: v.pipe(v.string(), v.trim()),
+  timeout: v.pipe(v.number(), v.transform(toMs)),
+  tries: v.optional(v.number(), 3),
+  at: v.optional(v.pipe(v.string(), v.toDate())),
+});
+type Job = z.output<typeof zodJob>;
+const a = { name: " a ", timeout: 5, at: "2020-01-02", owner: "A" };
+const b = { name: "b", timeout: 6, tries: 1, owner: "B" };
+const c = { name: "c", timeout: 6, owner: "C" };
+
+describe.each<[string, StandardSchema<Job>, StandardSchema<Job[]>, StandardSchema<Record<string, Job>>]>([
+  ["zod", zodJob, z.array(zodJob), z.record(z.string(), zodJob)],
+  ["valibot", valibotJob, v.array(valibotJob), v.record(v.string(), valibotJob)],
+])("with %s", (_name, job, list, record) => {
+  it("writes only the changed fields, also after a mutation", async () => {
+    for (const fields of [
+      {},
+      { tries: 4 },
+      { name: " z " },
+      { name: "a  " },
+      { extra: 1, toLocaleString: 2 } as object,
+      { at: undefined },
+      { at: "2021-01-01" },
+      { timeout: 0 },
+    ]) {
+      expect(await updated(job, a, set(fields))).toEqual({ ...a, ...fields });
+      expect(await updated(job, a, (old) => Object.assign(old, fields))).toEqual({ ...a, ...fields });
+      expect(await updated(record, { a, b }, (old) => ({ ...old, a: { ...old["a"], ...fields } }))).toEqual({
+        a: { ...a, ...fields },
+        b,
+      });
+    }
+    expect(await updated(job, a, (old) => old.at?.setTime(1) && old)).toEqual({ ...a, at: new Date(1).toJSON() });
+    for (const one of [a, b])
+      expect(await updated(job, one, set({ tries: undefined }))).toEqual({ ...one, tries: undefined });
+  });
+
+  it("refuses a value that would be transformed again, or is invalid", async () => {
+    expect(await updated(job, a, set({ timeout: 7000 }))).toMatch('"timeout": the schema would transform');
+    expect(await updated(job, a, set({ timeout: 5 }))).toMatch('"timeout"');
+    expect(await updated(list, [a], (old) => [...old, c])).toMatch('"1.timeout"');
+    expect(await updated(job, a, set({ name: 1 }))).toMatch("does not match the schema: name");
+  });
+
+  it("checks a new key in the same way", async () => {
+    expect(await updated(job, undefined, () => a)).toMatch('"timeout"');
+    expect(await updated(job, undefined, () => ({ ...a, timeout: 0 }))).toEqual({ ...a, timeout: 0 });
+  });
+
+  it("moves the stored form with an object", async () => {
+    expect(await updated(record, { a, b }, (old) => ({ a: old["b"], z: old["a"] }))).toEqual({ a: b, z: a });
+    const twin = { ...a, owner: "twin" };
+    expect(await updated(list, [a, twin], (old) => old.toReversed())).toEqual([twin, a]);
+  });
+
+  it("follows array items that are reordered, filtered, copied and edited", async () => {
+    const jobs = [a, b, c, { ...c, name: "d", owner: "D" }];
+    const edits = [
+      (item: object) => item,
+      set({}),
+      set({ tries: 9 }),
+      set({ tries: 1 }),
+      (item: object) => Object.assign(item, { name: "z" }),
+    ];
+    const choices = fc.array(fc.constantFrom(...edits), { minLength: 4 });
+    const property = fc.asyncProperty(fc.shuffledSubarray([0, 1, 2, 3]), choices, async (order, chosen) => {
+      const change = (items: object[]) => order.map((at) => chosen[at]?.(items[at] ?? {}));
+      const result = await updated(list, jobs, change);
+      // An item that takes over a value of another item can be ambiguous.
+      if (typeof result === "string" && chosen.some((edit) => edit === edits[3])) return;
+      expect(result).toEqual(change(structuredClone(jobs)));
+    });
+    await fc.assert(property, { seed: 1, numRuns: 30 });
+    expect(await updated(list, [a, b], (old) => old.map((one) => ({ ...one, tries: one.tries + 2 })))).toEqual([
+      { ...a, tries: 5 },
+      { ...b, tries: 3 },
+    ]);
+    const added = { name: "new", timeout: 0 };
+    expect(await updated(list, [a, b], (old) => [added, ...old])).toEqual([added, a, b]);
+  });
+
+  it("does the same in an STM transaction", async () => {
+    for (const [key, value] of Object.entries({ a, b, c })) await client.put(`job/${key}`, JSON.stringify(value));
+    await stm(client, async (transaction) => {
+      const jobs = () => transaction.as(json(job));
+      const [first, second] = (await jobs().list({ prefix: "job/" })).map(({ value }) => value) as [Job, Job];
+      jobs().put("job/a", second);
+      jobs().put("job/b", first);
+      for (const tries of [7, 8]) jobs().put("job/c", { ...((await jobs().get("job/c")) as Job), tries });
+      expect(() => jobs().put("job/a", { ...first, timeout: 1 })).toThrow("would transform");
+      jobs().put("unread", b);
+    });
+    const { kvs } = await client.as(json()).list({ prefix: "job/" });
+    expect(kvs.map(({ value }) => value)).toEqual([b, a, { ...c, tries: 8 }]);
+    expect(await text("unread")).toBe(JSON.stringify(b));
+  });
+});
+
+it("does not give the unknown fields of a removed item to a new one", async () => {
+  const users = z.array(z.object({ id: z.number().optional(), name: z.string(), team: z.string() }));
+  const [ada, bob, eve] = ["ada", "bob", "eve"].map((name) => ({ name, team: "x" }));
+  expect(await updated(users, [{ ...ada, id: 1, admin: true }], () => [{ ...eve, id: 2 }])).toEqual([
+    { ...eve, id: 2 },
+  ]);
+  expect(await updated(users, [{ ...ada, admin: true }, bob], (old) => [old[1], eve])).toMatch("unclear which items");
+  expect(await updated(users, [ada, bob], (old) => [old[1], eve])).toEqual([bob, eve]);
+});
+
+it("keeps renamed fields, and refuses to change them", async () => {
+  const schema = z
+    .object({ on: z.boolean(), user_name: z.string().optional(), user_id: z.number().optional() })
+    .transform(({ on, user_name, user_id }) => ({ on, name: user_name, id: user_id }));
+  const stored = { on: true, user_name: "a", user_id: 1, other: 1 };
+  expect(await updated(schema, stored, set({ on: false }))).toEqual({ ...stored, on: false });
+  for (const name of ["b", undefined])
+    expect(await updated(schema, stored, set({ name }))).toMatch('"name": the schema does not read');
+  expect(await updated(schema, { on: true }, set({ name: "b" }))).toMatch('"name"');
+  expect(await updated(schema, stored, set({ user_name: "b" }))).toEqual({ ...stored, user_name: "b" });
+});
+
+it("lets computed fields follow a change", async () => {
+  const schema = z.object({ n: z.number() }).transform(({ n }) => ({ n, double: 2 * n }));
+  expect(await updated(schema, { n: 1, x: 1 }, set({ n: 2 }))).toEqual({ n: 2, x: 1 });
+  expect(await updated(schema, undefined, () => ({ n: 2, double: 4 }))).toMatchObject({ n: 2 });
+  expect(await updated(z.array(schema), [{ n: 1, double: 2 }], (old) => old.map(set({ n: 2 })))).toMatchObject([
+    { n: 2 },
+  ]);
+  expect(await updated(z.array(schema), [{ n: 1 }], (old) => [...old, { ...old[0], n: 2 }])).toMatchObject([
+    { n: 1 },
+    { n: 2 },
+  ]);
+  expect(await updated(schema, undefined, () => ({ n: 2, double: 0 }))).toMatchObject({ n: 2 });
+});
+
+it("stores the new layout of a schema that migrates, and another variant of a union", async () => {
+  const schema = z.union([z.object({ s: seconds }).transform(({ s }) => ({ ms: s })), z.object({ ms: z.number() })]);
+  expect(await updated(schema, { s: 5, x: 1 }, set({ ms: 7 }))).toEqual({ ms: 7, x: 1 });
+  const union = z.union([variant("http", 80), variant("https", 443)]);
+  expect(await updated(union, { kind: "http" }, () => ({ kind: "https", port: 80 }))).toEqual({
+    kind: "https",
+    port: 80,
+  });
+});
+
+it("stores generated defaults, so that they stop changing", async () => {
+  const schema = z.object({
+    id: z.string().default(randomUUID),
+    at: z.number().default(() => Math.floor(Date.now() / 1000)),
+  });
+  const stamped = z.object({ n: z.number() }).transform((old) => ({ ...old, readId: randomUUID() }));
+  expect(await updated(stamped, { n: 1, x: 1 }, set({ n: 2 }))).toEqual({ n: 2, x: 1 });
+  let seen: unknown;
+  expect(await updated(schema, {}, (old) => (seen = old))).toEqual(seen);
+});
+
+it("distinguishes normalizations from other transforms", async () => {
+  const numbers = z.array(z.number());
+  const unique = numbers.transform((all) => [...new Set(all)]);
+  expect(await updated(unique, [1, 1, 2], () => [2])).toEqual([2]);
+  expect(await updated(unique, [1], () => [1, 1])).toEqual([1, 1]);
+  expect(
+    await updated(
+      z.number().transform((n) => Math.min(n, 9)),
+      9,
+      () => 10,
+    ),
+  ).toBe(10);
+  const sorted = z.array(z.object({ n: z.number() })).transform((all) => all.toSorted((x, y) => x.n - y.n));
+  expect(
+    await updated(
+      sorted,
+      [
+        { n: 3, x: 3 },
+        { n: 2, x: 2 },
+      ],
+      (old) => [old[1], { n: 1 }, old[0]],
+    ),
+  ).toEqual([{ n: 3, x: 3 }, { n: 1 }, { n: 2, x: 2 }]);
+  expect(
+    await updated(
+      numbers.transform((all) => all.filter((n) => n > 0)),
+      [-1, 1],
+      () => [1, 2],
+    ),
+  ).toEqual([1, 2, -1]);
+  expect(await updated(z.array(seconds), [1, 1000, 2], (old) => old.slice(1))).toEqual([1000, 2]);
+  expect(
+    await updated(
+      numbers.transform((all) => all.toReversed()),
+      [1, 2],
+      (old) => [...old, 3],
+    ),
+  ).toMatch("cannot write");
+  expect(
+    await updated(
+      seconds.transform((ms) => Math.min(ms, 60_000)),
+      5,
+      () => 7000,
+    ),
+  ).toMatch("cannot write the value");
+  expect(
+    await updated(
+      z.unknown().transform((on) => on === "yes"),
+      "no",
+      () => true,
+    ),
+  ).toMatch("cannot write");
+});
+
+it("keeps outputs that JSON cannot represent, and notices changes to them", async () => {
+  const schema = z.object({
+    n: z.number(),
+    id: z.coerce.bigint(),
+    tags: z.array(z.string()).transform((tags) => new Set(tags)),
+  });
+  const stored = { n: 1, id: "7", tags: ["a"] };
+  expect(await updated(schema, stored, set({ n: 2 }))).toEqual({ ...stored, n: 2 });
+  expect(await updated(schema, stored, set({ tags: ["b"] }))).toEqual({ ...stored, tags: ["b"] });
+  expect(await updated(schema, stored, (old) => ({ ...old, tags: old.tags.add("b") }))).toMatch("tags");
+});
+
+it("refuses an asynchronous schema before it writes", async () => {
+  for (const schema of [z.number().refine(async () => true), v.pipeAsync(v.number())])
+    expect(await updated(schema, undefined, () => 1)).toMatch("synchronously");
+});
+
+it("keeps large numbers and __proto__, with and without a schema", async () => {
+  const rest = String.raw`"id":12345678901234567891,"__proto__":{"x":1e999},"\"]":[0.10000000000000000001, "\\"]}`;
+  for (const codec of [json<object>(), json<object>(z.object({ n: z.number(), id: z.number() }))]) {
+    await client.put("key", `{"n":1,${rest}`);
+    await client.as(codec).update("key", (old) => ({ ...old, n: 2 }));
+    expect(await text()).toBe(`{"n":2,${rest}`);
+  }
+  expect({}).not.toHaveProperty("x");
+});
+
+it("uses the encoder of a codec that is derived from json()", async () => {
+  const inner = json(z.number());
+  const codec: Codec<number> = {
+    ...inner,
+    encode: (ms) => inner.encode(ms / 1000),
+    decode: (bytes) => toMs(inner.decode(bytes)),
+  };
+  await client.put("key", "5");
+  await client.as(codec).update("key", () => 7000);
+  expect(await text()).toBe("7");
+});
+
+it("decodes a large value only a few times", async () => {
+  let runs = 0;
+  const schema = z.record(z.string(), zodJob).refine(() => ++runs);
+  const jobs = Object.fromEntries(Array.from({ length: 500 }, (_, at) => [`job${at}`, { ...a, timeout: 0 }]));
+  expect(await updated(schema, {}, () => jobs)).toEqual(jobs);
+  expect(runs).toBeLessThan(20);
+});
