@@ -191,7 +191,21 @@ groups:
           summary: "{{ $labels.instance }} and member {{ $labels.Remote }} cannot connect because of a certificate: {{ $labels.reason }}"
           description: Run litectl doctor to find out which member has the wrong certificate or CA file.
 
-      # Only members with --backup-url export these metrics. A member without a leader cannot learn how far the backup reaches.
+      # The verdict of litectl backup status, from the leader or else from the followers. Only members with --backup-url export it.
+      # The average keeps a restart or a brief recovery from resetting the alert.
+      - alert: LitecdBackupUnhealthy
+        expr: |
+          avg_over_time((
+            min by (job) (litecd_backup_healthy and etcd_server_is_leader == 1) or max by (job) (litecd_backup_healthy)
+          )[5m:15s]) < 0.5
+        for: 5m
+        labels:
+          severity: critical
+        annotations:
+          summary: "The backup of {{ $labels.job }} is unhealthy"
+          description: Data may not be restorable. Run litectl backup status to see the cause.
+
+      # A member without a leader cannot learn how far the backup reaches.
       - alert: LitecdBackupBehind
         expr: litecd_backup_lag_seconds > 300 and etcd_server_has_leader == 1
         for: 5m

@@ -216,3 +216,22 @@ tests:
               summary: b found a gap in the backup
               description: Points within the gap cannot be restored. Run litectl backup status and litectl backup list.
       - { eval_time: 80m, alertname: LitecdBackupGap, exp_alerts: [] }
+  - name: an unhealthy backup raises one alert through leader changes, restarts and brief recoveries
+    interval: 1m
+    input_series:
+      - { series: 'litecd_backup_healthy{job="broken", instance="a"}', values: "1x4 0x3 1 0x4 stale 0x3 1 0x3 1x9" }
+      - { series: 'etcd_server_is_leader{job="broken", instance="a"}', values: "1x8 0x25" }
+      - { series: 'litecd_backup_healthy{job="broken", instance="b"}', values: "1x4 0x3 1 0x4 stale 0x3 1 0x3 1x9" }
+      - { series: 'etcd_server_is_leader{job="broken", instance="b"}', values: "0x8 1x25" }
+      - { series: 'litecd_backup_healthy{job="leader-without-url", instance="a"}', values: "0x24 1x9" }
+      - { series: 'etcd_server_is_leader{job="leader-without-url", instance="a"}', values: "0x34" }
+      - { series: 'litecd_backup_healthy{job="isolated-follower", instance="a"}', values: "1x34" }
+      - { series: 'etcd_server_is_leader{job="isolated-follower", instance="a"}', values: "1x34" }
+      - { series: 'litecd_backup_healthy{job="isolated-follower", instance="b"}', values: "0x34" }
+      - { series: 'litecd_backup_healthy{job="brief-faults", instance="a"}', values: "0 1x8 0x2 1x21" }
+    promql_expr_test:
+      - expr: sum by (job) (count_over_time(ALERTS{alertname="LitecdBackupUnhealthy", alertstate="firing"}[1h]))
+        eval_time: 34m
+        exp_samples:
+          - { labels: '{job="broken"}', value: 15 } # minutes 13 to 27
+          - { labels: '{job="leader-without-url"}', value: 23 } # minutes 5 to 27
