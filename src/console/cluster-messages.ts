@@ -10,6 +10,16 @@ export interface Health {
   /** Database size of the largest member. */
   readonly sizeBytes: number | undefined;
   readonly quotaBytes: number | undefined;
+  readonly backup?: BackupView["state"] | undefined;
+}
+
+/** The continuous backup, with the verdict of `backup status`. */
+export interface BackupView {
+  readonly state: "healthy" | "unhealthy" | "not configured" | "unknown";
+  readonly facts: readonly string[];
+  /** Why the backup is unhealthy. Empty if the user may not see the reasons. */
+  readonly faults: readonly string[];
+  readonly warnings: readonly string[];
 }
 
 export interface Alert {
@@ -63,6 +73,8 @@ export interface ClusterSample {
 export interface ClusterResponse {
   readonly members: readonly MemberView[];
   readonly moments: readonly ClusterSample[];
+  /** Undefined while the cluster is unreachable. */
+  readonly backup?: BackupView | undefined;
   /** Explains why there are no members to show. */
   readonly note?: string | undefined;
 }

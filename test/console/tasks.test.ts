@@ -169,6 +169,7 @@ describe.skipIf(!hasBrowser).each(variants)("on $program.name with $hand.name, a
       .getByRole("listitem", { name: "m3" })
       .filter({ hasText: /Calls [\d.,]+\/s.*Read latency [\d.,]+ ms/ })
       .waitFor();
+    await page.getByRole("heading", { name: "Continuous backup not configured" }).waitFor();
     await third?.stop();
     const banner = page.getByRole("banner");
     await banner.getByText("m3 is unreachable: if one more member fails, writes become unavailable").waitFor();

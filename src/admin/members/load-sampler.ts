@@ -41,6 +41,8 @@ export interface MemberLoad {
   readonly quotaBytes: bigint | undefined;
   /** True if the member runs with `--auto-maintenance`. Its quota then applies to `inUseBytes` instead of `sizeBytes`. */
   readonly hasAutoMaintenance?: boolean;
+  /** The continuous backup according to the member's metrics. An earlier release exports no verdict, which gives "on". */
+  readonly backup?: "off" | "on" | "healthy" | "unhealthy" | undefined;
 }
 
 export interface Measurement {
@@ -165,7 +167,16 @@ function toMemberLoad(now: MemberSample, before: MemberSample | undefined): Memb
     inUseBytes: known?.dbSizeInUse,
     quotaBytes: known === undefined || !quota ? undefined : BigInt(quota),
     hasAutoMaintenance: now.metrics?.sum("litecd_auto_maintenance") === 1,
+    backup: getBackup(now.metrics),
   };
+}
+
+function getBackup(metrics: Metrics | undefined): MemberLoad["backup"] {
+  // A member without a leader lacks the verdict, and a proxy in front of the member may serve other metrics.
+  if (metrics?.sum("etcd_server_has_leader") !== 1) return undefined;
+  const verdict = metrics.sum("litecd_backup_healthy");
+  if (verdict !== undefined) return verdict === 1 ? "healthy" : "unhealthy";
+  return metrics.sum("litecd_backup_lag_seconds") === undefined ? "off" : "on";
 }
 
 function getRole({ member, endpoint }: SurveyedMember, status: StatusResponse | undefined): MemberLoad["role"] {
@@ -184,8 +195,8 @@ function counterIncrease(
   return late === undefined || early === undefined || late < early ? undefined : late - early;
 }
 
-/** Matches the labels of all RPCs except Status and MemberList, which the sampler itself sends. */
-const clientCallLabels = /^(?!.*grpc_method="(?:Status|MemberList)")/;
+/** Matches the labels of all RPCs except those that the sampler and the console send for monitoring. */
+const clientCallLabels = /^(?!.*grpc_method="(?:Status|MemberList|BackupStatus)")/;
 
 function callsPerSecond(now: MemberSample, before: MemberSample | undefined): number | undefined {
   const count = counterIncrease(now, before, (metrics) => metrics.sum("grpc_server_started_total", clientCallLabels));

@@ -57,7 +57,7 @@ interface HealthState {
 /** Polls for updates, and broadcasts them to the whole page. */
 function useHealth(): HealthState {
   const [healthState, setHealthState] = useState<HealthState>({ health: undefined, alerts: [] });
-  const wasHealthy = useRef(true);
+  const lastAlerts = useRef<readonly Alert[]>([]);
   useEffect(() => {
     const abort = new AbortController();
     const onUpdates: Parameters<typeof pollUpdates>[1] = (updates, problem) => {
@@ -75,8 +75,9 @@ function useHealth(): HealthState {
       // When the quorum returns, mark the update as incomplete. The views then reload any data that they read without a quorum.
       const mustReload = updates?.hasQuorum === true && takeStaleFlag();
       if (updates !== undefined) liveUpdates.emit(mustReload ? { ...updates, isWhole: false } : updates);
-      if (alerts.length === 0 && !wasHealthy.current) recovery.emit();
-      wasHealthy.current = alerts.length === 0;
+      // An outage can end while another alert, such as that of the backup, remains.
+      if (lastAlerts.current.some((last) => !alerts.some(({ what }) => what === last.what))) recovery.emit();
+      lastAlerts.current = alerts;
     };
     void pollUpdates({ since: undefined, below: "" }, onUpdates, abort.signal);
     return () => abort.abort();
@@ -128,8 +129,9 @@ function HealthLine({
   readonly health: Health | undefined;
   readonly worst: Alert | undefined;
 }): JSX.Element {
-  const state = worst?.level ?? (health === undefined ? "unknown" : "good");
-  const words = { good: "Healthy", unknown: "Checking …", warning: "Needs attention", critical: "Unavailable" };
+  const state = worst?.level ?? (health === undefined || health.backup === "unknown" ? "unknown" : "good");
+  const unknown = health === undefined ? "Checking …" : "Backup unknown";
+  const words = { good: "Healthy", unknown, warning: "Needs attention", critical: "Unavailable" };
   return (
     <p class={`health ${state}`}>
       {health?.sizeBytes !== undefined && (

@@ -9,7 +9,7 @@ import type { Measurement, MemberLoad } from "../../../admin/members/load-sample
 import { memberName } from "../../../admin/members/member-name.js";
 import { hexId } from "../../../base/format-numbers.js";
 import { shellQuote } from "../../../base/shell-quote.js";
-import type { Alert } from "../../cluster-messages.js";
+import type { Alert, BackupView } from "../../cluster-messages.js";
 
 /** The active alarms, or the error message if they could not be listed. */
 export type Alarms = readonly { readonly alarm: string; readonly member: string }[] | string;
@@ -65,6 +65,16 @@ export function proxyOutageAlert(target: ClusterTarget): Alert {
 export function buildProxyAlerts(alarms: Alarms, target: ClusterTarget): readonly Alert[] {
   if (typeof alarms === "string") return [unknownAlarmsAlert(alarms, target)];
   return alarmAlerts(alarms, commandsToReclaim(undefined), target);
+}
+
+export function backupAlerts(backup: BackupView | undefined, target: ClusterTarget): readonly Alert[] {
+  if (backup?.state !== "unhealthy") return [];
+  const what = "The backup is unhealthy: data may not be restorable";
+  const remedy =
+    backup.faults.length > 0
+      ? "The Cluster view shows the cause."
+      : "A user with the root role can see the cause with this command.";
+  return [{ level: "warning", what, remedy, commands: commandsFor(target, "backup status") }];
 }
 
 function commandsToReclaim(revision: bigint | undefined): readonly string[] {

@@ -10,16 +10,26 @@ import { LoadSampler, type Measurement, type MemberLoad } from "../../../admin/m
 import { memberName } from "../../../admin/members/member-name.js";
 import { ProxyEndpointError } from "../../../admin/members/member-reachability.js";
 import { hexId } from "../../../base/format-numbers.js";
-import type { Alert, ClusterResponse, ClusterSample, Health, Load, MemberView } from "../../cluster-messages.js";
+import type {
+  Alert,
+  BackupView,
+  ClusterResponse,
+  ClusterSample,
+  Health,
+  Load,
+  MemberView,
+} from "../../cluster-messages.js";
 import { describeError, isOutage } from "../request-context.js";
 import {
   type Alarms,
+  backupAlerts,
   buildAlerts,
   buildProxyAlerts,
   lockedOutAlert,
   proxyOutageAlert,
   unreachableAlert,
 } from "./alerts.js";
+import { BackupMonitor } from "./backup-monitor.js";
 
 const intervalMs = 2_000;
 /** Maximum number of samples retained for the charts: one hour's worth. */
@@ -43,6 +53,7 @@ export class ClusterMonitor implements Disposable {
   private lostQuorum: string | undefined;
   /** Set while the endpoint is a gRPC proxy that hides the members. The alerts then come from requests through the proxy. */
   private proxyAlerts: readonly Alert[] | undefined;
+  private backup: BackupView | undefined;
   private lastRequestMs = 0;
   private stop: AbortController | undefined;
   private readonly onReplaced: () => void;
@@ -58,6 +69,13 @@ export class ClusterMonitor implements Disposable {
 
   get health(): Health | undefined {
     this.start();
+    const health = this.memberHealth();
+    if (health === undefined) return undefined;
+    const troubles = [...health.troubles, ...backupAlerts(this.backup, this.cluster)];
+    return { ...health, troubles, backup: this.backup?.state };
+  }
+
+  private memberHealth(): Health | undefined {
     if (this.proxyAlerts !== undefined) return { troubles: this.proxyAlerts, ...unknownFigures };
     if (this.latest === undefined) return this.problem === undefined ? undefined : this.unreachableHealth();
     const { measurement, alarms } = this.latest;
@@ -96,6 +114,7 @@ export class ClusterMonitor implements Disposable {
           ? members
           : members.map((member) => ({ ...unreachableView(member, this.problem), role })),
       moments: this.samples.filter((sample) => sample.timeMs > timeMs),
+      backup: this.backup,
       note: this.proxyAlerts === undefined ? undefined : proxyNote,
     };
   }
@@ -111,6 +130,7 @@ export class ClusterMonitor implements Disposable {
     if (this.stop !== undefined) return;
     this.stop = new AbortController();
     this.latest = undefined; // the previous sample may be hours old
+    this.backup = undefined;
     this.proxyAlerts = undefined;
     void this.run(this.stop.signal);
   }
@@ -121,18 +141,23 @@ export class ClusterMonitor implements Disposable {
    */
   private async run(signal: AbortSignal): Promise<void> {
     let sampler: LoadSampler | undefined;
+    const backups = new BackupMonitor(this.cluster);
     while (!signal.aborted) {
       try {
         sampler ??= await LoadSampler.start(this.cluster, { take: () => [], problem: undefined });
         // Take the first sample after only 100 ms, so that the page has data to show immediately.
         await delay(this.latest === undefined ? 100 : intervalMs, undefined, { signal });
         const pendingMeasurement = sampler.measure();
-        this.record(...(await Promise.all([pendingMeasurement, this.alarms(pendingMeasurement)])));
+        const [measurement, alarms] = await Promise.all([pendingMeasurement, this.alarms(pendingMeasurement)]);
+        // Without a quorum, the request would only delay the report of the outage.
+        const hasQuorum = measurement.members.some(({ readMs }) => readMs !== undefined);
+        this.backup = hasQuorum ? await backups.view(measurement.members, intervalMs) : undefined;
+        this.record(measurement, alarms);
         this.problem = undefined;
         this.proxyAlerts = undefined;
       } catch (error) {
         if (signal.aborted) return;
-        if (error instanceof ProxyEndpointError) await this.checkThroughProxy();
+        if (error instanceof ProxyEndpointError) await this.checkThroughProxy(backups);
         else await this.recordFailure(error);
         await delay(intervalMs, undefined, { signal }).catch(() => undefined);
       }
@@ -143,18 +168,21 @@ export class ClusterMonitor implements Disposable {
   private async recordFailure(error: unknown): Promise<void> {
     this.lostQuorum = await this.findLostQuorum();
     this.problem = describeError(error).split("\n")[0];
+    this.backup = undefined;
     this.proxyAlerts = undefined;
   }
 
   /** Checks the cluster with a linearizable read. An error such as "permission denied" is a response, and so is not an outage. */
-  private async checkThroughProxy(): Promise<void> {
-    const [problem, alarms] = await Promise.all([
+  private async checkThroughProxy(backups: BackupMonitor): Promise<void> {
+    const [problem, alarms, backup] = await Promise.all([
       this.cluster.client.count("health", { timeoutMs: intervalMs }).then(
         () => undefined,
         (error: unknown) => (isOutage(error) ? describeError(error) : undefined),
       ),
       this.alarms(Promise.resolve({ members: [] })),
+      backups.view([], intervalMs),
     ]);
+    this.backup = backup;
     this.latest = undefined;
     this.problem = problem;
     this.proxyAlerts =

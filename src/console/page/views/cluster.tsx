@@ -4,7 +4,7 @@
  */
 import type { JSX } from "preact";
 import { useRef } from "preact/hooks";
-import type { ClusterResponse, ClusterSample, Load, MemberView } from "../../cluster-messages.js";
+import type { BackupView, ClusterResponse, ClusterSample, Load, MemberView } from "../../cluster-messages.js";
 import { callApi, download } from "../api-client.js";
 import { ErrorMessage } from "../controls/dialog.js";
 import { Icon } from "../controls/icon.js";
@@ -34,14 +34,14 @@ function useCluster(): ClusterResponse & { readonly problem: string } {
     );
     Object.assign(accumulated.current, { members: response.members, moments });
   }
-  return { ...accumulated.current, note: response?.note, problem };
+  return { ...accumulated.current, note: response?.note, backup: response?.backup, problem };
 }
 
 const perSecond = (value: number): string => `${number(value)}/s`;
 const inMs = (value: number): string => `${number(value)} ms`;
 
 export function ClusterView(): JSX.Element {
-  const { members, moments, note, problem } = useCluster();
+  const { members, moments, note, backup, problem } = useCluster();
   const isReachable = members.some(({ role }) => role !== "silent");
   const clusterChart = (
     title: string,
@@ -77,6 +77,7 @@ export function ClusterView(): JSX.Element {
         {clusterChart("Writes", "writesPerSecond", perSecond)}
         {clusterChart("Size", "sizeBytes", size)}
       </div>
+      {backup !== undefined && <Backup backup={backup} />}
       <div class="toolbar">
         <h2>Members</h2>
       </div>
@@ -86,6 +87,28 @@ export function ClusterView(): JSX.Element {
         ))}
       </ul>
     </main>
+  );
+}
+
+const backupClasses: Readonly<Record<string, string>> = { healthy: "good", unhealthy: "critical" };
+
+const paragraphs = (texts: readonly string[], style: string): JSX.Element[] =>
+  texts.map((text) => (
+    <p key={text} class={style}>
+      {printable(text)}
+    </p>
+  ));
+
+function Backup({ backup: { state, facts, faults, warnings } }: { readonly backup: BackupView }): JSX.Element {
+  return (
+    <section class="card tile backup" aria-label="Continuous backup">
+      <h2>
+        Continuous backup <span class={`badge ${backupClasses[state] ?? ""}`}>{state}</span>
+      </h2>
+      <p class="note">{printable(facts.join(" · "))}</p>
+      {paragraphs(faults, "problem")}
+      {paragraphs(warnings, "caution")}
+    </section>
   );
 }
 
