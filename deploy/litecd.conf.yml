@@ -133,7 +133,7 @@
 #backup-recipient: []  # Encrypt the backup for these age public keys (age1...). Without this flag, the backup is plaintext.
 #backup-interval: 2000000000  # Interval between uploads of new writes. An idle cluster uploads nothing.
 #backup-snapshot-interval: 21600000000000  # Interval between full snapshots in the backup. A shorter interval makes a restore faster.
-#backup-retention: 604800000000000  # Period within which every point remains restorable. Older objects are deleted; 0 keeps everything.
+#backup-retention: 604800000000000  # Period within which every point remains restorable. Older objects are deleted; 0 keeps everything. If the members differ, the longest period holds.
 #backup-log-bytes: 268435456  # Maximum size of the Raft log retained for the backup during an outage of the object store, in bytes. Beyond this size, the backup has a gap and resumes with a new snapshot.
 
 # ---- Unsafe, for recovery and experiments ----

@@ -28,6 +28,7 @@ import {
 } from "./backup-folder.js";
 
 const frequentSnapshots = "--backup-snapshot-interval=100ms";
+const hasBase = (folder: BackupFolder) => folder.names().some((name) => name.includes("_base_"));
 const gauge = async ({ endpoint }: Member) => (await scrape(endpoint)).value("litecd_backup_healthy");
 const expectFault = (member: Member, pattern: RegExp) =>
   expect.poll(() => faults(member), polling).toEqual([expect.stringMatching(pattern)]);
@@ -187,7 +188,6 @@ describe("a loss within the retention period", () => {
 
 describe("members with different flags", () => {
   const flags = [...quickTicks, frequentSnapshots, "--backup-retention=1ms"];
-  const hasBase = (folder: BackupFolder) => folder.names().some((name) => name.includes("_base_"));
 
   it("delete nothing until all have the short retention", { timeout: 120_000 }, async () => {
     using folder = new BackupFolder();

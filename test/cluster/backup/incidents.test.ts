@@ -73,13 +73,13 @@ it.each(runs)("restores what it reports: seed $seed, $size members", { timeout: 
   };
 
   const runWithIncidents = async () => {
-    if (chance(65)) {
+    if (chance(80)) {
       // Usually the copy from before the last run, so that the same terms are used again.
-      const number = chance(70) ? Math.max(copies.length - 2, 0) : random(copies.length);
+      const number = chance(80) ? Math.max(copies.length - 2, 0) : random(copies.length);
       for (const member of cluster.members) load(number, member);
       keys = [...copies[number]!];
     }
-    const hasOutage = chance(40);
+    const hasOutage = chance(60);
     if (hasOutage) folder.unmount();
     await Promise.all(cluster.members.map((member) => member.start(chance(50) ? usual : odd[random(odd.length)])));
     await write(anyMember(), keys, random(10));

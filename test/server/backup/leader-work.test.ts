@@ -170,6 +170,12 @@ it.each([
   expect(failed).toHaveBeenCalledTimes(failures);
 });
 
+const writeTerm = async ({ writer }: BackupFixture, offsetMs: number | undefined) => {
+  await writer.mark(0).snapshot("base");
+  writer.newLeader();
+  return await (offsetMs === undefined ? writer.undatedMark() : writer.mark(offsetMs)).put("key").ship();
+};
+
 it.each([
   { stored: 5, own: 5, history: "own" },
   { stored: 5, own: 6, history: "foreign" },
@@ -179,13 +185,8 @@ it.each([
 ])("takes a term that began at $stored in the store and at $own in the log as $history", async (row) => {
   using backup = await BackupFixture.create();
   using other = await BackupFixture.create();
-  const run = async ({ writer }: BackupFixture, offsetMs: number | undefined) => {
-    await writer.mark(0).snapshot("base");
-    writer.newLeader();
-    return await (offsetMs === undefined ? writer.undatedMark() : writer.mark(offsetMs)).put("key").ship();
-  };
-  await run(backup, row.stored);
-  const segment = await run(other, row.own);
+  await writeTerm(backup, row.stored);
+  const segment = await writeTerm(other, row.own);
   const source = { ...other.writer.options, identities: [] };
   const { entries } = await openSegment(segment, await fetchSegment(segment, source), source);
   const termAt = async (index: number) => entries[index - segment.first]?.term;
