@@ -18,6 +18,7 @@ import type { ShipperOptions } from "./types.js";
 
 export interface Audit {
   readonly timeline: string;
+  readonly hasRead: boolean;
   /** The number of listed segments. */
   readonly objects: number;
   /** The start of the newest unbroken span. */
@@ -34,14 +35,24 @@ interface Scan extends Timeline {
   readonly newestDamage: string | undefined;
 }
 
+interface AuditRun {
+  /** Whether objects are downloaded, and not only listed. */
+  readonly reads: boolean;
+  readonly signal: AbortSignal;
+}
+
 const warningsMax = 5;
 
 /** Rejects with StoreError. */
-export async function auditTimeline(options: ShipperOptions, chain: OpenChain, signal: AbortSignal): Promise<Audit> {
+export async function auditTimeline(
+  options: ShipperOptions,
+  chain: OpenChain,
+  { reads, signal }: AuditRun,
+): Promise<Audit> {
   const { members, config, clock } = options;
   const { longestMs } = members.retention(config.retentionMs);
   const fromMs = longestMs === 0 ? 0 : clock.wallMs() - longestMs;
-  const scan = await scanTimeline(options, chain, signal);
+  const scan = await scanTimeline(options, chain, { reads, signal });
   const { id, objects, newestDamage, startIndex } = scan;
   const warnings: string[] = [];
   let [since, end, loss]: [Snapshot?, RestorePoint?, string?] = [];
@@ -64,7 +75,7 @@ export async function auditTimeline(options: ShipperOptions, chain: OpenChain, s
     warnings.push(
       "an earlier release stored the oldest points, and could miss a rollback: 'litectl backup verify' checks them",
     );
-  return { timeline: id, objects, since, newestDamage, loss, warnings: warnings.slice(-warningsMax) };
+  return { timeline: id, hasRead: reads, objects, since, newestDamage, loss, warnings: warnings.slice(-warningsMax) };
 }
 
 /** Explains why the oldest usable snapshot is younger than the period. A timeline begins with a `base` snapshot or at a start marker. */
@@ -103,9 +114,9 @@ async function isFromEarlierRelease(
 }
 
 /** Lists and reads the timeline. It can have millions of segments, so each run of adjacent ones is merged into one. */
-async function scanTimeline(options: ShipperOptions, chain: OpenChain, signal: AbortSignal): Promise<Scan> {
+async function scanTimeline(options: ShipperOptions, chain: OpenChain, { reads, signal }: AuditRun): Promise<Scan> {
   const { store, clock } = options;
-  const { timeline: id, readBack } = chain;
+  const [id, readBack] = [chain.timeline, reads ? chain.readBack : undefined];
   const access = { store, signal };
   const readStart = async (): Promise<number> => (await listStartMarkers(store, id, signal)).at(-1) ?? 0;
   const listing = fromStart(await listSnapshots(store, id, signal), await readStart());
@@ -114,12 +125,12 @@ async function scanTimeline(options: ShipperOptions, chain: OpenChain, signal: A
   let [objects, newestDamage]: [number, string?] = [0];
   if (oldest === undefined || newest === undefined)
     return { ...listing, id, segments, startIndex: 0, objects, newestDamage };
-  readBack.begin(newest, clock.monotonicMs());
+  readBack?.begin(newest, clock.monotonicMs());
   for (const snapshot of listing.snapshots) {
     const isArchived = [snapshot.name, snapshot.manifestName].some((name) => listing.archived.includes(name));
     const listed = { isArchived, modifiedMs: Math.max(snapshot.storedMs, snapshot.dataStoredMs ?? 0) };
-    let damage = await readBack.checkSnapshot(snapshot, listed, access);
-    if (snapshot === oldest || snapshot === newest) damage ??= await readBack.checkAccess(snapshot, access);
+    let damage = await readBack?.checkSnapshot(snapshot, listed, access);
+    if (snapshot === oldest || snapshot === newest) damage ??= await readBack?.checkAccess(snapshot, access);
     if (damage !== undefined) unreadable.set(snapshot.name, damage.message);
     // If the clock was set back, a replacement sorts before the damaged snapshot with the same index.
     const isReplaced = listing.snapshots.some(({ index, name }) => index === newest.index && !unreadable.has(name));
@@ -131,7 +142,7 @@ async function scanTimeline(options: ShipperOptions, chain: OpenChain, signal: A
     if (segment === undefined) continue;
     objects++;
     let damage = sizeDamage(segment, listed.sizeBytes);
-    const failure = damage === undefined ? await readBack.checkSegment(segment, listed, access) : undefined;
+    const failure = damage === undefined ? await readBack?.checkSegment(segment, listed, access) : undefined;
     if (failure !== undefined) damage = { name: segment.name, message: failure.message, object: segment };
     if (failure !== undefined && segment.last > newest.index) newestDamage ??= failure.message;
     const isAfterSnapshot = (): boolean =>
@@ -140,7 +151,7 @@ async function scanTimeline(options: ShipperOptions, chain: OpenChain, signal: A
     else if (previous === undefined || isAfterSnapshot()) damaged.push(damage);
     previous = damage;
   }
-  readBack.end();
+  readBack?.end();
   segments.sort((a, b) => a.first - b.first);
   // Retention may have run meanwhile.
   const timeline = { ...listing, id, segments, damaged, startIndex: await readStart() };

@@ -14,7 +14,7 @@ import { BackupCause, type BackupState } from "../../../proto/gen/litecd/backup.
 import { WireError } from "../../../proto/status.js";
 import { snapshotFolder } from "../../backup/format/names.js";
 import { pause } from "../../base/cancellation.js";
-import { type Audit, auditTimeline } from "./audit.js";
+import { Auditor, auditPause, auditWaitMs } from "./auditor.js";
 import { cleanUp } from "./clean-up.js";
 import { Inspector } from "./inspector.js";
 import { Lane } from "./lane.js";
@@ -26,12 +26,7 @@ import type { ShipperOptions } from "./types.js";
 
 /** Listings are billed, so the pause after one grows with its length. */
 const inspectionPause = { msMin: 30_000, msPerObject: 30, msMax: 600_000 } as const;
-const auditPause = { msMin: 300_000, msPerObject: 12 } as const;
 const cleanUpIntervalMs = 300_000;
-/** A check waits this long for an audit. After a slower audit of more objects, checks use its result for `reuseFactor` times its duration. */
-const checkedAudit = { waitMs: 2000, objectsMax: 1000, reuseFactor: 10 } as const;
-/** The minimum time between two snapshots that replace unreadable objects, in case the store damages every upload. */
-const repairIntervalMs = 600_000;
 const pollMs = 10;
 /** The bounds of the backlog at which a segment is shipped before the interval has passed. */
 const backlogBytesMin = 64 * 1024;
@@ -43,6 +38,7 @@ export class Shipper {
   readonly #options: ShipperOptions;
   readonly #chain: OpenChain;
   readonly #inspector: Inspector;
+  readonly #auditor: Auditor;
   readonly #segments: Lane;
   readonly #snapshots: Lane;
   readonly #inspections: Lane;
@@ -56,11 +52,6 @@ export class Shipper {
   #nextInspectionMs = 0;
   #nextCleanUpMs = 0;
   readonly #inspectionCounts = { started: 0, finished: 0 };
-  readonly #auditCounts = { started: 0, finished: 0 };
-  #audit: Audit | undefined;
-  #nextAuditMs = 0;
-  #auditReusedUntilMs = 0;
-  #nextRepairMs = 0;
   readonly #checkedSnapshots = new Map<string, boolean>();
   /** Abandoning a chain ends its failed uploads, but only the next listing shows whether the store is back. */
   #wasAbandonedAfterFailure = false;
@@ -87,6 +78,7 @@ export class Shipper {
       void this.#audits.cancel();
     });
     this.#inspector = new Inspector(options, this.#chain);
+    this.#auditor = new Auditor(options, this.#chain);
   }
 
   /** Whether this member still leads in the term that the shipper was created in. */
@@ -137,8 +129,8 @@ export class Shipper {
 
   /** The conditions that hold now. Events are recorded in `progress` instead. */
   findings(): Pick<BackupState, "problems" | "warnings" | "unbrokenSinceRevision" | "unbrokenSinceMs"> {
-    const { timeline, unprovenIndex, needsBase } = this.#chain;
-    const audit = this.#audit?.timeline === timeline && !needsBase ? this.#audit : undefined;
+    const { unprovenIndex, needsBase } = this.#chain;
+    const audit = this.#auditor.result;
     const messages = [audit?.newestDamage, audit?.loss].filter((message) => message !== undefined);
     if (unprovenIndex !== undefined && !needsBase)
       messages.push(
@@ -146,10 +138,13 @@ export class Shipper {
       );
     if (this.#mayBeCorrupt())
       messages.push("the cluster has a CORRUPT alarm, so snapshots are paused, and the recorded hashes may be wrong");
-    const unchecked = this.#audits.isRunning ? ["the leader has not finished reading the stored objects yet"] : [];
+    const unchecked =
+      this.#audits.isRunning && audit?.hasRead !== true
+        ? ["the leader has not finished reading the stored objects yet"]
+        : [];
     return {
       problems: messages.map((message) => ({ message, resolved: false, cause: BackupCause.UNCLASSIFIED })),
-      warnings: [...(audit?.warnings ?? unchecked)],
+      warnings: [...(audit?.warnings ?? []), ...unchecked],
       unbrokenSinceRevision: BigInt(audit?.since?.revision ?? 0),
       unbrokenSinceMs: BigInt(audit?.since?.timeMs ?? 0),
     };
@@ -171,7 +166,7 @@ export class Shipper {
       this.#snapshots.start((signal) => this.#shipSnapshot(signal));
     if ((chain.isInDoubt && !isBackingOff) || (isRunning && !chain.needsBase && nowMs >= this.#nextInspectionMs))
       this.#inspections.start((signal) => this.#inspect(signal));
-    if (this.#canAudit && nowMs >= this.#nextAuditMs) this.#audits.start((signal) => this.#runAudit(signal));
+    if (this.#canAudit && nowMs >= this.#auditor.dueAtMs) this.#audits.start((signal) => this.#auditor.run(signal));
   }
 
   /**
@@ -195,7 +190,7 @@ export class Shipper {
       this.tick();
       await pause(clock, pollMs);
     }
-    await this.#awaitAudit(Math.min(clock.monotonicMs() + checkedAudit.waitMs, startedMs + timeoutMs));
+    await this.#awaitAudit(Math.min(clock.monotonicMs() + auditWaitMs, startedMs + timeoutMs));
     return undefined;
   }
 
@@ -231,43 +226,17 @@ export class Shipper {
 
   async #awaitAudit(endMs: number): Promise<void> {
     const { clock } = this.#options;
-    const counts = this.#auditCounts;
+    const counts = this.#auditor.counts;
     const wanted = counts.started + 1;
     while (counts.finished < wanted && this.#canAudit) {
       const nowMs = clock.monotonicMs();
-      if (nowMs >= endMs || nowMs < this.#auditReusedUntilMs) return;
+      if (nowMs >= endMs || nowMs < this.#auditor.reusedUntilMs) return;
       if (counts.started < wanted) {
-        this.#nextAuditMs = 0;
+        this.#auditor.dueAtMs = 0;
         this.#audits.allowRetry();
       }
       this.tick();
       await pause(clock, pollMs);
-    }
-  }
-
-  async #runAudit(signal: AbortSignal): Promise<void> {
-    const { clock, logger } = this.#options;
-    const { schedule } = this.#chain;
-    const [number, startedMs, newest] = [++this.#auditCounts.started, clock.monotonicMs(), schedule.newest];
-    const audit = await auditTimeline(this.#options, this.#chain, signal).finally(
-      () => (this.#auditCounts.finished = number),
-    );
-    const nowMs = clock.monotonicMs();
-    for (const field of ["newestDamage", "loss"] as const) {
-      const problem = audit[field];
-      if (problem !== undefined && problem !== this.#audit?.[field]) logger.warn("backup problem", { problem });
-    }
-    this.#audit = audit;
-    // A snapshot has finished meanwhile, so the next audit is due at once.
-    if (schedule.newest !== newest) return;
-    const tookMs = nowMs - startedMs;
-    this.#nextAuditMs = nowMs + Math.max(auditPause.msMin, audit.objects * auditPause.msPerObject);
-    if (tookMs > checkedAudit.waitMs && audit.objects > checkedAudit.objectsMax)
-      this.#auditReusedUntilMs = nowMs + tookMs * checkedAudit.reuseFactor;
-    if (audit.newestDamage === undefined) this.#nextRepairMs = 0;
-    else if (nowMs >= this.#nextRepairMs) {
-      this.#nextRepairMs = nowMs + repairIntervalMs;
-      schedule.isDue = true;
     }
   }
 
@@ -315,7 +284,7 @@ export class Shipper {
     };
     await uploadSnapshot({ ...this.#options, observer: { ...observer, uploaded } }, this.#chain, signal);
     this.#nextInspectionMs = 0;
-    this.#nextAuditMs = 0;
+    this.#auditor.dueAtMs = 0;
     this.#nextCleanUpMs = 0;
   }
 

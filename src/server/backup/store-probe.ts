@@ -2,7 +2,6 @@
 import { parseManifestName } from "../../backup/format/names.js";
 import { readManifest } from "../../backup/format/snapshot.js";
 import type { ObjectStore } from "../../backup/store/types.js";
-import { deadline } from "../../base/cancellation.js";
 import { errorMessage } from "../../base/error-values.js";
 import type { Clock } from "../../runtime/clock.js";
 
@@ -14,7 +13,7 @@ export class StoreProbe {
   error = "";
   readonly #store: ObjectStore;
   readonly #clock: Clock;
-  readonly #closed = new AbortController();
+  #controller: AbortController | undefined;
   #reading: Promise<void> | undefined;
 
   /** `store` must not retry. */
@@ -33,13 +32,13 @@ export class StoreProbe {
   }
 
   close(): void {
-    this.#closed.abort();
+    this.#controller?.abort();
     this.#store.close();
   }
 
   async #read(name: string): Promise<void> {
-    const limit = deadline(this.#clock, limits.readMs);
-    const signal = AbortSignal.any([limit.signal, this.#closed.signal]);
+    const { signal } = (this.#controller = new AbortController());
+    const cancel = this.#clock.after(limits.readMs, () => this.#controller?.abort());
     try {
       const snapshot = parseManifestName(name, 0);
       if (snapshot !== undefined) await readManifest(snapshot, { store: this.#store, signal });
@@ -47,7 +46,7 @@ export class StoreProbe {
     } catch (error) {
       this.error = signal.aborted ? `no response within ${limits.readMs / 1000} s` : errorMessage(error);
     } finally {
-      limit.cancel();
+      cancel();
     }
   }
 }

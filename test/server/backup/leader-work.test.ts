@@ -8,6 +8,7 @@ import { followChain } from "../../../src/backup/format/chains.js";
 import { fetchSegment, openSegment } from "../../../src/backup/format/segment.js";
 import { systemClock } from "../../../src/runtime/clock.js";
 import { silentLogger } from "../../../src/runtime/logger.js";
+import { Auditor } from "../../../src/server/backup/auditor.js";
 import { cleanUp } from "../../../src/server/backup/clean-up.js";
 import { compareHistory } from "../../../src/server/backup/history-check.js";
 import { Inspector } from "../../../src/server/backup/inspector.js";
@@ -196,6 +197,29 @@ it.each([
   const listing = await list();
   const found = followChain(listing, listing.snapshots[0]!);
   expect(await compareHistory(options, chain, { listing, found, manifest: undefined })).toBe(row.history);
+});
+
+it("reports a missing old segment before it downloads any data, and downloads each segment once", async () => {
+  using backup = await BackupFixture.create();
+  const { segments } = await writeChain(backup.writer);
+  const { options, chain, timeline, signal } = setUp(backup);
+  Object.assign(options.config, { retentionMs: 0, url: backup.url });
+  await options.store.delete([segments[1]!], signal);
+  const auditor = new Auditor(options, Object.assign(chain, { timeline }));
+  const get = options.store.get.bind(options.store);
+  const reads: [string, string | undefined][] = [];
+  vi.spyOn(options.store, "get").mockImplementation((name) => {
+    if (name.includes("/log/")) reads.push([name, auditor.result?.loss]);
+    return get(name, signal);
+  });
+  await auditor.run(signal);
+  await auditor.run(signal);
+  expect(reads).toEqual(segments.toSpliced(1, 1).map((name) => [name, expect.stringContaining("is missing")]));
+
+  // Once the loss is older than the period, it no longer counts.
+  Object.assign(options.config, { retentionMs: 1000 });
+  await auditor.run(signal);
+  expect(auditor.result).toMatchObject({ loss: undefined });
 });
 
 /** A new leader whose first entry follows the stored snapshot. */
