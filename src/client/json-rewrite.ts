@@ -17,6 +17,10 @@ interface Difference {
 /** Applies the schema to parsed JSON. Throws if the value is invalid. */
 type Validate = (parsed: unknown) => unknown;
 
+/** The fields that can identify an array item wherever it moves, in order of preference. */
+const keyFields = ["id", "_id", "uuid", "key", "email", "name"];
+const twoYearsMs = 2 * 365 * 86_400_000;
+
 export class JsonRewrite {
   private readonly validate: Validate | undefined;
   private readonly text: string;
@@ -31,6 +35,8 @@ export class JsonRewrite {
   private readonly generated = new Set<Tree>();
   /** Unchanged fields without a stored form that would read differently, such as the defaults of another variant of a union. */
   private readonly shiftedDefaults: Path[] = [];
+  /** Hidden fields that would appear in the output, such as those of another variant of a union. The caller's value lacks them. */
+  private readonly revealed = new Set<Tree>();
   private readonly probes = new Map<string, boolean>();
   /** Whether unchanged parts are written too. That suits a schema that converts an old layout, and accepts its own output. */
   private isMigration = false;
@@ -49,7 +55,11 @@ export class JsonRewrite {
     // Most schemas only validate, and then there is nothing to merge.
     if (old?.content === text && this.probe(given.content, [])?.content === given.content) return given.content;
     if (old !== undefined) this.link(old, parseTree(text), this.probe(text, []), []);
-    const attempt = (): string => this.check(this.merge(given, this.old, []) ?? "", given);
+    const attempt = (): string => {
+      const known = this.revealed.size;
+      const result = this.check(this.merge(given, old, []) ?? "", given);
+      return this.revealed.size === known ? result : this.check(this.merge(given, old, []) ?? "", given);
+    };
     try {
       return attempt();
     } catch (error) {
@@ -107,6 +117,8 @@ export class JsonRewrite {
     if (stored !== undefined && this.isUnchanged(given, old)) return stored.text;
     if (given.kind === "leaf") return given.content === stored?.content ? stored.text : JSON.stringify(given.value);
     const base = old?.kind === given.kind && stored?.kind === given.kind ? old : undefined;
+    if (base && path.length > 0 && isAnotherObject(given, base) && this.hidesData(base))
+      return this.merge(given, undefined, path);
     const pairs = base?.kind === "array" ? this.traceItems(given, base, path) : undefined;
     const parts: (readonly [string, string])[] = [];
     for (const [key, part] of given.parts) {
@@ -116,12 +128,12 @@ export class JsonRewrite {
       if (text !== undefined || given.kind === "array") parts.push([key, text ?? "null"]);
     }
     const storedPath = stored?.path ?? [];
-    for (const [key, { text = "" }] of base ? this.hiddenParts(base) : []) {
-      if (!pairs && given.parts.has(key)) continue;
+    for (const [key, part] of base ? this.hiddenParts(base) : []) {
+      if ((!pairs && given.parts.has(key)) || this.revealed.has(part)) continue;
       // A migration drops what the schema has converted, and keeps what the schema ignores.
       const isConverted = (): boolean => this.probe(this.text, [[[...storedPath, key]]])?.content !== this.old?.content;
       if (!this.isMigration || !(pairs || this.cached(`converted ${key}`, this.old, storedPath, isConverted)))
-        parts.push([key, text]);
+        parts.push([key, part.text ?? ""]);
     }
     return joinParts(given.kind, parts);
   }
@@ -131,38 +143,31 @@ export class JsonRewrite {
     const kept = new Set([...given.parts.values()].map(({ value }) => this.objects.get(value)));
     const copies = [...given.parts].filter(([, { value }]) => !this.objects.has(value));
     const free = new Set([...old.parts.values()].filter((item) => !kept.has(item)));
-    const pairs = pairItems(
+    const guesses = pairItems(
       copies.map(([, item]) => item),
       [...free],
       [...old.parts.values()],
     );
-    for (const [item, match] of pairs) {
-      if (itemId(item) !== itemId(match) && this.hidesData(match)) pairs.delete(item);
-      else free.delete(match);
-    }
-    const added = copies.filter(([, item]) => !pairs.has(item) && item.kind !== "leaf");
-    const isInOrder =
-      given.parts.size === old.parts.size &&
-      [...given.parts].every(([key, item]) =>
-        [undefined, old.parts.get(key)].includes(this.objects.get(item.value) ?? pairs.get(item)),
-      );
-    const keepsNames = [...(old.parts.get("0")?.parts.keys() ?? [])].some((field) => {
-      const names = [...old.parts.values()].map((item) => item.parts.get(field)?.value);
-      const isKept = names.every(
-        (name, at) => typeof name === "string" && name === partAt(given, [`${at}`, field])?.value,
-      );
-      return isKept && new Set(names).size === names.length;
-    });
-    const byId = new Map([...free].map((item) => [itemId(item), item]));
-    const hasIds = byId.size === free.size && !byId.has(undefined);
-    for (const [key, item] of added) {
-      const match = hasIds ? byId.get(itemId(item)) : old.parts.get(key);
-      if (match === undefined) continue;
-      const isAlike =
-        hasIds || (isInOrder && (keepsNames || identifyingFields(item).join() === identifyingFields(match).join()));
-      if ((isAlike || !this.hidesData(match)) && free.delete(match)) pairs.set(item, match);
-    }
-    const isUnclear = added.some(([, item]) => !pairs.has(item) && !(hasIds && itemId(item) !== undefined));
+    const pairs = new Map<Tree, Tree>();
+    const pairBy = (find: (item: Tree, atSameIndex: Tree | undefined) => Tree | false | undefined): void => {
+      for (const [index, item] of copies) {
+        const match = !pairs.has(item) && find(item, item.kind === "leaf" ? undefined : old.parts.get(index));
+        if (match && free.delete(match)) pairs.set(item, match);
+      }
+    };
+    const field = findKeyField([...old.parts.values()]);
+    const key = (item: Tree): string | undefined =>
+      field === undefined ? identifyingFields(item).join() : item.parts.get(field)?.content;
+    const byKey = new Map(keyFields.includes(field ?? "") ? [...free].map((item) => [key(item), item]) : []);
+    const isAligned = field !== undefined || given.parts.size === old.parts.size;
+    pairBy((item) => guesses.get(item)?.content === item.content && guesses.get(item));
+    pairBy((item, before) => byKey.get(key(item)) ?? (isAligned && before && key(before) === key(item) && before));
+    // Any other field can be equal by chance, like the role of two users. Such a guess must not move hidden fields.
+    const hasId = (item: Tree): boolean => field === "id" && key(item) !== undefined;
+    const harmless = (match: Tree | undefined): Tree | false | undefined => match && !this.hidesData(match) && match;
+    pairBy((item) => harmless(guesses.get(item)));
+    pairBy((item, before) => !hasId(item) && harmless(before));
+    const isUnclear = copies.some(([, item]) => item.kind !== "leaf" && !pairs.has(item) && !hasId(item));
     if (!isUnclear || ![...free].some((item) => this.hidesData(item))) return pairs;
     throw new TypeError(
       `cannot write ${describePath(path)}: its items have fields that the schema omits, and it is unclear which items were edited ` +
@@ -178,6 +183,11 @@ export class JsonRewrite {
     const shifted = this.shiftedDefaults.splice(0).find((path) => this.isInput(text, given, path));
     if (shifted !== undefined) throw refusal(shifted, "would give that field another default");
     if (differences.length === 0) return text;
+    this.checkRemovals(
+      differences.filter((one) => one.given === undefined),
+      text,
+      given,
+    );
     const isLossless = this.old !== undefined && !this.hidesData(this.old);
     const inputs = differences.filter((one) => {
       if (this.isInput(text, given, one.path)) return one.given !== undefined;
@@ -202,6 +212,18 @@ export class JsonRewrite {
       if (wrong !== undefined) throw refusal(wrong.path, "would transform the new value again when it is read");
     }
     return text;
+  }
+
+  /** A removed field may come back as a default, but not from another stored field, such as the same key in upper case. */
+  private checkRemovals(removals: readonly Difference[], text: string, given: Tree): void {
+    const parents = new Map(removals.map(({ path }) => [partAt(given, path.slice(0, -1)), path.slice(0, -1)]));
+    const hidden = [...parents].flatMap(([parent, path]) => {
+      const old = this.origins.get(parent);
+      return (old ? this.hiddenParts(old) : []).map(([key]): [Path] => [[...path, key]]);
+    });
+    const bare = hidden.length > 0 && this.probe(text, hidden);
+    const kept = bare && removals.find(({ path, read }) => partAt(bare, path)?.content !== read?.content);
+    if (kept) throw refusal(kept.path, "does not read that field from the stored value");
   }
 
   /** Whether an output field changes with one of the fields beside it. A new object may have a placeholder there. */
@@ -241,6 +263,8 @@ export class JsonRewrite {
         given: given.parts.get(key),
         read: read.parts.get(key),
       };
+      const hidden = isObject && !part.old && !part.given && this.stored.get(old)?.parts.get(key);
+      if (hidden && !Object.hasOwn(old?.value as object, key)) this.revealed.add(hidden);
       // The caller may add a field that the schema does not know, or keep one that belongs to another variant of a union.
       const isOmitted = part.read === undefined && !Object.hasOwn(read.value as object, key);
       if (isOmitted && (part.old === undefined || this.stored.has(part.old))) return [];
@@ -265,7 +289,9 @@ export class JsonRewrite {
   private cached(name: string, value: Tree | undefined, path: Path, test: () => boolean): boolean {
     const shape = path.map((key, at) => {
       const parent = partAt(value, path.slice(0, at));
-      return parent?.kind === "array" || (parent?.parts.size ?? 0) > 100 ? "" : key;
+      // A record of objects is a collection at a smaller size, or the probes of nested records would multiply.
+      const sizeMax = at < path.length - 1 ? 10 : 100;
+      return parent?.kind === "array" || (parent?.parts.size ?? 0) > sizeMax ? "" : key;
     });
     const id = JSON.stringify([name, this.isMigration, shape]);
     if (!this.probes.has(id)) this.probes.set(id, test());
@@ -300,15 +326,28 @@ function findMovedItems(one: Tree, other: Tree): ReadonlyMap<Tree, Tree> | undef
   return isSorted || one.parts.size !== other.parts.size ? pairs : undefined;
 }
 
-/** A default that is the current time can be equal in two decodings. */
+/** A default that comes from the clock, such as today's date or an expiry time, can be equal in two decodings. */
 function hasCurrentTime({ value, parts }: Tree): boolean {
   const time = typeof value === "string" ? Date.parse(value) : value instanceof Date ? value.getTime() : value;
   if (typeof time !== "number") return [...parts.values()].some(hasCurrentTime);
-  return [time, time * 1000].some((ms) => Math.abs(ms - Date.now()) < 60_000);
+  return [time, time * 1000].some((ms) => Math.abs(ms - Date.now()) < twoYearsMs);
 }
 
-function itemId(item: Tree): string | undefined {
-  return item.parts.get("id")?.content;
+/** Returns a field that differs between all items: one of `keyFields`, or else the first field. */
+function findKeyField(items: readonly Tree[]): string | undefined {
+  const [first = ""] = items[0]?.parts.keys() ?? [];
+  return [...keyFields, first].find((field) => {
+    const values = items.map(({ parts }) => parts.get(field)?.content ?? "null");
+    return new Set(values).size === items.length && !values.some((value) => /^(true|false|null)$/.test(value));
+  });
+}
+
+/** Whether an object differs from the one that it replaces in its `id`, and not only in that. */
+function isAnotherObject(given: Tree, old: Tree): boolean {
+  const changed = [...given.parts].filter(([key, { content }]) => content !== old.parts.get(key)?.content);
+  return (
+    given.value !== old.value && old.parts.has("id") && changed.length > 1 && changed.some(([key]) => key === "id")
+  );
 }
 
 function partAt(tree: Tree | undefined, path: Path): Tree | undefined {

@@ -32,6 +32,7 @@ async function updated<T>(schema: StandardSchema<T>, stored: unknown, change: (o
 
 const set = (fields: object) => (old: object) => ({ ...old, ...fields });
 const variant = (kind: string, port: number) => z.object({ kind: z.literal(kind), port: z.number().default(port) });
+const group = (item: unknown) => Object.fromEntries(Array.from({ length: 20 }, (_, at) => [`key${at}`, item]));
 const toMs = (seconds: number) => seconds * 1000;
 const seconds = z.number().transform(toMs);
 const zodJob = z.object({
@@ -109,8 +110,6 @@ describe.each<[string, StandardSchema<Job>, StandardSchema<Job[]>, StandardSchem
     const property = fc.asyncProperty(fc.shuffledSubarray([0, 1, 2, 3]), choices, async (order, chosen) => {
       const change = (items: object[]) => order.map((at) => chosen[at]?.(items[at] ?? {}));
       const result = await updated(list, jobs, change);
-      // An item that takes over a value of another item can be ambiguous.
-      if (typeof result === "string" && chosen.some((edit) => edit === edits[3])) return;
       expect(result).toEqual(change(structuredClone(jobs)));
     });
     await fc.assert(property, { seed: 1, numRuns: 30 });
@@ -147,6 +146,35 @@ it("does not give the unknown fields of a removed item to a new one", async () =
   ]);
   expect(await updated(users, [{ ...ada, admin: true }, bob], (old) => [old[1], eve])).toMatch("unclear which items");
   expect(await updated(users, [ada, bob], (old) => [old[1], eve])).toEqual([bob, eve]);
+});
+
+it("does not identify an item by a field that is equal by chance", async () => {
+  for (const key of ["name", "login"]) {
+    const users = z.array(z.object({ [key]: z.string(), role: z.string() }));
+    const stored = ["admin", "guest"].map((role, at) => ({ [key]: `user${at}`, role, password: at }));
+    const eve = { [key]: "eve", role: "admin" };
+    expect(await updated(users, stored, (old) => [eve, old[1]])).toMatch("unclear which items");
+    expect(await updated(users, stored, (old) => [old[1], eve])).toMatch("unclear which items");
+    const promote = (all: object[]) => all.map(set({ role: "admin" }));
+    expect(await updated(users, stored, promote)).toEqual(promote(stored));
+  }
+});
+
+it("does not give the unknown fields of a nested object to its replacement", async () => {
+  const schema = z.object({ owner: z.object({ id: z.number(), name: z.string() }) });
+  const stored = { owner: { id: 1, name: "ada", admin: true } };
+  const eve = { owner: { id: 2, name: "eve" } };
+  expect(await updated(schema, stored, () => eve)).toEqual(eve);
+  const renumber = ({ owner }: typeof eve) => ({ owner: { ...owner, id: 2 } });
+  expect(await updated(schema, stored, renumber)).toEqual(renumber(stored));
+});
+
+it("does not bring back a field that the new value lacks", async () => {
+  const headers = z.record(z.string().toLowerCase(), z.number());
+  expect(await updated(headers, { A: 1, B: 2 }, () => ({ b: 2 }))).toEqual({ b: 2 });
+  const union = z.union([variant("http", 80), variant("https", 80).extend({ insecure: z.boolean().optional() })]);
+  const https = { kind: "https" };
+  expect(await updated(union, { kind: "http", insecure: true, x: 1 }, set(https))).toEqual({ ...https, x: 1 });
 });
 
 it("keeps renamed fields, and refuses to change them", async () => {
@@ -188,6 +216,7 @@ it("stores the new layout of a schema that migrates, and another variant of a un
 it("stores generated defaults, so that they stop changing", async () => {
   const schema = z.object({
     id: z.string().default(randomUUID),
+    due: z.string().default(() => new Date(Date.now() + 30 * 86_400_000).toJSON().slice(0, 10)),
     at: z.number().default(() => Math.floor(Date.now() / 1000)),
   });
   const stamped = z.object({ n: z.number() }).transform((old) => ({ ...old, readId: randomUUID() }));
@@ -294,5 +323,11 @@ it("decodes a large value only a few times", async () => {
   const schema = z.record(z.string(), zodJob).refine(() => ++runs);
   const jobs = Object.fromEntries(Array.from({ length: 500 }, (_, at) => [`job${at}`, { ...a, timeout: 0 }]));
   expect(await updated(schema, {}, () => jobs)).toEqual(jobs);
+  expect(runs).toBeLessThan(20);
+
+  runs = 0;
+  const groups = group(group({ ...a, timeout: 0 }));
+  const nested = z.record(z.string(), z.record(z.string(), zodJob)).refine(() => ++runs);
+  expect(await updated(nested, {}, () => groups)).toEqual(groups);
   expect(runs).toBeLessThan(20);
 });
