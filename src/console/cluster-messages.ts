@@ -15,7 +15,7 @@ export interface Health {
 
 /** The continuous backup, with the verdict of `backup status`. */
 export interface BackupView {
-  readonly state: "healthy" | "unhealthy" | "not configured" | "unknown";
+  readonly state: "healthy" | "unhealthy" | "not configured" | "unknown" | "checking";
   readonly facts: readonly string[];
   /** Why the backup is unhealthy. Empty if the user may not see the reasons. */
   readonly faults: readonly string[];

@@ -4,10 +4,12 @@ import { once } from "node:events";
 import { mkdtempSync, readFileSync, rmSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
-import { expect, it, onTestFinished } from "vitest";
+import { expect, it, onTestFinished, vi } from "vitest";
 import { BackupState } from "../../proto/gen/litecd/backup.js";
+import { LoadSampler } from "../../src/admin/members/load-sampler.js";
 import { createClient, EtcdError } from "../../src/client/index.js";
 import { BackupMonitor } from "../../src/console/host/handlers/backup-monitor.js";
+import { ClusterMonitor } from "../../src/console/host/handlers/cluster-monitor.js";
 import { litectl } from "../cli/captured.js";
 import { freePorts } from "../support/free-ports.js";
 import { litecd, Member } from "../support/member.js";
@@ -122,6 +124,16 @@ it.skipIf(!canRun)("shows one verdict everywhere", { timeout: 300_000 }, async (
   proxy.endOutage();
   await expect.poll(() => run("put key value").then(status), poll).toMatchObject({ healthy: true });
   await expectVerdict("healthy", "Restorable");
+});
+
+it("reports the members' health while the backup's status is pending", async () => {
+  const members = [{ id: 1n, name: "m1", role: "leader", readMs: 1, backup: "healthy" }];
+  const measure = async () => ({ members, seconds: 0 });
+  using _ = vi.spyOn(LoadSampler, "start").mockResolvedValue({ measure } as never);
+  const backup = { backupStatus: () => new Promise(() => {}) };
+  const client = { raw: { backup }, maintenance: { alarms: async () => [] } };
+  using monitor = new ClusterMonitor({ client, endpoints: [] } as never, () => {});
+  await expect.poll(() => monitor.health, { timeout: 10_000 }).toMatchObject({ leader: "m1", backup: "checking" });
 });
 
 function monitorOf(respond: (check: boolean) => Partial<BackupState>): BackupMonitor {

@@ -74,6 +74,18 @@ describe.skipIf(!hasBrowser).each(servers)("the page of $name", (program) => {
     expect(await topEdge(entry)).toBe(top);
   });
 
+  it("does not show Healthy without a verdict on the backup", async () => {
+    const page = await fixture.open();
+    for (const [backup, text] of Object.entries({ unknown: "Backup unknown", checking: "Checking …" })) {
+      await page.route("**/news", async (route) => {
+        const news = await (await route.fetch()).json();
+        await route.fulfill({ json: { ...news, health: news.health && { ...news.health, backup } } });
+      });
+      await page.locator(".health.unknown").getByText(text).waitFor();
+    }
+    await page.unrouteAll({ behavior: "ignoreErrors" });
+  });
+
   it("does not move the row under the pointer while lists grow", async () => {
     await fixture.put({ "a/x": "1", "a/y": "1", "a/z": "1" });
     const page = await fixture.open("/keys/a/x");

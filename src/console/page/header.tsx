@@ -129,8 +129,9 @@ function HealthLine({
   readonly health: Health | undefined;
   readonly worst: Alert | undefined;
 }): JSX.Element {
-  const state = worst?.level ?? (health === undefined || health.backup === "unknown" ? "unknown" : "good");
-  const unknown = health === undefined ? "Checking …" : "Backup unknown";
+  const isChecking = health === undefined || health.backup === "checking";
+  const state = worst?.level ?? (isChecking || health.backup === "unknown" ? "unknown" : "good");
+  const unknown = isChecking ? "Checking …" : "Backup unknown";
   const words = { good: "Healthy", unknown, warning: "Needs attention", critical: "Unavailable" };
   return (
     <p class={`health ${state}`}>

@@ -149,9 +149,9 @@ export class ClusterMonitor implements Disposable {
         await delay(this.latest === undefined ? 100 : intervalMs, undefined, { signal });
         const pendingMeasurement = sampler.measure();
         const [measurement, alarms] = await Promise.all([pendingMeasurement, this.alarms(pendingMeasurement)]);
-        // Without a quorum, the request would only delay the report of the outage.
         const hasQuorum = measurement.members.some(({ readMs }) => readMs !== undefined);
-        this.backup = hasQuorum ? await backups.view(measurement.members, intervalMs) : undefined;
+        if (hasQuorum) void this.refreshBackup(backups, measurement.members);
+        else this.backup = undefined;
         this.record(measurement, alarms);
         this.problem = undefined;
         this.proxyAlerts = undefined;
@@ -165,6 +165,12 @@ export class ClusterMonitor implements Disposable {
     }
   }
 
+  /** Runs between two samples, so that a slow response does not delay the members' health. */
+  private async refreshBackup(backups: BackupMonitor, members: readonly MemberLoad[]): Promise<void> {
+    this.backup ??= { state: "checking", facts: [], faults: [], warnings: [] };
+    this.backup = await backups.view(members, intervalMs);
+  }
+
   private async recordFailure(error: unknown): Promise<void> {
     this.lostQuorum = await this.findLostQuorum();
     this.problem = describeError(error).split("\n")[0];
@@ -174,15 +180,14 @@ export class ClusterMonitor implements Disposable {
 
   /** Checks the cluster with a linearizable read. An error such as "permission denied" is a response, and so is not an outage. */
   private async checkThroughProxy(backups: BackupMonitor): Promise<void> {
-    const [problem, alarms, backup] = await Promise.all([
+    void this.refreshBackup(backups, []);
+    const [problem, alarms] = await Promise.all([
       this.cluster.client.count("health", { timeoutMs: intervalMs }).then(
         () => undefined,
         (error: unknown) => (isOutage(error) ? describeError(error) : undefined),
       ),
       this.alarms(Promise.resolve({ members: [] })),
-      backups.view([], intervalMs),
     ]);
-    this.backup = backup;
     this.latest = undefined;
     this.problem = problem;
     this.proxyAlerts =
