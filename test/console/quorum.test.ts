@@ -32,7 +32,8 @@ async function clusterWithUser(program: Program, flags: readonly string[] = []):
 }
 
 function consoleAsAda(cluster: Cluster): Promise<RunningConsole> {
-  return startConsole(cluster.endpoints.join(","), ["--write", "--user=ada:secret", "--command-timeout=2s"]);
+  // The timeout also bounds the console's start, which connects, reads the roles and may have to renew a short-lived token.
+  return startConsole(cluster.endpoints.join(","), ["--write", "--user=ada:secret", "--command-timeout=8s"]);
 }
 
 /** Returns the response body. For an error, `isRetried` is whether the page would retry the request automatically. */
