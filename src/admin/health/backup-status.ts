@@ -14,7 +14,11 @@ export async function fetchBackupState(
 ): Promise<BackupState | undefined> {
   if (backup === undefined) throw new TypeError("this client has no Backup service");
   try {
-    return (await backup.backupStatus({ check }, options)).state ?? BackupState.create();
+    const state = (await backup.backupStatus({ check }, options)).state ?? BackupState.create();
+    // A current member adds this warning itself.
+    const isOld = state.url !== "" && state.settings === undefined && state.warnings.length === 0;
+    const warning = "the leader runs an earlier release, and still deletes by its own --backup-retention";
+    return isOld && state.configuredMembers.length > 1 ? { ...state, warnings: [warning] } : state;
   } catch (error) {
     if (isEtcdError(error) && error.grpcStatus === Code.UNIMPLEMENTED) return undefined;
     throw error;

@@ -4,7 +4,7 @@
  */
 import { createHash } from "node:crypto";
 import { litecdVersion } from "../../base/versions.js";
-import { BackupRefused, DamagedObject, UndecryptableSnapshot } from "./errors.js";
+import { BackupRefused, DamagedObject, describePoint, type RestorePoint, UndecryptableSnapshot } from "./errors.js";
 import {
   formatVersion,
   manifestName,
@@ -25,7 +25,7 @@ import {
   wrongChecksum,
 } from "./payload.js";
 
-export interface Manifest {
+export interface Manifest extends LeaderNotes {
   readonly format: number;
   /** The name of the data object. */
   readonly object: string;
@@ -38,10 +38,19 @@ export interface Manifest {
   /** The version of the program that wrote the snapshot. */
   readonly litecdVersion: string;
   readonly recipients: readonly string[];
-  /** Absent in the snapshots of earlier releases and of `snapshot agent`. */
+}
+
+/** Absent in the manifests of earlier releases and of `snapshot agent`. */
+export interface LeaderNotes {
   readonly writer?: Writer | undefined;
   /** The last time mark up to the snapshot's index, in Unix ms, or 0 if unknown. A later leader compares it with its own log. */
   readonly markMs?: number | undefined;
+  /** Why a `base` snapshot follows no earlier points, although the cluster had a backup before. */
+  readonly restartReason?: string | undefined;
+  /** For a `base` snapshot: the point that the previous chain had reached, if known. It tells a gap from deleted objects. */
+  readonly previousEnd?: RestorePoint | undefined;
+  /** The longest --backup-retention among the members. */
+  readonly retentionMs?: number | undefined;
   /** Older objects that the leader found unreadable, so that a later leader checks them too. */
   readonly unreadable?: readonly string[] | undefined;
 }
@@ -53,8 +62,9 @@ export interface Writer {
   readonly clientUrls: readonly string[];
 }
 
-export interface SnapshotUpload extends SnapshotInfo, Pick<Manifest, "writer" | "markMs" | "unreadable"> {
+export interface SnapshotUpload extends SnapshotInfo {
   readonly clusterId: bigint;
+  readonly notes?: LeaderNotes | undefined;
   /** The snapshot file, including its digest. A chunk must not be modified after it was yielded. */
   readonly content: Chunks;
   readonly fileBytes: number;
@@ -73,7 +83,7 @@ export async function writeSnapshot(
   options: WriteOptions,
 ): Promise<Omit<Snapshot, "storedMs">> {
   const { store, timeline, recipients, signal } = options;
-  const { clusterId, writer, markMs, unreadable, content, fileBytes, onBytes, beforeManifest, ...info } = upload;
+  const { clusterId, notes, content, fileBytes, onBytes, beforeManifest, ...info } = upload;
   const isEncrypted = recipients.length > 0;
   const name = newSnapshotName(timeline, info, isEncrypted);
   const stored = new Digest();
@@ -88,9 +98,7 @@ export async function writeSnapshot(
     clusterId: clusterId.toString(16),
     litecdVersion,
     recipients,
-    writer,
-    markMs,
-    unreadable,
+    ...notes,
   };
   const text = Buffer.from(`${JSON.stringify(manifest, undefined, 2)}\n`);
   const manifestChecksum = nameChecksum(await sha256Of(text));
@@ -107,6 +115,29 @@ export async function readManifest(snapshot: Snapshot, options: Omit<ReadOptions
   const manifest = JSON.parse(bytes.toString()) as Manifest;
   if (manifest.object !== snapshot.name) throw new DamagedObject(name, `was written for ${manifest.object}`);
   return manifest;
+}
+
+/** Resolves to undefined if the manifest is damaged, or if retention has just deleted it. Rejects with StoreError. */
+export async function findManifest(
+  snapshot: Snapshot,
+  options: Omit<ReadOptions, "identities">,
+): Promise<Manifest | undefined> {
+  try {
+    return await readManifest(snapshot, options);
+  } catch (error) {
+    if (error instanceof DamagedObject) return undefined;
+    throw error;
+  }
+}
+
+/** Describes the loss if the chain before a base snapshot no longer reaches as far as it did. `end` is where it ends now, if it exists. */
+export function explainShortenedChain(
+  manifest: Manifest | undefined,
+  end: RestorePoint | undefined,
+): string | undefined {
+  const reached = manifest?.previousEnd;
+  if (reached === undefined || reached.index <= (end?.index ?? 0)) return undefined;
+  return `the backup had reached ${describePoint(reached)}, but objects up to that point were deleted or cannot be read`;
 }
 
 export interface SnapshotRead extends Omit<ReadOptions, "identities"> {

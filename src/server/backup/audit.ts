@@ -8,10 +8,11 @@ import {
   type Timeline,
   withDamage,
 } from "../../backup/format/catalog.js";
-import { explainEnd, followChain, lastIndex, lostSnapshots } from "../../backup/format/chains.js";
-import { DamagedObject, describePoint, type RestorePoint } from "../../backup/format/errors.js";
+import { explainEnd, type Finding, followChain, lastIndex, lostSnapshots } from "../../backup/format/chains.js";
+import { describePoint, type RestorePoint } from "../../backup/format/errors.js";
 import { logFolder, parseSegmentName, type Segment, type Snapshot, segmentsFrom } from "../../backup/format/names.js";
-import { readManifest } from "../../backup/format/snapshot.js";
+import { markStart } from "../../backup/format/retention.js";
+import { explainShortenedChain, findManifest, type Manifest } from "../../backup/format/snapshot.js";
 import { shellQuote } from "../../base/shell-quote.js";
 import type { OpenChain } from "./open-chain.js";
 import type { ShipperOptions } from "./types.js";
@@ -49,8 +50,8 @@ export async function auditTimeline(
   chain: OpenChain,
   { reads, signal }: AuditRun,
 ): Promise<Audit> {
-  const { members, config, clock } = options;
-  const { longestMs } = members.retention(config.retentionMs);
+  const { store, members, config, clock } = options;
+  const { longestMs, isKnown } = members.retention(config.retentionMs);
   const fromMs = longestMs === 0 ? 0 : clock.wallMs() - longestMs;
   const scan = await scanTimeline(options, chain, { reads, signal });
   const { id, objects, newestDamage, startIndex } = scan;
@@ -59,7 +60,7 @@ export async function auditTimeline(
   for (const snapshot of scan.snapshots) {
     if (snapshot.index <= (end?.index ?? -1)) continue;
     if (snapshot.timeMs > fromMs && snapshot.index > startIndex) {
-      const finding = end ? explainEnd(scan, end) : await explainStart(options, scan, snapshot, signal);
+      const finding = explainBreak(scan, end, snapshot, await findManifest(snapshot, { store, signal }));
       const range = end ? `between ${describePoint(end)} and` : "before";
       const command = `litectl backup accept-loss ${shellQuote(config.url)} --timeline ${id} --before-rev ${snapshot.revision}`;
       if (finding?.severity === "warning") warnings.push(finding.message);
@@ -71,46 +72,50 @@ export async function auditTimeline(
   for (const { object, message } of newestDamage === undefined ? scan.damaged : []) {
     if (lastIndex(object) >= Math.max(since?.index ?? 0, startIndex) && loss === undefined) warnings.push(message);
   }
-  if (since !== undefined && (await isFromEarlierRelease(options, since, signal)))
+  if (since !== undefined && isFromEarlierRelease(await findManifest(since, { store, signal }))) {
+    // Once no member deletes without a marker, a marker at the present start reveals every later deletion.
+    if (isKnown && startIndex === 0 && since === scan.snapshots[0] && loss === undefined && warnings.length === 0)
+      await markStart(since.index, { store, timeline: id, signal });
     warnings.push(
       "an earlier release stored the oldest points, and could miss a rollback: 'litectl backup verify' checks them",
     );
+  }
   return { timeline: id, hasRead: reads, objects, since, newestDamage, loss, warnings: warnings.slice(-warningsMax) };
 }
 
-/** Explains why the oldest usable snapshot is younger than the period. A timeline begins with a `base` snapshot or at a start marker. */
-async function explainStart(
-  options: ShipperOptions,
+/** Explains why no chain leads up to a snapshot. `end` is that of the previous chain, if there is one. */
+function explainBreak(
   scan: Scan,
-  oldest: Snapshot,
-  signal: AbortSignal,
-): Promise<ReturnType<typeof explainEnd>> {
+  end: RestorePoint | undefined,
+  snapshot: Snapshot,
+  manifest: Manifest | undefined,
+): Finding | undefined {
+  const finding = end === undefined ? explainStart(scan, snapshot, manifest) : explainEnd(scan, end);
+  const loss = explainShortenedChain(manifest, end);
+  if (loss === undefined || finding?.severity === "error") return finding;
+  return { severity: "error", message: lostSnapshots(scan, end?.index, snapshot.index).at(-1) ?? loss };
+}
+
+/** Explains why the oldest usable snapshot is younger than the period. A timeline begins with a `base` snapshot or at a start marker. */
+function explainStart(scan: Scan, oldest: Snapshot, manifest: Manifest | undefined): Finding | undefined {
   const lost = scan.damaged.flatMap(({ object }) => ("index" in object && object.index <= oldest.index ? object : []));
   // The snapshot replaces one with the same keys.
   if (lost.length > 0 && lost.every(({ revision }) => revision === oldest.revision)) return undefined;
   const hasRemains = lost.length > 0 || scan.startIndex > 0;
   const cause =
-    lostSnapshots(scan, -1, oldest.index).at(-1) ?? "older objects were deleted, for example by a lifecycle rule";
+    lostSnapshots(scan, -1, oldest.index).at(-1) ??
+    manifest?.restartReason ??
+    "older objects were deleted, for example by a lifecycle rule";
   const warning = { severity: "warning", message: `the backup begins at ${describePoint(oldest)}: ${cause}` } as const;
   // The leader that started this chain has reported the gap.
-  if (oldest.kind === "base") return hasRemains ? warning : undefined;
+  if (oldest.kind === "base") return hasRemains || manifest?.restartReason !== undefined ? warning : undefined;
   // An earlier release wrote no marker, and the retention may have been shorter then.
-  const isExplained = !hasRemains && (await isFromEarlierRelease(options, oldest, signal));
+  const isExplained = !hasRemains && isFromEarlierRelease(manifest);
   return isExplained ? warning : { severity: "error", message: cause };
 }
 
-async function isFromEarlierRelease(
-  { store }: ShipperOptions,
-  snapshot: Snapshot,
-  signal: AbortSignal,
-): Promise<boolean> {
-  try {
-    return (await readManifest(snapshot, { store, signal })).writer === undefined;
-  } catch (error) {
-    // Retention has just deleted the snapshot.
-    if (error instanceof DamagedObject) return false;
-    throw error;
-  }
+function isFromEarlierRelease(manifest: Manifest | undefined): boolean {
+  return manifest !== undefined && manifest.writer === undefined;
 }
 
 /** Lists and reads the timeline. It can have millions of segments, so each run of adjacent ones is merged into one. */

@@ -13,13 +13,13 @@ const reuse = { objectsMin: 1000, factor: 10 } as const;
 const repairIntervalMs = 600_000;
 
 export class Auditor {
+  result: Audit | undefined;
   readonly counts = { started: 0, finished: 0 };
   /** Both times are monotonic. */
   dueAtMs = 0;
   reusedUntilMs = 0;
   readonly #options: ShipperOptions;
   readonly #chain: OpenChain;
-  #last: Audit | undefined;
   #nextRepairMs = 0;
 
   constructor(options: ShipperOptions, chain: OpenChain) {
@@ -27,9 +27,11 @@ export class Auditor {
     this.#chain = chain;
   }
 
-  /** The last audit, unless the chain that it describes is being replaced. */
-  get result(): Audit | undefined {
-    return this.#last?.timeline === this.#chain.timeline && !this.#chain.needsBase ? this.#last : undefined;
+  /** Call when a new chain begins. */
+  reset(): void {
+    this.result = undefined;
+    this.dueAtMs = 0;
+    this.reusedUntilMs = 0;
   }
 
   async run(signal: AbortSignal): Promise<void> {
@@ -59,12 +61,13 @@ export class Auditor {
 
   async #audit(reads: boolean, signal: AbortSignal): Promise<Audit> {
     const audit = await auditTimeline(this.#options, this.#chain, { reads, signal });
+    signal.throwIfAborted();
     for (const field of ["newestDamage", "loss"] as const) {
       const problem = audit[field];
-      if (problem !== undefined && problem !== this.#last?.[field])
+      if (problem !== undefined && problem !== this.result?.[field])
         this.#options.logger.warn("backup problem", { problem });
     }
-    this.#last = audit;
+    this.result = audit;
     return audit;
   }
 }

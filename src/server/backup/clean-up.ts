@@ -1,9 +1,9 @@
 /** Deletes expired objects and abandoned uploads. A failure is reported, but does not count as a failure of the backup. */
-import type { Timeline } from "../../backup/format/catalog.js";
+import { listStartMarkers, type Timeline } from "../../backup/format/catalog.js";
 import { DamagedObject, describePoint } from "../../backup/format/errors.js";
 import { type Snapshot, snapshotFolder } from "../../backup/format/names.js";
 import { deleteBefore, oldestNeeded } from "../../backup/format/retention.js";
-import { checkSnapshot, readManifest } from "../../backup/format/snapshot.js";
+import { checkSnapshot, findManifest, readManifest, type Writer } from "../../backup/format/snapshot.js";
 import { StoreError } from "../../backup/store/types.js";
 import type { ShipperOptions } from "./types.js";
 
@@ -21,9 +21,8 @@ export async function cleanUp(options: ShipperOptions, listing: Timeline, run: C
   const { config, store, clock, logger, progress, members } = options;
   const { isUploading, signal } = run;
   const { longestMs: retentionMs, isKnown } = members.retention(config.retentionMs);
-  const needed =
-    retentionMs === 0 || !isKnown ? undefined : oldestNeeded(listing, { nowMs: clock.wallMs(), retentionMs });
   try {
+    const needed = isKnown ? await findOldestNeeded(options, listing, retentionMs, signal) : undefined;
     const mayDelete = needed && (needed === listing.snapshots[0] || (await isIntact(options, needed, run)));
     const objects = mayDelete ? await deleteBefore(needed, { store, timeline: listing.id, listing, signal }) : 0;
     if (needed && objects > 0)
@@ -34,6 +33,40 @@ export async function cleanUp(options: ShipperOptions, listing: Timeline, run: C
     if (!(error instanceof StoreError)) throw error;
     progress.report({ message: `cannot delete old objects: ${error.message}`, resolved: true });
   }
+}
+
+/**
+ * A copy of an idle cluster continues the original's timeline, and must not cut its history short. Snapshots from a member that was then at
+ * another address therefore keep the retention with which they were written.
+ */
+async function findOldestNeeded(
+  options: ShipperOptions,
+  listing: Timeline,
+  retentionMs: number,
+  signal: AbortSignal,
+): Promise<Snapshot | undefined> {
+  const { store, clock, progress } = options;
+  const within = (periodMs: number): Snapshot | undefined =>
+    periodMs === 0 ? undefined : oldestNeeded(listing, { nowMs: clock.wallMs(), retentionMs: periodMs });
+  const needed = within(retentionMs);
+  for (const snapshot of listing.snapshots.filter(({ index }) => index < (needed?.index ?? 0))) {
+    const { writer, retentionMs: writtenMs = retentionMs } = (await findManifest(snapshot, { store, signal })) ?? {};
+    if (writer === undefined || snapshot.index < (within(writtenMs)?.index ?? 0) || !hasMoved(options, writer))
+      continue;
+    if ((await listStartMarkers(store, listing.id, signal)).some((index) => index > snapshot.index)) continue;
+    const message =
+      `member ${writer.name} had another address and a longer --backup-retention at ${describePoint(snapshot)}, so that retention ` +
+      "holds, in case this cluster is a copy; to delete older objects sooner, run 'litectl backup accept-loss'";
+    progress.report({ message, resolved: true });
+    return snapshot;
+  }
+  return needed;
+}
+
+function hasMoved({ replica, writer: own }: ShipperOptions, { name, host, clientUrls }: Writer): boolean {
+  const member = name === own.name ? own : replica.state.members().find((other) => other.name === name);
+  if (member === undefined) return false;
+  return (member === own && host !== own.host) || !clientUrls.some((url) => member.clientUrls.includes(url));
 }
 
 /** Downloads a snapshot to check it. If it is damaged, the points that follow it can only be restored from an older one. */

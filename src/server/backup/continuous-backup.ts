@@ -330,7 +330,10 @@ export class ContinuousBackup {
         cause: BackupCause.UNCLASSIFIED,
         resolved: false,
       });
-    return { ...state, problems: [...state.problems, ...problems] };
+    return {
+      ...state,
+      problems: [...state.problems.filter(({ message }) => message !== problems[0]?.message), ...problems],
+    };
   }
 
   #state(): BackupState {

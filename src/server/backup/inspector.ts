@@ -176,11 +176,13 @@ export class Inspector {
     if (expected !== undefined) reasons.push(`the backup had reached ${describePoint(expected)}`);
     else if (this.#isInherited && !chain.hasWritten && this.#options.replica.state.committedState().revision > 1)
       reasons.push("its objects were deleted, --backup-url has changed, or the first upload never finished");
+    if (reasons.length > 0)
+      chain.baseNotes = { ...chain.baseNotes, restartReason: "earlier points were missing from the store" };
     if (reasons.length > 0 && chain.report(`the store no longer has a complete snapshot: ${reasons.join("; ")}`))
       this.#options.observer.gap();
     chain.abandon();
     chain.setSafe(undefined);
-    chain.needsBase = true;
+    chain.restart(expected);
     this.#options.progress.snapshotTimeMs = 0;
   }
 
@@ -197,6 +199,7 @@ export class Inspector {
     schedule.restart(
       snapshot,
       found.segments.reduce((sum, { sizeBytes }) => sum + sizeBytes, 0),
+      found.segments.reduce((latest, { toMs }) => Math.max(latest, toMs), 0),
     );
     progress.snapshotTimeMs = snapshot.timeMs;
     const loss =
@@ -230,7 +233,7 @@ export class Inspector {
     const gap = `the backup has a gap after ${describePoint(end)}, because the leader no longer retained the later entries (--backup-log-bytes)`;
     if (chain.report(gap)) this.#options.observer.gap();
     chain.setSafe(end);
-    chain.needsBase = true;
+    chain.restart(isShort ? expected : end);
   }
 }
 

@@ -77,6 +77,8 @@ export class MemberSettings {
       let state = await ask();
       // The member is at fault only if it fails both before and after a successful read by the leader.
       if (state.probeError !== "") state = (await probe?.isReadable()) ? await ask() : { ...state, probeError: "" };
+      // A restart without any backup flag must not end the member's longer retention.
+      if (state.url === "") state = { ...state, settings: this.#known.get(id)?.state.settings };
       this.#known.set(id, { state, connectedMs });
     } catch (error) {
       if (!(error instanceof WireError)) throw error;

@@ -2,6 +2,7 @@
 import { toPoint } from "../../backup/format/chains.js";
 import type { RestorePoint } from "../../backup/format/errors.js";
 import type { WriteOptions } from "../../backup/format/payload.js";
+import type { LeaderNotes } from "../../backup/format/snapshot.js";
 import type { LogPosition } from "./log-segments.js";
 import type { SafePoint } from "./progress.js";
 import { ReadBack } from "./read-back.js";
@@ -27,6 +28,8 @@ export class OpenChain {
   readonly compared = new Map<string, number>();
   /** Set while the entries up to this index may belong to another history. A snapshot makes the latest state independent of them. */
   unprovenIndex: number | undefined;
+  /** For the manifest of the next base snapshot. */
+  baseNotes: Pick<LeaderNotes, "restartReason" | "previousEnd"> = {};
   readBack = new ReadBack();
   readonly #options: ShipperOptions;
   readonly #cancelUploads: () => void;
@@ -92,10 +95,18 @@ export class OpenChain {
     this.needsBase = false;
   }
 
+  /** Requests a base snapshot. `reached` is where the previous chain ended before any loss. */
+  restart(reached: RestorePoint | undefined): void {
+    this.needsBase = true;
+    if (reached !== undefined && reached.index > (this.baseNotes.previousEnd?.index ?? 0))
+      this.baseNotes = { ...this.baseNotes, previousEnd: toPoint(reached) };
+  }
+
   /** Forgets everything about the timeline, so that the next inspection starts another. */
   leaveTimeline(): void {
     this.abandon();
     this.setSafe(undefined);
+    this.baseNotes = { restartReason: `earlier points are in timeline ${this.timeline}` };
     this.timeline = "";
     this.unprovenIndex = undefined;
     this.compared.clear();

@@ -18,6 +18,7 @@ import { Auditor, auditPause, auditWaitMs } from "./auditor.js";
 import { cleanUp } from "./clean-up.js";
 import { Inspector } from "./inspector.js";
 import { Lane } from "./lane.js";
+import { checkMsMax } from "./member-settings.js";
 import { OpenChain } from "./open-chain.js";
 import type { Reason } from "./progress.js";
 import { uploadSegment } from "./segment-upload.js";
@@ -136,6 +137,8 @@ export class Shipper {
       messages.push(
         "the leader cannot confirm that the stored chain is this cluster's history until it has stored a snapshot",
       );
+    if (this.#inspections.isRunningSince(this.#options.clock.monotonicMs() - checkMsMax) && !this.isRetrying)
+      messages.push(`cannot check the store: no listing within ${checkMsMax / 1000} s`);
     if (this.#mayBeCorrupt())
       messages.push("the cluster has a CORRUPT alarm, so snapshots are paused, and the recorded hashes may be wrong");
     const unchecked =
@@ -298,6 +301,7 @@ export class Shipper {
       throw error;
     });
     counts.finished = number;
+    if (listing === undefined || this.#chain.needsBase) this.#auditor.reset();
     const { msMin, msPerObject, msMax } = inspectionPause;
     const pauseMs = Math.min(Math.max(msMin, (listing?.segments.length ?? 0) * msPerObject), msMax);
     this.#nextInspectionMs = Math.min(this.#nextInspectionMs, clock.monotonicMs() + pauseMs);

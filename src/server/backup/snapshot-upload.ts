@@ -12,7 +12,7 @@ const digestBytes = 32;
 const pollMs = 50;
 
 export async function uploadSnapshot(options: ShipperOptions, chain: OpenChain, signal: AbortSignal): Promise<void> {
-  const { replica, clock, logger, observer, progress, store, writer } = options;
+  const { replica, clock, logger, observer, progress, store, writer, members, config } = options;
   const kind = chain.needsBase ? "base" : "periodic";
   const startedMs = clock.monotonicMs();
   const stream = await replica.maintenance.openSnapshot({ signal });
@@ -31,9 +31,16 @@ export async function uploadSnapshot(options: ShipperOptions, chain: OpenChain, 
     const info = { index, term, revision, timeMs, kind, clusterId: replica.status().clusterId } as const;
     const onBytes = (bytes: number): void => observer.uploaded(bytes);
     const markMs = await lastMarkMs({ log: replica.backup, clock }, index);
-    const notes = { writer, markMs, unreadable: [...chain.readBack.unreadable] };
+    const retentionMs = members.retention(config.retentionMs).longestMs;
+    const notes = {
+      writer,
+      markMs,
+      retentionMs,
+      ...(kind === "base" && chain.baseNotes),
+      unreadable: [...chain.readBack.unreadable],
+    };
     const snapshot = await writeSnapshot(
-      { ...info, ...notes, ...file, onBytes, beforeManifest },
+      { ...info, notes, ...file, onBytes, beforeManifest },
       chain.startWrite(signal),
     );
     chain.compared.set(snapshot.name, index);
@@ -45,6 +52,7 @@ export async function uploadSnapshot(options: ShipperOptions, chain: OpenChain, 
     progress.snapshotTimeMs = timeMs;
     chain.schedule.restart(snapshot, 0);
     chain.needsBase = false;
+    chain.baseNotes = {};
     if (index >= (chain.unprovenIndex ?? 0)) chain.unprovenIndex = undefined;
     if (chain.tail !== undefined) chain.advance(chain.tail);
   } finally {

@@ -229,7 +229,7 @@ No problem found.
     const { segments } = await writeChain(two.writer);
     using copy = await BackupWriter.open({ path: two.path("store"), timeline: "b".repeat(16) });
     const [timeMs, writer] = [Date.now(), { name: "m\n1", host: "drill", clientUrls: ["http://drill:2379"] }];
-    await copy.snapshot("base", { timeMs, writer });
+    await copy.snapshot("base", { timeMs, notes: { writer } });
     expect(await run("backup", "list", two.url)).toContain(
       String.raw`cluster c1, member m\x0a1 on drill (http://drill:2379)`,
     );

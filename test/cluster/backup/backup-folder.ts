@@ -111,6 +111,8 @@ export const shortLog = ["--snapshot-count=10", "--snapshot-catchup-entries=5"];
 export async function startMember(folder: BackupFolder, flags: readonly string[] = []): Promise<Member> {
   const member = await Member.create(residentLitecd, [...folder.flags, ...flags]);
   await member.start();
+  // The first audit must not race with the damage that a test does.
+  await healthy(member);
   await caughtUp(member);
   return member;
 }

@@ -1,7 +1,7 @@
 /** The ways in which a backup can be unusable although its uploads succeed: another history, lost or unreadable objects, differing flags. */
 
 import { execFileSync } from "node:child_process";
-import { cpSync, readFileSync, rmSync, writeFileSync } from "node:fs";
+import { cpSync, readFileSync, renameSync, rmSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { describe, expect, it, onTestFinished, vi } from "vitest";
 import { createClient } from "../../../src/client/index.js";
@@ -107,6 +107,10 @@ describe("a member that ran without its backup", () => {
         unbrokenSinceRevision: 61n,
         warnings: [expect.stringMatching(/gap between revision 31 .* and revision 61 /)],
       });
+    // The gap does not hide a later deletion before it.
+    folder.remove((await folder.onlyTimeline()).segments[0]!.name);
+    await expectFault(member, /cannot be restored: the backup had reached revision 31 /);
+    expect(await litectl(["backup", "verify", folder.url])).toMatchObject({ exitCode: 1 });
   });
 });
 
@@ -119,9 +123,14 @@ describe("a loss within the retention period", () => {
     await member.start();
     expect((await healthy(member)).problems).toMatchObject([{ message: expect.stringContaining("were deleted") }]);
     expect((await scrape(member.endpoint)).value("litecd_backup_gaps_total")).toBe(1);
+    await member.end("SIGTERM");
+    await member.start();
+    await expect
+      .poll(async () => (await healthy(member)).warnings.join(), polling)
+      .toContain("earlier points were missing");
   });
 
-  it.each(["deleted", "overwritten", "expired"])(
+  it.each(["deleted", "overwritten", "expired", "all deleted"])(
     "is unhealthy until it is accepted: old objects are %s",
     async (how) => {
       using folder = new BackupFolder();
@@ -131,12 +140,14 @@ describe("a loss within the retention period", () => {
       const { snapshots, segments } = await folder.onlyTimeline();
       const old = segments.filter(({ last }) => last <= snapshots[2]!.index).map(({ name }) => name);
       if (how === "deleted") folder.remove(old.at(-1)!);
+      else if (how === "all deleted") renameSync(join(folder.path, "v1"), join(folder.root, "deleted"));
       else if (how === "overwritten") flip(folder, old.at(-1)!);
       else
         for (const name of [...old, ...snapshots.slice(0, 2).flatMap((each) => [each.name, each.manifestName])])
           folder.remove(name);
       await expectFault(member, /cannot be restored/);
       expect(await gauge(member)).toBe(0);
+      expect(await litectl(["backup", "verify", folder.url])).toMatchObject({ exitCode: 1 });
       await member.end("SIGTERM");
       await member.start();
       await expectFault(member, /cannot be restored/);
@@ -221,6 +232,35 @@ describe("members with different flags", () => {
     await expect.poll(async () => (await healthy(first)).unbrokenSinceRevision, polling).toBeGreaterThan(1n);
   });
 
+  it("keep the retention of a member that restarts without any backup flag", async () => {
+    using folder = new BackupFolder();
+    await using cluster = await Cluster.create({ program: residentLitecd, size: 2, flags: quickTicks });
+    const [leader, other] = [cluster.member(1), cluster.member(2)];
+    await Promise.all([leader.start([...folder.flags, ...flags]), other.start(folder.flags)]);
+    await lead(leader, cluster);
+    await expectFault(leader, /different --backup-retention/);
+    await other.end("SIGTERM");
+    await other.start();
+    await lead(leader, cluster);
+    await faults(leader).then(() => addSnapshots(leader, 4));
+    expect(hasBase(folder)).toBe(true);
+  });
+
+  it("do not let a copy at another address shorten the original's history", async () => {
+    using folder = new BackupFolder();
+    await using original = await startMember(folder);
+    await using copy = await Member.create(residentLitecd, [...folder.flags, ...flags]);
+    await original.end("SIGTERM");
+    cpSync(original.dataDir, copy.dataDir, { recursive: true });
+    await copy.start();
+    await addSnapshots(copy, 3);
+    await expect.poll(() => copy.log, polling).toContain("in case this cluster is a copy");
+    expect(hasBase(folder)).toBe(true);
+    const { revision } = (await folder.onlyTimeline()).snapshots.at(-1)!;
+    await litectl(["backup", "accept-loss", folder.url, `--before-rev=${revision}`]);
+    await expect.poll(() => write(copy).then(() => hasBase(folder)), polling).toBe(false);
+  });
+
   it.runIf(hasS3Server())("are unhealthy if the same URL leads a follower to another store", async () => {
     const { s3 } = await startProxiedS3();
     const other = await S3Proxy.start(s3);
@@ -257,6 +297,10 @@ describe("members with different flags", () => {
     for (const leader of [old, current]) {
       await lead(leader, cluster);
       await addSnapshots(current, 3);
+      if (leader === old)
+        expect((await litectl(["backup", "status", `--endpoints=${old.endpoint}`])).stdout).toContain(
+          "earlier release",
+        );
       expect((await healthy(current)).warnings).toContainEqual(
         expect.stringMatching(/m2 runs an earlier release.* deletes by its own/),
       );
@@ -289,5 +333,8 @@ describe("members with different flags", () => {
     await member.start(spliced.flags);
     expect(await spliced.restoreKeys((await healthy(member)).timeline)).toHaveLength(30);
     await expect.poll(async () => (await healthy(member)).warnings.join(), polling).toContain("could miss a rollback");
+    await expect
+      .poll(async () => (await healthy(member).then(() => spliced.onlyTimeline())).startIndex, polling)
+      .toBeGreaterThan(0);
   });
 });

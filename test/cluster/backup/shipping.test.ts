@@ -280,8 +280,12 @@ describe("a check of the store", () => {
     for (let round = 0; round < 3; round++) await write(member).then(() => caughtUp(member));
     for (const name of choose(folder.names())) folder.remove(name);
     const { problems } = await backupState(member, true);
-    expect(problems.map((problem) => problem.message)).toEqual([expect.stringContaining(message)]);
-    expect((await caughtUp(member)).problems).toMatchObject([{ resolved: true }]);
+    expect(problems[0]?.message).toContain(message);
+    // A new snapshot does not bring back the earlier points.
+    const losses = message.includes("complete") ? [{ resolved: false }] : [];
+    await expect
+      .poll(async () => (await caughtUp(member)).problems, polling)
+      .toMatchObject([{ resolved: true }, ...losses]);
     expect((await folder.survey()).spans.at(-1)?.[1]).toBe(4);
   });
 

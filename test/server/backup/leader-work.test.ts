@@ -271,6 +271,20 @@ it("stores its entries if it stops before its first listing has ended", async ()
   expect(options.progress.safe).toMatchObject({ index, revision: 7 });
 });
 
+it("reports a listing that hangs, without a check", async () => {
+  using backup = await BackupFixture.create();
+  const { options } = await setUpSuccessor(backup);
+  vi.spyOn(options.store, "list").mockImplementation(async function* (_, listing) {
+    yield* await delay(3_600_000, [], { signal: listing.signal });
+  });
+  const shipper = new Shipper(options);
+  shipper.tick();
+  expect(shipper.findings().problems).toMatchObject([{ message: expect.stringContaining("CORRUPT alarm") }]);
+  vi.spyOn(options.clock, "monotonicMs").mockReturnValue(8000);
+  expect(shipper.findings().problems[0]?.message).toContain("no listing within 8 s");
+  await shipper.finish(AbortSignal.abort());
+});
+
 it("has not recovered while it lists the store after losing the unshipped entries", async () => {
   using backup = await BackupFixture.create();
   const { options } = await setUpSuccessor(backup);

@@ -19,3 +19,14 @@ it.each([
   schedule.segmentStored({ last: 2, sizeBytes: 1, toMs }, stateMs);
   expect(schedule.isDue).toBe(isDue);
 });
+
+it("is due early if the clock was ahead only between two snapshots", () => {
+  let wallMs = early;
+  const clock = { ...systemClock, wallMs: () => wallMs, monotonicMs: () => 0 };
+  const schedule = new SnapshotSchedule({ snapshotIntervalMs: 3_600_000 } as BackupConfig, clock);
+  schedule.restart({ name: "snapshot", manifestName: "", index: 1, timeMs: early, sizeBytes: 1 }, 0);
+  for (wallMs of [late, early]) {
+    schedule.segmentStored({ last: 2, sizeBytes: 1, toMs: wallMs }, wallMs);
+    expect(schedule.isDue).toBe(wallMs === early);
+  }
+});

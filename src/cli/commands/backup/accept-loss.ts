@@ -11,7 +11,8 @@ export default class BackupAcceptLoss extends BaseCommand<typeof BackupAcceptLos
   static override description =
     "A backup is unhealthy while an object that its retention period needs is missing or unreadable. If the object cannot be\n" +
     "recovered, run this command as 'backup status' prints it. Losses before the given snapshot then no longer fail the status or\n" +
-    "'backup verify'. The command writes a small marker to the store and deletes nothing, so intact points stay restorable.";
+    "'backup verify'. The command writes a small marker to the store and deletes nothing, so intact points stay restorable\n" +
+    "until retention deletes them.";
   static override examples = ["litectl backup accept-loss s3://bucket/prod --before-rev 5120"];
   static override isDestructive = false;
   static override args = { url: Args.string({ required: true }) };

@@ -25,7 +25,7 @@ import {
 import type { Segment, Snapshot } from "../../../backup/format/names.js";
 import { fetchSegment } from "../../../backup/format/segment.js";
 import { readSettledTimeline } from "../../../backup/format/settled-listing.js";
-import { checkSnapshot, readManifest } from "../../../backup/format/snapshot.js";
+import { checkSnapshot, explainShortenedChain, findManifest, readManifest } from "../../../backup/format/snapshot.js";
 import { formatCount } from "../../../base/format-numbers.js";
 import { mapConcurrently } from "../../../base/map-concurrently.js";
 import { inTemporaryFolder } from "./destinations.js";
@@ -103,6 +103,7 @@ export async function verifyBackup(given: BackupRequest, { tempDir, checksAll }:
   const findings: readonly Finding[] = [
     ...surveyTimeline(current).findings,
     ...(await checkStart(request, current)),
+    ...(await checkGaps(request, current)),
     ...splices.map(({ message }) => ({ severity: "error", message }) as const),
     ...warnings.flatMap((message) => (message === undefined ? [] : ({ severity: "warning", message } as const))),
   ];
@@ -168,19 +169,27 @@ async function checkStart(request: BackupRequest, timeline: Timeline): Promise<r
     damaged.some(({ object }) => !isExpired(timeline, object))
   )
     return [];
-  try {
-    for (const snapshot of snapshots) if ((await readManifest(snapshot, request)).writer === undefined) return [];
-  } catch (error) {
-    if (error instanceof DamagedObject) return [];
-    throw error;
+  for (const snapshot of snapshots) if ((await findManifest(snapshot, request))?.writer === undefined) return [];
+  return [lossFinding(`the points before ${describePoint(oldest)} were deleted, but not by retention`)];
+}
+
+/** In a listing, deleted objects before a `base` snapshot look like a gap after an outage. */
+async function checkGaps(request: BackupRequest, timeline: Timeline): Promise<readonly Finding[]> {
+  const { spans } = surveyTimeline(timeline);
+  const findings: Finding[] = [];
+  for (const [at, { from }] of spans.entries()) {
+    const base = timeline.snapshots.find(({ index, kind }) => index === from.index && kind === "base");
+    if (base === undefined || base.index <= timeline.startIndex) continue;
+    const manifest = await findManifest(base, request);
+    const loss = explainShortenedChain(manifest, spans[at - 1]?.to);
+    if (loss !== undefined) findings.push(lossFinding(loss));
   }
+  return findings;
+}
+
+function lossFinding(loss: string): Finding {
   const advice = "check the bucket's lifecycle rules, and see 'litectl backup accept-loss --help'";
-  return [
-    {
-      severity: "error",
-      message: `the points before ${describePoint(oldest)} were deleted, but not by retention: ${advice}`,
-    },
-  ];
+  return { severity: "error", message: `${loss}: ${advice}` };
 }
 
 /** Removes the points between the last one that a replay could reach and the next snapshot. */

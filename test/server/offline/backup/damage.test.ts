@@ -166,7 +166,9 @@ describe("verify", () => {
     using backup = await BackupFixture.create();
     const base = await backup.writer.snapshot("base");
     await backup.writer.put("a").ship();
-    const { index } = await backup.writer.snapshot("periodic", { writer: { name: "m", host: "h", clientUrls: [] } });
+    const { index } = await backup.writer.snapshot("periodic", {
+      notes: { writer: { name: "m", host: "h", clientUrls: [] } },
+    });
     backup.damage(base.manifestName, "deleted");
     expect((await backup.verify()).findings).toContainEqual({
       severity: "error",
