@@ -3,7 +3,7 @@
  * successive leaders can ship the same entries. Committed entries never differ, so any segment that covers an index will do.
  */
 import type { Damage, Timeline } from "./catalog.js";
-import { archivedProblem, describePoint, mergeArchived, type RestorePoint } from "./errors.js";
+import { archivedProblem, describePoint, describeTime, mergeArchived, type RestorePoint } from "./errors.js";
 import { isAgentTimeline, type Segment, type Snapshot, type SnapshotInfo } from "./names.js";
 
 /** Clocks of successive leaders may differ by this much. A larger step back makes a time ambiguous. */
@@ -234,14 +234,24 @@ function explainStart(timeline: Timeline): readonly Finding[] {
   ];
 }
 
-/** The snapshots of `snapshot agent` are ordered only by its clock, so the newest one may not hold the latest state. */
-export function explainRevisionDrop({ id, snapshots }: Timeline): readonly Finding[] {
-  const newest = snapshots.at(-1)?.revision ?? 0;
-  const highest = snapshots.reduce((most, { revision }) => Math.max(most, revision), 0);
-  if (!isAgentTimeline(id) || newest === highest) return [];
-  const problem = `the newest snapshot has revision ${newest}, but one with an earlier time has revision ${highest}`;
-  const advice = `unless the cluster was restored or emptied in between, check the agent's clock and use --rev ${highest}`;
-  return [{ severity: "warning", message: `${problem}: ${advice}` }];
+/** Splits the snapshots of `snapshot agent`, damaged ones included, wherever the revision fell. Only the agent's clock orders them. */
+export function agentHistories({ id, snapshots, damaged }: Timeline): readonly (readonly SnapshotInfo[])[] {
+  if (!isAgentTimeline(id)) return [];
+  const all = [...snapshots, ...damaged.flatMap(({ object }) => ("index" in object ? object : []))];
+  all.sort((a, b) => a.timeMs - b.timeMs);
+  const starts = all.flatMap(({ revision }, at) => (revision < (all[at - 1]?.revision ?? Infinity) ? at : []));
+  return starts.map((start, at) => all.slice(start, starts[at + 1]));
+}
+
+export function explainRevisionDrop(timeline: Timeline): readonly Finding[] {
+  return agentHistories(timeline).flatMap(([first], at, histories) => {
+    const last = histories[at - 1]?.at(-1);
+    if (first === undefined || last === undefined) return [];
+    const problem = `the revision fell from ${last.revision} to ${first.revision} at ${describeTime(first.timeMs)}`;
+    const cause = "the cluster was emptied or restored, or the agent's clock was wrong";
+    const advice = `for the last snapshot before the fall, use --at ${describeTime(last.timeMs)}`;
+    return { severity: "warning", message: `${problem}: ${cause}; ${advice}` };
+  });
 }
 
 export function toPoint({ index, revision, timeMs, isRevisionMin }: RestorePoint): RestorePoint {

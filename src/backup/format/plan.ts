@@ -1,6 +1,15 @@
 /** Chooses the snapshot and the segments that a restore needs. */
 import type { SnapshotListing, Timeline } from "./catalog.js";
-import { type Chain, clockDriftMsMax, explainEnd, followSoundChain, lostSnapshots, toPoint, until } from "./chains.js";
+import {
+  agentHistories,
+  type Chain,
+  clockDriftMsMax,
+  explainEnd,
+  followSoundChain,
+  lostSnapshots,
+  toPoint,
+  until,
+} from "./chains.js";
 import { BackupRefused, describePoint, describeTime, type RestorePoint } from "./errors.js";
 import { isAgentTimeline, type Segment, type Snapshot, type SnapshotInfo } from "./names.js";
 
@@ -62,6 +71,16 @@ export function planRestore(timeline: Timeline, target: Target): Plan {
     return planRestore(until(timeline, older.last), target);
   const reason = obstacle ?? "the backup has nothing later";
   throw new BackupRefused(`cannot restore ${describeTarget(target)}: ${reason}`, toPoint(chain.end));
+}
+
+/** Throws BackupRefused if `snapshot agent` has stored a revision both before and after a fall. */
+export function assertOneHistory(timeline: Timeline, revision: number): void {
+  const flags = agentHistories(timeline)
+    .flatMap((history) => history.findLast((snapshot) => snapshot.revision === revision) ?? [])
+    .map(({ timeMs }) => `--at ${describeTime(timeMs)}`);
+  if (flags.length < 2) return;
+  const cause = "the cluster's revision fell and then reached it again";
+  throw new BackupRefused(`revision ${revision} is ambiguous: ${cause}; use ${flags.join(" or ")}`);
 }
 
 /** The fallback for a revision that a replay cannot reach: a snapshot that was taken at that revision, if there is one. */

@@ -5,7 +5,8 @@
 import { setMaxListeners } from "node:events";
 import { tmpdir } from "node:os";
 import { readIdentities } from "../../backup/age-keys.js";
-import { BackupRefused, DamagedObject } from "../../backup/format/errors.js";
+import { BackupRefused, DamagedObject, describeTime, type RestorePoint } from "../../backup/format/errors.js";
+import { isAgentTimeline } from "../../backup/format/names.js";
 import type { Target } from "../../backup/format/plan.js";
 import { openStore } from "../../backup/store/open.js";
 import { type ObjectStore, StoreError } from "../../backup/store/types.js";
@@ -148,8 +149,10 @@ export async function withBackupSource<T>(
     } catch (error) {
       if (!(error instanceof BackupRefused)) throw error;
       const advice = await suggestTimelines(store, timeline, target);
-      // The point's time is refused if a lost object may have more writes with that time.
-      const flag = error.lastPoint === undefined ? "" : ` (${revisionFlag} ${error.lastPoint.revision})`;
+      // The point's time is refused if a lost object may have more writes with that time. An agent's revisions can repeat.
+      const select = ({ revision, timeMs }: RestorePoint): string =>
+        isAgentTimeline(timeline) ? `--at ${describeTime(timeMs)}` : `${revisionFlag} ${revision}`;
+      const flag = error.lastPoint === undefined ? "" : ` (${select(error.lastPoint)})`;
       throw new BackupRefused(`${error.message}${flag}${advice === undefined ? "" : `; ${advice}`}`);
     }
   });

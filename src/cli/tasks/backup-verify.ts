@@ -166,7 +166,7 @@ function toReport(verdicts: readonly Verdict[]): Report {
       ? [`All ${verdicts.length} timelines passed.`]
       : [
           `${failed.length} of ${verdicts.length} timelines failed: ${failed.map(({ id }) => id).join(", ")}`,
-          "If a timeline's cluster is retired, pass --skip-timeline ID, or delete the folder v1/ID in the store.",
+          "If no cluster writes to a timeline any more, pass --skip-timeline ID. Keep its objects: they may be a running cluster's earlier history.",
         ];
   const sections = [...verdicts.map((verdict) => verdictLines(verdict, isSeveral)), ...(isSeveral ? [summary] : [])];
   const all = verdicts.flatMap(({ id, findings }) =>

@@ -194,6 +194,7 @@ const authErrors: readonly (readonly [user: string, ...Row])[] = [
     ["put other v --dry-run", "grant-permission ROLE read other\n"],
     ["del other --prev-kv", "grant-permission ROLE readwrite other\n"],
   ].map(([line = "", hint = ""]) => ["bob:pw", line, status.PermissionDenied.message, hint] as const),
+  ["bob:pw", "backup status", status.PermissionDenied.message, "require the root role"],
   ["bob:pw", "user list", status.PermissionDenied.message, "Cluster-wide operations require the root role"],
 ];
 

@@ -241,7 +241,7 @@ No problem found.
     for (const flag of ["--max-age=1h", `--at=${new Date(timeMs).toISOString()}`])
       expect(await verify(flag)).toMatchObject({
         exitCode: 1,
-        stdout: expect.stringContaining("1 of 2 timelines failed: aaaa"),
+        stdout: expect.stringMatching(/1 of 2 timelines failed: a+\n.* --skip-timeline ID\. Keep its objects/),
       });
     two.damage(segments[0]!, "flipped");
     expect(JSON.parse((await verify("-w=json")).stdout)).toMatchObject({

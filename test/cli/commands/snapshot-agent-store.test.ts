@@ -2,7 +2,7 @@
 import { execFile, spawnSync } from "node:child_process";
 import { randomBytes } from "node:crypto";
 import { existsSync } from "node:fs";
-import { mkdir, readdir, readFile, rm, writeFile } from "node:fs/promises";
+import { cp, mkdir, readdir, readFile, rm, writeFile } from "node:fs/promises";
 import { basename, join } from "node:path";
 import { pathToFileURL } from "node:url";
 import { promisify } from "node:util";
@@ -224,13 +224,36 @@ describe("snapshot agent --once with a URL", () => {
     await etcd.etcdctl(["put", "k", "v"]);
     await save();
     const backup = (...words: string[]) => litectl(["backup", ...words, target]);
-    const warning = expect.stringMatching(/the newest snapshot has revision 1, .* use --rev 2\b/);
+    const warning = expect.stringMatching(/the revision fell from 2 to 1 .* before the fall, use --at /);
     expect(await backup("verify")).toMatchObject({ exitCode: 0, stdout: warning });
     expect(await backup("restore", "--output", source.path("1.db"))).toMatchObject({ exitCode: 0, stderr: warning });
     expect(await backup("restore", "--output", source.path("2.db"), "--rev=2")).toMatchObject({
       stdout: expect.stringContaining("Restored revision 2 "),
-      stderr: "",
+      stderr: warning,
     });
+  });
+
+  it("keeps a fall visible, and makes restore refuse a revision that lies on both sides of it", async () => {
+    const restore = (flag: string) =>
+      litectl(["backup", "restore", url("regained"), flag, "--output", source.path(randomBytes(4).toString("hex"))]);
+    const timeMs = Date.now() - 3 * dayMs;
+    const before = new Date(timeMs).toISOString();
+    for (const ms of [timeMs - 1, timeMs]) {
+      using _ = vi.spyOn(Date, "now").mockReturnValue(ms);
+      await once("regained");
+    }
+    expect(await restore("--rev=7")).toMatchObject({ exitCode: 0, stderr: "" });
+    const folder = join(source.path("regained"), snapshotFolder(timeline));
+    await cp(folder, join(folder, "../protected"), { recursive: true });
+    await plant("regained", 2);
+    await once("regained", "--keep=1");
+    expect(await restore("--rev=7")).toMatchObject({
+      exitCode: 1,
+      stderr: expect.stringMatching(`revision 7 is ambiguous: .*; use --at ${before} or --at \\S+\n`),
+    });
+    expect((await restore(`--at=${new Date(timeMs + 1).toISOString()}`)).stderr).toContain(`(--at ${before})`);
+    expect((await restore(`--at=${before}`)).stdout).toContain(`revision 7 at ${before}`);
+    expect((await litectl(["backup", "list", url("regained")])).stdout).toContain(`the fall, use --at ${before}`);
   });
 
   it("records the revision of an old etcd whose compaction has removed the last change", async () => {

@@ -91,8 +91,14 @@ export async function* removeExpiredObjects(
   const isUnmarked = ({ name }: Pick<Snapshot, "name">): boolean => !markers.has(markerName(name));
   const [snapshots, unfinished] = [listing.snapshots.filter(isUnmarked), listing.unfinished.filter(isUnmarked)];
   const removals = selectRemovals({ ...listing, snapshots, unfinished }, retention, Date.now());
+  // Only the first snapshot after a fall shows a restore that the protected ones belong to another history.
+  const fallen = listing.snapshots.filter(({ revision }, at, all) => {
+    const previous = all[at - 1];
+    return previous !== undefined && !isUnmarked(previous) && revision < previous.revision;
+  });
   // The new snapshot is not the newest by its name if the clock was set back.
-  for (const { name, manifestName, reason } of removals.filter((removal) => removal.name !== savedName)) {
+  const kept = new Set([savedName, ...fallen.map(({ name }) => name)]);
+  for (const { name, manifestName, reason } of removals.filter((removal) => !kept.has(removal.name))) {
     // A manifest without its data would be reported as damage.
     if (manifestName !== undefined && !(await deleteUnlessLocked(access, [manifestName]))) continue;
     if (await deleteUnlessLocked(access, [name])) yield { name: basename(name), reason };

@@ -28,6 +28,7 @@ import {
 } from "../../../backup/format/errors.js";
 import { isAgentTimeline, type Snapshot } from "../../../backup/format/names.js";
 import {
+  assertOneHistory,
   describeTarget,
   lostStarts,
   type Plan,
@@ -59,6 +60,7 @@ export async function rebuildState(dir: string, request: BackupRequest, listed?:
   const fromIndex = (listing: SnapshotListing): number => startingSnapshot(listing, target)?.index ?? 0;
   request.onProgress?.({ step: "list" });
   let listing = listed ?? (await readTimeline(store, id, { fromIndex, signal }));
+  if (target.kind === "revision") assertOneHistory(listing, target.revision);
   let [listings, archivedReads] = [0, 0];
   for (let isFirst = true; ; isFirst = false) {
     const timeline = withDamage(listing, found);
@@ -231,7 +233,7 @@ export class Rebuild {
         ...[fork, unconfirmed].filter((doubt) => doubt !== undefined),
         ...bypassed(timeline, plan, point),
         ...(timeStop?.omitsUndatedWrites === true ? [undated] : []),
-        ...(target.kind === "latest" ? explainRevisionDrop(timeline).map(({ message }) => message) : []),
+        ...(target.kind === "time" ? [] : explainRevisionDrop(timeline).map(({ message }) => message)),
       ],
     };
   }
