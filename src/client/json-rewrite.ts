@@ -140,9 +140,9 @@ export class JsonRewrite {
 
   /** Finds the old item behind each item of a changed array. Throws if a wrong guess would lose hidden fields or misplace them. */
   private traceItems(given: Tree, old: Tree, path: Path): ReadonlyMap<Tree, Tree> {
-    const kept = new Set([...given.parts.values()].map(({ value }) => this.objects.get(value)));
+    const retained = new Set([...given.parts.values()].map(({ value }) => this.objects.get(value)));
     const copies = [...given.parts].filter(([, { value }]) => !this.objects.has(value));
-    const free = new Set([...old.parts.values()].filter((item) => !kept.has(item)));
+    const free = new Set([...old.parts.values()].filter((item) => !retained.has(item)));
     const guesses = pairItems(
       copies.map(([, item]) => item),
       [...free],
@@ -222,8 +222,8 @@ export class JsonRewrite {
       return (old ? this.hiddenParts(old) : []).map(([key]): [Path] => [[...path, key]]);
     });
     const bare = hidden.length > 0 && this.probe(text, hidden);
-    const kept = bare && removals.find(({ path, read }) => partAt(bare, path)?.content !== read?.content);
-    if (kept) throw refusal(kept.path, "does not read that field from the stored value");
+    const remaining = bare && removals.find(({ path, read }) => partAt(bare, path)?.content !== read?.content);
+    if (remaining) throw refusal(remaining.path, "does not read that field from the stored value");
   }
 
   /** Whether an output field changes with one of the fields beside it. A new object may have a placeholder there. */

@@ -47,7 +47,7 @@ export interface LeaderNotes {
   readonly markMs?: number | undefined;
   /** Why a `base` snapshot follows no earlier points, although the cluster had a backup before. */
   readonly restartReason?: string | undefined;
-  /** For a `base` snapshot: the point that the previous chain had reached, if known. It tells a gap from deleted objects. */
+  /** For a `base` snapshot: the point that the previous chain had reached, if known. It distinguishes a gap from deleted objects. */
   readonly previousEnd?: RestorePoint | undefined;
   /** The longest --backup-retention among the members. */
   readonly retentionMs?: number | undefined;

@@ -96,7 +96,7 @@ function explainBreak(
   return { severity: "error", message: lostSnapshots(scan, end?.index, snapshot.index).at(-1) ?? loss };
 }
 
-/** Explains why the oldest usable snapshot is younger than the period. A timeline begins with a `base` snapshot or at a start marker. */
+/** Explains why the oldest usable snapshot lies within the period. A timeline begins with a `base` snapshot or at a start marker. */
 function explainStart(scan: Scan, oldest: Snapshot, manifest: Manifest | undefined): Finding | undefined {
   const lost = scan.damaged.flatMap(({ object }) => ("index" in object && object.index <= oldest.index ? object : []));
   // The snapshot replaces one with the same keys.

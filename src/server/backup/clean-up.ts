@@ -9,6 +9,8 @@ import type { ShipperOptions } from "./types.js";
 
 /** An unfinished upload of this age belongs to a leader that failed, unless this member is uploading. */
 const abandonedUploadMs = 3_600_000;
+/** The maximum age of the check on which a deletion relies. */
+const recheckMs = 3_600_000;
 
 interface CleanUpRun {
   readonly isUploading: () => boolean;
@@ -71,20 +73,27 @@ function hasMoved({ replica, writer: own }: ShipperOptions, { name, host, client
 
 /** Downloads a snapshot to check it. If it is damaged, the points that follow it can only be restored from an older one. */
 async function isIntact(
-  { store, progress }: ShipperOptions,
+  { store, progress, clock }: ShipperOptions,
   snapshot: Snapshot,
   { checked, signal }: CleanUpRun,
 ): Promise<boolean> {
-  const known = checked.get(snapshot.name);
+  // A snapshot can be overwritten or archived while a lock delays the deletion.
+  const version = [
+    snapshot.name,
+    snapshot.storedMs,
+    snapshot.dataStoredMs,
+    Math.floor(clock.monotonicMs() / recheckMs),
+  ].join();
+  const known = checked.get(version);
   if (known !== undefined) return known;
   checked.clear();
   try {
     await checkSnapshot(snapshot, { store, signal, manifest: await readManifest(snapshot, { store, signal }) });
-    checked.set(snapshot.name, true);
+    checked.set(version, true);
     return true;
   } catch (error) {
     if (!(error instanceof DamagedObject)) throw error;
-    checked.set(snapshot.name, false);
+    checked.set(version, false);
     progress.report({ message: `${error.message}; older objects are retained in its place`, resolved: true });
     return false;
   }

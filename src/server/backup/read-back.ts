@@ -12,7 +12,7 @@ import type { StoredObject } from "../../backup/store/types.js";
 type Access = Omit<ReadOptions, "identities">;
 type Listed = Pick<StoredObject, "modifiedMs" | "isArchived">;
 
-/** What one audit may spend on older objects, and on testing objects that are listed as archived. */
+/** The limits of one audit for reading older objects, and for testing those listed as archived. The last object may exceed `bytes`. */
 const budget = { objects: 200, bytes: 32 * 1024 * 1024, archived: 8 } as const;
 /** Every object is read again after this long, or as soon afterwards as the budget allows. */
 const rereadMs = 7 * 86_400_000;
@@ -21,7 +21,7 @@ const unreadableMax = 1000;
 export class ReadBack {
   /** The names of the objects whose last read failed. A new leader takes them from the newest manifest. */
   readonly unreadable = new Set<string>();
-  #snapshots = new Map<string, { readonly modifiedMs: number; readonly damage: DamagedObject | undefined }>();
+  #snapshots = new Map<string, SnapshotRead>();
   /** Objects above `index`, or modified after `modifiedMs`, are new. Older ones were read up to `oldIndex`, of which `endIndex` is the goal. */
   #read = { index: 0, modifiedMs: Infinity, oldIndex: 0, endIndex: 0 };
   #nextPassMs = Number.NEGATIVE_INFINITY;
@@ -62,19 +62,21 @@ export class ReadBack {
 
   /** `listed` covers both the data and the manifest. Rejects with StoreError. */
   async checkSnapshot(snapshot: Snapshot, listed: Listed, access: Access): Promise<DamagedObject | undefined> {
-    const { name, index, sizeBytes } = snapshot;
+    const { name, index } = snapshot;
     const { modifiedMs } = listed;
     this.#run.names.add(name);
     if (listed.isArchived === true && (await this.#isArchived(snapshot, access))) return new ArchivedObject(name);
     const known = this.#snapshots.get(name);
     // An object can be retrieved from the archive without being modified.
-    if (known?.modifiedMs === modifiedMs && !(known.damage instanceof ArchivedObject)) return known.damage;
-    const isDue = known !== undefined || index >= this.#read.endIndex || this.unreadable.has(name);
-    const isWhole = isDue || (sizeBytes <= this.#run.bytes && this.#spend(snapshot));
+    const isCurrent = known?.modifiedMs === modifiedMs && !(known.damage instanceof ArchivedObject);
+    if (isCurrent && known.isWhole) return known.damage;
+    const isDue = (known !== undefined && !isCurrent) || index >= this.#read.endIndex || this.unreadable.has(name);
+    const isWhole = isDue || this.#spend(snapshot);
+    if (isCurrent && !isWhole) return known.damage;
     const read = async (): Promise<void> =>
       checkSnapshot(snapshot, { ...access, manifest: await readManifest(snapshot, access) });
     const damage = await findDamage(isWhole ? read() : readStart(snapshot, access));
-    this.#snapshots.set(name, { modifiedMs, damage });
+    this.#snapshots.set(name, { modifiedMs, isWhole, damage });
     return this.#record(snapshot, damage);
   }
 
@@ -110,6 +112,13 @@ export class ReadBack {
     }
     return damage;
   }
+}
+
+interface SnapshotRead {
+  readonly modifiedMs: number;
+  /** False if the budget allowed only reading the start. */
+  readonly isWhole: boolean;
+  readonly damage: DamagedObject | undefined;
 }
 
 /** The remaining budget of one audit, and what it has seen. */

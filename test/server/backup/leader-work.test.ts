@@ -6,6 +6,7 @@ import { status, WireError } from "../../../proto/status.js";
 import { readTimeline } from "../../../src/backup/format/catalog.js";
 import { followChain } from "../../../src/backup/format/chains.js";
 import { fetchSegment, openSegment } from "../../../src/backup/format/segment.js";
+import { StoreError } from "../../../src/backup/store/types.js";
 import { systemClock } from "../../../src/runtime/clock.js";
 import { silentLogger } from "../../../src/runtime/logger.js";
 import { Auditor } from "../../../src/server/backup/auditor.js";
@@ -14,6 +15,7 @@ import { compareHistory } from "../../../src/server/backup/history-check.js";
 import { Inspector } from "../../../src/server/backup/inspector.js";
 import { OpenChain } from "../../../src/server/backup/open-chain.js";
 import { Progress } from "../../../src/server/backup/progress.js";
+import { ReadBack } from "../../../src/server/backup/read-back.js";
 import { Shipper } from "../../../src/server/backup/shipper.js";
 import { uploadSnapshot } from "../../../src/server/backup/snapshot-upload.js";
 import type { ShipperOptions } from "../../../src/server/backup/types.js";
@@ -64,11 +66,48 @@ it.each(["name", "manifestName"] as const)("keeps older objects if the oldest ne
     expect(await list()).toMatchObject({ snapshots: { length: 3 }, segments: { length: 4 } });
     expect(options.progress.problems()).toMatchObject([{ message: expect.stringContaining(periodic[part]) }]);
   }
-  // The snapshot is not downloaded again by the same leader.
+  // The snapshot is not downloaded again by the next run.
   await run(damaged);
   expect(existsSync(backup.path("store", base.name))).toBe(true);
   await run(new Map());
   expect(existsSync(backup.path("store", base.name))).toBe(false);
+});
+
+it.each(["a modification", "an hour"])(
+  "checks the needed snapshot again before a delayed deletion that follows %s",
+  async (why) => {
+    using backup = await BackupFixture.create();
+    const { base, periodic } = await writeChain(backup.writer);
+    await backup.writer.snapshot("periodic");
+    const { options, signal, list } = setUp(backup);
+    const [listed, checked] = [await list(), new Map<string, boolean>()];
+    const run = (dataStoredMs: number) => {
+      const snapshots = listed.snapshots.map((snapshot, at) => ({ ...snapshot, storedMs: at * 1000, dataStoredMs }));
+      return cleanUp(options, { ...listed, snapshots }, { isUploading: () => false, checked, signal });
+    };
+    vi.spyOn(options.store, "delete").mockRejectedValueOnce(new StoreError("locked", "locked"));
+    await run(0);
+    backup.damage(periodic.name, "flipped");
+    if (why === "an hour") vi.spyOn(options.clock, "monotonicMs").mockReturnValue(3_600_000);
+    await run(why === "a modification" ? 1 : 0);
+    expect(existsSync(backup.path("store", base.name))).toBe(true);
+  },
+);
+
+it("finds damage in old snapshots that exceed the budget of an audit, one per audit", async () => {
+  using backup = await BackupFixture.create();
+  await writeChain(backup.writer);
+  await backup.writer.snapshot("periodic");
+  const { snapshots } = await setUp(backup).list();
+  const old = snapshots.slice(0, 2).map((snapshot) => ({ ...snapshot, sizeBytes: 2 ** 30 }));
+  for (const { name } of old) backup.damage(name, "flipped");
+  const readBack = new ReadBack();
+  for (const found of [1, 2]) {
+    readBack.begin(snapshots[2]!, 0);
+    for (const snapshot of old) await readBack.checkSnapshot(snapshot, { modifiedMs: 0 }, backup.writer.options);
+    readBack.end();
+    expect(readBack.unreadable.size).toBe(found);
+  }
 });
 
 it("stores no snapshot with entries of a later term, which the next leader would take for another history", async () => {

@@ -97,8 +97,8 @@ export async function* removeExpiredObjects(
     return previous !== undefined && !isUnmarked(previous) && revision < previous.revision;
   });
   // The new snapshot is not the newest by its name if the clock was set back.
-  const kept = new Set([savedName, ...fallen.map(({ name }) => name)]);
-  for (const { name, manifestName, reason } of removals.filter((removal) => !kept.has(removal.name))) {
+  const retained = new Set([savedName, ...fallen.map(({ name }) => name)]);
+  for (const { name, manifestName, reason } of removals.filter((removal) => !retained.has(removal.name))) {
     // A manifest without its data would be reported as damage.
     if (manifestName !== undefined && !(await deleteUnlessLocked(access, [manifestName]))) continue;
     if (await deleteUnlessLocked(access, [name])) yield { name: basename(name), reason };
