@@ -1,6 +1,6 @@
 /** `litecd --dev`: starts a cluster with one command and cleans up on exit. */
 import { type ChildProcess, spawn } from "node:child_process";
-import { existsSync, mkdtempSync, rmSync } from "node:fs";
+import { existsSync, mkdtempSync, rmSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { afterEach, beforeEach, expect, it, vi } from "vitest";
@@ -79,6 +79,24 @@ onLitecdCluster("litecd --dev", ({ program }) => {
     expect(await cluster.exited).toBe(0);
     expect(pids.map(isRunning)).toEqual([false, false, false]);
     expect([existsSync(data), cluster.err]).toEqual([false, ""]);
+  });
+
+  it.runIf(program.command === process.execPath)("names the leader after a slow response and an election", async () => {
+    const hook = join(directory, "slow.cjs");
+    writeFileSync(
+      hook,
+      `const { fetch } = globalThis;
+      let calls = 0;
+      globalThis.fetch = async (...args) => {
+        if (++calls <= 2) return Response.json({ header: { member_id: "1" } });
+        await new Promise((resolve) => setTimeout(resolve, 1100));
+        return fetch(...args);
+      };`,
+    );
+    const cluster = new DevProcess(program.command, ["--require", hook, ...program.args, "--dev", "2"]);
+    running.push(cluster);
+    await cluster.endpoints();
+    expect(cluster.out).toContain("the leader");
   });
 
   it("keeps the data and the ports across restarts with --data-dir", async () => {

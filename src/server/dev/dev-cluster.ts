@@ -4,6 +4,7 @@
  */
 import { type ChildProcess, spawn } from "node:child_process";
 import { rmSync } from "node:fs";
+import { setTimeout as sleep } from "node:timers/promises";
 import { shellQuote } from "../../base/shell-quote.js";
 import type { DevConfig } from "../config/config.js";
 import { createLayout, type DevLayout, type DevMember, DevRefused } from "./directories-and-ports.js";
@@ -29,7 +30,7 @@ export async function runDev(options: DevOptions): Promise<void> {
     const outcome = await Promise.race([ready, options.shutdown]);
     if (outcome !== "ready") return;
     const tookMs = performance.now() - startedMs;
-    options.print(describe(layout, { children, tookMs, leader: await findLeader(layout.members) }));
+    options.print(describe(layout, { children, tookMs, leader: await findLeader(layout.members, options) }));
     await Promise.race([options.shutdown, watch(children, options)]);
   } finally {
     await stopAll(children);
@@ -37,14 +38,20 @@ export async function runDev(options: DevOptions): Promise<void> {
   }
 }
 
-/** Timeout of a status request over loopback. */
-const leaderMsMax = 1_000;
+/** The first request loads the HTTP client and each member's JSON gateway, which takes seconds on a busy machine. */
+const leaderMsMax = 10_000;
+const leaderPollMs = 50;
 
-/** Returns the leader, or undefined if no member reports itself as the leader. */
-async function findLeader(members: readonly DevMember[]): Promise<DevMember | undefined> {
-  const statuses = await Promise.all(members.map(fetchStatus));
-  const at = statuses.findIndex((status) => status !== undefined && status.leader === status.header.member_id);
-  return members[at];
+/** Waits until a member reports itself as the leader. Returns undefined if none responds, after the timeout, or on shutdown. */
+async function findLeader(members: readonly DevMember[], { shutdown }: DevOptions): Promise<DevMember | undefined> {
+  const search = new AbortController();
+  setTimeout(() => search.abort(), leaderMsMax).unref();
+  void shutdown.then(() => search.abort());
+  for (; ; await sleep(leaderPollMs)) {
+    const statuses = await Promise.all(members.map((member) => fetchStatus(member, search.signal)));
+    const at = statuses.findIndex((status) => status !== undefined && status.leader === status.header.member_id);
+    if (at >= 0 || statuses.every((status) => status === undefined)) return members[at];
+  }
 }
 
 /** The fields of the JSON gateway's status response that are used here. */
@@ -53,8 +60,7 @@ interface Status {
   readonly header: { readonly member_id: string };
 }
 
-async function fetchStatus({ clientUrl }: DevMember): Promise<Status | undefined> {
-  const signal = AbortSignal.timeout(leaderMsMax);
+async function fetchStatus({ clientUrl }: DevMember, signal: AbortSignal): Promise<Status | undefined> {
   try {
     const response = await fetch(`${clientUrl}/v3/maintenance/status`, { method: "POST", body: "{}", signal });
     return response.ok ? ((await response.json()) as Status) : undefined;
