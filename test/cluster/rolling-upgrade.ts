@@ -30,9 +30,12 @@ export class Load implements AsyncDisposable {
   private readonly writing: Promise<void>;
   private running = true;
 
-  /** If members are killed, responses get lost, so `retry` must be "idempotent". Each key is still written only once. */
+  /**
+   * If members are killed, responses get lost, so `retry` must be "idempotent". Each key is still written only once. Writes then also wait
+   * for the election, which a split vote can prolong beyond the time for which the client retries "no leader".
+   */
   constructor(options: ClientOptions, retry: NonNullable<CallOptions["retry"]> = "safe") {
-    this.client = createClient(options);
+    this.client = createClient({ ...options, requireLeader: retry !== "idempotent" });
     this.retry = retry;
     const targets = ["any" as const, ...this.client.endpoints.map((endpoint) => ({ endpoint }))];
     this.seen = targets.map((target) => {
