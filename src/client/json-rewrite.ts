@@ -2,6 +2,7 @@
  * Writes a change to a decoded value back into the stored JSON. A schema cannot be run backwards, so its output is not safe to store: it
  * lacks unknown fields, and would be transformed again. Only the changed parts are written, and the result is decoded to check it.
  */
+import { findKeyField, findStrayCopies, isAnotherObject, keyFields, type StrayCopy } from "./json-copies.js";
 import { identifyingFields, joinParts, pairItems, parseTree, type Tree, toTree, typeTag } from "./json-tree.js";
 
 type Path = readonly string[];
@@ -17,8 +18,6 @@ interface Difference {
 /** Applies the schema to parsed JSON. Throws if the value is invalid. */
 type Validate = (parsed: unknown) => unknown;
 
-/** The fields that can identify an array item wherever it moves, in order of preference. */
-const keyFields = ["id", "_id", "uuid", "key", "email", "name"];
 const twoYearsMs = 2 * 365 * 86_400_000;
 
 export class JsonRewrite {
@@ -57,8 +56,8 @@ export class JsonRewrite {
     if (old !== undefined) this.link(old, parseTree(text), this.probe(text, []), []);
     const attempt = (): string => {
       const known = this.revealed.size;
-      const result = this.check(this.merge(given, old, []) ?? "", given);
-      return this.revealed.size === known ? result : this.check(this.merge(given, old, []) ?? "", given);
+      const result = this.check(this.mergeAll(given), given);
+      return this.revealed.size === known ? result : this.check(this.mergeAll(given), given);
     };
     try {
       return attempt();
@@ -107,6 +106,21 @@ export class JsonRewrite {
     // Objects that look equal can differ in their hidden fields.
     const isInPlace = (this.objects.get(given.value) ?? old) === old || given.value === old.value;
     return isInPlace && [...given.parts].every(([key, part]) => this.isUnchanged(part, old.parts.get(key)));
+  }
+
+  /** Merges twice if copies have moved. Throws if hidden fields could end up in another object than their own, or be lost. */
+  private mergeAll(given: Tree, isRepeat = false): string {
+    this.origins.clear();
+    const text = this.merge(given, this.old, []) ?? "";
+    const strays = this.old === undefined ? [] : findStrayCopies(this.old, this.origins, this.objects);
+    const moved = isRepeat ? [] : strays.filter(({ isClear }) => isClear);
+    for (const { copy, original } of moved) this.objects.set(copy.value, original);
+    if (moved.length > 0) return this.mergeAll(given, true);
+    const isHarmful = ({ copy, original }: StrayCopy): boolean =>
+      this.hidesData(original) || this.hidesData(this.origins.get(copy) ?? original);
+    const unclear = strays.find(isHarmful);
+    if (unclear !== undefined) throw ambiguity(this.stored.get(unclear.original)?.path?.slice(0, -1) ?? []);
+    return text;
   }
 
   /** Returns the JSON of a new part, or undefined if JSON omits it. */
@@ -169,10 +183,7 @@ export class JsonRewrite {
     pairBy((item, before) => !hasId(item) && harmless(before));
     const isUnclear = copies.some(([, item]) => item.kind !== "leaf" && !pairs.has(item) && !hasId(item));
     if (!isUnclear || ![...free].some((item) => this.hidesData(item))) return pairs;
-    throw new TypeError(
-      `cannot write ${describePath(path)}: its items have fields that the schema omits, and it is unclear which items were edited ` +
-        "and which were replaced; edit the items in place, or remove and add items in separate updates",
-    );
+    throw ambiguity(path);
   }
 
   /** Returns `text` if it reads back as `given`, or differs only by a normalization such as trimming. */
@@ -333,29 +344,19 @@ function hasCurrentTime({ value, parts }: Tree): boolean {
   return [time, time * 1000].some((ms) => Math.abs(ms - Date.now()) < twoYearsMs);
 }
 
-/** Returns a field that differs between all items: one of `keyFields`, or else the first field. */
-function findKeyField(items: readonly Tree[]): string | undefined {
-  const [first = ""] = items[0]?.parts.keys() ?? [];
-  return [...keyFields, first].find((field) => {
-    const values = items.map(({ parts }) => parts.get(field)?.content ?? "null");
-    return new Set(values).size === items.length && !values.some((value) => /^(true|false|null)$/.test(value));
-  });
-}
-
-/** Whether an object differs from the one that it replaces in its `id`, and not only in that. */
-function isAnotherObject(given: Tree, old: Tree): boolean {
-  const changed = [...given.parts].filter(([key, { content }]) => content !== old.parts.get(key)?.content);
-  return (
-    given.value !== old.value && old.parts.has("id") && changed.length > 1 && changed.some(([key]) => key === "id")
-  );
-}
-
 function partAt(tree: Tree | undefined, path: Path): Tree | undefined {
   return path.reduce((part, key) => part?.parts.get(key), tree);
 }
 
 function describePath(path: Path): string {
   return path.length === 0 ? "the value" : JSON.stringify(path.join("."));
+}
+
+function ambiguity(path: Path): TypeError {
+  return new TypeError(
+    `cannot write ${describePath(path)}: its items have fields that the schema omits, and it is unclear which items were edited ` +
+      "and which were replaced; edit the items in place, or remove and add items in separate updates",
+  );
 }
 
 function refusal(path: Path, why: string): TypeError {

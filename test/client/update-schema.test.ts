@@ -169,6 +169,60 @@ it("does not give the unknown fields of a nested object to its replacement", asy
   expect(await updated(schema, stored, renumber)).toEqual(renumber(stored));
 });
 
+describe("an edited copy", () => {
+  const card = z.object({
+    id: z.number().optional(),
+    title: z.string(),
+    done: z.boolean(),
+    timeout: seconds.optional(),
+  });
+  const board = z.object({ todo: z.array(card), done: z.array(card) });
+  const cards = ["a", "b", "c"].map((title, id) => ({ id, title, done: false, owner: title }));
+  const finish = ({ todo, done }: { todo: object[]; done: object[] }) => ({
+    todo: todo.slice(1),
+    done: [...done, { ...todo[0], done: true }],
+  });
+
+  it("keeps its stored form in another array or field", async () => {
+    const stored = { todo: cards.map(set({ timeout: 5 })), done: [] };
+    expect(await updated(board, stored, finish)).toEqual(finish(stored));
+    expect(await updated(board, stored, (old) => finish(structuredClone(old)))).toEqual(finish(stored));
+    const swap = ({ x, y }: Record<string, object>) => ({ x: { ...y, done: true }, y: { ...x } });
+    const pair = { x: cards[0]!, y: cards[1]! };
+    expect(await updated(z.record(z.string(), card), pair, swap)).toEqual(swap(pair));
+  });
+
+  it("is refused after a move if it has no key", async () => {
+    expect(await updated(board, { todo: cards.map(set({ id: undefined })), done: [] }, finish)).toMatch(
+      "unclear which items",
+    );
+  });
+
+  it.each<[string, (all: object[]) => object[]]>([
+    ["removal", (all) => all.slice(1)],
+    ["reversal", (all) => all.toReversed()],
+    ["new first item", (all) => [{ title: "new", done: false }, ...all]],
+  ])("is refused if it is renumbered after a %s, unless no unknown fields exist", async (_, change) => {
+    const copied = (all: object[]) => change(all).map((item, id) => ({ ...item, id }));
+    const inPlace = (all: object[]) => change(all).map((item, id) => Object.assign(item, { id }));
+    expect(await updated(z.array(card), cards, copied)).toMatch("unclear which items");
+    expect(await updated(z.array(card), cards, inPlace)).toEqual(copied(cards));
+    const plain = cards.map(({ owner: _owner, ...rest }) => ({ ...rest, timeout: 0 }));
+    expect(await updated(z.array(card.extend({ n: z.number().default(1) })), plain, copied)).toMatchObject(
+      copied(plain),
+    );
+  });
+
+  it("stays in place if it only takes a value that another object had", async () => {
+    const counters = z.record(z.string(), z.object({ n: z.number() }));
+    const stored = { a: { n: 1, x: "a" }, b: { n: 2, x: "b" } };
+    expect(await updated(counters, stored, () => ({ a: { n: 2 }, b: { n: 3 } }))).toEqual({
+      a: { n: 2, x: "a" },
+      b: { n: 3, x: "b" },
+    });
+  });
+});
+
 it("does not bring back a field that the new value lacks", async () => {
   const headers = z.record(z.string().toLowerCase(), z.number());
   expect(await updated(headers, { A: 1, B: 2 }, () => ({ b: 2 }))).toEqual({ b: 2 });
