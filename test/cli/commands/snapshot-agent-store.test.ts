@@ -180,6 +180,19 @@ describe("snapshot agent --once with a URL", () => {
     expect((await save(2)).slice(1)).toMatchObject([{ file: first, reason: "count" }]);
   });
 
+  it.skipIf(!hasS3Server())(
+    "finds archived snapshots that are listed as usual, and works without read access",
+    async () => {
+      const { s3, proxy } = await startProxiedS3();
+      const save = async () => (await onceAt(s3.url("tiers"), [...agentFlags(), "--keep=2"], proxy.env)).events;
+      const [first, second] = [(await save())[0]?.["file"], (await save())[0]?.["file"]];
+      proxy.inject(s3Error(403, "InvalidObjectState"), new RegExp(`^GET .*${second}$`));
+      expect((await save()).slice(1)).toMatchObject([{ msg: "snapshots archived", files: `${second}*` }]);
+      proxy.inject(s3Error(403, "AccessDenied"), /^GET [^?]*$/, Infinity);
+      expect(await save()).toContainEqual(expect.objectContaining({ file: first, reason: "count" }));
+    },
+  );
+
   it("keeps the new snapshot if the clock passes another snapshot's time during the upload", async () => {
     const other = await plant("passed", -1);
     const { now } = Date;

@@ -17,7 +17,13 @@ import type { Session } from "../../session/session.js";
 import { selectSource } from "../save-snapshot.js";
 import type { Destination, SavedSnapshot } from "./destination.js";
 import { StagingFolder } from "./staging-folder.js";
-import { discardOldUploads, isArchived, protectEarlier, removeExpiredObjects } from "./store-retention.js";
+import {
+  discardOldUploads,
+  isArchived,
+  probeArchived,
+  protectEarlier,
+  removeExpiredObjects,
+} from "./store-retention.js";
 import { takeSnapshot } from "./take-snapshot.js";
 
 export interface StorePlan {
@@ -106,7 +112,8 @@ export class StoreDestination implements Destination {
       details: { timeline, stored_bytes: sizeBytes },
       exists: async (later) =>
         (await listSnapshots(store, timeline, later)).snapshots.some((snapshot) => snapshot.name === name),
-      removeExpired: (retention, later) => removeExpiredObjects({ store, timeline, signal: later }, retention, name),
+      removeExpired: (retention, later) =>
+        removeExpiredObjects({ store, timeline, signal: later }, retention, name, earlier),
     };
   }
 
@@ -137,5 +144,5 @@ async function prepareTimeline({ store, timeline, recipients, signal }: WriteOpt
   }
   // Old uploads may occupy the space that the snapshot needs. The cleanup after the upload repeats this step, and reports a failure.
   await discardOldUploads({ store, timeline, signal }).catch(() => undefined);
-  return listing;
+  return await probeArchived({ store, timeline, signal }, listing);
 }

@@ -8,6 +8,8 @@ import { type AgentWarning, type RemovedSnapshot, warnAbout } from "./destinatio
 
 /** An upload of this age is assumed to belong to an agent that was killed. A more recent one may belong to another running agent. */
 const unfinishedAgeMsMax = 24 * 60 * 60 * 1000;
+/** The search for archived snapshots ends after this many readable ones. */
+const readableProbesMax = 50;
 
 export interface TimelineAccess {
   readonly store: ObjectStore;
@@ -28,6 +30,27 @@ export function discardOldUploads({ store, timeline, signal }: TimelineAccess): 
 
 export function isArchived({ name, manifestName }: Snapshot, { archived }: SnapshotListing): boolean {
   return archived.includes(name) || archived.includes(manifestName);
+}
+
+/** Adds the archived snapshots that only a read reveals, as with Intelligent-Tiering. The oldest are archived first. */
+export async function probeArchived(
+  { store, signal }: TimelineAccess,
+  listing: SnapshotListing,
+): Promise<SnapshotListing> {
+  const archived = [...listing.archived];
+  let readable = 0;
+  for (const { name } of listing.snapshots.filter((snapshot) => !isArchived(snapshot, listing))) {
+    try {
+      for await (const _ of store.get(name, signal)) break;
+      if (++readable === readableProbesMax) break;
+    } catch (error) {
+      if (!(error instanceof StoreError)) throw error;
+      if (error.kind === "archived") archived.push(name);
+      // The agent needs no permission to read, and a failed read must not prevent the next snapshot.
+      else if (error.kind !== "missing") break;
+    }
+  }
+  return { ...listing, archived };
 }
 
 /** Returns the name of the object that exempts a snapshot from retention. Markers are never read or rewritten, so locks do not affect them. */
@@ -84,13 +107,15 @@ export async function* removeExpiredObjects(
   access: TimelineAccess,
   retention: Retention,
   savedName: string,
+  earlier: SnapshotListing,
 ): AsyncIterable<RemovedSnapshot> {
   const { store, timeline, signal } = access;
   const markers = await listMarkers(access);
   const listing = await listSnapshots(store, timeline, signal);
   const isUnmarked = ({ name }: Pick<Snapshot, "name">): boolean => !markers.has(markerName(name));
   const [snapshots, unfinished] = [listing.snapshots.filter(isUnmarked), listing.unfinished.filter(isUnmarked)];
-  const removals = selectRemovals({ ...listing, snapshots, unfinished }, retention, Date.now());
+  const archived = [...listing.archived, ...earlier.archived];
+  const removals = selectRemovals({ ...listing, snapshots, unfinished, archived }, retention, Date.now());
   // Only the first snapshot after a fall shows a restore that the protected ones belong to another history.
   const fallen = listing.snapshots.filter(({ revision }, at, all) => {
     const previous = all[at - 1];
