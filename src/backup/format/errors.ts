@@ -34,6 +34,12 @@ export class DamagedObject extends Error {
   }
 }
 
+export class MissingObject extends DamagedObject {
+  constructor(object: string) {
+    super(object, "is missing");
+  }
+}
+
 export const archivedProblem =
   "is in archive storage: retrieve it, and exclude the backup from the bucket's lifecycle rules";
 

@@ -6,7 +6,7 @@ import { errorCode, errorMessage } from "../../base/error-values.js";
 import { ByteReader } from "../byte-reader.js";
 import { DecryptionError, decrypt, encrypt } from "../encryption.js";
 import { type ObjectStore, StoreError } from "../store/types.js";
-import { ArchivedObject, BackupRefused, DamagedObject } from "./errors.js";
+import { ArchivedObject, BackupRefused, DamagedObject, MissingObject } from "./errors.js";
 import type { Segment } from "./names.js";
 
 export type Chunks = AsyncIterable<Uint8Array>;
@@ -128,7 +128,7 @@ export async function* readObject(
     }
   } catch (error) {
     if (error instanceof StoreError && error.kind === "archived") throw new ArchivedObject(name);
-    throw error instanceof StoreError && error.kind === "missing" ? new DamagedObject(name, "is missing") : error;
+    throw error instanceof StoreError && error.kind === "missing" ? new MissingObject(name) : error;
   }
 }
 

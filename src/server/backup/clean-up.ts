@@ -51,11 +51,13 @@ async function findOldestNeeded(
   const within = (periodMs: number): Snapshot | undefined =>
     periodMs === 0 ? undefined : oldestNeeded(listing, { nowMs: clock.wallMs(), retentionMs: periodMs });
   const needed = within(retentionMs);
-  for (const snapshot of listing.snapshots.filter(({ index }) => index < (needed?.index ?? 0))) {
+  const expired = listing.snapshots.filter(({ index }) => index < (needed?.index ?? 0));
+  // The snapshots before the marker were already given up. They accumulate if the store refuses deletions.
+  const markers = expired.length === 0 ? [] : await listStartMarkers(store, listing.id, signal);
+  for (const snapshot of expired.filter(({ index }) => index >= (markers.at(-1) ?? 0))) {
     const { writer, retentionMs: writtenMs = retentionMs } = (await findManifest(snapshot, { store, signal })) ?? {};
     if (writer === undefined || snapshot.index < (within(writtenMs)?.index ?? 0) || !hasMoved(options, writer))
       continue;
-    if ((await listStartMarkers(store, listing.id, signal)).some((index) => index > snapshot.index)) continue;
     const message =
       `member ${writer.name} had another address and a longer --backup-retention at ${describePoint(snapshot)}, so that retention ` +
       "holds, in case this cluster is a copy; to delete older objects sooner, run 'litectl backup accept-loss'";

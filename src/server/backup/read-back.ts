@@ -2,7 +2,7 @@
  * Finds listed objects that cannot be read. The leader downloads the newest chain and every object that is new or modified, once. Older
  * objects are read a few at a time. Checksums need no key.
  */
-import { ArchivedObject, DamagedObject } from "../../backup/format/errors.js";
+import { ArchivedObject, DamagedObject, MissingObject } from "../../backup/format/errors.js";
 import type { Segment, Snapshot } from "../../backup/format/names.js";
 import { type ReadOptions, readObject } from "../../backup/format/payload.js";
 import { fetchSegment } from "../../backup/format/segment.js";
@@ -67,8 +67,9 @@ export class ReadBack {
     this.#run.names.add(name);
     if (listed.isArchived === true && (await this.#isArchived(snapshot, access))) return new ArchivedObject(name);
     const known = this.#snapshots.get(name);
-    // An object can be retrieved from the archive without being modified.
-    const isCurrent = known?.modifiedMs === modifiedMs && !(known.damage instanceof ArchivedObject);
+    // An object can be undeleted, or retrieved from the archive, without being modified.
+    const mayReturn = known?.damage instanceof ArchivedObject || known?.damage instanceof MissingObject;
+    const isCurrent = known?.modifiedMs === modifiedMs && !mayReturn;
     if (isCurrent && known.isWhole) return known.damage;
     const isDue = (known !== undefined && !isCurrent) || index >= this.#read.endIndex || this.unreadable.has(name);
     const isWhole = isDue || this.#spend(snapshot);

@@ -110,6 +110,34 @@ it("finds damage in old snapshots that exceed the budget of an audit, one per au
   }
 });
 
+it("reads a missing snapshot again, because it can be undeleted", async () => {
+  using backup = await BackupFixture.create();
+  await writeChain(backup.writer);
+  const [snapshot] = (await setUp(backup).list()).snapshots;
+  const readBack = new ReadBack();
+  const check = () => readBack.checkSnapshot(snapshot!, { modifiedMs: 0 }, backup.writer.options);
+  {
+    using _ = backup.damage(snapshot!.name, "deleted");
+    expect((await check())?.message).toContain("is missing");
+  }
+  expect(await check()).toBeUndefined();
+});
+
+it("does not read expired manifests again while a lock delays their deletion", async () => {
+  using backup = await BackupFixture.create();
+  await writeChain(backup.writer);
+  await backup.writer.snapshot("periodic");
+  const { options, signal, list } = setUp(backup);
+  const [listed, checked] = [await list(), new Map<string, boolean>()];
+  const snapshots = listed.snapshots.map((snapshot, at) => ({ ...snapshot, storedMs: at * 1000 }));
+  const run = () => cleanUp(options, { ...listed, snapshots }, { isUploading: () => false, checked, signal });
+  vi.spyOn(options.store, "delete").mockRejectedValue(new StoreError("locked", "locked"));
+  await run();
+  const get = vi.spyOn(options.store, "get");
+  await run();
+  expect(get).not.toHaveBeenCalled();
+});
+
 it("stores no snapshot with entries of a later term, which the next leader would take for another history", async () => {
   using backup = await BackupFixture.create();
   const stream = { index: 9, term: 3, revision: 5, sizeBytes: 1, read: vi.fn(), close: vi.fn() };
