@@ -62,7 +62,7 @@ export async function auditTimeline(
     if (snapshot.timeMs > fromMs && snapshot.index > startIndex) {
       const finding = explainBreak(scan, end, snapshot, await findManifest(snapshot, { store, signal }));
       const range = end ? `between ${describePoint(end)} and` : "before";
-      const command = `litectl backup accept-loss ${shellQuote(config.url)} --timeline ${id} --before-rev ${snapshot.revision}`;
+      const command = `litectl backup accept-loss ${shellQuote(config.url)} --timeline ${id} --before-rev ${snapshot.revision} --index ${snapshot.index}`;
       if (finding?.severity === "warning") warnings.push(finding.message);
       else if (finding !== undefined)
         loss = `the points ${range} ${describePoint(snapshot)} cannot be restored: ${finding.message}. If the objects cannot be recovered, run: ${command}`;

@@ -1,4 +1,5 @@
 /** Tests `backup list`, `backup verify` and `backup restore` on backups in a directory. Needs `dist`. */
+
 import { spawnSync } from "node:child_process";
 import { once } from "node:events";
 import { createReadStream, mkdirSync, rmSync, statSync, writeFileSync } from "node:fs";
@@ -6,6 +7,7 @@ import { createServer } from "node:http";
 import type { AddressInfo } from "node:net";
 import { generateIdentity, identityToRecipient } from "age-encryption";
 import { afterAll, beforeAll, describe, expect, it } from "vitest";
+import { listStartMarkers } from "../../../src/backup/format/catalog.js";
 import { agentTimeline } from "../../../src/backup/format/names.js";
 import { writeSnapshot } from "../../../src/backup/format/snapshot.js";
 import { readOriginRecord } from "../../../src/server/raft-log/origin.js";
@@ -409,4 +411,17 @@ describe("backup restore", () => {
     const result = await litectl(["backup", "restore", backup.url, identity, `--data-dir=${backup.path("used")}`]);
     expect(result).toMatchObject({ exitCode: 1, stderr: expect.stringContaining("not empty") });
   });
+});
+
+it("backup accept-loss needs an index to choose among snapshots with one revision", async () => {
+  using idle = await BackupFixture.create();
+  const { writer } = idle;
+  const { index, revision } = await writer.mark(0).put("a").snapshot("base");
+  await writer.newLeader().snapshot("periodic");
+  const accept = (...flags: string[]) =>
+    litectl(["backup", "accept-loss", idle.url, `--before-rev=${revision}`, ...flags]);
+  for (const flags of [[], ["--index=999"]]) expect((await accept(...flags)).stderr).toContain(`--index ${index} `);
+  await accept(`--index=${index}`);
+  const { store, timeline, signal } = writer.options;
+  expect(await listStartMarkers(store, timeline, signal)).toEqual([index]);
 });

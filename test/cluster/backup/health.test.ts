@@ -256,8 +256,8 @@ describe("members with different flags", () => {
     await addSnapshots(copy, 3);
     await expect.poll(() => copy.log, polling).toContain("in case this cluster is a copy");
     expect(hasBase(folder)).toBe(true);
-    const { revision } = (await folder.onlyTimeline()).snapshots.at(-1)!;
-    await litectl(["backup", "accept-loss", folder.url, `--before-rev=${revision}`]);
+    const { revision, index } = (await folder.onlyTimeline()).snapshots.at(-1)!;
+    await litectl(["backup", "accept-loss", folder.url, `--before-rev=${revision}`, `--index=${index}`]);
     await expect.poll(() => write(copy).then(() => hasBase(folder)), polling).toBe(false);
   });
 

@@ -18,6 +18,7 @@ export default class BackupAcceptLoss extends BaseCommand<typeof BackupAcceptLos
   static override args = { url: Args.string({ required: true }) };
   static override flags = {
     "before-rev": integer({ summary: "revision of the first snapshot after the loss; required", sign: "unsigned" }),
+    index: integer({ summary: "log index of that snapshot, if several have the revision", sign: "unsigned" }),
     timeline: timelineFlag,
   };
 
@@ -27,6 +28,8 @@ export default class BackupAcceptLoss extends BaseCommand<typeof BackupAcceptLos
     if (revision === 0) throw badArguments("--before-rev is required: 'litectl backup status' prints its value");
     const printer = await this.reportPrinter();
     const { acceptLoss } = await import("../../tasks/backup-accept-loss.js");
-    await writeOut(printer.print(await acceptLoss(url, { prefix: flags.timeline, revision })));
+    await writeOut(
+      printer.print(await acceptLoss(url, { prefix: flags.timeline, revision, index: Number(flags.index) })),
+    );
   }
 }
