@@ -3,8 +3,7 @@ import { types } from "node:util";
 import { optionNames } from "../base/option-names.js";
 import { type Bytes, describeType, valueBytes } from "./bytes.js";
 import { codecError } from "./errors.js";
-import { JsonRewrite } from "./json-rewrite.js";
-import { toTree } from "./json-tree.js";
+import { JsonTransaction } from "./json-transaction.js";
 
 /**
  * Converts values to and from bytes. Both methods must be synchronous. Errors that they throw are passed on to the caller (see
@@ -18,17 +17,30 @@ export interface Codec<T> {
   /** Set to true if `decode` keeps no reference to its input. The client then does not need to copy the input. Defaults to false. */
   readonly borrows?: boolean;
   /**
-   * Returns the function that replaces `encode` in a read-modify-write. Call it before `decoded` can be mutated.
+   * Begins a read-modify-write.
    *
    * @internal
    */
-  startRewrite?(stored: Bytes | undefined, decoded: T | undefined): ((value: T) => Bytes) | undefined;
+  startRewrite?(): Rewrite<T> | undefined;
   /**
    * Returns an object that is the same for codecs that can use each other's rewrites.
    *
    * @internal
    */
   rewriteGroup?(): object;
+}
+
+/**
+ * Preserves the stored form of the parts that a read-modify-write leaves unchanged.
+ *
+ * @internal
+ */
+export interface Rewrite<T> {
+  /** Call it before `decoded` can be mutated. */
+  read(key: string, stored: Bytes | undefined, decoded: T | undefined): void;
+  forget(key: string): void;
+  /** Returns undefined if the codec's `encode` applies. */
+  write(key: string, value: T): Bytes | undefined;
 }
 
 const encoder = new TextEncoder();
@@ -131,15 +143,21 @@ export function json<T>(schema?: StandardSchema<T>, options: JsonOptions = {}): 
     rewriteGroup() {
       return isDerived(this) ? this : (schema ?? json);
     },
-    startRewrite(stored, decoded) {
+    startRewrite() {
       if (isDerived(this)) return undefined;
-      const text = decoder.decode(stored);
-      if (schema === undefined && !inexactNumber.test(text)) return undefined;
-      const old = stored && toTree(decoded);
-      return (value) => {
-        if (types.isPromise(value) || ["undefined", "function", "symbol"].includes(typeof value))
-          return plain.encode(value);
-        return encoder.encode(new JsonRewrite(schema && validate, text, old).write(value));
+      const rewrites = new JsonTransaction(schema && validate);
+      return {
+        read(key, stored, decoded) {
+          const text = stored && decoder.decode(stored);
+          if (schema !== undefined || inexactNumber.test(text ?? "")) rewrites.read(key, text, decoded);
+          else rewrites.forget(key);
+        },
+        forget: (key) => rewrites.forget(key),
+        write(key, value) {
+          if (types.isPromise(value) || ["undefined", "function", "symbol"].includes(typeof value)) return undefined;
+          const text = rewrites.write(key, value);
+          return text === undefined ? undefined : encoder.encode(text);
+        },
       };
     },
   };

@@ -1,11 +1,14 @@
 /** Recognizes edited copies, such as `{ ...item, done: true }`, for json-rewrite.ts. Only its fields show where a copy came from. */
 import { identifyingFields, type Tree } from "./json-tree.js";
 
-const idFields = ["id", "_id", "uuid"];
-/** The fields that can identify an object wherever it moves, in order of preference. */
-export const keyFields: readonly string[] = [...idFields, "key", "email", "name"];
+/** The fields that identify an object wherever it moves. */
+export const idFields: readonly string[] = ["id", "_id", "uuid"];
+/** The fields that identify an item within its array, in order of preference. */
+const nameFields = ["key", "sku", "slug", "email", "name"];
 /** Bounds the comparisons for a field value that many objects share. */
 const candidatesMax = 8;
+/** The evidence for a pair, where an equal field counts as 1. A serial number passes to another item when a list is renumbered. */
+const weights = { serial: 0.5, place: 0.75 } as const;
 
 /** A new object that resembles another old object more than the one that it replaces. */
 export interface StrayCopy {
@@ -15,85 +18,143 @@ export interface StrayCopy {
   readonly isClear: boolean;
 }
 
-/** Returns a field that differs between all items: one of `keyFields`, or else the first field. */
+/** A field such as `taskId` counts only in the first place. Later ones usually refer to other objects. */
+export function keyFields({ parts }: Tree): readonly string[] {
+  const [first = ""] = parts.keys();
+  return [...idFields, ...(/.(Id|ID|_id)$/.test(first) ? [first] : []), ...nameFields].filter((one) => parts.has(one));
+}
+
+/** Returns a field that differs between all items: a key field, or else the first field. */
 export function findKeyField(items: readonly Tree[]): string | undefined {
   const [first = ""] = items[0]?.parts.keys() ?? [];
-  return [...keyFields, first].find((field) => {
+  return [...items.slice(0, 1).flatMap(keyFields), first].find((field) => {
     const values = items.map(({ parts }) => parts.get(field)?.content ?? "null");
     return new Set(values).size === items.length && !values.some((value) => /^(true|false|null)$/.test(value));
   });
 }
 
-/** Whether an object differs from the one that it replaces in its `id`, and not only in that. */
+/** Whether an object differs from the one that it replaces in its ID, and not only in that. */
 export function isAnotherObject(given: Tree, old: Tree): boolean {
   const changed = [...given.parts].filter(([key, { content }]) => content !== old.parts.get(key)?.content);
-  return (
-    given.value !== old.value && old.parts.has("id") && changed.length > 1 && changed.some(([key]) => key === "id")
-  );
+  return given.value !== old.value && changed.length > 1 && hasOtherId(given, old);
 }
 
-/**
- * Finds the copies that were moved or renumbered. `origins` pairs new parts with the old parts that they replace, and `known` has the
- * objects whose origin is certain.
- */
-export function findStrayCopies(
-  root: Tree,
-  origins: ReadonlyMap<Tree | undefined, Tree | undefined>,
-  known: ReadonlyMap<unknown, Tree>,
-): readonly StrayCopy[] {
-  const items = new Set([...origins.values()].flatMap((old) => (old?.kind === "array" ? [...old.parts.values()] : [])));
-  /** The evidence for the present pair of each new and each old part. */
-  const evidence = new Map<Tree, number>();
-  const unchanged = new Set<Tree>();
-  for (const [copy, old] of origins) {
-    if (copy === undefined || copy.kind === "leaf" || old?.kind !== copy.kind) continue;
-    if (copy.content === old.content) unchanged.add(old);
-    const isCertain = old === root || copy.content === old.content || known.has(copy.value) || sharesKey(copy, old);
-    // Outside an array, the name under which an object is stored counts as a field.
-    const score = isCertain ? Infinity : similarity(copy, old) + (items.has(old) ? 0 : 1);
-    evidence.set(copy, score).set(old, Math.max(score, evidence.get(old) ?? 0));
+/** Finds old objects by their field values. */
+export class CopyIndex {
+  readonly #byClue = new Map<string, Tree[]>();
+  /** Most updates need no search, so objects are indexed on demand. */
+  readonly #pending: Tree[] = [];
+
+  add(old: Tree): void {
+    this.#pending.push(old);
   }
-  const byField = new Map<string, readonly Tree[]>();
-  const clues = (tree: Tree): readonly string[] =>
-    tree.kind === "object" && evidence.get(tree) !== Infinity ? [tree.content, ...identifyingFields(tree)] : [];
-  const index = (old: Tree): void => {
-    for (const clue of clues(old)) byField.set(clue, [old, ...(byField.get(clue) ?? [])].slice(0, candidatesMax));
-    if (!unchanged.has(old)) old.parts.forEach(index);
+
+  find(copy: Tree): readonly Tree[] {
+    if (copy.kind !== "object") return [];
+    for (const old of this.#pending.splice(0))
+      for (const clue of clues(old)) if (!this.#byClue.get(clue)?.push(old)) this.#byClue.set(clue, [old]);
+    return [...new Set(clues(copy).flatMap((clue) => this.#byClue.get(clue)?.slice(-candidatesMax) ?? []))];
+  }
+
+  hasOriginal(copy: Tree): boolean {
+    return this.find(copy).some((old) => isSameObject(copy, old));
+  }
+}
+
+function clues(tree: Tree): readonly string[] {
+  return [tree.content, ...identifyingFields(tree)];
+}
+
+/** The result of a merge. */
+export interface Pairing {
+  readonly root: Tree | undefined;
+  /** The old part that each new part replaces. */
+  readonly origins: ReadonlyMap<Tree | undefined, Tree | undefined>;
+  readonly stored: ReadonlyMap<Tree | undefined, Tree>;
+  /** Whether the origin of an object is certain. */
+  readonly isKnown: (value: unknown) => boolean;
+}
+
+/** Finds the copies that were moved or renumbered. `all` has every object that was read, also from other keys. */
+export function findStrayCopies(pairing: Pairing, all: CopyIndex): readonly StrayCopy[] {
+  const { root, origins, stored } = pairing;
+  const evidence = weighPairs(pairing);
+  const unchanged = new Set([...origins].map(([copy, old]) => copy?.content === old?.content && old));
+  const replaced = new CopyIndex();
+  const collect = (old: Tree): void => {
+    if (old.kind === "object" && old !== root && evidence.get(old) !== Infinity) replaced.add(old);
+    if (!unchanged.has(old)) old.parts.forEach(collect);
   };
-  index(root);
-  return [...origins.keys()].flatMap((copy) => {
-    if (copy === undefined) return [];
-    const [best, next] = [...new Set(clues(copy).flatMap((clue) => byField.get(clue) ?? []))]
-      .map((old) => ({ old, score: similarity(copy, old) }))
-      .filter(({ old, score }) => score > Math.max(evidence.get(copy) ?? -1, evidence.get(old) ?? -1))
-      .filter(({ old }) => evidence.has(copy) || mayBeCopy(copy, old))
-      .sort((a, b) => b.score - a.score);
-    if (best === undefined) return [];
-    const { old, score } = best;
-    const keys = keyFields.filter((field) => old.parts.has(field));
-    const hasSameKeys = keys.length > 0 && score >= 1 && keys.every((field) => shares(copy, old, field));
-    const isEqual = copy.content === old.content && !evidence.has(copy);
-    return { copy, original: old, isClear: score !== next?.score && (hasSameKeys || isEqual) };
+  if (root !== undefined) collect(root);
+  return [...origins].flatMap(([copy, origin]) => {
+    if (copy?.kind !== "object" || evidence.get(copy) === Infinity) return [];
+    const [key = ""] = keyFields(copy);
+    const hasSameKey = origin !== undefined && shares(copy, origin, key);
+    const isRival = (old: Tree): boolean =>
+      (origin === undefined ? mayBeCopy(copy, old) : origin !== root) &&
+      similarity(copy, old) > Math.max(evidence.get(copy) ?? -1, evidence.get(old) ?? -1);
+    // An object that remains, or that belongs to another key, counts only by its key.
+    const hasKey = (old: Tree): boolean =>
+      isSameObject(copy, old) || (origin !== undefined && shares(copy, old, key) && hasFieldsOf(copy, old));
+    const rivals = replaced.find(copy).filter(isRival);
+    const candidates = [...rivals, ...(key === "" || hasSameKey ? [] : all.find(copy).filter(hasKey))];
+    const same = candidates.filter((old) => isSameObject(copy, old));
+    const [original] = (same.length > 0 ? same : candidates).toSorted(
+      (a, b) => similarity(copy, b) - similarity(copy, a),
+    );
+    if (original === undefined) return [];
+    // Objects that look equal can differ in their hidden fields.
+    const best = same.filter((old) => similarity(copy, old) === similarity(copy, original));
+    return { copy, original, isClear: new Set(best.map((old) => stored.get(old)?.content)).size === 1 };
   });
 }
 
-/** Whether an object in a new place could have been made from `old`. */
+/** Returns the evidence for the present pair of each new and each old object. */
+function weighPairs({ origins, isKnown }: Pairing): ReadonlyMap<Tree, number> {
+  const items = new Set([...origins.values()].flatMap((old) => (old?.kind === "array" ? [...old.parts.values()] : [])));
+  const evidence = new Map<Tree, number>();
+  for (const [copy, old] of origins) {
+    if (copy?.kind !== "object" || old?.kind !== "object") continue;
+    const key = (): string => keyFields(old).find((field) => !isSerial(old, field)) ?? "";
+    const isCertain =
+      isKnown(copy.value) || copy.content === old.content || (shares(copy, old, key()) && !hasOtherId(copy, old));
+    const score = isCertain ? Infinity : similarity(copy, old) + (items.has(old) ? 0 : weights.place);
+    evidence.set(copy, score).set(old, Math.max(score, evidence.get(old) ?? 0));
+  }
+  return evidence;
+}
+
+/** Whether a copy has the ID of `old`, or else a key field and all of its content. A serial number alone proves nothing. */
+function isSameObject(copy: Tree, old: Tree): boolean {
+  const [key] = keyFields(old);
+  if (key === undefined || !shares(copy, old, key) || !hasFieldsOf(copy, old)) return false;
+  const hasId =
+    idFields.includes(key) && (!isSerial(old, key) || keyFields(old).every((one) => shares(copy, old, one)));
+  return copy.content === old.content || (hasId && similarity(copy, old) > weights.serial);
+}
+
+/** Whether an object in a new place could have been made from one that was removed. */
 function mayBeCopy(copy: Tree, old: Tree): boolean {
   if (2 * [...old.parts.keys()].filter((field) => copy.parts.has(field)).length <= old.parts.size) return false;
-  if (keyFields.some((field) => shares(copy, old, field))) return true;
-  const hasOtherId = idFields.some((field) => old.parts.has(field) && copy.parts.has(field) && !isSerial(old, field));
-  return !hasOtherId && !isAnotherObject(copy, old) && 2 * similarity(copy, old) >= similarity(old, old);
+  const keys = keyFields(old);
+  if (hasOtherId(copy, old) && !isSerial(old, keys[0] ?? "")) return false;
+  if (keys.some((field) => shares(copy, old, field))) return true;
+  return !isAnotherObject(copy, old) && 2 * similarity(copy, old) >= similarity(old, old);
 }
 
-/** Counts the equal fields. A serial number counts half, because it passes to another item when a list is renumbered. */
+/** An object with only some of the fields is a reference, such as the ID and name of a user, and must not receive the hidden ones. */
+function hasFieldsOf(copy: Tree, old: Tree): boolean {
+  return [...old.parts.keys()].every((field) => copy.parts.has(field));
+}
+
+function hasOtherId(copy: Tree, old: Tree): boolean {
+  const field = idFields.find((one) => old.parts.has(one) && copy.parts.has(one));
+  return field !== undefined && old.parts.get(field)?.content !== copy.parts.get(field)?.content;
+}
+
 function similarity(copy: Tree, old: Tree): number {
   const fields = [...old.parts.keys()].filter((field) => shares(copy, old, field));
-  return fields.reduce((sum, field) => sum + (isSerial(old, field) ? 0.5 : 1), 0);
-}
-
-function sharesKey(copy: Tree, old: Tree): boolean {
-  const field = keyFields.find((one) => old.parts.has(one) && !isSerial(old, one));
-  return field !== undefined && shares(copy, old, field);
+  return fields.reduce((sum, field) => sum + (isSerial(old, field) ? weights.serial : 1), 0);
 }
 
 function shares(copy: Tree, old: Tree, field: string): boolean {
@@ -102,7 +163,7 @@ function shares(copy: Tree, old: Tree, field: string): boolean {
 }
 
 /** Whether a field holds an object's key in a form such as 3 or "step-3". */
-function isSerial({ parts }: Tree, field: string): boolean {
-  const key = keyFields.find((one) => parts.has(one)) ?? parts.keys().next().value;
-  return field === key && /^\D*\d{1,6}"?$/.test(parts.get(field)?.content ?? "");
+function isSerial(old: Tree, field: string): boolean {
+  const isNumbered = /^\D*\d{1,6}"?$/.test(old.parts.get(field)?.content ?? "");
+  return isNumbered && field === (keyFields(old)[0] ?? old.parts.keys().next().value);
 }

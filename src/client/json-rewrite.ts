@@ -2,7 +2,8 @@
  * Writes a change to a decoded value back into the stored JSON. A schema cannot be run backwards, so its output is not safe to store: it
  * lacks unknown fields, and would be transformed again. Only the changed parts are written, and the result is decoded to check it.
  */
-import { findKeyField, findStrayCopies, isAnotherObject, keyFields, type StrayCopy } from "./json-copies.js";
+import { findKeyField, findStrayCopies, idFields, isAnotherObject, keyFields, type StrayCopy } from "./json-copies.js";
+import type { JsonReads } from "./json-reads.js";
 import { identifyingFields, joinParts, pairItems, parseTree, type Tree, toTree, typeTag } from "./json-tree.js";
 
 type Path = readonly string[];
@@ -15,8 +16,14 @@ interface Difference {
   readonly read: Tree | undefined;
 }
 
+/** A stored text, and the value that the caller received for it. `old` is undefined for a key that does not exist. */
+export interface Read {
+  readonly text: string;
+  readonly old: Tree | undefined;
+}
+
 /** Applies the schema to parsed JSON. Throws if the value is invalid. */
-type Validate = (parsed: unknown) => unknown;
+export type Validate = (parsed: unknown) => unknown;
 
 const twoYearsMs = 2 * 365 * 86_400_000;
 
@@ -24,14 +31,13 @@ export class JsonRewrite {
   private readonly validate: Validate | undefined;
   private readonly text: string;
   private readonly old: Tree | undefined;
-  /** The stored form of each old part that has one. */
-  private readonly stored = new Map<Tree | undefined, Tree>();
-  /** The old objects by identity, to recognize them after a move. */
-  private readonly objects = new Map<unknown, Tree>();
+  private readonly reads: JsonReads;
+  /** The old object behind each copy that has moved. */
+  private readonly moved = new Map<unknown, Tree>();
   /** The old part from which each new part was made. */
   private readonly origins = new Map<Tree | undefined, Tree | undefined>();
-  /** Defaults that differ from read to read, such as random IDs, and the parts around them. They are stored so that they stop changing. */
-  private readonly generated = new Set<Tree>();
+  /** New fields that the output lacks. */
+  private readonly omitted: Difference[] = [];
   /** Unchanged fields without a stored form that would read differently, such as the defaults of another variant of a union. */
   private readonly shiftedDefaults: Path[] = [];
   /** Hidden fields that would appear in the output, such as those of another variant of a union. The caller's value lacks them. */
@@ -40,20 +46,19 @@ export class JsonRewrite {
   /** Whether unchanged parts are written too. That suits a schema that converts an old layout, and accepts its own output. */
   private isMigration = false;
 
-  /** `old` is what the caller received for the stored `text`. It is undefined for a new key. */
-  constructor(validate: Validate | undefined, text: string, old: Tree | undefined) {
+  constructor(validate: Validate | undefined, reads: JsonReads, { text, old }: Read) {
     this.validate = validate;
+    this.reads = reads;
     this.text = text;
     this.old = old;
   }
 
-  /** Returns the JSON to store. Throws a TypeError if readers would get another value. Call it only once. */
-  write(value: unknown): string {
-    const { old, text } = this;
-    const given = toTree(value);
-    // Most schemas only validate, and then there is nothing to merge.
-    if (old?.content === text && this.probe(given.content, [])?.content === given.content) return given.content;
-    if (old !== undefined) this.link(old, parseTree(text), this.probe(text, []), []);
+  linkAll(): void {
+    if (this.old !== undefined) this.link(this.old, parseTree(this.text), this.probe(this.text, []), []);
+  }
+
+  /** Call it only once. */
+  write(given: Tree): string {
     const attempt = (): string => {
       const known = this.revealed.size;
       const result = this.check(this.mergeAll(given), given);
@@ -78,33 +83,53 @@ export class JsonRewrite {
   private link(old: Tree, stored: Tree | undefined, again: Tree | undefined, path: Path): void {
     if (stored === undefined) {
       const varies = old.content !== again?.content || hasCurrentTime(old);
-      if (varies && this.isInput(this.text, this.old, path)) this.generated.add(old);
+      if (varies && this.isInput(this.text, this.old, path)) this.reads.generated.add(old);
       return;
     }
-    this.stored.set(old, stored);
-    if (typeof old.value === "object" && old.value !== null) this.objects.set(old.value, old);
+    this.reads.add(old, stored, path.at(-1));
     if (old.kind !== stored.kind) return;
-    const moved = findMovedItems(old, stored);
+    const moved = findMovedItems(old, stored, () => this.isSorted(old, stored, path));
     for (const [key, part] of old.parts) {
+      if (moved?.has(part) === false) continue;
       this.link(part, moved ? moved.get(part) : stored.parts.get(key), again?.parts.get(key), [...path, key]);
-      if (this.generated.has(part)) this.generated.add(old);
+      if (this.reads.generated.has(part)) this.reads.generated.add(old);
     }
   }
 
-  /** Returns the stored fields or items that are missing from the schema's output. */
-  private hiddenParts(old: Tree): (readonly [string, Tree])[] {
-    const shown = new Set([...old.parts.values()].map((part) => this.stored.get(part)));
-    return [...(this.stored.get(old)?.parts ?? [])].filter(([, part]) => !shown.has(part));
+  /** Whether the schema sorts an array of objects, so that an index does not lead to the stored item. */
+  private isSorted(old: Tree, stored: Tree, path: Path): boolean {
+    const items = [...stored.parts].map(([key, { text = "" }]) => [key, text] as const);
+    const hasSameOutput = (): boolean =>
+      partAt(this.probe(this.text, [[stored.path ?? [], joinParts("array", items.toReversed())]]), path)?.content ===
+      old.content;
+    const isSymmetric = old.parts.get("0")?.content === old.parts.get(String(old.parts.size - 1))?.content;
+    return (
+      old.parts.get("0")?.kind === "object" && !isSymmetric && this.cached("sorted", this.old, path, hasSameOutput)
+    );
   }
 
-  private hidesData(old: Tree): boolean {
-    return this.hiddenParts(old).length > 0 || [...old.parts.values()].some((part) => this.hidesData(part));
+  /** Whether an absent object reads like an empty one, so that a change to it need not store its other defaults. */
+  private isEmptySection(old: Tree, path: Path): boolean {
+    const edits = path.flatMap((_, at) => {
+      const part = path.slice(0, at + 1);
+      return this.reads.stored.has(partAt(this.old, part)) ? [] : [[part, "{}"] as const];
+    });
+    return this.cached(
+      "empty",
+      this.old,
+      path,
+      () => partAt(this.probe(this.text, edits), path)?.content === old.content,
+    );
+  }
+
+  private findOriginal(value: unknown): Tree | undefined {
+    return this.moved.get(value) ?? this.reads.objects.get(value);
   }
 
   private isUnchanged(given: Tree, old: Tree | undefined): boolean {
-    if (this.isMigration || given.content !== old?.content || this.generated.has(old)) return false;
+    if (this.isMigration || given.content !== old?.content || this.reads.generated.has(old)) return false;
     // Objects that look equal can differ in their hidden fields.
-    const isInPlace = (this.objects.get(given.value) ?? old) === old || given.value === old.value;
+    const isInPlace = (this.findOriginal(given.value) ?? old) === old || given.value === old.value;
     return isInPlace && [...given.parts].every(([key, part]) => this.isUnchanged(part, old.parts.get(key)));
   }
 
@@ -112,37 +137,40 @@ export class JsonRewrite {
   private mergeAll(given: Tree, isRepeat = false): string {
     this.origins.clear();
     const text = this.merge(given, this.old, []) ?? "";
-    const strays = this.old === undefined ? [] : findStrayCopies(this.old, this.origins, this.objects);
+    const isKnown = (value: unknown): boolean => this.findOriginal(value) !== undefined;
+    const { stored, copies } = this.reads;
+    const strays = findStrayCopies({ root: this.old, origins: this.origins, stored, isKnown }, copies);
     const moved = isRepeat ? [] : strays.filter(({ isClear }) => isClear);
-    for (const { copy, original } of moved) this.objects.set(copy.value, original);
+    for (const { copy, original } of moved) this.moved.set(copy.value, original);
     if (moved.length > 0) return this.mergeAll(given, true);
     const isHarmful = ({ copy, original }: StrayCopy): boolean =>
-      this.hidesData(original) || this.hidesData(this.origins.get(copy) ?? original);
+      this.reads.hidesData(original) || this.reads.hidesData(this.origins.get(copy) ?? original);
     const unclear = strays.find(isHarmful);
-    if (unclear !== undefined) throw ambiguity(this.stored.get(unclear.original)?.path?.slice(0, -1) ?? []);
+    if (unclear !== undefined) throw ambiguity(stored.get(unclear.original)?.path?.slice(0, -1) ?? []);
     return text;
   }
 
   /** Returns the JSON of a new part, or undefined if JSON omits it. */
   private merge(given: Tree, replaced: Tree | undefined, path: Path): string | undefined {
-    const old = given.value === replaced?.value ? replaced : (this.objects.get(given.value) ?? replaced);
+    const old = given.value === replaced?.value ? replaced : (this.findOriginal(given.value) ?? replaced);
     this.origins.set(given, old);
-    const stored = this.stored.get(old);
+    const stored = this.reads.stored.get(old);
     if (stored !== undefined && this.isUnchanged(given, old)) return stored.text;
     if (given.kind === "leaf") return given.content === stored?.content ? stored.text : JSON.stringify(given.value);
-    const base = old?.kind === given.kind && stored?.kind === given.kind ? old : undefined;
-    if (base && path.length > 0 && isAnotherObject(given, base) && this.hidesData(base))
+    const isSection = stored === undefined && old?.kind === "object" && this.isEmptySection(old, path);
+    const base = old?.kind === given.kind && (isSection || stored?.kind === given.kind) ? old : undefined;
+    if (base && path.length > 0 && isAnotherObject(given, base) && this.reads.hidesData(base))
       return this.merge(given, undefined, path);
     const pairs = base?.kind === "array" ? this.traceItems(given, base, path) : undefined;
     const parts: (readonly [string, string])[] = [];
     for (const [key, part] of given.parts) {
       const before = pairs ? pairs.get(part) : base?.parts.get(key);
-      if (!pairs && !this.stored.has(before) && this.isUnchanged(part, before)) continue;
+      if (!pairs && !this.reads.stored.has(before) && this.isUnchanged(part, before)) continue;
       const text = this.merge(part, before, [...path, key]);
       if (text !== undefined || given.kind === "array") parts.push([key, text ?? "null"]);
     }
     const storedPath = stored?.path ?? [];
-    for (const [key, part] of base ? this.hiddenParts(base) : []) {
+    for (const [key, part] of base ? this.reads.hiddenParts(base) : []) {
       if ((!pairs && given.parts.has(key)) || this.revealed.has(part)) continue;
       // A migration drops what the schema has converted, and keeps what the schema ignores.
       const isConverted = (): boolean => this.probe(this.text, [[[...storedPath, key]]])?.content !== this.old?.content;
@@ -154,8 +182,13 @@ export class JsonRewrite {
 
   /** Finds the old item behind each item of a changed array. Throws if a wrong guess would lose hidden fields or misplace them. */
   private traceItems(given: Tree, old: Tree, path: Path): ReadonlyMap<Tree, Tree> {
-    const retained = new Set([...given.parts.values()].map(({ value }) => this.objects.get(value)));
-    const copies = [...given.parts].filter(([, { value }]) => !this.objects.has(value));
+    // A schema that sorts the items and converts all their fields leaves no way to find their stored form.
+    const untraced = [...old.parts.values()].find((item) => item.kind === "object" && !this.reads.stored.has(item));
+    const hasMore = ([, { parts }]: readonly [string, Tree]): boolean =>
+      [...parts.keys()].some((key) => !untraced?.parts.has(key));
+    if (untraced && this.reads.hiddenParts(old).some(hasMore)) throw refusal(path, "reorders and converts its items");
+    const retained = new Set([...given.parts.values()].map(({ value }) => this.findOriginal(value)));
+    const copies = [...given.parts].filter(([, { value }]) => this.findOriginal(value) === undefined);
     const free = new Set([...old.parts.values()].filter((item) => !retained.has(item)));
     const guesses = pairItems(
       copies.map(([, item]) => item),
@@ -172,17 +205,26 @@ export class JsonRewrite {
     const field = findKeyField([...old.parts.values()]);
     const key = (item: Tree): string | undefined =>
       field === undefined ? identifyingFields(item).join() : item.parts.get(field)?.content;
-    const byKey = new Map(keyFields.includes(field ?? "") ? [...free].map((item) => [key(item), item]) : []);
+    const byKey = new Map(
+      [...free].filter((item) => keyFields(item).includes(field ?? "")).map((item) => [key(item), item]),
+    );
     const isAligned = field !== undefined || given.parts.size === old.parts.size;
     pairBy((item) => guesses.get(item)?.content === item.content && guesses.get(item));
     pairBy((item, before) => byKey.get(key(item)) ?? (isAligned && before && key(before) === key(item) && before));
     // Any other field can be equal by chance, like the role of two users. Such a guess must not move hidden fields.
-    const hasId = (item: Tree): boolean => field === "id" && key(item) !== undefined;
-    const harmless = (match: Tree | undefined): Tree | false | undefined => match && !this.hidesData(match) && match;
+    const hasId = (item: Tree): boolean => idFields.includes(field ?? "") && key(item) !== undefined;
+    const harmless = (match: Tree | undefined): Tree | false | undefined =>
+      match && !this.reads.hidesData(match) && match;
     pairBy((item) => harmless(guesses.get(item)));
     pairBy((item, before) => !hasId(item) && harmless(before));
-    const isUnclear = copies.some(([, item]) => item.kind !== "leaf" && !pairs.has(item) && !hasId(item));
-    if (!isUnclear || ![...free].some((item) => this.hidesData(item))) return pairs;
+    const removed = new Set([...free].filter((item) => this.reads.hidesData(item)));
+    const clues = new Set([...removed].flatMap(identifyingFields));
+    // An item with nothing in common with a removed one, not even its index, is new. One field is too little to show that.
+    const isNew = (fields: readonly string[], before: Tree | undefined): boolean =>
+      fields.length > 1 && !(before && removed.has(before)) && !fields.some((one) => clues.has(one));
+    const isUnclear = ([index, item]: readonly [string, Tree]): boolean =>
+      item.kind !== "leaf" && !pairs.has(item) && !hasId(item) && !isNew(identifyingFields(item), old.parts.get(index));
+    if (removed.size === 0 || !copies.some(isUnclear)) return pairs;
     throw ambiguity(path);
   }
 
@@ -193,13 +235,13 @@ export class JsonRewrite {
     const differences = this.compare({ path: [], old: this.old, given, read: output }, !this.isMigration);
     const shifted = this.shiftedDefaults.splice(0).find((path) => this.isInput(text, given, path));
     if (shifted !== undefined) throw refusal(shifted, "would give that field another default");
-    if (differences.length === 0) return text;
-    this.checkRemovals(
-      differences.filter((one) => one.given === undefined),
+    this.checkHiddenFields(
+      [...differences.filter((one) => one.given === undefined), ...this.omitted.splice(0)],
       text,
       given,
     );
-    const isLossless = this.old !== undefined && !this.hidesData(this.old);
+    if (differences.length === 0) return text;
+    const isLossless = this.old !== undefined && !this.reads.hidesData(this.old);
     const inputs = differences.filter((one) => {
       if (this.isInput(text, given, one.path)) return one.given !== undefined;
       // The schema computes this field from others.
@@ -225,15 +267,18 @@ export class JsonRewrite {
     return text;
   }
 
-  /** A removed field may come back as a default, but not from another stored field, such as the same key in upper case. */
-  private checkRemovals(removals: readonly Difference[], text: string, given: Tree): void {
-    const parents = new Map(removals.map(({ path }) => [partAt(given, path.slice(0, -1)), path.slice(0, -1)]));
+  /**
+   * Hidden fields must not undo a change. The same key in upper case can bring a removed field back, and an invalid field can make the schema
+   * replace the whole object with a fallback.
+   */
+  private checkHiddenFields(changes: readonly Difference[], text: string, given: Tree): void {
+    const parents = new Map(changes.map(({ path }) => [partAt(given, path.slice(0, -1)), path.slice(0, -1)]));
     const hidden = [...parents].flatMap(([parent, path]) => {
       const old = this.origins.get(parent);
-      return (old ? this.hiddenParts(old) : []).map(([key]): [Path] => [[...path, key]]);
+      return (old ? this.reads.hiddenParts(old) : []).map(([key]): [Path] => [[...path, key]]);
     });
     const bare = hidden.length > 0 && this.probe(text, hidden);
-    const remaining = bare && removals.find(({ path, read }) => partAt(bare, path)?.content !== read?.content);
+    const remaining = bare && changes.find(({ path, read }) => partAt(bare, path)?.content !== read?.content);
     if (remaining) throw refusal(remaining.path, "does not read that field from the stored value");
   }
 
@@ -260,7 +305,7 @@ export class JsonRewrite {
     const isSame = given?.content === old?.content;
     if (given?.content === read?.content) return [];
     if (skipsUnchanged && isSame && old === replaced) {
-      if (given !== undefined && !this.stored.has(old)) this.shiftedDefaults.push(path);
+      if (given !== undefined && !this.reads.stored.has(old)) this.shiftedDefaults.push(path);
       return [];
     }
     if (given === undefined) return read?.content === old?.content ? [{ path, old, given, read }] : [];
@@ -274,12 +319,16 @@ export class JsonRewrite {
         given: given.parts.get(key),
         read: read.parts.get(key),
       };
-      const hidden = isObject && !part.old && !part.given && this.stored.get(old)?.parts.get(key);
+      const hidden = isObject && !part.old && !part.given && this.reads.stored.get(old)?.parts.get(key);
       if (hidden && !Object.hasOwn(old?.value as object, key)) this.revealed.add(hidden);
       // The caller may add a field that the schema does not know, or keep one that belongs to another variant of a union.
       const isOmitted = part.read === undefined && !Object.hasOwn(read.value as object, key);
-      if (isOmitted && (part.old === undefined || this.stored.has(part.old))) return [];
-      return this.compare(part, isObject && !isSame && !this.isMigration && this.stored.get(old)?.kind === "object");
+      if (isOmitted && part.old === undefined) this.omitted.push(part);
+      if (isOmitted && (part.old === undefined || this.reads.stored.has(part.old))) return [];
+      return this.compare(
+        part,
+        isObject && !isSame && !this.isMigration && this.reads.stored.get(old)?.kind === "object",
+      );
     });
   }
 
@@ -310,7 +359,7 @@ export class JsonRewrite {
   }
 
   /** Decodes `text` with some parts replaced or deleted. Returns undefined if the result is invalid. */
-  private probe(text: string, edits: readonly (readonly [path: Path, json?: string | undefined])[]): Tree | undefined {
+  probe(text: string, edits: readonly (readonly [path: Path, json?: string | undefined])[]): Tree | undefined {
     try {
       const holder = { root: JSON.parse(text) as unknown };
       for (const [path, json] of edits) {
@@ -329,12 +378,12 @@ export class JsonRewrite {
 }
 
 /** Pairs the items of two arrays if a schema has sorted or filtered them. */
-function findMovedItems(one: Tree, other: Tree): ReadonlyMap<Tree, Tree> | undefined {
+function findMovedItems(one: Tree, other: Tree, isSorted?: () => boolean): ReadonlyMap<Tree, Tree> | undefined {
   if (one.kind !== "array" || one.content === other.content) return undefined;
   const pairs = pairItems([...one.parts.values()], [...other.parts.values()]);
-  const isSorted =
-    pairs.size === one.parts.size && [...one.parts].some(([key, item]) => pairs.get(item) !== other.parts.get(key));
-  return isSorted || one.parts.size !== other.parts.size ? pairs : undefined;
+  if (one.parts.size !== other.parts.size) return pairs;
+  if (pairs.size < one.parts.size) return isSorted?.() === true ? pairs : undefined;
+  return [...one.parts].some(([key, item]) => pairs.get(item) !== other.parts.get(key)) ? pairs : undefined;
 }
 
 /** A default that comes from the clock, such as today's date or an expiry time, can be equal in two decodings. */
@@ -355,7 +404,7 @@ function describePath(path: Path): string {
 function ambiguity(path: Path): TypeError {
   return new TypeError(
     `cannot write ${describePath(path)}: its items have fields that the schema omits, and it is unclear which items were edited ` +
-      "and which were replaced; edit the items in place, or remove and add items in separate updates",
+      "and which were replaced; edit the items in place instead of copying them, or make the schema keep unknown fields",
   );
 }
 

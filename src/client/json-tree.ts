@@ -73,7 +73,11 @@ export function parseTree(json: string): Tree {
 
 /** Returns the fields that can identify an array item. Booleans and null are too often equal by chance. */
 export function identifyingFields({ parts }: Tree): readonly string[] {
-  return [...parts].flatMap(([key, { content }]) => (/^(true|false|null)$/.test(content) ? [] : `${key}:${content}`));
+  return [...parts].flatMap(([key, { content }]) => {
+    // A stored date must match the Date that a schema makes of it.
+    const timeMs = /^"\d{4}-\d\d-\d\d[T"]/.test(content) && Date.parse(content.slice(1, -1));
+    return /^(true|false|null)$/.test(content) ? [] : `${key}:${timeMs || content}`;
+  });
 }
 
 /** Pairs array items with candidates: first equal ones, then by field values that are unique in `all` and lead to one candidate. */

@@ -89,10 +89,11 @@ export async function update<V>(
       // backoff.
       const [current] = (await readRange(calls, rangeRequest(key, {}), safely(), called)).kvs;
       const old = current === undefined ? undefined : decodeOld(current, codec);
-      const rewrite = codec.startRewrite?.(current?.value, old?.value);
+      const rewrite = codec.startRewrite?.();
+      rewrite?.read("", current?.value, old?.value);
       const next = await slot.run(() => updates.awaitCallback(change(old?.value), whole));
       if (next === undefined) return old;
-      const [put, attempt] = await write(rewrite?.(next) ?? codec.encode(next), current);
+      const [put, attempt] = await write(rewrite?.write("", next) ?? codec.encode(next), current);
       if (attempt.succeeded) return toKeyValue(entryAfterPut(put, current, attempt.header.revision), codec);
       onConflict?.();
       if (attempts >= maxAttempts) throw conflict(attempt.current, attempts, called);

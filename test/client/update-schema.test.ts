@@ -169,6 +169,21 @@ it("does not give the unknown fields of a nested object to its replacement", asy
   expect(await updated(schema, stored, renumber)).toEqual(renumber(stored));
 });
 
+const finish = ({ todo, done }: { todo: object[]; done: object[] }) => ({
+  todo: todo.slice(1),
+  done: [...done, { ...todo[0], done: true }],
+});
+const swap = ({ x, y }: Record<string, object>) => ({ x: { ...y, done: true }, y: { ...x } });
+const select = ({ all }: { all: object[] }) => ({ all, active: { ...all[0] } });
+const take = (old: { all: object[] }) => ({ ...select(old), all: [] });
+const rotate = (all: object[]) => [...all.slice(1), { at: 9, msg: "c" }];
+const rename = (all: object[]) => all.slice(1).map(set({ name: "z" }));
+const newestFirst = (at: z.ZodType<Date | number>) =>
+  z.array(z.object({ at, done: z.boolean() })).transform((all) => all.toSorted((x, y) => +y.at - +x.at));
+const timed = (...times: unknown[]) => times.map((at, x) => ({ at, done: false, x }));
+const finishFirst = (all: object[]) => Object.assign(all[0]!, { done: true }) && all;
+const retryTwice = ({ retry }: { retry: object }) => ({ retry: { ...retry, tries: 2 } });
+
 describe("an edited copy", () => {
   const card = z.object({
     id: z.number().optional(),
@@ -178,18 +193,61 @@ describe("an edited copy", () => {
   });
   const board = z.object({ todo: z.array(card), done: z.array(card) });
   const cards = ["a", "b", "c"].map((title, id) => ({ id, title, done: false, owner: title }));
-  const finish = ({ todo, done }: { todo: object[]; done: object[] }) => ({
-    todo: todo.slice(1),
-    done: [...done, { ...todo[0], done: true }],
-  });
 
   it("keeps its stored form in another array or field", async () => {
     const stored = { todo: cards.map(set({ timeout: 5 })), done: [] };
     expect(await updated(board, stored, finish)).toEqual(finish(stored));
     expect(await updated(board, stored, (old) => finish(structuredClone(old)))).toEqual(finish(stored));
-    const swap = ({ x, y }: Record<string, object>) => ({ x: { ...y, done: true }, y: { ...x } });
     const pair = { x: cards[0]!, y: cards[1]! };
     expect(await updated(z.record(z.string(), card), pair, swap)).toEqual(swap(pair));
+  });
+
+  it("does not take the unknown fields of the object that it displaces", async () => {
+    const job = z.object({ id: z.string().optional(), name: z.string().optional(), host: z.string() });
+    const schema = z.object({ all: z.array(job), active: job });
+    for (const key of ["id", "name"]) {
+      const stored = { all: [{ [key]: "new", host: "h", x: 1 }], active: { [key]: "old", host: "h", x: 2 } };
+      for (const change of [select, take]) expect(await updated(schema, stored, change)).toEqual(change(stored));
+    }
+    const twins = [1, 2].map((x) => ({ name: "twin", host: "h", x }));
+    expect(await updated(schema, { all: twins, active: { host: "b" } }, select)).toMatch("unclear");
+    expect(await updated(schema, { all: [{ host: "a", x: 1 }], active: { host: "b", x: 2 } }, take)).toMatch("unclear");
+  });
+
+  it("is not confused with a new object or a reference", async () => {
+    const sessions = z.record(z.string(), z.object({ email: z.string(), until: z.number() }));
+    const [stored, next] = [{ one: { email: "a", until: 1, mfa: true } }, { two: { email: "a", until: 2 } }];
+    expect(await updated(sessions, stored, () => next)).toMatch("unclear");
+    expect(await updated(sessions, stored, set(next))).toEqual({ ...stored, ...next });
+    const team = z.object({ cards: z.array(card), top: card.omit({ done: true }) });
+    const top = { id: 1, title: "b" };
+    expect(await updated(team, { cards, top: { id: 0, title: "a" } }, set({ top }))).toEqual({ cards, top });
+    const log = ["a", "b"].map((msg, at) => ({ at, msg, x: at }));
+    expect(await updated(z.array(z.object({ at: z.number(), msg: z.string() })), log, rotate)).toEqual(rotate(log));
+  });
+
+  it.each(["_id", "taskId", "sku"])("is recognized by %s", async (key) => {
+    const stored = ["a", "b"].map((name) => ({ [key]: name, name, x: name }));
+    expect(await updated(z.array(z.object({ [key]: z.string(), name: z.string() })), stored, rename)).toEqual(
+      rename(stored),
+    );
+  });
+
+  it("keeps its stored form in another key of an STM transaction", async () => {
+    const stored = cards.map(set({ timeout: 5 }));
+    await client.put("move/from", JSON.stringify(stored));
+    await client.put("move/read", "[]");
+    await stm(client, async (transaction) => {
+      const lists = transaction.as(json(z.array(card)));
+      const [first, second, third] = (await lists.get("move/from"))!;
+      lists.put("move/read", [...(await lists.get("move/read"))!, first!]);
+      lists.put("move/unread", [{ ...second!, done: true }]);
+      lists.delete("move/from");
+      lists.put("move/from", [{ ...third! }]);
+      expect(() => lists.put("move/new", [{ ...third!, id: 9, title: "z" }])).toThrow("would transform");
+    });
+    const { kvs } = await client.as(json()).list({ prefix: "move/" });
+    expect(kvs.map(({ value }) => value)).toEqual([[stored[2]], [stored[0]], [{ ...stored[1], done: true }]]);
   });
 
   it("is refused after a move if it has no key", async () => {
@@ -221,6 +279,31 @@ describe("an edited copy", () => {
       b: { n: 3, x: "b" },
     });
   });
+});
+
+it("does not pair items by index if the schema sorts them by a converted field", async () => {
+  const dated = timed("2020-01-01", "2020-02-01");
+  expect(await updated(newestFirst(z.coerce.date()), dated, finishFirst)).toEqual([
+    { ...dated[1], done: true },
+    dated[0],
+  ]);
+  expect(await updated(newestFirst(z.coerce.number()), timed("1", "2"), finishFirst)).toMatch("reorders and converts");
+  const stored = { n: 1, list: timed(String(Date.now() - 1), String(Date.now())) };
+  const outer = z.object({ n: z.number(), list: newestFirst(z.coerce.number()) });
+  expect(await updated(outer, stored, set({ n: 2 }))).toEqual({ ...stored, n: 2 });
+});
+
+it("refuses a change that the schema's fallback would hide", async () => {
+  expect(await updated(z.record(z.string(), z.number()).catch({}), { a: "x" }, set({ b: 1 }))).toMatch(
+    'cannot write "b"',
+  );
+});
+
+it("stores only the changed field of an absent section, unless the section needs the others", async () => {
+  const section = z.object({ wait: seconds.prefault(5), tries: z.number().default(1) }).prefault({});
+  expect(await updated(z.object({ retry: section }), {}, retryTwice)).toEqual({ retry: { tries: 2 } });
+  const required = z.object({ wait: z.number(), tries: z.number() }).default({ wait: 5, tries: 1 });
+  expect(await updated(z.object({ retry: required }), {}, retryTwice)).toEqual({ retry: { wait: 5, tries: 2 } });
 });
 
 it("does not bring back a field that the new value lacks", async () => {

@@ -166,21 +166,20 @@ function conflictError(attempts: number): ConflictError {
   return new ConflictError(text, undefined, { attempts, retryable: true });
 }
 
-/** The encoders for what a transaction has read, by key identity and by decoded object. */
-type Rewrites<V> = Map<unknown, ((value: V) => Bytes) | undefined>;
+type Rewrite<V> = ReturnType<NonNullable<Codec<V>["startRewrite"]>>;
 
 /** The StmTransaction for one attempt and one codec. */
 class TransactionView<V> implements StmTransaction<V> {
   private readonly current: Attempt;
   private readonly codec: Codec<V>;
-  private readonly rewrites: Rewrites<V>;
+  private readonly rewrite: Rewrite<V>;
 
   constructor(current: Attempt, codec: Codec<V>) {
     this.current = current;
     this.codec = codec;
     const group = codec.rewriteGroup?.() ?? codec;
-    this.rewrites = (current.rewritesByGroup.get(group) ?? new Map()) as Rewrites<V>;
-    current.rewritesByGroup.set(group, this.rewrites);
+    this.rewrite = current.rewritesByGroup.get(group) ?? codec.startRewrite?.();
+    current.rewritesByGroup.set(group, this.rewrite);
   }
 
   get attempt(): number {
@@ -191,7 +190,7 @@ class TransactionView<V> implements StmTransaction<V> {
     refuseRangeOptions("the transaction's get()", key, unexpectedOptions);
     // Convert the key to a string or Uint8Array, so that it is not mistaken for a range.
     const found = await this.current.get(typeof key === "string" ? key : keyBytes(key));
-    if (found === undefined) this.rewrites.set(keyIdentity(key), this.codec.startRewrite?.(undefined, undefined));
+    if (found === undefined) this.rewrite?.read(keyIdentity(key), undefined, undefined);
     return found === undefined ? undefined : this.decodeValue(key, found);
   }
 
@@ -208,14 +207,14 @@ class TransactionView<V> implements StmTransaction<V> {
   put(key: Key, value: V, options: StmPutOptions = {}, ...extra: unknown[]): void {
     putOptionsChecker.checkArguments(options, extra);
     putOptionsChecker.check(options);
-    const rewrite = (typeof value === "object" && this.rewrites.get(value)) || this.rewrites.get(keyIdentity(key));
-    this.current.write({ key, value: rewrite?.(value) ?? this.codec.encode(value), lease: options.lease });
+    const encoded = this.rewrite?.write(keyIdentity(key), value) ?? this.codec.encode(value);
+    this.current.write({ key, value: encoded, lease: options.lease });
   }
 
   delete(key: Key, unexpectedOptions?: object, ...extra: unknown[]): void {
     deleteOptionsChecker.checkArguments(unexpectedOptions, extra);
     deleteOptionsChecker.checkWithRange(key, unexpectedOptions);
-    for (const rewrites of this.current.rewritesByGroup.values()) rewrites.delete(keyIdentity(key));
+    for (const rewrite of this.current.rewritesByGroup.values()) rewrite?.forget(keyIdentity(key));
     this.current.write({ key, value: undefined, lease: undefined });
   }
 
@@ -226,9 +225,7 @@ class TransactionView<V> implements StmTransaction<V> {
   private decodeValue(key: Key, { value, modRevision }: Stored): V {
     try {
       const decoded = this.codec.decode(value.slice());
-      const rewrite = this.codec.startRewrite?.(value, decoded);
-      this.rewrites.set(keyIdentity(key), rewrite);
-      if (rewrite !== undefined && typeof decoded === "object" && decoded !== null) this.rewrites.set(decoded, rewrite);
+      this.rewrite?.read(keyIdentity(key), value, decoded);
       return decoded;
     } catch (cause) {
       throw new DecodeError({ key: keyToString(key), modRevision }, cause);
@@ -260,7 +257,7 @@ class Attempt {
   readonly number: number;
   /** True if a read failed because its revision was compacted. The function must then run again, whatever it returns. */
   stale = false;
-  readonly rewritesByGroup = new Map<object, Rewrites<never>>();
+  readonly rewritesByGroup = new Map<object, Rewrite<unknown>>();
   private readonly kv: Kv<Bytes>;
   private readonly isolation: Isolation;
   private readonly scope: WaitScope;

@@ -1,0 +1,45 @@
+/** The values that one `update` or STM transaction has read through a schema, and the stored form of their parts. */
+import { CopyIndex } from "./json-copies.js";
+import type { Tree } from "./json-tree.js";
+
+export class JsonReads {
+  /** The stored form of each old part that has one. */
+  readonly stored = new Map<Tree | undefined, Tree>();
+  /** The old objects by identity, to recognize them after a move. */
+  readonly objects = new Map<unknown, Tree>();
+  /** Defaults that differ from read to read, such as random IDs, and the parts around them. They are stored so that they stop changing. */
+  readonly generated = new Set<Tree>();
+  readonly copies = new CopyIndex();
+  /** The outputs that differ from their stored form. */
+  readonly #converted = new Set<string>();
+
+  add(old: Tree, stored: Tree, field = ""): void {
+    this.stored.set(old, stored);
+    if (typeof old.value === "object" && old.value !== null) this.objects.set(old.value, old);
+    if (old.kind === "object") this.copies.add(old);
+    if (old.kind !== stored.kind || (old.kind === "leaf" && old.content !== stored.content))
+      this.#converted.add(fieldText(field, old));
+  }
+
+  /** Whether a value has an object that was read, a copy of one, or a converted field. */
+  isSourceOf(given: Tree, field = ""): boolean {
+    if (this.objects.has(given.value) || this.#converted.has(fieldText(field, given))) return true;
+    return this.copies.hasOriginal(given) || [...given.parts].some(([key, part]) => this.isSourceOf(part, key));
+  }
+
+  /** Returns the stored fields or items that are missing from the schema's output. */
+  hiddenParts(old: Tree): (readonly [string, Tree])[] {
+    const shown = new Set([...old.parts.values()].map((part) => this.stored.get(part)));
+    return [...(this.stored.get(old)?.parts ?? [])].filter(([, part]) => !shown.has(part));
+  }
+
+  hidesData(old: Tree): boolean {
+    if (old.kind === "leaf" && this.stored.get(old)?.kind === "leaf") return false;
+    return this.hiddenParts(old).length > 0 || [...old.parts.values()].some((part) => this.hidesData(part));
+  }
+}
+
+/** Leaves out an array index, which changes when the item moves. */
+function fieldText(field: string, { content }: Tree): string {
+  return `${field.replace(/^\d+$/, "")}:${content}`;
+}
