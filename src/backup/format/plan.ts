@@ -1,5 +1,5 @@
 /** Chooses the snapshot and the segments that a restore needs. */
-import type { SnapshotListing, Timeline } from "./catalog.js";
+import type { Damage, SnapshotListing, Timeline } from "./catalog.js";
 import {
   agentHistories,
   type Chain,
@@ -35,7 +35,10 @@ export interface Plan {
 
 /** Returns the snapshot that a restore normally starts from. Segments that end before it need not be listed. */
 export function startingSnapshot({ snapshots }: SnapshotListing, target: Target): Snapshot | undefined {
-  return snapshots.findLast((snapshot) => precedes(snapshot, target));
+  // The snapshots of `snapshot agent` share one index, and their revisions can fall.
+  const ordered =
+    target.kind === "revision" ? snapshots.toSorted((a, b) => a.index - b.index || a.revision - b.revision) : snapshots;
+  return ordered.findLast((snapshot) => precedes(snapshot, target));
 }
 
 function precedes({ revision, timeMs }: SnapshotInfo, target: Target): boolean {
@@ -104,7 +107,12 @@ export function describeTarget(target: Target): string {
 function findObstacle(timeline: Timeline, { snapshot, end }: Chain, target: Target): string | undefined {
   if (!isAgentTimeline(timeline.id)) return explainEnd(timeline, end)?.message;
   const isLater = (other: Segment | Snapshot): boolean => "timeMs" in other && other.timeMs > snapshot.timeMs;
-  const damage = timeline.damaged.find(({ object }) => isLater(object));
+  const later = timeline.damaged
+    .filter(({ object }) => isLater(object))
+    .toSorted((a, b) => a.name.localeCompare(b.name));
+  const isWanted = ({ object }: Damage): boolean =>
+    "index" in object && (target.kind === "revision" ? object.revision === target.revision : precedes(object, target));
+  const damage = later.findLast(isWanted) ?? later[0];
   if (damage !== undefined || target.kind === "latest") return damage?.message;
   return timeline.snapshots.some(isLater) ? "snapshot agent stores only whole snapshots" : undefined;
 }

@@ -78,7 +78,11 @@ export async function rebuildState(dir: string, request: BackupRequest, listed?:
           for (const { name, message } of archivedObjects(timeline)) found.set(name, message);
       } else if (plan !== undefined || !isFirst)
         throw error instanceof BackupRefused
-          ? withCauses(error, [...lostStarts(timeline, target), ...(archivedReads > 0 ? archiveAdvice(timeline) : [])])
+          ? withCauses(error, [
+              ...lostStarts(timeline, target),
+              ...(archivedReads > 0 ? archiveAdvice(timeline) : []),
+              ...explainRevisionDrop(timeline).map(({ message }) => message),
+            ])
           : error;
     }
     // An older snapshot needs older segments. A new listing also lacks the objects that retention has deleted meanwhile.
@@ -206,6 +210,8 @@ export class Rebuild {
     const findStop = target.kind === "time" ? await findTimeStop(plan, target, this.#reader) : undefined;
     const replay = await this.#replayFor(snapshot);
     const timeStop = findStop?.(replay.snapshot.hasTime);
+    const earlier = timeStop?.doubtsSnapshot === true ? await this.#planBefore(timeline, snapshot) : undefined;
+    if (earlier !== undefined) return await this.#follow(...earlier);
     const stop = {
       index: timeStop?.index ?? segments.at(-1)?.last ?? snapshot.index,
       revision: target.kind === "revision" ? target.revision : Number.POSITIVE_INFINITY,
@@ -222,6 +228,7 @@ export class Rebuild {
     if (target.kind === "revision" ? revision !== target.revision : index !== stop.index)
       throw new BackupRefused(`cannot restore ${describeTarget(target)}: ${obstacle}`, point);
     const undated = `the writes that follow ${describePoint(point)} have no reliable time, and are not included; to include them, choose a revision instead of a time`;
+    const tooLate = `the last writes up to revision ${snapshot.revision} have no reliable time, and may be later than the requested one`;
     return {
       ...point,
       timeline: timeline.id,
@@ -233,9 +240,25 @@ export class Rebuild {
         ...[fork, unconfirmed].filter((doubt) => doubt !== undefined),
         ...bypassed(timeline, plan, point),
         ...(timeStop?.omitsUndatedWrites === true ? [undated] : []),
+        ...(timeStop?.doubtsSnapshot === true ? [tooLate] : []),
         ...(target.kind === "time" ? [] : explainRevisionDrop(timeline).map(({ message }) => message)),
       ],
     };
+  }
+
+  /** Plans a restore from an older snapshot than this one, unless the older log has no times or does not reach the target. */
+  async #planBefore({ id, damaged }: Timeline, { index }: Snapshot): Promise<[Timeline, Plan] | undefined> {
+    const { store, target, signal } = this.#request;
+    const messages = new Map(damaged.map(({ name, message }) => [name, message]));
+    const whole = withDamage(await readSettledTimeline(store, id, signal), messages);
+    if (!whole.segments.some(({ first, toMs }) => first <= index && toMs !== 0)) return undefined;
+    const older = { ...whole, snapshots: whole.snapshots.filter((snapshot) => snapshot.index < index) };
+    try {
+      return [older, planRestore(older, target)];
+    } catch (error) {
+      if (error instanceof BackupRefused) return undefined;
+      throw error;
+    }
   }
 
   /** Continues the previous attempt if that started from the same snapshot. */

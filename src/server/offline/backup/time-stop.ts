@@ -21,6 +21,8 @@ export interface TimeStop {
   readonly index: number;
   /** Whether writes without a time follow `index`. They may have been made before the target. */
   readonly omitsUndatedWrites: boolean;
+  /** Whether the snapshot may hold writes from after the target. Its own time can come from a clock that was set back. */
+  readonly doubtsSnapshot?: boolean;
 }
 
 /** An entry that matters for the search. `undated` is a mark with an unusable time. */
@@ -55,7 +57,7 @@ export async function findTimeStop(
   }
   return (snapshotHasTime) => {
     if (!snapshotHasTime) search.add({ index: snapshot.index + 1, kind: "leader" });
-    return search.result();
+    return { ...search.result(), doubtsSnapshot: !snapshotHasTime && snapshot.kind === "periodic" };
   };
 }
 

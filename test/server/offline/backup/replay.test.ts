@@ -193,6 +193,28 @@ describe("a restore to a time", () => {
     },
   );
 
+  it("does not trust the time of a snapshot that was taken while the clock was set back", async () => {
+    using backup = await BackupFixture.create();
+    const { writer } = backup;
+    const base = await writer.newLeader().mark(0).snapshot("base");
+    await writer.mark(1000).put("a").undatedMark().put("mistake").ship();
+    await writer.snapshot("periodic");
+    await writer.mark(9000).put("b").ship();
+    expect((await backup.restore(atMs(2000))).state.keys).toEqual(["a=v"]);
+    backup.damage(base.name, "flipped");
+    expect((await backup.restore(atMs(2000))).warnings.join()).toContain("may be later than the requested");
+  });
+
+  it("names the nearest snapshot of the agent after a fall, and the damaged one that is needed", async () => {
+    using backup = await BackupFixture.create({ timeline: "agent-00000000000000c1" });
+    const names: string[] = [];
+    for (const [at, revision] of [1, 7, 2].entries())
+      names.push((await backup.writer.snapshot("base", { index: 0, term: 0, revision, timeMs: startMs + at })).name);
+    await expect(backup.restore(atRevision(8))).rejects.toThrow(/fell from 7 to 2.*can be restored is revision 7 /);
+    for (const name of names.slice(1)) backup.damage(name, "truncated");
+    await expect(backup.restore()).rejects.toThrow(names[2]);
+  });
+
   it("refuses a time that the clock passed twice within one segment", async () => {
     using backup = await BackupFixture.create();
     await backup.writer.newLeader().mark(0).snapshot("base");
