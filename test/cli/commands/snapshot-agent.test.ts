@@ -98,7 +98,10 @@ describe("snapshot agent --once", () => {
       const warning = { level: "warn", msg: "snapshots protected", folder: directory, files: files.join(" ") };
       expect((await save()).slice(1)).toMatchObject([warning]);
     }
+    const verify = async () => (await litectl(["snapshot", "verify", directory])).stderr;
+    expect(await verify()).toMatch(`its ID changed after ${files[1]}`);
     for (const file of files) await rm(join(directory, file));
+    expect(await verify()).toBe("");
     expect(await save()).toMatchObject([{ msg: "snapshot saved" }, { msg: "snapshot removed" }]);
   });
 

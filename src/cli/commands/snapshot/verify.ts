@@ -1,5 +1,6 @@
 /** `snapshot verify`: checks the integrity of a snapshot. etcdctl has no such command. */
 
+import { existsSync } from "node:fs";
 import { stat } from "node:fs/promises";
 import { join } from "node:path";
 import * as Args from "@oclif/core/args";
@@ -42,9 +43,19 @@ export default class SnapshotVerify extends UtlCommand<typeof SnapshotVerify> {
     // In a directory, such a snapshot may hide newer ones.
     const warning = name === path ? undefined : futureProblem(ageMs);
     if (warning !== undefined) await writeError(`Warning: ${name} ${warning}`);
+    if (name !== path) await warnOfProtected(path);
     const status = await withOfflineTools((tools) => tools.verifySnapshot(name));
     await writeOut(printer.print({ kind: "snapshotStatus", status }));
   }
+}
+
+/** The newest snapshot can be sound, but come from a cluster that has lost its data. */
+async function warnOfProtected(directory: string): Promise<void> {
+  const { readDirectoryState } = await import("../../tasks/agent/directory-state.js");
+  const { protectedNames } = await readDirectoryState(directory, []);
+  const last = protectedNames.toSorted().findLast((name) => existsSync(join(directory, name)));
+  if (last !== undefined)
+    await writeError(`Warning: the cluster may have lost data: its revision fell or its ID changed after ${last}`);
 }
 
 /** Returns the file at `path`, or the newest snapshot if `path` is a directory. A missing file is reported later, when it is read. */
