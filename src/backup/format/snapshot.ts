@@ -43,6 +43,8 @@ export interface Manifest extends LeaderNotes {
 /** Absent in the manifests of earlier releases and of `snapshot agent`. */
 export interface LeaderNotes {
   readonly writer?: Writer | undefined;
+  /** The writer's ID in hexadecimal. A copy of its data directory has the same, even under another name. */
+  readonly memberId?: string | undefined;
   /** The last time mark up to the snapshot's index, in Unix ms, or 0 if unknown. A later leader compares it with its own log. */
   readonly markMs?: number | undefined;
   /** Why a `base` snapshot follows no earlier points, although the cluster had a backup before. */

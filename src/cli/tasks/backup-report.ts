@@ -26,11 +26,10 @@ export function spanData({ from, to }: Span): ReportData {
 }
 
 export function sourceData(source: TimelineSource | undefined): ReportData {
-  const { clusterId, writer } = source ?? {};
-  return {
-    cluster_id: clusterId,
-    writer: writer && { name: writer.name, host: writer.host, client_urls: writer.clientUrls },
-  };
+  const [writer, first] = [source?.writer, source?.firstWriter].map(
+    (one) => one && { name: one.name, host: one.host, client_urls: one.clientUrls },
+  );
+  return { cluster_id: source?.clusterId, writer, first_writer: first };
 }
 
 export function findingsData(findings: readonly Finding[]): ReportData {

@@ -98,6 +98,8 @@ async function describeTimelines(store: ObjectStore, ids: readonly string[]): Pr
 export interface TimelineSource {
   readonly clusterId: string;
   readonly writer: Writer | undefined;
+  /** The writer of the oldest snapshot. A copy of the cluster may have written the newest. */
+  readonly firstWriter?: Writer | undefined;
 }
 
 const manifestReadsMax = 3;
@@ -107,7 +109,15 @@ export async function readSource(
   store: ObjectStore,
   { snapshots }: SnapshotListing,
 ): Promise<TimelineSource | undefined> {
-  for (const snapshot of snapshots.slice(-manifestReadsMax).toReversed()) {
+  const newest = await readAnySource(store, snapshots.slice(-manifestReadsMax).toReversed());
+  return newest && { ...newest, firstWriter: (await readAnySource(store, snapshots.slice(0, 1)))?.writer };
+}
+
+async function readAnySource(
+  store: ObjectStore,
+  snapshots: SnapshotListing["snapshots"],
+): Promise<TimelineSource | undefined> {
+  for (const snapshot of snapshots) {
     try {
       const { clusterId, writer } = await readManifest(snapshot, { store, signal: neverAborted() });
       return { clusterId, writer: Array.isArray(writer?.clientUrls) ? writer : undefined };
@@ -118,9 +128,11 @@ export async function readSource(
   return undefined;
 }
 
-export function describeSource({ clusterId, writer }: TimelineSource): string {
-  const member = writer && `, member ${writer.name} on ${writer.host} (${writer.clientUrls.join(", ")})`;
-  return printable(`cluster ${clusterId}${member ?? ""}`);
+export function describeSource({ clusterId, writer, firstWriter }: TimelineSource): string {
+  const members = [firstWriter, writer].flatMap((one) =>
+    one ? `member ${one.name} on ${one.host} (${one.clientUrls.join(", ")})` : [],
+  );
+  return printable(`cluster ${clusterId}${members.length > 0 ? ", " : ""}${[...new Set(members)].join(", later ")}`);
 }
 
 export function describeSpan({ from, to }: Span): string {

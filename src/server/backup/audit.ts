@@ -9,7 +9,7 @@ import {
   withDamage,
 } from "../../backup/format/catalog.js";
 import { explainEnd, type Finding, followChain, lastIndex, lostSnapshots } from "../../backup/format/chains.js";
-import { describePoint, type RestorePoint } from "../../backup/format/errors.js";
+import { type DamagedObject, describePoint, type RestorePoint } from "../../backup/format/errors.js";
 import { logFolder, parseSegmentName, type Segment, type Snapshot, segmentsFrom } from "../../backup/format/names.js";
 import { markStart } from "../../backup/format/retention.js";
 import { explainShortenedChain, findManifest, type Manifest } from "../../backup/format/snapshot.js";
@@ -70,7 +70,11 @@ export async function auditTimeline(
     [since, end] = [snapshot, followChain(scan, snapshot).end];
   }
   for (const { object, message } of newestDamage === undefined ? scan.damaged : []) {
-    if (lastIndex(object) >= Math.max(since?.index ?? 0, startIndex) && loss === undefined) warnings.push(message);
+    if (lastIndex(object) < Math.max(since?.index ?? 0, startIndex) || loss !== undefined) continue;
+    const isSpare = "index" in object && (since?.index ?? 0) < object.index && object.index <= (end?.index ?? 0);
+    const advice =
+      "no restore point needs it, but 'litectl backup verify' fails until you recover it, or delete it and its manifest";
+    warnings.push(isSpare ? `${message}; ${advice}` : message);
   }
   if (since !== undefined && isFromEarlierRelease(await findManifest(since, { store, signal }))) {
     // Once no member deletes without a marker, a marker at the present start reveals every later deletion.
@@ -105,7 +109,7 @@ function explainStart(scan: Scan, oldest: Snapshot, manifest: Manifest | undefin
   const cause =
     lostSnapshots(scan, -1, oldest.index).at(-1) ??
     manifest?.restartReason ??
-    "older objects were deleted, for example by a lifecycle rule";
+    "older objects were deleted, for example by a lifecycle rule or by a leader of an earlier release";
   const warning = { severity: "warning", message: `the backup begins at ${describePoint(oldest)}: ${cause}` } as const;
   // The leader that started this chain has reported the gap.
   if (oldest.kind === "base") return hasRemains || manifest?.restartReason !== undefined ? warning : undefined;
@@ -141,19 +145,23 @@ async function scanTimeline(options: ShipperOptions, chain: OpenChain, { reads, 
     const isReplaced = listing.snapshots.some(({ index, name }) => index === newest.index && !unreadable.has(name));
     if (snapshot === newest && !isReplaced) newestDamage = damage?.message;
   }
+  readBack?.beginSegments();
   let previous: Damage | undefined;
   for await (const listed of store.list(logFolder(id), { after: segmentsFrom(id, oldest.index + 1), signal })) {
     const segment = parseSegmentName(listed.name);
     if (segment === undefined) continue;
     objects++;
     let damage = sizeDamage(segment, listed.sizeBytes);
-    const failure = damage === undefined ? await readBack?.checkSegment(segment, listed, access) : undefined;
+    const follows = ({ index }: Snapshot): boolean => segment.first <= index + 1 && index < segment.last;
+    // Rules that archive by age reach the first segment of a chain first.
+    const read = (): Promise<DamagedObject | undefined> =>
+      readBack?.checkSegment(segment, listed, access, follows(oldest) || follows(newest)) ??
+      chain.readBack.recheck(segment, access);
+    const failure = damage === undefined ? await read() : undefined;
     if (failure !== undefined) damage = { name: segment.name, message: failure.message, object: segment };
     if (failure !== undefined && segment.last > newest.index) newestDamage ??= failure.message;
-    const isAfterSnapshot = (): boolean =>
-      listing.snapshots.some(({ index }) => segment.first <= index + 1 && index < segment.last);
     if (damage === undefined) append(segments, segment);
-    else if (previous === undefined || isAfterSnapshot()) damaged.push(damage);
+    else if (previous === undefined || listing.snapshots.some(follows)) damaged.push(damage);
     previous = damage;
   }
   readBack?.end();

@@ -1,4 +1,4 @@
-/** Schedules a leader's audits, holds the last result, and requests a snapshot if the latest state cannot be read. */
+/** Schedules a leader's audits, holds the last result, and requests a snapshot if objects cannot be read. */
 import { type Audit, auditTimeline } from "./audit.js";
 import type { OpenChain } from "./open-chain.js";
 import type { ShipperOptions } from "./types.js";
@@ -36,7 +36,7 @@ export class Auditor {
 
   async run(signal: AbortSignal): Promise<void> {
     const { clock } = this.#options;
-    const { schedule } = this.#chain;
+    const { schedule, readBack } = this.#chain;
     const [number, startedMs, newest] = [++this.counts.started, clock.monotonicMs(), schedule.newest];
     let audit: Audit;
     try {
@@ -52,7 +52,11 @@ export class Auditor {
     const tookMs = nowMs - startedMs;
     this.dueAtMs = nowMs + Math.max(auditPause.msMin, audit.objects * auditPause.msPerObject);
     if (tookMs > auditWaitMs && audit.objects > reuse.objectsMin) this.reusedUntilMs = nowMs + tookMs * reuse.factor;
-    if (audit.newestDamage === undefined) this.#nextRepairMs = 0;
+    // Only a manifest passes a loss on to the next leader, which could otherwise need days to read that object.
+    const isUnrecorded = [...readBack.unreadable].some(
+      (name) => audit.loss?.includes(name) && !readBack.recorded.has(name),
+    );
+    if (audit.newestDamage === undefined && !isUnrecorded) this.#nextRepairMs = 0;
     else if (nowMs >= this.#nextRepairMs) {
       this.#nextRepairMs = nowMs + repairIntervalMs;
       schedule.isDue = true;

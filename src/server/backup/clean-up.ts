@@ -55,8 +55,16 @@ async function findOldestNeeded(
   // The snapshots before the marker were already given up. They accumulate if the store refuses deletions.
   const markers = expired.length === 0 ? [] : await listStartMarkers(store, listing.id, signal);
   for (const snapshot of expired.filter(({ index }) => index >= (markers.at(-1) ?? 0))) {
-    const { writer, retentionMs: writtenMs = retentionMs } = (await findManifest(snapshot, { store, signal })) ?? {};
-    if (writer === undefined || snapshot.index < (within(writtenMs)?.index ?? 0) || !hasMoved(options, writer))
+    const {
+      writer,
+      memberId,
+      retentionMs: writtenMs = retentionMs,
+    } = (await findManifest(snapshot, { store, signal })) ?? {};
+    if (
+      writer === undefined ||
+      snapshot.index < (within(writtenMs)?.index ?? 0) ||
+      !hasMoved(options, memberId, writer)
+    )
       continue;
     const message =
       `member ${writer.name} had another address and a longer --backup-retention at ${describePoint(snapshot)}, so that retention ` +
@@ -67,8 +75,13 @@ async function findOldestNeeded(
   return needed;
 }
 
-function hasMoved({ replica, writer: own }: ShipperOptions, { name, host, clientUrls }: Writer): boolean {
-  const member = name === own.name ? own : replica.state.members().find((other) => other.name === name);
+function hasMoved(
+  { replica, writer: own }: ShipperOptions,
+  memberId: string | undefined,
+  { host, clientUrls }: Writer,
+): boolean {
+  const isWriter = (id: bigint): boolean => id.toString(16) === memberId;
+  const member = isWriter(replica.status().memberId) ? own : replica.state.members().find(({ id }) => isWriter(id));
   if (member === undefined) return false;
   return (member === own && host !== own.host) || !clientUrls.some((url) => member.clientUrls.includes(url));
 }

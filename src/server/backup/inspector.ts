@@ -194,7 +194,8 @@ export class Inspector {
     const [{ newest }, { snapshot }] = [schedule, found];
     if (!(manifest instanceof DamagedObject)) {
       if (snapshot.name === newest?.name) return;
-      for (const name of manifest.unreadable ?? []) chain.readBack.unreadable.add(name);
+      chain.readBack.recorded = new Set(manifest.unreadable);
+      for (const name of chain.readBack.recorded) chain.readBack.unreadable.add(name);
     }
     schedule.restart(
       snapshot,

@@ -12,15 +12,20 @@ import type { StoredObject } from "../../backup/store/types.js";
 type Access = Omit<ReadOptions, "identities">;
 type Listed = Pick<StoredObject, "modifiedMs" | "isArchived">;
 
-/** The limits of one audit for reading older objects, and for testing those listed as archived. The last object may exceed `bytes`. */
+/** One audit's limits for reading older snapshots, and again for segments, and for testing archived objects. The last object may exceed `bytes`. */
 const budget = { objects: 200, bytes: 32 * 1024 * 1024, archived: 8 } as const;
 /** Every object is read again after this long, or as soon afterwards as the budget allows. */
 const rereadMs = 7 * 86_400_000;
+/** A damaged snapshot can be replaced without a new modification time. The pause between its downloads grows with its size. */
+const retry = { bytesPerMs: 1000, msMax: 3_600_000 } as const;
 const unreadableMax = 1000;
 
 export class ReadBack {
   /** The names of the objects whose last read failed. A new leader takes them from the newest manifest. */
   readonly unreadable = new Set<string>();
+  /** The names in that manifest. */
+  recorded: ReadonlySet<string> = new Set();
+  #nowMs = 0;
   #snapshots = new Map<string, SnapshotRead>();
   /** Objects above `index`, or modified after `modifiedMs`, are new. Older ones were read up to `oldIndex`, of which `endIndex` is the goal. */
   #read = { index: 0, modifiedMs: Infinity, oldIndex: 0, endIndex: 0 };
@@ -30,10 +35,16 @@ export class ReadBack {
   /** Call before the objects of a listing are checked. */
   begin(newest: Snapshot, nowMs: number): void {
     this.#run = { ...budget, isArchived: false, modifiedMs: 0, names: new Set() };
+    this.#nowMs = nowMs;
     if (nowMs < this.#nextPassMs || this.#read.oldIndex < this.#read.endIndex) return;
     this.#nextPassMs = nowMs + rereadMs;
     this.#read = { ...this.#read, index: newest.index, oldIndex: 0, endIndex: newest.index };
     this.#snapshots.clear();
+  }
+
+  /** Call after the snapshots, so that large ones do not use up the budget of the segments. */
+  beginSegments(): void {
+    Object.assign(this.#run, budget);
   }
 
   /** Call after a whole listing. Forgets the objects that are gone. */
@@ -45,19 +56,30 @@ export class ReadBack {
     this.#snapshots = new Map([...this.#snapshots].filter(([name]) => names.has(name)));
   }
 
-  /** Segments must be passed in the order of their names. Rejects with StoreError. */
-  async checkSegment(segment: Segment, listed: Listed, access: Access): Promise<DamagedObject | undefined> {
+  /** Segments must be passed in the order of their names. A sample is read in every audit. Rejects with StoreError. */
+  async checkSegment(
+    segment: Segment,
+    listed: Listed,
+    access: Access,
+    isSample: boolean,
+  ): Promise<DamagedObject | undefined> {
     const { name, last } = segment;
     const read = this.#read;
     this.#run.modifiedMs = Math.max(this.#run.modifiedMs, listed.modifiedMs);
     if (listed.isArchived === true && (await this.#isArchived(segment, access))) return new ArchivedObject(name);
     const isNew = last > read.index || listed.modifiedMs > read.modifiedMs;
     const isOld = last > read.oldIndex && last <= read.endIndex && this.#spend(segment);
-    if (!isNew && !isOld && !this.unreadable.has(name)) return undefined;
+    if (!isNew && !isOld && !this.unreadable.has(name))
+      return isSample ? this.#record(segment, await this.checkAccess(segment, access)) : undefined;
     const damage = this.#record(segment, await findDamage(fetchSegment(segment, access)));
     read.index = Math.max(read.index, last);
     if (isOld) read.oldIndex = last;
     return damage;
+  }
+
+  /** Reads a segment only if its last read failed. Rejects with StoreError. */
+  async recheck(segment: Segment, access: Access): Promise<DamagedObject | undefined> {
+    return this.unreadable.has(segment.name) ? await findDamage(fetchSegment(segment, access)) : undefined;
   }
 
   /** `listed` covers both the data and the manifest. Rejects with StoreError. */
@@ -69,7 +91,7 @@ export class ReadBack {
     const known = this.#snapshots.get(name);
     // An object can be undeleted, or retrieved from the archive, without being modified.
     const mayReturn = known?.damage instanceof ArchivedObject || known?.damage instanceof MissingObject;
-    const isCurrent = known?.modifiedMs === modifiedMs && !mayReturn;
+    const isCurrent = known?.modifiedMs === modifiedMs && !mayReturn && this.#nowMs < known.retryAtMs;
     if (isCurrent && known.isWhole) return known.damage;
     const isDue = (known !== undefined && !isCurrent) || index >= this.#read.endIndex || this.unreadable.has(name);
     const isWhole = isDue || this.#spend(snapshot);
@@ -77,13 +99,14 @@ export class ReadBack {
     const read = async (): Promise<void> =>
       checkSnapshot(snapshot, { ...access, manifest: await readManifest(snapshot, access) });
     const damage = await findDamage(isWhole ? read() : readStart(snapshot, access));
-    this.#snapshots.set(name, { modifiedMs, isWhole, damage });
+    const pauseMs = damage === undefined ? Infinity : Math.min(snapshot.sizeBytes / retry.bytesPerMs, retry.msMax);
+    this.#snapshots.set(name, { modifiedMs, isWhole, damage, retryAtMs: this.#nowMs + pauseMs });
     return this.#record(snapshot, damage);
   }
 
   /** Some archive tiers, and a revoked key, change nothing in the listing. Rejects with StoreError. */
-  async checkAccess(snapshot: Snapshot, access: Access): Promise<DamagedObject | undefined> {
-    return await findDamage(readStart(snapshot, access));
+  async checkAccess(object: Segment | Snapshot, access: Access): Promise<DamagedObject | undefined> {
+    return await findDamage(readStart(object, access));
   }
 
   /** Some servers can read every storage class. After a few tests, the last result stands for the remaining objects. */
@@ -119,6 +142,7 @@ interface SnapshotRead {
   readonly modifiedMs: number;
   /** False if the budget allowed only reading the start. */
   readonly isWhole: boolean;
+  readonly retryAtMs: number;
   readonly damage: DamagedObject | undefined;
 }
 

@@ -204,11 +204,16 @@ export class Shipper {
       chain.isLeader &&
       (chain.needsBase || chain.isInDoubt) &&
       (this.#inspections.isRunning || this.#snapshots.isRunning || !this.isFailing);
+    // Once the whole cluster has stopped, a store that was emptied since the last inspection looks like a new one.
+    const inspects =
+      chain.isLeader && chain.tail !== undefined && !chain.needsBase && !this.isFailing && !this.isRetrying;
+    if (inspects) this.#inspections.start((cancelled) => this.#inspect(cancelled));
+    const isInspecting = (): boolean => inspects && this.#inspections.isRunning && !this.isRetrying;
     this.#phase = "finishing";
     // The store may have come back since the last failure.
     for (const lane of this.#lanes) lane.allowRetry();
     this.tick();
-    while (!signal.aborted && (this.#segments.isRunning || isStarting())) {
+    while (!signal.aborted && (this.#segments.isRunning || isStarting() || isInspecting())) {
       await pause(this.#options.clock, pollMs);
       // An inspection can find the tail before it ends.
       this.tick();
@@ -305,6 +310,7 @@ export class Shipper {
     const { msMin, msPerObject, msMax } = inspectionPause;
     const pauseMs = Math.min(Math.max(msMin, (listing?.segments.length ?? 0) * msPerObject), msMax);
     this.#nextInspectionMs = Math.min(this.#nextInspectionMs, clock.monotonicMs() + pauseMs);
+    if (this.#phase !== "running") return;
     const { needsBase, unprovenIndex } = this.#chain;
     if (listing === undefined || needsBase || unprovenIndex !== undefined || clock.monotonicMs() < this.#nextCleanUpMs)
       return;

@@ -34,6 +34,7 @@ export async function uploadSnapshot(options: ShipperOptions, chain: OpenChain, 
     const retentionMs = members.retention(config.retentionMs).longestMs;
     const notes = {
       writer,
+      memberId: replica.status().memberId.toString(16),
       markMs,
       retentionMs,
       ...(kind === "base" && chain.baseNotes),
@@ -53,6 +54,7 @@ export async function uploadSnapshot(options: ShipperOptions, chain: OpenChain, 
     chain.schedule.restart(snapshot, 0);
     chain.needsBase = false;
     chain.baseNotes = {};
+    chain.readBack.recorded = new Set(notes.unreadable);
     if (index >= (chain.unprovenIndex ?? 0)) chain.unprovenIndex = undefined;
     if (chain.tail !== undefined) chain.advance(chain.tail);
   } finally {

@@ -160,6 +160,18 @@ describe("a loss within the retention period", () => {
     },
   );
 
+  it("is repaired and remembered if the store is emptied just before a shutdown", async () => {
+    using folder = new BackupFolder();
+    // The election timeout lengthens the wait at shutdown.
+    await using member = await startMember(folder, ["--election-timeout=10000"]);
+    const { timeline } = await write(member, 2).then(() => healthy(member));
+    renameSync(join(folder.path, "v1"), join(folder.root, "deleted"));
+    await member.end("SIGTERM");
+    expect(await folder.restoreKeys(timeline)).toEqual(["key-0", "key-1"]);
+    await member.start();
+    await expectFault(member, /cannot be restored/);
+  });
+
   it.each([".db.gz", ".log.br"])(
     "of the newest %s causes a snapshot, and ends when the object is recovered",
     async (kind) => {
@@ -249,12 +261,13 @@ describe("members with different flags", () => {
   it("do not let a copy at another address shorten the original's history", async () => {
     using folder = new BackupFolder();
     await using original = await startMember(folder);
-    await using copy = await Member.create(residentLitecd, [...folder.flags, ...flags]);
+    await using copy = await Member.create(residentLitecd, [...folder.flags, ...flags, "--name=drill"]);
     await original.end("SIGTERM");
     cpSync(original.dataDir, copy.dataDir, { recursive: true });
     await copy.start();
     await addSnapshots(copy, 3);
     await expect.poll(() => copy.log, polling).toContain("in case this cluster is a copy");
+    expect((await litectl(["backup", "list", folder.url])).stdout).toMatch(/, member .*, later member drill /);
     expect(hasBase(folder)).toBe(true);
     const { revision, index } = (await folder.onlyTimeline()).snapshots.at(-1)!;
     await litectl(["backup", "accept-loss", folder.url, `--before-rev=${revision}`, `--index=${index}`]);

@@ -9,6 +9,7 @@ import { fetchSegment, openSegment } from "../../../src/backup/format/segment.js
 import { StoreError } from "../../../src/backup/store/types.js";
 import { systemClock } from "../../../src/runtime/clock.js";
 import { silentLogger } from "../../../src/runtime/logger.js";
+import { auditTimeline } from "../../../src/server/backup/audit.js";
 import { Auditor } from "../../../src/server/backup/auditor.js";
 import { cleanUp } from "../../../src/server/backup/clean-up.js";
 import { compareHistory } from "../../../src/server/backup/history-check.js";
@@ -31,7 +32,7 @@ function setUp(backup: BackupFixture, replica: { state?: object; backup?: object
   const options = {
     config: { recipients: [], retentionMs: 1, snapshotIntervalMs: 1000 },
     replica: {
-      status: () => ({ role: "leader", term: 2, appliedIndex: 9, committedIndex: 9, clusterId: 1n }),
+      status: () => ({ role: "leader", term: 2, appliedIndex: 9, committedIndex: 9, clusterId: 1n, memberId: 1n }),
       ...replica,
       state: { committedState: () => ({ revision: 1 }), timestamp: () => ({ kind: "none" }), ...replica.state },
       backup: { firstIndex: Infinity, ...replica.backup },
@@ -110,18 +111,23 @@ it("finds damage in old snapshots that exceed the budget of an audit, one per au
   }
 });
 
-it("reads a missing snapshot again, because it can be undeleted", async () => {
-  using backup = await BackupFixture.create();
-  await writeChain(backup.writer);
-  const [snapshot] = (await setUp(backup).list()).snapshots;
-  const readBack = new ReadBack();
-  const check = () => readBack.checkSnapshot(snapshot!, { modifiedMs: 0 }, backup.writer.options);
-  {
-    using _ = backup.damage(snapshot!.name, "deleted");
-    expect((await check())?.message).toContain("is missing");
-  }
-  expect(await check()).toBeUndefined();
-});
+it.each(["deleted", "flipped"] as const)(
+  "notices that a %s snapshot is back with its old modification time",
+  async (how) => {
+    using backup = await BackupFixture.create();
+    await writeChain(backup.writer);
+    const [snapshot] = (await setUp(backup).list()).snapshots;
+    const readBack = new ReadBack();
+    readBack.begin(snapshot!, 0);
+    const check = () => readBack.checkSnapshot(snapshot!, { modifiedMs: 0 }, backup.writer.options);
+    {
+      using _ = backup.damage(snapshot!.name, how);
+      expect(await check()).toBeDefined();
+    }
+    readBack.begin(snapshot!, how === "flipped" ? 1000 : 0);
+    expect(await check()).toBeUndefined();
+  },
+);
 
 it("does not read expired manifests again while a lock delays their deletion", async () => {
   using backup = await BackupFixture.create();
@@ -266,7 +272,7 @@ it.each([
   expect(await compareHistory(options, chain, { listing, found, manifest: undefined })).toBe(row.history);
 });
 
-it("reports a missing old segment before it downloads any data, and downloads each segment once", async () => {
+it("reports a missing old segment before it downloads any data, and later reads only the first of each chain", async () => {
   using backup = await BackupFixture.create();
   const { segments } = await writeChain(backup.writer);
   const { options, chain, timeline, signal } = setUp(backup);
@@ -281,12 +287,42 @@ it("reports a missing old segment before it downloads any data, and downloads ea
   });
   await auditor.run(signal);
   await auditor.run(signal);
-  expect(reads).toEqual(segments.toSpliced(1, 1).map((name) => [name, expect.stringContaining("is missing")]));
+  expect(reads).toEqual([0, 2, 3, 0, 2].map((at) => [segments[at], expect.stringContaining("is missing")]));
 
   // Once the loss is older than the period, it no longer counts.
   Object.assign(options.config, { retentionMs: 1000 });
   await auditor.run(signal);
   expect(auditor.result).toMatchObject({ loss: undefined });
+});
+
+it("finds that a segment which it has read was archived without a change in the listing", async () => {
+  using backup = await BackupFixture.create();
+  const { segments } = await writeChain(backup.writer);
+  const { options, chain, timeline, signal } = setUp(backup);
+  const auditor = new Auditor(options, Object.assign(chain, { timeline }));
+  await auditor.run(signal);
+  const get = options.store.get.bind(options.store);
+  vi.spyOn(options.store, "get").mockImplementation((name) => {
+    if (segments.includes(name)) throw new StoreError("archived", "archived");
+    return get(name, signal);
+  });
+  await auditor.run(signal);
+  expect(auditor.result?.newestDamage).toContain("archive storage");
+});
+
+it("requests a snapshot to record an unreadable old segment, which the next leader checks first", async () => {
+  using backup = await BackupFixture.create();
+  const { segments } = await writeChain(backup.writer);
+  backup.damage(segments[1]!, "flipped");
+  const { options, chain, timeline, signal } = setUp(backup);
+  Object.assign(options.config, { retentionMs: 0, url: backup.url });
+  await new Auditor(options, Object.assign(chain, { timeline })).run(signal);
+  expect(chain.schedule.isDue).toBe(true);
+  expect((await auditTimeline(options, chain, { reads: false, signal })).loss).toContain(segments[1]);
+  chain.schedule.isDue = false;
+  chain.readBack.recorded = new Set(chain.readBack.unreadable);
+  await new Auditor(options, chain).run(signal);
+  expect(chain.schedule.isDue).toBe(false);
 });
 
 /** A new leader whose first entry follows the stored snapshot. */
@@ -415,7 +451,7 @@ async function setUpWithoutChain(backup: BackupFixture) {
   const open = vi
     .spyOn(options.replica.maintenance, "openSnapshot")
     .mockImplementation(() => delay(100, stream as never));
-  vi.spyOn(options.replica, "status").mockReturnValue({ ...options.replica.status(), clusterId: 1n });
+  vi.spyOn(options.replica, "status").mockReturnValue({ ...options.replica.status(), clusterId: 1n, memberId: 1n });
   vi.spyOn(options.replica.state, "committedState").mockReturnValue({ ...position, hash: 0, timeMs: 0 });
   return { shipper: new Shipper(options), options, signal, open };
 }
