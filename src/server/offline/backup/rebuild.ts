@@ -15,6 +15,7 @@ import {
   followSoundChain,
   lastIndex,
   lostSnapshots,
+  until,
 } from "../../../backup/format/chains.js";
 import {
   ArchivedObject,
@@ -247,12 +248,17 @@ export class Rebuild {
   }
 
   /** Plans a restore from an older snapshot than this one, unless the older log has no times or does not reach the target. */
-  async #planBefore({ id, damaged }: Timeline, { index }: Snapshot): Promise<[Timeline, Plan] | undefined> {
+  async #planBefore({ id, damaged, segments }: Timeline, { index }: Snapshot): Promise<[Timeline, Plan] | undefined> {
     const { store, target, signal } = this.#request;
     const messages = new Map(damaged.map(({ name, message }) => [name, message]));
     const whole = withDamage(await readSettledTimeline(store, id, signal), messages);
     if (!whole.segments.some(({ first, toMs }) => first <= index && toMs !== 0)) return undefined;
-    const older = { ...whole, snapshots: whole.snapshots.filter((snapshot) => snapshot.index < index) };
+    // The caller can work around damage only in objects that it has listed, so segments that were stored since are left out.
+    const endIndex = segments.reduce((end, { last }) => Math.max(end, last), index);
+    const older = {
+      ...until(whole, endIndex),
+      snapshots: whole.snapshots.filter((snapshot) => snapshot.index < index),
+    };
     try {
       return [older, planRestore(older, target)];
     } catch (error) {
