@@ -71,10 +71,10 @@ export async function auditTimeline(
   }
   for (const { object, message } of newestDamage === undefined ? scan.damaged : []) {
     if (lastIndex(object) < Math.max(since?.index ?? 0, startIndex) || loss !== undefined) continue;
-    const isSpare = "index" in object && (since?.index ?? 0) < object.index && object.index <= (end?.index ?? 0);
+    const isBridged = "index" in object && (since?.index ?? 0) < object.index && object.index <= (end?.index ?? 0);
     const advice =
-      "no restore point needs it, but 'litectl backup verify' fails until you recover it, or delete it and its manifest";
-    warnings.push(isSpare ? `${message}; ${advice}` : message);
+      "until the snapshot is recovered or expires, 'litectl backup verify' fails, and its restore points need older objects and any key that encrypted them";
+    warnings.push(isBridged ? `${message}; ${advice}` : message);
   }
   if (since !== undefined && isFromEarlierRelease(await findManifest(since, { store, signal }))) {
     // Once no member deletes without a marker, a marker at the present start reveals every later deletion.

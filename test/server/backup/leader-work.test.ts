@@ -310,6 +310,19 @@ it("finds that a segment which it has read was archived without a change in the 
   expect(auditor.result?.newestDamage).toContain("archive storage");
 });
 
+it("advises recovering a damaged snapshot within a chain, since the older ones may need a retired key", async () => {
+  using backup = await BackupFixture.create();
+  const { periodic } = await writeChain(backup.writer);
+  await backup.writer.snapshot("periodic");
+  backup.damage(periodic.name, "flipped");
+  const { options, chain, timeline, signal } = setUp(backup);
+  const { warnings } = await auditTimeline(options, Object.assign(chain, { timeline }), { reads: true, signal });
+  expect(warnings[0]).toBe(
+    `${periodic.name} is damaged: its checksum does not match; until the snapshot is recovered or expires, ` +
+      "'litectl backup verify' fails, and its restore points need older objects and any key that encrypted them",
+  );
+});
+
 it("requests a snapshot to record an unreadable old segment, which the next leader checks first", async () => {
   using backup = await BackupFixture.create();
   const { segments } = await writeChain(backup.writer);
