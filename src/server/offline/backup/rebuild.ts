@@ -23,9 +23,11 @@ import {
   BackupRefused,
   DamagedObject,
   describePoint,
+  MissingObject,
   mergeArchived,
   type RestorePoint,
   UndecryptableSegment,
+  UndecryptableSnapshot,
 } from "../../../backup/format/errors.js";
 import { isAgentTimeline, type Snapshot } from "../../../backup/format/names.js";
 import {
@@ -74,7 +76,7 @@ export async function rebuildState(dir: string, request: BackupRequest, listed?:
       if (error instanceof DamagedObject) {
         found.set(error.object, error.message);
         if (!(error instanceof UndecryptableSegment)) request.onDamage?.(error);
-        isOutdated ||= error.message.endsWith(" is missing");
+        isOutdated ||= error instanceof MissingObject;
         if (error instanceof ArchivedObject && ++archivedReads === archivedReadsMax)
           for (const { name, message } of archivedObjects(timeline)) found.set(name, message);
       } else if (plan !== undefined || !isFirst)
@@ -209,10 +211,15 @@ export class Rebuild {
     const { target } = this.#request;
     const { snapshot, segments, obstacle = "the backup does not reach it" } = plan;
     const findStop = target.kind === "time" ? await findTimeStop(plan, target, this.#reader) : undefined;
-    const replay = await this.#replayFor(snapshot);
-    const timeStop = findStop?.(replay.snapshot.hasTime);
+    const timeStop = findStop?.((await this.#replayFor(snapshot)).snapshot.hasTime);
     const earlier = timeStop?.doubtsSnapshot === true ? await this.#planBefore(timeline, snapshot) : undefined;
-    if (earlier !== undefined) return await this.#follow(...earlier);
+    try {
+      if (earlier !== undefined) return await this.#follow(...earlier);
+    } catch (error) {
+      // The key of the older snapshot may have been retired.
+      if (!(error instanceof UndecryptableSnapshot)) throw error;
+    }
+    const replay = await this.#replayFor(snapshot);
     const stop = {
       index: timeStop?.index ?? segments.at(-1)?.last ?? snapshot.index,
       revision: target.kind === "revision" ? target.revision : Number.POSITIVE_INFINITY,

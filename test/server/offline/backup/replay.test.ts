@@ -1,6 +1,7 @@
 /** Restores from chains that a real state machine wrote: exact states, times, overlaps, and failures that leave nothing behind. */
 import { randomBytes } from "node:crypto";
 import { readdirSync, statSync } from "node:fs";
+import { generateIdentity, identityToRecipient } from "age-encryption";
 import { describe, expect, it } from "vitest";
 import { encodeEntries } from "../../../../src/backup/format/segment.js";
 import { errorMessage } from "../../../../src/base/error-values.js";
@@ -204,6 +205,25 @@ describe("a restore to a time", () => {
     backup.damage(base.name, "flipped");
     expect((await backup.restore(atMs(2000))).warnings.join()).toContain("may be later than the requested");
   });
+
+  it.each(["snapshot", "snapshot and log"])(
+    "uses a doubtful snapshot if a retired key encrypted the older %s",
+    async (old) => {
+      using backup = await BackupFixture.create({ isEncrypted: true });
+      const { writer } = backup;
+      const identity = await generateIdentity();
+      const newKey = { recipients: [await identityToRecipient(identity)] };
+      await writer.newLeader().mark(0).snapshot("base");
+      if (old === "snapshot") Object.assign(writer.options, newKey);
+      await writer.mark(1000).put("a").newLeader().ship();
+      Object.assign(writer.options, newKey);
+      await writer.snapshot("periodic");
+      await writer.mark(9000).put("b").ship();
+      const { state, warnings } = await backup.restore(atMs(2000), { identities: [identity] });
+      expect(state.keys).toEqual(["a=v"]);
+      expect(warnings.join()).toContain("may be later than the requested");
+    },
+  );
 
   it("names the nearest snapshot of the agent after a fall, and the damaged one that is needed", async () => {
     using backup = await BackupFixture.create({ timeline: "agent-00000000000000c1" });
