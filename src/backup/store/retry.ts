@@ -86,7 +86,9 @@ export class Retries {
 
   #toStoreError(error: AttemptError): StoreError {
     const { verb, url, name } = this.#operation;
-    const details = { object: name, lacksCredentials: error instanceof CredentialsError };
+    const lacksCredentials = error instanceof CredentialsError;
+    const isDenied = !lacksCredentials && ["AccessDenied", "EACCES", "EPERM"].includes(error.code);
+    const details = { object: name, lacksCredentials, isDenied };
     return new StoreError(error.kind, `cannot ${verb} ${url}/${name}: ${error.message}`, details);
   }
 }

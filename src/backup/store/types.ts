@@ -67,12 +67,15 @@ export class StoreError extends Error {
   readonly object: string;
   /** Whether the operation failed because a role's credentials could not be obtained. */
   readonly lacksCredentials: boolean;
+  /** Whether the credentials lack the permission for the operation. */
+  readonly isDenied: boolean;
 
-  constructor(kind: StoreFailure, message: string, { object = "", lacksCredentials = false } = {}) {
+  constructor(kind: StoreFailure, message: string, { object = "", lacksCredentials = false, isDenied = false } = {}) {
     super(message);
     this.kind = kind;
     this.object = object;
     this.lacksCredentials = lacksCredentials;
+    this.isDenied = isDenied;
   }
 }
 

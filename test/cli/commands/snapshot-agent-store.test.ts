@@ -193,6 +193,31 @@ describe("snapshot agent --once with a URL", () => {
     },
   );
 
+  it.each(["unavailable", "refused"] as const)("saves, but deletes nothing, if a read is %s", async (kind) => {
+    await plant(kind, 1);
+    using _ = vi.spyOn(FileStore.prototype, "get").mockImplementation(() => {
+      throw new StoreError(kind, "cannot read");
+    });
+    expect((await once(kind, "--keep=1")).events).toMatchObject([
+      { msg: "snapshot saved" },
+      { msg: "cleanup failed", error: "cannot read" },
+    ]);
+    expect(await objects(kind)).toHaveLength(4);
+  });
+
+  it("does not count an archived snapshot that follows many readable ones", async () => {
+    for (let ageDays = 3; ageDays < 70; ageDays++) await plant("many", ageDays);
+    const [[readable], [archived]] = [await plant("many", 2), await plant("many", 1)];
+    using get = vi.spyOn(FileStore.prototype, "get").mockImplementation(async function* (name) {
+      if (name.endsWith(archived)) throw new StoreError("archived", "archived");
+      yield Buffer.from("x");
+    });
+    await once("many", "--keep=2");
+    expect(await objects("many")).toContain(readable);
+    expect(await objects("many")).toHaveLength(6);
+    expect(get).toHaveBeenCalledTimes(53);
+  });
+
   it("keeps the new snapshot if the clock passes another snapshot's time during the upload", async () => {
     const other = await plant("passed", -1);
     const { now } = Date;

@@ -4,7 +4,7 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { basename } from "node:path/posix";
 import { assertRecipient } from "../../../backup/age-keys.js";
-import { hasEncryptedTimeline, listSnapshots, type SnapshotListing } from "../../../backup/format/catalog.js";
+import { hasEncryptedTimeline, listSnapshots } from "../../../backup/format/catalog.js";
 import { agentTimeline } from "../../../backup/format/names.js";
 import type { WriteOptions } from "../../../backup/format/payload.js";
 import { writeSnapshot } from "../../../backup/format/snapshot.js";
@@ -20,6 +20,7 @@ import { StagingFolder } from "./staging-folder.js";
 import {
   discardOldUploads,
   isArchived,
+  type ProbedListing,
   probeArchived,
   protectEarlier,
   removeExpiredObjects,
@@ -132,7 +133,7 @@ async function fetchTimeline(session: Session, signal: AbortSignal): Promise<str
 }
 
 /** Fails if the store is unreachable, so that the cluster does not send a snapshot for every retry during an outage. */
-async function prepareTimeline({ store, timeline, recipients, signal }: WriteOptions): Promise<SnapshotListing> {
+async function prepareTimeline({ store, timeline, recipients, signal }: WriteOptions): Promise<ProbedListing> {
   const listing = await listSnapshots(store, timeline, signal);
   const { snapshots } = listing;
   // If a clock was wrong, the last snapshot of the listing is not the latest.

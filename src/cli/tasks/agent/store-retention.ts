@@ -8,7 +8,7 @@ import { type AgentWarning, type RemovedSnapshot, warnAbout } from "./destinatio
 
 /** An upload of this age is assumed to belong to an agent that was killed. A more recent one may belong to another running agent. */
 const unfinishedAgeMsMax = 24 * 60 * 60 * 1000;
-/** The search for archived snapshots ends after this many readable ones. */
+/** The oldest snapshots are archived first, so the search among them ends after this many readable ones. */
 const readableProbesMax = 50;
 
 export interface TimelineAccess {
@@ -16,6 +16,9 @@ export interface TimelineAccess {
   readonly timeline: string;
   readonly signal: AbortSignal;
 }
+
+/** After a `failure`, more snapshots may be archived. That must prevent deletions, but not the next snapshot. */
+export type ProbedListing = SnapshotListing & { readonly failure?: StoreError };
 
 interface Removal {
   readonly name: string;
@@ -32,22 +35,24 @@ export function isArchived({ name, manifestName }: Snapshot, { archived }: Snaps
   return archived.includes(name) || archived.includes(manifestName);
 }
 
-/** Adds the archived snapshots that only a read reveals, as with Intelligent-Tiering. The oldest are archived first. */
+/** Adds the archived snapshots that only a read reveals, as with Intelligent-Tiering. */
 export async function probeArchived(
   { store, signal }: TimelineAccess,
   listing: SnapshotListing,
-): Promise<SnapshotListing> {
+  readableMax: number = readableProbesMax,
+): Promise<ProbedListing> {
   const archived = [...listing.archived];
   let readable = 0;
   for (const { name } of listing.snapshots.filter((snapshot) => !isArchived(snapshot, listing))) {
     try {
       for await (const _ of store.get(name, signal)) break;
-      if (++readable === readableProbesMax) break;
+      if (++readable === readableMax) break;
     } catch (error) {
       if (!(error instanceof StoreError)) throw error;
       if (error.kind === "archived") archived.push(name);
-      // The agent needs no permission to read, and a failed read must not prevent the next snapshot.
-      else if (error.kind !== "missing") break;
+      // The agent needs no permission to read.
+      else if (error.isDenied) break;
+      else if (error.kind !== "missing") return { ...listing, archived, failure: error };
     }
   }
   return { ...listing, archived };
@@ -107,15 +112,21 @@ export async function* removeExpiredObjects(
   access: TimelineAccess,
   retention: Retention,
   savedName: string,
-  earlier: SnapshotListing,
+  earlier: ProbedListing,
 ): AsyncIterable<RemovedSnapshot> {
   const { store, timeline, signal } = access;
   const markers = await listMarkers(access);
   const listing = await listSnapshots(store, timeline, signal);
   const isUnmarked = ({ name }: Pick<Snapshot, "name">): boolean => !markers.has(markerName(name));
   const [snapshots, unfinished] = [listing.snapshots.filter(isUnmarked), listing.unfinished.filter(isUnmarked)];
-  const archived = [...listing.archived, ...earlier.archived];
-  const removals = selectRemovals({ ...listing, snapshots, unfinished, archived }, retention, Date.now());
+  const [nowMs, { countMax }] = [Date.now(), retention];
+  let probed: ProbedListing = { ...earlier, archived: [...listing.archived, ...earlier.archived] };
+  // The search among the oldest snapshots may not have reached those that count towards the limit.
+  const counted = snapshots.filter(({ timeMs }) => timeMs <= nowMs).toReversed();
+  if (earlier.snapshots.length > readableProbesMax && countMax > 0 && counted.length > countMax)
+    probed = await probeArchived(access, { ...probed, snapshots: counted }, countMax);
+  if (probed.failure !== undefined) throw probed.failure;
+  const removals = selectRemovals({ ...listing, snapshots, unfinished, archived: probed.archived }, retention, nowMs);
   // Only the first snapshot after a fall shows a restore that the protected ones belong to another history.
   const fallen = listing.snapshots.filter(({ revision }, at, all) => {
     const previous = all[at - 1];
