@@ -41,6 +41,8 @@ export interface Rewrite<T> {
   forget(key: string): void;
   /** Returns undefined if the codec's `encode` applies. */
   write(key: string, value: T): Bytes | undefined;
+  /** Call it before the commit of several keys. Throws if the writes could together lose data. */
+  finish(): void;
 }
 
 const encoder = new TextEncoder();
@@ -153,6 +155,7 @@ export function json<T>(schema?: StandardSchema<T>, options: JsonOptions = {}): 
           else rewrites.forget(key);
         },
         forget: (key) => rewrites.forget(key),
+        finish: () => rewrites.finish(),
         write(key, value) {
           if (types.isPromise(value) || ["undefined", "function", "symbol"].includes(typeof value)) return undefined;
           const text = rewrites.write(key, value);

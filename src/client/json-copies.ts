@@ -1,4 +1,7 @@
-/** Recognizes edited copies, such as `{ ...item, done: true }`, for json-rewrite.ts. Only its fields show where a copy came from. */
+/**
+ * Recognizes edited copies, such as `{ ...item, done: true }`. Only its fields show where a copy came from, so a resemblance is a reason to
+ * refuse a write. It never duplicates hidden fields, or takes them to another key.
+ */
 import { identifyingFields, type Tree } from "./json-tree.js";
 
 /** The fields that identify an object wherever it moves. */
@@ -7,15 +10,14 @@ export const idFields: readonly string[] = ["id", "_id", "uuid"];
 const nameFields = ["key", "sku", "slug", "email", "name"];
 /** Bounds the comparisons for a field value that many objects share. */
 const candidatesMax = 8;
-/** The evidence for a pair, where an equal field counts as 1. A serial number passes to another item when a list is renumbered. */
-const weights = { serial: 0.5, place: 0.75 } as const;
 
-/** A new object that resembles another old object more than the one that it replaces. */
+/** An object that may have been made from another old object than the one that it replaces. */
 export interface StrayCopy {
   readonly copy: Tree;
-  readonly original: Tree;
-  /** False if the resemblance can be a coincidence. */
-  readonly isClear: boolean;
+  /** The equally likely ones. */
+  readonly originals: readonly Tree[];
+  /** Whether it is the only original, has left its place, and has the same ID. */
+  readonly isMove: boolean;
 }
 
 /** A field such as `taskId` counts only in the first place. Later ones usually refer to other objects. */
@@ -55,73 +57,78 @@ export class CopyIndex {
       for (const clue of clues(old)) if (!this.#byClue.get(clue)?.push(old)) this.#byClue.set(clue, [old]);
     return [...new Set(clues(copy).flatMap((clue) => this.#byClue.get(clue)?.slice(-candidatesMax) ?? []))];
   }
-
-  hasOriginal(copy: Tree): boolean {
-    return this.find(copy).some((old) => isSameObject(copy, old));
-  }
 }
 
 function clues(tree: Tree): readonly string[] {
   return [tree.content, ...identifyingFields(tree)];
 }
 
-/** The result of a merge. */
+/** The result of one merge, or of all merges of a transaction. */
 export interface Pairing {
-  readonly root: Tree | undefined;
+  /** The old values that are overwritten or deleted. */
+  readonly roots: readonly Tree[];
   /** The old part that each new part replaces. */
-  readonly origins: ReadonlyMap<Tree | undefined, Tree | undefined>;
-  readonly stored: ReadonlyMap<Tree | undefined, Tree>;
+  readonly origins: ReadonlyMap<Tree, Tree | undefined>;
   /** Whether the origin of an object is certain. */
   readonly isKnown: (value: unknown) => boolean;
+  /** Equal for the same object in two reads of a key. */
+  readonly identify: (old: Tree) => unknown;
 }
 
-/** Finds the copies that were moved or renumbered. `all` has every object that was read, also from other keys. */
-export function findStrayCopies(pairing: Pairing, all: CopyIndex): readonly StrayCopy[] {
-  const { root, origins, stored } = pairing;
-  const evidence = weighPairs(pairing);
-  const unchanged = new Set([...origins].map(([copy, old]) => copy?.content === old?.content && old));
-  const replaced = new CopyIndex();
-  const collect = (old: Tree): void => {
-    if (old.kind === "object" && old !== root && evidence.get(old) !== Infinity) replaced.add(old);
-    if (!unchanged.has(old)) old.parts.forEach(collect);
+/** Finds the objects that fit a removed one better than their origin. With "changed", also those that were swapped or renumbered. */
+export function findStrayCopies(pairing: Pairing, among: "removed" | "changed"): readonly StrayCopy[] {
+  const { roots, origins, identify, isKnown } = pairing;
+  /** The similarity of each paired object to its partner. */
+  const fits = new Map<unknown, number>();
+  const fit = (one: unknown): number => fits.get(one) ?? -1;
+  const unchanged = new Set<unknown>();
+  for (const [copy, old] of origins) {
+    if (old === undefined || old.kind === "leaf" || copy.kind !== old.kind) continue;
+    if (copy.content === old.content) unchanged.add(identify(old));
+    const score = isKnown(copy.value) || isCertainPair(copy, old) ? Infinity : similarity(copy, old);
+    fits.set(copy, score).set(identify(old), Math.max(score, fit(identify(old))));
+  }
+  const [index, items] = [new CopyIndex(), new Set<Tree>()];
+  const collect = (old: Tree, fitMax: number): void => {
+    if (old.kind === "object" && fit(identify(old)) < fitMax) index.add(old);
+    if (unchanged.has(identify(old))) return;
+    if (old.kind === "array") for (const item of old.parts.values()) items.add(item);
+    for (const part of old.parts.values()) collect(part, among === "removed" ? 0 : Infinity);
   };
-  if (root !== undefined) collect(root);
+  for (const root of roots) collect(root, 0);
   return [...origins].flatMap(([copy, origin]) => {
-    if (copy?.kind !== "object" || evidence.get(copy) === Infinity) return [];
-    const [key = ""] = keyFields(copy);
-    const hasSameKey = origin !== undefined && shares(copy, origin, key);
+    if (fit(copy) === Infinity) return [];
     const isRival = (old: Tree): boolean =>
-      (origin === undefined ? mayBeCopy(copy, old) : origin !== root) &&
-      similarity(copy, old) > Math.max(evidence.get(copy) ?? -1, evidence.get(old) ?? -1);
-    // An object that remains, or that belongs to another key, counts only by its key.
-    const hasKey = (old: Tree): boolean =>
-      isSameObject(copy, old) || (origin !== undefined && shares(copy, old, key) && hasFieldsOf(copy, old));
-    const rivals = replaced.find(copy).filter(isRival);
-    const candidates = [...rivals, ...(key === "" || hasSameKey ? [] : all.find(copy).filter(hasKey))];
-    const same = candidates.filter((old) => isSameObject(copy, old));
-    const [original] = (same.length > 0 ? same : candidates).toSorted(
-      (a, b) => similarity(copy, b) - similarity(copy, a),
-    );
-    if (original === undefined) return [];
-    // Objects that look equal can differ in their hidden fields.
-    const best = same.filter((old) => similarity(copy, old) === similarity(copy, original));
-    return { copy, original, isClear: new Set(best.map((old) => stored.get(old)?.content)).size === 1 };
+      similarity(copy, old) > Math.max(fit(copy), fit(identify(old))) &&
+      (origin?.kind === "object" ? items.has(origin) || takesText(copy, origin, old) : mayBeCopy(copy, old));
+    const hasMoved = (old: Tree): boolean => !fits.has(identify(old)) && isSameObject(copy, old);
+    const isDisplacing = origin !== undefined && hasOtherId(copy, origin);
+    const rivals = index.find(copy).filter((old) => isRival(old) || (isDisplacing && hasMoved(old)));
+    const same = rivals.filter((old) => isSameObject(copy, old));
+    const best = Math.max(...rivals.map((old) => similarity(copy, old)));
+    const originals = same.length > 0 ? same : rivals.filter((old) => similarity(copy, old) === best);
+    const isMove = same.length === 1 && same.every(hasMoved);
+    return rivals.length === 0 ? [] : { copy, originals, isMove };
   });
 }
 
-/** Returns the evidence for the present pair of each new and each old object. */
-function weighPairs({ origins, isKnown }: Pairing): ReadonlyMap<Tree, number> {
-  const items = new Set([...origins.values()].flatMap((old) => (old?.kind === "array" ? [...old.parts.values()] : [])));
-  const evidence = new Map<Tree, number>();
-  for (const [copy, old] of origins) {
-    if (copy?.kind !== "object" || old?.kind !== "object") continue;
-    const key = (): string => keyFields(old).find((field) => !isSerial(old, field)) ?? "";
-    const isCertain =
-      isKnown(copy.value) || copy.content === old.content || (shares(copy, old, key()) && !hasOtherId(copy, old));
-    const score = isCertain ? Infinity : similarity(copy, old) + (items.has(old) ? 0 : weights.place);
-    evidence.set(copy, score).set(old, Math.max(score, evidence.get(old) ?? 0));
-  }
-  return evidence;
+/** Whether an object has taken the key of another one that was read, as in `{ all, active: { ...all[0] } }`. */
+export function hasTakenKey(copy: Tree, origin: Tree, all: CopyIndex): boolean {
+  const [key] = keyFields(copy);
+  if (key === undefined || shares(copy, origin, key)) return false;
+  return all.find(copy).some((old) => shares(copy, old, key) && hasFieldsOf(copy, old));
+}
+
+function isCertainPair(copy: Tree, old: Tree): boolean {
+  const key = (): string => keyFields(old).find((field) => !isSerial(old, field)) ?? "";
+  return copy.content === old.content || (shares(copy, old, key()) && !hasOtherId(copy, old));
+}
+
+/** Whether a changed field has the value that it has in `old`. Numbers, such as two balances, are too often equal by chance. */
+function takesText(copy: Tree, origin: Tree, old: Tree): boolean {
+  const isTaken = ([field, { value }]: readonly [string, Tree]): boolean =>
+    typeof value !== "number" && shares(copy, old, field) && !shares(copy, origin, field);
+  return hasMostFields(copy, old) && [...copy.parts].some(isTaken);
 }
 
 /** Whether a copy has the ID of `old`, or else a key field and all of its content. A serial number alone proves nothing. */
@@ -130,16 +137,19 @@ function isSameObject(copy: Tree, old: Tree): boolean {
   if (key === undefined || !shares(copy, old, key) || !hasFieldsOf(copy, old)) return false;
   const hasId =
     idFields.includes(key) && (!isSerial(old, key) || keyFields(old).every((one) => shares(copy, old, one)));
-  return copy.content === old.content || (hasId && similarity(copy, old) > weights.serial);
+  return copy.content === old.content || (hasId && similarity(copy, old) > 0);
 }
 
-/** Whether an object in a new place could have been made from one that was removed. */
+/** Whether an object in a new place could have been made from one with which it shares a value. */
 function mayBeCopy(copy: Tree, old: Tree): boolean {
-  if (2 * [...old.parts.keys()].filter((field) => copy.parts.has(field)).length <= old.parts.size) return false;
+  if (!hasMostFields(copy, old)) return false;
+  if (!hasOtherId(copy, old)) return true;
   const keys = keyFields(old);
-  if (hasOtherId(copy, old) && !isSerial(old, keys[0] ?? "")) return false;
-  if (keys.some((field) => shares(copy, old, field))) return true;
-  return !isAnotherObject(copy, old) && 2 * similarity(copy, old) >= similarity(old, old);
+  return isSerial(old, keys[0] ?? "") && (!isAnotherObject(copy, old) || keys.some((key) => shares(copy, old, key)));
+}
+
+function hasMostFields(copy: Tree, old: Tree): boolean {
+  return 2 * [...old.parts.keys()].filter((field) => copy.parts.has(field)).length > old.parts.size;
 }
 
 /** An object with only some of the fields is a reference, such as the ID and name of a user, and must not receive the hidden ones. */
@@ -152,9 +162,9 @@ function hasOtherId(copy: Tree, old: Tree): boolean {
   return field !== undefined && old.parts.get(field)?.content !== copy.parts.get(field)?.content;
 }
 
+/** Counts the equal fields, except a serial number, which passes to another item when a list is renumbered. */
 function similarity(copy: Tree, old: Tree): number {
-  const fields = [...old.parts.keys()].filter((field) => shares(copy, old, field));
-  return fields.reduce((sum, field) => sum + (isSerial(old, field) ? weights.serial : 1), 0);
+  return [...old.parts.keys()].filter((field) => shares(copy, old, field) && !isSerial(old, field)).length;
 }
 
 function shares(copy: Tree, old: Tree, field: string): boolean {

@@ -19,12 +19,18 @@ export class JsonReads {
     if (old.kind === "object") this.copies.add(old);
     if (old.kind !== stored.kind || (old.kind === "leaf" && old.content !== stored.content))
       this.#converted.add(fieldText(field, old));
+    // A field that only the output has may be a hidden one under another name.
+    if (old.kind === "object" && [...stored.parts.keys()].some((key) => !old.parts.has(key)))
+      for (const [key, part] of old.parts) if (!stored.parts.has(key)) this.#converted.add(fieldText(key, part));
   }
 
-  /** Whether a value has an object that was read, a copy of one, or a converted field. */
+  /** Two reads of a key share their stored form. */
+  readonly identify = (old: Tree): Tree => this.stored.get(old) ?? old;
+
+  /** Whether a value has an object that was read, or a converted field. */
   isSourceOf(given: Tree, field = ""): boolean {
     if (this.objects.has(given.value) || this.#converted.has(fieldText(field, given))) return true;
-    return this.copies.hasOriginal(given) || [...given.parts].some(([key, part]) => this.isSourceOf(part, key));
+    return [...given.parts].some(([key, part]) => this.isSourceOf(part, key));
   }
 
   /** Returns the stored fields or items that are missing from the schema's output. */

@@ -2,9 +2,9 @@
  * Writes a change to a decoded value back into the stored JSON. A schema cannot be run backwards, so its output is not safe to store: it
  * lacks unknown fields, and would be transformed again. Only the changed parts are written, and the result is decoded to check it.
  */
-import { findKeyField, findStrayCopies, idFields, isAnotherObject, keyFields, type StrayCopy } from "./json-copies.js";
+import { findKeyField, findStrayCopies, hasTakenKey, idFields, isAnotherObject, keyFields } from "./json-copies.js";
 import type { JsonReads } from "./json-reads.js";
-import { identifyingFields, joinParts, pairItems, parseTree, type Tree, toTree, typeTag } from "./json-tree.js";
+import { identifyingFields, joinParts, pairItems, type Tree, toTree, typeTag } from "./json-tree.js";
 
 type Path = readonly string[];
 
@@ -35,7 +35,7 @@ export class JsonRewrite {
   /** The old object behind each copy that has moved. */
   private readonly moved = new Map<unknown, Tree>();
   /** The old part from which each new part was made. */
-  private readonly origins = new Map<Tree | undefined, Tree | undefined>();
+  readonly origins = new Map<Tree, Tree | undefined>();
   /** New fields that the output lacks. */
   private readonly omitted: Difference[] = [];
   /** Unchanged fields without a stored form that would read differently, such as the defaults of another variant of a union. */
@@ -53,8 +53,8 @@ export class JsonRewrite {
     this.old = old;
   }
 
-  linkAll(): void {
-    if (this.old !== undefined) this.link(this.old, parseTree(this.text), this.probe(this.text, []), []);
+  linkAll(stored: Tree): void {
+    if (this.old !== undefined) this.link(this.old, stored, this.probe(this.text, []), []);
   }
 
   /** Call it only once. */
@@ -138,15 +138,22 @@ export class JsonRewrite {
     this.origins.clear();
     const text = this.merge(given, this.old, []) ?? "";
     const isKnown = (value: unknown): boolean => this.findOriginal(value) !== undefined;
-    const { stored, copies } = this.reads;
-    const strays = findStrayCopies({ root: this.old, origins: this.origins, stored, isKnown }, copies);
-    const moved = isRepeat ? [] : strays.filter(({ isClear }) => isClear);
-    for (const { copy, original } of moved) this.moved.set(copy.value, original);
-    if (moved.length > 0) return this.mergeAll(given, true);
-    const isHarmful = ({ copy, original }: StrayCopy): boolean =>
-      this.reads.hidesData(original) || this.reads.hidesData(this.origins.get(copy) ?? original);
-    const unclear = strays.find(isHarmful);
-    if (unclear !== undefined) throw ambiguity(stored.get(unclear.original)?.path?.slice(0, -1) ?? []);
+    const { reads, origins, old: root } = this;
+    const strays = findStrayCopies(
+      { roots: root ? [root] : [], origins, isKnown, identify: reads.identify },
+      "changed",
+    );
+    const claims = new Map<Tree, Tree | undefined>();
+    for (const { copy, originals } of isRepeat ? [] : strays.filter(({ isMove }) => isMove))
+      for (const original of originals) claims.set(original, claims.has(original) ? undefined : copy);
+    for (const [original, copy] of claims) if (copy !== undefined) this.moved.set(copy.value, original);
+    if (claims.size > 0) return this.mergeAll(given, true);
+    refuseHiddenData(reads, [
+      ...strays.flatMap(({ copy, originals }) => [...originals, origins.get(copy)]),
+      ...[...origins].flatMap(([copy, old]) =>
+        old && !isKnown(copy.value) && hasTakenKey(copy, old, reads.copies) ? old : [],
+      ),
+    ]);
     return text;
   }
 
@@ -274,7 +281,7 @@ export class JsonRewrite {
   private checkHiddenFields(changes: readonly Difference[], text: string, given: Tree): void {
     const parents = new Map(changes.map(({ path }) => [partAt(given, path.slice(0, -1)), path.slice(0, -1)]));
     const hidden = [...parents].flatMap(([parent, path]) => {
-      const old = this.origins.get(parent);
+      const old = parent && this.origins.get(parent);
       return (old ? this.reads.hiddenParts(old) : []).map(([key]): [Path] => [[...path, key]]);
     });
     const bare = hidden.length > 0 && this.probe(text, hidden);
@@ -301,7 +308,7 @@ export class JsonRewrite {
 
   /** `skipsUnchanged` is for fields that kept their stored form and their place. They may depend on a changed field. */
   private compare({ path, old: replaced, given, read }: Difference, skipsUnchanged: boolean): readonly Difference[] {
-    const old = this.origins.get(given) ?? replaced;
+    const old = (given && this.origins.get(given)) ?? replaced;
     const isSame = given?.content === old?.content;
     if (given?.content === read?.content) return [];
     if (skipsUnchanged && isSame && old === replaced) {
@@ -401,10 +408,17 @@ function describePath(path: Path): string {
   return path.length === 0 ? "the value" : JSON.stringify(path.join("."));
 }
 
+/** Throws if one of the objects, whose successor is in doubt, has hidden fields. */
+export function refuseHiddenData(reads: JsonReads, doubtful: readonly (Tree | undefined)[]): void {
+  const old = doubtful.find((one) => one !== undefined && reads.hidesData(one));
+  if (old !== undefined) throw ambiguity(reads.stored.get(old)?.path ?? []);
+}
+
 function ambiguity(path: Path): TypeError {
   return new TypeError(
-    `cannot write ${describePath(path)}: its items have fields that the schema omits, and it is unclear which items were edited ` +
-      "and which were replaced; edit the items in place instead of copying them, or make the schema keep unknown fields",
+    `cannot write ${describePath(path)}: it has fields that the schema omits, and it is unclear which objects were edited or moved ` +
+      "and which are new; edit and move objects without copying them, remove the old one in a separate call, " +
+      "or make the schema keep unknown fields",
   );
 }
 

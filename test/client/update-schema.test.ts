@@ -4,7 +4,7 @@ import fc from "fast-check";
 import * as v from "valibot";
 import { afterAll, describe, expect, it } from "vitest";
 import { z } from "zod";
-import { stm } from "../../src/client/concurrency/index.js";
+import { type StmTransaction, stm } from "../../src/client/concurrency/index.js";
 import { type Codec, createClient, json, type StandardSchema } from "../../src/client/index.js";
 import { litecd, Member } from "../support/member.js";
 
@@ -28,6 +28,25 @@ async function updated<T>(schema: StandardSchema<T>, stored: unknown, change: (o
     return (error as Error).message;
   }
   return JSON.parse((await text()) ?? "");
+}
+
+/** Like `updated`, for an STM transaction on the keys "a" and "b". */
+async function transacted<T>(
+  schema: StandardSchema<T>,
+  stored: object,
+  run: (values: StmTransaction<T>) => Promise<void>,
+): Promise<unknown> {
+  const raw = client.as(json());
+  const all = async () => ({ a: (await raw.get("a"))?.value, b: (await raw.get("b"))?.value });
+  for (const key of ["a", "b"]) await client.delete(key);
+  for (const [key, value] of Object.entries(stored)) await raw.put(key, value);
+  try {
+    await stm(client, (transaction) => run(transaction.as(json(schema))));
+  } catch (error) {
+    expect([error instanceof TypeError, await all()]).toEqual([true, stored]);
+    return (error as Error).message;
+  }
+  return await all();
 }
 
 const set = (fields: object) => (old: object) => ({ ...old, ...fields });
@@ -144,7 +163,7 @@ it("does not give the unknown fields of a removed item to a new one", async () =
   expect(await updated(users, [{ ...ada, id: 1, admin: true }], () => [{ ...eve, id: 2 }])).toEqual([
     { ...eve, id: 2 },
   ]);
-  expect(await updated(users, [{ ...ada, admin: true }, bob], (old) => [old[1], eve])).toMatch("unclear which items");
+  expect(await updated(users, [{ ...ada, admin: true }, bob], (old) => [old[1], eve])).toMatch("unclear which objects");
   expect(await updated(users, [ada, bob], (old) => [old[1], eve])).toEqual([bob, eve]);
 });
 
@@ -153,8 +172,8 @@ it("does not identify an item by a field that is equal by chance", async () => {
     const users = z.array(z.object({ [key]: z.string(), role: z.string() }));
     const stored = ["admin", "guest"].map((role, at) => ({ [key]: `user${at}`, role, password: at }));
     const eve = { [key]: "eve", role: "admin" };
-    expect(await updated(users, stored, (old) => [eve, old[1]])).toMatch("unclear which items");
-    expect(await updated(users, stored, (old) => [old[1], eve])).toMatch("unclear which items");
+    expect(await updated(users, stored, (old) => [eve, old[1]])).toMatch("unclear which objects");
+    expect(await updated(users, stored, (old) => [old[1], eve])).toMatch("unclear which objects");
     const promote = (all: object[]) => all.map(set({ role: "admin" }));
     expect(await updated(users, stored, promote)).toEqual(promote(stored));
   }
@@ -174,6 +193,7 @@ const finish = ({ todo, done }: { todo: object[]; done: object[] }) => ({
   done: [...done, { ...todo[0], done: true }],
 });
 const swap = ({ x, y }: Record<string, object>) => ({ x: { ...y, done: true }, y: { ...x } });
+const transfer = (all: Record<string, object>) => ({ a: { ...all["a"], balance: 0 }, b: { ...all["b"], balance: 5 } });
 const select = ({ all }: { all: object[] }) => ({ all, active: { ...all[0] } });
 const take = (old: { all: object[] }) => ({ ...select(old), all: [] });
 const rotate = (all: object[]) => [...all.slice(1), { at: 9, msg: "c" }];
@@ -207,10 +227,14 @@ describe("an edited copy", () => {
     const schema = z.object({ all: z.array(job), active: job });
     for (const key of ["id", "name"]) {
       const stored = { all: [{ [key]: "new", host: "h", x: 1 }], active: { [key]: "old", host: "h", x: 2 } };
-      for (const change of [select, take]) expect(await updated(schema, stored, change)).toEqual(change(stored));
+      expect(await updated(schema, stored, take)).toEqual(take(stored));
+      expect(await updated(schema, stored, select)).toMatch("unclear");
     }
+    const queue = { all: [{ id: "new", host: "none", x: 1 }], active: { id: "old", host: "h", x: 2 } };
+    const started = { all: [], active: { id: "new", host: "h" } };
+    expect(await updated(schema, queue, () => started)).toEqual({ all: [], active: { ...started.active, x: 1 } });
     const twins = [1, 2].map((x) => ({ name: "twin", host: "h", x }));
-    expect(await updated(schema, { all: twins, active: { host: "b" } }, select)).toMatch("unclear");
+    expect(await updated(schema, { all: twins, active: { host: "b" } }, take)).toMatch("unclear");
     expect(await updated(schema, { all: [{ host: "a", x: 1 }], active: { host: "b", x: 2 } }, take)).toMatch("unclear");
   });
 
@@ -233,26 +257,64 @@ describe("an edited copy", () => {
     );
   });
 
-  it("keeps its stored form in another key of an STM transaction", async () => {
-    const stored = cards.map(set({ timeout: 5 }));
-    await client.put("move/from", JSON.stringify(stored));
-    await client.put("move/read", "[]");
-    await stm(client, async (transaction) => {
-      const lists = transaction.as(json(z.array(card)));
-      const [first, second, third] = (await lists.get("move/from"))!;
-      lists.put("move/read", [...(await lists.get("move/read"))!, first!]);
-      lists.put("move/unread", [{ ...second!, done: true }]);
-      lists.delete("move/from");
-      lists.put("move/from", [{ ...third! }]);
-      expect(() => lists.put("move/new", [{ ...third!, id: 9, title: "z" }])).toThrow("would transform");
+  it("never duplicates unknown fields", async () => {
+    const user = z.object({ id: z.string(), name: z.string() });
+    const schema = z.object({ users: z.array(user), author: user.optional(), editor: user.optional() });
+    const author = { id: "a", name: "ada" };
+    const stored = { users: [{ ...author, password: "secret" }] };
+    expect(await updated(schema, stored, set({ author }))).toEqual({ ...stored, author });
+    expect(await updated(schema, stored, set({ users: [], author, editor: { ...author } }))).toMatch("unclear");
+    const result = await transacted(schema, { a: stored }, async (values) => {
+      const [first] = [await values.get("a"), await values.get("a")];
+      values.put("a", { ...first!, author });
+      values.put("b", { users: [], author });
     });
-    const { kvs } = await client.as(json()).list({ prefix: "move/" });
-    expect(kvs.map(({ value }) => value)).toEqual([[stored[2]], [stored[0]], [{ ...stored[1], done: true }]]);
+    expect(result).toEqual({ a: { ...stored, author }, b: { users: [], author } });
+  });
+
+  it.each<[object, object]>([
+    [{ id: 7, state: "queued" }, { state: "running" }],
+    [{ jobId: "a", state: "queued" }, { state: "running" }],
+    [{ id: "a", error: "e", tries: 1 }, { error: undefined }],
+    [
+      { state: "queued", at: 1, tries: 1, payload: "p" },
+      { state: "running", at: 2, tries: 2 },
+    ],
+  ])("of %j cannot take its place under another key, but the object itself can", async (job, change) => {
+    const schema = z.object(Object.fromEntries(Object.keys(job).map((key) => [key, z.unknown().optional()])));
+    const move = (stored: object, copies: boolean, readsTarget = false) =>
+      transacted(schema, { a: stored }, async (jobs) => {
+        const old = (await jobs.get("a"))!;
+        if (readsTarget) await jobs.get("b");
+        jobs.put("b", Object.assign(copies ? { ...old } : old, change));
+        jobs.delete("a");
+      });
+    for (const readsTarget of [false, true]) expect(await move({ ...job, x: 1 }, true, readsTarget)).toMatch("unclear");
+    expect(await move({ ...job, x: 1 }, false)).toEqual({ b: { ...job, ...change, x: 1 } });
+    expect(await move(job, true)).toEqual({ b: { ...job, ...change } });
+  });
+
+  it("of an item is checked in another key", async () => {
+    const move = (stored: object[], copy: (item: object) => object) =>
+      transacted<object[]>(z.array(card), { a: stored }, async (lists) => {
+        const [first, ...rest] = (await lists.get("a"))!;
+        lists.put("a", rest);
+        lists.put("b", [copy(first!)]);
+      });
+    const timedCards = cards.map(set({ timeout: 5 }));
+    expect(await move(timedCards, (item) => item)).toEqual({ a: timedCards.slice(1), b: [timedCards[0]] });
+    expect(await move(timedCards, set({ id: 9, title: "z" }))).toMatch("would transform");
+    expect(await move(cards, set({ done: true }))).toMatch("unclear");
+    const renamed = z.object({ user_name: z.string() }).transform((old) => ({ name: old.user_name }));
+    const result = await transacted(renamed, { a: { user_name: "ada" } }, async (users) =>
+      users.put("b", { ...(await users.get("a"))! }),
+    );
+    expect(result).toMatch("does not match the schema");
   });
 
   it("is refused after a move if it has no key", async () => {
     expect(await updated(board, { todo: cards.map(set({ id: undefined })), done: [] }, finish)).toMatch(
-      "unclear which items",
+      "unclear which objects",
     );
   });
 
@@ -263,7 +325,7 @@ describe("an edited copy", () => {
   ])("is refused if it is renumbered after a %s, unless no unknown fields exist", async (_, change) => {
     const copied = (all: object[]) => change(all).map((item, id) => ({ ...item, id }));
     const inPlace = (all: object[]) => change(all).map((item, id) => Object.assign(item, { id }));
-    expect(await updated(z.array(card), cards, copied)).toMatch("unclear which items");
+    expect(await updated(z.array(card), cards, copied)).toMatch("unclear which objects");
     expect(await updated(z.array(card), cards, inPlace)).toEqual(copied(cards));
     const plain = cards.map(({ owner: _owner, ...rest }) => ({ ...rest, timeout: 0 }));
     expect(await updated(z.array(card.extend({ n: z.number().default(1) })), plain, copied)).toMatchObject(
@@ -278,6 +340,14 @@ describe("an edited copy", () => {
       a: { n: 2, x: "a" },
       b: { n: 3, x: "b" },
     });
+    const account = z.object({ currency: z.string(), balance: z.number() });
+    const accounts = { a: { currency: "EUR", balance: 5, x: "a" }, b: { currency: "EUR", balance: 0, x: "b" } };
+    expect(await updated(z.record(z.string(), account), accounts, transfer)).toEqual(transfer(accounts));
+    const closed = await transacted(account, accounts, async (all) => {
+      all.put("b", { ...(await all.get("b"))!, balance: (await all.get("a"))!.balance });
+      all.delete("a");
+    });
+    expect(closed).toEqual({ b: transfer(accounts).b });
   });
 });
 

@@ -151,6 +151,7 @@ async function runOnce<T>(
   let value: T;
   try {
     value = await run(new TransactionView(attempt, utf8));
+    for (const rewrite of attempt.rewritesByGroup.values()) rewrite?.finish();
   } catch (error) {
     if (attempt.stale) return { committed: false };
     throw error;
