@@ -87,6 +87,10 @@ export function startFolder(timeline: string): string {
   return `${formatFolder}${timeline}/start/`;
 }
 
+export function unreadableFolder(timeline: string): string {
+  return `${formatFolder}${timeline}/unreadable/`;
+}
+
 /** A start marker records that the points before the snapshot with this index were given up on purpose. */
 export function startMarkerName(timeline: string, index: number): string {
   return startFolder(timeline) + padded(index);

@@ -53,8 +53,6 @@ export interface LeaderNotes {
   readonly previousEnd?: RestorePoint | undefined;
   /** The longest --backup-retention among the members. */
   readonly retentionMs?: number | undefined;
-  /** Older objects that the leader found unreadable, so that a later leader checks them too. */
-  readonly unreadable?: readonly string[] | undefined;
 }
 
 /** The member that wrote a snapshot. Copies of a cluster can have the same cluster id, but rarely the same host. */

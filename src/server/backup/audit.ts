@@ -37,7 +37,7 @@ interface Scan extends Timeline {
 }
 
 interface AuditRun {
-  /** Whether objects are downloaded, and not only listed. */
+  /** Whether objects are downloaded, and not only listed. Those whose last read failed always are. */
   readonly reads: boolean;
   readonly signal: AbortSignal;
 }
@@ -134,11 +134,12 @@ async function scanTimeline(options: ShipperOptions, chain: OpenChain, { reads, 
   let [objects, newestDamage]: [number, string?] = [0];
   if (oldest === undefined || newest === undefined)
     return { ...listing, id, segments, startIndex: 0, objects, newestDamage };
-  readBack?.begin(newest, clock.monotonicMs());
+  chain.readBack.begin(newest, clock.monotonicMs());
   for (const snapshot of listing.snapshots) {
     const isArchived = [snapshot.name, snapshot.manifestName].some((name) => listing.archived.includes(name));
     const listed = { isArchived, modifiedMs: Math.max(snapshot.storedMs, snapshot.dataStoredMs ?? 0) };
-    let damage = await readBack?.checkSnapshot(snapshot, listed, access);
+    const isRead = reads || chain.readBack.unreadable.has(snapshot.name);
+    let damage = isRead ? await chain.readBack.checkSnapshot(snapshot, listed, access) : undefined;
     if (snapshot === oldest || snapshot === newest) damage ??= await readBack?.checkAccess(snapshot, access);
     if (damage !== undefined) unreadable.set(snapshot.name, damage.message);
     // If the clock was set back, a replacement sorts before the damaged snapshot with the same index.

@@ -1,7 +1,10 @@
-/** Schedules a leader's audits, holds the last result, and requests a snapshot if objects cannot be read. */
+/** Schedules a leader's audits, holds the last result, and requests a snapshot if the latest state cannot be read. */
+import { StoreError } from "../../backup/store/types.js";
 import { type Audit, auditTimeline } from "./audit.js";
 import type { OpenChain } from "./open-chain.js";
+import { unreadableMax } from "./read-back.js";
 import type { ShipperOptions } from "./types.js";
+import { listUnreadable, markUnreadable } from "./unreadable-markers.js";
 
 /** Listings are billed, so the pause after an audit grows with the number of objects. */
 export const auditPause = { msMin: 300_000, msPerObject: 12 } as const;
@@ -35,14 +38,25 @@ export class Auditor {
   }
 
   async run(signal: AbortSignal): Promise<void> {
-    const { clock } = this.#options;
-    const { schedule, readBack } = this.#chain;
+    const { clock, store, progress } = this.#options;
+    const { schedule, readBack, timeline } = this.#chain;
+    const access = { store, timeline, signal };
     const [number, startedMs, newest] = [++this.counts.started, clock.monotonicMs(), schedule.newest];
     let audit: Audit;
     try {
-      // A new leader can need minutes to read the newest chain. The losses that a listing shows must not wait for that.
-      if (this.result === undefined) await this.#audit(false, signal);
+      if (this.result === undefined) {
+        for (const name of (await listUnreadable(access)).slice(-unreadableMax)) readBack.unreadable.add(name);
+        // A new leader can need minutes to read the newest chain. Marked losses, and those that a listing shows, must not wait for that.
+        await this.#audit(false, signal);
+      }
       audit = await this.#audit(true, signal);
+      await markUnreadable(readBack.unreadable, access).catch((error: unknown) => {
+        if (!(error instanceof StoreError)) throw error;
+        progress.report({
+          message: `cannot update the markers of unreadable objects: ${error.message}`,
+          resolved: true,
+        });
+      });
     } finally {
       this.counts.finished = number;
     }
@@ -52,11 +66,7 @@ export class Auditor {
     const tookMs = nowMs - startedMs;
     this.dueAtMs = nowMs + Math.max(auditPause.msMin, audit.objects * auditPause.msPerObject);
     if (tookMs > auditWaitMs && audit.objects > reuse.objectsMin) this.reusedUntilMs = nowMs + tookMs * reuse.factor;
-    // Only a manifest passes a loss on to the next leader, which could otherwise need days to read that object.
-    const isUnrecorded = [...readBack.unreadable].some(
-      (name) => audit.loss?.includes(name) && !readBack.recorded.has(name),
-    );
-    if (audit.newestDamage === undefined && !isUnrecorded) this.#nextRepairMs = 0;
+    if (audit.newestDamage === undefined) this.#nextRepairMs = 0;
     else if (nowMs >= this.#nextRepairMs) {
       this.#nextRepairMs = nowMs + repairIntervalMs;
       schedule.isDue = true;

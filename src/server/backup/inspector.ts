@@ -192,11 +192,7 @@ export class Inspector {
     const chain = this.#chain;
     const { schedule } = chain;
     const [{ newest }, { snapshot }] = [schedule, found];
-    if (!(manifest instanceof DamagedObject)) {
-      if (snapshot.name === newest?.name) return;
-      chain.readBack.recorded = new Set(manifest.unreadable);
-      for (const name of chain.readBack.recorded) chain.readBack.unreadable.add(name);
-    }
+    if (!(manifest instanceof DamagedObject) && snapshot.name === newest?.name) return;
     schedule.restart(
       snapshot,
       found.segments.reduce((sum, { sizeBytes }) => sum + sizeBytes, 0),

@@ -18,13 +18,11 @@ const budget = { objects: 200, bytes: 32 * 1024 * 1024, archived: 8 } as const;
 const rereadMs = 7 * 86_400_000;
 /** A damaged snapshot can be replaced without a new modification time. The pause between its downloads grows with its size. */
 const retry = { bytesPerMs: 1000, msMax: 3_600_000 } as const;
-const unreadableMax = 1000;
+export const unreadableMax = 1000;
 
 export class ReadBack {
-  /** The names of the objects whose last read failed. A new leader takes them from the newest manifest. */
+  /** The names of the objects whose last read failed. A new leader takes them from the markers in the store. */
   readonly unreadable = new Set<string>();
-  /** The names in that manifest. */
-  recorded: ReadonlySet<string> = new Set();
   #nowMs = 0;
   #snapshots = new Map<string, SnapshotRead>();
   /** Objects above `index`, or modified after `modifiedMs`, are new. Older ones were read up to `oldIndex`, of which `endIndex` is the goal. */
@@ -70,7 +68,7 @@ export class ReadBack {
     const isNew = last > read.index || listed.modifiedMs > read.modifiedMs;
     const isOld = last > read.oldIndex && last <= read.endIndex && this.#spend(segment);
     if (!isNew && !isOld && !this.unreadable.has(name))
-      return isSample ? this.#record(segment, await this.checkAccess(segment, access)) : undefined;
+      return isSample ? await this.checkAccess(segment, access) : undefined;
     const damage = this.#record(segment, await findDamage(fetchSegment(segment, access)));
     read.index = Math.max(read.index, last);
     if (isOld) read.oldIndex = last;
@@ -106,7 +104,9 @@ export class ReadBack {
 
   /** Some archive tiers, and a revoked key, change nothing in the listing. Rejects with StoreError. */
   async checkAccess(object: Segment | Snapshot, access: Access): Promise<DamagedObject | undefined> {
-    return await findDamage(readStart(object, access));
+    const damage = await findDamage(readStart(object, access));
+    if (damage !== undefined) this.#snapshots.delete(object.name);
+    return this.#record(object, damage);
   }
 
   /** Some servers can read every storage class. After a few tests, the last result stands for the remaining objects. */

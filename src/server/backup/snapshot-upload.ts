@@ -38,7 +38,6 @@ export async function uploadSnapshot(options: ShipperOptions, chain: OpenChain, 
       markMs,
       retentionMs,
       ...(kind === "base" && chain.baseNotes),
-      unreadable: [...chain.readBack.unreadable],
     };
     const snapshot = await writeSnapshot(
       { ...info, notes, ...file, onBytes, beforeManifest },
@@ -54,7 +53,6 @@ export async function uploadSnapshot(options: ShipperOptions, chain: OpenChain, 
     chain.schedule.restart(snapshot, 0);
     chain.needsBase = false;
     chain.baseNotes = {};
-    chain.readBack.recorded = new Set(notes.unreadable);
     if (index >= (chain.unprovenIndex ?? 0)) chain.unprovenIndex = undefined;
     if (chain.tail !== undefined) chain.advance(chain.tail);
   } finally {

@@ -187,6 +187,33 @@ describe("a loss within the retention period", () => {
     },
   );
 
+  it.runIf(hasS3Server()).each([
+    ["segment", /\/log\//],
+    ["snapshot", /_base_.*gz$/],
+  ])("of a listed %s reaches the next leader, which cannot finish its own audit", async (_, pattern) => {
+    const { s3, proxy } = await startProxiedS3();
+    await using member = await Member.create(litecd, [`--backup-url=${s3.url("lost")}`, "--backup-interval=100ms"]);
+    await member.start();
+    await healthy(member);
+    await write(member).then(() => member.end("SIGTERM"));
+    await member.start([frequentSnapshots]);
+    await addSnapshots(member, 2);
+    await healthy(member);
+    const { url } = proxy.requests.find((request) => request.method === "PUT" && pattern.test(request.url))!;
+    const loss = /cannot be restored: .* is in archive storage/;
+    proxy.inject({ kind: "hang" }, /^PUT .*\/snapshots\//, Infinity);
+    proxy.inject(s3Error(403, "InvalidObjectState"), new RegExp(`^GET ${url}$`), Infinity);
+    await expectFault(member, loss);
+    // A further read shows that the audit which found the loss has ended.
+    const reads = () => proxy.requests.filter((request) => request.url === url).length;
+    const readsBefore = reads();
+    await expect.poll(() => faults(member).then(reads), polling).toBeGreaterThan(readsBefore);
+    await member.end("SIGKILL");
+    proxy.inject({ kind: "hang" }, /^GET .*_periodic_.*gz$/, Infinity);
+    await member.start();
+    await expectFault(member, loss);
+  });
+
   it.runIf(hasS3Server())("includes objects that are archived, or that may not be read", async () => {
     const { s3, proxy } = await startProxiedS3();
     await using member = await Member.create(litecd, [

@@ -1,10 +1,13 @@
 /** The leader's backup work in situations that are hard to reach with real members. The store is real, and the replica is a stub. */
-import { existsSync } from "node:fs";
+
+import { randomBytes } from "node:crypto";
+import { existsSync, writeFileSync } from "node:fs";
 import { setTimeout as delay } from "node:timers/promises";
 import { expect, it, vi } from "vitest";
 import { status, WireError } from "../../../proto/status.js";
 import { readTimeline } from "../../../src/backup/format/catalog.js";
 import { followChain } from "../../../src/backup/format/chains.js";
+import { markStart } from "../../../src/backup/format/retention.js";
 import { fetchSegment, openSegment } from "../../../src/backup/format/segment.js";
 import { StoreError } from "../../../src/backup/store/types.js";
 import { systemClock } from "../../../src/runtime/clock.js";
@@ -20,6 +23,7 @@ import { ReadBack } from "../../../src/server/backup/read-back.js";
 import { Shipper } from "../../../src/server/backup/shipper.js";
 import { uploadSnapshot } from "../../../src/server/backup/snapshot-upload.js";
 import type { ShipperOptions } from "../../../src/server/backup/types.js";
+import { listUnreadable } from "../../../src/server/backup/unreadable-markers.js";
 import { backupTimeline, setTimeline, type timelineCommand } from "../../../src/server/state/backup-metadata.js";
 import type { MetaTable } from "../../../src/server/state/small-tables.js";
 import { startMs } from "../../support/backup-writer.js";
@@ -323,19 +327,62 @@ it("advises recovering a damaged snapshot within a chain, since the older ones m
   );
 });
 
-it("requests a snapshot to record an unreadable old segment, which the next leader checks first", async () => {
-  using backup = await BackupFixture.create();
-  const { segments } = await writeChain(backup.writer);
-  backup.damage(segments[1]!, "flipped");
+function setUpAuditor(backup: BackupFixture) {
   const { options, chain, timeline, signal } = setUp(backup);
   Object.assign(options.config, { retentionMs: 0, url: backup.url });
-  await new Auditor(options, Object.assign(chain, { timeline })).run(signal);
-  expect(chain.schedule.isDue).toBe(true);
-  expect((await auditTimeline(options, chain, { reads: false, signal })).loss).toContain(segments[1]);
-  chain.schedule.isDue = false;
-  chain.readBack.recorded = new Set(chain.readBack.unreadable);
-  await new Auditor(options, chain).run(signal);
+  const auditor = new Auditor(options, Object.assign(chain, { timeline }));
+  return { options, chain, audit: () => auditor.run(signal).then(() => auditor.result) };
+}
+
+it("marks an unreadable object once, and tolerates a marker that is refused, damaged or locked", async () => {
+  using backup = await BackupFixture.create();
+  const { base, segments } = await writeChain(backup.writer);
+  const name = segments[1]!;
+  const { options, chain, audit } = setUpAuditor(backup);
+  await markStart(base.index, backup.writer.options);
+  const put = vi.spyOn(options.store, "put").mockRejectedValueOnce(new StoreError("refused", "full"));
+  {
+    using _ = backup.damage(name, "flipped");
+    for (let run = 0; run < 3; run++) expect((await audit())?.loss).toContain(name);
+  }
+  expect(options.progress.problems()).toMatchObject([{ message: expect.stringMatching(/markers.*full/) }]);
+  expect(put).toHaveBeenCalledTimes(2);
   expect(chain.schedule.isDue).toBe(false);
+
+  backup.damage(name.replace("/log/", "/unreadable/"), "truncated");
+  vi.spyOn(options.store, "delete").mockRejectedValueOnce(new StoreError("locked", "locked"));
+  const next = setUpAuditor(backup);
+  for (const marked of [[name], []]) {
+    expect(await next.audit()).toMatchObject({ loss: undefined });
+    expect(await listUnreadable(backup.writer.options)).toEqual(marked);
+  }
+  expect(next.options.progress.problems()).toEqual([]);
+});
+
+it("remembers that the newest snapshot was archived after another has replaced it", async () => {
+  using backup = await BackupFixture.create();
+  const { periodic } = await writeChain(backup.writer);
+  const { options, audit } = setUpAuditor(backup);
+  await audit();
+  const get = options.store.get.bind(options.store);
+  vi.spyOn(options.store, "get").mockImplementation((name, signal) => {
+    if (name === periodic.name) throw new StoreError("archived", "archived");
+    return get(name, signal);
+  });
+  await audit();
+  await backup.writer.snapshot("periodic");
+  expect((await audit())?.warnings.join()).toContain(`${periodic.name} is in archive storage`);
+  expect(await listUnreadable(backup.writer.options)).toEqual([periodic.name]);
+});
+
+it("reads old segments in an audit whose budget a large snapshot has used up", async () => {
+  using backup = await BackupFixture.create();
+  const { segments } = await writeChain(backup.writer);
+  await backup.writer.snapshot("periodic", {}, (path) => writeFileSync(path, randomBytes(32 * 1024 * 1024)));
+  await backup.writer.put("later").ship();
+  await backup.writer.snapshot("periodic");
+  backup.damage(segments[1]!, "flipped");
+  expect((await setUpAuditor(backup).audit())?.loss).toContain(segments[1]);
 });
 
 /** A new leader whose first entry follows the stored snapshot. */
