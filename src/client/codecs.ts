@@ -3,6 +3,7 @@ import { types } from "node:util";
 import { optionNames } from "../base/option-names.js";
 import { type Bytes, describeType, valueBytes } from "./bytes.js";
 import { codecError } from "./errors.js";
+import type { Validate } from "./json-reads.js";
 import { JsonTransaction } from "./json-transaction.js";
 
 /**
@@ -17,17 +18,11 @@ export interface Codec<T> {
   /** Set to true if `decode` keeps no reference to its input. The client then does not need to copy the input. Defaults to false. */
   readonly borrows?: boolean;
   /**
-   * Begins a read-modify-write.
+   * Begins a read-modify-write. Rewrites with the same `transaction` know each other's reads and writes.
    *
    * @internal
    */
-  startRewrite?(): Rewrite<T> | undefined;
-  /**
-   * Returns an object that is the same for codecs that can use each other's rewrites.
-   *
-   * @internal
-   */
-  rewriteGroup?(): object;
+  startRewrite?(transaction?: object): Rewrite<T> | undefined;
 }
 
 /**
@@ -38,7 +33,9 @@ export interface Codec<T> {
 export interface Rewrite<T> {
   /** Call it before `decoded` can be mutated. */
   read(key: string, stored: Bytes | undefined, decoded: T | undefined): void;
-  forget(key: string): void;
+  delete(key: string): void;
+  /** Records a write by a codec that has no rewrite. */
+  outdate(key: string): void;
   /** Returns undefined if the codec's `encode` applies. */
   write(key: string, value: T): Bytes | undefined;
   /** Call it before the commit of several keys. Throws if the writes could together lose data. */
@@ -113,6 +110,10 @@ export interface JsonOptions {
 /** Matches JSON that may have a number that JavaScript would round. */
 const inexactNumber = /[:,[]\s*-?(?:[\d.]{16}|[\d.]+e)|^\s*-?[\d.]{16}/i;
 
+const transactions = new WeakMap<object, JsonTransaction>();
+/** One function for each schema, by which a transaction recognizes it. */
+const validators = new WeakMap<object, Validate>();
+
 const knownJsonOptions = optionNames<JsonOptions>()("json()", ["validateWrites"]).strict();
 
 /** Returns a codec for JSON text that validates decoded values and, with `validateWrites`, encoded values too. */
@@ -142,23 +143,24 @@ export function json<T>(schema?: StandardSchema<T>, options: JsonOptions = {}): 
   const isDerived = (codec: Codec<T>): boolean => codec.encode !== plain.encode || codec.decode !== plain.decode;
   return {
     ...plain,
-    rewriteGroup() {
-      return isDerived(this) ? this : (schema ?? json);
-    },
-    startRewrite() {
+    startRewrite(transaction = {}) {
       if (isDerived(this)) return undefined;
-      const rewrites = new JsonTransaction(schema && validate);
+      const rewrites = transactions.get(transaction) ?? new JsonTransaction();
+      transactions.set(transaction, rewrites);
+      if (schema !== undefined && !validators.has(schema)) validators.set(schema, validate);
+      const validator = schema && validators.get(schema);
       return {
         read(key, stored, decoded) {
           const text = stored && decoder.decode(stored);
-          if (schema !== undefined || inexactNumber.test(text ?? "")) rewrites.read(key, text, decoded);
-          else rewrites.forget(key);
+          if (schema !== undefined || inexactNumber.test(text ?? "") || rewrites.hasRead(key, validator))
+            rewrites.read(key, validator, text, decoded);
         },
-        forget: (key) => rewrites.forget(key),
+        delete: (key) => rewrites.delete(key),
+        outdate: (key) => rewrites.outdate(key),
         finish: () => rewrites.finish(),
         write(key, value) {
           if (types.isPromise(value) || ["undefined", "function", "symbol"].includes(typeof value)) return undefined;
-          const text = rewrites.write(key, value);
+          const text = rewrites.write(key, validator, value);
           return text === undefined ? undefined : encoder.encode(text);
         },
       };

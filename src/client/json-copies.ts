@@ -1,6 +1,6 @@
 /**
  * Recognizes edited copies, such as `{ ...item, done: true }`. Only its fields show where a copy came from, so a resemblance is a reason to
- * refuse a write. It never duplicates hidden fields, or takes them to another key.
+ * refuse a write. A copy in a new place never duplicates hidden fields, or takes them to another key.
  */
 import { identifyingFields, type Tree } from "./json-tree.js";
 
@@ -112,8 +112,21 @@ export function findStrayCopies(pairing: Pairing, among: "removed" | "changed"):
   });
 }
 
+/** Finds the old objects whose successor may be another object, and not an edited copy. `all` has every object that was read. */
+export function findReplaced({ roots, origins, isKnown }: Pairing, all: CopyIndex): readonly Tree[] {
+  const retained = new Set([...origins].map(([{ value }, old]) => isKnown(value) && old));
+  return [...origins].flatMap(([copy, old]) => {
+    if (copy.kind !== "object" || old?.kind !== "object" || isKnown(copy.value)) return [];
+    if (hasTakenKey(copy, old, all)) return old;
+    if ([...old.parts.keys()].some((field) => shares(copy, old, field))) return [];
+    // Settings often have a name or a key that changes together with their other fields.
+    const hasIdentity = keyFields(old).some((field) => field !== "name" && field !== "key");
+    return retained.has(old) || (hasIdentity && identifyingFields(old).length > 1 && !roots.includes(old)) ? old : [];
+  });
+}
+
 /** Whether an object has taken the key of another one that was read, as in `{ all, active: { ...all[0] } }`. */
-export function hasTakenKey(copy: Tree, origin: Tree, all: CopyIndex): boolean {
+function hasTakenKey(copy: Tree, origin: Tree, all: CopyIndex): boolean {
   const [key] = keyFields(copy);
   if (key === undefined || shares(copy, origin, key)) return false;
   return all.find(copy).some((old) => shares(copy, old, key) && hasFieldsOf(copy, old));

@@ -2,8 +2,8 @@
  * Writes a change to a decoded value back into the stored JSON. A schema cannot be run backwards, so its output is not safe to store: it
  * lacks unknown fields, and would be transformed again. Only the changed parts are written, and the result is decoded to check it.
  */
-import { findKeyField, findStrayCopies, hasTakenKey, idFields, isAnotherObject, keyFields } from "./json-copies.js";
-import type { JsonReads } from "./json-reads.js";
+import { findKeyField, findReplaced, findStrayCopies, idFields, isAnotherObject, keyFields } from "./json-copies.js";
+import type { JsonReads, Read, Validate } from "./json-reads.js";
 import { identifyingFields, joinParts, pairItems, type Tree, toTree, typeTag } from "./json-tree.js";
 
 type Path = readonly string[];
@@ -16,19 +16,11 @@ interface Difference {
   readonly read: Tree | undefined;
 }
 
-/** A stored text, and the value that the caller received for it. `old` is undefined for a key that does not exist. */
-export interface Read {
-  readonly text: string;
-  readonly old: Tree | undefined;
-}
-
-/** Applies the schema to parsed JSON. Throws if the value is invalid. */
-export type Validate = (parsed: unknown) => unknown;
-
 const twoYearsMs = 2 * 365 * 86_400_000;
 
 export class JsonRewrite {
   private readonly validate: Validate | undefined;
+  private readonly source: Read;
   private readonly text: string;
   private readonly old: Tree | undefined;
   private readonly reads: JsonReads;
@@ -46,11 +38,12 @@ export class JsonRewrite {
   /** Whether unchanged parts are written too. That suits a schema that converts an old layout, and accepts its own output. */
   private isMigration = false;
 
-  constructor(validate: Validate | undefined, reads: JsonReads, { text, old }: Read) {
+  constructor(validate: Validate | undefined, reads: JsonReads, source: Read) {
     this.validate = validate;
     this.reads = reads;
-    this.text = text;
-    this.old = old;
+    this.source = source;
+    this.text = source.text;
+    this.old = source.old;
   }
 
   linkAll(stored: Tree): void {
@@ -86,7 +79,7 @@ export class JsonRewrite {
       if (varies && this.isInput(this.text, this.old, path)) this.reads.generated.add(old);
       return;
     }
-    this.reads.add(old, stored, path.at(-1));
+    this.reads.add(this.source, old, stored, path.at(-1));
     if (old.kind !== stored.kind) return;
     const moved = findMovedItems(old, stored, () => this.isSorted(old, stored, path));
     for (const [key, part] of old.parts) {
@@ -123,7 +116,7 @@ export class JsonRewrite {
   }
 
   private findOriginal(value: unknown): Tree | undefined {
-    return this.moved.get(value) ?? this.reads.objects.get(value);
+    return this.moved.get(value) ?? this.reads.findObject(value, this.source.validate);
   }
 
   private isUnchanged(given: Tree, old: Tree | undefined): boolean {
@@ -139,10 +132,8 @@ export class JsonRewrite {
     const text = this.merge(given, this.old, []) ?? "";
     const isKnown = (value: unknown): boolean => this.findOriginal(value) !== undefined;
     const { reads, origins, old: root } = this;
-    const strays = findStrayCopies(
-      { roots: root ? [root] : [], origins, isKnown, identify: reads.identify },
-      "changed",
-    );
+    const pairing = { roots: root ? [root] : [], origins, isKnown, identify: reads.identify };
+    const strays = findStrayCopies(pairing, "changed");
     const claims = new Map<Tree, Tree | undefined>();
     for (const { copy, originals } of isRepeat ? [] : strays.filter(({ isMove }) => isMove))
       for (const original of originals) claims.set(original, claims.has(original) ? undefined : copy);
@@ -150,9 +141,7 @@ export class JsonRewrite {
     if (claims.size > 0) return this.mergeAll(given, true);
     refuseHiddenData(reads, [
       ...strays.flatMap(({ copy, originals }) => [...originals, origins.get(copy)]),
-      ...[...origins].flatMap(([copy, old]) =>
-        old && !isKnown(copy.value) && hasTakenKey(copy, old, reads.copies) ? old : [],
-      ),
+      ...findReplaced(pairing, reads.copies),
     ]);
     return text;
   }
@@ -417,7 +406,7 @@ export function refuseHiddenData(reads: JsonReads, doubtful: readonly (Tree | un
 function ambiguity(path: Path): TypeError {
   return new TypeError(
     `cannot write ${describePath(path)}: it has fields that the schema omits, and it is unclear which objects were edited or moved ` +
-      "and which are new; edit and move objects without copying them, remove the old one in a separate call, " +
+      "and which are new; edit or move the object itself through one schema, or remove it in a write of its own and read the key again, " +
       "or make the schema keep unknown fields",
   );
 }

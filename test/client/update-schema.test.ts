@@ -351,6 +351,71 @@ describe("an edited copy", () => {
   });
 });
 
+it("refuses a replacement that has nothing in common with a moved or identified object", async () => {
+  const user = z.object({ userId: z.string().optional(), name: z.string() });
+  const schema = z.object({ owner: user, past: user.optional() });
+  const eve = { userId: "e", name: "eve" };
+  expect(await updated(schema, { owner: { userId: "a", name: "ada", x: 1 } }, set({ owner: eve }))).toMatch("unclear");
+  expect(await updated(schema, { owner: { name: "ada", x: 1 } }, (old) => ({ owner: eve, past: old.owner }))).toMatch(
+    "unclear",
+  );
+});
+
+describe("an STM transaction", () => {
+  const task = z.object({ name: z.string(), state: z.string(), timeout: seconds.optional() });
+  const stored = { name: "a", state: "queued", x: 1 };
+
+  it("replaces an item with a similar one in two writes", async () => {
+    const next = { name: "b", state: "queued" };
+    const result = await transacted(z.array(task), { a: [stored] }, async (lists) => {
+      await lists.get("a");
+      expect(() => lists.put("a", [next])).toThrow("read the key again");
+      lists.put("a", []);
+      lists.put("a", [...(await lists.get("a"))!, next]);
+    });
+    expect(result).toEqual({ a: [next] });
+  });
+
+  it("neither loses nor discloses anything when an object goes to another schema", async () => {
+    const start = (item: object, removes: boolean) =>
+      transacted(z.array(task), { a: [item] }, async (lists) => {
+        lists.as(json(task)).put("b", Object.assign((await lists.get("a"))![0]!, { state: "running" }));
+        if (removes) lists.put("a", []);
+      });
+    const running = { name: "a", state: "running" };
+    expect(await start(stored, true)).toMatch("unclear");
+    expect(await start(stored, false)).toEqual({ a: [stored], b: running });
+    expect(await start({ ...running, timeout: 5 }, true)).toMatch("would transform");
+    expect(await start({ state: "queued", name: "a" }, true)).toEqual({ a: [], b: running });
+  });
+
+  it("accepts a schema that is built anew, and a wider one", async () => {
+    const rebuilt = await transacted(task, { a: { ...stored, timeout: 5 } }, async (tasks) =>
+      tasks.as(json(task.extend({}))).put("a", { ...(await tasks.get("a"))!, state: "done" }),
+    );
+    expect(rebuilt).toEqual({ a: { ...stored, timeout: 5, state: "done" } });
+    const widened = await transacted(task, { a: stored }, async (tasks) =>
+      tasks.as(json(task.extend({ x: z.number() }))).put("a", { ...(await tasks.get("a"))!, x: 2 }),
+    );
+    expect(widened).toEqual({ a: { ...stored, x: 2 } });
+  });
+
+  it.each<Codec<object>>([json(), { ...json<object>(), encode: (value) => json().encode(value) }])(
+    "does not undo the write of another codec (%#)",
+    async (codec) => {
+      const result = await transacted(task, { a: stored }, async (tasks) => {
+        const old = (await tasks.get("a"))!;
+        tasks.as(codec).put("a", { ...stored, x: 2 });
+        expect(() => tasks.put("a", old)).toThrow("read it again");
+        const again = (await tasks.get("a"))!;
+        expect(() => tasks.put("a", old)).toThrow("read it again");
+        tasks.put("a", { ...again, state: "done" });
+      });
+      expect(result).toEqual({ a: { ...stored, state: "done", x: 2 } });
+    },
+  );
+});
+
 it("does not pair items by index if the schema sorts them by a converted field", async () => {
   const dated = timed("2020-01-01", "2020-02-01");
   expect(await updated(newestFirst(z.coerce.date()), dated, finishFirst)).toEqual([

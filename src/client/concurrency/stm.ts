@@ -151,7 +151,7 @@ async function runOnce<T>(
   let value: T;
   try {
     value = await run(new TransactionView(attempt, utf8));
-    for (const rewrite of attempt.rewritesByGroup.values()) rewrite?.finish();
+    attempt.rewrite?.finish();
   } catch (error) {
     if (attempt.stale) return { committed: false };
     throw error;
@@ -178,9 +178,8 @@ class TransactionView<V> implements StmTransaction<V> {
   constructor(current: Attempt, codec: Codec<V>) {
     this.current = current;
     this.codec = codec;
-    const group = codec.rewriteGroup?.() ?? codec;
-    this.rewrite = current.rewritesByGroup.get(group) ?? codec.startRewrite?.();
-    current.rewritesByGroup.set(group, this.rewrite);
+    this.rewrite = codec.startRewrite?.(current);
+    current.rewrite ??= this.rewrite;
   }
 
   get attempt(): number {
@@ -209,13 +208,14 @@ class TransactionView<V> implements StmTransaction<V> {
     putOptionsChecker.checkArguments(options, extra);
     putOptionsChecker.check(options);
     const encoded = this.rewrite?.write(keyIdentity(key), value) ?? this.codec.encode(value);
+    if (this.rewrite === undefined) this.current.rewrite?.outdate(keyIdentity(key));
     this.current.write({ key, value: encoded, lease: options.lease });
   }
 
   delete(key: Key, unexpectedOptions?: object, ...extra: unknown[]): void {
     deleteOptionsChecker.checkArguments(unexpectedOptions, extra);
     deleteOptionsChecker.checkWithRange(key, unexpectedOptions);
-    for (const rewrite of this.current.rewritesByGroup.values()) rewrite?.forget(keyIdentity(key));
+    this.current.rewrite?.delete(keyIdentity(key));
     this.current.write({ key, value: undefined, lease: undefined });
   }
 
@@ -258,7 +258,8 @@ class Attempt {
   readonly number: number;
   /** True if a read failed because its revision was compacted. The function must then run again, whatever it returns. */
   stale = false;
-  readonly rewritesByGroup = new Map<object, Rewrite<unknown>>();
+  /** The rewrite of any view. They share their state. */
+  rewrite: Rewrite<unknown>;
   private readonly kv: Kv<Bytes>;
   private readonly isolation: Isolation;
   private readonly scope: WaitScope;
