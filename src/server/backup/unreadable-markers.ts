@@ -7,6 +7,8 @@ import type { WriteOptions } from "../../backup/format/payload.js";
 
 type Access = Omit<WriteOptions, "recipients">;
 
+const marker = (name: string): string => name.replace(/\/(log|snapshots)\//, "/unreadable/");
+
 /** Returns the names of the marked objects, oldest first. */
 export async function listUnreadable({ store, timeline, signal }: Access): Promise<readonly string[]> {
   const names: string[] = [];
@@ -20,7 +22,6 @@ export async function listUnreadable({ store, timeline, signal }: Access): Promi
 /** Marks these objects, and removes the other markers if the store allows that. */
 export async function markUnreadable(names: ReadonlySet<string>, access: Access): Promise<void> {
   const { store, signal } = access;
-  const marker = (name: string): string => name.replace(/\/(log|snapshots)\//, "/unreadable/");
   const outdated = new Set(await listUnreadable(access));
   for (const name of names) if (!outdated.delete(name)) await store.put(marker(name), Buffer.from("\n"), signal);
   if (outdated.size > 0) await store.delete([...outdated].map(marker), signal).catch(() => undefined);
