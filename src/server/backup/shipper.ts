@@ -218,6 +218,8 @@ export class Shipper {
       // An inspection can find the tail before it ends.
       this.tick();
     }
+    if (inspects && this.#inspections.isRunning)
+      this.#options.logger.warn("stopping before the last check of the backup has ended; run 'litectl backup verify'");
     this.#phase = "ended";
     await Promise.all(this.#lanes.map((lane) => lane.cancel()));
   }

@@ -434,6 +434,16 @@ it("stores its entries if it stops before its first listing has ended", async ()
   expect(options.progress.safe).toMatchObject({ index, revision: 7 });
 });
 
+it("warns if the time for a shutdown ends during its last listing", async () => {
+  using backup = await BackupFixture.create();
+  const { options } = await setUpSuccessor(backup);
+  const warn = vi.fn();
+  const shipper = new Shipper({ ...options, logger: { ...silentLogger, warn } });
+  await shipper.check(1);
+  await shipper.finish(AbortSignal.abort());
+  expect(warn).toHaveBeenCalledWith(expect.stringContaining("stopping before the last check"));
+});
+
 it("reports a listing that hangs, without a check", async () => {
   using backup = await BackupFixture.create();
   const { options } = await setUpSuccessor(backup);
