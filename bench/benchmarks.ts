@@ -8,6 +8,7 @@ import { promisify } from "node:util";
 import { etcdIn, litecd, type Program } from "../test/support/member.js";
 import { realEtcdDirectory } from "../test/support/real-etcd.js";
 import { applyColumns, applyRows } from "./apply.js";
+import { backupAuditRows } from "./backup-audit.js";
 import { backupColumns, backupPutRows } from "./backup-puts.js";
 import { backupRestoreRows } from "./backup-restore.js";
 import { consoleRows } from "./console.js";
@@ -61,6 +62,7 @@ const benchmarks: Readonly<Record<string, (setup: Setup) => Promise<string[]>>> 
   apply: async ({ programs }) => [table(applyColumns, await applyRows(programs, progress))],
   times: async ({ programs: [ours] }) => [table(timesColumns, await timesRows(ours, progress))],
   backup: async ({ runtimes }) => [table(backupColumns, await backupPutRows(await runtimes(), progress))],
+  audit: async () => [table(["litecd"], await backupAuditRows(progress))],
   restore: async ({ runtimes }) => {
     const contenders = await runtimes();
     const columns = contenders.map(({ name }) => name);
