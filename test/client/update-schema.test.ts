@@ -376,12 +376,13 @@ describe("an STM transaction", () => {
     expect(result).toEqual({ a: [next] });
   });
 
+  const start = (item: object, removes: boolean) =>
+    transacted(z.array(task), { a: [item] }, async (lists) => {
+      lists.as(json(task)).put("b", Object.assign((await lists.get("a"))![0]!, { state: "running" }));
+      if (removes) lists.put("a", []);
+    });
+
   it("neither loses nor discloses anything when an object goes to another schema", async () => {
-    const start = (item: object, removes: boolean) =>
-      transacted(z.array(task), { a: [item] }, async (lists) => {
-        lists.as(json(task)).put("b", Object.assign((await lists.get("a"))![0]!, { state: "running" }));
-        if (removes) lists.put("a", []);
-      });
     const running = { name: "a", state: "running" };
     expect(await start(stored, true)).toMatch("unclear");
     expect(await start(stored, false)).toEqual({ a: [stored], b: running });

@@ -130,9 +130,12 @@ export class Shipper {
 
   /** The conditions that hold now. Events are recorded in `progress` instead. */
   findings(): Pick<BackupState, "problems" | "warnings" | "unbrokenSinceRevision" | "unbrokenSinceMs"> {
-    const { unprovenIndex, needsBase } = this.#chain;
+    const { unprovenIndex, needsBase, readBack } = this.#chain;
     const audit = this.#auditor.result;
     const messages = [audit?.newestDamage, audit?.loss].filter((message) => message !== undefined);
+    const [marked] = readBack.unreadable;
+    if (audit === undefined && marked !== undefined && this.#audits.isRunning)
+      messages.push(`${marked} was unreadable, and the leader has not finished checking it again`);
     if (unprovenIndex !== undefined && !needsBase)
       messages.push(
         "the leader cannot confirm that the stored chain is this cluster's history until it has stored a snapshot",

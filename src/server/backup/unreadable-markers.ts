@@ -4,6 +4,7 @@
  */
 import { parseSegmentName, parseSnapshotName, unreadableFolder } from "../../backup/format/names.js";
 import type { WriteOptions } from "../../backup/format/payload.js";
+import { StoreError } from "../../backup/store/types.js";
 
 type Access = Omit<WriteOptions, "recipients">;
 
@@ -24,5 +25,8 @@ export async function markUnreadable(names: ReadonlySet<string>, access: Access)
   const { store, signal } = access;
   const outdated = new Set(await listUnreadable(access));
   for (const name of names) if (!outdated.delete(name)) await store.put(marker(name), Buffer.from("\n"), signal);
-  if (outdated.size > 0) await store.delete([...outdated].map(marker), signal).catch(() => undefined);
+  if (outdated.size > 0)
+    await store.delete([...outdated].map(marker), signal).catch((error: unknown) => {
+      if (!(error instanceof StoreError && (error.kind === "locked" || error.isDenied))) throw error;
+    });
 }

@@ -212,6 +212,11 @@ describe("a loss within the retention period", () => {
     proxy.inject({ kind: "hang" }, /^GET .*_periodic_.*gz$/, Infinity);
     await member.start();
     await expectFault(member, loss);
+    await member.end("SIGKILL");
+    proxy.endOutage();
+    proxy.inject({ kind: "hang" }, new RegExp(`^GET ${url}$`), Infinity);
+    await member.start();
+    await expectFault(member, /was unreadable, and the leader has not finished/);
   });
 
   it.runIf(hasS3Server())("includes objects that are archived, or that may not be read", async () => {
