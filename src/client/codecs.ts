@@ -127,15 +127,16 @@ export function json<T = unknown>(schema?: StandardSchema<T>): Codec<T>;
 export function json<T>(schema?: StandardSchema<T>, options: JsonOptions = {}): Codec<T> {
   const writeSchema = validatesWrites(options) ? (schema ?? refuseMissingSchema()) : undefined;
   const validate = (parsed: unknown): T => (schema === undefined ? (parsed as T) : validated(schema, parsed));
+  const stringify = (value: T): string => {
+    // `JSON.stringify` would silently encode a Promise as `{}`.
+    if (types.isPromise(value)) throw new TypeError("cannot encode a Promise as JSON: await it first");
+    const text: string | undefined = JSON.stringify(value);
+    if (text === undefined) throw new TypeError(`cannot encode a value of type ${typeof value} as JSON`);
+    if (writeSchema !== undefined) validated(writeSchema, JSON.parse(text));
+    return text;
+  };
   const plain: Codec<T> = {
-    encode: (value) => {
-      // `JSON.stringify` would silently encode a Promise as `{}`.
-      if (types.isPromise(value)) throw new TypeError("cannot encode a Promise as JSON: await it first");
-      const text: string | undefined = JSON.stringify(value);
-      if (text === undefined) throw new TypeError(`cannot encode a value of type ${typeof value} as JSON`);
-      if (writeSchema !== undefined) validated(writeSchema, JSON.parse(text));
-      return encoder.encode(text);
-    },
+    encode: (value) => encoder.encode(stringify(value)),
     decode: (value) => validate(parse(value)),
     borrows: true,
   };
@@ -160,8 +161,7 @@ export function json<T>(schema?: StandardSchema<T>, options: JsonOptions = {}): 
         finish: () => rewrites.finish(),
         write(key, value) {
           if (types.isPromise(value) || ["undefined", "function", "symbol"].includes(typeof value)) return undefined;
-          const text = rewrites.write(key, validator, value);
-          return text === undefined ? undefined : encoder.encode(text);
+          return encoder.encode(rewrites.write(key, validator, value, stringify));
         },
       };
     },

@@ -11,6 +11,8 @@ export interface Read {
   readonly validate: Validate | undefined;
   readonly text: string;
   readonly old: Tree | undefined;
+  /** How often the transaction had written the key. */
+  readonly writes: number;
 }
 
 export class JsonReads {
@@ -49,10 +51,11 @@ export class JsonReads {
     return this.sources.get(old)?.validate === validate ? old : undefined;
   }
 
-  /** Whether a value has an object that was read, or a converted field. */
-  isSourceOf(given: Tree, validate: Validate | undefined, field = ""): boolean {
-    if (this.findObject(given.value, validate) || this.#converted.has(fieldText(field, given))) return true;
-    return [...given.parts].some(([key, part]) => this.isSourceOf(part, validate, key));
+  /** Whether a value has an object that was read, or a converted field that differs in `output`, the schema's result for the value. */
+  isSourceOf(given: Tree, validate: Validate | undefined, output: Tree | undefined, field = ""): boolean {
+    if (this.findObject(given.value, validate) !== undefined) return true;
+    if (given.content !== output?.content && this.#converted.has(fieldText(field, given))) return true;
+    return [...given.parts].some(([key, part]) => this.isSourceOf(part, validate, output?.parts.get(key), key));
   }
 
   /** Returns the stored fields or items that are missing from the schema's output. */

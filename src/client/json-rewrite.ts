@@ -142,6 +142,11 @@ export class JsonRewrite {
     refuseHiddenData(reads, [
       ...strays.flatMap(({ copy, originals }) => [...originals, origins.get(copy)]),
       ...findReplaced(pairing, reads.copies),
+      // An object that was read elsewhere through another schema is no edit of the one that it replaces.
+      ...[...origins].map(([{ value }, old]) => {
+        const other = reads.objects.get(value);
+        return other && value !== old?.value && reads.stored.get(other) !== reads.stored.get(old) ? old : undefined;
+      }),
     ]);
     return text;
   }

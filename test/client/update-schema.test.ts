@@ -390,6 +390,37 @@ describe("an STM transaction", () => {
     expect(await start({ state: "queued", name: "a" }, true)).toEqual({ a: [], b: running });
   });
 
+  it("counts only the writes that remain", async () => {
+    const copy = (deleted: string[]) =>
+      transacted(task, { a: { ...stored, x: 0.1 + 0.2 } }, async (tasks) => {
+        const old = (await tasks.get("a"))!;
+        await tasks.as(json()).get("a");
+        expect(() => tasks.as(json()).put("a", 1n)).toThrow("BigInt");
+        for (const key of ["a", "b"]) tasks.put(key, { ...old, state: key });
+        for (const key of deleted) tasks.delete(key);
+      });
+    expect(await copy(["a"])).toMatch("unclear");
+    expect(await copy(["a", "b"])).toEqual({});
+  });
+
+  it("does not give a key's unknown fields to an object from another key and schema", async () => {
+    const state = task.pick({ state: true });
+    const result = await transacted(state, { a: stored, b: { state: "done", x: 2 } }, async (tasks) => {
+      await tasks.get("b");
+      tasks.put("b", (await tasks.as(json(state.extend({}))).get("a"))!);
+    });
+    expect(result).toMatch("unclear");
+  });
+
+  it("stores a literal that only shares a default with a read", async () => {
+    const literal = { name: "z", timeout: 7, tries: 3 };
+    const result = await transacted(zodJob, { a }, async (jobs) => {
+      await jobs.get("a");
+      jobs.put("b", literal);
+    });
+    expect(result).toEqual({ a, b: literal });
+  });
+
   it("accepts a schema that is built anew, and a wider one", async () => {
     const rebuilt = await transacted(task, { a: { ...stored, timeout: 5 } }, async (tasks) =>
       tasks.as(json(task.extend({}))).put("a", { ...(await tasks.get("a"))!, state: "done" }),
@@ -406,6 +437,7 @@ describe("an STM transaction", () => {
     async (codec) => {
       const result = await transacted(task, { a: stored }, async (tasks) => {
         const old = (await tasks.get("a"))!;
+        await tasks.get("a");
         tasks.as(codec).put("a", { ...stored, x: 2 });
         expect(() => tasks.put("a", old)).toThrow("read it again");
         const again = (await tasks.get("a"))!;
