@@ -390,15 +390,16 @@ describe("an STM transaction", () => {
     expect(await start({ state: "queued", name: "a" }, true)).toEqual({ a: [], b: running });
   });
 
+  const copy = (deleted: string[]) =>
+    transacted(task, { a: { ...stored, x: 0.1 + 0.2 } }, async (tasks) => {
+      const old = (await tasks.get("a"))!;
+      await tasks.as(json()).get("a");
+      expect(() => tasks.as(json()).put("a", 1n)).toThrow("BigInt");
+      for (const key of ["a", "b"]) tasks.put(key, { ...old, state: key });
+      for (const key of deleted) tasks.delete(key);
+    });
+
   it("counts only the writes that remain", async () => {
-    const copy = (deleted: string[]) =>
-      transacted(task, { a: { ...stored, x: 0.1 + 0.2 } }, async (tasks) => {
-        const old = (await tasks.get("a"))!;
-        await tasks.as(json()).get("a");
-        expect(() => tasks.as(json()).put("a", 1n)).toThrow("BigInt");
-        for (const key of ["a", "b"]) tasks.put(key, { ...old, state: key });
-        for (const key of deleted) tasks.delete(key);
-      });
     expect(await copy(["a"])).toMatch("unclear");
     expect(await copy(["a", "b"])).toEqual({});
   });

@@ -97,7 +97,9 @@ function behind(faults: readonly BackupFault[], state: BackupState): readonly Fi
       level: state.lagMs - state.intervalMs > criticalLagMs ? "critical" : "warning",
       what: toSentence(messages.join("; ")),
       meaning: "Writes that are not in the backup would be lost with the cluster. The cluster itself is not affected.",
-      help: advice?.help ?? `Run 'litectl backup status', and check that the leader can write to ${state.url}.`,
+      help:
+        advice?.help ??
+        `Run 'litectl backup status', and check that the leader can write to and read from ${state.url}.`,
     },
   ];
 }

@@ -1,4 +1,5 @@
 /** The errors of reading a backup, and the restore points that their messages name. */
+import { formatCount } from "../../base/format-numbers.js";
 
 /** A state of the cluster that can be restored. */
 export interface RestorePoint {
@@ -42,6 +43,10 @@ export class MissingObject extends DamagedObject {
 
 export const archivedProblem =
   "is in archive storage: retrieve it, and exclude the backup from the bucket's lifecycle rules";
+
+export function describeRetrieved(count: number): string {
+  return `${formatCount(count, "object")} in archive storage can be read only until the retrieved copies expire`;
+}
 
 /** After this many reads of archived objects have failed, the others that are listed as archived are not tried. */
 export const archivedReadsMax = 16;

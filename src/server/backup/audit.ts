@@ -9,7 +9,7 @@ import {
   withDamage,
 } from "../../backup/format/catalog.js";
 import { explainEnd, type Finding, followChain, lastIndex, lostSnapshots } from "../../backup/format/chains.js";
-import { type DamagedObject, describePoint, type RestorePoint } from "../../backup/format/errors.js";
+import { type DamagedObject, describePoint, describeRetrieved, type RestorePoint } from "../../backup/format/errors.js";
 import { logFolder, parseSegmentName, type Segment, type Snapshot, segmentsFrom } from "../../backup/format/names.js";
 import { markStart } from "../../backup/format/retention.js";
 import { explainShortenedChain, findManifest, type Manifest } from "../../backup/format/snapshot.js";
@@ -84,6 +84,7 @@ export async function auditTimeline(
       "an earlier release stored the oldest points, and could miss a rollback: 'litectl backup verify' checks them",
     );
   }
+  if (chain.readBack.retrieved > 0) warnings.push(describeRetrieved(chain.readBack.retrieved));
   return { timeline: id, hasRead: reads, objects, since, newestDamage, loss, warnings: warnings.slice(-warningsMax) };
 }
 

@@ -128,6 +128,8 @@ export class ContinuousBackup {
   #followedMs = Number.NEGATIVE_INFINITY;
   /** Until when the last leader that this member asked counts as healthy. */
   #healthyUntilMs = Number.NEGATIVE_INFINITY;
+  /** Whether that leader reported a problem, which this member has not checked itself since. */
+  #inheritsProblem = false;
   /** When the members were last asked for their settings, and the manifest that they were to read. */
   #refreshed: { readonly atMs: number; readonly manifest?: string | undefined } = { atMs: Number.NEGATIVE_INFINITY };
   /** When a refresh was last considered. Infinity while one is in flight. */
@@ -212,6 +214,7 @@ export class ContinuousBackup {
     if (role === "leader") {
       this.#startShipper();
       this.#shipper?.tick();
+      if (this.#shipper?.hasAudited === true) this.#inheritsProblem = false;
       if (this.#shipper?.hasRecovered === true) progress.recovered();
     } else if (leader !== undefined) {
       const pauseMs = isDiscovering ? 0 : followMs[isBehind ? "behind" : "idle"];
@@ -286,6 +289,7 @@ export class ContinuousBackup {
     // A leader of an earlier release does not compare the members' settings.
     const faults = findBackupFaults(state.settings === undefined ? this.#members.addFindings(state) : state);
     this.#healthyUntilMs = this.#followedMs + (faults.length === 0 ? verdictAgeMsMax : 0);
+    this.#inheritsProblem = faults.some(({ kind }) => kind === "problem");
     if (state.safeIndex === 0n) return;
     const { url, timeline, safeIndex, safeRevision, safeTimeMs } = state;
     progress.safe = {
@@ -365,6 +369,10 @@ export class ContinuousBackup {
       failing: this.#shipper !== undefined && (this.#shipper.isFailing || this.#shipper.isRetrying),
       problems: [...events, ...current],
     });
-    return this.#members.addFindings(state);
+    if (!this.#inheritsProblem || this.#shipper?.hasAudited === true || findBackupFaults(state).length > 0)
+      return this.#members.addFindings(state);
+    const message = "the previous leader reported a problem, and the new one has not finished its first check";
+    const problem = { message, cause: BackupCause.UNCLASSIFIED, resolved: false };
+    return this.#members.addFindings({ ...state, problems: [...state.problems, problem] });
   }
 }

@@ -176,8 +176,9 @@ export class Inspector {
     if (expected !== undefined) reasons.push(`the backup had reached ${describePoint(expected)}`);
     else if (this.#isInherited && !chain.hasWritten && this.#options.replica.state.committedState().revision > 1)
       reasons.push("its objects were deleted, --backup-url has changed, or the first upload never finished");
+    const doubt = expected === undefined && damaged.length === 0 ? ", or were never stored there" : "";
     if (reasons.length > 0)
-      chain.baseNotes = { ...chain.baseNotes, restartReason: "earlier points were missing from the store" };
+      chain.baseNotes = { ...chain.baseNotes, restartReason: `earlier points were missing from the store${doubt}` };
     if (reasons.length > 0 && chain.report(`the store no longer has a complete snapshot: ${reasons.join("; ")}`))
       this.#options.observer.gap();
     chain.abandon();

@@ -12,7 +12,7 @@ import type { StoredObject } from "../../backup/store/types.js";
 type Access = Omit<ReadOptions, "identities">;
 type Listed = Pick<StoredObject, "modifiedMs" | "isArchived">;
 
-/** One audit's limits for reading older snapshots, and again for segments, and for testing archived objects. The last object may exceed `bytes`. */
+/** One audit's limits for reading older snapshots, and again for segments, and for failed reads of archived segments. The last object may exceed `bytes`. */
 const budget = { objects: 200, bytes: 32 * 1024 * 1024, archived: 8 } as const;
 /** Every object is read again after this long, or as soon afterwards as the budget allows. */
 const rereadMs = 7 * 86_400_000;
@@ -28,11 +28,16 @@ export class ReadBack {
   /** Objects above `index`, or modified after `modifiedMs`, are new. Older ones were read up to `oldIndex`, of which `endIndex` is the goal. */
   #read = { index: 0, modifiedMs: Infinity, oldIndex: 0, endIndex: 0 };
   #nextPassMs = Number.NEGATIVE_INFINITY;
-  #run: Run = { ...budget, isArchived: false, modifiedMs: 0, names: new Set() };
+  #run: Run = { ...budget, retrieved: 0, modifiedMs: 0, names: new Set() };
+
+  /** The number of objects in this audit that are listed as archived, but can be read. */
+  get retrieved(): number {
+    return this.#run.retrieved;
+  }
 
   /** Call before the objects of a listing are checked. */
   begin(newest: Snapshot, nowMs: number): void {
-    this.#run = { ...budget, isArchived: false, modifiedMs: 0, names: new Set() };
+    this.#run = { ...budget, retrieved: 0, modifiedMs: 0, names: new Set() };
     this.#nowMs = nowMs;
     if (nowMs < this.#nextPassMs || this.#read.oldIndex < this.#read.endIndex) return;
     this.#nextPassMs = nowMs + rereadMs;
@@ -109,12 +114,14 @@ export class ReadBack {
     return this.#record(object, damage);
   }
 
-  /** Some servers can read every storage class. After a few tests, the last result stands for the remaining objects. */
+  /** A retrieved copy is still listed as archived. After a few failed reads, the remaining segments are assumed to have none. */
   async #isArchived(object: Segment | Snapshot, access: Access): Promise<boolean> {
     const run = this.#run;
-    if (!("first" in object) || run.archived-- > 0)
-      run.isArchived = (await findDamage(readStart(object, access))) instanceof ArchivedObject;
-    return run.isArchived;
+    if ("first" in object && run.archived <= 0) return true;
+    const damage = await findDamage(readStart(object, access));
+    if (damage === undefined) run.retrieved++;
+    else if (damage instanceof ArchivedObject) run.archived--;
+    return damage instanceof ArchivedObject;
   }
 
   #spend({ sizeBytes }: Segment | Snapshot): boolean {
@@ -147,8 +154,7 @@ interface SnapshotRead {
 }
 
 /** The remaining budget of one audit, and what it has seen. */
-interface Run extends Record<keyof typeof budget | "modifiedMs", number> {
-  isArchived: boolean;
+interface Run extends Record<keyof typeof budget | "modifiedMs" | "retrieved", number> {
   /** The snapshots and the unreadable segments. */
   readonly names: Set<string>;
 }

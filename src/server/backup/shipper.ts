@@ -119,6 +119,10 @@ export class Shipper {
     return !this.#lanes.some((lane) => lane.isRunningSince(errorMs));
   }
 
+  get hasAudited(): boolean {
+    return this.#auditor.result !== undefined;
+  }
+
   get isUploadingSnapshot(): boolean {
     return this.#snapshots.isRunning;
   }

@@ -186,6 +186,7 @@ describe("snapshot agent --once with a URL", () => {
       const { s3, proxy } = await startProxiedS3();
       const save = async () => (await onceAt(s3.url("tiers"), [...agentFlags(), "--keep=2"], proxy.env)).events;
       const [first, second] = [(await save())[0]?.["file"], (await save())[0]?.["file"]];
+      proxy.inject(s3Error(403, "AccessDenied"), new RegExp(`^GET .*${first}$`));
       proxy.inject(s3Error(403, "InvalidObjectState"), new RegExp(`^GET .*${second}$`));
       expect((await save()).slice(1)).toMatchObject([{ msg: "snapshots archived", files: `${second}*` }]);
       proxy.inject(s3Error(403, "AccessDenied"), /^GET [^?]*$/, Infinity);

@@ -219,6 +219,26 @@ describe("a loss within the retention period", () => {
     await expectFault(member, /was unreadable, and the leader has not finished/);
   });
 
+  it.runIf(hasS3Server())("stays unhealthy between an election and the new leader's first audit", async () => {
+    const { s3, proxy } = await startProxiedS3();
+    const flags = [`--backup-url=${s3.url("handed")}`, "--backup-interval=100ms", frequentSnapshots];
+    await using cluster = await Cluster.create({ program: litecd, size: 2, flags });
+    const [first, second] = [cluster.member(1), cluster.member(2)];
+    await Promise.all([first.start(), second.start()]);
+    await lead(first, cluster);
+    await addSnapshots(first, 2);
+    await expect.poll(() => gauge(second), polling).toBe(1);
+    proxy.archived = /_base_.*gz$/;
+    await expectFault(first, /cannot be restored/);
+    await expect.poll(() => gauge(second), polling).toBe(0);
+    proxy.inject({ kind: "hang" }, /^GET .*unreadable/, Infinity);
+    await lead(second, cluster);
+    await expectFault(second, /the previous leader reported a problem/);
+    proxy.archived = undefined;
+    proxy.endOutage();
+    await healthy(second);
+  });
+
   it.runIf(hasS3Server())("includes objects that are archived, or that may not be read", async () => {
     const { s3, proxy } = await startProxiedS3();
     await using member = await Member.create(litecd, [

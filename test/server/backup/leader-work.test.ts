@@ -375,6 +375,31 @@ it("remembers that the newest snapshot was archived after another has replaced i
   expect(await listUnreadable(backup.writer.options)).toEqual([periodic.name]);
 });
 
+it("reports a loss until every archived segment is retrieved, and then warns", async () => {
+  using backup = await BackupFixture.create();
+  await backup.writer.snapshot("base");
+  let cold = "";
+  for (let count = 0; count < 12; count++) cold = (await backup.writer.put("a").ship()).name;
+  await backup.writer.snapshot("periodic");
+  const { options, audit } = setUpAuditor(backup);
+  await audit();
+  const { store } = options;
+  const [list, get] = [store.list.bind(store), store.get.bind(store)];
+  vi.spyOn(store, "list").mockImplementation(async function* (...args) {
+    for await (const object of list(...args)) yield { ...object, isArchived: object.name.includes("/log/") };
+  });
+  vi.spyOn(store, "get").mockImplementation((name, signal) => {
+    if (name === cold) throw new StoreError("archived", "archived");
+    return get(name, signal);
+  });
+  expect((await audit())?.loss).toContain(cold);
+  cold = "";
+  expect(await audit()).toMatchObject({
+    loss: undefined,
+    warnings: expect.arrayContaining([expect.stringContaining("12 objects in archive")]),
+  });
+});
+
 it("reads old segments in an audit whose budget a large snapshot has used up", async () => {
   using backup = await BackupFixture.create();
   const { segments } = await writeChain(backup.writer);

@@ -46,14 +46,15 @@ export async function probeArchived(
   for (const { name } of listing.snapshots.filter((snapshot) => !isArchived(snapshot, listing))) {
     try {
       for await (const _ of store.get(name, signal)) break;
-      if (++readable === readableMax) break;
+      readable++;
     } catch (error) {
       if (!(error instanceof StoreError)) throw error;
       if (error.kind === "archived") archived.push(name);
-      // The agent needs no permission to read.
-      else if (error.isDenied) break;
+      // The agent needs no permission to read, so such a snapshot is assumed to be sound.
+      else if (error.isDenied) readable++;
       else if (error.kind !== "missing") return { ...listing, archived, failure: error };
     }
+    if (readable === readableMax) break;
   }
   return { ...listing, archived };
 }

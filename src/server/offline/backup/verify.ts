@@ -19,6 +19,7 @@ import {
   DamagedObject,
   DivergedHistory,
   describePoint,
+  describeRetrieved,
   type RestorePoint,
   UndecryptableSegment,
 } from "../../../backup/format/errors.js";
@@ -26,6 +27,7 @@ import type { Segment, Snapshot } from "../../../backup/format/names.js";
 import { fetchSegment } from "../../../backup/format/segment.js";
 import { readSettledTimeline } from "../../../backup/format/settled-listing.js";
 import { checkSnapshot, explainShortenedChain, findManifest, readManifest } from "../../../backup/format/snapshot.js";
+import { StoreError } from "../../../backup/store/types.js";
 import { formatCount } from "../../../base/format-numbers.js";
 import { mapConcurrently } from "../../../base/map-concurrently.js";
 import { inTemporaryFolder } from "./destinations.js";
@@ -96,9 +98,7 @@ export async function verifyBackup(given: BackupRequest, { tempDir, checksAll }:
   const warnings = [
     point?.unconfirmed,
     expired > 0 ? `${formatCount(expired, "object")} expired during the check` : undefined,
-    retrieved > 0
-      ? `${formatCount(retrieved, "object")} in archive storage can be read only until the retrieved copies expire`
-      : undefined,
+    retrieved > 0 ? describeRetrieved(retrieved) : undefined,
   ];
   const findings: readonly Finding[] = [
     ...surveyTimeline(current).findings,
@@ -250,6 +250,8 @@ async function checkObjects(
     } catch (error) {
       if (error instanceof ArchivedObject) archivedReads++;
       if (error instanceof DamagedObject) request.onDamage?.(error);
+      else if (error instanceof StoreError && error.kind === "refused" && isExpired(timeline, object))
+        request.onDamage?.(new DamagedObject(object.name, `is unreadable: ${error.message}`));
       else failures.push(error);
     }
   });

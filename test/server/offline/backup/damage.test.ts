@@ -1,7 +1,7 @@
 /** Damages each object of a small chain in turn. `verify` and `restore` must report it, and never return a wrong state. */
 
 import { generateIdentity } from "age-encryption";
-import { describe, expect, it } from "vitest";
+import { describe, expect, it, vi } from "vitest";
 import { listSnapshots, readTimeline } from "../../../../src/backup/format/catalog.js";
 import { surveyTimeline } from "../../../../src/backup/format/chains.js";
 import type { Snapshot } from "../../../../src/backup/format/names.js";
@@ -176,6 +176,22 @@ describe("verify", () => {
     });
     await markStart(index, backup.writer.options);
     expect((await backup.verify()).findings).toEqual([]);
+  });
+
+  it("only warns of an object that may not be read, once its loss is accepted", async () => {
+    using backup = await BackupFixture.create();
+    const { periodic, segments } = await writeChain(backup.writer);
+    const { store } = backup.writer.options;
+    const get = store.get.bind(store);
+    vi.spyOn(store, "get").mockImplementation((name, signal) => {
+      if (name === segments[0]) throw new StoreError("refused", "denied");
+      return get(name, signal);
+    });
+    await expect(backup.verify({ store })).rejects.toThrow("denied");
+    await markStart(periodic.index, backup.writer.options);
+    expect((await backup.verify({ store })).findings).toEqual([
+      { severity: "warning", message: expect.stringContaining("denied") },
+    ]);
   });
 
   it("follows a retention that overtakes the trial restore twice", async () => {
