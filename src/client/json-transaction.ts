@@ -102,7 +102,7 @@ export class JsonTransaction {
     return reads.find((read) => read.validate === validate) ?? reads.findLast((read) => this.#fits(read, validate));
   }
 
-  /** Whether another schema gives the same output as a read. An application may build the schema anew for each call. */
+  /** Whether another schema gives the same output as a read. An application may build a new schema for each call. */
   #fits(read: Read, validate: Validate | undefined): boolean {
     if (validate === undefined || read.validate === undefined || read.old === undefined) return false;
     return new JsonRewrite(validate, this.#reads, read).probe(read.text, [])?.content === read.old.content;

@@ -422,7 +422,7 @@ describe("an STM transaction", () => {
     expect(result).toEqual({ a, b: literal });
   });
 
-  it("accepts a schema that is built anew, and a wider one", async () => {
+  it("accepts a rebuilt schema, and a wider one", async () => {
     const rebuilt = await transacted(task, { a: { ...stored, timeout: 5 } }, async (tasks) =>
       tasks.as(json(task.extend({}))).put("a", { ...(await tasks.get("a"))!, state: "done" }),
     );

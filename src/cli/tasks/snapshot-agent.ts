@@ -205,8 +205,9 @@ class SnapshotAgent {
   async #cleanUp(saved: SavedSnapshot, signal: AbortSignal): Promise<Error | undefined> {
     const { destination, retention, report } = this.#options;
     try {
-      for await (const { name, reason } of saved.removeExpired(retention, signal))
-        await report("info", "snapshot removed", { file: name, reason });
+      for await (const event of saved.removeExpired(retention, signal))
+        if ("message" in event) await report("warn", event.message, event.fields);
+        else await report("info", "snapshot removed", { file: event.name, reason: event.reason });
       return undefined;
     } catch (error) {
       // In a directory, the new snapshot is durable only after the cleanup has begun. A bucket may refuse all deletions, and retrying would

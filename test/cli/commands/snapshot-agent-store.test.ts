@@ -196,7 +196,8 @@ describe("snapshot agent --once with a URL", () => {
 
   it.each(["unavailable", "refused"] as const)("saves, but deletes nothing, if a read is %s", async (kind) => {
     await plant(kind, 1);
-    using _ = vi.spyOn(FileStore.prototype, "get").mockImplementation(() => {
+    using put = vi.spyOn(FileStore.prototype, "put");
+    using get = vi.spyOn(FileStore.prototype, "get").mockImplementation(() => {
       throw new StoreError(kind, "cannot read");
     });
     expect((await once(kind, "--keep=1")).events).toMatchObject([
@@ -204,6 +205,8 @@ describe("snapshot agent --once with a URL", () => {
       { msg: "cleanup failed", error: "cannot read" },
     ]);
     expect(await objects(kind)).toHaveLength(4);
+    // The retries of a failing read must not delay the snapshot.
+    expect(get).toHaveBeenCalledAfter(put);
   });
 
   it("does not count an archived snapshot that follows many readable ones", async () => {
@@ -213,7 +216,10 @@ describe("snapshot agent --once with a URL", () => {
       if (name.endsWith(archived)) throw new StoreError("archived", "archived");
       yield Buffer.from("x");
     });
-    await once("many", "--keep=2");
+    expect((await once("many", "--keep=2")).events[1]).toMatchObject({
+      msg: "snapshots archived",
+      files: `${archived}*`,
+    });
     expect(await objects("many")).toContain(readable);
     expect(await objects("many")).toHaveLength(6);
     expect(get).toHaveBeenCalledTimes(53);

@@ -21,8 +21,8 @@ export interface SavedSnapshot extends TakenSnapshot {
   readonly details?: EventFields;
   readonly warnings: readonly AgentWarning[];
   exists(signal: AbortSignal): Promise<boolean>;
-  /** Applies retention to the destination, and yields each snapshot after it was removed. */
-  removeExpired(retention: Retention, signal: AbortSignal): AsyncIterable<RemovedSnapshot>;
+  /** Applies retention to the destination, and yields any warnings, and each snapshot after it was removed. */
+  removeExpired(retention: Retention, signal: AbortSignal): AsyncIterable<RemovedSnapshot | AgentWarning>;
 }
 
 export interface RemovedSnapshot {

@@ -4,7 +4,7 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { basename } from "node:path/posix";
 import { assertRecipient } from "../../../backup/age-keys.js";
-import { hasEncryptedTimeline, listSnapshots } from "../../../backup/format/catalog.js";
+import { hasEncryptedTimeline, listSnapshots, type SnapshotListing } from "../../../backup/format/catalog.js";
 import { agentTimeline } from "../../../backup/format/names.js";
 import type { WriteOptions } from "../../../backup/format/payload.js";
 import { writeSnapshot } from "../../../backup/format/snapshot.js";
@@ -17,14 +17,7 @@ import type { Session } from "../../session/session.js";
 import { selectSource } from "../save-snapshot.js";
 import type { Destination, SavedSnapshot } from "./destination.js";
 import { StagingFolder } from "./staging-folder.js";
-import {
-  discardOldUploads,
-  isArchived,
-  type ProbedListing,
-  probeArchived,
-  protectEarlier,
-  removeExpiredObjects,
-} from "./store-retention.js";
+import { discardOldUploads, isArchived, protectEarlier, removeExpiredObjects } from "./store-retention.js";
 import { takeSnapshot } from "./take-snapshot.js";
 
 export interface StorePlan {
@@ -113,8 +106,7 @@ export class StoreDestination implements Destination {
       details: { timeline, stored_bytes: sizeBytes },
       exists: async (later) =>
         (await listSnapshots(store, timeline, later)).snapshots.some((snapshot) => snapshot.name === name),
-      removeExpired: (retention, later) =>
-        removeExpiredObjects({ store, timeline, signal: later }, retention, name, earlier),
+      removeExpired: (retention, later) => removeExpiredObjects({ store, timeline, signal: later }, retention, name),
     };
   }
 
@@ -133,7 +125,7 @@ async function fetchTimeline(session: Session, signal: AbortSignal): Promise<str
 }
 
 /** Fails if the store is unreachable, so that the cluster does not send a snapshot for every retry during an outage. */
-async function prepareTimeline({ store, timeline, recipients, signal }: WriteOptions): Promise<ProbedListing> {
+async function prepareTimeline({ store, timeline, recipients, signal }: WriteOptions): Promise<SnapshotListing> {
   const listing = await listSnapshots(store, timeline, signal);
   const { snapshots } = listing;
   // If a clock was wrong, the last snapshot of the listing is not the latest.
@@ -145,5 +137,5 @@ async function prepareTimeline({ store, timeline, recipients, signal }: WriteOpt
   }
   // Old uploads may occupy the space that the snapshot needs. The cleanup after the upload repeats this step, and reports a failure.
   await discardOldUploads({ store, timeline, signal }).catch(() => undefined);
-  return await probeArchived({ store, timeline, signal }, listing);
+  return listing;
 }

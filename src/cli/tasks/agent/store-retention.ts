@@ -17,9 +17,6 @@ export interface TimelineAccess {
   readonly signal: AbortSignal;
 }
 
-/** After a `failure`, more snapshots may be archived. That must prevent deletions, but not the next snapshot. */
-export type ProbedListing = SnapshotListing & { readonly failure?: StoreError };
-
 interface Removal {
   readonly name: string;
   readonly manifestName?: string;
@@ -35,12 +32,12 @@ export function isArchived({ name, manifestName }: Snapshot, { archived }: Snaps
   return archived.includes(name) || archived.includes(manifestName);
 }
 
-/** Adds the archived snapshots that only a read reveals, as with Intelligent-Tiering. */
-export async function probeArchived(
+/** Returns the listing's archived objects, and the snapshots that only a read reveals as archived, as with Intelligent-Tiering. */
+async function probeArchived(
   { store, signal }: TimelineAccess,
   listing: SnapshotListing,
-  readableMax: number = readableProbesMax,
-): Promise<ProbedListing> {
+  readableMax: number,
+): Promise<readonly string[]> {
   const archived = [...listing.archived];
   let readable = 0;
   for (const { name } of listing.snapshots.filter((snapshot) => !isArchived(snapshot, listing))) {
@@ -52,11 +49,11 @@ export async function probeArchived(
       if (error.kind === "archived") archived.push(name);
       // The agent needs no permission to read, so such a snapshot is assumed to be sound.
       else if (error.isDenied) readable++;
-      else if (error.kind !== "missing") return { ...listing, archived, failure: error };
+      else if (error.kind !== "missing") throw error;
     }
     if (readable === readableMax) break;
   }
-  return { ...listing, archived };
+  return archived;
 }
 
 /** Returns the name of the object that exempts a snapshot from retention. Markers are never read or rewritten, so locks do not affect them. */
@@ -87,47 +84,41 @@ export async function protectEarlier(
   for (const { name } of hasFallen ? unmarked.toSorted((a, b) => a.revision - b.revision) : [])
     await store.put(markerName(name), Buffer.from("\n"), signal);
   const folder = `${store.url}/${snapshotFolder(timeline)}`;
-  // A pattern matches the data and the manifest.
-  const patterns = (isIncluded: (snapshot: Snapshot) => boolean): readonly string[] =>
-    earlier.snapshots.filter(isIncluded).map(({ name }) => `${basename(name)}*`);
+  const marked = earlier.snapshots.filter(({ name }) => hasFallen || markers.has(markerName(name)));
   // Clusters may share a URL, so only a cluster's first snapshot reports the others.
   const timelines = earlier.snapshots.length === 0 ? await store.folders(formatFolder, signal) : [];
   const others = timelines.filter((id) => isAgentTimeline(id) && id !== timeline);
   return [
-    ...warnAbout(
-      "snapshots protected",
-      folder,
-      patterns(({ name }) => hasFallen || markers.has(markerName(name))),
-    ),
-    ...warnAbout(
-      "snapshots archived",
-      folder,
-      patterns((snapshot) => isArchived(snapshot, earlier)),
-    ),
+    ...warnAbout("snapshots protected", folder, marked.map(filePattern)),
     ...warnAbout("other clusters found", `${store.url}/${formatFolder}`, others),
   ];
 }
 
-/** Yields each snapshot after it was removed. Protected snapshots, the newest and the one named `savedName` are always kept. */
+/** Matches the data and the manifest. */
+function filePattern({ name }: Snapshot): string {
+  return `${basename(name)}*`;
+}
+
+/** Warns of archived snapshots, and yields each removed one. Protected snapshots, the newest and the one named `savedName` always remain. */
 export async function* removeExpiredObjects(
   access: TimelineAccess,
   retention: Retention,
   savedName: string,
-  earlier: ProbedListing,
-): AsyncIterable<RemovedSnapshot> {
+): AsyncIterable<RemovedSnapshot | AgentWarning> {
   const { store, timeline, signal } = access;
   const markers = await listMarkers(access);
   const listing = await listSnapshots(store, timeline, signal);
   const isUnmarked = ({ name }: Pick<Snapshot, "name">): boolean => !markers.has(markerName(name));
   const [snapshots, unfinished] = [listing.snapshots.filter(isUnmarked), listing.unfinished.filter(isUnmarked)];
   const [nowMs, { countMax }] = [Date.now(), retention];
-  let probed: ProbedListing = { ...earlier, archived: [...listing.archived, ...earlier.archived] };
+  let archived = await probeArchived(access, listing, readableProbesMax);
   // The search among the oldest snapshots may not have reached those that count towards the limit.
   const counted = snapshots.filter(({ timeMs }) => timeMs <= nowMs).toReversed();
-  if (earlier.snapshots.length > readableProbesMax && countMax > 0 && counted.length > countMax)
-    probed = await probeArchived(access, { ...probed, snapshots: counted }, countMax);
-  if (probed.failure !== undefined) throw probed.failure;
-  const removals = selectRemovals({ ...listing, snapshots, unfinished, archived: probed.archived }, retention, nowMs);
+  if (listing.snapshots.length > readableProbesMax && countMax > 0 && counted.length > countMax)
+    archived = await probeArchived(access, { ...listing, snapshots: counted, archived }, countMax);
+  const unreadable = listing.snapshots.filter((snapshot) => isArchived(snapshot, { ...listing, archived }));
+  yield* warnAbout("snapshots archived", `${store.url}/${snapshotFolder(timeline)}`, unreadable.map(filePattern));
+  const removals = selectRemovals({ ...listing, snapshots, unfinished, archived }, retention, nowMs);
   // Only the first snapshot after a fall shows a restore that the protected ones belong to another history.
   const fallen = listing.snapshots.filter(({ revision }, at, all) => {
     const previous = all[at - 1];
