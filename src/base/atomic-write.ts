@@ -166,7 +166,7 @@ function parentDirectory(name: Buffer): Buffer {
 }
 
 /** Syncs a directory to make a rename durable. Skipped on Windows, which cannot open directories. */
-async function syncFolder(name: Buffer): Promise<void> {
+export async function syncFolder(name: Buffer): Promise<void> {
   if (process.platform === "win32") return;
   try {
     await using folder = await open(name, "r");

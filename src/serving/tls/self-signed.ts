@@ -1,9 +1,10 @@
 /** Generates self-signed certificates for `--auto-tls`. They are stored in the data directory under the same file names as in etcd. */
 
 import { webcrypto, X509Certificate } from "node:crypto";
-import { chmodSync, existsSync, readFileSync, renameSync, writeFileSync } from "node:fs";
+import { existsSync, readFileSync, rmSync } from "node:fs";
 import { isIP } from "node:net";
-import { join } from "node:path";
+import { dirname, join } from "node:path";
+import { syncFolder, writeAtomically } from "../../base/atomic-write.js";
 import { makeDirectories } from "../../base/directories.js";
 import { certificateLibrary } from "../../certificates/issue.js";
 import type { Logger } from "../../runtime/logger.js";
@@ -31,10 +32,13 @@ export async function selfSignedPair(options: SelfSignedOptions): Promise<KeyPai
   const files = { certFile: join(directory, "cert.pem"), keyFile: join(directory, "key.pem") };
   if (isUsable(files)) return files;
   try {
-    makeDirectories(directory, 0o700);
+    for (const created of makeDirectories(directory, 0o700)) await syncFolder(Buffer.from(dirname(created)));
     const { cert, key } = await makePair(options);
-    replaceFile(files.keyFile, key);
-    replaceFile(files.certFile, cert);
+    // The certificate is written last, so that a crash cannot leave an old certificate beside a new key.
+    rmSync(files.certFile, { force: true });
+    await syncFolder(Buffer.from(directory));
+    await writeAtomically(files.keyFile, ".new", ({ write }) => write(key));
+    await writeAtomically(files.certFile, ".new", ({ write }) => write(cert));
   } catch (error) {
     throw new TlsRefused(`failed to generate a certificate in ${directory}: ${errorReason(error)}`);
   }
@@ -51,14 +55,6 @@ function isUsable({ certFile, keyFile }: KeyPairFiles): boolean {
   } catch (error) {
     throw new TlsRefused(`${certFile} cannot be used: ${errorReason(error)}; remove it to generate a new certificate`);
   }
-}
-
-/** Atomically replaces a file, making it readable only by its owner. */
-function replaceFile(path: string, text: string): void {
-  const tempPath = `${path}.new`;
-  writeFileSync(tempPath, text, { mode: 0o600 });
-  chmodSync(tempPath, 0o600);
-  renameSync(tempPath, path);
 }
 
 /**

@@ -3,7 +3,8 @@ import { createPrivateKey, X509Certificate } from "node:crypto";
 import { mkdtempSync, readFileSync, rmSync, statSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
-import { afterEach, beforeEach, describe, expect, it } from "vitest";
+import { afterEach, beforeEach, describe, expect, it, vi } from "vitest";
+import * as diskSync from "../../../src/base/disk-sync.js";
 import { type SelfSignedOptions, selfSignedPair } from "../../../src/serving/tls/self-signed.js";
 import { TestCa } from "../../support/certificates.js";
 import { logTo } from "./tls-fixtures.js";
@@ -67,6 +68,16 @@ describe("a self-signed certificate", () => {
     issuer.remove();
     await selfSignedPair(options);
     expect(Date.parse(new X509Certificate(readFileSync(certFile)).validTo)).toBeGreaterThan(Date.now());
+  });
+
+  it.skipIf(process.platform === "win32")("is synced, with every new directory entry", async () => {
+    const synced = new Set<number>();
+    using _ = vi.spyOn(diskSync, "syncHandle").mockImplementation(async (file) => {
+      synced.add((await file.stat()).ino);
+    });
+    const { certFile, keyFile } = await selfSignedPair(options);
+    const paths = [certFile, keyFile, options.directory, join(root, "data", "fixtures"), join(root, "data"), root];
+    expect(paths.filter((path) => !synced.has(statSync(path).ino))).toEqual([]);
   });
 
   it("is not overwritten if it cannot be parsed", async () => {
