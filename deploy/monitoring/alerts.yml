@@ -182,6 +182,31 @@ groups:
           summary: "The {{ $labels.use }} certificate of {{ $labels.instance }} has expired or is about to expire"
           description: After expiry, new connections fail. litectl doctor names the certificate and the fix.
 
+      # The members report the same certificates, so these two alerts fire once per cluster.
+      - alert: LitecdClientCertificateExpiresSoon
+        expr: |
+          min by (job) (
+            litecd_client_certificate_expiry_timestamp_seconds - time() < clamp_max(litecd_client_certificate_lifetime_seconds / 5, 30 * 86400)
+              and litecd_client_certificate_expiry_timestamp_seconds - time() >= clamp_max(litecd_client_certificate_lifetime_seconds / 10, 3 * 86400)
+          )
+        for: 10m
+        labels:
+          severity: warning
+        annotations:
+          summary: "The certificate of a client of {{ $labels.job }} expires in {{ $value | humanizeDuration }}"
+          description: After expiry, the client cannot connect. litectl doctor identifies the certificate. Replace or revoke it.
+
+      - alert: LitecdClientCertificateExpires
+        expr: |
+          min by (job) (
+            litecd_client_certificate_expiry_timestamp_seconds - time() < clamp_max(litecd_client_certificate_lifetime_seconds / 10, 3 * 86400)
+          )
+        labels:
+          severity: critical
+        annotations:
+          summary: "The certificate of a client of {{ $labels.job }} has expired or is about to expire"
+          description: After expiry, the client cannot connect. litectl doctor identifies the certificate. Replace or revoke it.
+
       - alert: LitecdPeerCertificateRejected
         expr: litecd_peer_certificate_rejected == 1
         for: 3m

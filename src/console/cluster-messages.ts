@@ -22,6 +22,15 @@ export interface BackupView {
   readonly warnings: readonly string[];
 }
 
+/** A client certificate that is in use. */
+export interface CertificateView {
+  /** Undefined unless the certificate expires soon. */
+  readonly level: Alert["level"] | undefined;
+  /** Names the holder and the expiry. */
+  readonly what: string;
+  readonly help: string;
+}
+
 export interface Alert {
   /** "critical" if client requests are currently failing. */
   readonly level: "critical" | "warning";
@@ -75,6 +84,8 @@ export interface ClusterResponse {
   readonly moments: readonly ClusterSample[];
   /** Undefined while the cluster is unreachable. */
   readonly backup?: BackupView | undefined;
+  /** Most urgent first. */
+  readonly certificates?: readonly CertificateView[];
   /** Explains why there are no members to show. */
   readonly note?: string | undefined;
 }

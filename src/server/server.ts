@@ -21,7 +21,7 @@ import { type ClientPorts, openClientPorts } from "./client-ports.js";
 import type { ServerConfig } from "./config/config.js";
 import { publish } from "./member/assemble.js";
 import { type Authentication, openAuthentication } from "./member/authentication.js";
-import { readCertificateMetrics } from "./member/certificate-metrics.js";
+import { readCertificateMetrics, readClientCertificateMetrics } from "./member/certificate-metrics.js";
 import { ClusterVersion, versionRefusal } from "./member/cluster-version.js";
 import { assertNotManaged, assertUsable } from "./member/directory-checks.js";
 import { SpaceMonitor } from "./member/disk-space.js";
@@ -245,6 +245,7 @@ async function openPorts(options: PortsOptions, member: Member): Promise<ClientP
   const services = createServices(dependencies, audit);
   readMetricsFrom(metrics, member, config);
   readCertificateMetrics(metrics, security, member.replica.state);
+  readClientCertificateMetrics(metrics, security, logger.in("tls"));
   const { clock } = member;
   const observed = observeCalls(services, { metrics, clock, logger: logger.in("api"), slowCallMs: config.slowCallMs });
   const traced = tracing?.services(observed) ?? observed;

@@ -186,6 +186,7 @@ export interface BackupQuestion {
 /** Requests the state of a member's CA file during a CA rotation. */
 export interface CaQuestion {
   withKeys: boolean;
+  withOldClients: boolean;
 }
 
 export interface CaAnswer {
@@ -193,6 +194,21 @@ export interface CaAnswer {
   generation: bigint;
   /** The private keys of the CAs, in PEM. */
   keys: string[];
+  /** Absent unless requested. Earlier releases ignore the request. */
+  oldClients: OldClients | undefined;
+}
+
+/** The clients that are connected to a member with a certificate of the previous CA. A long list is truncated. */
+export interface OldClients {
+  clients: OldClient[];
+}
+
+export interface OldClient {
+  /** The certificate's common name. Empty if it has none. */
+  user: string;
+  serial: string;
+  /** The client's IP address. */
+  host: string;
 }
 
 function createBaseQuestion(): Question {
@@ -2167,13 +2183,16 @@ export const BackupQuestion: MessageFns<BackupQuestion> = {
 };
 
 function createBaseCaQuestion(): CaQuestion {
-  return { withKeys: false };
+  return { withKeys: false, withOldClients: false };
 }
 
 export const CaQuestion: MessageFns<CaQuestion> = {
   encode(message: CaQuestion, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
     if (message.withKeys !== false) {
       writer.uint32(8).bool(message.withKeys);
+    }
+    if (message.withOldClients !== false) {
+      writer.uint32(16).bool(message.withOldClients);
     }
     return writer;
   },
@@ -2199,6 +2218,14 @@ export const CaQuestion: MessageFns<CaQuestion> = {
             message.withKeys = reader.bool();
             continue;
           }
+          case 2: {
+            if (tag !== 16) {
+              break;
+            }
+
+            message.withOldClients = reader.bool();
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -2217,12 +2244,13 @@ export const CaQuestion: MessageFns<CaQuestion> = {
   fromPartial<I extends Exact<DeepPartial<CaQuestion>, I>>(object: I): CaQuestion {
     const message = createBaseCaQuestion();
     message.withKeys = object.withKeys ?? false;
+    message.withOldClients = object.withOldClients ?? false;
     return message;
   },
 };
 
 function createBaseCaAnswer(): CaAnswer {
-  return { generation: 0n, keys: [] };
+  return { generation: 0n, keys: [], oldClients: undefined };
 }
 
 export const CaAnswer: MessageFns<CaAnswer> = {
@@ -2235,6 +2263,9 @@ export const CaAnswer: MessageFns<CaAnswer> = {
     }
     for (const v of message.keys) {
       writer.uint32(18).string(v!);
+    }
+    if (message.oldClients !== undefined) {
+      OldClients.encode(message.oldClients, writer.uint32(26).fork()).join();
     }
     return writer;
   },
@@ -2268,6 +2299,14 @@ export const CaAnswer: MessageFns<CaAnswer> = {
             message.keys.push(reader.string());
             continue;
           }
+          case 3: {
+            if (tag !== 26) {
+              break;
+            }
+
+            message.oldClients = OldClients.decode(reader, reader.uint32());
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -2289,6 +2328,143 @@ export const CaAnswer: MessageFns<CaAnswer> = {
       ? BigInt(object.generation)
       : 0n;
     message.keys = object.keys?.map((e) => e) || [];
+    message.oldClients = (object.oldClients !== undefined && object.oldClients !== null)
+      ? OldClients.fromPartial(object.oldClients)
+      : undefined;
+    return message;
+  },
+};
+
+function createBaseOldClients(): OldClients {
+  return { clients: [] };
+}
+
+export const OldClients: MessageFns<OldClients> = {
+  encode(message: OldClients, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    for (const v of message.clients) {
+      OldClient.encode(v!, writer.uint32(10).fork()).join();
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): OldClients {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error("protobuf decode recursion limit exceeded");
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseOldClients();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 10) {
+              break;
+            }
+
+            message.clients.push(OldClient.decode(reader, reader.uint32()));
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        reader.skip(tag & 7);
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  create<I extends Exact<DeepPartial<OldClients>, I>>(base?: I): OldClients {
+    return OldClients.fromPartial(base ?? ({} as any));
+  },
+  fromPartial<I extends Exact<DeepPartial<OldClients>, I>>(object: I): OldClients {
+    const message = createBaseOldClients();
+    message.clients = object.clients?.map((e) => OldClient.fromPartial(e)) || [];
+    return message;
+  },
+};
+
+function createBaseOldClient(): OldClient {
+  return { user: "", serial: "", host: "" };
+}
+
+export const OldClient: MessageFns<OldClient> = {
+  encode(message: OldClient, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    if (message.user !== "") {
+      writer.uint32(10).string(message.user);
+    }
+    if (message.serial !== "") {
+      writer.uint32(18).string(message.serial);
+    }
+    if (message.host !== "") {
+      writer.uint32(26).string(message.host);
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): OldClient {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error("protobuf decode recursion limit exceeded");
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseOldClient();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 10) {
+              break;
+            }
+
+            message.user = reader.string();
+            continue;
+          }
+          case 2: {
+            if (tag !== 18) {
+              break;
+            }
+
+            message.serial = reader.string();
+            continue;
+          }
+          case 3: {
+            if (tag !== 26) {
+              break;
+            }
+
+            message.host = reader.string();
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        reader.skip(tag & 7);
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  create<I extends Exact<DeepPartial<OldClient>, I>>(base?: I): OldClient {
+    return OldClient.fromPartial(base ?? ({} as any));
+  },
+  fromPartial<I extends Exact<DeepPartial<OldClient>, I>>(object: I): OldClient {
+    const message = createBaseOldClient();
+    message.user = object.user ?? "";
+    message.serial = object.serial ?? "";
+    message.host = object.host ?? "";
     return message;
   },
 };

@@ -100,7 +100,10 @@ export interface CertificateRevokeResponse {
 export interface RotateCaRequest {
   /** Ends a rotation: the members stop accepting client certificates of the previous CA. */
   finish: boolean;
-  /** Finishes even if some users have a certificate only from the previous CA. */
+  /**
+   * Finishes even if clients are connected with certificates of the previous CA, if a member cannot report its clients, or if some
+   * users have no other certificate.
+   */
   force: boolean;
 }
 
@@ -120,6 +123,8 @@ export interface TrustStatusResponse {
   peerCa: string;
   /** When the unfinished rotation started, or 0 if there is none. */
   rotationStartedSeconds: bigint;
+  /** False in earlier releases, which finish a rotation without checking for connected clients. */
+  checksConnections: boolean;
 }
 
 function createBaseJoinToken(): JoinToken {
@@ -1130,7 +1135,15 @@ export const TrustStatusRequest: MessageFns<TrustStatusRequest> = {
 };
 
 function createBaseTrustStatusResponse(): TrustStatusResponse {
-  return { header: undefined, tokens: [], certificates: [], clientCa: "", peerCa: "", rotationStartedSeconds: 0n };
+  return {
+    header: undefined,
+    tokens: [],
+    certificates: [],
+    clientCa: "",
+    peerCa: "",
+    rotationStartedSeconds: 0n,
+    checksConnections: false,
+  };
 }
 
 export const TrustStatusResponse: MessageFns<TrustStatusResponse> = {
@@ -1155,6 +1168,9 @@ export const TrustStatusResponse: MessageFns<TrustStatusResponse> = {
         throw new globalThis.Error("value provided for field message.rotationStartedSeconds of type int64 too large");
       }
       writer.uint32(48).int64(message.rotationStartedSeconds);
+    }
+    if (message.checksConnections !== false) {
+      writer.uint32(56).bool(message.checksConnections);
     }
     return writer;
   },
@@ -1220,6 +1236,14 @@ export const TrustStatusResponse: MessageFns<TrustStatusResponse> = {
             message.rotationStartedSeconds = reader.int64() as bigint;
             continue;
           }
+          case 7: {
+            if (tag !== 56) {
+              break;
+            }
+
+            message.checksConnections = reader.bool();
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -1248,6 +1272,7 @@ export const TrustStatusResponse: MessageFns<TrustStatusResponse> = {
       (object.rotationStartedSeconds !== undefined && object.rotationStartedSeconds !== null)
         ? BigInt(object.rotationStartedSeconds)
         : 0n;
+    message.checksConnections = object.checksConnections ?? false;
     return message;
   },
 };

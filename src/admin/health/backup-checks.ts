@@ -2,7 +2,7 @@
 import { BackupCause, type BackupState } from "../../../proto/gen/litecd/backup.js";
 import { type Probe, tryFetch } from "../members/member-reachability.js";
 import { type BackupFault, fetchBackupState, findBackupFaults } from "./backup-status.js";
-import { type Check, found, noFindings } from "./check-support.js";
+import { type Check, found, noFindings, skipped } from "./check-support.js";
 import { type Facts, type Finding, known, type MemberFacts, unknown } from "./facts-and-findings.js";
 
 /** `endpoint` is that of a member with a quorum. If the listing of the object store takes too long, uses the status without it. */
@@ -22,7 +22,7 @@ export async function fetchBackup(
   const full = await fetchState(true);
   if (full.kind === "known") return { backup: known({ state: full.value ?? quick.value }) };
   if (quick.value.url === "") return members.some(hasBackupUrl) ? { backup: full } : {};
-  return { backup: known({ state: quick.value, whyUnchecked: full.why }) };
+  return { backup: known({ state: quick.value, unchecked: full }) };
 }
 
 /** Metrics need neither a quorum nor the root role. */
@@ -44,9 +44,9 @@ function withBackup(
 ): Check["run"] {
   return ({ backup }) => {
     if (backup === undefined) return noFindings;
-    if (backup.kind === "unknown") return { findings: [], unseen: [{ why: backup.why }] };
-    const { state, whyUnchecked } = backup.value;
-    const lagMsMax = whyUnchecked === undefined ? undefined : Number(state.intervalMs) + uncheckedLagMs;
+    if (backup.kind === "unknown") return skipped(backup);
+    const { state, unchecked } = backup.value;
+    const lagMsMax = unchecked === undefined ? undefined : Number(state.intervalMs) + uncheckedLagMs;
     return found(...evaluate(findBackupFaults(state, lagMsMax), state));
   };
 }
@@ -122,8 +122,9 @@ const problemCheck: Check["run"] = (facts) => {
     return found(
       ...problems([{ kind: "problem", message: "the members' metrics report that the backup is unhealthy" }]),
     );
-  const why = facts.backup?.kind === "known" ? facts.backup.value.whyUnchecked : undefined;
-  return why === undefined ? outcome : { ...outcome, unseen: [{ why: `listing the backup: ${why}` }] };
+  const unchecked = facts.backup?.kind === "known" ? facts.backup.value.unchecked : undefined;
+  if (unchecked === undefined) return outcome;
+  return { ...skipped({ ...unchecked, why: `listing the backup: ${unchecked.why}` }), findings: outcome.findings };
 };
 
 export const backupChecks: readonly Check[] = [

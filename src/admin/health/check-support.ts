@@ -11,6 +11,7 @@ import {
   known,
   type MemberFacts,
   type Outcome,
+  type Unknown,
   unknown,
 } from "./facts-and-findings.js";
 import { assessQuotaUsage } from "./rules.js";
@@ -33,6 +34,17 @@ export function found(...findings: readonly (Finding | undefined)[]): Outcome {
   return { findings: findings.filter((finding) => finding !== undefined), unseen: [] };
 }
 
+/** Returns the outcome of a check that lacks a fact. `diagnose` turns it into a finding if a request has failed. */
+export function skipped({ why, isFailure }: Unknown, member?: string): Outcome {
+  const unseen = { ...(member === undefined ? {} : { member }), why, ...(isFailure ? { isFailure } : {}) };
+  return { findings: [], unseen: [unseen] };
+}
+
+/** Returns the sum of a member's metric, or undefined if the metric is unknown. */
+export function metricOf({ metrics }: Pick<MemberFacts, "metrics">, name: string): number | undefined {
+  return metrics.kind === "known" ? metrics.value.sum(name) : undefined;
+}
+
 /**
  * Calls `evaluate` for each responding member, passing the value that `getFact` returns for that member. Members that do not respond are
  * reported by another check.
@@ -45,7 +57,7 @@ export function checkEachMember<T>(
   const outcomes = members.filter(isResponding).map((member): Outcome => {
     const fact = getFact(member);
     if (fact.kind === "known") return found(evaluate(fact.value, member));
-    return { findings: [], unseen: [{ member: memberName(member), why: fact.why }] };
+    return skipped(fact, memberName(member));
   });
   return {
     findings: outcomes.flatMap(({ findings }) => findings),
@@ -102,6 +114,32 @@ export function rejoinAdvice({ isManaged }: Facts): string {
   return isManaged === true
     ? "start it with 'litecd join' and an empty data directory"
     : "add it again with an empty data directory";
+}
+
+/** A 1 472-byte payload fills a packet of 1 500 bytes. */
+export const mtuAdvice =
+  "Test the MTU between the members' machines with 'ping -M do -s 1472 HOST' (the interface's MTU minus 28). If that fails, " +
+  "lower the MTU with 'ip link set dev DEVICE mtu BYTES'.";
+
+const stalledSecondsMin = 2;
+
+/** Returns for how long a member's disk has stalled, or undefined if it has not. Installing a snapshot is a long write, but no stall. */
+export function stalledSeconds(member: MemberFacts): number | undefined {
+  const seconds = metricOf(member, "litecd_disk_write_pending_seconds") ?? 0;
+  const isInstalling = metricOf(member, "etcd_server_snapshot_apply_in_progress_total") === 1;
+  return seconds < stalledSecondsMin || isInstalling ? undefined : seconds;
+}
+
+/** Returns the hexadecimal IDs of the members that have reported to their peers that they lost log entries. */
+export function membersWithLostEntries(peers: readonly Pick<MemberFacts, "metrics">[]): ReadonlySet<string> {
+  const reports = peers.flatMap(({ metrics }) =>
+    metrics.kind === "known" ? [...metrics.value.byLabel("litecd_peer_entries_lost", "Remote")] : [],
+  );
+  return new Set(reports.filter(([, value]) => value === 1).map(([id]) => id));
+}
+
+export function describeLostEntries(name: string): string {
+  return `${name} has lost log entries that it had acknowledged, and refuses to start. Its disk was probably restored from an older copy`;
 }
 
 /** The advice to show when a fix needs a quorum but the cluster has lost its quorum. */

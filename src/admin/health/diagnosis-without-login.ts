@@ -4,6 +4,7 @@ import type { ConnectedCluster } from "../connected-cluster.js";
 import { getDiskShortage, isPaused } from "../members/disk-shortage.js";
 import { diagnoseConnection } from "../members/endpoint-probe.js";
 import { describeLostQuorum, type EndpointMetrics, hasLeader, metricsAt } from "../members/leader-from-metrics.js";
+import { describeLostEntries, membersWithLostEntries, restoreQuorumAdvice } from "./check-support.js";
 import { type Finding, unknown } from "./facts-and-findings.js";
 import { peerCertificateCheck, rejectionsAtEndpoint } from "./peer-certificate-check.js";
 import { forceNewClusterAdvice } from "./rules.js";
@@ -28,7 +29,13 @@ export async function findWithoutLogin(
     .flatMap(({ endpoint, metrics }) => rejectionsAtEndpoint(endpoint, metrics))
     .map((finding) => ({ name: peerCertificateCheck.name, ...finding }));
   return {
-    findings: [...leaders, ...certificates, ...paused, ...reports.flatMap(unreachableFindings)],
+    findings: [
+      ...leaders,
+      ...certificates,
+      ...rolledBackFindings(reports),
+      ...paused,
+      ...reports.flatMap(unreachableFindings),
+    ],
     memberCount: Math.max(...reports.map(memberCountAt)),
   };
 }
@@ -65,6 +72,16 @@ function partitionedFinding({ endpoint }: EndpointMetrics): NamedFinding {
   };
 }
 
+function rolledBackFindings(reports: readonly EndpointMetrics[]): readonly NamedFinding[] {
+  return [...membersWithLostEntries(reports)].map((id) => ({
+    name: "member-rolled-back",
+    level: "critical",
+    what: describeLostEntries(`Member ${id}`),
+    meaning: "The member does not count towards the quorum, and must be replaced.",
+    help: `Keep its data directory for now. ${restoreQuorumAdvice}`,
+  }));
+}
+
 function pausedFindings({ endpoint, metrics }: EndpointMetrics): readonly NamedFinding[] {
   const member = { status: unknown("not logged in"), metrics };
   const shortage = isPaused(member) ? getDiskShortage(member) : undefined;
@@ -88,7 +105,7 @@ function unreachableFindings({ endpoint, metrics }: EndpointMetrics): readonly N
       level: "warning",
       what: `${endpoint} is not responding: ${metrics.why}`,
       meaning: "If this endpoint is a member, the cluster may need it for a quorum.",
-      help: "Restart the member and check its log.",
+      help: 'Read the end of the member\'s log. Unless it says "replace this member", restart the member.',
     },
   ];
 }

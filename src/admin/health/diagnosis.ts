@@ -4,6 +4,7 @@ import type { ConnectedCluster } from "../connected-cluster.js";
 import { autoMaintenanceChecks } from "./auto-maintenance-checks.js";
 import { backupChecks } from "./backup-checks.js";
 import { describeSafeRevision, formatAge, formatSpan, toTimestamp } from "./backup-status.js";
+import { listed } from "./check-support.js";
 import { findWithoutLogin } from "./diagnosis-without-login.js";
 import { resourceChecks } from "./disk-network-clock-certificate-checks.js";
 import type { Facts, Finding, SkippedCheck } from "./facts-and-findings.js";
@@ -11,6 +12,7 @@ import { gather } from "./gather-facts.js";
 import { peerCertificateCheck } from "./peer-certificate-check.js";
 import { clusterChecks, getQuorum } from "./quorum-membership-consistency-checks.js";
 import { trustChecks } from "./trust-checks.js";
+import { writeChecks } from "./write-checks.js";
 
 // Re-exported so that callers need only one dynamic import. Each dynamic import adds to the code that every command loads at startup.
 export { separateStoresProblem } from "./separate-stores.js";
@@ -18,6 +20,7 @@ export { separateStoresProblem } from "./separate-stores.js";
 /** All checks. */
 export const checks = [
   ...clusterChecks,
+  ...writeChecks,
   ...resourceChecks,
   peerCertificateCheck,
   ...trustChecks,
@@ -65,6 +68,8 @@ export async function examineWithoutLogin(cluster: ConnectedCluster): Promise<Di
   return { ...found, unseen: skipped.map(({ name }) => ({ name, why: "not logged in" })), isOpen: true };
 }
 
+const outages: ReadonlySet<string> = new Set(["no-quorum", "no-leader", "disk-full", "disk-stalled", "writes-fail"]);
+
 export function diagnose(facts: Facts): Diagnosis {
   const outcomes = checks.map(({ name, needs, run }) => ({ name, needs, ...run(facts) }));
   const lacksQuorum = getQuorum(facts).state === "lost";
@@ -77,16 +82,41 @@ export function diagnose(facts: Facts): Diagnosis {
       };
     });
   });
+  const skipped = outcomes.flatMap(({ name, unseen }) => unseen.map((one) => ({ name, ...one })));
+  // A request that fails during a reported outage is a consequence of that outage.
+  const isExplained = ({ member }: SkippedCheck): boolean =>
+    findings.some(({ name, member: affected }) => outages.has(name) && (affected === undefined || affected === member));
+  const failed = new Set(skipped.filter((one) => one.isFailure === true && !isExplained(one)));
   return {
     findings: [
       ...findings.filter(({ level }) => level === "critical"),
       ...findings.filter(({ level }) => level === "warning"),
+      ...describeFailures([...failed]),
     ],
-    unseen: outcomes.flatMap(({ name, unseen }) => unseen.map((one) => ({ name, ...one }))),
+    unseen: skipped.filter((one) => !failed.has(one)),
     memberCount: facts.members.length,
     isOpen: outcomes.some(({ needs, unseen }) => needs === "api" && unseen.length > 0),
     backup: facts.backup?.kind === "known" ? findSafeWrite(facts.backup.value.state, facts.nowMs) : undefined,
   };
+}
+
+/** Returns one finding for each request that failed, with the checks that needed its response. */
+function describeFailures(failed: readonly Named<SkippedCheck>[]): readonly Named<Finding>[] {
+  const isSame = (one: SkippedCheck, other: SkippedCheck): boolean =>
+    one.member === other.member && one.why === other.why;
+  const distinct = failed.filter((one, at) => failed.findIndex((other) => isSame(one, other)) === at);
+  return distinct.map((first) => {
+    const { member, why } = first;
+    const names = new Set(failed.filter((other) => isSame(first, other)).map(({ name }) => name));
+    return {
+      name: "check-failed",
+      level: "warning",
+      ...(member === undefined ? {} : { member }),
+      what: `A request to ${member ?? "the cluster"} failed: ${why}`,
+      meaning: `The requests of other clients may fail too. These checks did not run: ${listed([...names])}.`,
+      help: "Check the member's log and the network to it. If a large cluster only needs more time, raise --command-timeout.",
+    };
+  });
 }
 
 function findSafeWrite(state: BackupState, nowMs: number): SafeWrite | undefined {

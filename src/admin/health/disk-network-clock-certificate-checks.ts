@@ -6,6 +6,7 @@
 import { describeShortage } from "../../base/disk-shortage.js";
 import { humanSize } from "../../base/format-numbers.js";
 import { shellQuote } from "../../base/shell-quote.js";
+import { assessExpiry } from "../../certificates/lifetime.js";
 import type { Certificate } from "../members/certificates.js";
 import { getDiskShortage, isPaused } from "../members/disk-shortage.js";
 import { memberName } from "../members/member-name.js";
@@ -29,6 +30,7 @@ import {
   noFindings,
   percent,
   restoreQuorumAdvice,
+  skipped,
   statuses,
   withStatus,
 } from "./check-support.js";
@@ -159,7 +161,7 @@ const idleLeasesMax = 1_000;
 const leasesMax = 100_000;
 
 function leasesPileUp({ leases, keys }: Facts): Outcome {
-  if (leases.kind === "unknown") return { findings: [], unseen: [{ why: leases.why }] };
+  if (leases.kind === "unknown") return skipped(leases);
   const idle = keys?.kind === "known" ? leases.value - keys.value : 0;
   if (idle < idleLeasesMax && leases.value < leasesMax) return noFindings;
   const without = idle > 0 ? `, at least ${grouped(idle)} of them without keys` : "";
@@ -185,7 +187,8 @@ function recentWrites({ writes }: Facts, { metrics, earlierMetrics }: MemberFact
   if (earlierMetrics.kind === "unknown") return earlierMetrics;
   const recent = metrics.value.since(earlierMetrics.value, "etcd_disk_wal_fsync_duration_seconds", fsyncSecondsMax);
   // Observing no fsyncs is a valid result if the test writes succeeded, because the member may run with --unsafe-no-fsync.
-  return recent.count === 0 && writes.kind === "unknown"
+  // Other checks report why the writes failed.
+  return recent.count === 0 && writes.kind === "unknown" && writes.isFailure !== true
     ? unknown(`the test writes failed: ${writes.why}`)
     : known(recent);
 }
@@ -333,16 +336,13 @@ function clockFinding(whose: string, aheadMs: number, others: string, member?: s
   };
 }
 
-const dayMs = 86_400_000;
-const certificateDaysMin = 30;
-const certificateDaysCritical = 3;
-
 function certificateExpires({ nowMs, members, ownCertificate, isManaged = false }: Facts): Outcome {
   const unseen: SkippedCheck[] = [];
   /** Each distinct certificate, with the URLs that present it. Several URLs often share a certificate or a CA. */
   const usages = new Map<string, { readonly certificate: Certificate; readonly urls: string[] }>();
   for (const member of members) {
     for (const { url, chain } of member.certificates) {
+      // This is no failure, because a firewall often closes the peer ports to clients. `url-unreachable` covers the client URLs.
       if (chain.kind === "unknown" && isResponding(member)) {
         unseen.push({ member: memberName(member), why: `${url}: ${chain.why}` });
       }
@@ -431,21 +431,17 @@ function filesFromMetrics(member: MemberFacts, isManaged: boolean) {
   });
 }
 
-/**
- * Returns a finding if a certificate expires soon. A certificate is reported only in the last fifth of its lifetime, so that short-lived
- * certificates do not cause a permanent warning.
- */
+/** Returns a finding if a certificate expires soon. */
 function expiryFinding(
   { fromMs, untilMs }: Pick<Certificate, "fromMs" | "untilMs">,
   { name, help }: { readonly name: string; readonly help: string },
   nowMs: number,
 ): Finding | undefined {
-  const leftDays = (untilMs - nowMs) / dayMs;
-  const lifeDays = (untilMs - fromMs) / dayMs;
-  if (leftDays > Math.min(certificateDaysMin, lifeDays / 5)) return undefined;
+  const level = assessExpiry({ issuedMs: fromMs, untilMs }, nowMs);
+  if (level === undefined) return undefined;
   return {
-    level: leftDays < Math.min(certificateDaysCritical, lifeDays / 10) ? "critical" : "warning",
-    what: `${name} ${leftDays < 0 ? "expired" : "expires"} on ${formatUtc(untilMs)}`,
+    level,
+    what: `${name} ${untilMs < nowMs ? "expired" : "expires"} on ${formatUtc(untilMs)}`,
     meaning: "After expiry, new connections that use this certificate fail.",
     help,
   };

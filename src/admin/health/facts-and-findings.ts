@@ -16,6 +16,8 @@ export interface Unknown {
   readonly why: string;
   /** Set if the server rejected the request, which proves that the server is reachable. */
   readonly isRefusal?: true;
+  /** Set if a request failed that should have worked. Not set for a missing permission, or for a feature that the server lacks. */
+  readonly isFailure?: true;
 }
 
 export function known<T>(value: T): Fetched<T> {
@@ -56,7 +58,7 @@ export interface Facts {
 export interface BackupFacts {
   readonly state: BackupState;
   /** Set if the state lacks the results of listing the object store and of comparing the members' settings. */
-  readonly whyUnchecked?: string;
+  readonly unchecked?: Unknown;
 }
 
 export interface SeparateStores {
@@ -115,9 +117,8 @@ export interface Finding {
 }
 
 /** The reason why a check was skipped, and the affected member, if any. */
-export interface SkippedCheck {
+export interface SkippedCheck extends Pick<Unknown, "why" | "isFailure"> {
   readonly member?: string;
-  readonly why: string;
 }
 
 export interface Outcome {

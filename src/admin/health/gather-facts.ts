@@ -188,7 +188,7 @@ async function scrapeMetrics(
   const sentMs = Date.now();
   const page = await tryFetch(readPage(cluster.web(endpoint), "/metrics", timeoutMs));
   if (page.kind === "unknown") {
-    const why = unknown(`/metrics: ${page.why}`);
+    const why = { ...page, why: `/metrics: ${page.why}` };
     return { metrics: why, clockAheadMs: why };
   }
   return {

@@ -1,6 +1,7 @@
 /** The `doctor` checks of quorum, leadership, membership, alarms, data consistency, replication lag and versions. */
 
 import { hexId } from "../../base/format-numbers.js";
+import { shellQuote } from "../../base/shell-quote.js";
 import { isPaused } from "../members/disk-shortage.js";
 import { memberName } from "../members/member-name.js";
 import {
@@ -8,6 +9,7 @@ import {
   checkEachMember,
   deleteKeysAdvice,
   describeLargestPrefixes,
+  describeLostEntries,
   found,
   freeSpaceAdvice,
   grouped,
@@ -16,9 +18,12 @@ import {
   highQuotaUsage,
   isResponding,
   listed,
+  membersWithLostEntries,
+  mtuAdvice,
   noFindings,
   rejoinAdvice,
   restoreQuorumAdvice,
+  stalledSeconds,
   statuses,
   withStatus,
 } from "./check-support.js";
@@ -54,13 +59,14 @@ function noLeader(facts: Facts): Outcome {
   if (getQuorum(facts).state === "lost") return noFindings; // reported by noQuorum
   const partitioned = facts.members.flatMap((member): Finding[] => {
     if (!isResponding(member) || member.isLearner || member.read.kind === "known" || isPaused(member)) return [];
+    if (stalledSeconds(member) !== undefined) return []; // reported by `disk-stalled`
     return [
       {
         level: "critical",
         member: memberName(member),
         what: `${memberName(member)} responds, but a linearizable read failed: ${member.read.why}`,
         meaning: "The member is partitioned from the others, or there is no leader. Its clients cannot write.",
-        help: "Check this member's log and the network between the members. 'litectl endpoint status --cluster' shows the leader.",
+        help: `Check this member's log and the network between the members. 'litectl endpoint status --cluster' shows the leader. ${mtuAdvice}`,
       },
     ];
   });
@@ -117,8 +123,37 @@ function endpointSilent({ unreachableEndpoints: otherEndpoints }: Facts): Outcom
   );
 }
 
+function memberRolledBack(facts: Facts): Outcome {
+  const ids = membersWithLostEntries(facts.members);
+  const lost = facts.members.filter((member) => !isResponding(member) && ids.has(hexId(member.id)));
+  return found(
+    ...lost.map((member): Finding => {
+      const name = memberName(member);
+      return {
+        ...impactOfLosing(facts, member),
+        member: name,
+        what: describeLostEntries(name),
+        help:
+          facts.isManaged === true
+            ? `Replace the member: ${rejoinAdvice(facts)}.`
+            : `Replace the member: run 'litectl member remove ${hexId(member.id)}' and 'litectl member add ${shellQuote(name)} ` +
+              "--peer-urls URL', and start it with an empty data directory and the printed settings.",
+        helpWithoutQuorum: `Keep its data directory for now. ${restoreQuorumAdvice}`,
+      };
+    }),
+  );
+}
+
+/** systemd does not restart a member after exit code 70, and a restart does not help in every case. */
+const restartAdvice =
+  `Read the end of the member's log ('journalctl -u litecd -n 20'). Unless it says "replace this member", restart the member ` +
+  "('systemctl start litecd'). If it was killed for lack of memory, raise its memory limit first.";
+
 function memberSilent(facts: Facts): Outcome {
-  const silent = facts.members.filter((member) => !isResponding(member) && member.name !== "");
+  const rolledBack = membersWithLostEntries(facts.members);
+  const silent = facts.members.filter(
+    (member) => !isResponding(member) && member.name !== "" && !rolledBack.has(hexId(member.id)),
+  );
   return found(
     ...silent.map((member): Finding => {
       const urls = listed(member.urls.map(({ url }) => url)) || "any URL";
@@ -128,11 +163,11 @@ function memberSilent(facts: Facts): Outcome {
         what: `${member.name} is not responding at ${urls}: ${member.status.kind === "unknown" ? member.status.why : ""}`,
         help:
           facts.isManaged === true
-            ? `Restart the member and check its log. If its data is lost, ${rejoinAdvice(facts)}. If its machine is gone, ` +
+            ? `${restartAdvice} To replace the member, ${rejoinAdvice(facts)}. If its machine is gone, ` +
               `run 'litectl member remove ${hexId(member.id)}', then 'litecd join' on a new machine.`
-            : `Restart the member and check its log. If its data is lost, run 'litectl member remove ${hexId(member.id)}', ` +
+            : `${restartAdvice} To replace the member, run 'litectl member remove ${hexId(member.id)}', ` +
               "then 'litectl member add'.",
-        helpWithoutQuorum: "Restart the member and check its log.",
+        helpWithoutQuorum: restartAdvice,
       };
     }),
   );
@@ -321,7 +356,7 @@ function dataDiffers(facts: Facts): Outcome {
   }
   const compactions = new Set([...groups.keys()].map((group) => group.split(" ")[0]));
   // Identical data can hash differently while a compaction is in progress.
-  if (compactions.size > 1) return { findings: [], unseen: [{ why: "a compaction is in progress" }] };
+  if (compactions.size > 1) return { findings: [], unseen: [...unseen, { why: "a compaction is in progress" }] };
   const [largestGroup = [], ...others] = [...groups.values()].toSorted((left, right) => right.length - left.length);
   if (others.length === 0) return { findings: [], unseen };
   const differingNames = others.flat().map(memberName);
@@ -342,6 +377,7 @@ function memberLags({ members }: Facts): Outcome {
     ...members.map((member): Finding | undefined => {
       const { later } = member;
       if (later === undefined || later.raftAppliedIndex >= newest || isPaused(member)) return undefined;
+      if (stalledSeconds(member) !== undefined) return undefined; // reported by `disk-stalled`
       return {
         level: "warning",
         member: memberName(member),
@@ -350,7 +386,7 @@ function memberLags({ members }: Facts): Outcome {
           `${grouped(newest - later.raftAppliedIndex)} log entries`,
         meaning:
           "The member's watches and serializable reads return stale data, and it cannot readily take over from a failed member.",
-        help: "Check the member's disk, CPU and network. If the member never catches up, one of these resources is a bottleneck.",
+        help: `Check the member's disk, CPU and network. If the member never catches up, one of them is a bottleneck. ${mtuAdvice}`,
       };
     }),
   );
@@ -388,6 +424,7 @@ export const clusterChecks: readonly Check[] = [
   { name: "separate-stores", needs: "api", run: separateStores },
   { name: "data-differs", needs: "api", run: dataDiffers },
   { name: "endpoint-silent", needs: "api", run: endpointSilent },
+  { name: "member-rolled-back", needs: "more", run: memberRolledBack },
   { name: "member-silent", needs: "api", run: memberSilent },
   { name: "member-unstarted", needs: "api", run: memberUnstarted },
   { name: "member-lags", needs: "api", run: withStatus(memberLags) },

@@ -2,6 +2,7 @@
 import { readFileSync } from "node:fs";
 import { type ClientRequest, type IncomingMessage, request as plainRequest } from "node:http";
 import { request as secureRequest } from "node:https";
+import { errorCode } from "../../base/error-values.js";
 import type { Pem, TlsOptions } from "../../client/index.js";
 
 /** The base URL and TLS options of a server's HTTP pages. */
@@ -15,6 +16,9 @@ export interface Page {
   /** The Date header, in ms since the Unix epoch with one-second resolution. Undefined if absent. */
   readonly dateMs: number | undefined;
 }
+
+/** The port does not serve the page to this client: the status is below 500, or the port serves only gRPC. */
+export class PageNotServed extends Error {}
 
 /** Maximum page size. The metrics of a busy member are about 256 KiB. */
 const pageBytesMax = 64 * 1024 * 1024;
@@ -57,17 +61,24 @@ function pemOption<Name extends string>(name: Name, pem: Pem | undefined): { [N 
 
 function sendRequest(request: ClientRequest): Promise<Page> {
   return new Promise((resolve, reject) => {
-    request.once("error", reject);
+    // A port that serves only gRPC closes an HTTP/1 connection, or responds with HTTP/2 frames or a TLS alert.
+    request.once("error", (error) =>
+      reject(
+        /^(?:ECONNRESET|EPROTO|HPE_|ERR_SSL_|Malformed_HTTP)/.test(errorCode(error))
+          ? new PageNotServed(error.message, { cause: error })
+          : error,
+      ),
+    );
     request.once("response", (response) => void readBody(response).then(resolve, reject));
     request.end();
   });
 }
 
 async function readBody(response: IncomingMessage): Promise<Page> {
-  const { statusCode, headers } = response;
+  const { statusCode = 0, headers } = response;
   if (statusCode !== 200) {
     response.destroy();
-    throw new Error(`unexpected HTTP status ${statusCode}`);
+    throw new (statusCode < 500 ? PageNotServed : Error)(`unexpected HTTP status ${statusCode}`);
   }
   const parts: Buffer[] = [];
   let bytes = 0;

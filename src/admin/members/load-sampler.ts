@@ -1,6 +1,7 @@
 /** Samples the members' metrics and status repeatedly, and reports each member's load since the previous sample. */
 import type { StatusResponse } from "../../../proto/gen/etcd/rpc.js";
 import type { ConnectedCluster } from "../connected-cluster.js";
+import { type ReportedCertificate, reportedCertificates } from "../health/client-certificates.js";
 import type { PrefixWrites, WriteCounter } from "../keys/write-counter.js";
 import { isPaused } from "./disk-shortage.js";
 import { readPage } from "./http-pages.js";
@@ -43,6 +44,7 @@ export interface MemberLoad {
   readonly hasAutoMaintenance?: boolean;
   /** The continuous backup according to the member's metrics. An earlier release exports no verdict, which gives "on". */
   readonly backup?: "off" | "on" | "healthy" | "unhealthy" | undefined;
+  readonly clientCertificates?: readonly ReportedCertificate[];
 }
 
 export interface Measurement {
@@ -168,6 +170,7 @@ function toMemberLoad(now: MemberSample, before: MemberSample | undefined): Memb
     quotaBytes: known === undefined || !quota ? undefined : BigInt(quota),
     hasAutoMaintenance: now.metrics?.sum("litecd_auto_maintenance") === 1,
     backup: getBackup(now.metrics),
+    clientCertificates: now.metrics === undefined ? [] : reportedCertificates(now.metrics),
   };
 }
 

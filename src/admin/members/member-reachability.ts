@@ -4,13 +4,15 @@
  */
 import { setTimeout as delay } from "node:timers/promises";
 import type { Member, MemberListResponse, StatusResponse } from "../../../proto/gen/etcd/rpc.js";
+import { Code } from "../../../proto/status.js";
 import type { CallOptions } from "../../client/index.js";
 import { isEtcdError } from "../../client/index.js";
 import type { ConnectedCluster } from "../connected-cluster.js";
 import { deadlineCause, deadlineText, errorText } from "../error-text.js";
-import { type Fetched, known, unknown } from "../health/facts-and-findings.js";
+import { type Fetched, known, type Unknown, unknown } from "../health/facts-and-findings.js";
 import { OperationError } from "../operation-error.js";
 import { diagnoseConnection, diagnoseEndpoint } from "./endpoint-probe.js";
+import { PageNotServed } from "./http-pages.js";
 
 export interface SurveyedMember {
   readonly member: Member;
@@ -34,8 +36,26 @@ export async function tryFetch<T>(call: Promise<T>): Promise<Fetched<T>> {
   try {
     return known(await call);
   } catch (error) {
-    return unknown(describeError(error));
+    return toUnknown(error);
   }
+}
+
+/** Whether the user lacks a permission. etcd's Maintenance service returns these errors without their usual codes before 3.6. */
+function isDenied(error: unknown): boolean {
+  if (!isEtcdError(error)) return false;
+  return (
+    ["PermissionDenied", "UserEmpty", "UserNotFound"].includes(error.code) ||
+    /^auth: (?:permission denied|user name is empty|user not found)$/.test(error.serverMessage)
+  );
+}
+
+function toUnknown(error: unknown): Unknown {
+  const isUnsupported =
+    error instanceof PageNotServed ||
+    (isEtcdError(error) && (error.grpcStatus === Code.UNIMPLEMENTED || error.code === "NotSupportedForLearner"));
+  // Any request at a revision can be overtaken by a compaction.
+  const isExpected = isUnsupported || isDenied(error) || isEtcdError(error, "Compacted");
+  return { ...unknown(describeError(error)), ...(isExpected ? {} : { isFailure: true }) };
 }
 
 /** For a timeout, returns the underlying cause, such as a refused connection. Otherwise returns the error text. */
@@ -97,8 +117,8 @@ async function callEndpoint<T>(
   const result = await call;
   if (result !== undefined) return result;
   if (connectProblem !== undefined) return unknown(connectProblem);
+  if (errorText(failure) !== deadlineText) return { ...toUnknown(failure), isRefusal: true };
   const why = describeError(failure);
-  if (errorText(failure) !== deadlineText) return { ...unknown(why), isRefusal: true };
   // For a failed TLS handshake, the client's own error is the most precise.
   return unknown(why.includes("TLS: ") ? why : ((await reason) ?? why));
 }
@@ -229,7 +249,7 @@ export async function timeRead(
     const targetedOptions = { ...cluster.at(endpoint, { timeoutMs }), timeoutMs };
     await retryUnlessNoLeader(targetedOptions, (options) => cluster.client.raw.kv.range(request, options));
   } catch (error) {
-    if (!isEtcdError(error, "PermissionDenied")) throw error;
+    if (!isDenied(error)) throw error;
   }
   return performance.now() - startedMs;
 }

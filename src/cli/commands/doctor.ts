@@ -20,11 +20,12 @@ export default class Doctor extends BaseCommand<typeof Doctor> {
   static override summary = "Checks the cluster for problems and suggests fixes";
   static override description =
     `Checks for common problems: quorum and leader; unreachable, lagging or inconsistent members; alarms; space; uncompacted history;
-accumulating leases; versions; URLs; certificates; clocks; slow disks and networks; continuous backup.
+accumulating leases; versions; URLs; certificates; clocks; slow disks and networks; failing writes; continuous backup.
 Queries each member's API and /metrics at its advertised URLs, and changes no data. To measure disk latency, it writes no-op log
 entries for one second. To compare data, each member in turn reads all its keys. If space is low, it reads all values to see what
-takes space. Skipped checks are listed. With authentication enabled, a full check needs the root role. Without a quorum, login
-fails and only /metrics is read, so list every member in --endpoints.
+takes space. A check that fails is a finding. Checks that the user or the server cannot run are listed as skipped.
+With authentication enabled, a full check needs the root role. Without a quorum, login fails and
+only /metrics is read, so list every member in --endpoints.
 The exit code is 0 if the cluster is healthy, 1 if something needs attention, and 2 or more if its health could not be determined.
 -w json prints {"well": boolean, "members": number, "findings": [{"name", "level": "critical" or "warning", "member", "what",
 "meaning", "help"}], "unseen": [{"name", "member", "why"}]}. Check names are stable. "member" is omitted for cluster-wide entries,
@@ -125,9 +126,11 @@ export function styledText(diagnosis: Diagnosis): string {
 
 const nonBreakingSpace = "\u00a0";
 
-/** Wraps text, keeping each quoted litectl command on one line where possible so that it can be copied. */
+/** Wraps text, keeping each quoted command on one line where possible so that it can be copied. */
 function wrapText(text: string, columns: number): string {
-  const unbreakable = text.replaceAll(/'litectl [^']*'/g, (command) => command.replaceAll(" ", nonBreakingSpace));
+  const unbreakable = text.replaceAll(/'(?:litectl|systemctl|journalctl|iostat|ping|ip) [^']*'/g, (command) =>
+    command.replaceAll(" ", nonBreakingSpace),
+  );
   return wrapParagraphs(unbreakable, columns, 2).replaceAll(nonBreakingSpace, " ");
 }
 

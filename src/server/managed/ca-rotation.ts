@@ -15,6 +15,7 @@ import type { Clock } from "../../runtime/clock.js";
 import type { Replica, WaitOptions } from "../replica/types.js";
 import type { Member } from "../state/types.js";
 import type { CaSync } from "./ca-sync.js";
+import type { MemberReport } from "./finish-check.js";
 import type { MemberCertificates } from "./member-certificates.js";
 import { type TrustDocument, withAuthorities } from "./trust-document.js";
 import type { TrustStore } from "./trust-store.js";
@@ -68,17 +69,27 @@ export class CaRotation {
     }
   }
 
-  /** Runs step 4, unless `check` throws. Members that are down follow when they return. Rejects with a WireError. */
-  async finish(check: (document: TrustDocument) => void, wait: WaitOptions): Promise<void> {
-    const { authorities } = await this.#options.store.change((document) => {
+  /** Runs step 4, unless `check` rejects. Members that are down follow when they return. Rejects with a WireError. */
+  async finish(check: (document: TrustDocument) => Promise<void>, wait: WaitOptions): Promise<void> {
+    const { authorities } = await this.#options.store.change(async (document) => {
       const { generation, current, previous } = document.authorities;
       if (previous === undefined) throw precondition("there is no CA rotation to finish");
       if (previous.peer !== undefined)
         throw precondition("the CA rotation was interrupted: run 'litectl cert rotate-ca' again before finishing it");
-      check(document);
+      await check(document);
       return withAuthorities(document, { generation: generation + 1, current });
     }, wait);
     await this.#membersBehind(authorities, { ...wait, ignoresDown: true });
+  }
+
+  /** Requests from every member its clients that use certificates of the previous CA. */
+  oldClients(): Promise<readonly MemberReport[]> {
+    const { replica, sync } = this.#options;
+    return Promise.all(
+      replica.state
+        .members()
+        .map(async (member) => ({ name: formatMember(member), response: await sync.oldClientsOf(member.id) })),
+    );
   }
 
   async #switchCas(before: Authorities, wait: WaitOptions): Promise<Authorities> {
@@ -124,7 +135,7 @@ export class CaRotation {
   async #waitForMembers(authorities: Authorities, wait: WaitOptions): Promise<void> {
     const behind = await this.#membersBehind(authorities, wait);
     if (behind.length === 0) return;
-    const names = behind.map(({ id, name }) => (name === "" ? id.toString(16) : JSON.stringify(name))).join(", ");
+    const names = behind.map(formatMember).join(", ");
     throw precondition(
       `a CA rotation needs every member, but these are down or cannot store the CAs: ${names}; ` +
         "check their logs or remove them, then run 'litectl cert rotate-ca' again",
@@ -148,6 +159,10 @@ export class CaRotation {
       await pause(clock, pollMs, signal);
     }
   }
+}
+
+function formatMember({ id, name }: Member): string {
+  return name === "" ? id.toString(16) : JSON.stringify(name);
 }
 
 function concurrentRotation(): WireError {

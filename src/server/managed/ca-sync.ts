@@ -9,12 +9,15 @@ import { type Authorities, findKey } from "../../certificates/ca-file.js";
 import type { Logger } from "../../runtime/logger.js";
 import type { Peers, Replica } from "../replica/types.js";
 import { writeCaFile } from "./files.js";
+import { findOldClients } from "./finish-check.js";
 import type { MemberCertificates } from "./member-certificates.js";
+import type { OpenConnections } from "./open-connections.js";
 
 export interface CaSyncOptions {
   readonly replica: Pick<Replica, "state" | "status">;
   readonly peers: Pick<Peers, "ask">;
   readonly certificates: MemberCertificates;
+  readonly clients: OpenConnections;
   readonly dataDir: string;
   readonly logger: Logger;
 }
@@ -55,22 +58,30 @@ export class CaSync {
   }
 
   /** Responds to another member. The transport has verified that the caller has the key of the member `from`. */
-  respond(from: bigint | undefined, { withKeys }: CaQuestion): Answer {
-    const { replica, certificates } = this.#options;
-    if (!replica.state.members().some(({ id }) => id === from)) {
+  respond(from: bigint | undefined, request: CaQuestion): Answer {
+    if (!this.#options.replica.state.members().some(({ id }) => id === from)) {
       const value = { code: Code.PERMISSION_DENIED, message: "only cluster members may request the CAs" };
       return { kind: { $case: "failure", value } };
     }
-    const { generation, keys } = certificates.ca;
-    return { kind: { $case: "ca", value: { generation: BigInt(generation), keys: withKeys ? [...keys] : [] } } };
+    return { kind: { $case: "ca", value: this.#describe(request) } };
   }
 
   /** Returns the generation of the CAs that a member uses, or undefined if the member does not respond. */
   async generationOf(id: bigint): Promise<number | undefined> {
-    const { replica, certificates } = this.#options;
-    if (id === replica.status().memberId) return certificates.ca.generation;
-    const response = await this.#ask(id, { withKeys: false });
+    const response = await this.#ask(id, {});
     return response === undefined ? undefined : Number(response.generation);
+  }
+
+  /** Returns undefined if the member does not respond. The response of an earlier release lacks `oldClients`. */
+  oldClientsOf(id: bigint): Promise<Pick<CaAnswer, "oldClients"> | undefined> {
+    return this.#ask(id, { withOldClients: true });
+  }
+
+  #describe({ withKeys, withOldClients }: CaQuestion): CaAnswer {
+    const { certificates, clients } = this.#options;
+    const { generation, keys, current } = certificates.ca;
+    const oldClients = withOldClients ? findOldClients(clients, current.client) : undefined;
+    return { generation: BigInt(generation), keys: withKeys ? [...keys] : [], oldClients };
   }
 
   async #collectKeys({ current, next }: Authorities): Promise<readonly string[] | undefined> {
@@ -88,7 +99,9 @@ export class CaSync {
     return pick([...own, ...responses.flatMap((response) => response?.keys ?? [])]);
   }
 
-  async #ask(id: bigint, value: CaQuestion): Promise<CaAnswer | undefined> {
+  async #ask(id: bigint, request: Partial<CaQuestion>): Promise<CaAnswer | undefined> {
+    const value = { withKeys: false, withOldClients: false, ...request };
+    if (id === this.#options.replica.status().memberId) return this.#describe(value);
     try {
       const { kind } = await this.#options.peers.ask(id, { kind: { $case: "ca", value } }, { timeoutMs: askTimeoutMs });
       return kind?.$case === "ca" ? kind.value : undefined;

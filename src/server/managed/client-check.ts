@@ -5,6 +5,8 @@ import { fingerprintOf, normalizeSerial, type TrustDocument } from "./trust-docu
 /** Returns why a certificate is refused, or undefined if it is accepted. */
 export type ClientCheck = (certificate: X509Certificate) => string | undefined;
 
+export const caReplaced = "the certificate's CA was replaced";
+
 /**
  * Refuses revoked certificates. During a CA rotation, also refuses certificates of the previous CA that the cluster has no record of.
  * Otherwise a leaked key of that CA would give root access until the rotation is finished, and with that access the new keys.
@@ -17,7 +19,7 @@ export function createClientCheck({ authorities, certificates }: TrustDocument):
     const serial = normalizeSerial(certificate.serialNumber);
     if (revoked.has(serial)) return `certificate serial ${serial} revoked`;
     if (recorded.has(fingerprintOf(certificate)) || certificate.verify(currentCa)) return undefined;
-    return "the certificate's CA was replaced";
+    return caReplaced;
   };
 }
 

@@ -1,8 +1,13 @@
 /** Tracks the TLS connections of a port, so that a certificate that is no longer accepted also loses the connections that it has opened. */
 import type { X509Certificate } from "node:crypto";
 import type { Socket } from "node:net";
-import { formatRemoteAddress } from "../../base/sockets.js";
+import { formatRemoteAddress, plainAddress } from "../../base/sockets.js";
 import type { Logger } from "../../runtime/logger.js";
+
+interface CertificateHosts {
+  readonly certificate: X509Certificate;
+  readonly hosts: Set<string>;
+}
 
 export class OpenConnections {
   readonly #logger: Logger;
@@ -23,6 +28,17 @@ export class OpenConnections {
       if (socket.remoteAddress !== undefined && formatRemoteAddress(socket) === remote) return certificate;
     }
     return undefined;
+  }
+
+  /** Returns each certificate that is in use, with the IP addresses of its connections. */
+  hostsByCertificate(): readonly CertificateHosts[] {
+    const used = new Map<string, CertificateHosts>();
+    for (const [{ remoteAddress = "unix" }, certificate] of this.#certificates) {
+      const entry = used.get(certificate.fingerprint256) ?? { certificate, hosts: new Set<string>() };
+      entry.hosts.add(plainAddress(remoteAddress));
+      used.set(certificate.fingerprint256, entry);
+    }
+    return [...used.values()];
   }
 
   /** Closes each connection for whose certificate `problem` returns a reason. */

@@ -1,11 +1,13 @@
 /** Decides which certificates the client and peer ports of a managed member accept. */
 import type { X509Certificate } from "node:crypto";
 import type { TLSSocket } from "node:tls";
+import { unrevoked } from "../../certificates/lifetime.js";
 import type { Logger } from "../../runtime/logger.js";
 import type { Admission } from "../../serving/tls/acceptor.js";
 import { TlsDialer } from "../../serving/tls/dialer.js";
+import type { ClientIssuer } from "../member/client-certificates.js";
 import type { Security } from "../member/tls-setup.js";
-import { type ClientCheck, createClientCheck, issuedBy } from "./client-check.js";
+import { type ClientCheck, caReplaced, createClientCheck, issuedBy } from "./client-check.js";
 import { memberIdOf } from "./files.js";
 import { joinProtocol } from "./join-protocol.js";
 import type { MemberCertificates } from "./member-certificates.js";
@@ -55,7 +57,11 @@ export class PortSecurity {
       },
     };
     const dialer = new TlsDialer({ ...common, credentials: () => admission.credentials, verify: "ca" });
-    this.security = { clients, peers: { admission, dialer, provenId } };
+    const issuer: ClientIssuer = {
+      issued: () => unrevoked(this.#member?.trustDocument()?.certificates ?? []),
+      isCaReplaced: (certificate) => this.#clientProblem(certificate) === caReplaced,
+    };
+    this.security = { clients, peers: { admission, dialer, provenId }, issuer };
   }
 
   attach(member: AttachedMember): void {
@@ -71,9 +77,7 @@ export class PortSecurity {
     const isTrusted = issuedBy([current.peer, previous?.peer?.cert]);
     // A member has proven its id with its key, which outlasts its certificates. Its connections stay open, so that no request is lost.
     this.#peers.closeRejected((certificate) =>
-      this.#member?.isMember(provenId(certificate)) === true || isTrusted(certificate)
-        ? undefined
-        : "the certificate's CA was replaced",
+      this.#member?.isMember(provenId(certificate)) === true || isTrusted(certificate) ? undefined : caReplaced,
     );
   }
 

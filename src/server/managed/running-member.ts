@@ -33,7 +33,15 @@ export function runManaged(member: Member, options: RunningOptions): RunningExte
   const { config, certificates, ports, onFatal } = options;
   const logger = options.logger.in("join");
   const store = new TrustStore(replica);
-  const sync = new CaSync({ replica, peers, certificates, dataDir: config.dataDir, logger: options.logger.in("tls") });
+  const { clients } = ports;
+  const sync = new CaSync({
+    replica,
+    peers,
+    certificates,
+    clients,
+    dataDir: config.dataDir,
+    logger: options.logger.in("tls"),
+  });
   const rotation = new CaRotation({ replica, store, sync, certificates, clock });
   const { electionTimeoutMs: electionMs, heartbeatIntervalMs: heartbeatMs } = config;
   const admissions = new Admissions({ replica, peers, clock, logger, electionMs, heartbeatMs });
@@ -83,7 +91,7 @@ export function runManaged(member: Member, options: RunningOptions): RunningExte
     }),
   ];
   return {
-    trust: (deps) => createTrustService({ ...deps, store, rotation, certificates, clients: ports.clients }),
+    trust: (deps) => createTrustService({ ...deps, store, rotation, certificates, clients }),
     stop: async () => {
       stopping.abort();
       admissions.stop();

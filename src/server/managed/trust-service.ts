@@ -11,6 +11,7 @@ import { headerNow, type TrustHandlers } from "../api/types.js";
 import type { Caller } from "../state/auth-types.js";
 import { type CaRotation, precondition } from "./ca-rotation.js";
 import { issuedBy } from "./client-check.js";
+import { describeObstacles } from "./finish-check.js";
 import { createToken, formatToken } from "./join-token.js";
 import type { MemberCertificates } from "./member-certificates.js";
 import type { OpenConnections } from "./open-connections.js";
@@ -168,21 +169,14 @@ async function rotateCa(parts: TrustParts, { finish, force }: trust.RotateCaRequ
   if (force && !finish) throw invalid("--force requires --finish");
   const own = clients.certificateOf(call.context.remote);
   if (!finish && own !== undefined) assertSurvivesRotation(own, await parts.store.latest(call.context));
-  const check = (document: TrustDocument): void => {
+  const check = async (document: TrustDocument): Promise<void> => {
     if (own !== undefined && !issuedBy([document.authorities.current.client])(own)) {
       throw precondition(
         "your own certificate is from the previous CA: get a new one with 'litectl cert issue', and finish with that",
       );
     }
-    const stranded = force ? [] : usersWithOldCertificates(document, clock.wallMs());
-    if (stranded.length === 0) return;
-    const names = stranded
-      .slice(0, namesShownMax)
-      .map((user) => (user === "" ? "(no common name)" : JSON.stringify(user)));
-    throw precondition(
-      `these users have certificates only from the previous CA: ${names.join(", ")}${stranded.length > namesShownMax ? ", ..." : ""}; ` +
-        "issue new ones, revoke the old ones, or use --force",
-    );
+    const obstacles = force ? undefined : describeObstacles(document, await rotation.oldClients(), clock.wallMs());
+    if (obstacles !== undefined) throw precondition(obstacles);
   };
   const change = { message: finish ? "finished the CA rotation" : "replaced the CAs", fields: {} };
   await audit.record(change, call, () =>
@@ -200,15 +194,6 @@ function assertSurvivesRotation(own: X509Certificate, { authorities, certificate
   );
 }
 
-const namesShownMax = 10;
-
-function usersWithOldCertificates({ authorities, certificates }: TrustDocument, nowMs: number): readonly string[] {
-  const current = caId(authorities.current.client);
-  const valid = certificates.filter((record) => !record.revoked && !hasExpired(record, nowMs));
-  const renewed = new Set(valid.filter(({ ca }) => ca === current).map(({ user }) => user));
-  return [...new Set(valid.map(({ user }) => user))].filter((user) => !renewed.has(user));
-}
-
 async function trustStatus({ store, clock }: TrustParts, _request: trust.TrustStatusRequest, { context }: Call) {
   const { authorities, rotatedSeconds = 0, tokens, certificates } = await store.latest(context);
   const isValid = (record: TokenRecord | CertificateRecord): boolean => !hasExpired(record, clock.wallMs());
@@ -219,6 +204,7 @@ async function trustStatus({ store, clock }: TrustParts, _request: trust.TrustSt
     clientCa: authorities.current.client,
     peerCa: authorities.current.peer,
     rotationStartedSeconds: BigInt(authorities.previous === undefined ? 0 : rotatedSeconds),
+    checksConnections: true,
   };
 }
 

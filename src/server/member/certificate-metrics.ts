@@ -1,13 +1,16 @@
 /**
- * The metrics of a member's certificates: when they expire, and which peers cannot connect because of a certificate. Metrics need no
- * login, so the labels contain no names, addresses, paths or serial numbers.
+ * The metrics of certificates: when those of the member and its clients expire, and which peers cannot connect because of one. Metrics
+ * need no login, so the labels contain no names, addresses, paths or serial numbers.
  */
 import { getLifetime, type Lifetime } from "../../certificates/lifetime.js";
+import { systemClock } from "../../runtime/clock.js";
+import type { Logger } from "../../runtime/logger.js";
 import type { Metrics } from "../../serving/metrics/definitions.js";
 import type { LoadedCredentials } from "../../serving/tls/certificate-reload.js";
 import { PeerRejections } from "../../serving/tls/peer-rejections.js";
 import { PeerUrlError, parsePeerUrl } from "../peer/client-connection.js";
 import type { StateReader } from "../state/types.js";
+import { ClientCertificates } from "./client-certificates.js";
 import { presenceGauges } from "./metrics.js";
 import type { Security } from "./tls-setup.js";
 
@@ -31,6 +34,38 @@ export function readCertificateMetrics(
   if (admission !== undefined)
     admission.onRejected = (certificate, problem) => rejections.callerRejected(certificate, problem);
   metrics.beforeScrape(presenceGauges(metrics.peerCertificateRejected, () => rejectionLabels(rejections, state)));
+}
+
+/** Starts observing the clients' handshakes, and registers the gauges of their certificates. */
+export function readClientCertificateMetrics(
+  metrics: Metrics,
+  { clients: admission, issuer }: Security,
+  logger: Logger,
+): void {
+  if (admission === undefined) return;
+  const { onAdmitted, revocation } = admission;
+  const clients = new ClientCertificates({
+    clock: systemClock,
+    logger,
+    issuer,
+    isRevoked: (certificate) => revocation?.problem([certificate]) !== undefined,
+  });
+  admission.onAdmitted = (socket, certificate) => {
+    onAdmitted?.(socket, certificate);
+    clients.admitted(socket, certificate);
+  };
+  admission.onRejected = (certificate) => clients.rejected(certificate);
+  metrics.clientsCutOff.readFrom(() => clients.countCutOff());
+  const { clientCertificateExpirySeconds: expiry, clientCertificateLifetimeSeconds: lifetime } = metrics;
+  metrics.beforeScrape(() => {
+    expiry.clear();
+    lifetime.clear();
+    for (const [source, first] of Object.entries(clients.mostUrgent())) {
+      if (first === undefined) continue;
+      expiry.labels({ source }).set(first.untilMs / 1_000);
+      lifetime.labels({ source }).set((first.untilMs - first.issuedMs) / 1_000);
+    }
+  });
 }
 
 /** Returns the lifetimes of the certificates in each of the member's files, by the value of the label `use`. */

@@ -5,11 +5,14 @@ import type { Admission } from "../../serving/tls/acceptor.js";
 import { defaultDialer, openTlsFor } from "../../serving/tls/setup.js";
 import type { ServerConfig } from "../config/config.js";
 import type { PeerTls } from "../peer/types.js";
+import type { ClientIssuer } from "./client-certificates.js";
 
 export interface Security {
   /** TLS settings for accepting clients; undefined if no client URL uses TLS. */
   readonly clients: Admission | undefined;
   readonly peers: PeerTls;
+  /** Set in a cluster that was created with `litecd init`. */
+  readonly issuer?: ClientIssuer;
 }
 
 /** Loads the client and peer TLS settings. Rejects with TlsRefused. */

@@ -123,6 +123,8 @@ export interface ReplicaCounts {
   readonly defragmenting: boolean;
   /** Whether a snapshot from a peer is being installed. */
   readonly installingSnapshot: boolean;
+  /** Age of the oldest write to the Raft log that has not finished, or 0. */
+  readonly pendingWriteMs: number;
 }
 
 /** Receives replica events for metrics. All times are in ms. */

@@ -49,6 +49,7 @@ const fastWriteMs = 1;
 
 interface Write {
   readonly append: Append;
+  readonly startedMs: number;
   /** Raft ticks since the write started. */
   ticks: number;
   done: boolean;
@@ -127,6 +128,12 @@ export class RaftDriver {
     return this.writes[0]?.ticks ?? 0;
   }
 
+  /** The age of the oldest in-flight write, or 0 if there is none. */
+  get pendingWriteMs(): number {
+    const [oldest] = this.writes;
+    return oldest === undefined ? 0 : this.options.clock.monotonicMs() - oldest.startedMs;
+  }
+
   /** Pauses the applying of entries. Once no apply is in flight, resolves to a function that resumes applying. Pauses must not overlap. */
   async pauseApplying(): Promise<() => void> {
     this.deferredApplies ??= [];
@@ -176,7 +183,7 @@ export class RaftDriver {
 
   private append(append: Append): void {
     const startedMs = this.options.clock.monotonicMs();
-    const write: Write = { append, ticks: 0, done: false };
+    const write: Write = { append, startedMs, ticks: 0, done: false };
     this.writes.push(write);
     const { install } = append;
     this.options.log.append(append, () => {

@@ -216,6 +216,10 @@ const definitions = {
     ["dir"],
     "Free space required for each of the member's directories, in bytes. Below this value, the disk counts as nearly full.",
   ),
+  diskWritePendingSeconds: gauge(
+    "litecd_disk_write_pending_seconds",
+    "Age of the oldest unfinished write to the Raft log, or 0. Unlike the fsync histogram, this shows a disk that hangs.",
+  ),
   diskPaused: gauge(
     "litecd_disk_paused",
     "Whether this member has paused replication because of low disk space (1) or not (0).",
@@ -375,6 +379,20 @@ const definitions = {
     "litecd_certificate_lifetime_seconds",
     ["use"],
     "Time from issue to expiry of the certificate that litecd_certificate_expiry_timestamp_seconds reports.",
+  ),
+  clientCertificateExpirySeconds: gauges(
+    "litecd_client_certificate_expiry_timestamp_seconds",
+    ["source"],
+    "Unix time of the most urgent expiry among the client certificates that were issued, or that are used in connections.",
+  ),
+  clientCertificateLifetimeSeconds: gauges(
+    "litecd_client_certificate_lifetime_seconds",
+    ["source"],
+    "Time from issue to expiry of the certificate that litecd_client_certificate_expiry_timestamp_seconds reports.",
+  ),
+  clientsCutOff: gauge(
+    "litecd_clients_cut_off",
+    "Number of client certificates whose connections a CA rotation closed in the last hour, and whose users have not reconnected.",
   ),
   peerCertificateRejected: gauges(
     rejectionsMetric,

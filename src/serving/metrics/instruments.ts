@@ -108,6 +108,11 @@ export class Family<Name extends string, Instrument extends Collectable> impleme
     return instrument;
   }
 
+  /** Removes all series. */
+  clear(): void {
+    this.children.clear();
+  }
+
   /** Number of label combinations seen so far. */
   get size(): number {
     return this.children.size;

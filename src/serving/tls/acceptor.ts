@@ -25,8 +25,8 @@ export interface Admission {
   readonly revocation: Pick<RevocationList, "problem"> | undefined;
   /** Resolver for checking a client's address against its certificate. If undefined, the check is skipped. */
   readonly names: NameService | undefined;
-  /** Called for each client that is admitted with a certificate. */
-  readonly onAdmitted?: (socket: TLSSocket, certificate: X509Certificate) => void;
+  /** Called for each client that is admitted with a certificate. The member's metrics wrap it. */
+  onAdmitted?: (socket: TLSSocket, certificate: X509Certificate) => void;
   /** An ALPN protocol that clients may select without a certificate. `serve` takes ownership of their connections. */
   readonly withoutCertificate?: { readonly protocol: string; readonly serve: (socket: TLSSocket) => void };
   /** Set by the member's metrics. Called with each rejected certificate and the reason that is logged. */

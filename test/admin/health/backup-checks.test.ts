@@ -5,6 +5,7 @@ import { fetchBackup } from "../../../src/admin/health/backup-checks.js";
 import { diagnose } from "../../../src/admin/health/diagnosis.js";
 import type { Probe } from "../../../src/admin/members/member-reachability.js";
 import { diagnosisExitCode, toReport } from "../../../src/cli/commands/doctor.js";
+import { EtcdError } from "../../../src/client/index.js";
 import { backedUp, backupState, cluster, member, metrics } from "./fake-facts.js";
 
 const plain = member(1);
@@ -95,12 +96,15 @@ describe("doctor", () => {
     });
   });
 
-  it("skips only the listing if it times out", async () => {
-    const skipped = [{ name: "backup-problem", why: "listing the backup: timed out" }];
+  it("reports a listing that times out, and still evaluates the status", async () => {
     const timeout = new Error("timed out");
-    expect(await examine(configured, backupState(), timeout)).toEqual({ exitCode: 0, found: [], skipped });
+    expect(await examine(configured, backupState(), timeout)).toEqual({
+      exitCode: 1,
+      found: ["check-failed"],
+      skipped: [],
+    });
     expect(await examine(configured, backupState({ failing: true }), timeout)).toMatchObject({
-      found: ["backup-behind"],
+      found: ["backup-behind", "check-failed"],
     });
   });
 
@@ -109,12 +113,16 @@ describe("doctor", () => {
     expect(await examine(configured, late)).toMatchObject({ exitCode: 0, found: [] });
     expect(await examine(configured, late, new Error("timed out"))).toMatchObject({
       exitCode: 1,
-      found: ["backup-behind"],
+      found: ["backup-behind", "check-failed"],
     });
   });
 
   it("mentions a denied call only if a member has a backup URL", async () => {
-    const denied = new Error("permission denied");
+    const denied = new EtcdError("permission denied", {
+      code: "PermissionDenied",
+      grpcStatus: 7,
+      outcome: "not-applied",
+    });
     expect(await examine(plain, denied)).toEqual({ exitCode: 0, found: [], skipped: [] });
     expect(await examine(configured, denied)).toMatchObject({ exitCode: 0, found: [], skipped: { length: 3 } });
   });

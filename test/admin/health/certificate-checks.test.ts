@@ -13,7 +13,18 @@ import {
   publicKeyOf,
   validFor,
 } from "../../../src/certificates/issue.js";
-import { cluster, dayMs, hash, managed, member, metrics, nowMs, rejected, silent } from "./fake-facts.js";
+import {
+  clientCertificate,
+  cluster,
+  dayMs,
+  hash,
+  managed,
+  member,
+  metrics,
+  nowMs,
+  rejected,
+  silent,
+} from "./fake-facts.js";
 
 function findings(facts: Facts, check = "peer-certificate"): readonly string[] {
   return diagnose(facts).findings.flatMap(({ name, what }) => (name === check ? [what] : []));
@@ -122,6 +133,26 @@ describe("in a cluster created with litecd init", () => {
     expect(findings(managed(three, { certificates }), "client-certificate-expires")).toEqual([
       expect.stringContaining('user "ada"'),
       expect.stringContaining('gateway clients ("shop")'),
+    ]);
+  });
+
+  it("reports the client certificates in the metrics, and names them if the cluster has their records", () => {
+    const record = (serial: string, leftDays: number) => {
+      const expiresSeconds = BigInt((nowMs + leftDays * dayMs) / 1_000);
+      return { serial, user: "ada", expiresSeconds, createdSeconds: expiresSeconds - 365n * 86_400n };
+    };
+    const reporting = (source: "issued" | "connection") =>
+      [1, 2].map((number) => member(number, { metrics: metrics(clientCertificate(source, 10)) }));
+    const subjects = (facts: Facts) =>
+      findings(facts, "client-certificate-expires").map((what) => what.replace(/ expires on .*/, ""));
+    const [old, renewed] = [record("a", 10), record("b", 365)];
+    expect(subjects(cluster(reporting("connection")))).toEqual(["The certificate of a client of m1 and m2"]);
+    expect(subjects(cluster(reporting("issued")))).toEqual(["An issued client certificate"]);
+    expect(subjects(managed(reporting("connection"), { certificates: [old] }))).toEqual([
+      'The last client certificate of user "ada"',
+    ]);
+    expect(subjects(managed(reporting("connection"), { certificates: [old, renewed] }))).toEqual([
+      'An older certificate of user "ada", still connected to m1 and m2,',
     ]);
   });
 

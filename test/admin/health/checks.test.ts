@@ -8,6 +8,7 @@ import {
   backedUp,
   cluster,
   dayMs,
+  failed,
   hash,
   managed,
   member,
@@ -121,6 +122,14 @@ const unhealthyCases: readonly (readonly [check: string, facts: Facts, findings:
     ["warning endpoint-silent: The configured endpoint old:2379 is not responding: nobody is there"],
   ],
   [
+    "member-rolled-back",
+    cluster([member(1), member(2, { metrics: metrics('litecd_peer_entries_lost{Remote="3"} 1') }), silent(3)]),
+    [
+      "critical member-rolled-back: m3 has lost log entries that it had acknowledged, and refuses to start. " +
+        "Its disk was probably restored from an older copy",
+    ],
+  ],
+  [
     "member-silent",
     cluster([...three, member(4), silent(5)]),
     ["warning member-silent: m5 is not responding at http://m5:2379: nobody is there"],
@@ -161,6 +170,24 @@ const unhealthyCases: readonly (readonly [check: string, facts: Facts, findings:
     "downgrade-open",
     withStatus({ downgradeInfo: { enabled: true, targetVersion: "3.5" } }),
     ["warning downgrade-open: A downgrade to 3.5 is in progress"],
+  ],
+  [
+    "disk-stalled",
+    cluster([
+      member(1),
+      member(2),
+      member(3, {
+        read: failed("timeout"),
+        hash: failed("timeout"),
+        metrics: metrics("litecd_disk_write_pending_seconds 9"),
+      }),
+    ]),
+    ["critical disk-stalled: The disk of m3 has stalled: a write to the Raft log has been pending for 9 s"],
+  ],
+  [
+    "writes-fail",
+    cluster(three, { writes: failed("timeout") }),
+    ["critical writes-fail: A test write failed: timeout"],
   ],
   [
     "disk-full",
@@ -248,9 +275,14 @@ const unhealthyCases: readonly (readonly [check: string, facts: Facts, findings:
     ["warning ca-rotation-open: The CA rotation that started on 2026-06-01 12:00 UTC is not finished"],
   ],
   [
+    "clients-cut-off",
+    managed([member(1, { metrics: metrics("litecd_clients_cut_off 1") })]),
+    ["warning clients-cut-off: A CA rotation has disconnected clients of m1, and they have not reconnected"],
+  ],
+  [
     "client-certificate-expires",
     managed(three, { certificates: [{ user: "ada", expiresSeconds: BigInt((nowMs + dayMs) / 1_000) }] }),
-    ['warning client-certificate-expires: The last client certificate of user "ada" expires on 2026-06-02 12:00 UTC'],
+    ['critical client-certificate-expires: The last client certificate of user "ada" expires on 2026-06-02 12:00 UTC'],
   ],
   [
     "auto-maintenance-partial",
@@ -437,7 +469,38 @@ describe("the report", () => {
     );
   });
 
-  it("lists the disk check as skipped if the test writes failed", () => {
+  it("reports each failed request once, with the checks that needed it", () => {
+    const why = failed("/metrics: timed out");
+    const facts = cluster([member(1, { metrics: why, clockAheadMs: why }), member(2), member(3)], {
+      leases: failed("internal error"),
+    });
+    expect(diagnose(facts)).toMatchObject({
+      unseen: [],
+      findings: [
+        { name: "check-failed", what: "A request to the cluster failed: internal error" },
+        {
+          name: "check-failed",
+          member: "m1",
+          meaning: expect.stringContaining("disk-slow, many-elections, clock-off"),
+        },
+      ],
+    });
+  });
+
+  const [changes, applied] = ["etcd_server_leader_changes_seen_total", "etcd_server_proposals_applied_total"];
+  it.each([
+    ["timeout", "", "", "ping -M do"],
+    ["timeout", "", "litecd_disk_write_pending_seconds 5", '"disk-stalled"'],
+    ["timeout", `${changes} 1`, `${changes} 2`, "'litectl doctor' again"],
+    ["timeout", `${applied} 7`, `${applied} 7\netcd_server_proposals_committed_total 8`, "iostat"],
+    ["etcdserver: too many requests", "", "", "stop the client"],
+  ])("explains a test write that fails with %s, between the metrics %j and %j", (why, before, after, advice) => {
+    const first = member(1, { earlierMetrics: metrics(before), metrics: metrics(after) });
+    const { findings } = diagnose(cluster([first, member(2), member(3)], { writes: failed(why) }));
+    expect(findings.find(({ name }) => name === "writes-fail")?.help).toContain(advice);
+  });
+
+  it("lists the disk check as skipped if the test writes are denied", () => {
     const diagnosis = diagnose(cluster([member(1)], { writes: unknown("permission denied") }));
     expect(diagnosis.unseen).toEqual([
       { name: "disk-slow", member: "m1", why: "the test writes failed: permission denied" },
@@ -512,13 +575,11 @@ describe("the report", () => {
 
   it("wraps at words on a terminal, but keeps each command on one line", () => {
     const { isTTY, columns } = process.stdout;
-    Object.assign(process.stdout, { isTTY: true, columns: 80 });
+    Object.assign(process.stdout, { isTTY: true, columns: 50 });
     const text = stripVTControlCharacters(styledText(diagnose(cluster([member(1), member(2), silent(3)]))));
     Object.assign(process.stdout, { isTTY, columns });
-    expect(text).toContain(
-      "\n  Restart the member and check its log. If its data is lost, run\n" +
-        "  'litectl member remove 3', then 'litectl member add'.\n",
-    );
+    expect(text).toContain("\n  ('systemctl start litecd').");
+    expect(text).toContain("\n  'litectl member remove 3', then\n  'litectl member add'.\n");
   });
 
   it("does not let a member name inject a line on a terminal", () => {

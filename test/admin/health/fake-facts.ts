@@ -2,7 +2,13 @@
 import { type DeepPartial, HashKVResponse, StatusResponse } from "../../../proto/gen/etcd/rpc.js";
 import { BackupState } from "../../../proto/gen/litecd/backup.js";
 import { TrustStatusResponse } from "../../../proto/gen/litecd/trust.js";
-import { type Facts, known, type MemberFacts, unknown } from "../../../src/admin/health/facts-and-findings.js";
+import {
+  type Facts,
+  known,
+  type MemberFacts,
+  type Unknown,
+  unknown,
+} from "../../../src/admin/health/facts-and-findings.js";
 import { Metrics } from "../../../src/admin/members/parse-metrics.js";
 
 export const nowMs = Date.parse("2026-06-01T12:00:00Z");
@@ -103,4 +109,17 @@ export function backedUp(change: DeepPartial<BackupState> = {}): Facts {
 /** Returns the line with which a member's metrics report a rejected certificate. */
 export function rejected(remote: number | "unknown", direction: "dial" | "accept", reason: string): string {
   return `litecd_peer_certificate_rejected{Remote="${remote}",direction="${direction}",reason="${reason}"} 1`;
+}
+
+/** Returns a fact whose request has failed. */
+export function failed(why: string): Unknown {
+  return { ...unknown(why), isFailure: true };
+}
+
+/** Returns the lines with which a member's metrics report a one-year client certificate. */
+export function clientCertificate(source: "issued" | "connection", leftDays: number): string {
+  return [
+    `litecd_client_certificate_expiry_timestamp_seconds{source="${source}"} ${(nowMs + leftDays * dayMs) / 1_000}`,
+    `litecd_client_certificate_lifetime_seconds{source="${source}"} ${(365 * dayMs) / 1_000}`,
+  ].join("\n");
 }

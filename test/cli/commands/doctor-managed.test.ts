@@ -4,6 +4,7 @@ import { join } from "node:path";
 import { afterAll, beforeAll, expect, it, vi } from "vitest";
 import { readPage } from "../../../src/admin/members/http-pages.js";
 import type { Bundle } from "../../../src/certificates/bundle.js";
+import { ClusterMonitor } from "../../../src/console/host/handlers/cluster-monitor.js";
 import { parseScrape } from "../../server/metrics/scrape.js";
 import { issue, type ManagedClient, ManagedCluster } from "../../support/managed.js";
 import { litectl } from "../captured.js";
@@ -67,13 +68,53 @@ it("does not report a new short-lived client certificate, and skips the checks t
   );
 });
 
+it("reports a client certificate in the metrics and the console, until it is replaced or revoked", async () => {
+  const web = (url: string) => ({ url, tls: cluster.admin });
+  const leftHours = async (source: string): Promise<number> => {
+    const page = parseScrape((await readPage(web(cluster.member(1).clientUrl), "/metrics", 10_000)).text);
+    const seconds = page.value("litecd_client_certificate_expiry_timestamp_seconds", { source }) ?? 0;
+    return Math.round((seconds - Date.now() / 1_000) / 3_600);
+  };
+  const poll = { timeout: 20_000 };
+  await issue(root, "ada");
+  await root.raw.auth.userAdd({ name: "app", options: { noPassword: true } });
+  const old = await issue(root, "app", 7_200n);
+  await expect.poll(() => leftHours("issued"), poll).toBe(2);
+  await using app = cluster.connect(old, [cluster.member(1)]);
+  await app.raw.cluster.memberList({});
+  const renewed = await issue(root, "app");
+  await expect.poll(() => leftHours("issued"), poll).toBe(365 * 24);
+  expect(await leftHours("connection")).toBe(2);
+
+  const endpoints = [cluster.member(0).clientUrl];
+  const deadline = () => ({ timeoutMs: 10_000 });
+  const at = (endpoint: string, options: object) => ({ ...options, target: { endpoint } });
+  using monitor = new ClusterMonitor({ client: root, endpoints, deadline, at, web } as never, () => {});
+  const first = () => monitor.since(0).certificates?.[0]?.what;
+  await expect.poll(first, poll).toMatch(/^An older certificate of user "app", still connected to m2, expires on /);
+  using _ = vi.spyOn(Date, "now").mockReturnValue(Date.now() + 7_000_000);
+  await expect
+    .poll(() => monitor.health?.troubles.map(({ remedy }) => remedy).join(), poll)
+    .toContain(`'litectl cert revoke ${old.serial}'`);
+  _.mockRestore();
+
+  for (const { serial } of [old, renewed]) await root.raw.trust.certificateRevoke({ serial });
+  await expect.poll(() => leftHours("connection"), poll).toBe(365 * 24);
+  expect(await leftHours("issued")).toBe(365 * 24);
+});
+
 it("reports a CA rotation until it is finished, and then a member with other CAs", async () => {
+  const ada = cluster.connect(await issue(root, "ada"), [cluster.member(0)]);
+  await ada.raw.cluster.memberList({});
   await root.raw.trust.rotateCa({}, { timeoutMs: 60_000 });
   const renewed = await issue(root, "root");
   expect((await doctor()).findings).toMatchObject([
     { name: "ca-rotation-open", help: expect.stringContaining(`for user "ada". When`) },
   ]);
   await cluster.connect(renewed).raw.trust.rotateCa({ finish: true, force: true }, { timeoutMs: 60_000 });
+  await cluster.member(0).logged("the certificate's CA was replaced");
+  expect((await doctor(renewed)).findings).toMatchObject([{ name: "clients-cut-off" }]);
+  await cluster.connect(await issue(cluster.connect(renewed), "ada"), [cluster.member(0)]).raw.cluster.memberList({});
   expect((await doctor(renewed)).findings).toEqual([]);
 
   // The third member is replaced by a member of another cluster, which has other CAs.

@@ -1,8 +1,9 @@
 /** Tests `doctor` on healthy and unhealthy clusters of litecd and etcd. */
-import { createServer } from "node:http";
+import { createServer, type ServerResponse } from "node:http";
 import { type AddressInfo, createServer as createMute, type Socket } from "node:net";
 import { afterAll, beforeAll, describe, expect, it } from "vitest";
 import { readPage } from "../../../src/admin/members/http-pages.js";
+import { tryFetch } from "../../../src/admin/members/member-reachability.js";
 import { createClient } from "../../../src/client/index.js";
 import { TestCa } from "../../support/certificates.js";
 import { Cluster, quickTicks } from "../../support/cluster.js";
@@ -102,6 +103,12 @@ describe.each(serverTargets)("on $name", ({ program }) => {
     }
     const wrong = await litectl(["doctor", ...at, "--user=root:wrong"]);
     expect(wrong).toMatchObject({ exitCode: 2, stderr: expect.stringContaining("authentication failed") });
+    expect(await litectl(["user", "add", "ada:pw", ...at, "--user=root:pw"])).toMatchObject({ exitCode: 0 });
+    const limited = await doctor(locked.endpoints, "--user=ada:pw");
+    expect(limited.names.map(([name]) => name)).not.toContain("check-failed");
+    expect(limited.unseen).toContainEqual(
+      expect.objectContaining({ why: expect.stringContaining("permission denied") }),
+    );
     await locked.member(2).stop();
     const [survivor = ""] = locked.endpoints;
     const metrics = async () => (await readPage({ url: `http://${survivor}`, tls: {} }, "/metrics", 60_000)).text;
@@ -163,6 +170,23 @@ describe("readPage", () => {
     } finally {
       await new Promise((resolve) => server.close(resolve));
     }
+  });
+
+  it.each([
+    ["404", (response: ServerResponse) => response.writeHead(404).end(), undefined],
+    ["a closed connection", (response: ServerResponse) => response.destroy(), undefined],
+    [
+      "HTTP/2 frames",
+      (response: ServerResponse) => response.socket?.end(Buffer.from("000000040000000000", "hex")),
+      undefined,
+    ],
+    ["500", (response: ServerResponse) => response.writeHead(500).end(), true],
+  ])("counts %s as a failure only if the port serves the page", async (_, respond, isFailure) => {
+    await using server = createServer((_request, response) => void respond(response));
+    await new Promise<void>((resolve) => server.listen(0, "127.0.0.1", resolve));
+    const url = `http://127.0.0.1:${(server.address() as AddressInfo).port}`;
+    const page = await tryFetch(readPage({ url, tls: {} }, "/metrics", 60_000));
+    expect(page.kind === "unknown" ? page.isFailure : page).toBe(isFailure);
   });
 
   it("times out on an incomplete response", async () => {

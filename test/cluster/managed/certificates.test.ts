@@ -52,7 +52,7 @@ async function fetchKeys({ from, key, issuer }: { from: bigint; key: string; iss
   const { header } = await cluster.connect(cluster.admin, [target]).raw.cluster.memberList({});
   const headers = helloHeaders({ clusterId: header?.clusterId ?? 0n, from, to: idOf(target), peerUrls: [] });
   const connection = openConnection(parsePeerUrl(`https://${target.address}`), dialer);
-  const question: Question = { kind: { $case: "ca", value: { withKeys: true } } };
+  const question: Question = { kind: { $case: "ca", value: { withKeys: true, withOldClients: false } } };
   try {
     return (await sendPeerRequest(question, { connection, headers, clock: systemClock, timeoutMs: 10_000 })).kind;
   } finally {
@@ -153,6 +153,9 @@ describe("a CA rotation", () => {
     expect(await root.raw.trust.trustStatus({})).toMatchObject({ clientCa: old.admin.ca, tokens: [{}] });
     await rmdir(obstacle);
 
+    await root.auth.users.add("app", { noPassword: true });
+    const oldApp = await issue(root, "app");
+
     // Anyone who has the CA key can sign such a certificate.
     const offline = {
       ...(await createClientPair(currentCa(caFile(second), "client"), "root", validFor(600_000, Date.now()))),
@@ -177,9 +180,18 @@ describe("a CA rotation", () => {
     const { trust } = cluster.connect(renewed).raw;
     await expect(root.raw.trust.rotateCa({ finish: true, force: true })).rejects.toThrow("your own certificate");
     await expect(trust.rotateCa({ finish: true })).rejects.toThrow('only from the previous CA: "ada"');
+    // The member that receives the call is not the one that the client is connected to.
+    const finish = () => cluster.connect(renewed, [second]).raw.trust.rotateCa({ finish: true }, slow);
+    await issue(root, "app");
+    const app = cluster.connect(oldApp, [third]);
+    await app.raw.cluster.memberList({});
+    await expect(finish()).rejects.toThrow(new RegExp(`still connected .*"app" at 127.0.0.1 .serial ${oldApp.serial}`));
+    await app.close();
+    await expect.poll(() => finish().catch(String), { timeout: 20_000 }).not.toContain('"app"');
     // A member that is down during the last step follows when it returns.
     await third.stop();
     await vi.waitFor(() => cluster.connect(renewed).put("a", "4"), 20_000);
+    await expect(finish()).rejects.toThrow('do not respond, so their clients are unknown: "m3"');
     await cluster.connect(renewed).raw.trust.rotateCa({ finish: true, force: true }, slow);
     await cluster.join(third).logged();
     expect(third.log).toContain("the join token is for another CA");

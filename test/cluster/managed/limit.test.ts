@@ -1,6 +1,6 @@
 /** A managed cluster that has issued as many certificates as it can record. */
 import { writeFile } from "node:fs/promises";
-import { expect, it } from "vitest";
+import { expect, it, vi } from "vitest";
 import { issue, type ManagedClient, ManagedCluster } from "../../support/managed.js";
 
 /** A record contains its user's name, so a few long names fill the space. Each user fills what the one before has left. */
@@ -26,5 +26,6 @@ it("still revokes, admits members and completes a CA rotation, whatever the requ
   await writeFile(cluster.tokenFile, (await trust.tokenCreate({})).token);
   for (const user of users) await issue(renewed, user);
   await cluster.join(await cluster.allocate()).logged();
-  await renewed.raw.trust.rotateCa({ finish: true }, { timeoutMs: 60_000 });
+  await root.close();
+  await vi.waitFor(() => renewed.raw.trust.rotateCa({ finish: true }, { timeoutMs: 60_000 }), 20_000);
 });

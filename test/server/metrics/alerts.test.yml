@@ -163,6 +163,33 @@ tests:
             exp_annotations:
               summary: The peer-ca certificate of a expires in 20d 0h 0m 0s
               description: After expiry, new connections fail. litectl doctor names the certificate and the fix.
+  - name: client certificates raise one alert per cluster, until they are replaced or revoked
+    interval: 1m
+    input_series:
+      # In "soon", 20 of 365 days are left until the certificate is replaced at 40m. In "now", 2 days are left until it is revoked.
+      - series: 'litecd_client_certificate_expiry_timestamp_seconds{job="soon", instance="a", source="issued"}'
+        values: "1729800x39 31536000x20"
+      - series: 'litecd_client_certificate_lifetime_seconds{job="soon", instance="a", source="issued"}'
+        values: "31536000x60"
+      - series: 'litecd_client_certificate_expiry_timestamp_seconds{job="soon", instance="b", source="issued"}'
+        values: "1729800x39 31536000x20"
+      - series: 'litecd_client_certificate_lifetime_seconds{job="soon", instance="b", source="issued"}'
+        values: "31536000x60"
+      - series: 'litecd_client_certificate_expiry_timestamp_seconds{job="now", instance="c", source="issued"}'
+        values: "174600x39 stale"
+      - series: 'litecd_client_certificate_lifetime_seconds{job="now", instance="c", source="issued"}'
+        values: "31536000x39 stale"
+      - series: 'litecd_client_certificate_expiry_timestamp_seconds{job="hourly", instance="d", source="issued"}'
+        values: "3600x39 7200x20"
+      - series: 'litecd_client_certificate_lifetime_seconds{job="hourly", instance="d", source="issued"}'
+        values: "3600x60"
+    promql_expr_test:
+      - expr: count by (alertname, job) (ALERTS{alertstate="firing"})
+        eval_time: 30m
+        exp_samples:
+          - { labels: '{alertname="LitecdClientCertificateExpiresSoon", job="soon"}', value: 1 }
+          - { labels: '{alertname="LitecdClientCertificateExpires", job="now"}', value: 1 }
+      - { expr: ALERTS, eval_time: 42m, exp_samples: [] }
   - name: with auto-maintenance, only pages in use count against the quota
     interval: 1m
     input_series:

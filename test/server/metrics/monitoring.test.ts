@@ -112,6 +112,8 @@ describe("dashboard and rules", () => {
     // A member without TLS has no certificate metrics.
     metrics.certificateExpirySeconds.labels({ use: "peer" }).set(1);
     metrics.certificateLifetimeSeconds.labels({ use: "peer" }).set(1);
+    metrics.clientCertificateExpirySeconds.labels({ source: "issued" }).set(1);
+    metrics.clientCertificateLifetimeSeconds.labels({ source: "issued" }).set(1);
     metrics.peerCertificateRejected.labels({ Remote: "2", direction: "dial", reason: "host" }).set(1);
     // Only a member with --backup-url has backup metrics.
     expect([...shapes.keys()].filter((name) => name.startsWith("litecd_backup_"))).toEqual([]);

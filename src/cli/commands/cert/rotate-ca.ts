@@ -14,13 +14,16 @@ export default class CertRotateCa extends BaseCommand<typeof CertRotateCa> {
   static override summary = "Replaces the CAs";
   static override description =
     "Replaces the peer CA and the client CA without downtime, and revokes all join tokens. All members must be up. Existing\n" +
-    "client certificates keep working until you run the command again with --finish, so reissue them in between.\n\n" +
+    "client certificates keep working until you run the command again with --finish, so reissue them in between.\n" +
+    "Restart Go clients, such as kube-apiserver, after replacing their files, because they read the CA file only once.\n\n" +
+    "--finish fails while a client is connected with a certificate of the previous CA, a member cannot report its clients,\n" +
+    "or a user has no new certificate. The error names them.\n\n" +
     "On a terminal, the command asks for confirmation. --command-timeout defaults to 2m.\n\n" +
     '-w json prints {outcome: "started"} or {outcome: "finished"}.';
   static override examples = ["litectl cert rotate-ca", "litectl cert rotate-ca --finish"];
   static override flags = {
     finish: Flags.boolean({ summary: "stop accepting the client certificates of the previous CA" }),
-    force: Flags.boolean({ summary: "with --finish, continue even if some users have no new certificate" }),
+    force: Flags.boolean({ summary: "with --finish, continue even if that cuts off clients" }),
     yes: Flags.boolean({ summary: "do not ask for confirmation" }),
   };
 
@@ -31,7 +34,9 @@ export default class CertRotateCa extends BaseCommand<typeof CertRotateCa> {
     const { trustCall, trustService } = await import("../../../admin/credentials/trust-calls.js");
     await using session = await this.connect("report");
     // An unreachable or unsuitable cluster fails here, before the prompt and the long timeout.
-    await trustCall(trustService(session.raw).trustStatus({}, session.deadline()));
+    const { checksConnections } = await trustCall(trustService(session.raw).trustStatus({}, session.deadline()));
+    if (finish && !force && !checksConnections)
+      await writeError("Warning: this member runs an earlier release, and does not check for connected clients.");
     const description = finish
       ? "Stop accepting the client certificates of the previous CA"
       : "Replace the CAs and revoke all join tokens";
@@ -80,6 +85,7 @@ function nextSteps({ context, isNamed, given }: Session, holder: string): string
     "2. Replace the certificate and the CA file of every client that is listed as previous-ca:",
     `     ${read} cert list`,
     `     ${change} cert issue USER --overwrite`,
+    "   Then restart the clients. Go clients, such as kube-apiserver and etcdctl, read the CA file only once.",
     "3. Create a join token, and replace the token file of every member with it:",
     `     ${change} token create --file new-token`,
     "4. Stop accepting the previous CA:",

@@ -9,7 +9,7 @@ import type { Measurement, MemberLoad } from "../../../admin/members/load-sample
 import { memberName } from "../../../admin/members/member-name.js";
 import { hexId } from "../../../base/format-numbers.js";
 import { shellQuote } from "../../../base/shell-quote.js";
-import type { Alert, BackupView } from "../../cluster-messages.js";
+import type { Alert, BackupView, CertificateView } from "../../cluster-messages.js";
 
 /** The active alarms, or the error message if they could not be listed. */
 export type Alarms = readonly { readonly alarm: string; readonly member: string }[] | string;
@@ -75,6 +75,14 @@ export function backupAlerts(backup: BackupView | undefined, target: ClusterTarg
       ? "The Cluster view shows the cause."
       : "A user with the root role can see the cause with this command.";
   return [{ level: "warning", what, remedy, commands: commandsFor(target, "backup status") }];
+}
+
+/** Returns one alert, for the most urgent certificate. */
+export function certificateAlerts(certificates: readonly CertificateView[], target: ClusterTarget): readonly Alert[] {
+  const [first, ...others] = certificates.filter(({ level }) => level !== undefined);
+  if (first === undefined) return [];
+  const remedy = `${first.help}${others.length === 0 ? "" : " The Cluster view lists further certificates that expire soon."}`;
+  return [{ level: "warning", what: first.what, remedy, commands: commandsFor(target, "doctor") }];
 }
 
 function commandsToReclaim(revision: bigint | undefined): readonly string[] {
@@ -195,7 +203,8 @@ function unreachableMemberAlerts(
     {
       level: "warning",
       what: `${who}: ${spare === 0 ? "if one more member fails, writes become unavailable" : "the other members still have a quorum"}`,
-      remedy: "Restart the member and check its log. If its data is lost, remove the member and add it again.",
+      remedy:
+        "Check the member's log, and restart it. If its data is lost or rolled back, remove the member and add it again.",
       commands: commandsFor(target, "doctor", `member remove ${hexId(first.id)}`),
     },
   ];

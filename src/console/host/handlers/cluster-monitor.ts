@@ -13,6 +13,7 @@ import { hexId } from "../../../base/format-numbers.js";
 import type {
   Alert,
   BackupView,
+  CertificateView,
   ClusterResponse,
   ClusterSample,
   Health,
@@ -25,16 +26,19 @@ import {
   backupAlerts,
   buildAlerts,
   buildProxyAlerts,
+  certificateAlerts,
   lockedOutAlert,
   proxyOutageAlert,
   unreachableAlert,
 } from "./alerts.js";
 import { BackupMonitor } from "./backup-monitor.js";
+import { CertificateMonitor } from "./certificate-monitor.js";
 
 const intervalMs = 2_000;
 /** Maximum number of samples retained for the charts: one hour's worth. */
 const samplesMax = 1_800;
 const idleMsMax = 60_000;
+const certificatesShownMax = 20;
 
 const unknownFigures = { members: 0, leader: "", revision: undefined, sizeBytes: undefined, quotaBytes: undefined };
 const proxyNote =
@@ -54,6 +58,7 @@ export class ClusterMonitor implements Disposable {
   /** Set while the endpoint is a gRPC proxy that hides the members. The alerts then come from requests through the proxy. */
   private proxyAlerts: readonly Alert[] | undefined;
   private backup: BackupView | undefined;
+  private certificates: readonly CertificateView[] = [];
   private lastRequestMs = 0;
   private stop: AbortController | undefined;
   private readonly onReplaced: () => void;
@@ -71,7 +76,11 @@ export class ClusterMonitor implements Disposable {
     this.start();
     const health = this.memberHealth();
     if (health === undefined) return undefined;
-    const troubles = [...health.troubles, ...backupAlerts(this.backup, this.cluster)];
+    const troubles = [
+      ...health.troubles,
+      ...backupAlerts(this.backup, this.cluster),
+      ...certificateAlerts(this.certificates, this.cluster),
+    ];
     return { ...health, troubles, backup: this.backup?.state };
   }
 
@@ -115,6 +124,7 @@ export class ClusterMonitor implements Disposable {
           : members.map((member) => ({ ...unreachableView(member, this.problem), role })),
       moments: this.samples.filter((sample) => sample.timeMs > timeMs),
       backup: this.backup,
+      certificates: this.certificates.slice(0, certificatesShownMax),
       note: this.proxyAlerts === undefined ? undefined : proxyNote,
     };
   }
@@ -130,6 +140,7 @@ export class ClusterMonitor implements Disposable {
     if (this.stop !== undefined) return;
     this.stop = new AbortController();
     this.latest = undefined; // the previous sample may be hours old
+    this.certificates = [];
     this.backup = undefined;
     this.proxyAlerts = undefined;
     void this.run(this.stop.signal);
@@ -142,6 +153,7 @@ export class ClusterMonitor implements Disposable {
   private async run(signal: AbortSignal): Promise<void> {
     let sampler: LoadSampler | undefined;
     const backups = new BackupMonitor(this.cluster);
+    const certificates = new CertificateMonitor(this.cluster);
     while (!signal.aborted) {
       try {
         sampler ??= await LoadSampler.start(this.cluster, { take: () => [], problem: undefined });
@@ -152,11 +164,13 @@ export class ClusterMonitor implements Disposable {
         const hasQuorum = measurement.members.some(({ readMs }) => readMs !== undefined);
         if (hasQuorum) void this.refreshBackup(backups, measurement.members);
         else this.backup = undefined;
+        this.certificates = hasQuorum ? certificates.view(measurement.members) : [];
         this.record(measurement, alarms);
         this.problem = undefined;
         this.proxyAlerts = undefined;
       } catch (error) {
         if (signal.aborted) return;
+        this.certificates = [];
         if (error instanceof ProxyEndpointError) await this.checkThroughProxy(backups);
         else await this.recordFailure(error);
         await delay(intervalMs, undefined, { signal }).catch(() => undefined);

@@ -4,7 +4,14 @@
  */
 import type { JSX } from "preact";
 import { useRef } from "preact/hooks";
-import type { BackupView, ClusterResponse, ClusterSample, Load, MemberView } from "../../cluster-messages.js";
+import type {
+  BackupView,
+  CertificateView,
+  ClusterResponse,
+  ClusterSample,
+  Load,
+  MemberView,
+} from "../../cluster-messages.js";
 import { callApi, download } from "../api-client.js";
 import { ErrorMessage } from "../controls/dialog.js";
 import { Icon } from "../controls/icon.js";
@@ -34,14 +41,20 @@ function useCluster(): ClusterResponse & { readonly problem: string } {
     );
     Object.assign(accumulated.current, { members: response.members, moments });
   }
-  return { ...accumulated.current, note: response?.note, backup: response?.backup, problem };
+  return {
+    ...accumulated.current,
+    note: response?.note,
+    backup: response?.backup,
+    certificates: response?.certificates ?? [],
+    problem,
+  };
 }
 
 const perSecond = (value: number): string => `${number(value)}/s`;
 const inMs = (value: number): string => `${number(value)} ms`;
 
 export function ClusterView(): JSX.Element {
-  const { members, moments, note, backup, problem } = useCluster();
+  const { members, moments, note, backup, certificates = [], problem } = useCluster();
   const isReachable = members.some(({ role }) => role !== "silent");
   const clusterChart = (
     title: string,
@@ -78,6 +91,7 @@ export function ClusterView(): JSX.Element {
         {clusterChart("Size", "sizeBytes", size)}
       </div>
       {backup !== undefined && <Backup backup={backup} />}
+      {certificates.length > 0 && <Certificates certificates={certificates} />}
       <div class="toolbar">
         <h2>Members</h2>
       </div>
@@ -108,6 +122,21 @@ function Backup({ backup: { state, facts, faults, warnings } }: { readonly backu
       <p class="note">{printable(facts.join(" · "))}</p>
       {paragraphs(faults, "problem")}
       {paragraphs(warnings, "caution")}
+    </section>
+  );
+}
+
+const certificateClasses = { critical: "problem", warning: "caution" };
+
+function Certificates({ certificates }: { readonly certificates: readonly CertificateView[] }): JSX.Element {
+  return (
+    <section class="card tile certificates" aria-label="Client certificates">
+      <h2>Client certificates that expire next</h2>
+      {certificates.map(({ level, what, help }) => (
+        <p key={what + help} class={level === undefined ? "note" : certificateClasses[level]}>
+          {printable(level === undefined ? what : `${what}. ${help}`)}
+        </p>
+      ))}
     </section>
   );
 }

@@ -1,0 +1,76 @@
+/** The `doctor` checks that explain why writes do not commit. */
+import { status as errors } from "../../../proto/status.js";
+import { memberName } from "../members/member-name.js";
+import { type Check, found, metricOf, mtuAdvice, noFindings, stalledSeconds } from "./check-support.js";
+import type { Facts, Finding, MemberFacts, Outcome } from "./facts-and-findings.js";
+
+function diskStalled({ members }: Facts): Outcome {
+  return found(
+    ...members.map((member): Finding | undefined => {
+      const seconds = stalledSeconds(member);
+      if (seconds === undefined) return undefined;
+      const handOver = isLeader(member) ? "Run 'litectl move-leader' with another member. " : "";
+      return {
+        level: "critical",
+        member: memberName(member),
+        what: `The disk of ${memberName(member)} has stalled: a write to the Raft log has been pending for ${Math.round(seconds)} s`,
+        meaning: "The member stores and applies nothing. Writes and linearizable reads of its clients time out.",
+        help:
+          `${handOver}Check the disk on the member's machine with 'dmesg' and 'iostat -x 1'. The member resumes with its disk. ` +
+          "If the disk is broken, stop the member and replace it.",
+      };
+    }),
+  );
+}
+
+function isLeader({ id, status }: MemberFacts): boolean {
+  return status.kind === "known" && status.value.leader === id;
+}
+
+function writesFail(facts: Facts): Outcome {
+  const { writes } = facts;
+  // Without a quorum no test write is sent. The check `alarm` reports a CORRUPT alarm.
+  if (writes.kind === "known" || writes.isFailure !== true || writes.why === errors.Corrupt.message) return noFindings;
+  return found({ level: "critical", what: `A test write failed: ${writes.why}`, ...explain(facts, writes.why) });
+}
+
+/** Finds the step at which the test write stopped, from the metrics before and after it. */
+function explain({ members }: Facts, why: string): Pick<Finding, "meaning" | "help"> {
+  if (members.some((member) => stalledSeconds(member) !== undefined))
+    return { meaning: "A member's disk has stalled.", help: 'See the finding "disk-stalled".' };
+  const slowRequests = `Search the members' logs for "apply request took too long", and stop the client that sends those requests.`;
+  if (why === errors.TooManyRequests.message)
+    return { meaning: "Writes arrive faster than the cluster commits or applies them.", help: slowRequests };
+  if (members.some((member) => hasIncreased(member, "etcd_server_leader_changes_seen_total")))
+    return { meaning: "The leader changed during the test.", help: "Run 'litectl doctor' again." };
+  const isAhead = (member: MemberFacts): boolean =>
+    (metricOf(member, "etcd_server_proposals_committed_total") ?? 0) >
+      (metricOf(member, "etcd_server_proposals_applied_total") ?? Infinity) &&
+    !hasIncreased(member, "etcd_server_proposals_applied_total");
+  if (members.some(isAhead))
+    return {
+      meaning: "Entries commit, but are not applied. An expensive request or a slow disk blocks the state machine.",
+      help: `${slowRequests} Check the disks with 'iostat -x 1'.`,
+    };
+  const voters = members.filter(({ isLearner }) => !isLearner);
+  if (voters.length === 1)
+    return {
+      meaning: "The only voter does not store writes.",
+      help: "Check its log, and its disk with 'iostat -x 1'.",
+    };
+  return {
+    meaning:
+      "Reads work, so heartbeats pass between the members, but log entries do not. The network probably drops large " +
+      "packets, as with a wrong MTU. One large entry then blocks all later writes.",
+    help: `${mtuAdvice} If the network is sound, check the members' logs and disks.`,
+  };
+}
+
+function hasIncreased(member: MemberFacts, name: string): boolean {
+  return (metricOf(member, name) ?? 0) > (metricOf({ metrics: member.earlierMetrics }, name) ?? Infinity);
+}
+
+export const writeChecks: readonly Check[] = [
+  { name: "disk-stalled", needs: "more", run: diskStalled },
+  { name: "writes-fail", needs: "api", run: writesFail },
+];
