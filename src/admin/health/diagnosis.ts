@@ -102,12 +102,10 @@ export function diagnose(facts: Facts): Diagnosis {
 
 /** Returns one finding for each request that failed, with the checks that needed its response. */
 function describeFailures(failed: readonly Named<SkippedCheck>[]): readonly Named<Finding>[] {
-  const isSame = (one: SkippedCheck, other: SkippedCheck): boolean =>
-    one.member === other.member && one.why === other.why;
-  const distinct = failed.filter((one, at) => failed.findIndex((other) => isSame(one, other)) === at);
+  const distinct = failed.filter((one, at) => failed.findIndex((other) => isSameRequest(one, other)) === at);
   return distinct.map((first) => {
     const { member, why } = first;
-    const names = new Set(failed.filter((other) => isSame(first, other)).map(({ name }) => name));
+    const names = new Set(failed.filter((other) => isSameRequest(first, other)).map(({ name }) => name));
     return {
       name: "check-failed",
       level: "warning",
@@ -117,6 +115,10 @@ function describeFailures(failed: readonly Named<SkippedCheck>[]): readonly Name
       help: "Check the member's log and the network to it. If a large cluster only needs more time, raise --command-timeout.",
     };
   });
+}
+
+function isSameRequest(one: SkippedCheck, other: SkippedCheck): boolean {
+  return one.member === other.member && one.why === other.why;
 }
 
 function findSafeWrite(state: BackupState, nowMs: number): SafeWrite | undefined {

@@ -42,12 +42,11 @@ function explain({ members }: Facts, why: string): Pick<Finding, "meaning" | "he
   if (why === errors.TooManyRequests.message)
     return { meaning: "Writes arrive faster than the cluster commits or applies them.", help: slowRequests };
   if (members.some((member) => hasIncreased(member, "etcd_server_leader_changes_seen_total")))
-    return { meaning: "The leader changed during the test.", help: "Run 'litectl doctor' again." };
-  const isAhead = (member: MemberFacts): boolean =>
-    (metricOf(member, "etcd_server_proposals_committed_total") ?? 0) >
-      (metricOf(member, "etcd_server_proposals_applied_total") ?? Infinity) &&
-    !hasIncreased(member, "etcd_server_proposals_applied_total");
-  if (members.some(isAhead))
+    return {
+      meaning: "The leader changed during the test.",
+      help: `Run 'litectl doctor' again. If the write fails again, suspect the network. ${mtuAdvice}`,
+    };
+  if (members.some(isApplyStuck))
     return {
       meaning: "Entries commit, but are not applied. An expensive request or a slow disk blocks the state machine.",
       help: `${slowRequests} Check the disks with 'iostat -x 1'.`,
@@ -64,6 +63,12 @@ function explain({ members }: Facts, why: string): Pick<Finding, "meaning" | "he
       "packets, as with a wrong MTU. One large entry then blocks all later writes.",
     help: `${mtuAdvice} If the network is sound, check the members' logs and disks.`,
   };
+}
+
+function isApplyStuck(member: MemberFacts): boolean {
+  const applied = "etcd_server_proposals_applied_total";
+  const committedIndex = metricOf(member, "etcd_server_proposals_committed_total") ?? 0;
+  return committedIndex > (metricOf(member, applied) ?? Infinity) && !hasIncreased(member, applied);
 }
 
 function hasIncreased(member: MemberFacts, name: string): boolean {

@@ -49,6 +49,15 @@ async function port(number: number, { days = 90, issuer = ca }: { days?: number;
   return { certificates: [{ url: `https://m${number}:2380`, chain, peerPort: { trustedCas: [] } }] };
 }
 
+const record = (serial: string, leftDays: number) => {
+  const expiresSeconds = BigInt((nowMs + leftDays * dayMs) / 1_000);
+  return { serial, user: "ada", expiresSeconds, createdSeconds: expiresSeconds - 365n * 86_400n };
+};
+const exporting = (source: "issued" | "connection") =>
+  [1, 2].map((number) => member(number, { metrics: metrics(clientCertificate(source, 10)) }));
+const expiring = (facts: Facts) =>
+  findings(facts, "client-certificate-expires").map((what) => what.replace(/ expires on .*/, ""));
+
 describe("peer-certificate", () => {
   it("blames the CA file of a running member that rejects both healthy members", () => {
     const healthy = [1, 2].map((number) => member(number, reporting(rejected(3, "dial", "by-peer"))));
@@ -137,21 +146,13 @@ describe("in a cluster created with litecd init", () => {
   });
 
   it("reports the client certificates in the metrics, and names them if the cluster has their records", () => {
-    const record = (serial: string, leftDays: number) => {
-      const expiresSeconds = BigInt((nowMs + leftDays * dayMs) / 1_000);
-      return { serial, user: "ada", expiresSeconds, createdSeconds: expiresSeconds - 365n * 86_400n };
-    };
-    const reporting = (source: "issued" | "connection") =>
-      [1, 2].map((number) => member(number, { metrics: metrics(clientCertificate(source, 10)) }));
-    const subjects = (facts: Facts) =>
-      findings(facts, "client-certificate-expires").map((what) => what.replace(/ expires on .*/, ""));
     const [old, renewed] = [record("a", 10), record("b", 365)];
-    expect(subjects(cluster(reporting("connection")))).toEqual(["The certificate of a client of m1 and m2"]);
-    expect(subjects(cluster(reporting("issued")))).toEqual(["An issued client certificate"]);
-    expect(subjects(managed(reporting("connection"), { certificates: [old] }))).toEqual([
+    expect(expiring(cluster(exporting("connection")))).toEqual(["The certificate of a client of m1 and m2"]);
+    expect(expiring(cluster(exporting("issued")))).toEqual(["An issued client certificate"]);
+    expect(expiring(managed(exporting("connection"), { certificates: [old] }))).toEqual([
       'The last client certificate of user "ada"',
     ]);
-    expect(subjects(managed(reporting("connection"), { certificates: [old, renewed] }))).toEqual([
+    expect(expiring(managed(exporting("connection"), { certificates: [old, renewed] }))).toEqual([
       'An older certificate of user "ada", still connected to m1 and m2,',
     ]);
   });

@@ -470,8 +470,8 @@ describe("the report", () => {
   });
 
   it("reports each failed request once, with the checks that needed it", () => {
-    const why = failed("/metrics: timed out");
-    const facts = cluster([member(1, { metrics: why, clockAheadMs: why }), member(2), member(3)], {
+    const timeout = failed("/metrics: timed out");
+    const facts = cluster([member(1, { metrics: timeout, clockAheadMs: timeout }), member(2), member(3)], {
       leases: failed("internal error"),
     });
     expect(diagnose(facts)).toMatchObject({
@@ -494,9 +494,9 @@ describe("the report", () => {
     ["timeout", `${changes} 1`, `${changes} 2`, "'litectl doctor' again"],
     ["timeout", `${applied} 7`, `${applied} 7\netcd_server_proposals_committed_total 8`, "iostat"],
     ["etcdserver: too many requests", "", "", "stop the client"],
-  ])("explains a test write that fails with %s, between the metrics %j and %j", (why, before, after, advice) => {
+  ])("explains a test write that fails with %s, between the metrics %j and %j", (error, before, after, advice) => {
     const first = member(1, { earlierMetrics: metrics(before), metrics: metrics(after) });
-    const { findings } = diagnose(cluster([first, member(2), member(3)], { writes: failed(why) }));
+    const { findings } = diagnose(cluster([first, member(2), member(3)], { writes: failed(error) }));
     expect(findings.find(({ name }) => name === "writes-fail")?.help).toContain(advice);
   });
 

@@ -68,6 +68,9 @@ it("does not report a new short-lived client certificate, and skips the checks t
   );
 });
 
+const deadline = () => ({ timeoutMs: 10_000 });
+const at = (endpoint: string, options: object) => ({ ...options, target: { endpoint } });
+
 it("reports a client certificate in the metrics and the console, until it is replaced or revoked", async () => {
   const web = (url: string) => ({ url, tls: cluster.admin });
   const leftHours = async (source: string): Promise<number> => {
@@ -87,8 +90,6 @@ it("reports a client certificate in the metrics and the console, until it is rep
   expect(await leftHours("connection")).toBe(2);
 
   const endpoints = [cluster.member(0).clientUrl];
-  const deadline = () => ({ timeoutMs: 10_000 });
-  const at = (endpoint: string, options: object) => ({ ...options, target: { endpoint } });
   using monitor = new ClusterMonitor({ client: root, endpoints, deadline, at, web } as never, () => {});
   const first = () => monitor.since(0).certificates?.[0]?.what;
   await expect.poll(first, poll).toMatch(/^An older certificate of user "app", still connected to m2, expires on /);
