@@ -164,8 +164,11 @@ class SqliteLogStore implements PipelinedLogStore {
     this.#durable = { last: this.#last, ballot: this.#ballot };
     this.#sentinel = new Sentinel(join(options.dir, sentinelFile));
     try {
-      this.#assertComplete(this.#sentinel.read());
-      this.#sentinel.write(this.#last, this.#ballot);
+      const recorded = this.#sentinel.read();
+      this.#assertComplete(recorded);
+      if (recorded?.ballot === undefined && options.unsafeNoFsync !== true)
+        this.#sentinel.create(this.#last, this.#ballot);
+      else this.#sentinel.write(this.#last, this.#ballot);
       if (options.smallPages === true) useSmallPages(database);
       database.writeDurably(() => this.#countBoot());
     } catch (error) {

@@ -4,10 +4,12 @@
  * ahead of the log. If the log ends before the sentinel's position, entries have been lost.
  */
 import { closeSync, constants, existsSync, fstatSync, openSync, readSync, writeSync } from "node:fs";
+import { dirname } from "node:path";
 import { syncDescriptor } from "../../base/disk-sync.js";
 import { invariant } from "../../base/invariant.js";
 import type { HardState } from "../raft/types.js";
 import { crc32, decodeId, encodeId, positionMax } from "../sqlite/checksum.js";
+import { syncDirectory } from "../sqlite/data-directory-files.js";
 import { asFailure, StorageFailure } from "../sqlite/storage-errors.js";
 
 /**
@@ -52,11 +54,13 @@ export class Sentinel {
     }
   }
 
-  /** Returns the record, or undefined if the file is empty. Throws StorageFailure if the file is corrupt. */
+  /** Returns the record, or undefined if none was written. Throws StorageFailure if the file is corrupt. */
   read(): SentinelRecord | undefined {
     const size = fstatSync(this.#descriptor).size;
     if (size === 0) return undefined;
     const read = readSync(this.#descriptor, this.#buffer, 0, this.#buffer.length, 0);
+    // After a power failure during `create`, some file systems keep the file's length without its data.
+    if (this.#buffer.subarray(0, read).every((byte) => byte === 0)) return undefined;
     const hasBallot = read > positionBytes;
     const hasValidLength = read === positionBytes || read === this.#buffer.length;
     if (!hasValidLength || !hasValidChecksum(this.#position) || (hasBallot && !hasValidChecksum(this.#ballot))) {
@@ -93,6 +97,19 @@ export class Sentinel {
     this.write(position, ballot);
     try {
       syncDescriptor(this.#descriptor);
+    } catch (error) {
+      throw asFailure(error, this.path);
+    }
+  }
+
+  /**
+   * Writes the first complete record, and fsyncs the file and its directory. Otherwise a power failure could leave the file missing or
+   * damaged. Later records have the same length, and overwrite the first in place.
+   */
+  create(position: LogPosition, ballot: Ballot): void {
+    this.lower(position, ballot);
+    try {
+      syncDirectory(dirname(this.path));
     } catch (error) {
       throw asFailure(error, this.path);
     }

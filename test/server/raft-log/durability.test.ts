@@ -117,3 +117,24 @@ describe("the log refuses to open", () => {
     expect(open).toThrow("failed SQLite's integrity check");
   });
 });
+
+describe("a new sentinel", () => {
+  it("is synced together with its directory", () => {
+    open().close();
+    const sentinel = join(dir, "raft.sentinel");
+    fs.rmSync(sentinel);
+    const synced: number[] = [];
+    for (const sync of [fs.fsyncSync, fs.fdatasyncSync])
+      vi.mocked(sync).mockImplementation((descriptor) => void synced.push(fs.fstatSync(descriptor).ino));
+    open().close();
+    const at = synced.indexOf(fs.statSync(sentinel).ino);
+    expect(synced.slice(at, at + 2)).toEqual([fs.statSync(sentinel).ino, fs.statSync(dir).ino]);
+  });
+
+  it("counts as missing if a power failure left its length without its data", () => {
+    open().close();
+    const sentinel = join(dir, "raft.sentinel");
+    fs.writeFileSync(sentinel, Buffer.alloc(fs.statSync(sentinel).size));
+    expect(() => open().close()).not.toThrow();
+  });
+});
