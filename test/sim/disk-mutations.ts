@@ -26,6 +26,15 @@ export const diskMutations: readonly Mutation[] = [
     ],
   },
   {
+    name: "lost-entries-not-synced",
+    finds: ["rolled-back disk"],
+    seeds: 10,
+    minutes: 1,
+    bug: "a member with a rolled-back disk forgets the loss in a power failure, and a later leader accepts it",
+    only: ["rollback"],
+    patches: [{ file: "src/server/member/lost-entries-record.ts", find: "syncDirectory(place.dir);", replace: "" }],
+  },
+  {
     name: "name-not-synced",
     finds: ["failure"],
     seeds: 15,

@@ -66,6 +66,8 @@ export interface Failure {
 }
 
 export interface ClusterViewQuestion {
+  /** Set by a member that is about to stop because it has lost acknowledged log entries. Earlier releases ignore this field. */
+  entriesLost?: boolean | undefined;
 }
 
 export interface ClusterViewAnswer {
@@ -747,11 +749,14 @@ export const Failure: MessageFns<Failure> = {
 };
 
 function createBaseClusterViewQuestion(): ClusterViewQuestion {
-  return {};
+  return { entriesLost: undefined };
 }
 
 export const ClusterViewQuestion: MessageFns<ClusterViewQuestion> = {
-  encode(_: ClusterViewQuestion, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+  encode(message: ClusterViewQuestion, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    if (message.entriesLost !== undefined) {
+      writer.uint32(8).bool(message.entriesLost);
+    }
     return writer;
   },
 
@@ -768,6 +773,14 @@ export const ClusterViewQuestion: MessageFns<ClusterViewQuestion> = {
       while (reader.pos < end) {
         const tag = reader.uint32();
         switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 8) {
+              break;
+            }
+
+            message.entriesLost = reader.bool();
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -783,8 +796,9 @@ export const ClusterViewQuestion: MessageFns<ClusterViewQuestion> = {
   create<I extends Exact<DeepPartial<ClusterViewQuestion>, I>>(base?: I): ClusterViewQuestion {
     return ClusterViewQuestion.fromPartial(base ?? ({} as any));
   },
-  fromPartial<I extends Exact<DeepPartial<ClusterViewQuestion>, I>>(_: I): ClusterViewQuestion {
+  fromPartial<I extends Exact<DeepPartial<ClusterViewQuestion>, I>>(object: I): ClusterViewQuestion {
     const message = createBaseClusterViewQuestion();
+    message.entriesLost = object.entriesLost ?? undefined;
     return message;
   },
 };

@@ -168,6 +168,8 @@ export interface Heartbeat {
   readRound: bigint;
   /** A hint: members that are low on disk space stop accepting entries if the other members form a quorum with enough space. */
   space: QuorumSpace;
+  /** The term of the entry at `commit`, with which the receiver detects that it has lost entries. Absent if the sender does not report it. */
+  commitTerm?: bigint | undefined;
 }
 
 export interface HeartbeatReply {
@@ -1242,7 +1244,7 @@ export const AppendReply: MessageFns<AppendReply> = {
 };
 
 function createBaseHeartbeat(): Heartbeat {
-  return { commit: 0n, readRound: 0n, space: 0 };
+  return { commit: 0n, readRound: 0n, space: 0, commitTerm: undefined };
 }
 
 export const Heartbeat: MessageFns<Heartbeat> = {
@@ -1261,6 +1263,12 @@ export const Heartbeat: MessageFns<Heartbeat> = {
     }
     if (message.space !== 0) {
       writer.uint32(24).int32(message.space);
+    }
+    if (message.commitTerm !== undefined) {
+      if (BigInt.asUintN(64, message.commitTerm) !== message.commitTerm) {
+        throw new globalThis.Error("value provided for field message.commitTerm of type uint64 too large");
+      }
+      writer.uint32(32).uint64(message.commitTerm);
     }
     return writer;
   },
@@ -1302,6 +1310,14 @@ export const Heartbeat: MessageFns<Heartbeat> = {
             message.space = reader.int32() as any;
             continue;
           }
+          case 4: {
+            if (tag !== 32) {
+              break;
+            }
+
+            message.commitTerm = reader.uint64() as bigint;
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -1322,6 +1338,9 @@ export const Heartbeat: MessageFns<Heartbeat> = {
     message.commit = (object.commit !== undefined && object.commit !== null) ? BigInt(object.commit) : 0n;
     message.readRound = (object.readRound !== undefined && object.readRound !== null) ? BigInt(object.readRound) : 0n;
     message.space = object.space ?? 0;
+    message.commitTerm = (object.commitTerm !== undefined && object.commitTerm !== null)
+      ? BigInt(object.commitTerm)
+      : undefined;
     return message;
   },
 };

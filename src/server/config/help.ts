@@ -90,6 +90,10 @@ export const chapters: readonly Chapter[] = [
         "The last durable position of the Raft log and the latest vote. Used at startup to detect that the end of the log was lost.",
       ],
       [
+        "member/entries-lost",
+        "Exists only if a leader has shown that the member lost log entries that it had acknowledged. The member then refuses to start.",
+      ],
+      [
         "member/ballast",
         "Reserves up to 64 MiB of disk space. The member deletes this file when the disk is almost full.",
       ],

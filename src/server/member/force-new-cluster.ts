@@ -19,6 +19,7 @@ import { forceNewCluster, forciblyRemovedMembers, peerAddressesIn } from "../sta
 import type { Durable } from "../workers/threaded-runners.js";
 import { type BootstrapOptions, orUndefined } from "./bootstrap.js";
 import { type DurableOptions, openStores } from "./data-directory.js";
+import { clearLostEntries } from "./lost-entries-record.js";
 
 /** Timeout for a request to another member. If a lost member never responds, each round of requests delays the recovery by this long. */
 const requestTimeoutMs = 2000;
@@ -52,6 +53,7 @@ export async function forceOnce(options: BootstrapOptions, durable: DurableOptio
     const known = [...state.reader.members(), ...peerAddressesIn(entries)];
     await assertNoQuorum(options, identity, [...peerUrlsExcept(identity, known), ...otherPeerUrls(config)]);
     const forgotten = forceNewCluster(log, state.reader);
+    clearLostEntries(durable.dir);
     // The origin is an ID for the data's history, and peers reject a member whose origin differs from theirs. Write the new origin only
     // after rewriting the log. Otherwise a crash could leave the new origin with the old log, which would lock this member out of its
     // cluster.

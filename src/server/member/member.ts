@@ -51,6 +51,7 @@ import {
   prepareDurable,
 } from "./data-directory.js";
 import { forceOnce, peerAdmission, recordForceFlag } from "./force-new-cluster.js";
+import { assertNoLostEntries, type MemberPlace, recordLostEntries } from "./lost-entries-record.js";
 import { countApplied, KeyCount, observePeers } from "./metrics.js";
 import type { Security } from "./tls-setup.js";
 
@@ -125,6 +126,7 @@ export async function openMember(given: MemberOptions): Promise<Member> {
     assertVersion(opened.durable);
     warnOfContradictedFlags(options, opened.durable, options.known !== undefined);
     const origin = updateOrigin(options, opened);
+    assertNoLostEntries(memberPlace(options, opened));
     const removals = removalsFromState(opened.durable);
     peers = await listenForPeers(options, opened.durable, removals, origin);
     const member = assemble(options, opened, peers);
@@ -165,6 +167,10 @@ function assertVersion({ state: { reader } }: Durable): void {
 function updateOrigin({ config }: MemberOptions, { dir, durable, joinedOrigin }: Opened): string | undefined {
   if (joinedOrigin !== undefined) writeOriginRecord(dir, { origin: joinedOrigin });
   return memberOrigin(recordForceFlag(dir, config.forceNewCluster), durable.initial);
+}
+
+function memberPlace({ known }: MemberOptions, { dir, durable }: Opened): MemberPlace {
+  return { dir, memberId: durable.initial.identity.memberId, isManaged: known !== undefined };
 }
 
 /** Identifies removed members, whose connections are rejected. */
@@ -332,6 +338,7 @@ function assemble(options: MemberOptions, opened: Opened, peers: PeerNetwork): O
     // Close peer connections before the state, because incoming connections are checked against the state.
     closePeers: () => peers.close(),
     onRemoved: removal.resolve,
+    recordLostEntries: (evidence) => recordLostEntries(memberPlace(options, opened), evidence),
   });
   const { replica, hub } = assembled;
   peers.attach(assembled.listener);

@@ -144,6 +144,7 @@ export function readMetricsFrom(
   metrics.beforeScrape(presenceGauges(metrics.clusterVersion, () => versionLabels(replica)));
   metrics.beforeScrape(presenceGauges(metrics.debuggingServerAlarms, () => alarmLabels(replica)));
   metrics.beforeScrape(presenceGauges(metrics.networkKnownPeers, () => peerLabels(replica)));
+  metrics.beforeScrape(presenceGauges(metrics.peerEntriesLost, () => lostEntriesLabels(replica)));
 }
 
 /**
@@ -169,6 +170,10 @@ function alarmLabels({ state }: LocalReplica) {
 function peerLabels(replica: LocalReplica) {
   const Local = replica.status().memberId.toString(16);
   return replica.state.members().map(({ id }) => ({ Local, Remote: id.toString(16) }));
+}
+
+function lostEntriesLabels(replica: LocalReplica): readonly { readonly Remote: string }[] {
+  return replica.counts().peersWithLostEntries.map((id) => ({ Remote: id.toString(16) }));
 }
 
 /** Returns no labels until the cluster has a version. */

@@ -183,7 +183,12 @@ function replicationToWire(message: Extract<Message, { kind: "appendReply" | "he
       const space = message.space === undefined ? QuorumSpaceWire.QUORUM_SPACE_UNSPECIFIED : spaceToWire[message.space];
       return {
         $case: "heartbeat",
-        value: { commit: BigInt(message.commit), readRound: BigInt(message.readRound), space },
+        value: {
+          commit: BigInt(message.commit),
+          commitTerm: message.commitTerm === undefined ? undefined : BigInt(message.commitTerm),
+          readRound: BigInt(message.readRound),
+          space,
+        },
       };
     }
     case "heartbeatReply": {
@@ -291,10 +296,11 @@ function replicationFromWire(kind: Extract<Kind, { $case: "appendReply" | "heart
       return { kind: "appendReply", rejected, index: toSafeInteger(index), ...hint } as const;
     }
     case "heartbeat": {
-      const { commit, readRound } = kind.value;
+      const { commit, commitTerm, readRound } = kind.value;
       const heartbeat = {
         kind: "heartbeat",
         commit: toSafeInteger(commit),
+        ...(commitTerm === undefined ? {} : { commitTerm: toSafeInteger(commitTerm) }),
         readRound: toSafeInteger(readRound),
       } as const;
       const space = spaceFromWire.get(kind.value.space);

@@ -115,7 +115,7 @@ export class RaftCore {
     this.#reportedMembership = restored.membership;
   }
 
-  /** Processes one event. The effects are buffered until {@link take}. Throws InvariantError, which is fatal. */
+  /** Processes one event. The effects are buffered until {@link take}. Throws InvariantError or EntriesLost, which are fatal. */
   step(event: RaftEvent): void {
     this.#trace.record(event);
     try {

@@ -9,7 +9,14 @@ import { denyPreVote, isSticky, onVoteReply, onVoteRequest } from "./election.js
 import { onTimeoutNow } from "./leadership-transfer.js";
 import { encodeChange, nextMembership } from "./membership.js";
 import { onReadForward, onReadReply } from "./read-index.js";
-import { onAppend, onAppendReply, onHeartbeat, onHeartbeatReply, replyToStaleLeader } from "./replication.js";
+import {
+  assertNothingLost,
+  onAppend,
+  onAppendReply,
+  onHeartbeat,
+  onHeartbeatReply,
+  replyToStaleLeader,
+} from "./replication.js";
 import { becomeFollower } from "./roles.js";
 import type { EntryKind, MembershipChange, Message, RaftEvent, RejectReason } from "./types.js";
 
@@ -19,6 +26,7 @@ export function onMessage(state: RaftState, message: Message): void {
     handleOlderTerm(state, message);
     return;
   }
+  if (message.kind === "heartbeat") assertNothingLost(state, message);
   if (message.term > state.term && (isReplyFromNonMember(state, message) || !enterNewerTerm(state, message))) return;
   handle(state, message);
 }

@@ -137,6 +137,8 @@ export function sendHeartbeats(state: RaftState): void {
     // A learner is never part of a quorum, so it may always pause when its disk is low. Sending "enough" allows that. The leader checks who
     // is a learner, because a paused learner accepts no entries and would miss its own promotion.
     const space = state.membership.learners.includes(to) ? "enough" : spaceOfVoters;
-    state.outbox.send({ kind: "heartbeat", from, to, term, commit, readRound, space });
+    const heartbeat = { kind: "heartbeat", from, to, term, commit, readRound, space } as const;
+    const commitTerm = log.term(commit);
+    state.outbox.send(commitTerm === undefined ? heartbeat : { ...heartbeat, commitTerm });
   }
 }

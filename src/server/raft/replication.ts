@@ -165,9 +165,30 @@ export function onAppend(state: RaftState, request: AppendRequest): void {
   }
 }
 
+/** A leader has shown that this member lost entries that it had acknowledged. The member must not take part in Raft again. */
+export class EntriesLost extends Error {
+  override readonly name = "EntriesLost";
+  readonly reason = "entriesLost";
+}
+
+/**
+ * Throws {@link EntriesLost} if the heartbeat proves a loss. A heartbeat's commit index never exceeds what this member has acknowledged in
+ * the heartbeat's term. An acknowledgement is sent only once the entries and the term are durable, and no leader overwrites its own
+ * entries. An intact member therefore has both. Call this before adopting the heartbeat's term.
+ */
+export function assertNothingLost({ log, term }: RaftState, heartbeat: Heartbeat): void {
+  const { commit, commitTerm } = heartbeat;
+  if (commit === 0) return;
+  const ownTerm = log.term(commit);
+  const hasEntry = commit <= log.commit || (ownTerm !== undefined && ownTerm === (commitTerm ?? ownTerm));
+  if (hasEntry && term === heartbeat.term) return;
+  throw new EntriesLost(
+    `it acknowledged entry ${commit} in term ${heartbeat.term}, but is in term ${term} with a log that ends at entry ${log.lastIndex} of term ${log.lastTerm}`,
+  );
+}
+
 export function onHeartbeat(state: RaftState, heartbeat: Heartbeat): void {
   follow(state, heartbeat.from);
-  // The leader never sends a commit index above what we acknowledged, so `commitTo` throws only if we lost acknowledged entries.
   commitTo(state, heartbeat.commit);
   learnQuorumSpace(state, heartbeat.space);
   const { from: to, readRound } = heartbeat;

@@ -300,6 +300,8 @@ export type Message = MessageHead &
     | {
         readonly kind: "heartbeat";
         readonly commit: number;
+        /** The term of the entry at `commit`. Absent if the leader has compacted that entry, or runs an older version. */
+        readonly commitTerm?: number;
         readonly readRound: number;
         /** Whether a quorum has disk space. Absent if the leader runs an older version. */
         readonly space?: QuorumSpace;

@@ -14,6 +14,7 @@ import { LeadershipTransfer } from "./leadership-transfer.js";
 import { ReplicaLeases } from "./lease-renewal.js";
 import { LinearizableReads } from "./linearizable-reads.js";
 import { LogCompactor } from "./log-compaction.js";
+import { LostEntries } from "./lost-entries.js";
 import { LowDisk } from "./low-disk.js";
 import { Maintenance } from "./maintenance.js";
 import { MembershipChanges } from "./membership-changes.js";
@@ -203,6 +204,7 @@ export function createComponents(options: ReplicaOptions, retainedLog: RetainedL
   // To compare members, always hash the stored data. The hashes cached at compaction are unsuitable: they are lost on restart, and older
   // litecd versions have none.
   const hashKv = (revision: number): Promise<HashResult> => maintenance.hashStored(revision);
+  const lostEntries = new LostEntries({ memberId, core, state: reader, peers, clock, logger });
   const peerRequests = new PeerRequestHandler({
     clusterId,
     state: reader,
@@ -210,6 +212,7 @@ export function createComponents(options: ReplicaOptions, retainedLog: RetainedL
     members,
     hashKv,
     backup,
+    lostEntries,
     spaceReport: () => spaceReport(space, autoMaintenance),
     requestTimeoutMs,
     clock,
@@ -236,6 +239,7 @@ export function createComponents(options: ReplicaOptions, retainedLog: RetainedL
     transfer,
     members,
     peerRequests,
+    lostEntries,
     // Background work. No other component depends on these.
     autoCompactor: new AutoCompactor({
       core,

@@ -105,6 +105,8 @@ export interface ReplicaOptions {
   readonly onPaused?: ((paused: boolean) => void) | undefined;
   /** Called at most once, when this member has been removed from the cluster and has to stop. */
   readonly onRemoved: () => void;
+  /** Records durably that this member has lost acknowledged entries. Returns the error for `onFatal`. */
+  readonly recordLostEntries?: ((evidence: string) => Error) | undefined;
   /** Called when the in-memory state may differ from the state on disk, or when an invariant is violated. The process must exit. */
   readonly onFatal: (error: unknown) => void;
   readonly observer: ReplicaObserver | undefined;
@@ -117,6 +119,8 @@ export interface ReplicaCounts {
   readonly slowReads: number;
   readonly failedReads: number;
   readonly leaderChanges: number;
+  /** The peers that have stopped because they lost acknowledged entries. */
+  readonly peersWithLostEntries: readonly bigint[];
   /** Number of read transactions that are open for snapshots and hashes. */
   readonly longReads: number;
   /** Whether a defragmentation is running. */

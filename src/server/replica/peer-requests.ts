@@ -9,6 +9,7 @@ import type { Logger } from "../../runtime/logger.js";
 import type { HashResult, Member, StateReader } from "../state/types.js";
 import type { BackupAccess } from "./backup-access.js";
 import type { ReplicaLeases } from "./lease-renewal.js";
+import type { LostEntries } from "./lost-entries.js";
 import type { MembershipChanges } from "./membership-changes.js";
 import type { ChangeRequest } from "./membership-checks.js";
 
@@ -22,6 +23,7 @@ interface PeerRequestHandlerOptions {
   /** Hashes this member's stored data at a revision. Rejects with a WireError. */
   readonly hashKv: (revision: number) => Promise<HashResult>;
   readonly backup: Pick<BackupAccess, "state">;
+  readonly lostEntries: Pick<LostEntries, "reportedBy">;
   readonly spaceReport: () => SpaceAnswer;
   readonly clock: Clock;
   readonly logger: Logger;
@@ -49,6 +51,8 @@ export class PeerRequestHandler {
           message: "only cluster members may send this peer request",
         });
       }
+      if (from !== undefined && request.$case === "clusterView" && request.value.entriesLost === true)
+        this.options.lostEntries.reportedBy(from);
       return { kind: await this.dispatch(request) };
     } catch (error) {
       return { kind: { $case: "failure", value: this.failure(error) } };

@@ -6,7 +6,7 @@
 import { join } from "node:path";
 import { status, WireError } from "../../../proto/status.js";
 import type { DiskShortage } from "../../base/disk-shortage.js";
-import { majority } from "../raft/membership.js";
+import { EntriesLost } from "../raft/replication.js";
 import type { Effects, MembershipChange, RoleChange, SnapshotMeta } from "../raft/types.js";
 import { type Caller, serverCaller } from "../state/auth-types.js";
 import { encodeCommand } from "../state/command-codec.js";
@@ -18,6 +18,7 @@ import type { ReplicaLeases } from "./lease-renewal.js";
 import type { Maintenance } from "./maintenance.js";
 import type { MembershipChanges } from "./membership-changes.js";
 import type { ReplicaCounts, ReplicaOptions } from "./options.js";
+import { connectionLost } from "./quorum-reachable.js";
 import { RaftDriver } from "./raft-driver.js";
 import { getRaftStatus, type RaftStatus } from "./raft-status.js";
 import { RetainedLog } from "./retained-log.js";
@@ -184,6 +185,7 @@ export class LocalReplica implements Replica {
       slowReads: reads.slowCount,
       failedReads: reads.failedCount,
       leaderChanges: this.leaderChanges,
+      peersWithLostEntries: this.components.lostEntries.members(),
       longReads: maintenance.longReads + source.openCount,
       defragmenting: defragmentation.isRunning,
       installingSnapshot: receiver.isInstalling,
@@ -291,7 +293,7 @@ export class LocalReplica implements Replica {
       onRejected: (rejected) => this.rejected(rejected),
       onNeedSnapshot: (ids) => this.components.sender.send(ids),
       onInstalled: (snapshot) => this.installed(snapshot),
-      onFatal: (error) => this.fatal(error),
+      onFatal: (error) => (error instanceof EntriesLost ? this.entriesLost(error) : this.fatal(error)),
     });
   }
 
@@ -301,6 +303,7 @@ export class LocalReplica implements Replica {
       messages: (messages) => {
         for (const message of messages) {
           if (message.kind === "proposeForward") components.timeMarks.beforeCommand(message.data);
+          components.lostEntries.messageFrom(message.from);
           driver.step({ kind: "message", message });
         }
       },
@@ -454,22 +457,15 @@ export class LocalReplica implements Replica {
       nowMs,
       electionTimeoutMs: this.options.limits.electionMs,
       leaderElectedMs: this.leaderElectedMs,
-      connectionLost: (startedMs) => this.connectionLost(startedMs),
+      connectionLost: (startedMs) => connectionLost(this.options, startedMs),
     });
   }
 
-  /**
-   * Whether the connection to the leader was down at any time since `sinceMs`. On the leader, checks the connections to a quorum instead.
-   * Returns false if no leader is known.
-   */
-  private connectionLost(sinceMs: number): boolean {
-    const { core, peers, identity } = this.options;
-    if (core.leader === undefined) return false;
-    const stayedConnected = (id: bigint): boolean =>
-      id === identity.memberId || (peers.connectedSinceMs(id) ?? Infinity) < sinceMs;
-    if (core.leader !== identity.memberId) return !stayedConnected(core.leader);
-    const { voters } = core.membership;
-    return voters.filter(stayedConnected).length < majority(voters.length);
+  /** The driver has already stopped, so this member neither votes nor acknowledges while it reports the loss. */
+  private entriesLost(error: EntriesLost): void {
+    const failure = this.options.recordLostEntries?.(error.message) ?? error;
+    const stop = (): void => this.fatal(failure);
+    this.components.lostEntries.reportOwn().then(stop, stop);
   }
 
   private fatal(error: unknown): void {

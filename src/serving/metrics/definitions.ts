@@ -241,6 +241,11 @@ const definitions = {
     "litecd_quota_delayed_writes_total",
     "Total number of writes that had to wait for compaction to free space.",
   ),
+  peerEntriesLost: gauges(
+    "litecd_peer_entries_lost",
+    ["Remote"],
+    "1 for each peer that has stopped because it lost Raft log entries that it had acknowledged. That peer must be replaced.",
+  ),
   raftTerm: gauge("litecd_raft_term", "Current Raft term. Increases with every election."),
   stateWalSizeBytes: gauge(
     "litecd_state_wal_size_in_bytes",

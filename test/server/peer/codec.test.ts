@@ -70,6 +70,7 @@ const body = fc.oneof(
     kind: fc.constant("heartbeat" as const),
     term: number,
     commit: number,
+    commitTerm: number,
     readRound: number,
     space: fc.constantFrom("enough", "short", "unknown"),
   }),

@@ -47,6 +47,8 @@ export class RaftChecks {
   /** The term in which each of those entries was committed. */
   private readonly committedIn: number[] = [];
   private readonly durable = new Map<MemberId, DurableLog>();
+  /** Members whose disk was wiped or rolled back. */
+  private readonly lost = new Set<MemberId>();
   private readonly seen = new Map<MemberId, Seen>();
   private readonly leaders = new Map<number, MemberId>();
   /** The latest vote that each member has sent. */
@@ -78,9 +80,10 @@ export class RaftChecks {
     id: MemberId,
     { firstIndex, entries, hardState }: Pick<InitialState, "firstIndex" | "entries" | "hardState">,
   ): void {
+    this.seen.delete(id);
+    if (this.lost.has(id)) return;
     this.durable.set(id, { firstIndex, terms: entries.map(({ term }) => term), commit: hardState.commit });
     this.assertVotePersisted(id, hardState);
-    this.seen.delete(id);
   }
 
   /** Records a vote that was sent. A member may vote for only one candidate per term, even across restarts. */
@@ -108,13 +111,14 @@ export class RaftChecks {
 
   /** Records that a member's disk was lost. Its log still counts as durable, since its acknowledgements may be in flight. */
   wiped(id: MemberId): void {
+    this.lost.add(id);
     this.seen.delete(id);
   }
 
   /** Records that a batch is durable on this member. */
   written(id: MemberId, batch: LogBatch): void {
     const log = this.durable.get(id);
-    if (log === undefined) return;
+    if (log === undefined || this.lost.has(id)) return;
     if (batch.truncateFrom !== undefined) this.tally("truncations");
     if (batch.compact !== undefined) this.tally("log compactions");
     if (batch.hardState !== undefined) log.commit = Math.max(log.commit, batch.hardState.commit);

@@ -3,6 +3,7 @@
 import type { Clock } from "../../../src/runtime/clock.js";
 import { type Logger, silentLogger } from "../../../src/runtime/logger.js";
 import { type AssembledMember, assembleMember, createCore } from "../../../src/server/member/assemble.js";
+import { assertNoLostEntries, recordLostEntries } from "../../../src/server/member/lost-entries-record.js";
 import type { RaftCore } from "../../../src/server/raft/core.js";
 import { openLogStore } from "../../../src/server/raft-log/log-store.js";
 import type { Bootstrap, LogStore } from "../../../src/server/raft-log/types.js";
@@ -32,6 +33,8 @@ export function assemble(member: SimMember, process: SimProcess, bootstrap: Boot
   const onFatal = (error: unknown): void => {
     if (member.process === process) member.failed(error);
   };
+  const place = { dir: member.dir, memberId: member.id, isManaged: false };
+  assertNoLostEntries(place);
   const { log, state } = openDisk(member, bootstrap, onFatal);
   const { initial } = log;
   const { electionMs, heartbeatMs } = tuning;
@@ -80,6 +83,7 @@ export function assemble(member: SimMember, process: SimProcess, bootstrap: Boot
     files: snapshotFilesIn(dir, silentLogger),
     watch: { progressNotifyIntervalMs: tuning.watchProgressMs, limits: tuning.watch },
     onRemoved: () => process.after(0, () => member.removed()),
+    recordLostEntries: (evidence) => recordLostEntries(place, evidence),
     onFatal,
     observer: undefined,
     ...(tuning.hasAutoMaintenance === true ? autoMaintenanceOptions(member, process) : {}),
@@ -87,7 +91,7 @@ export function assemble(member: SimMember, process: SimProcess, bootstrap: Boot
   const start = (): void => {
     network.attach(member.id, {
       process,
-      listener: assembled.listener,
+      listener: { ...assembled.listener, messages: (all) => assembled.listener.messages(all.filter(member.receives)) },
       knowsRemoved: (id) => assembled.replica.isRemoved(id),
     });
     assembled.start();

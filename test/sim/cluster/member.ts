@@ -8,7 +8,7 @@ import { createServices } from "../../../src/server/api/services.js";
 import { publish } from "../../../src/server/member/assemble.js";
 import { hasData } from "../../../src/server/member/bootstrap.js";
 import { ClusterVersion } from "../../../src/server/member/cluster-version.js";
-import type { MemberId } from "../../../src/server/raft/types.js";
+import type { MemberId, Message } from "../../../src/server/raft/types.js";
 import type { Bootstrap } from "../../../src/server/raft-log/types.js";
 import { StorageFailure, StorageRefused } from "../../../src/server/sqlite/storage-errors.js";
 import type { HistoryChecks } from "../checks/history-checks.js";
@@ -75,6 +75,9 @@ export class SimMember {
   state: MemberState = "down";
   /** True if its disk was damaged, in which case it may refuse to run. */
   damaged = false;
+  /** Whether a Raft message reaches the member. */
+  receives: (message: Message) => boolean = () => true;
+  lastFailure: unknown;
   process: SimProcess | undefined;
   parts: Running | undefined;
   private port: Port | undefined;
@@ -174,6 +177,7 @@ export class SimMember {
     const { world } = this.shared;
     world.note("failed", Number(this.id & 0xffffn));
     world.onTrace?.(`  ${name(this.id)}: ${String(error)}`);
+    this.lastFailure = error;
     const expected = error instanceof StorageFailure || error instanceof StorageRefused;
     const diskFailed = this.disk.fails !== undefined;
     const { isPowerCut } = this;

@@ -11,6 +11,7 @@ import type { SimCluster } from "./cluster.js";
 import { startWithEmptyDisk } from "./empty-disk.js";
 import type { SimMember } from "./member.js";
 import type { Operator } from "./operator.js";
+import { rollBackDisk } from "./rolled-back-disk.js";
 
 export const faultKinds = [
   "loss",
@@ -44,6 +45,7 @@ export const faultKinds = [
   "emptyDisk",
   "cutWrite",
   "lowDisk",
+  "rollback",
 ] as const;
 
 export type FaultKind = (typeof faultKinds)[number];
@@ -57,6 +59,7 @@ export const operatorFaults: readonly FaultKind[] = [
   "logRot",
   "stateRot",
   "lostTail",
+  "rollback",
 ];
 
 export interface NemesisOptions {
@@ -174,6 +177,8 @@ export class Nemesis {
         return this.cutWrite();
       case "lowDisk":
         return this.lowDisks();
+      case "rollback":
+        return this.rollback();
     }
   }
 
@@ -377,6 +382,13 @@ export class Nemesis {
       await this.world.sleep(this.random.around(1000));
       if ((await startWithEmptyDisk(member, known)) === "refused") return;
     }
+  }
+
+  private async rollback(): Promise<void> {
+    const member = this.victim();
+    if (member === undefined) return;
+    const mayLose = (): boolean => !this.stopped && this.mayLose(member.id, "damaged");
+    await rollBackDisk(member, { ...this.options, random: this.random, mayLose });
   }
 
   private async changeMembership(kind: "learner" | "replace" | "removeLeader"): Promise<void> {

@@ -1,8 +1,19 @@
 /** Disk faults of one member: power loss, and corruption that the member's checks must detect. */
+import { dirname } from "node:path";
 import type { RandomStream } from "../world/random.js";
 import { namesPending, namesSynced } from "./directory-entries.js";
 import { openInMemory } from "./sqlite.js";
-import { type DatabaseContent, fileAt, pathsUnder, revertEntry, rmSync, type VirtualFile } from "./virtual-fs.js";
+import {
+  createFileAt,
+  type DatabaseContent,
+  fileAt,
+  mkdirSync,
+  pathsUnder,
+  readContent,
+  revertEntry,
+  rmSync,
+  type VirtualFile,
+} from "./virtual-fs.js";
 
 const sectorBytes = 512;
 
@@ -113,4 +124,25 @@ export function loseSentinel(dir: string): void {
 export function wipeDisk(dir: string): void {
   rmSync(dir, { recursive: true, force: true });
   namesSynced(dir);
+}
+
+/** The committed contents of a member's files, by path. */
+export type DiskCopy = ReadonlyMap<string, Buffer>;
+
+/** Copies the disk of a running member. A database with an open transaction is copied as of its last durable commit. */
+export function copyDisk(dir: string): DiskCopy {
+  const contentOf = (path: string): Buffer => {
+    const database = fileAt(path)?.database;
+    return database?.connection.inTransaction === true ? (database.copies[0] ?? Buffer.alloc(0)) : readContent(path);
+  };
+  return new Map(pathsUnder(dir).map((path) => [path, Buffer.from(contentOf(path))]));
+}
+
+/** Writes a copy durably to a wiped disk. */
+export function restoreDisk(copy: DiskCopy): void {
+  for (const [path, bytes] of copy) {
+    mkdirSync(dirname(path));
+    Object.assign(createFileAt(path), { bytes, synced: true });
+    namesSynced(dirname(path));
+  }
 }

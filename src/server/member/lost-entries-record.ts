@@ -1,0 +1,58 @@
+/**
+ * The record that a member has lost log entries that it had acknowledged. Only the leader that received the acknowledgements can show the
+ * loss. A later leader would accept the member, whose vote could then elect a leader that lacks committed entries.
+ *
+ * The record is the existence of a file, so a torn write or a full disk cannot invalidate it. The file's text is for the operator.
+ */
+import { existsSync, rmSync, writeFileSync } from "node:fs";
+import { join } from "node:path";
+import { errorMessage } from "../../base/error-values.js";
+import { syncDirectory, syncFile } from "../sqlite/data-directory-files.js";
+import { StorageFailure } from "../sqlite/storage-errors.js";
+
+const recordFile = "entries-lost";
+
+export interface MemberPlace {
+  /** The `member` directory inside the data directory. */
+  readonly dir: string;
+  readonly memberId: bigint;
+  /** Whether the cluster was created with `litecd init`. */
+  readonly isManaged: boolean;
+}
+
+/** Records the loss durably. Returns the error with which the member must stop, even if the record could not be written. */
+export function recordLostEntries(place: MemberPlace, evidence: string): StorageFailure {
+  const path = join(place.dir, recordFile);
+  try {
+    writeFileSync(path, Buffer.from(`${evidence}\n`), { mode: 0o600 });
+    syncFile(path);
+    syncDirectory(place.dir);
+    return failure(place, evidence);
+  } catch (error) {
+    return failure(place, `${evidence}; do not restart it, because recording this failed: ${errorMessage(error)}`);
+  }
+}
+
+/** Throws StorageFailure `lostTail` if an earlier start has recorded a loss. */
+export function assertNoLostEntries(place: MemberPlace): void {
+  const path = join(place.dir, recordFile);
+  if (existsSync(path)) throw failure(place, `recorded in ${path}`);
+}
+
+/** Deletes the record. Only for a forced new cluster, in which no other member relies on what this member acknowledged. */
+export function clearLostEntries(dir: string): void {
+  rmSync(join(dir, recordFile), { force: true });
+  syncDirectory(dir);
+}
+
+function failure({ memberId, isManaged }: MemberPlace, evidence: string): StorageFailure {
+  const how = isManaged
+    ? "empty its data directory and run 'litecd join' again"
+    : `run 'litectl member remove ${memberId.toString(16)}' and 'litectl member add', ` +
+      "then start it on an empty data directory with --initial-cluster-state existing";
+  return new StorageFailure(
+    "lostTail",
+    `this member has lost log entries that it had acknowledged, probably because its disk was restored from an older copy (${evidence}); ` +
+      `replace this member: ${how}. If the other members are lost for good, start it with --force-new-cluster instead`,
+  );
+}

@@ -1,0 +1,55 @@
+/** A member whose disk was restored from an older copy stops, stays out, and can still become a new cluster. */
+import { cpSync, existsSync, rmSync } from "node:fs";
+import { join } from "node:path";
+import { expect, it, onTestFinished } from "vitest";
+import { Cluster, quickTicks } from "../support/cluster.js";
+import { litecd, type Member } from "../support/member.js";
+import { type RawClient, rawClient } from "../support/raw-client.js";
+
+const key = Buffer.from("k");
+
+function connect({ endpoint }: Member): RawClient {
+  const client = rawClient(endpoint);
+  onTestFinished(() => client.close());
+  return client;
+}
+
+async function lastWords(member: Member): Promise<string> {
+  member.launch();
+  expect(await member.gone()).toBe(70);
+  expect(member.log).not.toMatch(/InvariantError|\\n +at /);
+  return member.log.trimEnd().split("\n").at(-1) ?? "";
+}
+
+it("stops a member with a rolled-back disk for good, except with --force-new-cluster", async () => {
+  // A long election timeout keeps the leader that has the member's acknowledgements.
+  await using cluster = await Cluster.start({ program: litecd, size: 3, flags: ["--election-timeout=5000"] });
+  const statuses = await Promise.all(cluster.members.map((member) => connect(member).status()));
+  const at = statuses.findIndex(({ header, leader }) => header?.memberId !== leader);
+  const [member, id] = [cluster.member(at + 1), statuses[at]?.header?.memberId.toString(16)];
+  const others = cluster.members.filter((other) => other !== member);
+  await connect(member).put({ key, value: Buffer.from("old") });
+  await member.stop();
+  const copy = join(member.directory, "copy");
+  cpSync(member.dataDir, copy, { recursive: true });
+  await member.start();
+  // The response to the second write shows that the leader has received the acknowledgement of the first.
+  for (const value of ["newer", "newest"]) await connect(member).put({ key, value: Buffer.from(value) });
+  await member.stop();
+  rmSync(member.dataDir, { recursive: true });
+  cpSync(copy, member.dataDir, { recursive: true });
+
+  const advice = `replace this member: run 'litectl member remove ${id}'`;
+  expect(await lastWords(member)).toContain(advice);
+  for (const { endpoint } of others) {
+    const metrics = await (await fetch(`http://${endpoint}/metrics`)).text();
+    expect(metrics).toContain(`litecd_peer_entries_lost{Remote="${id}"} 1`);
+  }
+
+  await Promise.all(others.map((other) => other.stop()));
+  expect(await lastWords(member)).toContain(advice);
+
+  await member.start(["--force-new-cluster", ...quickTicks]);
+  expect((await connect(member).range({ key })).kvs).toMatchObject([{ value: Buffer.from("old") }]);
+  expect(existsSync(join(member.dataDir, "member", "entries-lost"))).toBe(false);
+});
