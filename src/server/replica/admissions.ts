@@ -6,7 +6,7 @@
  * outdated membership. Nothing is stored besides the membership itself. A new leader observes the peers afresh, and rebuilds the queue from
  * the newcomers' repeated requests.
  */
-import { WireError } from "../../../proto/status.js";
+import { status, WireError } from "../../../proto/status.js";
 import { deadline, orAborted } from "../../base/cancellation.js";
 import { InvariantError } from "../../base/invariant.js";
 import type { Clock } from "../../runtime/clock.js";
@@ -26,7 +26,7 @@ import type { Peers, WaitOptions } from "./types.js";
 export type { AdmissionResult, Newcomer };
 
 export interface AdmissionsOptions {
-  readonly replica: Pick<LocalReplica, "status" | "members" | "linearizableRead">;
+  readonly replica: Pick<LocalReplica, "status" | "members" | "leadership" | "linearizableRead">;
   readonly peers: Pick<Peers, "connectedSinceMs">;
   readonly clock: Clock;
   readonly logger: Logger;
@@ -118,7 +118,7 @@ export class Admissions {
   private async confirmLeadership(): Promise<void> {
     const { replica, clock, electionMs } = this.options;
     const { signal, cancel } = deadline(clock, 2 * electionMs);
-    await replica.linearizableRead({ signal }).finally(cancel);
+    await replica.leadership.during(replica.linearizableRead({ signal }).finally(cancel), status.LeaderChanged);
   }
 
   private tick(): void {

@@ -11,6 +11,7 @@ import { DivergenceChecker } from "./divergence-check.js";
 import { HeartbeatMonitor } from "./heartbeat-monitor.js";
 import { LeaderCalls } from "./leader-calls.js";
 import { LeadershipTransfer } from "./leadership-transfer.js";
+import { LeadershipWaits } from "./leadership-waits.js";
 import { ReplicaLeases } from "./lease-renewal.js";
 import { LinearizableReads } from "./linearizable-reads.js";
 import { LogCompactor } from "./log-compaction.js";
@@ -81,7 +82,16 @@ export function createComponents(options: ReplicaOptions, retainedLog: RetainedL
   const timeMarks = new TimeMarks({ core, state, identity, bootCount, clock, step, nextRequestId });
   const requestReadIndex = (requestId: number): void => step({ kind: "read", requestId });
   const reads = new LinearizableReads({ timeoutMs: requestTimeoutMs, nextRequestId, requestReadIndex });
-  const calls = new LeaderCalls({ memberId, core, peers, clock, requestTimeoutMs, askTimeoutMs: 2 * electionMs });
+  const leadership = new LeadershipWaits();
+  const calls = new LeaderCalls({
+    memberId,
+    core,
+    peers,
+    leadership,
+    clock,
+    requestTimeoutMs,
+    askTimeoutMs: 2 * electionMs,
+  });
   const appliedWait = new AppliedWait(core.appliedIndex);
   const lowDisk = new LowDisk({ core, limits, logger, reads, appliedWait, step, onPaused });
 
@@ -177,6 +187,7 @@ export function createComponents(options: ReplicaOptions, retainedLog: RetainedL
     core,
     state: reader,
     calls,
+    leadership,
     appliedWait,
     proposeAsLeader,
     linearizableRead,
@@ -195,6 +206,7 @@ export function createComponents(options: ReplicaOptions, retainedLog: RetainedL
     appliedWait,
     lowDisk,
     transfer,
+    leadership,
     proposeChange,
     limits,
     rules: options.reconfiguration,
@@ -224,6 +236,7 @@ export function createComponents(options: ReplicaOptions, retainedLog: RetainedL
     timeMarks,
     reads,
     calls,
+    leadership,
     appliedWait,
     lowDisk,
     upkeep,

@@ -1,6 +1,7 @@
 /**
  * Runs idempotent calls that only the leader can serve. The leader runs a call locally, and any other member forwards it to the leader.
- * While there is no leader or the leader is unreachable, the call is retried until the request timeout.
+ * While there is no leader or the leader is unreachable, the call is retried until the request timeout. A change of leader
+ * ends an attempt at once, because the old leader may never respond.
  */
 import type { Answer, Question } from "../../../proto/gen/internal/peer.js";
 import { Code, status, WireError } from "../../../proto/status.js";
@@ -8,6 +9,7 @@ import { orAborted, pause } from "../../base/cancellation.js";
 import type { Clock } from "../../runtime/clock.js";
 import type { RaftCore } from "../raft/core.js";
 import type { MemberId } from "../raft/types.js";
+import type { LeadershipWaits } from "./leadership-waits.js";
 import type { Peers, WaitOptions } from "./types.js";
 
 /** Delay before retrying a call to the leader, in ms. etcd uses the same delay. */
@@ -17,6 +19,7 @@ interface LeaderCallsOptions {
   readonly memberId: MemberId;
   readonly core: Pick<RaftCore, "leader">;
   readonly peers: Pick<Peers, "ask">;
+  readonly leadership: Pick<LeadershipWaits, "during">;
   readonly clock: Clock;
   readonly requestTimeoutMs: number;
   /** Timeout for one attempt, in case the leader disappears without closing its connection. */
@@ -60,10 +63,11 @@ export class LeaderCalls {
   }
 
   private async attempt<T>(call: LeaderCall<T>, leader: MemberId): Promise<WireError | { readonly value: T }> {
-    const { memberId, peers, askTimeoutMs } = this.options;
+    const { memberId, peers, leadership, askTimeoutMs } = this.options;
     try {
       if (leader === memberId) return { value: await call.here() };
-      const { kind } = await peers.ask(leader, call.request, { timeoutMs: askTimeoutMs });
+      const asked = peers.ask(leader, call.request, { timeoutMs: askTimeoutMs });
+      const { kind } = await leadership.during(asked, status.LeaderChanged);
       if (kind?.$case === "failure") return failureToError(kind.value);
       const value = kind === undefined ? undefined : call.read(kind);
       return value === undefined ? new WireError(status.Timeout) : { value };

@@ -40,10 +40,11 @@ export class LeadershipTransfer {
 
   /**
    * Transfers leadership to `target`, and resolves when this member sees `target` as the leader. Rejects with NotLeader, with
-   * BadLeaderTransferee if the target is not a voter or is low on disk space, or with LeaderTransferTimeout after two election timeouts.
+   * BadLeaderTransferee if the target is not a voter or is low on disk space, or with LeaderTransferTimeout if another member is elected
+   * or two election timeouts pass.
    */
   async to(target: MemberId, { signal }: WaitOptions): Promise<void> {
-    const { core, state, clock, electionMs } = this.options;
+    const { core, memberId, state, clock, electionMs } = this.options;
     if (core.role !== "leader") throw new WireError(status.NotLeader);
     const member = state.members().find(({ id }) => id === target);
     if (member === undefined || member.learner) throw new WireError(status.BadLeaderTransferee);
@@ -51,10 +52,8 @@ export class LeadershipTransfer {
     if (this.lacksDiskSpace(target)) throw new WireError(status.BadLeaderTransferee);
     this.options.step({ kind: "transfer", to: target });
     const endMs = clock.monotonicMs() + waitElections * electionMs;
-    await orAborted(
-      this.waitUntil(() => core.leader === target, { endMs }),
-      signal,
-    );
+    const hasNewLeader = (): boolean => core.leader !== undefined && core.leader !== memberId;
+    await orAborted(this.waitUntil(hasNewLeader, { endMs }), signal);
     if (core.leader !== target) throw new WireError(status.LeaderTransferTimeout);
   }
 

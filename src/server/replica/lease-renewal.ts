@@ -9,6 +9,7 @@ import type { RaftCore } from "../raft/core.js";
 import type { CommandBody, LeaseChange, StateReader } from "../state/types.js";
 import type { AppliedWait } from "./applied-wait.js";
 import type { LeaderCalls } from "./leader-calls.js";
+import type { LeadershipWaits } from "./leadership-waits.js";
 import { LeaseExpiry } from "./lease-expiry.js";
 import type { ReplicaLimits, ReplicaObserver } from "./options.js";
 import type { LeaseClock, LeaseTime, WaitOptions } from "./types.js";
@@ -23,6 +24,7 @@ export interface ReplicaLeasesOptions {
   /** Whether the remaining time of long leases is periodically written to the log (checkpointed). */
   readonly checkpoint: boolean;
   readonly calls: LeaderCalls;
+  readonly leadership: Pick<LeadershipWaits, "during">;
   /** Proposes only while this member is the leader, and only in its current term. */
   readonly proposeAsLeader: (body: CommandBody) => Promise<unknown>;
   readonly linearizableRead: () => Promise<void>;
@@ -237,14 +239,19 @@ export class ReplicaLeases implements LeaseClock {
     const { core, state, appliedWait } = this.options;
     const { term } = core;
     if (!this.expiry.primary) throw new WireError(status.NotPrimaryLessor);
-    await Promise.all([this.options.linearizableRead(), appliedWait.reached(state.appliedIndex())]);
+    await this.whileLeader(Promise.all([this.options.linearizableRead(), appliedWait.reached(state.appliedIndex())]));
     if (!this.expiry.primary || core.term !== term) throw new WireError(status.NotPrimaryLessor);
+  }
+
+  /** Ends a wait when this member loses leadership, so that a pending renewal moves to the next leader before the lease expires there. */
+  private whileLeader<T>(work: Promise<T>): Promise<T> {
+    return this.options.leadership.during(work, status.NotPrimaryLessor);
   }
 
   /** Clears any checkpoint before renewing. Otherwise the next leader would restore the shorter, checkpointed time. */
   private async clearCheckpointAndRenew(id: bigint): Promise<number | undefined> {
     for (let checkpoints = this.expiry.activeCheckpoints(id); checkpoints !== undefined; ) {
-      await this.options.proposeAsLeader(this.checkpointCommand([{ id, remainingSeconds: 0n }]));
+      await this.whileLeader(this.options.proposeAsLeader(this.checkpointCommand([{ id, remainingSeconds: 0n }])));
       this.expiry.checkpointsCleared(id, checkpoints);
       checkpoints = this.expiry.activeCheckpoints(id);
     }
@@ -273,7 +280,7 @@ export class ReplicaLeases implements LeaseClock {
   private async revokeExpired(id: bigint): Promise<void> {
     const onlyInTerm = BigInt(this.options.core.term);
     try {
-      await this.options.proposeAsLeader({ $case: "leaseRevoke", value: { id, onlyInTerm } });
+      await this.whileLeader(this.options.proposeAsLeader({ $case: "leaseRevoke", value: { id, onlyInTerm } }));
       this.options.observer?.leaseExpired();
     } catch (error) {
       this.options.logger.warn("failed to revoke an expired lease", { "lease-id": id, error });

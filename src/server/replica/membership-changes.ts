@@ -9,7 +9,7 @@
 
 import type { Answer, Question } from "../../../proto/gen/internal/peer.js";
 import { status, WireError } from "../../../proto/status.js";
-import { abortError, orAborted, pause } from "../../base/cancellation.js";
+import { abortError, deadline, orAborted, pause } from "../../base/cancellation.js";
 import type { Clock } from "../../runtime/clock.js";
 import type { PeerStatus, RaftCore } from "../raft/core.js";
 import type { Membership, MembershipChange, RejectReason } from "../raft/types.js";
@@ -17,6 +17,7 @@ import type { Applied, CommandBody, Member, StateReader } from "../state/types.j
 import type { AppliedWait } from "./applied-wait.js";
 import { failureToError } from "./leader-calls.js";
 import type { LeadershipTransfer } from "./leadership-transfer.js";
+import type { LeadershipWaits } from "./leadership-waits.js";
 import type { LowDisk } from "./low-disk.js";
 import {
   type ChangeRequest,
@@ -41,6 +42,7 @@ export interface MembershipOptions {
   readonly appliedWait: AppliedWait;
   /** Proposes a change and returns its request id. */
   readonly proposeChange: (change: MembershipChange, body: CommandBody) => number;
+  readonly leadership: Pick<LeadershipWaits, "during">;
   readonly transfer: Pick<LeadershipTransfer, "to">;
   readonly observer?: Pick<ReplicaObserver, "promotionDecided"> | undefined;
 }
@@ -286,10 +288,23 @@ export class MembershipChanges implements MembershipControl {
     const requestId = this.options.proposeChange(change, body);
     const outcome = new Promise<ChangeOutcome>((resolve) => this.proposed.set(requestId, resolve));
     try {
-      return await orAborted(outcome, signal);
+      return await orAborted(this.outlastLeadership(outcome), signal);
     } finally {
-      this.proposed.delete(requestId);
+      // Also settles `outcome` after a cancellation, which releases its place among the waits for leadership.
+      this.end(requestId, { kind: "stopped" });
     }
+  }
+
+  /**
+   * After this member has lost leadership, the next leader may commit the change or overwrite it. An overwritten change is never applied, so
+   * the wait then ends at the request timeout, with an unknown outcome.
+   */
+  private async outlastLeadership(outcome: Promise<ChangeOutcome>): Promise<ChangeOutcome> {
+    const { leadership, clock, limits } = this.options;
+    const asLeader = await leadership.during(outcome, status.LeaderChanged).catch(() => undefined);
+    if (asLeader !== undefined) return asLeader;
+    const { signal, cancel } = deadline(clock, limits.requestTimeoutMs);
+    return orAborted(outcome, signal).finally(cancel);
   }
 
   private end(requestId: number, outcome: ChangeOutcome): boolean {

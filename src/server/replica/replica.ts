@@ -43,6 +43,7 @@ export class LocalReplica implements Replica {
   readonly members: MembershipChanges;
   readonly managedQuota: ManagedQuota | undefined;
   readonly backup: BackupAccess;
+  readonly leadership: Components["leadership"];
   /** Receives incoming peer traffic. Attach it to the transport. */
   readonly listener: PeerListener;
   private readonly options: ReplicaOptions;
@@ -74,6 +75,7 @@ export class LocalReplica implements Replica {
     this.members = this.components.members;
     this.managedQuota = this.components.autoMaintenance;
     this.backup = this.components.backup;
+    this.leadership = this.components.leadership;
     this.listener = this.createListener();
   }
 
@@ -379,6 +381,7 @@ export class LocalReplica implements Replica {
     const { leases, transfer, proposals, reads } = this.components;
     const nowMs = clock.monotonicMs();
     if (change.role !== "leader") leases.demote();
+    this.leadership.changed();
     transfer.roleChanged();
     logger.info("raft role changed", { ...change, "local-member-id": identity.memberId });
     this.leaderLostMs = change.leader === undefined ? (this.leaderLostMs ?? nowMs) : undefined;
