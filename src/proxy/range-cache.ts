@@ -10,8 +10,8 @@ import { toShape } from "./upstream-watch.js";
 import { type Feeds, Subscription } from "./watch-coalescing.js";
 
 /**
- * Cache TTL. No watch event occurs when a permission is revoked or a token expires, so the user can still get cached responses for up to
- * this long afterwards.
+ * Cache TTL. A watch does not end when its token expires, nor on etcd when a permission is revoked. The user can then still get cached
+ * responses for up to this long.
  */
 const ageMsMax = 5_000;
 const entriesMax = 2_048;
@@ -137,7 +137,7 @@ export class Cache {
       if (subscription?.take() !== undefined || subscription?.isResuming === true) this.drop(key);
     };
     const { revision } = response;
-    const shape = toShape({ key: request.key, rangeEnd: request.rangeEnd });
+    const shape = toShape({ key: request.key, rangeEnd: request.rangeEnd }, caller);
     const subscription = new Subscription(this.feeds, { shape, caller, start: 0, revision, onUpdate });
     entry.cached = { response, subscription, timer: after(ageMsMax, () => this.drop(key)).unref() };
     this.bytes += response.bytes.length;

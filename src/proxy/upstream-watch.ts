@@ -5,6 +5,7 @@
  */
 import type { Event } from "../../proto/gen/etcd/kv.js";
 import type { ResponseHeader, WatchCreateRequest, WatchRequest, WatchResponse } from "../../proto/gen/etcd/rpc.js";
+import { status } from "../../proto/status.js";
 import { sleep } from "../base/abort.js";
 import { rawEventRevision } from "../base/event-revision.js";
 import { after } from "../base/timers.js";
@@ -15,7 +16,10 @@ import type { Members } from "./member-selection.js";
 import { Coalescer } from "./request-coalescer.js";
 import { Lineage } from "./restore-detection.js";
 
-/** The shape of a watch: the parameters that must be equal for watches to share a feed. */
+/**
+ * The shape of a watch: the parameters that must be equal for watches to share a feed. `id` includes the caller, because a member checks the
+ * permissions of a feed's creator only. A reader with another token would keep receiving events after losing its own permission.
+ */
 export interface Shape extends Pick<WatchCreateRequest, "key" | "rangeEnd" | "filters" | "prevKv" | "fragment"> {
   readonly id: string;
 }
@@ -41,8 +45,9 @@ export type Ending =
   /** Readers can resume on another feed. */
   | { readonly kind: "stopped" }
   | { readonly kind: "compacted"; readonly response: WatchResponse }
-  /** The failure applies only to readers that use the same token as `caller`. If `caller` is absent, the failure applies to all readers. */
-  | { readonly kind: "failed"; readonly error: unknown; readonly caller?: Caller };
+  /** The member cancelled the watch because the caller lost the permission to read the range. */
+  | { readonly kind: "revoked"; readonly response: WatchResponse }
+  | { readonly kind: "failed"; readonly error: unknown };
 
 export interface FeedHost {
   readonly members: Members;
@@ -61,6 +66,9 @@ const createdMsMax = 10_000;
 const pauseAfterBreakMs = 100;
 /** Heap overhead per object, excluding keys and values, measured on Node 20. */
 const objectBytes = { batch: 600, event: 500 };
+
+/** The errors with which a member cancels a watch that is no longer permitted. */
+const revocations = [status.PermissionDenied, status.UserEmpty];
 
 export class Feed {
   readonly shape: Shape;
@@ -169,8 +177,7 @@ export class Feed {
         if (signal.aborted) break;
       }
     } catch (error) {
-      const failure = { kind: "failed", error: toWireError(error) } as const;
-      if (!isTransient(error)) this.end(isCreated ? failure : { ...failure, caller: this.caller });
+      if (!isTransient(error)) this.end({ kind: "failed", error: toWireError(error) });
       this.wasInterrupted = this.stream !== undefined && !signal.aborted;
     }
     timer.cancel();
@@ -191,11 +198,7 @@ export class Feed {
     this.lineage.record(response);
     if (canceled) {
       // The token expired after the watch was authorized. Only the client can get a new token.
-      this.end({
-        kind: "failed",
-        error: unavailable(`the watch cannot continue: ${cancelReason}`),
-        caller: this.caller,
-      });
+      this.end({ kind: "failed", error: unavailable(`the watch cannot continue: ${cancelReason}`) });
     } else if (start <= 0n) {
       this.from = revision + 1;
       this.through = revision;
@@ -210,6 +213,8 @@ export class Feed {
   private handleResponse(response: WatchResponse): void {
     const { header, events } = response;
     if (response.canceled) {
+      if (revocations.some(({ message }) => response.cancelReason.endsWith(message)))
+        return this.end({ kind: "revoked", response });
       const error = unavailable(`the member canceled the watch: ${response.cancelReason}`);
       return this.end(response.compactRevision > 0n ? { kind: "compacted", response } : { kind: "failed", error });
     }
@@ -270,10 +275,7 @@ export class Feed {
   }
 }
 
-/**
- * Returns the failure to use when a member does not respond to requests with a client's token. The failure applies to all readers, because
- * trying their tokens one by one would take too long.
- */
+/** Returns the failure to use when a member does not respond to requests with a client's token. */
 export function stalledTokenEnding(): Extract<Ending, { readonly kind: "failed" }> {
   const why =
     "the member does not respond to requests with a client's token, which can happen after a restore from a backup";
@@ -296,7 +298,7 @@ export function createBatch(header: ResponseHeader | undefined, parts: readonly 
  * Returns the normalized shape of a request: filters are sorted and deduplicated, and an empty key becomes "\0". The keys are copied, so
  * that the shape does not keep the request in memory.
  */
-export function toShape(request: Pick<Shape, "key" | "rangeEnd"> & Partial<Shape>): Shape {
+export function toShape(request: Pick<Shape, "key" | "rangeEnd"> & Partial<Shape>, caller: Caller): Shape {
   const { prevKv = false, fragment = false } = request;
   const key = Uint8Array.from(request.key.length === 0 ? [0] : request.key);
   const rangeEnd = Uint8Array.from(request.rangeEnd);
@@ -308,6 +310,6 @@ export function toShape(request: Pick<Shape, "key" | "rangeEnd"> & Partial<Shape
     filters,
     prevKv,
     fragment,
-    id: `${filters.join("")} ${prevKv} ${fragment} ${key.length} ${range}`,
+    id: `${caller.id} ${filters.join("")} ${prevKv} ${fragment} ${key.length} ${range}`,
   };
 }

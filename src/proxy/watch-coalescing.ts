@@ -2,7 +2,7 @@
  * Watch coalescing: many client watches share one upstream watch on a member. This file uses these terms:
  *
  * - A feed is one upstream watch with a buffer of recent events. A live feed has caught up with the member.
- * - A shape is the key range and options of a watch. Watches with the same shape can share a feed.
+ * - A shape is the key range, options and auth token of a watch. Watches with the same shape can share a feed.
  * - A subscription (or reader) is one watch that reads from a feed.
  * - A lineage holds samples of the history that a feed has seen. The samples are used to detect a restore from a backup.
  *
@@ -79,12 +79,12 @@ export class Feeds implements FeedHost {
 
   /**
    * Checks the caller's permissions by creating the watch on a member with the caller's token. The response also has the store's current
-   * revision. Concurrent checks with the same token and shape share one request. If the shape has no live feed yet, the new watch becomes
+   * revision. Concurrent checks with the same shape share one request. If the shape has no live feed yet, the new watch becomes
    * the live feed.
    */
   check(shape: Shape, caller: Caller, start: bigint): Promise<WatchResponse> {
     const startRevision = start < 0n ? -1n : 0n;
-    return this.checks.run(`${caller.id} ${startRevision} ${shape.id}`, async () => {
+    return this.checks.run(`${startRevision} ${shape.id}`, async () => {
       const open = (): Feed => new Feed(this, shape, { caller, start: startRevision });
       let feed = open();
       let response = await feed.created;
@@ -109,7 +109,7 @@ export class Feeds implements FeedHost {
    */
   async mayShare(shape: Shape, caller: Caller, revision: number): Promise<boolean> {
     if (this.best(shape, revision) === undefined) return true;
-    return this.compactionChecks.run(`${caller.id} ${revision} ${shape.id}`, async () => {
+    return this.compactionChecks.run(`${revision} ${shape.id}`, async () => {
       const request = RangeRequest.create({
         key: shape.key,
         revision: BigInt(revision),
@@ -151,7 +151,7 @@ export class Feeds implements FeedHost {
     const shared = known.get(origin);
     if (shared !== undefined) return shared;
     const verdict = this.checkForRestore(feed, origin, caller).then((found) => {
-      if (found.kind === "unchecked" || (found.kind === "failed" && found.caller !== undefined)) known.delete(origin);
+      if (found.kind === "unchecked") known.delete(origin);
       return found;
     });
     known.set(origin, verdict);
@@ -217,7 +217,7 @@ export class Feeds implements FeedHost {
         // If no member or quorum is available, keep retrying. A rejected token fails the watch, because only the client can get a new
         // token.
         const why = `the watch cannot continue: ${error instanceof Error ? error.message : ""}`;
-        if (!signal.aborted && !isTransient(error)) return { kind: "failed", error: unavailable(why), caller };
+        if (!signal.aborted && !isTransient(error)) return { kind: "failed", error: unavailable(why) };
       } finally {
         stopWaiting();
         link.dispose();
@@ -273,7 +273,7 @@ function isAhead(one: Feed, other: Feed): boolean {
 export type WatchUpdate =
   | { readonly kind: "events"; readonly header: ResponseHeader | undefined; readonly batches: readonly Batch[] }
   | { readonly kind: "progress"; readonly header: ResponseHeader | undefined; readonly revision: number }
-  | { readonly kind: "compacted"; readonly response: WatchResponse }
+  | { readonly kind: "compacted" | "revoked"; readonly response: WatchResponse }
   | { readonly kind: "failed"; readonly error: unknown };
 
 export interface SubscriptionOptions {
@@ -344,7 +344,7 @@ export class Subscription implements Reader {
     this.options.onUpdate();
   }
 
-  /** Returns the next update, with no event above revision `limit`. No update follows a "compacted" or "failed" update. */
+  /** Returns the next update, with no event above revision `limit`. No update follows a "compacted", "revoked" or "failed" update. */
   take(limit = Infinity): WatchUpdate | undefined {
     const { feed, failure } = this;
     if (failure !== undefined) return failure;
@@ -388,7 +388,7 @@ export class Subscription implements Reader {
   }
 
   private handleFeedEnd(ending: NonNullable<Feed["ending"]>): WatchUpdate | undefined {
-    if (ending.kind === "failed" && (ending.caller ?? this.options.caller).id === this.options.caller.id) return ending;
+    if (ending.kind === "failed" || ending.kind === "revoked") return ending;
     if (ending.kind === "compacted") {
       const compacted = Number(ending.response.compactRevision);
       if (Math.max(this.next, this.start) < compacted) return ending;
@@ -427,7 +427,6 @@ export class Subscription implements Reader {
       case "unchecked":
         return feed.ending?.kind === "failed" ? onUpdate() : this.switchFeed();
       case "failed":
-        if ((verdict.caller ?? caller).id !== caller.id) return this.verify(feed, origin);
         this.failure = verdict;
         return onUpdate();
     }

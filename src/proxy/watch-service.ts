@@ -146,7 +146,7 @@ class ClientStream {
   private async create(request: WatchCreateRequest): Promise<void> {
     const { feeds, enter } = this.shared;
     const { caller } = this;
-    const shape = toShape(enter(request));
+    const shape = toShape(enter(request), caller);
     // Check the memory limit before `feeds.check`, which opens a feed. `rejectionReason` checks the limit again afterwards.
     if (!this.memory.fits(shape)) return this.refuse(tooManyWatchesReason);
     const response = await this.trackOutage(() => feeds.check(shape, caller, request.startRevision));
@@ -290,6 +290,9 @@ class ClientStream {
       case "compacted":
         subscription?.close();
         watcher.subscription = undefined;
+        return this.send({ ...update.response, watchId });
+      case "revoked":
+        this.remove(watcher);
         return this.send({ ...update.response, watchId });
       case "failed":
         return this.fail(update.error);

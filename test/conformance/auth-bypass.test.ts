@@ -152,7 +152,7 @@ for (const target of targets) {
       expect(keys.map((key) => Buffer.from(key).toString())).toEqual(["a/leased"]);
     });
 
-    it("an existing watch survives a revoked permission, but a new watch is denied, also with a revoked token", async () => {
+    it("a revoked permission cancels an existing watch, and a new watch is denied, also with a revoked token", async () => {
       const range = { key: bytes("while/"), rangeEnd: bytes("while0") };
       const { as, name, revoke } = await userWith(0, range);
       const stream = client.watch(as);
@@ -160,15 +160,19 @@ for (const target of targets) {
       create();
       expect((await stream.next()).canceled).toBe(false);
       await revoke();
+      await client.put({ key: bytes("while/1"), value: bytes("v") }, root);
+      // etcd checks permissions only when a watch is created, and so keeps disclosing values.
+      expect(await stream.next()).toMatchObject(
+        target.name === "litecd"
+          ? { created: false, canceled: true, cancelReason: deniedWatch, events: [] }
+          : { canceled: false, events: [{}] },
+      );
       create();
       expect((await stream.next()).cancelReason).toBe(deniedWatch);
       await client.userChangePassword({ name, password: "other" }, root);
       create();
       const badToken = "rpc error: code = Unauthenticated desc = etcdserver: invalid auth token";
       expect((await stream.next()).cancelReason).toBe(badToken);
-      // As in etcd, permissions are checked only when a watch is created.
-      await client.put({ key: bytes("while/1"), value: bytes("v") }, root);
-      expect((await stream.next()).events).toHaveLength(1);
       stream.cancel();
     });
 

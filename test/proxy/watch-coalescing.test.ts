@@ -8,8 +8,8 @@ import { toShape } from "../../src/proxy/upstream-watch.js";
 import { Feeds, Subscription } from "../../src/proxy/watch-coalescing.js";
 
 const key = Buffer.from("k");
-const shape = toShape({ key, rangeEnd: Buffer.of() });
 const caller = { id: "" } as Caller;
+const shape = toShape({ key, rangeEnd: Buffer.of() }, caller);
 const header = { revision: 6n };
 const events = [{ kv: { key, modRevision: 5n } }, { kv: { key, modRevision: 6n } }];
 

@@ -5,12 +5,13 @@
  *   permissions.
  * - `Guard` checks membership changes and member-local operations (defragment, snapshot, hash, move leader), on the member that receives
  *   the request.
- * - A watch is checked only when it is created, and continues after a permission is revoked, as in etcd.
+ * - A watch is checked when it is created, and again after every change of users or roles. (etcd checks a watch only at first.)
  */
 import { status, WireError } from "../../../proto/status.js";
 import type { CallContext } from "../../serving/grpc/handler-types.js";
 import type { Replica } from "../replica/types.js";
-import { anonymousCaller, type Caller } from "../state/auth-types.js";
+import { anonymousCaller, type Caller, type KeyRange } from "../state/auth-types.js";
+import type { WatchPermission } from "../watch/watcher.js";
 import type { TokenProvider } from "./tokens.js";
 
 const bearer = "Bearer ";
@@ -31,14 +32,27 @@ export class Guard {
   async caller(context: CallContext): Promise<Caller> {
     const auth = this.replica.state.auth();
     if (!auth.enabled) return anonymousCaller;
-    const { metadata, certificateName } = context;
+    const { metadata } = context;
     const token = metadata.get("token")?.[0] ?? metadata.get("authorization")?.[0];
     if (token !== undefined) return this.identifyByToken(token, context);
-    // Ignore the certificate of a call from a JSON gateway (grpc-gateway). Such a gateway connects with the server's own certificate, which
-    // does not identify the original caller.
-    const hasCertificateUser =
-      certificateName !== undefined && certificateName !== "" && !metadata.has("grpcgateway-accept");
-    return hasCertificateUser ? { kind: "user", name: certificateName, authRevision: auth.revision } : anonymousCaller;
+    const name = certificateUser(context);
+    return name === undefined ? anonymousCaller : { kind: "user", name, authRevision: auth.revision };
+  }
+
+  /**
+   * Rejects unless the caller may read the range. Later checks of the returned permission apply to the user and not to the token, so a
+   * watch outlives its token.
+   */
+  async watcher(context: CallContext, range: KeyRange): Promise<WatchPermission> {
+    const caller = await this.caller(context);
+    this.replica.state.assertAllowed({ caller, accessType: "read" }, range);
+    // While authentication is disabled, every caller is anonymous. A certificate still names the user for when it is enabled.
+    const user = caller.kind === "user" ? caller.name : certificateUser(context);
+    const lasting: Caller =
+      user === undefined ? anonymousCaller : { kind: "user", name: user, authRevision: Number.MAX_SAFE_INTEGER };
+    // Copy the keys, so that the watcher does not keep the buffer of its request in memory.
+    const copy = { key: new Uint8Array(range.key), rangeEnd: new Uint8Array(range.rangeEnd) };
+    return readPermission(this.replica, lasting, copy);
   }
 
   /** Rejects unless the caller has the root role in this member's local state. */
@@ -61,4 +75,26 @@ export class Guard {
     if (identity === undefined) throw new WireError(status.InvalidAuthToken);
     return { kind: "user", name: identity.user, authRevision: identity.authRevision };
   }
+}
+
+/**
+ * Returns the user that the client's certificate names. Ignores the certificate of a call from a JSON gateway (grpc-gateway). Such a gateway
+ * connects with the server's own certificate, which does not identify the original caller.
+ */
+function certificateUser({ metadata, certificateName }: CallContext): string | undefined {
+  return certificateName === "" || metadata.has("grpcgateway-accept") ? undefined : certificateName;
+}
+
+function readPermission({ state }: Replica, caller: Caller, range: KeyRange): WatchPermission {
+  return (deletedUsers) => {
+    const isDeleted = caller.kind === "user" && deletedUsers?.has(caller.name) === true;
+    if (isDeleted && state.auth().enabled) return new WireError(status.PermissionDenied);
+    try {
+      state.assertAllowed({ caller, accessType: "read" }, range);
+      return undefined;
+    } catch (error) {
+      if (error instanceof WireError) return error;
+      throw error;
+    }
+  };
 }

@@ -210,15 +210,15 @@ interface WatchedRange {
 
 /**
  * Yields watch events, beginning at `startRevision`. Ends if a compaction removes events that have not been yielded yet. The caller must
- * then read the keys again.
+ * then read the keys again. Throws if the caller lacks or loses the permission to read them.
  */
 export async function* watchEvents(
-  { hub, clock, guard, replica }: LockDependencies,
+  { hub, clock, guard }: LockDependencies,
   watched: WatchedRange,
   context: CallContext,
 ): AsyncGenerator<Event> {
   const { signal } = context;
-  replica.state.assertAllowed({ caller: await guard.caller(context), accessType: "read" }, watched);
+  const permission = await guard.watcher(context, watched);
   const feed = new WatchFeed({ hub, clock, signal, abortStatus: status.Canceled });
   try {
     feed.stream.create({
@@ -230,9 +230,11 @@ export async function* watchEvents(
       previousKv: false,
       progressNotify: false,
       fragment: false,
+      permission,
     });
     for await (const message of feed.messages()) {
       if (message.kind === "events") yield* message.events;
+      if (message.kind === "revoked") throw message.error;
       if (message.kind === "compacted") return;
     }
   } finally {

@@ -21,7 +21,7 @@ import { allWatchersId, encodeEventsCached } from "../../serving/watch-events.js
 import type { Replica } from "../replica/types.js";
 import type { WatchHub } from "../watch/hub.js";
 import type { WatchMessage, WatchStream } from "../watch/stream.js";
-import { chunkBytesMax, encodeInChunks, type WatchOptions } from "../watch/watcher.js";
+import { chunkBytesMax, encodeInChunks, type WatchOptions, type WatchPermission } from "../watch/watcher.js";
 import { type Budget, costs, type Work, type WorkQueue } from "../watch/work-queue.js";
 import type { GuardedDependencies } from "./dependencies.js";
 import { headerAt, type WatchHandlers } from "./types.js";
@@ -57,10 +57,12 @@ async function* watch<Output>(
   { deps, context, finish }: WatchCall<Output>,
   requests: AsyncIterable<WatchRequest>,
 ): AsyncGenerator<Output> {
-  const { hub, clock, replica } = deps;
+  const { hub, clock, replica, guard } = deps;
   const feed = new WatchFeed({ hub, clock, signal: context.signal, abortStatus: status.WatchCanceled });
   // Runs until the request stream or the call ends. `feed.messages()` rethrows any failure.
-  void readRequests(requests, feed, (request) => assertReadable(deps, request, context));
+  void readRequests(requests, feed, (request) =>
+    guard.watcher(context, { key: startKey(request), rangeEnd: request.rangeEnd }),
+  );
   const fragmentBytes = deps.limits.requestBytesMax + fragmentSlackBytes;
   try {
     for await (const message of feed.messages()) {
@@ -114,9 +116,9 @@ async function handle(feed: WatchFeed, request: WatchRequest["requestUnion"], as
   if (feed.closed) return;
   switch (request?.$case) {
     case "createRequest": {
-      const denial = await denialReason(assert(request.value));
+      const checked = await assert(request.value).catch(denialReason);
       if (feed.closed) return;
-      return denial === undefined ? stream.create(toWatchOptions(request.value)) : stream.deny(denial);
+      return typeof checked === "string" ? stream.deny(checked) : stream.create(toWatchOptions(request.value, checked));
     }
     case "cancelRequest":
       return stream.cancel(request.value.watchId);
@@ -127,21 +129,11 @@ async function handle(feed: WatchFeed, request: WatchRequest["requestUnion"], as
   }
 }
 
-/** Rejects unless the caller has read permission on the watched range. */
-type PermissionCheck = (request: WatchCreateRequest) => Promise<void>;
-
 /**
- * Checks read permission, using the key and range end from the request. The interval derived from those fields is not enough: it does not
- * distinguish a single key from a range that contains one key.
+ * Rejects unless the caller has read permission on the watched range. The check uses the key and range end from the request. The interval
+ * derived from those fields is not enough: it does not distinguish a single key from a range that contains one key.
  */
-async function assertReadable(
-  { replica, guard }: GuardedDependencies,
-  request: WatchCreateRequest,
-  context: CallContext,
-): Promise<void> {
-  const caller = await guard.caller(context);
-  replica.state.assertAllowed({ caller, accessType: "read" }, { key: startKey(request), rangeEnd: request.rangeEnd });
-}
+type PermissionCheck = (request: WatchCreateRequest) => Promise<WatchPermission>;
 
 /** Go's names for the status codes that can deny a watch. */
 const goCodeNames = new Map<Code, string>([
@@ -150,16 +142,11 @@ const goCodeNames = new Map<Code, string>([
   [Code.INVALID_ARGUMENT, "InvalidArgument"],
 ]);
 
-/** Returns the error message in Go's format if the check denies the watch, otherwise undefined. Rethrows any other error. */
-async function denialReason(check: Promise<void>): Promise<string | undefined> {
-  try {
-    await check;
-    return undefined;
-  } catch (error) {
-    const name = error instanceof WireError ? goCodeNames.get(error.code) : undefined;
-    if (!(error instanceof WireError) || name === undefined) throw error;
-    return `rpc error: code = ${name} desc = ${error.message}`;
-  }
+/** Returns the message in Go's format of an error that denies a watch. Rethrows any other error. */
+function denialReason(error: unknown): string {
+  const name = error instanceof WireError ? goCodeNames.get(error.code) : undefined;
+  if (!(error instanceof WireError) || name === undefined) throw error;
+  return `rpc error: code = ${name} desc = ${error.message}`;
 }
 
 /** Returns the first key of the watched range. An empty key means the smallest possible key. */
@@ -167,7 +154,7 @@ function startKey({ key }: WatchCreateRequest): Uint8Array {
   return key.length === 0 ? Uint8Array.of(0) : key;
 }
 
-function toWatchOptions(request: WatchCreateRequest): WatchOptions {
+function toWatchOptions(request: WatchCreateRequest, permission: WatchPermission): WatchOptions {
   const { filters, prevKv, progressNotify, fragment, watchId, startRevision, rangeEnd } = request;
   const key = startKey(request);
   return {
@@ -179,6 +166,7 @@ function toWatchOptions(request: WatchCreateRequest): WatchOptions {
     previousKv: prevKv,
     progressNotify,
     fragment,
+    permission,
   };
 }
 
@@ -197,6 +185,8 @@ function toWatchResponse(replica: Replica, message: WatchMessage): WatchResponse
       return refused(replica, message.revision, message.reason);
     case "canceled":
       return { ...emptyResponse(replica, message), canceled: true };
+    case "revoked":
+      return { ...emptyResponse(replica, message), canceled: true, cancelReason: denialReason(message.error) };
     case "compacted": {
       const head = { watchId: message.watchId, revision: 0 };
       return { ...emptyResponse(replica, head), canceled: true, compactRevision: BigInt(message.compactRevision) };

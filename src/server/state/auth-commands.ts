@@ -92,7 +92,7 @@ function userDelete(context: AuthContext, name: string): AuthChange {
   context.store.tables.users.remove(name);
   context.hash.record("userDeleted", name);
   bumpAuthRevision(context);
-  return { kind: "userTokensVoid", user: name };
+  return { kind: "userTokensVoid", user: name, isDeleted: true };
 }
 
 /** If the user was created with the `noPassword` option, the new password is ignored. */

@@ -57,7 +57,7 @@ export interface Access {
 export type AuthChange =
   | { readonly kind: "changed" }
   /** The auth store changed, and all tokens of this user are invalid. */
-  | { readonly kind: "userTokensVoid"; readonly user: string }
+  | { readonly kind: "userTokensVoid"; readonly user: string; readonly isDeleted?: true }
   /** The auth store changed, and all tokens are invalid. */
   | { readonly kind: "allTokensVoid" }
   /**

@@ -96,6 +96,8 @@ export class WatchHub {
   onApplied(batch: readonly Applied[]): void {
     this.deliveries.refill();
     this.sends.refill();
+    // Revoke first, because the batch may have changes that follow a revocation.
+    if (batch.some(changesPermissions)) this.checkPermissions(batch);
     for (const { changes } of batch) if (changes !== undefined) this.enqueue(changes);
   }
 
@@ -116,6 +118,7 @@ export class WatchHub {
   /** Call after a snapshot has replaced the state. Every watcher catches up from its own next revision. */
   restored(): void {
     this.host.reader.clearCache();
+    this.checkPermissions([]);
     this.dropBacklog();
   }
 
@@ -137,6 +140,13 @@ export class WatchHub {
 
   stats(): WatchStats {
     return { streams: this.streams.size, ...this.host.tally };
+  }
+
+  private checkPermissions(batch: readonly Applied[]): void {
+    const deletedUsers = new Set(
+      batch.flatMap(({ auth }) => (auth?.kind === "userTokensVoid" && auth.isDeleted === true ? [auth.user] : [])),
+    );
+    for (const stream of this.streams.keys()) stream.checkPermissions(deletedUsers);
   }
 
   private nextProgressMs(nowMs: number): number {
@@ -180,4 +190,8 @@ export class WatchHub {
     for (const stream of this.streams.keys()) stream.resync(head);
     this.delivered(head);
   }
+}
+
+function changesPermissions({ auth }: Applied): boolean {
+  return auth !== undefined && auth.kind !== "tokenAssigned";
 }

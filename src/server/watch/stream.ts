@@ -3,6 +3,7 @@
  * and later catches up by reading from the state. No event is lost, duplicated or reordered.
  */
 import type { Event } from "../../../proto/gen/etcd/kv.js";
+import type { WireError } from "../../../proto/status.js";
 import { invariant } from "../../base/invariant.js";
 import { isEmpty } from "../../base/keys.js";
 import { allWatchersId } from "../../serving/watch-events.js";
@@ -21,6 +22,8 @@ export type WatchMessage =
   /** The caller lacks permission for this watch. `reason` is sent to the client. */
   | { readonly kind: "denied"; readonly reason: string; readonly revision: number }
   | { readonly kind: "canceled"; readonly watchId: bigint; readonly revision: number }
+  /** The watcher was cancelled because its user was deleted or lost the permission. */
+  | { readonly kind: "revoked"; readonly watchId: bigint; readonly error: WireError; readonly revision: number }
   | { readonly kind: "compacted"; readonly watchId: bigint; readonly compactRevision: number }
   | { readonly kind: "progress"; readonly watchId: bigint; readonly revision: number }
   | EventsMessage;
@@ -142,6 +145,11 @@ export class WatchStream implements EventSink {
     this.push({ kind: "canceled", watchId, revision: this.headRevision() });
   }
 
+  /** Cancels the watchers that have lost their permission. */
+  checkPermissions(deletedUsers: ReadonlySet<string>): void {
+    for (const watcher of this.watchers.values()) this.revokeIfDenied(watcher, deletedUsers);
+  }
+
   /**
    * Queues one progress message for all watchers, but only if every watcher is up to date with the current revision. The message is queued
    * after the events of every write that was acknowledged before this request.
@@ -253,7 +261,8 @@ export class WatchStream implements EventSink {
       if (block === undefined || watcher.next > block.through || this.full) break;
       const need = { options: watcher.options, next: watcher.next, bytesMax: limits.catchUpMessageBytesMax };
       const { batch, through } = yield* selectEvents(block, need, work);
-      if (!this.behindWatchers.has(watcher)) continue;
+      // The state can be ahead of the hub, so the block may have changes that follow a revocation which the hub has not seen yet.
+      if (!this.behindWatchers.has(watcher) || this.revokeIfDenied(watcher)) continue;
       watcher.next = through + 1;
       if (batch.events.length > 0) this.pushEvents(watcher, block.head, batch);
       this.updateSyncState(watcher);
@@ -309,6 +318,15 @@ export class WatchStream implements EventSink {
     this.host.tally.watchers -= 1;
     if (watcher.synced) this.host.index.remove(watcher);
     if (this.behindWatchers.delete(watcher)) this.host.tally.slowWatchers -= 1;
+  }
+
+  /** Returns true if the watcher was cancelled. */
+  private revokeIfDenied(watcher: Watcher, deletedUsers?: ReadonlySet<string>): boolean {
+    const error = watcher.options.permission?.(deletedUsers);
+    if (error === undefined) return false;
+    this.drop(watcher);
+    this.push({ kind: "revoked", watchId: watcher.id, error, revision: this.headRevision() });
+    return true;
   }
 
   /** Cancels the watchers that need a compacted revision. */

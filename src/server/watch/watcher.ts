@@ -1,5 +1,6 @@
 /** A single watcher: its options and position, the conversion of changes to events, and event encoding. */
 import { type Event, Event_EventType } from "../../../proto/gen/etcd/kv.js";
+import type { WireError } from "../../../proto/status.js";
 import { type Interval, type KeyText, keyText } from "../../base/keys.js";
 import { encodeEventsCached, eventBytes } from "../../serving/watch-events.js";
 import type { Change } from "../state/types.js";
@@ -19,7 +20,15 @@ export interface WatchOptions {
   readonly progressNotify: boolean;
   /** Whether large messages may be split into fragments. This value is copied into each `EventsMessage`. */
   readonly fragment: boolean;
+  /** Without this option, the watcher is never revoked. */
+  readonly permission?: WatchPermission;
 }
+
+/**
+ * Checks a watcher's read permission against the latest state, and returns the error if it is denied. `deletedUsers` names the users that
+ * were just deleted: a new user of the same name inherits no watcher.
+ */
+export type WatchPermission = (deletedUsers?: ReadonlySet<string>) => WireError | undefined;
 
 /** Receives a watcher's live events. */
 export interface EventSink {

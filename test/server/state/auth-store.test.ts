@@ -141,7 +141,11 @@ describe("a token", () => {
       { $case: "userChangePassword", value: { name: "bob", passwordHash: "h" } },
       { kind: "userTokensVoid", user: "bob" },
     ],
-    ["its user is deleted", { $case: "userDelete", value: { name: "bob" } }, { kind: "userTokensVoid", user: "bob" }],
+    [
+      "its user is deleted",
+      { $case: "userDelete", value: { name: "bob" } },
+      { kind: "userTokensVoid", user: "bob", isDeleted: true },
+    ],
     ["authentication is disabled", { $case: "disable", value: {} }, { kind: "allTokensVoid" }],
   ] as const)("is invalidated when %s", (_when, value, change) => {
     fixture.enable();

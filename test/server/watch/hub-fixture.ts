@@ -105,6 +105,7 @@ export function line(message: WatchMessage): string {
       return `${message.watchId} compacted at ${message.compactRevision}`;
     case "created":
     case "canceled":
+    case "revoked":
     case "progress":
       return `${message.watchId} ${message.kind} @${message.revision}`;
     case "events": {
