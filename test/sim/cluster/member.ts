@@ -136,6 +136,8 @@ export class SimMember {
   private boot(process: SimProcess): void {
     try {
       const parts = assemble(this, process, hasData(this.dir) ? undefined : this.bootstrap);
+      // A failed write of the state is reported to `onFatal`, which has then ended the process.
+      if (this.process !== process) return;
       this.hasBooted = true;
       this.parts = parts;
       this.state = "up";
