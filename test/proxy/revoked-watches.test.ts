@@ -5,6 +5,19 @@ import { onLitecdCluster } from "../support/cluster-targets.js";
 import type { CallExtras } from "../support/raw-client.js";
 import { bytes, type ProxyFixture, startProxyFixture } from "./fixture.js";
 
+/** Returns a function that reads the next event. */
+async function watch(endpoints: string, username?: string): Promise<() => Promise<unknown>> {
+  const client = createClient({
+    endpoints,
+    ...(username === undefined ? {} : { auth: { username, password: "p" } }),
+  });
+  onTestFinished(() => client.close());
+  const watcher = client.watch("k");
+  await watcher.started;
+  const events = watcher[Symbol.asyncIterator]();
+  return async () => (await events.next()).value?.events[0]?.kv;
+}
+
 onLitecdCluster("a watch", (target) => {
   let fixture: ProxyFixture;
   let root: CallExtras = {};
@@ -22,19 +35,6 @@ onLitecdCluster("a watch", (target) => {
   }
 
   const put = (value: string) => fixture.direct.put({ key: bytes("k"), value: bytes(value) }, root);
-
-  /** Returns a function that reads the next event. */
-  async function watch(endpoints: string, username?: string): Promise<() => Promise<unknown>> {
-    const client = createClient({
-      endpoints,
-      ...(username === undefined ? {} : { auth: { username, password: "p" } }),
-    });
-    onTestFinished(() => client.close());
-    const watcher = client.watch("k");
-    await watcher.started;
-    const events = watcher[Symbol.asyncIterator]();
-    return async () => (await events.next()).value?.events[0]?.kv;
-  }
 
   // This must be the first test, because it enables authentication.
   it("resumes after authentication is enabled only if its client can log in", async () => {

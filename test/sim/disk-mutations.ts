@@ -29,6 +29,7 @@ export const diskMutations: readonly Mutation[] = [
     name: "lost-entries-not-synced",
     finds: ["rolled-back disk"],
     seeds: 10,
+    finder: 2,
     minutes: 1,
     bug: "a member with a rolled-back disk forgets the loss in a power failure, and a later leader accepts it",
     only: ["rollback"],

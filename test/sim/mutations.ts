@@ -445,8 +445,8 @@ export const mutations: readonly Mutation[] = [
     patches: [
       {
         file: "src/server/raft-log/log-store.ts",
-        find: "this.#assertComplete(this.#sentinel.read());",
-        replace: "this.#sentinel.read();",
+        find: "this.#assertComplete(recorded);",
+        replace: "",
       },
     ],
   },

@@ -10,7 +10,7 @@ import { isMember, membershipAfter, quorumReached } from "./membership.js";
 import type { Progress } from "./progress.js";
 import { confirmReads, sendHeartbeats } from "./read-index.js";
 import { becomeFollower } from "./roles.js";
-import type { MemberId, Membership, Message, RaftEvent } from "./types.js";
+import { EntriesLost, type MemberId, type Membership, type Message, type RaftEvent } from "./types.js";
 
 type AppendRequest = Extract<Message, { kind: "append" }>;
 type AppendReply = Extract<Message, { kind: "appendReply" }>;
@@ -163,12 +163,6 @@ export function onAppend(state: RaftState, request: AppendRequest): void {
   } else {
     reply(state, request.from, { index: previousIndex, rejectedTerm: previousTerm });
   }
-}
-
-/** A leader has shown that this member lost entries that it had acknowledged. The member must not take part in Raft again. */
-export class EntriesLost extends Error {
-  override readonly name = "EntriesLost";
-  readonly reason = "entriesLost";
 }
 
 /**

@@ -330,3 +330,9 @@ export type Message = MessageHead &
         readonly reason: RejectReason;
       }
   );
+
+/** A leader has shown that this member lost entries that it had acknowledged. The member must not take part in Raft again. */
+export class EntriesLost extends Error {
+  override readonly name = "EntriesLost";
+  readonly reason = "entriesLost";
+}

@@ -6,8 +6,7 @@
 import { join } from "node:path";
 import { status, WireError } from "../../../proto/status.js";
 import type { DiskShortage } from "../../base/disk-shortage.js";
-import { EntriesLost } from "../raft/replication.js";
-import type { Effects, MembershipChange, RoleChange, SnapshotMeta } from "../raft/types.js";
+import { type Effects, EntriesLost, type MembershipChange, type RoleChange, type SnapshotMeta } from "../raft/types.js";
 import { type Caller, serverCaller } from "../state/auth-types.js";
 import { encodeCommand } from "../state/command-codec.js";
 import type { Applied, CommandBody, CommandResponse, StateReader } from "../state/types.js";
@@ -465,8 +464,8 @@ export class LocalReplica implements Replica {
   }
 
   /** The driver has already stopped, so this member neither votes nor acknowledges while it reports the loss. */
-  private entriesLost(error: EntriesLost): void {
-    const failure = this.options.recordLostEntries?.(error.message) ?? error;
+  private entriesLost(loss: EntriesLost): void {
+    const failure = this.options.recordLostEntries?.(loss.message) ?? loss;
     const stop = (): void => this.fatal(failure);
     this.components.lostEntries.reportOwn().then(stop, stop);
   }

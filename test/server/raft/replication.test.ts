@@ -2,7 +2,7 @@
 
 import { describe, expect, it } from "vitest";
 import { RaftCore } from "../../../src/server/raft/core.js";
-import { EntriesLost } from "../../../src/server/raft/replication.js";
+import { EntriesLost } from "../../../src/server/raft/types.js";
 import {
   accepted,
   bytes,
@@ -420,21 +420,21 @@ describe("thesis 3.9, timing", () => {
   });
 });
 
-describe("a heartbeat that commits an acknowledged entry", () => {
-  /** Returns a follower in term 2 whose log has entries 1 to 3, of term 2. */
-  function follower(): RaftCore {
-    const core = threeMembers({ hardState: { term: 2, vote: undefined, commit: 0 } });
-    const entries = [1, 2, 3].map((index) => ({ index, term: 2, kind: "noop" as const, data: new Uint8Array() }));
-    core.step(from(2n, "append", { term: 2, previousIndex: 0, previousTerm: 0, entries, commit: 0 }));
-    return core;
-  }
+/** Returns a follower in term 2 whose log has entries 1 to 3, of term 2. */
+function followerOfThreeEntries(): RaftCore {
+  const core = threeMembers({ hardState: { term: 2, vote: undefined, commit: 0 } });
+  const entries = [1, 2, 3].map((index) => ({ index, term: 2, kind: "noop" as const, data: new Uint8Array() }));
+  core.step(from(2n, "append", { term: 2, previousIndex: 0, previousTerm: 0, entries, commit: 0 }));
+  return core;
+}
 
+describe("a heartbeat that commits an acknowledged entry", () => {
   it.each([
     ["the log ends before that entry", { term: 2, commit: 4 }],
     ["the log has another entry at that index", { term: 2, commit: 3, commitTerm: 1 }],
     ["the member has forgotten the term of its acknowledgement", { term: 3, commit: 3 }],
   ])("proves a loss if %s", (_, heartbeat) => {
-    const core = follower();
+    const core = followerOfThreeEntries();
     expect(() => core.step(from(2n, "heartbeat", { ...heartbeat, readRound: 0 }))).toThrow(EntriesLost);
     expect(core).toMatchObject({ term: 2, commitIndex: 0 });
   });
@@ -445,6 +445,6 @@ describe("a heartbeat that commits an acknowledged entry", () => {
     ["a new leader has no acknowledgement yet", { term: 3, commit: 0 }],
     ["it is from an earlier term, whose entries were overwritten", { term: 1, commit: 9, commitTerm: 1 }],
   ])("proves nothing if %s", (_, heartbeat) => {
-    expect(() => follower().step(from(2n, "heartbeat", { ...heartbeat, readRound: 0 }))).not.toThrow();
+    expect(() => followerOfThreeEntries().step(from(2n, "heartbeat", { ...heartbeat, readRound: 0 }))).not.toThrow();
   });
 });

@@ -129,13 +129,15 @@ export function wipeDisk(dir: string): void {
 /** The committed contents of a member's files, by path. */
 export type DiskCopy = ReadonlyMap<string, Buffer>;
 
-/** Copies the disk of a running member. A database with an open transaction is copied as of its last durable commit. */
+/** Copies the disk of a running member. */
 export function copyDisk(dir: string): DiskCopy {
-  const contentOf = (path: string): Buffer => {
-    const database = fileAt(path)?.database;
-    return database?.connection.inTransaction === true ? (database.copies[0] ?? Buffer.alloc(0)) : readContent(path);
-  };
-  return new Map(pathsUnder(dir).map((path) => [path, Buffer.from(contentOf(path))]));
+  return new Map(pathsUnder(dir).map((path) => [path, Buffer.from(committedContent(path))]));
+}
+
+/** A database with an open transaction is read as of its last durable commit. */
+function committedContent(path: string): Buffer {
+  const database = fileAt(path)?.database;
+  return database?.connection.inTransaction === true ? (database.copies[0] ?? Buffer.alloc(0)) : readContent(path);
 }
 
 /** Writes a copy durably to a wiped disk. */
