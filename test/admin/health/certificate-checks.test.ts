@@ -55,7 +55,7 @@ const record = (serial: string, leftDays: number) => {
 };
 const exporting = (source: "issued" | "connection") =>
   [1, 2].map((number) => member(number, { metrics: metrics(clientCertificate(source, 10)) }));
-const expiring = (facts: Facts) =>
+const expiringClients = (facts: Facts) =>
   findings(facts, "client-certificate-expires").map((what) => what.replace(/ expires on .*/, ""));
 
 describe("peer-certificate", () => {
@@ -147,12 +147,12 @@ describe("in a cluster created with litecd init", () => {
 
   it("reports the client certificates in the metrics, and names them if the cluster has their records", () => {
     const [old, renewed] = [record("a", 10), record("b", 365)];
-    expect(expiring(cluster(exporting("connection")))).toEqual(["The certificate of a client of m1 and m2"]);
-    expect(expiring(cluster(exporting("issued")))).toEqual(["An issued client certificate"]);
-    expect(expiring(managed(exporting("connection"), { certificates: [old] }))).toEqual([
+    expect(expiringClients(cluster(exporting("connection")))).toEqual(["The certificate of a client of m1 and m2"]);
+    expect(expiringClients(cluster(exporting("issued")))).toEqual(["An issued client certificate"]);
+    expect(expiringClients(managed(exporting("connection"), { certificates: [old] }))).toEqual([
       'The last client certificate of user "ada"',
     ]);
-    expect(expiring(managed(exporting("connection"), { certificates: [old, renewed] }))).toEqual([
+    expect(expiringClients(managed(exporting("connection"), { certificates: [old, renewed] }))).toEqual([
       'An older certificate of user "ada", still connected to m1 and m2,',
     ]);
   });
