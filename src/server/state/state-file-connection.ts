@@ -45,6 +45,8 @@ export interface StateStoreOptions {
    * the WAL has at least {@link checkpointFramesMin} frames.
    */
   readonly defersCheckpoint?: boolean | undefined;
+  /** Leaves the deletion of the old file to the caller of {@link StateStore.switchTo}, because other threads may still have to open it. */
+  readonly keepsReplacedFile?: boolean | undefined;
   /** Speeds up large transactions on a file without other connections, with a rollback journal and a larger page cache. */
   readonly isBulkLoad?: boolean | undefined;
   /** Disables fsync. For tests, and for a file that is discarded after a crash. */
@@ -168,7 +170,7 @@ export class StateStore implements StateSource {
     this.#access = writer;
     this.#readPoints = new Set();
     old.close();
-    removeDatabase(old.path);
+    if (this.#options.keepsReplacedFile !== true) removeDatabase(old.path);
   }
 
   read<T>(work: () => T): T {

@@ -2,9 +2,9 @@
 import { availableParallelism } from "node:os";
 import type { RangeRequest } from "../../../proto/gen/etcd/rpc.js";
 import type { Caller } from "../state/auth-types.js";
-import type { RecentMemory } from "../state/recent/memory.js";
 import type { ChunkPosition, ReadOutcome, WholeRead, WorkerRangeResult } from "../state/types.js";
 import type { RangeWork } from "./range-thread.js";
+import type { StateFileOwner } from "./state-file-owner.js";
 import type { ThreadLink } from "./thread-link.js";
 
 /** Maximum number of `read` calls in flight on the range thread. At this limit, the main thread runs further reads itself. */
@@ -12,10 +12,7 @@ const inFlightMax = 4;
 
 interface RangeThreadClientOptions {
   readonly thread: ThreadLink<RangeWork>;
-  readonly dir: string;
-  /** The state file. */
-  readonly file: string;
-  readonly recent: RecentMemory;
+  readonly owner: StateFileOwner;
   /** Called before each response is delivered. The response may come from a batch that the main thread has not seen yet. */
   readonly onRead: () => void;
 }
@@ -23,9 +20,6 @@ interface RangeThreadClientOptions {
 /** Offloads range reads to a worker thread, which doubles their throughput if there are enough CPUs. */
 export class RangeThreadClient {
   private readonly options: RangeThreadClientOptions;
-  /** The state file, which the thread opens on its first request. */
-  private file: string;
-  private isOpen = false;
   private inFlight = 0;
   /** Number of `readWhole` calls in flight. They may take a long time, so `read` does not queue behind them. */
   private wholeReads = 0;
@@ -33,7 +27,6 @@ export class RangeThreadClient {
 
   constructor(options: RangeThreadClientOptions) {
     this.options = options;
-    this.file = options.file;
   }
 
   /**
@@ -65,34 +58,14 @@ export class RangeThreadClient {
     });
   }
 
-  /**
-   * Switches to another state file. If the thread has the old file open, the thread switches immediately, so that it does not keep a
-   * deleted file open. Calls `done` when the thread has left the old file, or at once if the thread is closing.
-   */
-  switchFile(file: string, done: () => void): void {
-    this.file = file;
-    if (this.isOpen && !this.closed) this.open(done);
-    else done();
-  }
-
-  /** Passes on new slots for memtables. */
-  addTables(tables: readonly ArrayBufferLike[]): void {
-    if (this.isOpen && !this.closed) this.options.thread.call("addTables", tables, () => undefined);
-  }
-
   close(done: () => void): void {
     this.closed = true;
     this.options.thread.close(done);
   }
 
   private opened(): ThreadLink<RangeWork> {
-    if (!this.isOpen) this.open();
-    return this.options.thread;
-  }
-
-  private open(done: () => void = () => undefined): void {
-    const { thread, dir, recent } = this.options;
-    this.isOpen = true;
-    thread.call("open", { dir, file: this.file, recent }, done);
+    const { owner, thread } = this.options;
+    owner.attach(thread);
+    return thread;
   }
 }

@@ -94,7 +94,10 @@ export interface StateRunner {
   hashAll(done: (hash: number) => void): void;
   /** Checks a received state file, and upgrades the file's schema if an older litecd wrote it. */
   receive(path: string, done: (reception: StateFileCheck) => void): void;
-  /** Switches to another state file in the data directory and deletes the old file. No entries may be applied until `done` is called. */
+  /**
+   * Switches to another state file in the data directory. No entries may be applied until `done` is called. Work that was submitted before
+   * then may still read the old file, which is deleted as soon as that is safe.
+   */
   open(file: string, done: () => void): void;
   /** Calls `done` when all earlier work has finished and the files are closed. */
   close(done: () => void): void;

@@ -35,6 +35,7 @@ import type {
   TimedCheck,
   WorkObserver,
 } from "./runner-interfaces.js";
+import { StateFileOwner } from "./state-file-owner.js";
 import type { StateThreadOptions, StoreWork, Written } from "./store-thread.js";
 import { FailureLatch, ThreadLink } from "./thread-link.js";
 import { loadLog, threadedLog } from "./threaded-log.js";
@@ -86,19 +87,15 @@ function openState(
   done: (state: StateRunner) => void,
 ): void {
   const { observer } = options;
-  const stateOptions = { ...options.state(initial), recent: sharedRecentMemory(), defersCheckpoint: true };
-  const { dir, file, recent } = stateOptions;
+  const recent = sharedRecentMemory();
+  const stateOptions = { ...options.state(initial), recent, defersCheckpoint: true, keepsReplacedFile: true };
+  const { dir, file } = stateOptions;
   const onFailure = (failure: unknown): void => latch.fail(failure);
   const caller = { origin: initial.identity.memberId, boot: initial.bootCount };
   store.call("openState", { options: stateOptions, caller }, ({ tables, pages = 0 }) => {
     addNewTables(recent, tables ?? []);
-    const rangeWorker = new RangeThreadClient({
-      thread: ranges,
-      dir,
-      file,
-      recent,
-      onRead: () => reader.invalidate("no auth"),
-    });
+    const owner = new StateFileOwner({ dir, file, recent });
+    const rangeWorker = new RangeThreadClient({ thread: ranges, owner, onRead: () => reader.invalidate("no auth") });
     const reader = openStateReader({
       dir,
       file,
@@ -108,7 +105,7 @@ function openState(
       rangeOnWorker: (...range) => rangeWorker.read(...range),
       readOnWorker: (...range) => rangeWorker.readWhole(...range),
     });
-    const state = new ThreadedState({ store, helper, rangeWorker, reader, opened: stateOptions, observer, onFailure });
+    const state = new ThreadedState({ store, helper, rangeWorker, owner, reader, opened: stateOptions, observer, onFailure });
     if (pages >= checkpointFramesMin) state.truncateWal();
     done(state);
   });
@@ -144,6 +141,7 @@ interface ThreadedStateOptions {
   readonly store: ThreadLink<StoreWork>;
   readonly helper: ThreadLink<HelperWork>;
   readonly rangeWorker: RangeThreadClient;
+  readonly owner: StateFileOwner;
   readonly reader: StateReaderHandle;
   /** The options with which the state was opened. */
   readonly opened: StateThreadOptions & { readonly recent: RecentMemory };
@@ -154,20 +152,15 @@ interface ThreadedStateOptions {
 
 class ThreadedState implements StateRunner {
   readonly reader: StateReader;
-  file: string;
   private readonly options: ThreadedStateOptions;
   /** The data directory. */
   private readonly dir: string;
-  private helperFile: string | undefined;
   private checkpoints: Checkpoints;
   private readonly readPoints: ReadPoints;
   private readonly copyPolicy = new CopyPolicy();
   private readonly stopping = new AbortController();
   /** Whether the store thread's last report had an open transaction. */
   private hasUncommitted = false;
-  /** True while the store thread is opening a new state file and deleting the old file. */
-  private switching = false;
-  private readonly postponed: (() => void)[] = [];
   /**
    * The background syncs of the copies that the helper thread is writing. Once a copy is complete, `reports` tracks it until its result
    * has been reported.
@@ -179,9 +172,12 @@ class ThreadedState implements StateRunner {
     this.options = options;
     this.reader = options.reader.reader;
     this.dir = options.opened.dir;
-    this.file = options.opened.file;
     this.checkpoints = this.checkpointsOfFile();
     this.readPoints = new ReadPoints(options.store, () => this.checkpoints);
+  }
+
+  get file(): string {
+    return this.options.owner.file;
   }
 
   private get closing(): boolean {
@@ -221,7 +217,7 @@ class ThreadedState implements StateRunner {
 
   /** Takes note of what the store thread's work has changed, and returns the work's result. */
   private wrote<Result>({ result, pages, tables }: Written<Result>): Result {
-    const { opened, rangeWorker, helper } = this.options;
+    const { opened, owner } = this.options;
     this.hasUncommitted = pages === undefined;
     if (pages !== undefined) {
       // Any commit makes `commit` return at once, so the next read must not use an earlier snapshot.
@@ -230,8 +226,7 @@ class ThreadedState implements StateRunner {
     }
     if (tables === undefined || this.closing) return result;
     addNewTables(opened.recent, tables);
-    rangeWorker.addTables(tables);
-    if (this.helperFile !== undefined) helper.call("addTables", tables, () => undefined);
+    owner.addTables(tables);
     return result;
   }
 
@@ -320,30 +315,26 @@ class ThreadedState implements StateRunner {
 
   /** Switches to another state file. Reads are not interrupted: they use the old file until the new file is open. */
   open(file: string, done: () => void): void {
-    const { store, reader, rangeWorker } = this.options;
-    this.switching = true;
+    const { store, reader, owner } = this.options;
     const { checkpoints } = this;
     checkpoints.stop();
     store.call("switchFile", file, (written) => {
       this.wrote(written);
-      this.switching = false;
-      this.file = file;
+      // Releasing the old file's descriptors drops its SQLite locks and truncates it, so wait until every reader has switched files.
+      checkpoints.retainDescriptors();
+      owner.replace(file, () => checkpoints.releaseDescriptors());
       this.checkpoints = this.checkpointsOfFile();
       reader.switchFile(file);
-      // Releasing the old file's descriptors drops its SQLite locks and truncates it, so wait until both threads have switched files.
-      checkpoints.retainDescriptors();
-      rangeWorker.switchFile(file, () => checkpoints.releaseDescriptors());
-      if (this.helperFile !== undefined && !this.closing) this.openHelper(() => checkpoints.releaseFiles());
-      else checkpoints.releaseFiles();
+      checkpoints.releaseFiles();
       done();
-      for (const work of this.postponed.splice(0)) if (!this.closing) this.runOnHelper(work);
     });
   }
 
   /** Closes all SQLite connections. The writing connection is closed last, because otherwise SQLite would not checkpoint the entire WAL. */
   close(done: () => void): void {
-    const { helper, rangeWorker } = this.options;
+    const { helper, rangeWorker, owner } = this.options;
     this.stopping.abort();
+    owner.detachAll();
     this.copyPolicy.stop();
     this.checkpoints.stop();
     const readsEnded = this.readPoints.stop();
@@ -367,10 +358,7 @@ class ThreadedState implements StateRunner {
     return new Checkpoints({
       path: join(this.dir, this.file),
       syncs: opened.unsafeNoFsync !== true,
-      checkpointMost: (done) => {
-        this.openHelper();
-        helper.call("checkpoint", undefined, done);
-      },
+      checkpointMost: (done) => this.runOnHelper(() => helper.call("checkpoint", undefined, done)),
       checkpointRest: (part, done) => store.call("checkpoint", part, done),
       closing: this.stopping.signal,
       onFailure,
@@ -386,16 +374,9 @@ class ThreadedState implements StateRunner {
     }
   }
 
-  /**
-   * Submits work to the helper thread. During a file switch the work is postponed, because the old file may be deleted before the helper
-   * opens it.
-   */
+  /** Submits work that reads the state file to the helper thread. */
   private runOnHelper(work: () => void): void {
-    if (this.switching) {
-      this.postponed.push(work);
-      return;
-    }
-    this.openHelper();
+    this.options.owner.attach(this.options.helper);
     work();
   }
 
@@ -404,13 +385,6 @@ class ThreadedState implements StateRunner {
     this.commit(() => {
       if (!this.closing) this.runOnHelper(work);
     });
-  }
-
-  /** Makes the helper thread open the current state file, unless it already has that file open. */
-  private openHelper(opened: () => void = () => undefined): void {
-    if (this.helperFile === this.file) return opened();
-    this.helperFile = this.file;
-    this.options.helper.call("open", { dir: this.dir, file: this.file, recent: this.options.opened.recent }, opened);
   }
 }
 
