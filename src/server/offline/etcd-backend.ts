@@ -5,9 +5,10 @@
 import { closeSync, fstatSync, openSync, readFileSync } from "node:fs";
 import { rm } from "node:fs/promises";
 import { setImmediate as nextTurn } from "node:timers/promises";
-import { Role, User } from "../../../proto/gen/etcd/auth.js";
+import { Permission_Type, Role, User } from "../../../proto/gen/etcd/auth.js";
 import { KeyValue } from "../../../proto/gen/etcd/kv.js";
 import { Lease as LeaseMessage } from "../../../proto/gen/etcd/lease.js";
+import { keyText } from "../../base/keys.js";
 import { createScratchDirectory, firstStateFile } from "../sqlite/data-directory-files.js";
 import { permissionTypes } from "../state/auth-store.js";
 import { crc32c } from "../state/crc32c.js";
@@ -401,11 +402,19 @@ function readByName<T extends { readonly name: Uint8Array }>(
   });
 }
 
+/**
+ * etcd can store several grants for one range, and allows what any of them allows. litecd stores one permission per range, so grants of
+ * different types become READWRITE.
+ */
 function toPermissions({ name, keyPermission }: Role): LoadedAuth["permissions"] {
-  return keyPermission.map(({ permType, key, rangeEnd }) => {
+  const byRange = new Map<string, LoadedAuth["permissions"][number]>();
+  for (const { permType, key, rangeEnd } of keyPermission) {
     if (permissionTypes[permType] === undefined) throw new BboltDamaged(`unknown permission type ${permType}`);
-    return { role: decodeUtf8(name), key, rangeEnd, type: permType };
-  });
+    const range = JSON.stringify([keyText(key), keyText(rangeEnd)]);
+    const type = (byRange.get(range)?.type ?? permType) === permType ? permType : Permission_Type.READWRITE;
+    byRange.set(range, { role: decodeUtf8(name), key, rangeEnd, type });
+  }
+  return [...byRange.values()];
 }
 
 /** Converts an etcd user. Both etcd and litecd store passwords as bcrypt hashes, so the hash is copied unchanged. */

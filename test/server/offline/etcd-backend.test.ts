@@ -2,7 +2,9 @@
 import { mkdtemp, readdir, rm, writeFile } from "node:fs/promises";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
+import BetterSqlite3 from "better-sqlite3";
 import { afterAll, beforeAll, describe, expect, it } from "vitest";
+import { Permission_Type, Role } from "../../../proto/gen/etcd/auth.js";
 import { KeyValue } from "../../../proto/gen/etcd/kv.js";
 import { hashKvAt, OfflineRefused, restoreSnapshot, snapshotStatus } from "../../../src/server/offline/index.js";
 import { BboltPages, type BboltPair, inlineBucket } from "../../support/bbolt-file.js";
@@ -83,6 +85,23 @@ describe("an etcd database", () => {
     expect(hash).toMatchObject({ hashRevision: 6, compactRevision: 5 });
     expect(await hashKvAt(whole, 0)).toEqual(hash);
     expect(await hashKvAt(await restore(whole), 0)).toEqual(hash);
+  });
+
+  it("keeps the union of several grants for one range", async () => {
+    const { READ, WRITE, READWRITE } = Permission_Type;
+    const grants = { a: [READ, WRITE], b: [WRITE, READ, READ], c: [READWRITE, READ], d: [WRITE, WRITE] };
+    const keyPermission = Object.entries(grants).flatMap(([key, types]) =>
+      types.map((permType) => ({ key: Buffer.from(key), permType })),
+    );
+    const otherRange = { key: Buffer.from("d"), rangeEnd: Buffer.from("e"), permType: READ };
+    const role = Role.fromPartial({ name: Buffer.from("app"), keyPermission: [...keyPermission, otherRange] });
+    const dataDir = await restore(
+      await database({ authRoles: [{ key: "app", value: Role.encode(role).finish() }], key: [], meta: [] }),
+    );
+    const state = new BetterSqlite3(join(dataDir, "member", "state-1.db"), { readonly: true });
+    const types = state.prepare("SELECT type FROM auth_permission ORDER BY key, range_end").pluck().all();
+    state.close();
+    expect(types).toEqual([READWRITE, READWRITE, READWRITE, WRITE, READ]);
   });
 
   it("is at its compact revision if the compaction removed the newest change", async () => {
