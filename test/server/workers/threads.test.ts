@@ -1,5 +1,5 @@
 /** Tests of the log and state runners. Inline and threaded runners must have the same ordering, results and failures. */
-import { existsSync, mkdirSync, statSync, writeFileSync } from "node:fs";
+import { existsSync, mkdirSync, readdirSync, statSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { pathToFileURL } from "node:url";
 import { afterEach, beforeEach, describe, expect, it } from "vitest";
@@ -490,6 +490,26 @@ describe("threads", () => {
     await report<void>((done) => durable.state.open("state-2.db", () => done()));
     await apply(durable, puts(52, 50));
     expect((await readOnWorker(durable, { keys: 100 })).kvs).toHaveLength(100);
+    expect(fatal).toEqual([]);
+  });
+
+  it("keep a replaced state file until the threads that are still starting have opened it", async () => {
+    const durable = await start({ mode: "threaded" });
+    await apply(durable, puts(2, 50));
+    const store = new StateStore({ dir: directory.dir, file: durable.state.file, mode: "secondary" });
+    for (const file of ["state-2.db", "state-3.db"]) store.exportTo(join(directory.dir, file));
+    store.close();
+    const expected = { kind: "hashed", result: durable.state.reader.hashKv(0) };
+    const hashed = report<HashOutcome>((done) => durable.state.hashKv(0, done));
+    const listed = report<ReadOutcome | undefined>((done) =>
+      durable.state.reader.readOnWorker?.({ kind: "range", request: range("k", "l") }, anonymousCaller, done),
+    );
+    // The running store thread switches twice before the two new threads have loaded their code.
+    for (const file of ["state-2.db", "state-3.db"]) await report<void>((done) => durable.state.open(file, done));
+    const stateFiles = () => readdirSync(directory.dir).filter((name) => /^state-.*db$/.test(name));
+    await expect.poll(() => (fatal.length > 0 ? fatal : stateFiles()), polling).toEqual(["state-3.db"]);
+    expect(await hashed).toEqual(expected);
+    expect(await listed).toMatchObject({ result: { items: 50 } });
     expect(fatal).toEqual([]);
   });
 
