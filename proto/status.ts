@@ -130,6 +130,23 @@ export const status = {
   InvalidCompare: { code: Code.INVALID_ARGUMENT, message: "etcdserver: invalid compare option" },
   InvalidAlarm: { code: Code.INVALID_ARGUMENT, message: "etcdserver: invalid alarm option" },
 
+  // Specific to litecd. etcd has no such limits, and can run out of memory or stall instead.
+  TxnScansTooMuch: {
+    code: Code.INVALID_ARGUMENT,
+    message: "etcdserver: the compares and deletes of the txn request scan too much data; split the request",
+  },
+  ResponseTooLarge: {
+    code: Code.RESOURCE_EXHAUSTED,
+    message: "etcdserver: the response exceeds --max-txn-response-bytes, and nothing was changed; read fewer keys",
+  },
+  // Clients and HTTP proxies retry, split or report as rejected a request that fails with most other codes. RESOURCE_EXHAUSTED, for example,
+  // becomes HTTP 429. The text also avoids "too large" and "larger than max", which clients match on.
+  AppliedWithoutResponse: {
+    code: Code.UNKNOWN,
+    message:
+      "etcdserver: the write was applied, but its response exceeds --max-txn-response-bytes; do not send it again",
+  },
+
   // Errors that reach clients but are not in etcd's error table. Most have the code UNKNOWN.
   RaftProposalDropped: { code: Code.UNKNOWN, message: "raft proposal dropped" },
   LeaderTransferTimeout: {

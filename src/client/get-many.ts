@@ -113,6 +113,6 @@ function readChunk(
 /** Whether the request had too many operations, or the request or its response had too many bytes. */
 function exceedsLimit(error: unknown): boolean {
   if (!isEtcdError(error)) return false;
-  if (error.code === "TooManyOps" || error.code === "RequestTooLarge") return true;
+  if (error.code === "TooManyOps" || error.code === "RequestTooLarge" || error.code === "ResponseTooLarge") return true;
   return isError(error.cause) && parseOversizeError(error.cause.message) !== undefined;
 }

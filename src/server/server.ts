@@ -363,6 +363,7 @@ function apiLimits(config: ServerConfig): ApiLimits {
   return {
     requestBytesMax: config.maxRequestBytes,
     txnOpsMax: config.maxTxnOps,
+    txnResponseBytesMax: config.maxTxnResponseBytes,
     quotaBackendBytes: config.quotaBackendBytes,
     stopServingOnDefrag: config.stopGrpcServiceOnDefrag,
   };

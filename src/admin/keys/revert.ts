@@ -239,9 +239,10 @@ function toOperation(change: KeyChange): Op {
   return after === undefined ? op.delete(key) : op.put(key, after, leaseOption(change));
 }
 
-/** Whether the error means that a request had too many operations or bytes. */
+/** Whether the error means that a request changed nothing, because it or its response had too many operations or bytes. */
 export function isRequestTooLarge(error: unknown): boolean {
   if (isEtcdError(error, "TooManyOps") || isEtcdError(error, "RequestTooLarge")) return true;
+  if (isEtcdError(error, "ResponseTooLarge")) return error.outcome === "not-applied";
   return (
     isEtcdError(error) && error.grpcStatus === Code.RESOURCE_EXHAUSTED && / larger than max/.test(error.serverMessage)
   );

@@ -161,6 +161,10 @@ const data: readonly Remedy[] = [
     "To allow larger requests, raise --max-request-bytes on the server (1.5 MiB by default).",
   ],
   [
+    status.AppliedWithoutResponse.message,
+    "The write succeeded, and only its results are missing. To see the current keys, run: litectl get",
+  ],
+  [
     /trying to send message larger than max/,
     "Raise litectl's --max-request-bytes. You may also need to raise the server's flag of the same name.",
   ],

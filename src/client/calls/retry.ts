@@ -132,6 +132,8 @@ function classifyServerError(
   failure: TransportError,
   retryContext: RetryContext,
 ): FailureClassification {
+  if (name === "AppliedWithoutResponse")
+    return { code: name, outcome: "applied", remedy: "stop", passing: false, serverMessage: failure.message };
   const isRecoverable = ambiguous.has(name) && !lasting.has(name);
   const mayBeApplied = ambiguous.has(name) || (retryContext.queues && waitEndingErrors.has(name));
   return {

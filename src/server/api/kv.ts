@@ -5,6 +5,7 @@ import { yieldToEventLoop } from "../../base/cancellation.js";
 import { Mutex } from "../../base/mutex.js";
 import type { CallContext, Encoded } from "../../serving/grpc/handler-types.js";
 import { isReadOnly } from "../state/txn.js";
+import { hasManyScans } from "../state/txn-scans.js";
 import { CallOptions } from "./call-options.js";
 import type { GuardedDependencies } from "./dependencies.js";
 import {
@@ -115,10 +116,11 @@ async function validateInSlices({ clock, limits }: KvDependencies, request: rpc.
  */
 async function readOnlyTxn(deps: KvDependencies, request: rpc.TxnRequest, context: CallContext): Promise<TxnResult> {
   const { replica, guard } = deps;
+  const bytesMax = deps.limits.txnResponseBytesMax;
   if (!isSerializable(request)) await replica.linearizableRead(context);
   const caller = await guard.caller(context);
   if (deps.readSlices.isUsedUp) await deps.readSlices.next(context);
-  const longRead = runOnWorkerIfLong({ deps, context, caller }, { kind: "txn", request });
+  const longRead = runOnWorkerIfLong({ deps, context, caller }, { kind: "txn", request, bytesMax });
   // An inline read must follow without an await, so that it is counted before the next call checks the slice.
   const workerResult = longRead === undefined ? undefined : await longRead;
   if (workerResult !== undefined) {
@@ -130,18 +132,22 @@ async function readOnlyTxn(deps: KvDependencies, request: rpc.TxnRequest, contex
   }
   const { revision, response } = measureRead(
     deps,
-    () => replica.state.readTxn(request, caller),
+    () => replica.state.readTxn(request, caller, bytesMax),
     (result) => ({ kind: "txn", request, result }),
   );
   return { ...response, header: headerAt(replica, revision) };
 }
 
-async function writeTxn(
-  { replica, guard }: KvDependencies,
-  request: rpc.TxnRequest,
-  context: CallContext,
-): Promise<TxnResult> {
-  const options = new CallOptions(context, await guard.caller(context));
+async function writeTxn(deps: KvDependencies, request: rpc.TxnRequest, context: CallContext): Promise<TxnResult> {
+  const { replica, guard } = deps;
+  const caller = await guard.caller(context);
+  if (hasManyScans(request)) {
+    // A member that lags would measure old data, and check old permissions.
+    await replica.linearizableRead(context);
+    const measured = await runOnWorkerIfLong({ deps, context, caller }, { kind: "scans", request });
+    if (measured === undefined) replica.state.assertScansFit(request, caller);
+  }
+  const options = new CallOptions(context, caller);
   const { revision, response } = await replica.propose<"txn">({ $case: "txn", value: request }, options);
   return withEncoded(rpc.TxnResponse, { ...response.response, header: headerAt(replica, revision) }, response);
 }

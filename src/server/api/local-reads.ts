@@ -69,7 +69,8 @@ export function runOnWorker({ deps, context, caller }: ReadCall, read: WholeRead
     const result = outcome.kind === "read" ? outcome.result : undefined;
     const durationMs = clock.monotonicMs() - startedMs;
     if (read.kind === "txn") onRead?.({ ...read, result }, durationMs);
-    else if ("request" in read) onRead?.({ kind: "range", request: read.request, result }, durationMs);
+    else if (read.kind === "range" || read.kind === "chunk")
+      onRead?.({ kind: "range", request: read.request, result }, durationMs);
     if (outcome.kind === "refused") throw new WireError(outcome.status);
     return result;
   });

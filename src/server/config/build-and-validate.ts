@@ -122,6 +122,7 @@ function limitConfig(values: FlagValues) {
     stopGrpcServiceOnDefrag: isOn(values, "StopGRPCServiceOnDefrag"),
     maxTxnOps: values["max-txn-ops"],
     maxRequestBytes: values["max-request-bytes"],
+    maxTxnResponseBytes: values["max-txn-response-bytes"],
     maxConcurrentStreams: values["max-concurrent-streams"],
     grpcKeepaliveMinTimeMs: values["grpc-keepalive-min-time"],
     grpcKeepaliveIntervalMs: values["grpc-keepalive-interval"],

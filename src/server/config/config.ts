@@ -207,6 +207,8 @@ export interface ServerConfig {
   readonly maxTxnOps: number;
   /** Maximum request size, in bytes. Default: 1572864 (1.5 MiB). */
   readonly maxRequestBytes: number;
+  /** Maximum size of the key-value pairs that are read for the response to a transaction or delete, in bytes. Default: 268435456 (256 MiB). */
+  readonly maxTxnResponseBytes: number;
   /** Maximum number of concurrent streams per client connection. Default: 4294967295. */
   readonly maxConcurrentStreams: number;
   /** Minimum interval allowed between a client's pings, in ms. Default: 5000. */

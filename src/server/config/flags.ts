@@ -66,6 +66,11 @@ const member = {
     "Maximum request size in bytes. If set above 63 MiB, it must be the same on all members.",
     { unit: "bytes" },
   ),
+  "max-txn-response-bytes": integer(
+    268_435_456,
+    "Maximum size of the response to a transaction or delete, in bytes. A write that exceeds it is applied, but returns an error.",
+    { unit: "bytes", min: 1_048_576, max: 2_147_483_647 },
+  ),
   "max-concurrent-streams": integer(4_294_967_295, "Maximum number of concurrent streams per client connection.", {
     max: 4_294_967_295,
   }),

@@ -26,6 +26,8 @@ export interface DurableOptions {
   /** The initial data of a new member; undefined if the member already has data. */
   readonly bootstrap: Bootstrap | undefined;
   readonly unsafeNoFsync: boolean;
+  /** Size limit of the response to a transaction or delete. Default: no limit. */
+  readonly responseBytesMax?: number | undefined;
   readonly clock: Clock;
   readonly observer: WorkObserver | undefined;
   readonly onFatal: (error: unknown) => void;
@@ -106,7 +108,8 @@ export function openStores(options: DurableOptions): Stores {
 /**
  * Returns the options for opening the state. A missing or empty state file is rebuilt from the log, if the log still has its first entry.
  */
-function stateOptions({ dir, unsafeNoFsync }: DurableOptions, initial: InitialState): Omit<StateOptions, "onFailure"> {
+function stateOptions(options: DurableOptions, initial: InitialState): Omit<StateOptions, "onFailure"> {
+  const { dir, unsafeNoFsync, responseBytesMax: bytesMax = Number.POSITIVE_INFINITY } = options;
   removeStrayStateFiles(dir, initial.stateFile, (name) => deferRemoval(dir, name, initial.stateFile));
   return {
     dir,
@@ -115,6 +118,7 @@ function stateOptions({ dir, unsafeNoFsync }: DurableOptions, initial: InitialSt
     bootstrap: stateBootstrapFromLog(initial),
     unsafeNoFsync,
     groupCommit: true,
+    responder: { origin: initial.identity.memberId, boot: initial.bootCount, bytesMax },
   };
 }
 

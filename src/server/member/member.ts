@@ -287,9 +287,9 @@ function durableOptions(
   dir: string,
   bootstrap?: Bootstrap,
 ): DurableOptions {
-  const { unsafeNoFsync, slowApplyMs } = config;
+  const { unsafeNoFsync, slowApplyMs, maxTxnResponseBytes: responseBytesMax } = config;
   const observer = observeReplica({ metrics, logger: logger.in("apply"), slowApplyMs, onBatch });
-  return { dir, bootstrap, unsafeNoFsync, clock: systemClock, observer, onFatal };
+  return { dir, bootstrap, unsafeNoFsync, responseBytesMax, clock: systemClock, observer, onFatal };
 }
 
 const mebibyte = 1024 * 1024;

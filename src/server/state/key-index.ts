@@ -18,20 +18,31 @@ export class KeyIndex {
     return this.#recent.get(key) ?? this.#stored.get(key);
   }
 
-  /** Returns the keys that are attached to a lease, in byte order. */
-  ofLease(lease: bigint): readonly KeyRef[] {
-    const found = this.#stored.ofLease(lease).filter(({ key }) => this.#recent.get(key) === undefined);
-    const storedCount = found.length;
-    for (const keys of this.#recent.keysOfLease(lease, noBytes)) {
+  /**
+   * Returns a lease's keys from `from` up to and including `lastKey`, in byte order. Visits at most `keysMax` keys of the table and of each
+   * memtable. `lastKey` is undefined if no keys follow.
+   */
+  pageOfLease(
+    lease: bigint,
+    from: Uint8Array,
+    keysMax: number,
+  ): { readonly rows: readonly KeyRef[]; readonly lastKey: Uint8Array | undefined } {
+    const stored = this.#stored.ofLease(lease, from, keysMax);
+    let lastKey = stored[keysMax - 1]?.key;
+    const isInPage = (key: Uint8Array): boolean => lastKey === undefined || Buffer.compare(key, lastKey) <= 0;
+    const found = stored.filter(({ key }) => this.#recent.get(key) === undefined);
+    for (const keys of this.#recent.keysOfLease(lease, from)) {
+      let visits = 0;
       for (const key of keys) {
+        if (!isInPage(key)) break;
         const row = this.#recent.get(key);
         if (row?.lease === lease) found.push({ key, id: row.id });
+        if (++visits === keysMax) lastKey = key;
       }
     }
-    if (found.length === storedCount) return found;
-    // Both memtables can list the same key.
     found.sort((a, b) => Buffer.compare(a.key, b.key));
-    return found.filter(({ id }, at) => id !== found[at - 1]?.id);
+    // Both memtables can list the same key.
+    return { rows: found.filter(({ key, id }, at) => id !== found[at - 1]?.id && isInPage(key)), lastKey };
   }
 
   /**

@@ -199,11 +199,12 @@ export class KeyTable {
     return this.#all("SELECT 1 FROM young LIMIT 1").length > 0;
   }
 
-  /** Returns the keys that are attached to a lease, in byte order. */
-  ofLease(lease: bigint): readonly KeyRef[] {
-    // A row whose lease ID is damaged would be just before or after this lease's rows, so verify those neighbours. See `assertAbsent`.
+  /** Returns the first `keysMax` keys at or after `from` that are attached to a lease, in byte order. */
+  ofLease(lease: bigint, from: Uint8Array, keysMax: number): readonly KeyRef[] {
+    // A damaged row would be just before or after the rows that are found, so verify those neighbours. See `assertAbsent`.
     for (const row of this.#all<AttachedRow>(keySql.leaseNeighbours, lease, lease)) this.#attached(row);
-    return this.#all<AttachedRow>(keySql.ofLease, lease).map((row) => this.#attached(row));
+    if (from.length > 0) this.firstOfLease(lease, from);
+    return this.#all<AttachedRow>(keySql.ofLease, lease, from, keysMax).map((row) => this.#attached(row));
   }
 
   /**
@@ -253,7 +254,7 @@ export const keySql = {
   neighbours: `SELECT * FROM (SELECT ${keyColumns} FROM cur c WHERE c.key < ? ORDER BY c.key DESC LIMIT 1)
     UNION ALL SELECT * FROM (SELECT ${keyColumns} FROM cur c WHERE c.key > ? ORDER BY c.key LIMIT 1)`,
   after: `SELECT ${keyColumns} FROM cur c WHERE c.key > ? ORDER BY key LIMIT +?`,
-  ofLease: `${attached} AND lease = ? ORDER BY key`,
+  ofLease: `${attached} AND lease = ? AND key >= ? ORDER BY key LIMIT +?`,
   leaseNeighbours: `SELECT * FROM (${attached} AND lease < ? ORDER BY lease DESC, key DESC LIMIT 1)
     UNION ALL SELECT * FROM (${attached} AND lease > ? ORDER BY lease, key LIMIT 1)`,
   aroundInLease: `SELECT * FROM (${attached} AND (lease, key) < (+?, +?) ORDER BY lease DESC, key DESC LIMIT 1)

@@ -54,6 +54,8 @@ export function isLongRead(store: StateSource, readable: ReadableRevisions, read
       return isFarBack(store, readable, read.request);
     case "txn":
       return isLong(store, readable, { ranges: rangeRequests(read.request), compares: read.request.compare });
+    case "scans":
+      return true;
     case "leaseKeys": {
       const { keys, bytes } = store.tables.keys.measureLease(read.id, pairsMax + 1);
       return keys > pairsMax || bytes > bytesMax;

@@ -14,6 +14,7 @@ import { Counters } from "./counters.js";
 import { StateHash } from "./hash.js";
 import { LocalReader } from "./reader.js";
 import { privateRecentMemory } from "./recent/memory.js";
+import type { Responder } from "./response-budget.js";
 import { checkSmallState, SelfCheck } from "./self-check.js";
 import { StateStore, type StateStoreOptions } from "./state-file-connection.js";
 import { CommandMachine } from "./state-machine.js";
@@ -41,6 +42,11 @@ export interface StateOptions extends Omit<StateStoreOptions, "mode"> {
   readonly markIntervalEntries?: number | undefined;
   /** Whether `apply` may leave its transaction open. The owner must then call {@link State.commit} regularly. */
   readonly groupCommit?: boolean | undefined;
+  /**
+   * Whose commands get a response with key-value pairs. Use "none" for a replay. By default all commands do, without a size limit. The
+   * option has no effect on the state.
+   */
+  readonly responder?: Responder | "none" | undefined;
 }
 
 /**
@@ -94,7 +100,7 @@ export function openCopy(options: CopyOptions, throttle?: Throttle): StateCopy {
     mode: "copy",
     recent: privateRecentMemory(recent?.limits),
   });
-  return new FollowingCopy(store, new SqliteState(store, { markIntervalEntries }), throttle);
+  return new FollowingCopy(store, new SqliteState(store, { markIntervalEntries, responder: "none" }), throttle);
 }
 
 /** Writes the cluster ID and initial members to a new file, or verifies that an existing file belongs to the cluster. */
@@ -136,8 +142,8 @@ class SqliteState implements State {
   readonly #machine: CommandMachine;
   readonly #selfCheck: SelfCheck;
 
-  constructor(store: StateStore, options: Pick<StateOptions, "markIntervalEntries" | "groupCommit">) {
-    const { markIntervalEntries, groupCommit = false } = options;
+  constructor(store: StateStore, options: Pick<StateOptions, "markIntervalEntries" | "groupCommit" | "responder">) {
+    const { markIntervalEntries, groupCommit = false, responder } = options;
     this.#store = store;
     this.#selfCheck = new SelfCheck(store);
     this.#markIntervalEntries = markIntervalEntries;
@@ -146,7 +152,17 @@ class SqliteState implements State {
     const previous = previousReader(store, () => this.#counters.compactRevision);
     this.#hash = new StateHash(markIntervalEntries);
     const [auth, counters, alarms, hash, times] = [this.#auth, this.#counters, this.#alarms, this.#hash, this.#times];
-    this.#machine = new CommandMachine({ store, counters, alarms, auth, previous, hash, times, groupCommit });
+    this.#machine = new CommandMachine({
+      store,
+      counters,
+      alarms,
+      auth,
+      previous,
+      hash,
+      times,
+      groupCommit,
+      responder,
+    });
     // This reader shares the connection that applies entries, so its auth store is always current.
     const source = { known: () => auth, current: () => auth };
     const committed = (): Counters => {

@@ -65,7 +65,7 @@ export function authorize({ store, auth }: AuthorizeParts, caller: Caller, body:
   }
 }
 
-/** Like `authorize`, for a read-only transaction. Such a transaction does not go through the Raft log. */
+/** Like `authorize`, for a transaction that is read-only or only measured, and therefore does not go through the Raft log. */
 export function authorizeReads({ store, auth }: AuthorizeParts, caller: Caller, request: TxnRequest): void {
   if (auth.isEnforcedFor(caller)) new PermissionChecker(store, auth.access(caller)).txn(request);
 }

@@ -5,9 +5,11 @@ import { status, WireError } from "../../../proto/status.js";
 import { invariant } from "../../base/invariant.js";
 import type { KeyRow } from "../sqlite/checksum.js";
 import type { StateHash } from "./hash.js";
+import { liveKeys } from "./key-pages.js";
 import type { KeyRef } from "./key-table.js";
 import { decodePair, encodePair, type Pair, toKeyValue, tombstonePair } from "./key-value-codec.js";
 import { range, toKeyInterval } from "./range.js";
+import type { ResponseBudget } from "./response-budget.js";
 import { revisionChangesMax, revisionId } from "./revision-table.js";
 import type { StateStore } from "./state-file-connection.js";
 import type { StateSource } from "./state-tables.js";
@@ -31,6 +33,9 @@ export interface NewValue {
   readonly lease: bigint;
 }
 
+/** Estimated memory of a {@link StoredChange}, excluding its key and value. */
+const changeOverheadBytes = 512;
+
 /**
  * Writes the changes of one command, inside the SQLite transaction that applies a batch of entries. All of the changes belong to the
  * revision after `base`. A command without changes creates no revision.
@@ -40,9 +45,14 @@ export class RevisionWriter {
   readonly #previous: PreviousReader;
   readonly #hash: StateHash;
   readonly #base: number;
-  readonly #changes: Change[] = [];
+  readonly #retainedBytesMax: number;
+  readonly #counts = { puts: 0, creations: 0, deletes: 0, putBytes: 0, deleteBytes: 0 };
+  /** Undefined once the changes have exceeded `retainedBytesMax`. */
+  #changes: Change[] | undefined = [];
 
-  constructor({ store, previous, hash }: WriterParts, base: number) {
+  /** `retainedBytesMax` limits the memory for the changes that are returned to the watchers. See {@link AppliedChanges.isOmitted}. */
+  constructor({ store, previous, hash }: WriterParts, base: number, retainedBytesMax: number) {
+    this.#retainedBytesMax = retainedBytesMax;
     this.#store = store;
     this.#previous = previous;
     this.#hash = hash;
@@ -51,12 +61,22 @@ export class RevisionWriter {
 
   /** The latest revision, including this command's changes. */
   get revision(): number {
-    return this.#changes.length === 0 ? this.#base : this.#base + 1;
+    return this.#count === 0 ? this.#base : this.#base + 1;
   }
 
   get changes(): AppliedChanges | undefined {
-    if (this.#changes.length === 0) return undefined;
-    return { revision: this.#base + 1, counts: countChanges(this.#changes), changes: this.#changes };
+    if (this.#count === 0) return undefined;
+    const [revision, counts, changes] = [this.#base + 1, this.#counts, this.#changes];
+    return changes === undefined ? { revision, counts, changes: [], isOmitted: true } : { revision, counts, changes };
+  }
+
+  get retainedBytes(): number {
+    if (this.#changes === undefined) return 0;
+    return this.#counts.putBytes + this.#counts.deleteBytes + this.#count * changeOverheadBytes;
+  }
+
+  get #count(): number {
+    return this.#counts.puts + this.#counts.deletes;
   }
 
   /** Writes a new value for a key. `current` is the key's row in the key index, and must have been read in this SQLite transaction. */
@@ -75,7 +95,7 @@ export class RevisionWriter {
   }
 
   #insert(pair: Pair, previous: bigint, kind: Change["kind"]): void {
-    const position = this.#changes.length;
+    const position = this.#count;
     invariant(position < revisionChangesMax, "a revision must not exceed the maximum number of changes", {
       revision: pair.modRevision,
     });
@@ -88,23 +108,21 @@ export class RevisionWriter {
       deleted,
       this.#store.writer.addChange({ id, previous, deleted, kv: encodePair(pair) }, fields),
     );
-    this.#changes.push(new StoredChange(kind, fields, id, this.#previous));
+    countChange(this.#counts, kind, fields);
+    this.#changes?.push(new StoredChange(kind, fields, id, this.#previous));
+    if (this.retainedBytes > this.#retainedBytesMax) this.#changes = undefined;
   }
 }
 
-export function countChanges(changes: readonly Change[]): ChangeCounts {
-  const counts = { puts: 0, creations: 0, deletes: 0, putBytes: 0, deleteBytes: 0 };
-  for (const { kind, kv } of changes) {
-    if (kind === "delete") {
-      counts.deletes += 1;
-      counts.deleteBytes += kv.key.length;
-      continue;
-    }
-    counts.puts += 1;
-    counts.putBytes += kv.key.length + kv.value.length;
-    if (kv.version === 1n) counts.creations += 1;
+export function countChange(counts: Record<keyof ChangeCounts, number>, kind: Change["kind"], kv: KeyValue): void {
+  if (kind === "delete") {
+    counts.deletes += 1;
+    counts.deleteBytes += kv.key.length;
+    return;
   }
-  return counts;
+  counts.puts += 1;
+  counts.putBytes += kv.key.length + kv.value.length;
+  if (kv.version === 1n) counts.creations += 1;
 }
 
 /** A change that can look up the key-value pair that it replaced, unless that pair was compacted. */
@@ -134,6 +152,7 @@ export interface Operations {
   readonly writer: RevisionWriter;
   readonly hash: StateHash;
   readonly compactRevision: number;
+  readonly budget: ResponseBudget;
 }
 
 /** Throws WireError LeaseNotFound if the request names a lease that does not exist. */
@@ -152,9 +171,10 @@ export function assertExists(store: StateSource, key: Uint8Array): void {
   if (current === undefined || current.dead) throw new WireError(status.KeyNotFound);
 }
 
-/** Executes a validated put. Returns the previous key-value pair if the request sets `prevKv`. */
-export function put({ store, writer }: Operations, request: PutRequest): KeyValue | undefined {
-  const { key, ignoreValue, ignoreLease, prevKv } = request;
+/** Executes a validated put. Returns the previous key-value pair if the request sets `prevKv` and the budget allows it. */
+export function put({ store, writer, budget }: Operations, request: PutRequest): KeyValue | undefined {
+  const { key, ignoreValue, ignoreLease } = request;
+  const prevKv = request.prevKv && !budget.isExceeded;
   const current = store.tables.keys.get(key);
   const exists = current !== undefined && !current.dead;
   const previousPair =
@@ -162,34 +182,23 @@ export function put({ store, writer }: Operations, request: PutRequest): KeyValu
   const value = ignoreValue && previousPair !== undefined ? previousPair.value : request.value;
   const lease = ignoreLease && exists ? current.lease : request.lease;
   writer.put({ key, value, lease }, current);
-  return prevKv ? previousPair : undefined;
+  return prevKv && previousPair !== undefined ? budget.charge([previousPair])[0] : undefined;
 }
 
 /** Deletes the keys of an interval in byte order. */
 export function deleteRange(
-  { store, writer }: Operations,
+  { store, writer, budget }: Operations,
   request: DeleteRangeRequest,
 ): { deleted: number; previous: KeyValue[] } {
-  const { scanner, keys } = store.tables;
-  const interval = toKeyInterval(request);
-  if (request.prevKv) {
-    const found = scanner.latest({ interval, order: "keyAscending", filter: undefined, rowsMax: -1 });
-    const previous = found.map(({ id, kv }) => {
-      const pair = decodePair(kv);
-      writer.remove({ key: pair.key, id });
-      return pair;
-    });
-    return { deleted: previous.length, previous };
+  const previous: KeyValue[] = [];
+  let deleted = 0;
+  for (const ref of liveKeys(store, toKeyInterval(request))) {
+    if (request.prevKv && !budget.isExceeded)
+      previous.push(...budget.charge([decodePair(store.tables.revisions.get(ref.id).kv)]));
+    writer.remove(ref);
+    deleted += 1;
   }
-  if (interval.kind === "one") {
-    const current = keys.get(interval.key);
-    if (current === undefined || current.dead) return { deleted: 0, previous: [] };
-    writer.remove({ key: interval.key, id: current.id });
-    return { deleted: 1, previous: [] };
-  }
-  const found = scanner.latestRefs(interval);
-  for (const ref of found) writer.remove(ref);
-  return { deleted: found.length, previous: [] };
+  return { deleted, previous };
 }
 
 /** Returns an upper bound on the number of keys that the request would delete. */
@@ -207,6 +216,9 @@ export function assertChangesFit(changesMax: number): void {
 }
 
 /** Executes a range inside a Txn request. The changes that the Txn has made so far are visible as the latest revision. */
-export function rangeWithin({ store, writer, compactRevision }: Operations, request: RangeRequest): RangeResult {
-  return range(store, { revision: writer.revision, compactRevision }, request);
+export function rangeWithin(
+  { store, writer, compactRevision, budget }: Operations,
+  request: RangeRequest,
+): RangeResult {
+  return range(store, { revision: writer.revision, compactRevision }, request, budget);
 }

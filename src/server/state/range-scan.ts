@@ -3,7 +3,7 @@
  * The recently changed keys are then merged into the result. A recently overwritten key keeps its place, and only its id is exchanged.
  */
 import type { Database, Statement } from "../sqlite/database.js";
-import { type KeyRef, type KeyTable, type StoredKeyRow, type StoredKeyState } from "./key-table.js";
+import { type KeyTable, type StoredKeyRow, type StoredKeyState } from "./key-table.js";
 import { comparePairKey } from "./key-value-codec.js";
 import {
   allKeys,
@@ -19,10 +19,10 @@ import {
   idList,
   type MissingRow,
   type PackedRow,
-  packedRowsMax,
   type RevisionRow,
   type RevisionTable,
   revisionOf,
+  rowsPerPack,
   type StoredRevision,
   unpackChanges,
 } from "./revision-table.js";
@@ -90,8 +90,9 @@ export class Scanner {
   latest(scan: Scan): readonly StoredRevision[] {
     // Sort the keys first, because SQLite does not guarantee the order of a join over a sorted subquery.
     const readsKeysFirst = needsSort(scan.order) || (scan.filter !== undefined && !this.#recent.isEmpty);
-    if (readsKeysFirst) return this.#revisions.getAll(this.#keyRows(scan).map(({ id }) => id));
-    return this.#changes(scan, undefined);
+    if (!readsKeysFirst) return this.#changes(scan, undefined);
+    const ids = this.#keyRows(scan).map(({ id }) => id);
+    return this.#revisions.getAll(ids, scan.bytesMax);
   }
 
   latestKeys(scan: Scan): readonly KeyOnly[] {
@@ -100,9 +101,9 @@ export class Scanner {
     });
   }
 
-  /** Returns the live keys of an interval in byte order. */
-  latestRefs(interval: Interval): readonly KeyRef[] {
-    return this.#keyRows(wholeScan(interval));
+  /** Returns the first `rowsMax` live keys of an interval in byte order. */
+  latestRows(interval: Interval, rowsMax: number): readonly RecentKey[] {
+    return this.#keyRows({ ...wholeScan(interval), rowsMax });
   }
 
   countLatest(interval: Interval): number {
@@ -255,7 +256,7 @@ export class Scanner {
   #storedChanges(scan: Scan, replaced: readonly bigint[], bound: bigint | undefined): readonly StoredRevision[] {
     const { rowsMax, bytesMax } = scan;
     const parameters = [...scanParameters(scan), named(replaced, bound)];
-    if (rowsMax >= 0 && rowsMax <= packedRowsMax) {
+    if (rowsMax >= 0 && rowsMax <= rowsPerPack(bytesMax)) {
       const name = bound === undefined ? "latestPacked" : "pastPacked";
       const row = this.#statement<PackedRow>(name, shape(scan, replaced)).get(...parameters);
       return unpackChanges(this.#revisions, row, { bytesMax });
@@ -264,9 +265,15 @@ export class Scanner {
       bound === undefined ? "latest" : "past",
       shape(scan, replaced),
     );
-    return statement
-      .all(...parameters)
-      .map((row) => (row[0] === null ? this.#revisions.missing() : this.#revisions.checked(row)));
+    const found: StoredRevision[] = [];
+    let bytes = 0;
+    for (const row of bytesMax === undefined ? statement.all(...parameters) : statement.iterate(...parameters)) {
+      const change = row[0] === null ? this.#revisions.missing() : this.#revisions.checked(row);
+      found.push(change);
+      if (bytes >= (bytesMax ?? Number.POSITIVE_INFINITY)) break;
+      bytes += change.kv.length;
+    }
+    return found;
   }
 
   /** Reports the size of a scan to the scan load, and returns it. */

@@ -6,6 +6,7 @@ import { StorageFailure } from "../sqlite/storage-errors.js";
 import type { KeyRange } from "./auth-types.js";
 import { comparePairKeys, decodeKey, decodePair, encodePair, noBytes } from "./key-value-codec.js";
 import type { Interval, KeyOnly } from "./range-scan.js";
+import { ResponseBudget } from "./response-budget.js";
 import { revisionId, type StoredRevision } from "./revision-table.js";
 import type { Filter, Scan, ScanOrder } from "./scan-sql.js";
 import type { StateSource } from "./state-tables.js";
@@ -21,11 +22,18 @@ export interface ReadableRevisions {
 const limitMax = 2 ** 31;
 const int64Max = 2n ** 63n - 1n;
 
-/** Throws WireError FutureRev or Compacted. */
-export function range(store: StateSource, readable: ReadableRevisions, request: RangeRequest): RangeResult {
+const unlimited = new ResponseBudget(Number.POSITIVE_INFINITY);
+
+/** Throws WireError FutureRev or Compacted. The result is incomplete if it exceeds the budget. */
+export function range(
+  store: StateSource,
+  readable: ReadableRevisions,
+  request: RangeRequest,
+  budget: ResponseBudget = unlimited,
+): RangeResult {
   assertReadable(request.revision, readable);
-  if (isNewest(request, readable) && isPlainGet(request)) return getOne(store, readable, request);
-  const source = selectSource(store, readable, request);
+  if (isNewest(request, readable) && isPlainGet(request)) return getOne(store, readable, request, budget);
+  const source = selectSource(store, readable, request, budget);
   if (request.countOnly) return { kvs: [], count: source.count(), more: false, revision: readable.revision };
   const { kvs, more, filtered } = readUpToLimit(source, request);
   // Count separately if the result was truncated or filtered, because the count includes every key in the range.
@@ -46,7 +54,7 @@ export function rangeChunk(
 ): RangeChunk {
   assertReadable(request.revision, readable);
   const limit = effectiveLimit(request);
-  return { ...selectSource(store, readable, request).chunk(limit, bytesMax), revision: readable.revision };
+  return { ...selectSource(store, readable, request, unlimited).chunk(limit, bytesMax), revision: readable.revision };
 }
 
 /**
@@ -75,8 +83,13 @@ function isNewest({ revision }: RangeRequest, readable: ReadableRevisions): bool
   return revision <= 0n || revision === BigInt(readable.revision);
 }
 
-function selectSource(store: StateSource, readable: ReadableRevisions, request: RangeRequest): PairSource {
-  return isNewest(request, readable) ? latestSource(store, request) : pastSource(store, request);
+function selectSource(
+  store: StateSource,
+  readable: ReadableRevisions,
+  request: RangeRequest,
+  budget: ResponseBudget,
+): PairSource {
+  return (isNewest(request, readable) ? latestSource : pastSource)(store, request, budget);
 }
 
 interface LimitedPairs {
@@ -105,10 +118,15 @@ function isPlainGet(request: RangeRequest): boolean {
   return rangeEnd.length === 0 && !keysOnly && !countOnly && toFilter(request) === undefined;
 }
 
-function getOne(store: StateSource, { revision }: ReadableRevisions, { key }: RangeRequest): RangeResult {
+function getOne(
+  store: StateSource,
+  { revision }: ReadableRevisions,
+  { key }: RangeRequest,
+  budget: ResponseBudget,
+): RangeResult {
   const found = store.tables.scanner.latestOne(key);
   if (found === undefined) return { kvs: [], count: 0, more: false, revision };
-  return { kvs: [decodePair(found.kv)], count: 1, more: false, revision };
+  return { kvs: budget.charge([decodePair(found.kv)]), count: 1, more: false, revision };
 }
 
 /**
@@ -145,7 +163,7 @@ interface PairSource {
   count(): number;
 }
 
-function latestSource({ tables: { scanner } }: StateSource, request: RangeRequest): PairSource {
+function latestSource({ tables: { scanner } }: StateSource, request: RangeRequest, budget: ResponseBudget): PairSource {
   const interval = toKeyInterval(request);
   const filter = toFilter(request);
   const values = !request.keysOnly || request.sortTarget === RangeRequest_SortTarget.VALUE;
@@ -158,8 +176,8 @@ function latestSource({ tables: { scanner } }: StateSource, request: RangeReques
     sorts: true,
     filters: true,
     fetch: (order, rowsMax) => {
-      const scan = { interval, order, filter, rowsMax };
-      return values ? latest(scan).map(decode) : scanner.latestKeys(scan).map(fromKeyOnly);
+      const scan = budget.bound({ interval, order, filter, rowsMax });
+      return budget.charge(values ? latest(scan).map(decode) : scanner.latestKeys(scan).map(fromKeyOnly));
     },
     chunk: (limit, bytesMax) => {
       const scan = chunkScan(interval, limit, bytesMax);
@@ -172,7 +190,7 @@ function latestSource({ tables: { scanner } }: StateSource, request: RangeReques
   };
 }
 
-function pastSource({ tables: { scanner } }: StateSource, request: RangeRequest): PairSource {
+function pastSource({ tables: { scanner } }: StateSource, request: RangeRequest, budget: ResponseBudget): PairSource {
   const interval: Interval = toKeyInterval(request);
   const bound = revisionId(Number(request.revision) + 1, 0);
   const values = !request.keysOnly || request.sortTarget === RangeRequest_SortTarget.VALUE;
@@ -180,7 +198,8 @@ function pastSource({ tables: { scanner } }: StateSource, request: RangeRequest)
     sorts: false,
     filters: false,
     fetch: (order, rowsMax) => {
-      const kvs = scanner.past({ interval, order, filter: undefined, rowsMax }, bound).map(decode);
+      const scan = budget.bound({ interval, order, filter: undefined, rowsMax });
+      const kvs = budget.charge(scanner.past(scan, bound).map(decode));
       return values ? kvs : kvs.map(withoutValue);
     },
     chunk: (limit, bytesMax) => {

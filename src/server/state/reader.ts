@@ -17,13 +17,16 @@ import { backupTimeline, committedState } from "./backup-metadata.js";
 import type { BackupTimeline, CommittedState } from "./backup-types.js";
 import type { CounterValues } from "./counters.js";
 import { hashAll, hashCompaction, hashKv } from "./hash.js";
+import { attachedKeys } from "./key-pages.js";
 import { isLongRead } from "./long-read-estimate.js";
 import { authorizeLeases, authorizeReads, rangeToAuthorize } from "./permissions.js";
 import type { PreviousReader } from "./put-and-delete.js";
 import { range, rangeChunk } from "./range.js";
+import { ResponseBudget } from "./response-budget.js";
 import type { StateSource } from "./state-tables.js";
 import { lookUpTimestamp, revisionAt } from "./time-queries.js";
 import { isReadOnly, readOnlyTxn } from "./txn.js";
+import { assertScansFit } from "./txn-scans.js";
 import type {
   Alarm,
   ChangePage,
@@ -121,13 +124,21 @@ export class LocalReader implements StateReader {
   readTxn(
     request: TxnRequest,
     caller: Caller = serverCaller,
+    bytesMax = Number.POSITIVE_INFINITY,
   ): { readonly response: TxnResponse; readonly revision: number } {
     invariant(isReadOnly(request), "a transaction that writes must go through the Raft log");
     const response = this.#store.read(() => {
       authorizeReads({ store: this.#store, auth: this.#auth.current() }, caller, request);
-      return readOnlyTxn(this.#store, this.#counters, request);
+      return readOnlyTxn(this.#store, this.#counters, request, new ResponseBudget(bytesMax));
     });
     return { response, revision: this.#counters.revision };
+  }
+
+  assertScansFit(request: TxnRequest, caller: Caller): void {
+    this.#store.read(() => {
+      authorizeReads({ store: this.#store, auth: this.#auth.current() }, caller, request);
+      assertScansFit(this.#store, request);
+    });
   }
 
   changesSince(
@@ -158,7 +169,7 @@ export class LocalReader implements StateReader {
   ): readonly Uint8Array[] {
     return this.#store.read(() => {
       this.assertLeaseAllowed(accessRequest, id);
-      return this.#store.tables.keys.ofLease(id).map(({ key }) => key);
+      return Array.from(attachedKeys(this.#store, id), ({ key }) => key);
     });
   }
 

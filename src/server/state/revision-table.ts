@@ -160,9 +160,12 @@ export class RevisionTable {
    */
   getAll(ids: readonly bigint[], bytesMax = Number.POSITIVE_INFINITY): readonly StoredRevision[] {
     let found: readonly StoredRevision[] = [];
-    for (let from = 0; from < ids.length && found.length === from; from += packedRowsMax) {
-      const row = this.#listed.get(idList(ids.slice(from, from + packedRowsMax)));
-      found = found.concat(unpackChanges(this, row, { bytesMax }));
+    const rowsMax = rowsPerPack(bytesMax);
+    for (let from = 0, bytesLeft = bytesMax; from < ids.length && found.length === from; from += rowsMax) {
+      const row = this.#listed.get(idList(ids.slice(from, from + rowsMax)));
+      const changes = unpackChanges(this, row, { bytesMax: bytesLeft });
+      for (const { kv } of changes) bytesLeft -= kv.length;
+      found = found.concat(changes);
     }
     return found;
   }
@@ -182,7 +185,7 @@ export class RevisionTable {
       copied = at + old.length;
     }
     const ids = (updated + source.slice(copied)).slice(0, -1);
-    const fitsOneRow = ids.length <= listedIdCharsMin * packedRowsMax;
+    const fitsOneRow = ids.length <= listedIdCharsMin * rowsPerPack(bytesMax);
     if (fitsOneRow) return unpackChanges(this, this.#listed.get(`[${ids}]`), { bytesMax });
     const parsed = ids.split(",").map((id) => BigInt(id));
     return this.getAll(parsed, bytesMax);
@@ -330,7 +333,12 @@ const packedColumnsAfterId = `r.prev, (octet_length(r.kv) << 33) + ((r.del IS NO
 /** Use these columns instead of {@link revisionColumns} in a SELECT that is passed to {@link packed}. */
 export const packedColumns: string = `r.id, ${packedColumnsAfterId}`;
 /** Maximum number of changes per packed row. The limit keeps the row below SQLite's maximum value size of about a gigabyte. */
-export const packedRowsMax = 32 * 1024;
+const packedRowsMax = 32 * 1024;
+
+/** Returns the maximum number of changes per packed row. A row is loaded whole, so a read with a size limit needs smaller rows. */
+export function rowsPerPack(bytesMax = Number.POSITIVE_INFINITY): number {
+  return bytesMax === Number.POSITIVE_INFINITY ? packedRowsMax : packedRowsMax / 8;
+}
 
 /**
  * The single row that {@link packed} returns: the concatenated pairs, and one fixed-size record per change. Both are null if there are no

@@ -22,8 +22,8 @@ export interface Scan {
   /** Maximum number of rows, or -1 for no limit. */
   readonly rowsMax: number;
   /**
-   * Approximate limit on the total size of the key-value pairs. The scan may stop one row after reaching it. Applies only to scans in key
-   * order with a small `rowsMax`.
+   * Approximate limit on the total size of the key-value pairs. The scan may stop one row after reaching it. Applies only to scans that
+   * load values.
    */
   readonly bytesMax?: number;
 }

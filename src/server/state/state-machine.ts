@@ -33,7 +33,7 @@ import type {
   LeaseGrant,
   LeaseRevoke,
 } from "../../../proto/gen/internal/command.js";
-import { status, WireError } from "../../../proto/status.js";
+import { status, WireError, type WireStatus } from "../../../proto/status.js";
 import { invariant } from "../../base/invariant.js";
 import { decodeChange } from "../raft/membership.js";
 import type { Entry } from "../raft/types.js";
@@ -45,6 +45,7 @@ import { type DecodedCommand, decodeCommand } from "./command-codec.js";
 import { compact } from "./compaction-step.js";
 import type { Counters } from "./counters.js";
 import type { StateHash } from "./hash.js";
+import { attachedKeys } from "./key-pages.js";
 import { changeMembers, downgrade, publishMember, setClusterVersion, setTrust } from "./membership-commands.js";
 import { authorize } from "./permissions.js";
 import {
@@ -59,6 +60,8 @@ import {
   RevisionWriter,
   reusesExisting,
 } from "./put-and-delete.js";
+import { type Responder, ResponseBudget } from "./response-budget.js";
+import { revisionChangesMax } from "./revision-table.js";
 import type { StateStore } from "./state-file-connection.js";
 import { commandAuthor, type TimestampRecorder } from "./timestamp-recorder.js";
 import { txn } from "./txn.js";
@@ -84,6 +87,8 @@ export interface MachineParts {
   readonly times: TimestampRecorder;
   /** Whether a batch may stay uncommitted. */
   readonly groupCommit: boolean;
+  /** See `StateOptions.responder`. */
+  readonly responder: Responder | "none" | undefined;
 }
 
 interface Outcome {
@@ -107,10 +112,15 @@ const emptyOutcome: Outcome = { response: { kind: "none" }, leases: noLeases };
  */
 const deferrable: ReadonlySet<CommandBody["$case"]> = new Set(["put", "deleteRange", "txn", "timeMark"]);
 
+/** Maximum memory for the changes that one batch returns. A small command can change a million keys, or rewrite gigabytes of values. */
+const retainedBytesMax = 32 * 2 ** 20;
+
 export class CommandMachine {
   readonly #parts: MachineParts;
   /** Whether the current batch has only {@link deferrable} commands. */
   #mayDeferCommit = false;
+  /** Memory of the changes that the current batch returns. */
+  #retainedBytes = 0;
 
   constructor(parts: MachineParts) {
     this.#parts = parts;
@@ -126,6 +136,7 @@ export class CommandMachine {
     const { store, counters, hash } = this.#parts;
     if (entries.length === 0) return [];
     this.#mayDeferCommit = this.#parts.groupCommit;
+    this.#retainedBytes = 0;
     const applied = store.writer.writeBatch(counters.appliedIndex, () =>
       entries.map((entry) => {
         hash.begin(entry.index);
@@ -168,9 +179,10 @@ export class CommandMachine {
     const { store, counters, times } = this.#parts;
     const command = decodeCommand(data);
     this.#mayDeferCommit &&= deferrable.has(command.body.$case);
-    const writer = new RevisionWriter(this.#parts, counters.revision);
+    const writer = new RevisionWriter(this.#parts, counters.revision, retainedBytesMax - this.#retainedBytes);
     const { result, leases, auth, compaction } = this.#perform(command, { index, term }, writer);
     const changes = writer.changes;
+    this.#retainedBytes += writer.retainedBytes;
     if (changes !== undefined) times.wrote(store, changes.revision, commandAuthor(command.caller, command.body));
     counters.revision = writer.revision;
     const applied = { index, term, request: command.request, result, changes, leases };
@@ -209,18 +221,34 @@ export class CommandMachine {
     const { body, caller } = command;
     const { store, counters, alarms, hash } = this.#parts;
     const refusal = alarms.refusal(body);
-    if (refusal !== undefined) return failedResult(counters.revision, new WireError(refusal));
-    const operations: Operations = { store, writer, hash, compactRevision: counters.compactRevision };
+    if (refusal !== undefined) return failedResult(counters.revision, refusal);
+    const bytesMax = this.#responseBytesMax(command);
+    const budget = bytesMax === undefined ? ResponseBudget.none() : new ResponseBudget(bytesMax);
+    const operations: Operations = { store, writer, hash, compactRevision: counters.compactRevision, budget };
     const hashBefore = hash.value;
     try {
       authorize(this.#parts, caller, body);
       const { response, leases, auth, compaction } = this.#execute(command, at, operations);
+      if (budget.isExceeded && bytesMax !== undefined) {
+        const hasWritten = writer.revision > counters.revision;
+        return failedResult(writer.revision, hasWritten ? status.AppliedWithoutResponse : status.ResponseTooLarge);
+      }
       return { result: { kind: "ok", revision: writer.revision, response }, leases, auth, compaction };
     } catch (error) {
       if (!(error instanceof WireError)) throw error;
       invariant(hash.value === hashBefore, "a failed command must not modify the state", { failure: error.message });
       return failedResult(counters.revision, error);
     }
+  }
+
+  /** Returns undefined if no client of this process waits for the command. */
+  #responseBytesMax({ request, body }: DecodedCommand): number | undefined {
+    const { responder } = this.#parts;
+    if (responder === undefined) return Number.POSITIVE_INFINITY;
+    if (responder === "none" || request?.origin !== responder.origin || request.boot !== responder.boot)
+      return undefined;
+    // A put returns at most one pair.
+    return body.$case === "put" ? Number.POSITIVE_INFINITY : responder.bytesMax;
   }
 
   #execute({ body, span = 0 }: DecodedCommand, { index, term }: LogPosition, operations: Operations): Outcome {
@@ -233,8 +261,11 @@ export class CommandMachine {
       case "deleteRange":
         assertChangesFit(deletionsMax(store, body.value));
         return { response: { kind: "deleteRange", ...deleteRange(operations, body.value) }, leases: noLeases };
-      case "txn":
-        return { response: { kind: "txn", response: txn(operations, body.value) }, leases: noLeases };
+      case "txn": {
+        const response = txn(operations, body.value);
+        if (operations.budget.isExceeded) response.responses = [];
+        return { response: { kind: "txn", response }, leases: noLeases };
+      }
       case "compact":
         return this.#compact(body.value.revision);
       case "leaseGrant": {
@@ -308,7 +339,7 @@ function reportApplied(applied: Applied, body: CommandBody | undefined, probe: S
   return applied;
 }
 
-function failedResult(revision: number, { code, message }: WireError): Performed {
+function failedResult(revision: number, { code, message }: WireStatus): Performed {
   return { result: { kind: "failed", revision, status: { code, message } }, leases: noLeases };
 }
 
@@ -336,9 +367,12 @@ export function revokeLease(operations: Operations, { id, onlyInTerm }: LeaseRev
   const { store, writer, hash } = operations;
   if (onlyInTerm !== 0n && onlyInTerm !== BigInt(term)) return false;
   if (store.tables.leases.get(id) === undefined) throw new WireError(status.LeaseNotFound);
-  const attached = store.tables.keys.ofLease(id);
-  assertChangesFit(attached.length);
-  for (const ref of attached) writer.remove(ref);
+  // The measurement is quick, but includes keys that were recently detached.
+  if (store.tables.keys.measureLease(id, revisionChangesMax + 1).keys > revisionChangesMax) {
+    let count = 0;
+    for (const _ of attachedKeys(store, id)) assertChangesFit(++count);
+  }
+  for (const ref of attachedKeys(store, id)) writer.remove(ref);
   store.tables.leases.remove(id);
   hash.record("revoked", id);
   return true;

@@ -1,6 +1,9 @@
 /**
  * Executes transactions: evaluates the compares, validates the operations of the chosen branches, and then runs those operations. A
  * transaction that returns an error changes nothing.
+ *
+ * Only the member whose client waits runs the ranges of a write transaction. Every member validates them, because a range at a compacted or
+ * future revision fails the whole transaction.
  */
 import {
   type Compare,
@@ -15,6 +18,7 @@ import {
   type TxnResponse,
 } from "../../../proto/gen/etcd/rpc.js";
 import { status, WireError } from "../../../proto/status.js";
+import { liveKeys } from "./key-pages.js";
 import { decodePair, noBytes } from "./key-value-codec.js";
 import {
   assertChangesFit,
@@ -29,6 +33,7 @@ import {
 } from "./put-and-delete.js";
 import { assertReadable, contains, type ReadableRevisions, range, toKeyInterval } from "./range.js";
 import type { Interval, KeyOnly } from "./range-scan.js";
+import type { ResponseBudget } from "./response-budget.js";
 import { revisionOf } from "./revision-table.js";
 import type { StateSource } from "./state-tables.js";
 import type { RangeResult } from "./types.js";
@@ -43,7 +48,7 @@ type Step =
   | { readonly kind: "operation"; readonly operation: RequestOp }
   | { readonly kind: "txn"; readonly path: ExecutionPath };
 
-/** Runs a transaction. If a WireError is thrown, nothing has changed. */
+/** Runs a transaction. If a WireError is thrown, nothing has changed. The responses are incomplete if the budget is exceeded. */
 export function txn(operations: Operations, request: TxnRequest): TxnResponse {
   const { store, writer, compactRevision } = operations;
   const path = choosePath(store, request);
@@ -51,13 +56,20 @@ export function txn(operations: Operations, request: TxnRequest): TxnResponse {
   return run(path, (operation) => perform(operations, operation));
 }
 
-/** Runs a read-only transaction. Throws WireError for a revision that cannot be read. */
-export function readOnlyTxn(store: StateSource, readable: ReadableRevisions, request: TxnRequest): TxnResponse {
+/** Runs a read-only transaction. Throws WireError for a revision that cannot be read, and ResponseTooLarge. */
+export function readOnlyTxn(
+  store: StateSource,
+  readable: ReadableRevisions,
+  request: TxnRequest,
+  budget: ResponseBudget,
+): TxnResponse {
   const path = choosePath(store, request);
   assertRanges(flatten(path), readable);
   return run(path, ({ request: operation }) => {
     if (operation?.$case !== "requestRange") throw new WireError(status.KeyNotFound);
-    return rangeResponse(range(store, readable, operation.value));
+    const result = range(store, readable, operation.value, budget);
+    if (budget.isExceeded) throw new WireError(status.ResponseTooLarge);
+    return rangeResponse(result);
   });
 }
 
@@ -140,6 +152,7 @@ function perform(operations: Operations, { request }: RequestOp): ResponseOp {
   const { writer } = operations;
   switch (request?.$case) {
     case "requestRange":
+      if (operations.budget.isExceeded) return { response: undefined };
       return rangeResponse(rangeWithin(operations, request.value));
     case "requestPut": {
       const prevKv = put(operations, request.value);
@@ -172,30 +185,21 @@ function emptyHeader(): ResponseHeader {
 
 /** Whether a compare holds for every key in its range in the current state. */
 export function evaluateCompare(store: StateSource, compare: Compare): boolean {
-  const pairs = loadCompared(store, compare);
+  const loadsValues = compare.target === Compare_CompareTarget.VALUE;
+  let isEmpty = true;
+  for (const { id, createRevision, version, lease } of liveKeys(store, toKeyInterval(compare))) {
+    const value = loadsValues ? decodePair(store.tables.revisions.get(id).kv).value : noBytes;
+    if (!matches(compare, { createRevision, modRevision: BigInt(revisionOf(id)), version, lease, value })) return false;
+    isEmpty = false;
+  }
   // If the range contains no keys, evaluate the compare as for a key that does not exist.
-  if (pairs.length === 0) return compare.target !== Compare_CompareTarget.VALUE && matches(compare, undefined);
-  return pairs.every((pair) => matches(compare, pair));
+  return !isEmpty || (!loadsValues && matches(compare, undefined));
 }
 
 /** The fields that a compare can test. */
 interface Compared extends Omit<KeyOnly, "key"> {
   /** Loaded only for a value compare, because values are in another table. */
   readonly value: Uint8Array;
-}
-
-function loadCompared({ tables: { scanner, keys } }: StateSource, compare: Compare): readonly Compared[] {
-  const interval = toKeyInterval(compare);
-  const fullScan = { interval, order: "keyAscending", filter: undefined, rowsMax: -1 } as const;
-  if (compare.target !== Compare_CompareTarget.VALUE) {
-    if (interval.kind !== "one") return scanner.latestKeys(fullScan).map((row) => ({ ...row, value: noBytes }));
-    const row = keys.get(interval.key);
-    if (row === undefined || row.dead) return [];
-    return [{ ...row, modRevision: BigInt(revisionOf(row.id)), value: noBytes }];
-  }
-  if (interval.kind !== "one") return scanner.latest(fullScan).map(({ kv }) => decodePair(kv));
-  const found = scanner.latestOne(interval.key);
-  return found === undefined ? [] : [decodePair(found.kv)];
 }
 
 function matches(compare: Compare, pair: Compared | undefined): boolean {

@@ -45,7 +45,10 @@ export interface Compaction {
   readonly previous: number;
 }
 
-/** A response or a deterministic failure. The API layer adds cluster_id, member_id and raft_term. */
+/**
+ * A response or a deterministic failure. The API layer adds cluster_id, member_id and raft_term. A response has key-value pairs only on its
+ * `Responder`. If they exceed the limit, that member alone reports a failure, and the command's changes stand.
+ */
 export type CommandResult =
   | { readonly kind: "ok"; readonly revision: number; readonly response: CommandResponse }
   | { readonly kind: "failed"; readonly revision: number; readonly status: WireStatus };
@@ -80,6 +83,8 @@ export interface AppliedChanges {
   readonly revision: number;
   readonly counts: ChangeCounts;
   readonly changes: Iterable<Change>;
+  /** Set if the changes were too large to retain in memory. `changes` is then empty, and they must be read from the state. */
+  readonly isOmitted?: true;
 }
 
 export interface ChangeCounts {
@@ -191,7 +196,9 @@ export type WholeRead =
   | { readonly kind: "range"; readonly request: RangeRequest }
   /** One chunk of a range, as in {@link StateReader.rangeChunk}. */
   | { readonly kind: "chunk"; readonly request: RangeRequest; readonly bytesMax?: number | undefined }
-  | { readonly kind: "txn"; readonly request: TxnRequest }
+  | { readonly kind: "txn"; readonly request: TxnRequest; readonly bytesMax?: number | undefined }
+  /** {@link StateReader.assertScansFit}. The result is empty. */
+  | { readonly kind: "scans"; readonly request: TxnRequest }
   | { readonly kind: "leaseKeys"; readonly id: bigint }
   /** Lists all leases. The leases whose IDs are in `order` come first. */
   | { readonly kind: "leases"; readonly order: BigInt64Array };
@@ -277,8 +284,14 @@ export interface StateReader {
    * `done` with undefined if the worker thread is closed. Absent if the reader has no worker.
    */
   readonly readOnWorker?: ReadOnWorker | undefined;
-  /** Runs a transaction that has only range operations. Throws if it is not read-only. */
-  readTxn(request: TxnRequest, caller?: Caller): { readonly response: TxnResponse; readonly revision: number };
+  /** Runs a transaction that has only range operations. Throws if it is not read-only, or if the ranges load more than `bytesMax`. */
+  readTxn(
+    request: TxnRequest,
+    caller?: Caller,
+    bytesMax?: number,
+  ): { readonly response: TxnResponse; readonly revision: number };
+  /** Throws WireError if a write transaction would scan too much data; see txn-scans.ts. */
+  assertScansFit(request: TxnRequest, caller: Caller): void;
   /**
    * Returns the changes of up to `revisionsMax` whole revisions starting at `from`, oldest first. Stops after the revision that brings the
    * total size of the encoded key-value pairs to `bytesMax` (default: no limit). With `page`, returns only one page of that result.

@@ -5,7 +5,7 @@
  */
 import { status, WireError } from "../../../proto/status.js";
 import { contains, type Interval, isSingleKey, type KeyText, lowerBound } from "../../base/keys.js";
-import type { ChangePosition, RevisionChanges, StateReader } from "../state/types.js";
+import type { Change, ChangePage, ChangePosition, RevisionChanges, StateReader } from "../state/types.js";
 import { EventBatch, WatchedChange, type WatchLimits, type WatchOptions } from "./watcher.js";
 import { type Budget, costs, type Work } from "./work-queue.js";
 
@@ -101,11 +101,26 @@ export class CatchUpReader {
     { revision, position }: ChangePosition,
     content: BlockContent,
   ): readonly RevisionChanges[] | undefined {
-    const { blockRevisionsMax, blockBytesMax, sliceCostMax } = this.limits;
+    const { blockRevisionsMax, blockBytesMax } = this.limits;
     const revisionsMax = blockRevisionsMax - content.revisionsBefore(revision);
-    const page = { position, changesMax: sliceCostMax / costs.readChange, bytesMax: sliceCostMax / costs.byte };
+    const page = this.pageAt(position);
     const { state } = this.source;
     return unlessCompacted(() => state.changesSince(revision, revisionsMax, blockBytesMax - content.bytes, page));
+  }
+
+  /** Yields the changes of one revision, and holds only one page of them. Throws WireError Compacted. */
+  *changesIn(revision: number): Generator<Change> {
+    for (let position: number | undefined = 0; position !== undefined; ) {
+      const page = this.pageAt(position);
+      const [found] = this.source.state.changesSince(revision, 1, Number.POSITIVE_INFINITY, page);
+      yield* found?.changes ?? [];
+      position = found?.next?.position;
+    }
+  }
+
+  private pageAt(position: number): ChangePage {
+    const { sliceCostMax } = this.limits;
+    return { position, changesMax: sliceCostMax / costs.readChange, bytesMax: sliceCostMax / costs.byte };
   }
 
   /** Caches a block, and evicts older blocks so that the whole cache stays within `blockBytesMax`. */
@@ -131,9 +146,13 @@ function unlessCompacted<T>(read: () => T): T | undefined {
   try {
     return read();
   } catch (error) {
-    if (error instanceof WireError && error.message === status.Compacted.message) return undefined;
+    if (isCompacted(error)) return undefined;
     throw error;
   }
+}
+
+export function isCompacted(error: unknown): boolean {
+  return error instanceof WireError && error.message === status.Compacted.message;
 }
 
 /** Accumulates the changes of a block while it is being read. */

@@ -6,7 +6,7 @@
 
 import { invariant } from "../../base/invariant.js";
 import type { Applied, AppliedChanges } from "../state/types.js";
-import { CatchUpReader, type WatchSource } from "./catch-up.js";
+import { CatchUpReader, isCompacted, type WatchSource } from "./catch-up.js";
 import { deliver } from "./delivery.js";
 import { type SharedStreamState, WatchStream, type WatchTally } from "./stream.js";
 import { defaultWatchLimits, type WatchLimits } from "./watcher.js";
@@ -163,6 +163,7 @@ export class WatchHub {
     this.lastApplied = revision;
     if (this.deliveries.isIdle && this.host.index.size === 0) return this.delivered(revision);
     if (this.backlogBytes > this.host.limits.backlogBytesMax) return this.dropBacklog();
+    if (changes.isOmitted === true) return this.deliveries.add(this.deliveryFromState(changes));
     const bytes = counts.putBytes + counts.deleteBytes + changeOverheadBytes * (counts.puts + counts.deletes);
     this.backlogBytes += bytes;
     this.deliveries.add(this.delivery(changes, bytes));
@@ -174,6 +175,16 @@ export class WatchHub {
     const events = yield* deliver(changes, this.host.index, this.deliveries);
     if (events > 0) this.options.onEvents?.(events);
     this.delivered(changes.revision);
+  }
+
+  private *deliveryFromState(omitted: AppliedChanges): Work {
+    try {
+      yield* this.delivery({ ...omitted, changes: this.host.reader.changesIn(omitted.revision) }, 0);
+    } catch (error) {
+      if (!isCompacted(error)) throw error;
+      // No event of the revision has been offered yet. The watchers learn of the compaction when they try to catch up.
+      this.dropBacklog();
+    }
   }
 
   private delivered(revision: number): void {

@@ -38,12 +38,15 @@ export function encodeRead(reader: StateReader, read: WholeRead, caller: Caller)
       return { revision, head: encode(rpc.RangeResponse, { more }), list, items: pairs.length };
     }
     case "txn": {
-      const { response, revision } = reader.readTxn(read.request, caller);
+      const { response, revision } = reader.readTxn(read.request, caller, read.bytesMax);
       const { succeeded, responses } = response;
       assertFits(pairBytes(pairsIn(responses), 0));
       const head = encode(rpc.TxnResponse, { succeeded });
       return { revision, head, list: encode(rpc.TxnResponse, { responses }), items: responses.length };
     }
+    case "scans":
+      reader.assertScansFit(read.request, caller);
+      return { revision: reader.revision(), head: noFields, list: new Uint8Array(0), items: 0 };
     case "leaseKeys": {
       const keys = [...reader.leaseKeys(read.id, { caller, accessType: "read" })];
       assertFits(keys.reduce((sum, { length }) => sum + length, 0));

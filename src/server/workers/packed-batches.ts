@@ -7,7 +7,7 @@ import { invariant } from "../../base/invariant.js";
 import type { Entry, EntryKind } from "../raft/types.js";
 import type { PreviousReader } from "../state/put-and-delete.js";
 import { headerInTxn } from "../state/txn.js";
-import type { Applied, CommandResponse, CommandResult, RequestId } from "../state/types.js";
+import type { Applied, CommandResponse, CommandResult } from "../state/types.js";
 import { encodeLongResult, getEncodedList } from "./encoded-responses.js";
 import { packedSize, readChanges, writeChanges } from "./packed-changes.js";
 import { SlotReader, SlotWriter } from "./transfer-buffer.js";
@@ -94,9 +94,6 @@ interface PackedExtra {
   readonly compaction: Applied["compaction"];
 }
 
-/** Identifies the process that proposed a request: `origin` is the member ID, and `boot` is the member's start counter. */
-export type RequestOrigin = Pick<RequestId, "origin" | "boot">;
-
 /** Codes for simple results. All other results are in `extras`. */
 const resultCodes = {
   extra: 0,
@@ -115,19 +112,14 @@ const resultCodes = {
  */
 const entrySlots = 8;
 
-/**
- * Packs apply results. `own`, if given, identifies this process. Results of requests from other processes then omit their key-value pairs,
- * because only the process that proposed a request needs those pairs.
- */
-export function packApplied(applied: readonly Applied[], own?: RequestOrigin): PackedApplied {
+export function packApplied(applied: readonly Applied[]): PackedApplied {
   const sizes = applied.map(({ changes }) => packedSize(changes));
   const slots = sizes.reduce((sum, size) => sum + entrySlots + size.slots, 0);
   const bytes = sizes.reduce((sum, size) => sum + size.bytes, 0);
   const writer = new SlotWriter(slots, bytes);
   const extras: PackedExtra[] = [];
   for (const [at, entry] of applied.entries()) {
-    const result =
-      own === undefined || isFromOrigin(entry, own) ? encodeLongResult(entry.result) : withoutPairs(entry.result);
+    const result = encodeLongResult(entry.result);
     const [code, count] = encodeResult(result);
     writeEntry(writer, entry, code, count);
     writeChanges(writer, entry.changes);
@@ -158,34 +150,6 @@ export function unpackApplied(
     if (extra !== undefined) extraAt += 1;
     return readEntry(reader, extra, source.previous);
   });
-}
-
-function isFromOrigin({ request }: Applied, { origin, boot }: RequestOrigin): boolean {
-  return request !== undefined && request.origin === origin && request.boot === boot;
-}
-
-/** Removes the key-value pairs from the result of a request that is not waiting on this member. */
-function withoutPairs(result: CommandResult): CommandResult {
-  if (result.kind === "failed") return result;
-  const { response } = result;
-  switch (response.kind) {
-    case "put":
-      return { ...result, response: { kind: "put", previous: undefined } };
-    case "deleteRange":
-      return { ...result, response: { ...response, previous: [] } };
-    case "txn": {
-      const { succeeded } = response.response;
-      return { ...result, response: { kind: "txn", response: { header: undefined, succeeded, responses: [] } } };
-    }
-    case "compact":
-    case "leaseGrant":
-    case "leaseRevoke":
-    case "alarm":
-    case "members":
-    case "token":
-    case "none":
-      return result;
-  }
 }
 
 function encodeResult(result: CommandResult): readonly [code: number, count: number] {

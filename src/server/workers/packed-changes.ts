@@ -8,15 +8,17 @@ import { revisionId } from "../state/revision-table.js";
 import type { AppliedChanges, Change, ChangeCounts } from "../state/types.js";
 import type { SlotReader, SlotSize, SlotWriter } from "./transfer-buffer.js";
 
-/** Number of 8-byte slots for the counts: one per field of {@link ChangeCounts}. */
-const countSlots = 5;
+/** Number of 8-byte slots for the counts: one per field of {@link ChangeCounts}, and one for `isOmitted`. */
+const countSlots = 6;
 /** Slots per change: deletion flag, key length, value length, create revision, version and lease. */
 const changeSlots = 6;
 
 const noChanges: ChangeCounts = { puts: 0, creations: 0, deletes: 0, putBytes: 0, deleteBytes: 0 };
 
 export function packedSize(changes: AppliedChanges | undefined): SlotSize {
-  const { slots, bytes } = sizeOfChanges(changes?.counts ?? noChanges);
+  const { slots, bytes } = sizeOfChanges(
+    changes === undefined || changes.isOmitted === true ? noChanges : changes.counts,
+  );
   return { slots: countSlots + slots, bytes };
 }
 
@@ -27,6 +29,7 @@ function sizeOfChanges({ puts, deletes, putBytes, deleteBytes }: ChangeCounts): 
 export function writeChanges(writer: SlotWriter, changes: AppliedChanges | undefined): void {
   const { puts, creations, deletes, putBytes, deleteBytes } = changes?.counts ?? noChanges;
   for (const count of [puts, creations, deletes, putBytes, deleteBytes]) writer.number(count);
+  writer.number(changes?.isOmitted === true ? 1 : 0);
   for (const { kind, kv } of changes?.changes ?? []) {
     writer.number(kind === "delete" ? 1 : 0);
     writer.number(kv.key.length);
@@ -54,6 +57,7 @@ export function readChanges(
     putBytes: reader.number(),
     deleteBytes: reader.number(),
   };
+  if (reader.number() === 1) return { revision, counts, changes: [], isOmitted: true };
   const length = counts.puts + counts.deletes;
   if (length === 0) return undefined;
   const changes = new PackedChanges(reader.clone(), { revision, length, previous });

@@ -12,14 +12,7 @@ import type { InitialState, LogBatch, LogRead, PipelinedLogStore } from "../raft
 import { openState, type StateOptions } from "../state/open-state.js";
 import type { RecentMemory } from "../state/recent/memory.js";
 import type { CheckpointPart, HeldReadPoint, ReadPointInfo, State } from "../state/types.js";
-import {
-  type PackedApplied,
-  packApplied,
-  packEntries,
-  type RequestOrigin,
-  transferList,
-  unpackEntries,
-} from "./packed-batches.js";
+import { type PackedApplied, packApplied, packEntries, transferList, unpackEntries } from "./packed-batches.js";
 import type { ApplyTimes, CompactedStep, CompactionStep, MergeProgress, TimedCheck } from "./runner-interfaces.js";
 import { Stopwatch } from "./stopwatch.js";
 import { compactUpToKnownRevision, timedCheck, timedMerge } from "./storage-work.js";
@@ -32,12 +25,6 @@ type Packed<T> = Omit<T, "entries"> & { readonly entries: ArrayBuffer };
 /** The subset of {@link StateOptions} that can be sent to a thread. */
 export type StateThreadOptions = Omit<StateOptions, "onFailure">;
 
-interface OpenState {
-  readonly options: StateThreadOptions;
-  /** Identifies the requests that this process has proposed. Only those requests need their full responses sent to the main thread. */
-  readonly caller: RequestOrigin;
-}
-
 interface ApplyResponse {
   readonly applied: PackedApplied;
   readonly durationMs: number;
@@ -49,7 +36,6 @@ let log: PipelinedLogStore | undefined;
 let pipeline: Pipeline | undefined;
 let state: State | undefined;
 let recent: RecentMemory | undefined;
-let caller: RequestOrigin | undefined;
 const readPoints = new Map<number, HeldReadPoint>();
 
 /** Queues work on the state. Work runs in submission order, and waits until the log is durable up to `index`. */
@@ -111,7 +97,7 @@ function apply(entries: readonly Entry[]): AppliedReply {
   const stopwatch = new Stopwatch(entries.length, nowMs);
   const results = opened(state).apply(entries, stopwatch);
   const durationMs = nowMs() - startedMs;
-  const applied = packApplied(results, caller);
+  const applied = packApplied(results);
   return new Transferred(written({ applied, durationMs, times: stopwatch.times }), transferList(applied));
 }
 
@@ -147,10 +133,9 @@ const handlers = {
   },
   checkLog: (rowsMax: number): TimedCheck => timedCheck(nowMs, () => opened(log).check(rowsMax)),
   limitLogWal: (bytesMax: number): void => opened(log).limitWal(bytesMax),
-  openState: (request: OpenState): Written<void> => {
-    state = openState(request.options);
-    ({ caller } = request);
-    ({ recent } = request.options);
+  openState: (options: StateThreadOptions): Written<void> => {
+    state = openState(options);
+    ({ recent } = options);
     return written(undefined);
   },
   apply: (packed: ArrayBuffer): AppliedReply | Promise<AppliedReply> => {

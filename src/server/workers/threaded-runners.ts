@@ -91,8 +91,7 @@ function openState(
   const stateOptions = { ...options.state(initial), recent, defersCheckpoint: true, keepsReplacedFile: true };
   const { dir, file } = stateOptions;
   const onFailure = (failure: unknown): void => latch.fail(failure);
-  const caller = { origin: initial.identity.memberId, boot: initial.bootCount };
-  store.call("openState", { options: stateOptions, caller }, ({ tables, pages = 0 }) => {
+  store.call("openState", stateOptions, ({ tables, pages = 0 }) => {
     addNewTables(recent, tables ?? []);
     const owner = new StateFileOwner({ dir, file, recent });
     const rangeWorker = new RangeThreadClient({ thread: ranges, owner, onRead: () => reader.invalidate("no auth") });
@@ -105,7 +104,16 @@ function openState(
       rangeOnWorker: (...range) => rangeWorker.read(...range),
       readOnWorker: (...range) => rangeWorker.readWhole(...range),
     });
-    const state = new ThreadedState({ store, helper, rangeWorker, owner, reader, opened: stateOptions, observer, onFailure });
+    const state = new ThreadedState({
+      store,
+      helper,
+      rangeWorker,
+      owner,
+      reader,
+      opened: stateOptions,
+      observer,
+      onFailure,
+    });
     if (pages >= checkpointFramesMin) state.truncateWal();
     done(state);
   });

@@ -25,6 +25,7 @@ describe("the config", () => {
       initialCluster: [{ name: "default", peerUrls: ["http://localhost:2380"] }],
       maxRequestBytes: 1_572_864,
       maxTxnOps: 128,
+      maxTxnResponseBytes: 268_435_456,
       maxConcurrentStreams: 4_294_967_295,
       grpcKeepaliveMinTimeMs: 5000,
       grpcKeepaliveIntervalMs: 7_200_000,

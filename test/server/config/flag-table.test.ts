@@ -82,6 +82,7 @@ const rows: Readonly<Record<Exclude<FlagName, "config-file" | "dev" | "dev-port"
   "backend-batch-interval": ["--backend-batch-interval=9s", {}],
   "backend-batch-limit": ["--backend-batch-limit=7", {}],
   "max-txn-ops": ["--max-txn-ops=7", { maxTxnOps: 7 }],
+  "max-txn-response-bytes": ["--max-txn-response-bytes=2000000", { maxTxnResponseBytes: 2_000_000 }],
   "max-request-bytes": ["--max-request-bytes=7", { maxRequestBytes: 7 }],
   "max-concurrent-streams": ["--max-concurrent-streams=7", { maxConcurrentStreams: 7 }],
   "grpc-keepalive-min-time": ["--grpc-keepalive-min-time=9s", { grpcKeepaliveMinTimeMs: 9000 }],

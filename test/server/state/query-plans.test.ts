@@ -123,7 +123,7 @@ describe("reading the newest state", () => {
   });
 
   it("finds the keys of a lease through the partial index", () => {
-    expect(plan(keySql.ofLease)).toEqual(["SEARCH cur USING COVERING INDEX cur_lease (lease=?)"]);
+    expect(plan(keySql.ofLease)).toEqual(["SEARCH cur USING COVERING INDEX cur_lease (lease=? AND key>?)"]);
     expect(plan(keySql.leaseNeighbours).filter((line) => /^(SEARCH|SCAN) cur|TEMP/.test(line))).toEqual(
       ["<", ">"].map((side) => `SEARCH cur USING COVERING INDEX cur_lease (lease${side}?)`),
     );

@@ -2,7 +2,7 @@
 
 import type { KeyValue } from "../../../proto/gen/etcd/kv.js";
 import { status, WireError } from "../../../proto/status.js";
-import { countChanges } from "../../../src/server/state/put-and-delete.js";
+import { countChange } from "../../../src/server/state/put-and-delete.js";
 import type { Applied, Change, ChangePage, ChangePosition, RevisionChanges } from "../../../src/server/state/types.js";
 import type { WatchSource } from "../../../src/server/watch/catch-up.js";
 
@@ -58,7 +58,9 @@ export class NaiveStore {
     this.history.push(...entries);
     this.index += 1;
     const all = entries.map((entry) => this.change(entry));
-    const changes = all.length > 0 ? { revision, counts: countChanges(all), changes: all } : undefined;
+    const counts = { puts: 0, creations: 0, deletes: 0, putBytes: 0, deleteBytes: 0 };
+    for (const { kind, kv } of all) countChange(counts, kind, kv);
+    const changes = all.length > 0 ? { revision, counts, changes: all } : undefined;
     const result = { kind: "ok", revision: this.currentRevision, response: { kind: "none" } } as const;
     return { index: this.index, term: 2, request: undefined, result, changes, leases: [] };
   }

@@ -1,6 +1,6 @@
 /** Live delivery of a large revision, and catching up on it, run in slices of bounded work. */
 import { describe, expect, it, vi } from "vitest";
-import type { WatchMessage } from "../../../src/server/watch/stream.js";
+import type { WatchMessage, WatchStream } from "../../../src/server/watch/stream.js";
 import type { WatchLimits } from "../../../src/server/watch/watcher.js";
 import { catchUp, drain, HubFixture, lines, takeAll, watching } from "./hub-fixture.js";
 import { put, remove } from "./naive-store.js";
@@ -34,6 +34,31 @@ function shape(messages: readonly WatchMessage[]): string[] {
     return `${message.watchId}: ${message.events.length} events, ${previous.length} previous`;
   });
 }
+
+describe("a revision whose changes were omitted", () => {
+  function deleteAll(): { fixture: HubFixture; stream: WatchStream } {
+    const fixture = filled();
+    const stream = fixture.open();
+    stream.create(watching("k", allKeys));
+    const { changes, ...applied } = fixture.store.apply(...keys.map(remove));
+    fixture.hub.onApplied([{ ...applied, changes: changes && { ...changes, changes: [], isOmitted: true } }]);
+    return { fixture, stream };
+  }
+
+  it("is read from the state in pages, and reaches a synced watcher in one message", () => {
+    const { fixture, stream } = deleteAll();
+    expect(longestSlice(fixture, () => fixture.write(put("k1")))).toBeLessThan(keys.length / 2);
+    expect(shape(takeAll(stream))).toEqual(["0 created @2", "0: 600 events, 600 previous", "0: 1 events, 0 previous"]);
+  });
+
+  it("cancels the watcher without a partial revision if it is compacted during the read", () => {
+    const { fixture, stream } = deleteAll();
+    fixture.write(put("k1"));
+    fixture.store.compact(4);
+    fixture.settle();
+    expect(shape(drain(stream))).toEqual(["0 created @2", "0 compacted at 4"]);
+  });
+});
 
 describe("a large revision", () => {
   it("reaches a synced watcher in one message, but is read in slices", () => {

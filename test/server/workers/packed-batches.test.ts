@@ -15,7 +15,7 @@ import {
 import { fc } from "../../support/fast-check.js";
 import { seedOr } from "../../support/settings.js";
 import { command } from "../state/command-arbitraries.js";
-import { del, memberId, op, put, StateFixture } from "../state/state-fixture.js";
+import { del, op, put, StateFixture } from "../state/state-fixture.js";
 
 let fixture: StateFixture;
 let handle: StateReaderHandle;
@@ -59,8 +59,8 @@ function isBytes(value: unknown): value is Uint8Array | number[] {
   return typeof value === "object" && json?.type === "Buffer";
 }
 
-function roundTrip(applied: readonly Applied[], own?: Parameters<typeof packApplied>[1]): readonly Applied[] {
-  return unpackApplied(send(packApplied(applied, own)), handle);
+function roundTrip(applied: readonly Applied[]): readonly Applied[] {
+  return unpackApplied(send(packApplied(applied)), handle);
 }
 
 describe("applied entries", () => {
@@ -95,30 +95,15 @@ describe("applied entries", () => {
     expect(roundTrip([])).toEqual([]);
   });
 
-  it("omit the pairs in responses to other members' requests", () => {
-    fixture.put("a", "former");
-    const applied = fixture.applyBatch([
-      { $case: "put", value: put("a", "1", { prevKv: true }) },
-      { $case: "txn", value: { compare: [], success: [op.range("a"), op.put("a", "2")], failure: [] } },
-      { $case: "deleteRange", value: del("a", "b", true) },
-    ]);
-    const responses = (boot: number): unknown =>
-      roundTrip(applied, { origin: memberId, boot }).map(({ result }) => result.kind === "ok" && result.response);
-    expect(responses(2)).toEqual([
-      { kind: "put", previous: undefined },
-      { kind: "txn", response: { header: undefined, succeeded: true, responses: [] } },
-      { kind: "deleteRange", deleted: 1, previous: [] },
-    ]);
-    expect(responses(1)).toMatchObject([
-      { previous: { version: 1n } },
-      { response: { responses: [{}, {}] } },
-      { previous: [{ version: 3n }] },
-    ]);
-    // The changes for watchers are still included.
-    const foreign = roundTrip(applied, { origin: memberId, boot: 2 });
-    expect(plain(foreign.map((entry) => ({ ...entry, result: applied[0]?.result }) as Applied))).toEqual(
-      plain(applied.map((entry) => ({ ...entry, result: applied[0]?.result }) as Applied)),
-    );
+  it("keep the counts of omitted changes", () => {
+    const applied = fixture.applyBatch(["a", "b"].map((key) => ({ $case: "put", value: put(key, "1") })));
+    const partly = applied.map((entry, at): Applied => {
+      const { changes } = entry;
+      return at === 0 && changes !== undefined
+        ? { ...entry, changes: { ...changes, changes: [], isOmitted: true } }
+        : entry;
+    });
+    expect(plain(roundTrip(partly))).toEqual(plain(partly));
   });
 
   it("transfer the pairs of a long result encoded, instead of cloning them", () => {
@@ -127,7 +112,7 @@ describe("applied entries", () => {
       { $case: "txn", value: { compare: [], success: [op.put("c", "1"), op.range("a", "c")], failure: [] } },
       { $case: "deleteRange", value: del("a", "c", true) },
     ]);
-    const packed = packApplied(applied, { origin: memberId, boot: 1 });
+    const packed = packApplied(applied);
     const results = unpackApplied(send(packed), handle).map(({ result }) => result);
     expect(packed.extras.map(({ result }) => getEncodedList(result)?.length)).toEqual([0, 0]);
     expect(results).toMatchObject([
@@ -144,7 +129,7 @@ describe("applied entries", () => {
     const inner = { compare: [], success: Array.from({ length: 60 }, () => op.range("missing")), failure: [] };
     const success = Array.from({ length: 20 }, () => ({ request: { $case: "requestTxn", value: inner } }) as const);
     const applied = fixture.applyBatch([{ $case: "txn", value: { compare: [], success, failure: [] } }]);
-    const [entry] = unpackApplied(send(packApplied(applied, { origin: memberId, boot: 1 })), handle);
+    const [entry] = unpackApplied(send(packApplied(applied)), handle);
     expect(TxnResponse.decode(getEncodedList(entry?.result) ?? new Uint8Array()).responses).toHaveLength(20);
   });
 

@@ -93,6 +93,7 @@ export class Replay {
       file: firstStateFile,
       clusterId,
       groupCommit: true,
+      responder: "none",
       isBulkLoad: true,
       recent: privateRecentMemory(recentLimits),
       unsafeNoFsync: true,
