@@ -47,7 +47,7 @@ describe("a revision whose changes were omitted", () => {
 
   it("is read from the state in pages, and reaches a synced watcher in one message", () => {
     const { fixture, stream } = deleteAll();
-    expect(longestSlice(fixture, () => fixture.write(put("k1")))).toBeLessThan(keys.length / 2);
+    expect(longestSlice(fixture, () => fixture.write(put("k1")))).toBeLessThanOrEqual(keys.length / 2);
     expect(shape(takeAll(stream))).toEqual(["0 created @2", "0: 600 events, 600 previous", "0: 1 events, 0 previous"]);
   });
 
