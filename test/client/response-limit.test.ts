@@ -33,8 +33,7 @@ it("reports a write whose response is too large as applied, and neither repeats 
 
 it("reports a transaction that only read too much as not applied", async () => {
   const failedCompare = { if: [cmp.modRevision("k/1").equal(0n)], then: [op.put("never", "1")], else: readAll };
-  for (const spec of [{ then: readAll }, failedCompare]) {
-    const error = await errorOf(client.txn(spec));
+  for (const error of [await errorOf(client.txn({ then: readAll })), await errorOf(client.txn(failedCompare))]) {
     expect(error).toMatchObject({ code: "ResponseTooLarge", outcome: "not-applied", attempts: 1 });
     expect(isRequestTooLarge(error)).toBe(true);
   }
@@ -45,7 +44,7 @@ it("splits the transactions of getMany to stay within the limit", async () => {
 });
 
 it("refuses a transaction that compares gigabytes of values, before it is proposed", async () => {
-  const condition = { key: Buffer.from("k/"), rangeEnd: Buffer.from("k0"), target: 3 };
+  const condition = { key: Buffer.from("k/"), rangeEnd: Buffer.from("k0"), target: 3 } as const;
   const nested = (count: number) => ({
     success: Array.from({ length: count }, () => ({
       request: { $case: "requestTxn", value: { compare: Array.from({ length: 60 }, () => condition) } } as const,

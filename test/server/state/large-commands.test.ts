@@ -176,6 +176,14 @@ describe.each([
   });
 });
 
+const ranges = (count: number) => ({
+  compare: [compare("k/", { rangeEnd: bytes("k0") })],
+  failure: [op.txn({ success: numbers(count - 1).map(() => op.del("k/", "k0")) })],
+});
+const values = (count: number) => ({
+  compare: numbers(count).map(() => compare(keyAt(1), { target: Compare_CompareTarget.VALUE })),
+});
+
 it("measures the scans of a transaction with many range compares, range deletes or value compares", () => {
   const fixture = open();
   fill(fixture, 10, 1000);
@@ -183,13 +191,6 @@ it("measures the scans of a transaction with many range compares, range deletes 
   const store = new StateStore({ dir: fixture.dir, file: fixture.state.file, mode: "secondary" });
   const check = (request: Parameters<typeof txn>[0]) => () =>
     store.readSnapshot(() => assertScansFit(store, txn(request), { keysMax: 50, valueBytesMax: 200_000 }));
-  const ranges = (count: number) => ({
-    compare: [compare("k/", { rangeEnd: bytes("k0") })],
-    failure: [op.txn({ success: numbers(count - 1).map(() => op.del("k/", "k0")) })],
-  });
-  const values = (count: number) => ({
-    compare: numbers(count).map(() => compare(keyAt(1), { target: Compare_CompareTarget.VALUE })),
-  });
   const isMeasured = [ranges(4), ranges(5), values(128), values(129)].map((request) => hasManyScans(txn(request)));
   expect(isMeasured).toEqual([false, true, false, true]);
   for (const request of [ranges(5), values(190)]) expect(check(request)).not.toThrow();

@@ -35,16 +35,16 @@ function shape(messages: readonly WatchMessage[]): string[] {
   });
 }
 
-describe("a revision whose changes were omitted", () => {
-  function deleteAll(): { fixture: HubFixture; stream: WatchStream } {
-    const fixture = filled();
-    const stream = fixture.open();
-    stream.create(watching("k", allKeys));
-    const { changes, ...applied } = fixture.store.apply(...keys.map(remove));
-    fixture.hub.onApplied([{ ...applied, changes: changes && { ...changes, changes: [], isOmitted: true } }]);
-    return { fixture, stream };
-  }
+function deleteAll(): { fixture: HubFixture; stream: WatchStream } {
+  const fixture = filled();
+  const stream = fixture.open();
+  stream.create(watching("k", allKeys));
+  const { changes, ...applied } = fixture.store.apply(...keys.map(remove));
+  fixture.hub.onApplied([{ ...applied, changes: changes && { ...changes, changes: [], isOmitted: true } }]);
+  return { fixture, stream };
+}
 
+describe("a revision whose changes were omitted", () => {
   it("is read from the state in pages, and reaches a synced watcher in one message", () => {
     const { fixture, stream } = deleteAll();
     expect(longestSlice(fixture, () => fixture.write(put("k1")))).toBeLessThanOrEqual(keys.length / 2);
