@@ -6,7 +6,8 @@
 import { status, WireError } from "../../../proto/status.js";
 import { contains, type Interval, isSingleKey, type KeyText, lowerBound } from "../../base/keys.js";
 import type { Change, ChangePage, ChangePosition, RevisionChanges, StateReader } from "../state/types.js";
-import { EventBatch, WatchedChange, type WatchLimits, type WatchOptions } from "./watcher.js";
+import { EventBatch, WatchedChange, type Watcher, type WatchLimits, type WatchOptions } from "./watcher.js";
+import { WatcherIndex } from "./watcher-index.js";
 import { type Budget, costs, type Work } from "./work-queue.js";
 
 /** The source of missed changes. Do not cache `state`, because a member may switch to another state file. */
@@ -21,13 +22,15 @@ interface BlockChange {
   readonly watched: WatchedChange;
 }
 
-/** All changes from revision `from` to `through`, inclusive. */
+/** The changes from revision `from` to `through`, inclusive. */
 export interface Block {
   readonly from: number;
   readonly through: number;
   /** The store's revision when the block was read. It is at least `through`. */
   readonly head: number;
   readonly changes: readonly BlockChange[];
+  /** Set if the block was too large to hold every change. It is then complete only for these watchers. */
+  readonly onlyFor: ReadonlySet<Watcher> | undefined;
   readonly byKey: ReadonlyMap<KeyText, readonly BlockChange[]>;
   readonly bytes: number;
   /**
@@ -46,6 +49,13 @@ export interface SelectedEvents {
 }
 
 const blocksMax = 8;
+/** Estimated memory of a change in a block, excluding its key and value. */
+const changeOverheadBytes = 512;
+
+/** Whether a block has all of a watcher's events. */
+export function serves({ onlyFor }: Block, watcher: Watcher): boolean {
+  return onlyFor?.has(watcher) ?? true;
+}
 
 type BlockLimits = Pick<WatchLimits, "blockRevisionsMax" | "blockBytesMax" | "sliceCostMax">;
 
@@ -53,19 +63,23 @@ export class CatchUpReader {
   private readonly source: WatchSource;
   private readonly limits: BlockLimits;
   private readonly budget: Budget;
+  /** Returns the watchers of all streams that are behind. */
+  private readonly behind: () => Iterable<Watcher>;
   /** Newest first. */
   private blocks: readonly Block[] = [];
 
-  constructor(source: WatchSource, limits: BlockLimits, budget: Budget) {
+  constructor(source: WatchSource, limits: BlockLimits, budget: Budget, behind: () => Iterable<Watcher>) {
+    this.behind = behind;
     this.source = source;
     this.limits = limits;
     this.budget = budget;
   }
 
-  /** Returns a block that contains revision `from`, or undefined if that revision is in the future or compacted. */
-  *blockFor(from: number): Work<Block | undefined> {
+  /** Returns a block with the next revision of a watcher that is behind, or undefined if that revision is in the future or compacted. */
+  *blockFor(watcher: Watcher): Work<Block | undefined> {
+    const from = watcher.next;
     const { state } = this.source;
-    const known = this.blocks.find((block) => block.from <= from && from <= block.through);
+    const known = this.blocks.find((block) => block.from <= from && from <= block.through && serves(block, watcher));
     if (known !== undefined) return known;
     // Read `head` before reading the changes, so that the read cannot miss a change at or below `head`. A concurrent write can only add
     // changes after `head`.
@@ -76,17 +90,21 @@ export class CatchUpReader {
       const page = this.readPage(at, content);
       if (page === undefined) return undefined;
       const cost = content.add(page);
+      // A block ends only with a revision, which can be as large as the whole store.
+      if (content.onlyFor === undefined && content.memoryBytes > 2 * this.limits.blockBytesMax)
+        content.restrictTo(this.behind());
       at = page.at(-1)?.next;
       if (this.budget.spend(cost)) yield;
     }
-    const { changes, byKey, bytes } = content;
+    const { changes, onlyFor, byKey, bytes } = content;
     // A block ends at its last change, because a limit may have cut the read short. An empty block extends to `head`.
-    const through = changes.at(-1)?.revision ?? head;
+    const through = content.lastRevision ?? head;
     const block = {
       from,
       through,
       head: Math.max(head, through),
       changes,
+      onlyFor,
       byKey,
       bytes,
       sortedKeys: undefined,
@@ -159,29 +177,47 @@ export function isCompacted(error: unknown): boolean {
 class BlockContent {
   readonly changes: BlockChange[] = [];
   readonly byKey = new Map<KeyText, BlockChange[]>();
+  /** Size of the changes that were read, including those that were not added. */
   bytes = 0;
+  lastRevision: number | undefined;
+  onlyFor: ReadonlySet<Watcher> | undefined;
+  private readonly wanted = new WatcherIndex();
   private revisions = 0;
+
+  get memoryBytes(): number {
+    return this.bytes + changeOverheadBytes * this.changes.length;
+  }
+
+  /** From now on, adds only the changes that one of the watchers needs. */
+  restrictTo(watchers: Iterable<Watcher>): void {
+    this.onlyFor = new Set(watchers);
+    for (const watcher of this.onlyFor) this.wanted.add(watcher);
+  }
 
   /** Returns the number of revisions in the block that precede `revision`. The caller passes the revision at which the next page starts. */
   revisionsBefore(revision: number): number {
-    return this.changes.at(-1)?.revision === revision ? this.revisions - 1 : this.revisions;
+    return this.lastRevision === revision ? this.revisions - 1 : this.revisions;
   }
 
   /** Adds a page of changes, and returns the estimated cost of reading the page. */
   add(page: readonly RevisionChanges[]): number {
-    const [countBefore, bytesBefore] = [this.changes.length, this.bytes];
+    const bytesBefore = this.bytes;
+    let count = 0;
     for (const { revision, changes } of page) {
       this.revisions = this.revisionsBefore(revision) + 1;
+      this.lastRevision = revision;
+      count += changes.length;
       for (const change of changes)
         this.addChange({ revision, position: this.changes.length, watched: new WatchedChange(change) });
     }
-    return costs.readChange * (this.changes.length - countBefore) + costs.byte * (this.bytes - bytesBefore);
+    return costs.readChange * count + costs.byte * (this.bytes - bytesBefore);
   }
 
   private addChange(change: BlockChange): void {
     const { key, change: stored } = change.watched;
-    this.changes.push(change);
     this.bytes += stored.kv.key.length + stored.kv.value.length;
+    if (this.onlyFor !== undefined && !this.wanted.matches(key)) return;
+    this.changes.push(change);
     const known = this.byKey.get(key);
     if (known === undefined) this.byKey.set(key, [change]);
     else known.push(change);

@@ -70,7 +70,9 @@ export class WatchHub {
     this.host = {
       source: options.source,
       index: new WatcherIndex(),
-      reader: new CatchUpReader(options.source, limits, this.streamWork),
+      reader: new CatchUpReader(options.source, limits, this.streamWork, () =>
+        [...this.streams.keys()].flatMap(({ behindWatchers }) => [...behindWatchers]),
+      ),
       work: this.streamWork,
       limits,
       tally: { watchers: 0, slowWatchers: 0, pendingEvents: 0 },

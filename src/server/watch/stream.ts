@@ -7,7 +7,7 @@ import type { WireError } from "../../../proto/status.js";
 import { invariant } from "../../base/invariant.js";
 import { isEmpty } from "../../base/keys.js";
 import { allWatchersId } from "../../serving/watch-events.js";
-import { type CatchUpReader, selectEvents, type WatchSource } from "./catch-up.js";
+import { type CatchUpReader, selectEvents, serves, type WatchSource } from "./catch-up.js";
 import type { EventBatch, EventSink, Watcher, WatchLimits, WatchOptions } from "./watcher.js";
 import type { WatcherIndex } from "./watcher-index.js";
 import type { Work, WorkQueue } from "./work-queue.js";
@@ -71,7 +71,8 @@ export class WatchStream implements EventSink {
   private readonly host: SharedStreamState;
   private readonly onReady: () => void;
   private readonly watchers = new Map<bigint, Watcher>();
-  private readonly behindWatchers = new Set<Watcher>();
+  /** Only this stream may change the set. */
+  readonly behindWatchers: Set<Watcher> = new Set();
   /**
    * IDs of the watchers that were cancelled because of a compaction. As in etcd, such an ID stays in use until the client also cancels the
    * watcher.
@@ -256,9 +257,10 @@ export class WatchStream implements EventSink {
     const waiting = [...this.behindWatchers].toSorted((a, b) => a.next - b.next).slice(0, limits.stepWatchersMax);
     const oldest = waiting[0];
     if (oldest === undefined || this.full) return;
-    const block = yield* reader.blockFor(oldest.next);
+    const block = yield* reader.blockFor(oldest);
     for (const watcher of waiting) {
       if (block === undefined || watcher.next > block.through || this.full) break;
+      if (!serves(block, watcher)) continue;
       const need = { options: watcher.options, next: watcher.next, bytesMax: limits.catchUpMessageBytesMax };
       const { batch, through } = yield* selectEvents(block, need, work);
       // The state can be ahead of the hub, so the block may have changes that follow a revocation which the hub has not seen yet.

@@ -1,5 +1,6 @@
 /** Live delivery of a large revision, and catching up on it, run in slices of bounded work. */
 import { describe, expect, it, vi } from "vitest";
+import { type Block, CatchUpReader } from "../../../src/server/watch/catch-up.js";
 import type { WatchMessage, WatchStream } from "../../../src/server/watch/stream.js";
 import type { WatchLimits } from "../../../src/server/watch/watcher.js";
 import { catchUp, drain, HubFixture, lines, takeAll, watching } from "./hub-fixture.js";
@@ -61,6 +62,26 @@ describe("a revision whose changes were omitted", () => {
 });
 
 describe("a large revision", () => {
+  it("is not held in memory for watchers that need little of it, and is read again for a watcher that needs more", () => {
+    const fixture = filled({ blockBytesMax: 10_000 });
+    const cached = vi.spyOn(CatchUpReader.prototype as unknown as { addToCache(block: Block): void }, "addToCache");
+    const [narrow, slow, wide] = [fixture.open(), fixture.open(), fixture.open()];
+    narrow.create(watching("k599", { startRevision: 2 }));
+    slow.create(watching("k598", { startRevision: 2 }));
+    const read = (stream: WatchStream): string | undefined => {
+      catchUp(stream);
+      fixture.settle();
+      return shape(takeAll(stream)).at(-1);
+    };
+    expect(read(narrow)).toBe("0: 1 events, 0 previous");
+    wide.create(watching("k", { ...allKeys, startRevision: 2 }));
+    expect(read(wide)).toBe("0: 600 events, 0 previous");
+    expect(read(slow)).toBe("0: 1 events, 0 previous");
+    // The first page of 150 changes is read before the block is known to be large.
+    expect(cached.mock.calls).toMatchObject([[{ changes: { length: 152 } }], [{ changes: { length: 600 } }]]);
+    cached.mockRestore();
+  });
+
   it("reaches a synced watcher in one message, but is read in slices", () => {
     const fixture = filled();
     const stream = fixture.open();
