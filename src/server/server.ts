@@ -19,6 +19,8 @@ import type { BackupMember, ContinuousBackup } from "./backup/continuous-backup.
 import { backupStatus } from "./backup/status.js";
 import { type ClientPorts, openClientPorts } from "./client-ports.js";
 import type { ServerConfig } from "./config/config.js";
+import { configuredPeerUrls } from "./config/contradicted-flags.js";
+import { readAddressMetrics } from "./member/address-metrics.js";
 import { publish } from "./member/assemble.js";
 import { type Authentication, openAuthentication } from "./member/authentication.js";
 import { readCertificateMetrics, readClientCertificateMetrics } from "./member/certificate-metrics.js";
@@ -35,6 +37,7 @@ import {
   storageDirectories,
 } from "./member/member.js";
 import { countCalls, readMetricsFrom } from "./member/metrics.js";
+import { storeOwnAddress } from "./member/own-address.js";
 import { openSecurity, type Security } from "./member/tls-setup.js";
 import { observeCalls } from "./metrics/call-latency.js";
 import { observeReads } from "./metrics/replica.js";
@@ -154,6 +157,7 @@ export async function startServerWith(
       version.start();
       const starting = abortOnRemoval(signal, member);
       await publishMember({ ...options, signal: starting }, member, ports);
+      await storeAddressIfAlone(options, member, known !== undefined);
       await extension.beforeServing?.(member, starting);
       await version.known();
       if (config.initialCorruptCheck) await member.replica.checkInitially();
@@ -246,6 +250,7 @@ async function openPorts(options: PortsOptions, member: Member): Promise<ClientP
   readMetricsFrom(metrics, member, config);
   readCertificateMetrics(metrics, security, member.replica.state);
   readClientCertificateMetrics(metrics, security, logger.in("tls"));
+  readAddressMetrics(metrics, member, config);
   const { clock } = member;
   const observed = observeCalls(services, { metrics, clock, logger: logger.in("api"), slowCallMs: config.slowCallMs });
   const traced = tracing?.services(observed) ?? observed;
@@ -267,6 +272,17 @@ async function publishMember(
     clientUrls: ports.advertised(config.advertiseClientUrls),
     signal,
   });
+}
+
+/** The only member hands its stored peer URLs to newcomers, so they must be right before it serves. */
+async function storeAddressIfAlone(
+  { config, logger }: StartOptions,
+  member: Member,
+  isManaged: boolean,
+): Promise<void> {
+  const urls = configuredPeerUrls(config);
+  if (urls !== undefined && (isManaged || config.forceNewCluster) && member.replica.state.members().length === 1)
+    await storeOwnAddress({ ...member, logger, urls });
 }
 
 function abortOnRemoval(signal: AbortSignal, { removed }: Member): AbortSignal {

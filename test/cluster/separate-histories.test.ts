@@ -220,7 +220,7 @@ onLitecdCluster("Separate histories", ({ program, flags: baseFlags }) => {
     await member.stop();
     await member.start();
     expect(member.log).toMatch(/"warn".*--initial-cluster is ignored.*m2=http.*empty --data-dir/);
-    expect(member.log).toContain("--initial-advertise-peer-urls is ignored");
+    expect(member.log).toContain("--initial-advertise-peer-urls has changed");
   });
 });
 

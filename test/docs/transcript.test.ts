@@ -19,10 +19,10 @@ const sessions = readdirSync(join(docs, "guides"))
   .filter(([, steps]) => steps.length > 0);
 
 /**
- * Maps the addresses in the operations guide to free ports. Member and cluster IDs are derived from the addresses, so this retries until
+ * Maps the addresses in etcd-flags.md to free ports. Member and cluster IDs are derived from the addresses, so this retries until
  * all IDs have 16 hex digits: shorter IDs are printed with a leading space.
  */
-async function operationsAddresses(): Promise<Substitutions> {
+async function clusterAddresses(): Promise<Substitutions> {
   const documented = [12_379, 12_380, 22_379, 22_380, 32_379, 32_380].map((port) => `127.0.0.1:${port}`);
   for (;;) {
     const actual = (await freePorts(documented.length)).map((port) => `127.0.0.1:${port}`);
@@ -45,7 +45,7 @@ it.for(sessions)("docs/guides/%s shows the real output", { timeout: 300_000 }, a
   await using sandbox = await Sandbox.create();
   if (name === "moving.md")
     return await runMigrationGuide(sandbox, steps, { from: etcdIn(realEtcdDirectory), to: residentLitecd });
-  if (name === "operations.md") return await sandbox.run(steps, await operationsAddresses());
+  if (name === "etcd-flags.md") return await sandbox.run(steps, await clusterAddresses());
   if (name === "certificates.md") {
     await using cluster = await ManagedCluster.start(3);
     await sandbox.addFile(cluster.adminFile);

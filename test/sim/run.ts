@@ -118,9 +118,11 @@ class Run {
     this.tuning = options.join ? { ...tuning, memberCount: 1 } : tuning;
     // `lowDisk` is drawn from a separate random stream, so that it does not change the recorded seeds that find the planted bugs.
     const randomFor = (kind: FaultKind) => (kind === "lowDisk" ? this.world.random("low disk") : random);
-    const faults =
-      options.only ??
-      faultKinds.filter((kind) => (kind === "rollback" ? options.seed % 5 === 3 : randomFor(kind).chance(0.3)));
+    const bySeed: Partial<Record<FaultKind, boolean>> = {
+      rollback: options.seed % 5 === 3,
+      renumber: options.seed % 6 === 4,
+    };
+    const faults = options.only ?? faultKinds.filter((kind) => bySeed[kind] ?? randomFor(kind).chance(0.3));
     this.faults = options.join ? faults.filter((kind) => !operatorFaults.includes(kind)) : faults;
     const voters = SimCluster.initialMemberIds(this.tuning.memberCount);
     this.raft = new RaftChecks({ voters, learners: [] }, bootstrapIndex, (what) => this.world.tally(what));

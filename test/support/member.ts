@@ -21,7 +21,7 @@ export interface Program {
   readonly resident?: true;
 }
 
-/** Whether the tests run the standalone binary, which is built with Bun. docs/guides/operations.md lists the differences. */
+/** Whether the tests run the standalone binary, which is built with Bun. docs/reference/cluster.md lists the differences. */
 export const isStandalone: boolean = programsDirectory !== undefined;
 
 function litecdProgram(name: "litecd" | "litectl"): Program {

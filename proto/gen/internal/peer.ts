@@ -80,7 +80,31 @@ export interface ClusterViewAnswer {
   /** IDs of removed members, which must not be reused. */
   removed: bigint[];
   /** The history that the responding member's data belongs to; a joining member adopts it. Absent if unknown. */
-  origin?: string | undefined;
+  origin?:
+    | string
+    | undefined;
+  /** The responding process, and the processes that it is connected to. Earlier releases omit both. */
+  process?: PeerProcess | undefined;
+  connected: PeerSighting[];
+}
+
+/** One run of a member. Copies of a data directory have the same member ID, but different instance IDs. */
+export interface PeerProcess {
+  id: bigint;
+  /** Random, and new at each start. Empty for an earlier release. */
+  instance: string;
+  /** The peer URLs in the process's flags, which may differ from those in the membership. */
+  urls: string[];
+}
+
+export interface PeerSighting {
+  id: bigint;
+  instance: string;
+  /** The URL that the connection was opened to. */
+  url: string;
+  /** On the reporter's monotonic clock: when it sent the last ping that the process has responded to, and when it wrote this report. */
+  pingMs: number;
+  reportMs: number;
 }
 
 export interface MemberRecord {
@@ -804,7 +828,16 @@ export const ClusterViewQuestion: MessageFns<ClusterViewQuestion> = {
 };
 
 function createBaseClusterViewAnswer(): ClusterViewAnswer {
-  return { clusterId: 0n, members: [], clusterVersion: "", serverVersion: "", removed: [], origin: undefined };
+  return {
+    clusterId: 0n,
+    members: [],
+    clusterVersion: "",
+    serverVersion: "",
+    removed: [],
+    origin: undefined,
+    process: undefined,
+    connected: [],
+  };
 }
 
 export const ClusterViewAnswer: MessageFns<ClusterViewAnswer> = {
@@ -836,6 +869,12 @@ export const ClusterViewAnswer: MessageFns<ClusterViewAnswer> = {
     }
     if (message.origin !== undefined) {
       writer.uint32(50).string(message.origin);
+    }
+    if (message.process !== undefined) {
+      PeerProcess.encode(message.process, writer.uint32(58).fork()).join();
+    }
+    for (const v of message.connected) {
+      PeerSighting.encode(v!, writer.uint32(66).fork()).join();
     }
     return writer;
   },
@@ -911,6 +950,22 @@ export const ClusterViewAnswer: MessageFns<ClusterViewAnswer> = {
             message.origin = reader.string();
             continue;
           }
+          case 7: {
+            if (tag !== 58) {
+              break;
+            }
+
+            message.process = PeerProcess.decode(reader, reader.uint32());
+            continue;
+          }
+          case 8: {
+            if (tag !== 66) {
+              break;
+            }
+
+            message.connected.push(PeerSighting.decode(reader, reader.uint32()));
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -934,6 +989,198 @@ export const ClusterViewAnswer: MessageFns<ClusterViewAnswer> = {
     message.serverVersion = object.serverVersion ?? "";
     message.removed = object.removed?.map((e) => BigInt(e)) || [];
     message.origin = object.origin ?? undefined;
+    message.process = (object.process !== undefined && object.process !== null)
+      ? PeerProcess.fromPartial(object.process)
+      : undefined;
+    message.connected = object.connected?.map((e) => PeerSighting.fromPartial(e)) || [];
+    return message;
+  },
+};
+
+function createBasePeerProcess(): PeerProcess {
+  return { id: 0n, instance: "", urls: [] };
+}
+
+export const PeerProcess: MessageFns<PeerProcess> = {
+  encode(message: PeerProcess, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    if (message.id !== 0n) {
+      if (BigInt.asUintN(64, message.id) !== message.id) {
+        throw new globalThis.Error("value provided for field message.id of type fixed64 too large");
+      }
+      writer.uint32(9).fixed64(message.id);
+    }
+    if (message.instance !== "") {
+      writer.uint32(18).string(message.instance);
+    }
+    for (const v of message.urls) {
+      writer.uint32(26).string(v!);
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): PeerProcess {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error("protobuf decode recursion limit exceeded");
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBasePeerProcess();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 9) {
+              break;
+            }
+
+            message.id = reader.fixed64() as bigint;
+            continue;
+          }
+          case 2: {
+            if (tag !== 18) {
+              break;
+            }
+
+            message.instance = reader.string();
+            continue;
+          }
+          case 3: {
+            if (tag !== 26) {
+              break;
+            }
+
+            message.urls.push(reader.string());
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        reader.skip(tag & 7);
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  create<I extends Exact<DeepPartial<PeerProcess>, I>>(base?: I): PeerProcess {
+    return PeerProcess.fromPartial(base ?? ({} as any));
+  },
+  fromPartial<I extends Exact<DeepPartial<PeerProcess>, I>>(object: I): PeerProcess {
+    const message = createBasePeerProcess();
+    message.id = (object.id !== undefined && object.id !== null) ? BigInt(object.id) : 0n;
+    message.instance = object.instance ?? "";
+    message.urls = object.urls?.map((e) => e) || [];
+    return message;
+  },
+};
+
+function createBasePeerSighting(): PeerSighting {
+  return { id: 0n, instance: "", url: "", pingMs: 0, reportMs: 0 };
+}
+
+export const PeerSighting: MessageFns<PeerSighting> = {
+  encode(message: PeerSighting, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    if (message.id !== 0n) {
+      if (BigInt.asUintN(64, message.id) !== message.id) {
+        throw new globalThis.Error("value provided for field message.id of type fixed64 too large");
+      }
+      writer.uint32(9).fixed64(message.id);
+    }
+    if (message.instance !== "") {
+      writer.uint32(18).string(message.instance);
+    }
+    if (message.url !== "") {
+      writer.uint32(26).string(message.url);
+    }
+    if (message.pingMs !== 0) {
+      writer.uint32(33).double(message.pingMs);
+    }
+    if (message.reportMs !== 0) {
+      writer.uint32(41).double(message.reportMs);
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): PeerSighting {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error("protobuf decode recursion limit exceeded");
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBasePeerSighting();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 9) {
+              break;
+            }
+
+            message.id = reader.fixed64() as bigint;
+            continue;
+          }
+          case 2: {
+            if (tag !== 18) {
+              break;
+            }
+
+            message.instance = reader.string();
+            continue;
+          }
+          case 3: {
+            if (tag !== 26) {
+              break;
+            }
+
+            message.url = reader.string();
+            continue;
+          }
+          case 4: {
+            if (tag !== 33) {
+              break;
+            }
+
+            message.pingMs = reader.double();
+            continue;
+          }
+          case 5: {
+            if (tag !== 41) {
+              break;
+            }
+
+            message.reportMs = reader.double();
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        reader.skip(tag & 7);
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  create<I extends Exact<DeepPartial<PeerSighting>, I>>(base?: I): PeerSighting {
+    return PeerSighting.fromPartial(base ?? ({} as any));
+  },
+  fromPartial<I extends Exact<DeepPartial<PeerSighting>, I>>(object: I): PeerSighting {
+    const message = createBasePeerSighting();
+    message.id = (object.id !== undefined && object.id !== null) ? BigInt(object.id) : 0n;
+    message.instance = object.instance ?? "";
+    message.url = object.url ?? "";
+    message.pingMs = object.pingMs ?? 0;
+    message.reportMs = object.reportMs ?? 0;
     return message;
   },
 };

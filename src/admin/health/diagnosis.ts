@@ -1,6 +1,7 @@
 /** Runs the `doctor` checks on the facts gathered from a cluster, and collects their findings and the checks that were skipped. */
 import type { BackupState } from "../../../proto/gen/litecd/backup.js";
 import type { ConnectedCluster } from "../connected-cluster.js";
+import { addressChecks } from "./address-checks.js";
 import { autoMaintenanceChecks } from "./auto-maintenance-checks.js";
 import { backupChecks } from "./backup-checks.js";
 import { describeSafeRevision, formatAge, formatSpan, toTimestamp } from "./backup-status.js";
@@ -25,6 +26,7 @@ export const checks = [
   peerCertificateCheck,
   ...trustChecks,
   ...autoMaintenanceChecks,
+  ...addressChecks,
   ...backupChecks,
 ];
 

@@ -147,7 +147,8 @@ function memberRolledBack(facts: Facts): Outcome {
 /** systemd does not restart a member after exit code 70, and a restart does not help in every case. */
 const restartAdvice =
   `Read the end of the member's log ('journalctl -u litecd -n 20'). Unless it says "replace this member", restart the member ` +
-  "('systemctl start litecd'). If it was killed for lack of memory, raise its memory limit first.";
+  "('systemctl start litecd'). If it was killed for lack of memory, raise its memory limit first. If its address has " +
+  "changed, start it with the new address and those of the other members.";
 
 function memberSilent(facts: Facts): Outcome {
   const rolledBack = membersWithLostEntries(facts.members);

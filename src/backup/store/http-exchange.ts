@@ -2,13 +2,12 @@
  * One HTTP request with a timeout on every wait. It uses node:http rather than fetch, which offers no control over DNS lookups or CAs and
  * does not report the progress of an upload.
  */
-import { promises as dns, type LookupAddress } from "node:dns";
 import * as http from "node:http";
 import * as https from "node:https";
-import type { LookupFunction } from "node:net";
 import { type ConnectionOptions, connect } from "node:tls";
 import { onAbort } from "../../base/abort.js";
-import { errorCode, errorMessage, toError } from "../../base/error-values.js";
+import { errorCode, errorMessage } from "../../base/error-values.js";
+import { sharedLookup, toLookupOption } from "../../base/shared-lookup.js";
 import { openTunnel, requestProxy } from "./http-proxy.js";
 import { AttemptError } from "./retry.js";
 
@@ -61,7 +60,7 @@ export class HttpConnections {
     this.#stallMs = stallMs;
     if (proxy === undefined || this.#forwarder !== undefined) return;
     this.#agent.createConnection = ({ host, servername, cancelled }: TunnelOptions, respond): undefined => {
-      openTunnel({ proxy, server: url }, { ...this.#ca, lookup: sharedLookup, signal: cancelled })
+      openTunnel({ proxy, server: url }, { ...this.#ca, lookup: toLookupOption(sharedLookup), signal: cancelled })
         .then((socket) => respond?.(null, connect({ ...this.#ca, socket, host: host ?? "", servername })))
         .catch(respond as (error: unknown) => void);
     };
@@ -77,7 +76,7 @@ export class HttpConnections {
       method,
       headers: { ...headers, ...expect, host: url.host },
       agent: this.#agent,
-      lookup: sharedLookup,
+      lookup: toLookupOption(sharedLookup),
       ...this.#ca,
     };
     const request =
@@ -241,18 +240,3 @@ function networkError(error: unknown, host: string): AttemptError {
   }
   return new AttemptError("unavailable", `${host}: ${networkProblems[code] ?? (message.trim() || code)}`);
 }
-
-const lookups = new Map<string, Promise<LookupAddress[]>>();
-
-/**
- * A lookup blocks a thread of libuv's pool until the resolver gives up, and cannot be cancelled. All connections to a host share one, so
- * that retries against a silent DNS server do not occupy more threads.
- */
-const sharedLookup: LookupFunction = (host, options, respond) => {
-  const lookup = lookups.get(host) ?? dns.lookup(host, { all: true }).finally(() => lookups.delete(host));
-  lookups.set(host, lookup);
-  lookup.then(
-    (found) => (options.all === true ? respond(null, found) : respond(null, found[0]?.address ?? "", found[0]?.family)),
-    (error: unknown) => respond(toError(error), ""),
-  );
-};

@@ -64,16 +64,19 @@ function isSameMember(named: InitialMember, member: KnownMember): boolean {
   return named.name === member.name || named.peerUrls.some((url) => member.peerUrls.includes(url));
 }
 
+/** Returns the peer URLs in the flags, unless they are the default. The flag is often omitted after the first start. */
+export function configuredPeerUrls({ initialAdvertisePeerUrls: urls }: ServerConfig): readonly string[] | undefined {
+  return urls.join() === flags["initial-advertise-peer-urls"].defaultText ? undefined : urls;
+}
+
 function peerUrls(config: ServerConfig, stored: StoredCluster): ConfigWarning | undefined {
   const { memberId, members, logged, isManaged = false } = stored;
   const given = formatUrls(config.initialAdvertisePeerUrls);
-  if (given === formatUrls([flags["initial-advertise-peer-urls"].defaultText])) return undefined;
+  if (configuredPeerUrls(config) === undefined) return undefined;
   const own = [...members, ...logged].findLast(({ id }) => id === memberId);
   if (own === undefined || formatUrls(own.peerUrls) === given) return undefined;
-  const problem = isManaged ? "--advertise has changed" : "--initial-advertise-peer-urls is ignored";
-  const purpose = isManaged
-    ? "if the other members do not have the new address yet"
-    : "to change this member's peer URLs";
+  const problem = `--${isManaged ? "advertise" : "initial-advertise-peer-urls"} has changed`;
+  const purpose = isManaged ? "if the stored address does not change by itself" : "if this member has moved";
   return {
     message: `${problem}: the data directory has different peer URLs for this member`,
     fields: {

@@ -125,7 +125,7 @@ interface NewCluster {
 async function prepareMember({ config, signal, onFatal }: ManagedOptions, cluster: NewCluster): Promise<void> {
   const member = await openMember({
     config: { ...config, listenPeerUrls: [], initialCluster: [] },
-    known: { plan: await planMember(config, cluster, signal), firstPeers: [] },
+    known: { plan: await planMember(config, cluster, signal), firstPeers: [], seedUrls: [] },
     security: { clients: undefined, peers: { admission: undefined, dialer: defaultDialer(silentLogger) } },
     logger: silentLogger,
     metrics: createMetrics(),

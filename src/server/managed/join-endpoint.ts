@@ -9,6 +9,7 @@ import type { Logger } from "../../runtime/logger.js";
 import { parseHostAndPort } from "../../serving/listen/urls.js";
 import { RefusalLog } from "../../serving/tls/acceptor.js";
 import { parsePeerUrl } from "../peer/client-connection.js";
+import { hostNames } from "../peer/host-names.js";
 import type { Admissions } from "../replica/admissions.js";
 import type { Replica, WaitOptions } from "../replica/types.js";
 import { toJsonPeer } from "./files.js";
@@ -177,8 +178,11 @@ function validRequest(message: unknown): JoinRequest {
  * that is only restarting. Returns the problem, if any.
  */
 async function probe({ peerUrl, nonce }: JoinRequest): Promise<string | undefined> {
-  const socket = connect(parsePeerUrl(peerUrl).address);
   const advice = "check --advertise, --peer-port, DNS and firewalls";
+  const endpoint = await hostNames.resolve(parsePeerUrl(peerUrl));
+  if (typeof endpoint === "string")
+    return `the leader cannot connect to this member at ${peerUrl} (${endpoint}); ${advice}`;
+  const socket = connect(endpoint.address);
   let isConnected = false;
   socket.once("connect", () => (isConnected = true));
   limitLifetime(socket, probeTimeoutMs);

@@ -2,10 +2,11 @@
 import { X509Certificate } from "node:crypto";
 import { connect as connectTcp, isIP } from "node:net";
 import { connect, type TLSSocket } from "node:tls";
-import { onAbort } from "../../base/abort.js";
+import { onAbort, unlessAborted } from "../../base/abort.js";
 import { keyDigest } from "../../certificates/issue.js";
 import { manualVerification } from "../../certificates/verification.js";
 import { parsePeerUrl } from "../peer/client-connection.js";
+import { hostNames } from "../peer/host-names.js";
 import {
   ExchangeFailed,
   type Greeting,
@@ -36,7 +37,9 @@ export async function requestJoin(
   peerUrl: string,
   { request, caDigest, signal }: RequestOptions,
 ): Promise<RequestOutcome> {
-  const { address, name } = parsePeerUrl(peerUrl);
+  const endpoint = await unlessAborted(hostNames.resolve(parsePeerUrl(peerUrl)), signal);
+  if (typeof endpoint === "string") return { kind: "unreachable", reason: endpoint };
+  const { address, name } = endpoint;
   const plain = connectTcp(address);
   const socket = connect({
     ...manualVerification,

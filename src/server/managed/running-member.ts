@@ -1,8 +1,9 @@
-/** The background work of a managed member: admitting newcomers, renewing certificates, and following the trust document. */
-import { pause } from "../../base/cancellation.js";
+/** The background work of a managed member: admitting newcomers, renewing certificates, following the trust document, and storing its address. */
+import { orAborted, pause } from "../../base/cancellation.js";
 import type { Logger } from "../../runtime/logger.js";
 import type { ServerConfig } from "../config/config.js";
 import type { Member } from "../member/member.js";
+import { storeOwnAddress } from "../member/own-address.js";
 import { Admissions } from "../replica/admissions.js";
 import type { RunningExtension } from "../server.js";
 import { CaRotation } from "./ca-rotation.js";
@@ -25,6 +26,8 @@ export interface RunningOptions {
 const checkIntervalMs = 100;
 /** Interval between attempts to fetch CA keys that no member had. */
 const keyRetryMs = 500;
+/** Interval between attempts to store a new `--advertise` address. */
+const addressRetryMs = 500;
 /** Interval between searches for connections whose certificates have expired. */
 const sweepIntervalMs = 60_000;
 
@@ -71,7 +74,16 @@ export function runManaged(member: Member, options: RunningOptions): RunningExte
     }
   };
   let swept: { document?: TrustDocument | undefined; generation?: number; atMs: number } = { atMs: 0 };
+  let address: "done" | "again" = "again";
   const loops = [
+    repeat(async () => {
+      if (address === "again" && replica.status().leader !== undefined)
+        address = await orAborted(
+          storeOwnAddress({ ...member, logger, urls: config.initialAdvertisePeerUrls }),
+          signal,
+        );
+      return address === "again" ? addressRetryMs : sweepIntervalMs;
+    }),
     repeat(async () => {
       const wanted = store.local()?.authorities;
       return wanted === undefined || (await sync.follow(wanted)) ? checkIntervalMs : keyRetryMs;

@@ -107,7 +107,7 @@ async function startMember(
   const ports = new PortSecurity(certificates, logger);
   return startServerWith(options, "threads", {
     security: ports.security,
-    known: { plan, firstPeers: joining ?? [] },
+    known: { plan, firstPeers: joining ?? [], seedUrls: managed.command === "join" ? managed.peerUrls : [] },
     attach: (member) => {
       if (member.replica.status().memberId !== memberIdOf(publicKeyOf(key)))
         throw new BootstrapRefused(`pki/member.json in ${config.dataDir} belongs to another member; ${replaceAdvice}`);

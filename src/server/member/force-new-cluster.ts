@@ -2,9 +2,8 @@
  * Implements `--force-new-cluster` and its safety checks. The flag is ignored if the previous start also used it, and is refused while the
  * other members have a quorum. The Raft log is rewritten in state/offline-raft-log-rewrite.ts.
  */
-import type { ClusterViewAnswer, Question } from "../../../proto/gen/internal/peer.js";
+import type { ClusterViewAnswer, MemberRecord, Question } from "../../../proto/gen/internal/peer.js";
 import { systemRandom } from "../../runtime/clock.js";
-import { otherPeerUrls } from "../config/bootstrap-checks.js";
 import type { PeerOptions } from "../peer/types.js";
 import { majority } from "../raft/membership.js";
 import {
@@ -39,8 +38,12 @@ export class ForceRefused extends Error {
  * Makes this member the only member of its cluster, unless the previous start also had the flag. Rejects with ForceRefused, StorageRefused,
  * StorageFailure or the signal's reason.
  */
-export async function forceOnce(options: BootstrapOptions, durable: DurableOptions): Promise<void> {
-  const { logger, config } = options;
+export async function forceOnce(
+  options: BootstrapOptions,
+  durable: DurableOptions,
+  seedUrls: readonly string[],
+): Promise<void> {
+  const { logger } = options;
   if (readOriginRecord(durable.dir).forceFlagUsed === true) {
     logger.warn("ignoring --force-new-cluster because the flag was also set on the previous start", {
       hint: "remove --force-new-cluster from the configuration; to force a new cluster again, restart without the flag and then with it",
@@ -51,7 +54,7 @@ export async function forceOnce(options: BootstrapOptions, durable: DurableOptio
   try {
     const { identity, entries } = log.initial;
     const known = [...state.reader.members(), ...peerAddressesIn(entries)];
-    await assertNoQuorum(options, identity, [...peerUrlsExcept(identity, known), ...otherPeerUrls(config)]);
+    await assertNoQuorum(options, identity, [...peerUrlsExcept(identity, known), ...seedUrls]);
     const forgotten = forceNewCluster(log, state.reader);
     clearLostEntries(durable.dir);
     // The origin is an ID for the data's history, and peers reject a member whose origin differs from theirs. Write the new origin only
@@ -83,14 +86,14 @@ type Views = ReadonlyMap<string, ClusterViewAnswer>;
 async function assertNoQuorum(options: BootstrapOptions, identity: Identity, urls: readonly string[]): Promise<void> {
   const first = await fetchViews(options, identity, urls);
   // Also query any new peer URLs in the responses. Members may have been added, or may have changed their URLs, while this member was down.
-  const listed = [...first.values()].flatMap(({ members }) => peerUrlsExcept(identity, members));
+  const listed = [...first.values()].flatMap(({ members, connected }) =>
+    peerUrlsExcept(identity, [...members, ...connected.map(({ id, url }) => ({ id, peerUrls: [url] }))]),
+  );
   const unqueried = listed.filter((url) => !urls.includes(url));
   const views: Views = new Map([...first, ...(await fetchViews(options, identity, unqueried))]);
   for (const { members } of views.values()) {
     const voters = members.filter(({ learner }) => !learner);
-    const running = voters.filter(
-      ({ id, peerUrls }) => id !== identity.memberId && peerUrls.some((url) => views.has(url)),
-    );
+    const running = voters.filter((voter) => voter.id !== identity.memberId && hasResponded(voter, views));
     if (running.length < majority(voters.length)) continue;
     const names = running.map(({ id, name, peerUrls }) => `${name || id.toString(16)} (${peerUrls.join(",")})`);
     throw new ForceRefused(
@@ -105,6 +108,11 @@ async function assertNoQuorum(options: BootstrapOptions, identity: Identity, url
       "peer-urls": [...views.keys()],
     },
   );
+}
+
+/** A member that has moved is recognized by its id. An earlier release does not report its id. */
+function hasResponded({ id, peerUrls }: MemberRecord, views: Views): boolean {
+  return [...views].some(([url, { process }]) => (process === undefined ? peerUrls.includes(url) : process.id === id));
 }
 
 /**

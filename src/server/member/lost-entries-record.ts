@@ -1,6 +1,7 @@
 /**
  * The record that a member has lost log entries that it had acknowledged. Only the leader that received the acknowledgements can show the
  * loss. A later leader would accept the member, whose vote could then elect a leader that lacks committed entries.
+ * A process that has run beside another with the same member id (peer/address-book.ts) lacks whatever that one acknowledged.
  *
  * The record is the existence of a file, so a torn write or a full disk cannot invalidate it. The file's text is for the operator.
  */
@@ -10,7 +11,9 @@ import { errorMessage } from "../../base/error-values.js";
 import { syncDirectory, syncFile } from "../sqlite/data-directory-files.js";
 import { StorageFailure } from "../sqlite/storage-errors.js";
 
-const recordFile = "entries-lost";
+/** The causes, which are also the names of their files. */
+const causes = ["entries-lost", "copied"] as const;
+type Cause = (typeof causes)[number];
 
 export interface MemberPlace {
   /** The `member` directory inside the data directory. */
@@ -21,38 +24,46 @@ export interface MemberPlace {
 }
 
 /** Records the loss durably. Returns the error with which the member must stop, even if the record could not be written. */
-export function recordLostEntries(place: MemberPlace, evidence: string): StorageFailure {
-  const path = join(place.dir, recordFile);
+export function recordLostEntries(place: MemberPlace, cause: Cause, evidence: string): StorageFailure {
+  const path = join(place.dir, cause);
   try {
     writeFileSync(path, Buffer.from(`${evidence}\n`), { mode: 0o600 });
     syncFile(path);
     syncDirectory(place.dir);
-    return failure(place, evidence);
+    return failure(place, cause, evidence);
   } catch (error) {
-    return failure(place, `${evidence}; do not restart it, because recording this failed: ${errorMessage(error)}`);
+    return failure(
+      place,
+      cause,
+      `${evidence}; do not restart it, because recording this failed: ${errorMessage(error)}`,
+    );
   }
 }
 
 /** Throws StorageFailure `lostTail` if an earlier start has recorded a loss. */
 export function assertNoLostEntries(place: MemberPlace): void {
-  const path = join(place.dir, recordFile);
-  if (existsSync(path)) throw failure(place, `recorded in ${path}`);
+  const cause = causes.find((file) => existsSync(join(place.dir, file)));
+  if (cause !== undefined) throw failure(place, cause, `recorded in ${join(place.dir, cause)}`);
 }
 
 /** Deletes the record. Only for a forced new cluster, in which no other member relies on what this member acknowledged. */
 export function clearLostEntries(dir: string): void {
-  rmSync(join(dir, recordFile), { force: true });
+  for (const file of causes) rmSync(join(dir, file), { force: true });
   syncDirectory(dir);
 }
 
-function failure({ memberId, isManaged }: MemberPlace, evidence: string): StorageFailure {
+function failure({ memberId, isManaged }: MemberPlace, cause: Cause, evidence: string): StorageFailure {
   const how = isManaged
     ? "empty its data directory and run 'litecd join' again"
     : `run 'litectl member remove ${memberId.toString(16)}' and 'litectl member add', ` +
       "then start it on an empty data directory with --initial-cluster-state existing";
+  const problem =
+    cause === "copied"
+      ? `this data directory is a copy of a member that has run elsewhere, so it may lack acknowledged writes (${evidence}); ` +
+        "if the other process still serves, delete this copy; otherwise"
+      : `this member has lost log entries that it had acknowledged, probably because its disk was restored from an older copy (${evidence});`;
   return new StorageFailure(
     "lostTail",
-    `this member has lost log entries that it had acknowledged, probably because its disk was restored from an older copy (${evidence}); ` +
-      `replace this member: ${how}. If the other members are lost for good, start it with --force-new-cluster instead`,
+    `${problem} replace this member: ${how}. If the other members are lost for good, start it with --force-new-cluster instead`,
   );
 }

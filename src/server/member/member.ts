@@ -11,7 +11,9 @@ import type { FileReserve } from "../../runtime/file-descriptor-reserve.js";
 import type { Logger } from "../../runtime/logger.js";
 import type { DurableMode } from "../../runtime/os-integration.js";
 import type { Metrics } from "../../serving/metrics/definitions.js";
+import { otherPeerUrls } from "../config/bootstrap-checks.js";
 import type { ServerConfig } from "../config/config.js";
+import { configuredPeerUrls } from "../config/contradicted-flags.js";
 import { observeReplica } from "../metrics/replica.js";
 import { downgradeMemberFiles } from "../offline/defrag-and-downgrade.js";
 import { createPeerUrlRequester } from "../peer/client-connection.js";
@@ -82,6 +84,8 @@ export interface KnownCluster {
   readonly plan: BootstrapPlan | undefined;
   /** The peers to connect to if the member has data, but has not received the member list yet. */
   readonly firstPeers: readonly FirstPeer[];
+  /** The other members' peer URLs on the command line. */
+  readonly seedUrls: readonly string[];
 }
 
 export interface AppliedListener {
@@ -128,7 +132,7 @@ export async function openMember(given: MemberOptions): Promise<Member> {
     const origin = updateOrigin(options, opened);
     assertNoLostEntries(memberPlace(options, opened));
     const removals = removalsFromState(opened.durable);
-    peers = await listenForPeers(options, opened.durable, removals, origin);
+    peers = await listenForPeers(options, opened, removals, origin);
     const member = assemble(options, opened, peers);
     removals.isRemoved = (id) => member.replica.isRemoved(id);
     return { ...member, origin };
@@ -252,7 +256,8 @@ async function openDirectory(options: MemberOptions): Promise<Opened> {
 
 /** Opens a directory that has data. The identity comes from disk, regardless of the flags. */
 async function reopen(options: MemberOptions, opener: DurableOpener, dir: string): Promise<Opened> {
-  if (options.config.forceNewCluster) await forceOnce(bootstrapOptions(options), durableOptions(options, dir));
+  if (options.config.forceNewCluster)
+    await forceOnce(bootstrapOptions(options), durableOptions(options, dir), seedUrls(options));
   const durable = await opener.open(durableOptions(options, dir));
   // A member that joined but stopped before it received the member list must request the list again.
   const knowsMembers = durable.state.reader.members().length > 0;
@@ -277,6 +282,10 @@ async function initialize(options: MemberOptions, opener: DurableOpener, dir: st
   return { durable: await opener.open(durableOptions(options, dir, bootstrap)), dir, firstPeers, joinedOrigin };
 }
 
+function seedUrls({ config, known }: Pick<MemberOptions, "config" | "known">): readonly string[] {
+  return known?.seedUrls ?? otherPeerUrls(config);
+}
+
 function bootstrapOptions({ config, logger, signal, security }: MemberOptions): BootstrapOptions {
   const requestPeer = createPeerUrlRequester(security.peers.dialer);
   return { config, logger: logger.in("bootstrap"), clock: systemClock, requestPeer, signal };
@@ -299,23 +308,28 @@ const frameBytesMin = 64 * mebibyte;
 const frameOverheadBytes = mebibyte;
 
 function listenForPeers(
-  { config, logger, metrics, security, reserve }: MemberOptions,
-  durable: Durable,
+  options: MemberOptions,
+  opened: Opened,
   removals: Removals,
   origin: string | undefined,
 ): Promise<PeerNetwork> {
-  const { initial, state } = durable;
+  const { config, logger, metrics, security, reserve, onFatal } = options;
+  const { initial, state } = opened.durable;
   const { memberId } = initial.identity;
+  const place = memberPlace(options, opened);
   // A joining member does not appear in its own state until it installs its first snapshot.
   const ownRecord = () => state.reader.members().find(({ id }) => id === memberId);
   return startPeers({
     ...initial.identity,
-    ...peerAdmission(durable, origin),
+    ...peerAdmission(opened.durable, origin),
     listenUrls: config.listenPeerUrls,
     reusePort: config.socketReusePort,
     tls: security.peers,
     admit: (socket) => reserve?.peer(socket) ?? "normal",
     ownUrls: () => ownRecord()?.peerUrls ?? config.initialAdvertisePeerUrls,
+    configuredUrls: configuredPeerUrls(config),
+    seedUrls: seedUrls(options),
+    onDuplicate: (reason) => onFatal(recordLostEntries(place, "copied", reason)),
     clock: systemClock,
     random: systemRandom,
     logger,
@@ -338,7 +352,7 @@ function assemble(options: MemberOptions, opened: Opened, peers: PeerNetwork): O
     // Close peer connections before the state, because incoming connections are checked against the state.
     closePeers: () => peers.close(),
     onRemoved: removal.resolve,
-    recordLostEntries: (evidence) => recordLostEntries(memberPlace(options, opened), evidence),
+    recordLostEntries: (evidence) => recordLostEntries(memberPlace(options, opened), "entries-lost", evidence),
   });
   const { replica, hub } = assembled;
   peers.attach(assembled.listener);

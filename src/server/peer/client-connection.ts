@@ -7,6 +7,7 @@ import { Answer, Question } from "../../../proto/gen/internal/peer.js";
 import { PeerDefinition } from "../../../proto/gen/internal/raft.js";
 import { methodsOf } from "../../../proto/methods.js";
 import { Code, WireError } from "../../../proto/status.js";
+import { onAbort } from "../../base/abort.js";
 import { withoutZone } from "../../base/ipv6-zones.js";
 import { encodeFrame } from "../../grpc/frames.js";
 import { ClientConnection } from "../../http2/client.js";
@@ -16,6 +17,7 @@ import type { PeerProtocol, TlsDialer } from "../../serving/tls/dialer.js";
 import { probeEtcdVersion } from "./etcd-probe.js";
 import { type Connection, OutgoingCall } from "./grpc-call.js";
 import { helloHeaders } from "./handshake.js";
+import { hostNames, type NamedEndpoint } from "./host-names.js";
 
 export const methods = methodsOf(PeerDefinition);
 
@@ -78,12 +80,9 @@ export class PeerUrlError extends Error {
   override readonly name = "PeerUrlError";
 }
 
-export interface PeerEndpoint {
+export interface PeerEndpoint extends NamedEndpoint {
+  readonly url: string;
   readonly secure: boolean;
-  /** The address in the form that node:net expects. An IPv6 address has no brackets. */
-  readonly address: { readonly host: string; readonly port: number } | { readonly path: string };
-  /** The host from the URL, or the path of a Unix socket. With TLS over TCP, the peer's certificate must match this name. */
-  readonly name: string;
 }
 
 /** Throws {@link PeerUrlError}. */
@@ -92,10 +91,10 @@ export function parsePeerUrl(url: string): PeerEndpoint {
   switch (scheme) {
     case "unix":
     case "unixs":
-      return { secure: scheme === "unixs", address: { path: afterScheme }, name: afterScheme };
+      return { url, secure: scheme === "unixs", address: { path: afterScheme }, name: afterScheme };
     case "http":
     case "https":
-      return { secure: scheme === "https", ...tcpEndpoint(url, afterScheme) };
+      return { url, secure: scheme === "https", ...tcpEndpoint(url, afterScheme) };
   }
   throw new PeerUrlError(`invalid peer URL ${url}: the scheme must be http, https, unix or unixs`);
 }
@@ -150,19 +149,36 @@ export async function sendPeerRequest(
   }
 }
 
-/**
- * Sends a unary RPC to a peer URL without a member id. A server uses this function when it joins a cluster. A non-member may request only
- * the cluster view (the cluster id, members and versions). Rejects with WireError Unavailable or PeerUrlError.
- */
-export async function requestAsNonMember(
-  url: string,
-  request: Question,
-  { timeoutMs, dialer }: { readonly timeoutMs: number; readonly dialer: TlsDialer },
-): Promise<Answer> {
-  const connection = openConnection(parsePeerUrl(url), dialer);
+export interface UrlRequestOptions {
+  /** Does not include the time for the DNS lookup. */
+  readonly timeoutMs: number;
+  readonly dialer: TlsDialer;
+  /** Default: the headers of a non-member, which may request only the cluster view (the cluster id, members and versions). */
+  readonly headers?: Readonly<Record<string, string>>;
+  /** Closes the connection. */
+  readonly signal?: AbortSignal;
+}
+
+/** Sends a unary RPC to a peer URL, on a connection of its own. Rejects with WireError Unavailable or PeerUrlError. */
+export async function requestAtUrl(url: string, request: Question, options: UrlRequestOptions): Promise<Answer> {
+  return requestAt(await resolvePeerUrl(url), request, options);
+}
+
+async function resolvePeerUrl(url: string): Promise<PeerEndpoint> {
+  const endpoint = await hostNames.resolve(parsePeerUrl(url));
+  if (typeof endpoint === "string") throw peerUnreachable(new Error(endpoint));
+  return endpoint;
+}
+
+async function requestAt(endpoint: PeerEndpoint, request: Question, options: UrlRequestOptions): Promise<Answer> {
+  const { timeoutMs, dialer, headers = helloHeaders(), signal = new AbortController().signal } = options;
+  if (signal.aborted) throw peerUnreachable();
+  const connection = openConnection(endpoint, dialer);
+  const stopListening = onAbort(signal, () => connection.close());
   try {
-    return await sendPeerRequest(request, { connection, headers: helloHeaders(), clock: systemClock, timeoutMs });
+    return await sendPeerRequest(request, { connection, headers, clock: systemClock, timeoutMs });
   } finally {
+    stopListening();
     connection.close();
   }
 }
@@ -176,13 +192,13 @@ export class PeerIsEtcd extends Error {
   }
 }
 
-/** Binds {@link requestAsNonMember} to a dialer. The returned function rejects with {@link PeerIsEtcd} if the server runs etcd. */
+/** Binds {@link requestAtUrl} to a dialer. The returned function rejects with {@link PeerIsEtcd} if the server runs etcd. */
 export function createPeerUrlRequester(dialer: TlsDialer) {
   return async (url: string, request: Question, { timeoutMs }: { readonly timeoutMs: number }): Promise<Answer> => {
-    const endpoint = parsePeerUrl(url);
+    const endpoint = await resolvePeerUrl(url);
     const deadlineMs = systemClock.monotonicMs() + timeoutMs;
     try {
-      return await requestAsNonMember(url, request, { timeoutMs, dialer });
+      return await requestAt(endpoint, request, { timeoutMs, dialer });
     } catch (error) {
       const remainingMs = deadlineMs - systemClock.monotonicMs();
       if (remainingMs <= 0) throw error;

@@ -156,6 +156,8 @@ export class OutgoingCall {
   readonly opened: Promise<"open" | CallEnd>;
   /** Resolves to the final status of the call. */
   readonly ended: Promise<CallEnd>;
+  /** Empty until the peer has accepted the call. */
+  responseHeaders: FieldMap = {};
   private readonly stream: Stream | undefined;
   private readonly reader: MessageReader;
   private readonly onMessage: (bytes: Uint8Array) => void;
@@ -212,6 +214,7 @@ export class OutgoingCall {
     return new Promise((resolve) => {
       stream.listen({
         onResponse: (head) => {
+          this.responseHeaders = head.headers;
           const nonGrpc = transportFailure(head);
           this.status = parseCallEnd(head.headers) ?? nonGrpc;
           if (this.status === undefined) opened();

@@ -25,23 +25,39 @@ export interface Hello {
   readonly to: MemberId | undefined;
   readonly protocol: number | undefined;
   readonly serverVersion: string;
-  /** The caller's own peer URLs. Empty if it sent none. */
+  /** See {@link PeerProcess}. */
+  readonly instance: string;
+  /** The caller's configured peer URLs, or the stored ones if it is an earlier release. Empty if it sent none. */
   readonly peerUrls: readonly string[];
   /** The origin of the caller's data. Undefined if the caller has not recorded an origin. */
   readonly origin?: string | undefined;
 }
 
-/** The identity that a member sends when it calls a peer. */
+/** One run of a member. Copies of a data directory have the same member id, but different instance ids. */
+export interface PeerProcess {
+  readonly id: MemberId;
+  /** Random, and new at each start. Empty for an earlier release. */
+  readonly instance: string;
+  /** The peer URLs in the process's flags. */
+  readonly urls: readonly string[];
+}
+
+/** The identity that a member sends when it calls a peer, or accepts its stream. */
 export interface CallerIdentity {
   readonly clusterId: bigint;
   readonly from: MemberId;
+  /** 0 if the caller has only a URL. */
   readonly to: MemberId;
+  /** The URLs in the membership. Earlier releases dial these without checking for a copy, so the configured URLs travel separately. */
   readonly peerUrls: readonly string[];
+  readonly process?: Omit<PeerProcess, "id">;
   readonly origin?: string | undefined;
 }
 
+const refusalKinds = ["protocol", "cluster", "origin", "removed", "target", "frame", "address", "duplicate"] as const;
+
 /** The reason for refusing a caller. */
-export type RefusalKind = "protocol" | "cluster" | "origin" | "removed" | "target" | "frame";
+export type RefusalKind = (typeof refusalKinds)[number];
 
 export interface Refusal {
   readonly kind: RefusalKind;
@@ -66,11 +82,11 @@ const keys = {
   protocol: "litecd-protocol",
   version: "litecd-version",
   urls: "litecd-peer-urls",
+  instance: "litecd-instance",
+  configuredUrls: "litecd-configured-urls",
   origin: "litecd-origin",
   refusal: "litecd-refusal",
 } as const;
-
-const refusalKinds: readonly RefusalKind[] = ["protocol", "cluster", "origin", "removed", "target", "frame"];
 
 /** Returns the handshake headers. Without `greeting`, they identify the caller as a non-member. */
 export function helloHeaders(greeting?: CallerIdentity): Record<string, string> {
@@ -83,7 +99,11 @@ export function helloHeaders(greeting?: CallerIdentity): Record<string, string> 
           [keys.cluster]: greeting.clusterId.toString(16),
           [keys.from]: greeting.from.toString(16),
           [keys.to]: greeting.to.toString(16),
-          [keys.urls]: greeting.peerUrls.map(encodeURIComponent).join(","),
+          [keys.urls]: encodeUrls(greeting.peerUrls),
+          ...(greeting.process && {
+            [keys.instance]: greeting.process.instance,
+            [keys.configuredUrls]: encodeUrls(greeting.process.urls),
+          }),
           ...(greeting.origin === undefined ? {} : { [keys.origin]: greeting.origin }),
         }),
   };
@@ -97,9 +117,16 @@ export function readHello(headers: FieldMap): Hello {
     to: id(headers, keys.to),
     protocol: Number.isSafeInteger(protocol) ? protocol : undefined,
     serverVersion: headers[keys.version] ?? "unknown",
-    peerUrls: urls(headers),
+    instance: headers[keys.instance] ?? "",
+    peerUrls: decodeUrls(headers[keys.configuredUrls] ?? headers[keys.urls] ?? ""),
     origin: headers[keys.origin],
   };
+}
+
+/** Returns the process of member `memberId` that sent these headers. */
+export function readProcess(memberId: MemberId, headers: FieldMap): PeerProcess {
+  const { instance, peerUrls } = readHello(headers);
+  return { id: memberId, instance, urls: peerUrls };
 }
 
 /**
@@ -176,9 +203,13 @@ export function parseCallEnd(headers: FieldMap): CallEnd | undefined {
   return status === undefined || kind === undefined ? status : { ...status, refusal: { kind, reason: status.message } };
 }
 
+function encodeUrls(urls: readonly string[]): string {
+  return urls.map(encodeURIComponent).join(",");
+}
+
 /** Parses the caller's peer URLs, which are percent-encoded in the header. Returns an empty list if the encoding is malformed. */
-function urls(headers: FieldMap): readonly string[] {
-  const texts = (headers[keys.urls] ?? "").split(",").filter((text) => text !== "");
+function decodeUrls(header: string): readonly string[] {
+  const texts = header.split(",").filter((text) => text !== "");
   try {
     return texts.map(decodeURIComponent);
   } catch {

@@ -7,14 +7,16 @@
  */
 import { connect } from "node:net";
 import { Receipt } from "../../../proto/gen/internal/raft.js";
-import { onAbort } from "../../base/abort.js";
+import { onAbort, unlessAborted } from "../../base/abort.js";
 import { frameHeaderBytes, writeFrameHeader } from "../../grpc/frames.js";
+import type { FieldMap } from "../../http2/headers.js";
 import type { Clock, Random } from "../../runtime/clock.js";
 import type { TlsDialer } from "../../serving/tls/dialer.js";
 import type { MemberId, Message } from "../raft/types.js";
 import { methods, openConnection, type PeerEndpoint } from "./client-connection.js";
 import { type Connection, OutgoingCall } from "./grpc-call.js";
-import type { CallEnd, Refusal } from "./handshake.js";
+import { type CallEnd, type PeerProcess, type Refusal, readProcess } from "./handshake.js";
+import { hostNames } from "./host-names.js";
 import { dataBytes, encodeFrameChunks } from "./raft-message-codec.js";
 
 export interface LaneOptions {
@@ -33,7 +35,9 @@ export interface LaneOptions {
 }
 
 export interface LaneEvents {
-  up(): void;
+  /** Returns the reason for not using the process that has accepted a stream, if any. */
+  refusal(process: PeerProcess, url: string): Refusal | undefined;
+  up(process: PeerProcess, url: string): void;
   /** The stream broke. Messages in flight may be lost. The messages in `unsent` were never sent. */
   down(end: CallEnd, unsent: readonly Message[]): void;
   /** Dialing failed on every endpoint. */
@@ -47,10 +51,10 @@ export interface LaneEvents {
 
 const backoffMs = { first: 50, max: 1_000 };
 /**
- * Maximum multiplier for the connect timeout. The timeout grows with each failure, because on a busy machine a handshake might never finish
- * within a short timeout.
+ * Maximum multiplier for the handshake timeout, which doubles whenever it expires. A handshake might never finish within a short timeout on
+ * a busy machine, or if the peer checks the names in this member's certificate with a slow name server.
  */
-const timeoutFactorMax = 3;
+const timeoutFactorMax = 16;
 /**
  * A stream that breaks within this time after opening counts as a failed attempt and causes a backoff. Otherwise two members could redial
  * in a tight loop.
@@ -80,6 +84,7 @@ export class Lane {
   /** The time at which the oldest unacknowledged ping was due. */
   private unackedSinceMs: number | undefined;
   private wasUp = false;
+  private timeoutFactor = 1;
   /** Interrupts the backoff between two attempts. */
   private wake: () => void = () => undefined;
 
@@ -97,6 +102,13 @@ export class Lane {
   /** The endpoint of the open stream. */
   get endpoint(): PeerEndpoint | undefined {
     return this.stream?.endpoint;
+  }
+
+  /** Closes the stream if its process no longer counts as the peer. */
+  disconnectIfRefused(): void {
+    const { stream, options } = this;
+    const refusal = stream && options.events.refusal(this.processOf(stream), stream.endpoint.url);
+    if (refusal !== undefined) this.disconnect(refusal.reason);
   }
 
   push(message: Message): "queued" | "dropped" {
@@ -166,22 +178,22 @@ export class Lane {
   private async run(): Promise<void> {
     let failures = 0;
     while (!this.end.signal.aborted) {
-      const stream = await this.dial(failures);
-      const upSinceMs = this.options.clock.monotonicMs();
-      if (stream !== undefined) await this.serve(stream);
-      const upMs = this.options.clock.monotonicMs() - upSinceMs;
+      const upMs = await this.dialAndServe();
       // When a stable stream breaks, redial without a backoff. If the peer's process has died, the refused connection reveals that within
       // milliseconds.
-      failures = stream !== undefined && upMs >= stableMs ? 0 : failures + 1;
+      failures = upMs >= stableMs ? 0 : failures + 1;
       if (failures > 0) await this.backOff(failures);
     }
   }
 
-  private async serve(stream: RaftStream): Promise<void> {
+  /** Returns how long the stream lasted. */
+  private async serve(stream: RaftStream): Promise<number> {
+    const upSinceMs = this.options.clock.monotonicMs();
+    this.timeoutFactor = 1;
     this.stream = stream;
     this.inflightBytes = 0;
     this.wasUp = true;
-    this.options.events.up();
+    this.options.events.up(this.processOf(stream), stream.endpoint.url);
     const end = await stream.ended;
     this.stream = undefined;
     const unsent = this.queue.drain();
@@ -189,34 +201,52 @@ export class Lane {
     this.unackedSinceMs = undefined;
     this.options.events.down(end, unsent);
     if (end.refusal !== undefined) this.options.events.handshakeRejected(end.refusal);
+    return this.options.clock.monotonicMs() - upSinceMs;
   }
 
-  /** Tries each endpoint once, in order. Returns the first stream that opens. */
-  private async dial(failures: number): Promise<RaftStream | undefined> {
+  /** Tries each endpoint once, in order, and serves the first stream that opens. Returns how long the stream lasted, or 0. */
+  private async dialAndServe(): Promise<number> {
     const { events, clock, connectTimeoutMs } = this.options;
     const endpoints = this.options.endpoints();
-    const openTimeoutMs = connectTimeoutMs * Math.min(1 + failures, timeoutFactorMax);
     const { signal } = this.end;
     let refusedCount = 0;
-    let reason = "the peer has no valid URL";
-    for (const endpoint of endpoints) {
-      const probeResult = await probe(endpoint, { clock, timeoutMs: connectTimeoutMs, signal });
-      if (signal.aborted) return undefined;
-      if (probeResult === "refused") refusedCount += 1;
-      if (probeResult !== "open") {
-        reason = probeResult === "refused" ? "connection refused" : "host unreachable";
+    let reason: string | undefined;
+    for (const named of endpoints) {
+      const endpoint = await unlessAborted(hostNames.resolve(named), signal).catch(() => "closed");
+      const probeResult =
+        typeof endpoint === "string" ? endpoint : await probe(endpoint, { clock, timeoutMs: connectTimeoutMs, signal });
+      if (signal.aborted) return 0;
+      if (probeResult === "connection refused") refusedCount += 1;
+      if (typeof endpoint === "string" || probeResult !== "open") {
+        reason ??= probeResult;
         continue;
       }
-      const stream = this.open(endpoint, openTimeoutMs);
+      const [beganMs, timeoutMs] = [clock.monotonicMs(), connectTimeoutMs * this.timeoutFactor];
+      const stream = this.open(endpoint, timeoutMs);
       const opened = await stream.opened;
-      if (opened === "open") return stream;
+      if (opened === "open") {
+        // The check and its use are one synchronous step, so that the two lanes cannot accept different processes.
+        const refusal = events.refusal(this.processOf(stream), endpoint.url);
+        if (refusal === undefined) return this.serve(stream);
+        reason = refusal.reason;
+        stream.close(reason);
+        continue;
+      }
+      if (clock.monotonicMs() - beganMs > timeoutMs / 2)
+        this.timeoutFactor = Math.min(this.timeoutFactor * 2, timeoutFactorMax);
       reason = opened.message;
       if (opened.refusal !== undefined) events.handshakeRejected(opened.refusal);
     }
-    if (signal.aborted) return undefined;
-    events.failed(reason);
+    if (signal.aborted) return 0;
+    events.failed(reason ?? "the peer has no valid URL");
     if (this.wasUp && refusedCount === endpoints.length) events.refused();
-    return undefined;
+    return 0;
+  }
+
+  private processOf(stream: RaftStream): PeerProcess {
+    const process = readProcess(this.options.to, stream.responseHeaders);
+    // An earlier release sends no URLs in its response.
+    return process.urls.length > 0 ? process : { ...process, urls: [stream.endpoint.url] };
   }
 
   private open(endpoint: PeerEndpoint, openTimeoutMs: number): RaftStream {
@@ -289,6 +319,10 @@ export class RaftStream {
     });
     this.ended = this.waitForEnd(options.signal);
     this.opened = this.waitForOpen(options);
+  }
+
+  get responseHeaders(): FieldMap {
+    return this.call.responseHeaders;
   }
 
   /**
@@ -389,13 +423,13 @@ export class SendQueue {
   }
 }
 
-/** "refused" means that the host is up but the peer's process is not. With "unreachable", the state of the process is unknown. */
-export type ProbeResult = "open" | "refused" | "unreachable";
+/** A refusal means that the host is up but the peer's process is not. If the host is unreachable, the state of the process is unknown. */
+export type ProbeResult = "open" | "connection refused" | "host unreachable";
 
 export interface ProbeOptions {
   readonly clock: Clock;
   readonly timeoutMs: number;
-  /** Aborts the probe, which then returns "unreachable". */
+  /** Aborts the probe, which then returns "host unreachable". */
   readonly signal: AbortSignal;
 }
 
@@ -409,12 +443,14 @@ export function probe(endpoint: PeerEndpoint, { clock, timeoutMs, signal }: Prob
       socket.destroy();
       resolve(result);
     };
-    const settleUnreachable = (): void => settle("unreachable");
+    const settleUnreachable = (): void => settle("host unreachable");
     const cancel = clock.after(timeoutMs, settleUnreachable);
     signal.addEventListener("abort", settleUnreachable, { once: true });
     socket.once("connect", () => settle("open"));
     // Never remove this listener: a destroyed socket can still emit an error.
-    socket.on("error", (error: NodeJS.ErrnoException) => settle(isRefusal(error) ? "refused" : "unreachable"));
+    socket.on("error", (error: NodeJS.ErrnoException) =>
+      settle(isRefusal(error) ? "connection refused" : "host unreachable"),
+    );
   });
 }
 

@@ -9,6 +9,7 @@ import type { Logger } from "../../runtime/logger.js";
 import type { TlsDialer } from "../../serving/tls/dialer.js";
 import type { MemberId, Message } from "../raft/types.js";
 import type { OutgoingSnapshot, PeerAddress, PeerListener } from "../replica/types.js";
+import type { AddressBook } from "./address-book.js";
 import {
   openConnection,
   type PeerEndpoint,
@@ -17,16 +18,18 @@ import {
   peerUnreachable,
   sendPeerRequest,
 } from "./client-connection.js";
-import { type HandshakePolicy, helloHeaders, type Refusal } from "./handshake.js";
+import type { Refusal } from "./handshake.js";
 import { Lane, type LaneEvents } from "./lane.js";
 import { SnapshotSendError, sendSnapshotFile } from "./snapshot-chunk-transfer.js";
 import type { PeerObserver } from "./types.js";
 
 /** Dependencies shared by all links of a member. */
 export interface LinkContext {
-  readonly gate: HandshakePolicy;
-  /** This member's advertised peer URLs. */
-  readonly ownUrls: () => readonly string[];
+  /** Returns the handshake headers for a call to a member. */
+  readonly headers: (to: MemberId) => Readonly<Record<string, string>>;
+  readonly addressBook: Pick<AddressBook, "refusal" | "connected" | "responded" | "disconnected">;
+  /** Called when a peer reports that another process is running as this member. */
+  readonly onDuplicate: (reason: string) => void;
   readonly clock: Clock;
   readonly random: Random;
   readonly logger: Logger;
@@ -146,6 +149,12 @@ export class Link {
     this.bulk.dialNow();
   }
 
+  /** Closes the streams to a process that no longer counts as the peer. */
+  disconnectIfRefused(): void {
+    this.urgent.disconnectIfRefused();
+    this.bulk.disconnectIfRefused();
+  }
+
   /** Whether both lanes have a stream. */
   get isUp(): boolean {
     return this.upSinceMs.size === 2;
@@ -217,9 +226,7 @@ export class Link {
   }
 
   private headers() {
-    const { gate, ownUrls } = this.context;
-    const { clusterId, memberId: from, origin } = gate;
-    return helloHeaders({ clusterId, from, to: this.id, peerUrls: ownUrls(), origin });
+    return this.context.headers(this.id);
   }
 
   private openLane(name: LaneName): Lane {
@@ -239,11 +246,13 @@ export class Link {
   }
 
   private laneEvents(name: LaneName): LaneEvents {
-    const { clock, logger, observer } = this.context;
+    const { addressBook, clock, logger, observer } = this.context;
     const isUrgent = name === "urgent";
     return {
-      up: () => {
+      refusal: (process, url) => addressBook.refusal(process, url),
+      up: (process, url) => {
         this.upSinceMs.set(name, clock.monotonicMs());
+        if (this.upSinceMs.size === 1) addressBook.connected(process, url);
         if (!isUrgent) return;
         this.lastFailure = undefined;
         logger.info("connected to peer", { member: this.id, urls: this.peerUrls });
@@ -251,6 +260,7 @@ export class Link {
       },
       down: ({ code, message: reason }, unsent) => {
         this.upSinceMs.delete(name);
+        if (this.upSinceMs.size === 0) addressBook.disconnected(this.id);
         this.reportDrop();
         this.context.unsent(unsent);
         if (!isUrgent) return;
@@ -278,6 +288,7 @@ export class Link {
         const nowMs = clock.monotonicMs();
         this.liveness.receipts.beat(nowMs);
         this.active.beat(nowMs);
+        addressBook.responded(this.id, nowMs - roundTripMs);
         observer?.roundTrip(this.id, roundTripMs / 1000);
       },
     };
@@ -286,6 +297,7 @@ export class Link {
   private handshakeRejected(refusal: Refusal): void {
     this.logFailure(refusal.reason);
     if (refusal.kind === "removed") this.context.listener()?.removed();
+    if (refusal.kind === "duplicate") this.context.onDuplicate(refusal.reason.replace(/^refused: /, ""));
   }
 
   /** Logs a connection failure, unless the previous attempt failed for the same reason. */

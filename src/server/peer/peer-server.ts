@@ -3,7 +3,7 @@
  * unary RPCs are passed to the `PeerListener`, which the replica implements.
  */
 import type { Socket } from "node:net";
-import { Answer, Question } from "../../../proto/gen/internal/peer.js";
+import { Answer, type ClusterViewAnswer, Question } from "../../../proto/gen/internal/peer.js";
 import { Receipt, SnapshotReply } from "../../../proto/gen/internal/raft.js";
 import { Code, WireError, type WireStatus } from "../../../proto/status.js";
 import { errorMessage } from "../../base/error-values.js";
@@ -15,9 +15,10 @@ import type { Clock } from "../../runtime/clock.js";
 import type { Logger } from "../../runtime/logger.js";
 import type { MemberId } from "../raft/types.js";
 import type { PeerListener } from "../replica/types.js";
+import type { AddressBook } from "./address-book.js";
 import { flowControlWindowBytes, headerListBytesMax, methods } from "./client-connection.js";
 import { IncomingCall } from "./grpc-call.js";
-import { checkHello, type HandshakePolicy, type Hello, helloHeaders, type Refusal, readHello } from "./handshake.js";
+import { checkHello, type HandshakePolicy, type Hello, type Refusal, readHello, readProcess } from "./handshake.js";
 import { decodeFrame, FrameError } from "./raft-message-codec.js";
 import { receiveSnapshotParts } from "./snapshot-chunk-transfer.js";
 import type { PeerObserver } from "./types.js";
@@ -29,12 +30,13 @@ export interface PeerServerOptions {
   readonly observer: PeerObserver | undefined;
   readonly frameBytesMax: number;
   readonly listener: () => PeerListener | undefined;
-  /** Whether `id` is in this member's view of the membership. */
-  readonly isMember: (id: MemberId) => boolean;
-  /** Called when a peer opens a Raft stream, with the peer URLs that it advertises. */
-  readonly onStream: (from: MemberId, peerUrls: readonly string[]) => void;
-  /** Called when a peer's last Raft stream ends. */
-  readonly onNoStream: (from: MemberId) => void;
+  readonly addressBook: Pick<AddressBook, "isMember" | "refusal" | "addCaller" | "removeCaller">;
+  /** Returns the handshake headers for a response to a member. */
+  readonly headers: (to: MemberId) => Readonly<Record<string, string>>;
+  /** Returns the transport's part of the cluster view. */
+  readonly describe: () => Pick<ClusterViewAnswer, "origin" | "process" | "connected">;
+  /** Called when a peer opens a Raft stream. */
+  readonly onStream: (from: MemberId) => void;
   readonly onFrame: (from: MemberId, nowMs: number) => void;
 }
 
@@ -74,12 +76,14 @@ export class PeerServer {
     this.keepalive.watch(connection);
   }
 
-  /** Ends the streams of removed members with a "removed" refusal. */
-  disconnectRemoved(): void {
+  /** Ends the streams of removed members, and of processes that no longer count as their member. */
+  disconnectRefused(): void {
+    const { gate, addressBook } = this.options;
     for (const [call, from] of this.streams) {
-      if (this.options.gate.isRemoved(from)) {
-        this.refuse(call, { kind: "removed", reason: "the caller was removed from the cluster" });
-      }
+      const refusal: Refusal | undefined = gate.isRemoved(from)
+        ? { kind: "removed", reason: "the caller was removed from the cluster" }
+        : addressBook.refusal(readProcess(from, call.headers));
+      if (refusal !== undefined) this.refuse(call, refusal);
     }
   }
 
@@ -107,8 +111,9 @@ export class PeerServer {
     const from = this.admit(call);
     if (from === undefined) return;
     this.streams.set(call, from);
-    call.respond(helloHeaders());
-    this.options.onStream(from, readHello(call.headers).peerUrls);
+    call.respond(this.options.headers(from));
+    this.options.addressBook.addCaller(readProcess(from, call.headers));
+    this.options.onStream(from);
     call.receive({
       onMessage: (bytes) => this.handleFrame(call, from, bytes),
       onFailure: (error) => this.failStream(call, error),
@@ -143,7 +148,7 @@ export class PeerServer {
   private removeStream(call: IncomingCall): void {
     const from = this.streams.get(call);
     this.streams.delete(call);
-    if (from !== undefined && ![...this.streams.values()].includes(from)) this.options.onNoStream(from);
+    if (from !== undefined && ![...this.streams.values()].includes(from)) this.options.addressBook.removeCaller(from);
   }
 
   private async serveSnapshot(call: IncomingCall): Promise<void> {
@@ -155,7 +160,7 @@ export class PeerServer {
       return call.finish(failedPrecondition("a snapshot from the same sender is already being received"));
     }
     this.snapshotSenders.add(from);
-    call.respond(helloHeaders());
+    call.respond(this.options.headers(from));
     try {
       await receiveSnapshotParts(
         countMessageBytes(call, (bytes) => this.options.observer?.received(from, bytes)),
@@ -180,35 +185,41 @@ export class PeerServer {
     if (request === undefined) {
       return call.finish({ code: Code.INVALID_ARGUMENT, message: "failed to read the request" });
     }
-    const from = this.identifyMember(readHello(call.headers));
+    const from = this.identifyMember(call);
     if (from === undefined && request.kind?.$case !== "clusterView") {
       return call.finish({
         code: Code.PERMISSION_DENIED,
         message: "the caller is not a cluster member, so it may only request the cluster id, member list and versions",
       });
     }
-    call.finishWith(Answer, this.withOrigin(await listener.handleRequest(from, request)));
+    call.finishWith(Answer, this.completeView(await listener.handleRequest(from, request)));
   }
 
-  /**
-   * Adds this member's data origin (see raft-log/origin.ts) to a `clusterView` response. A joining member adopts that origin as its own.
-   */
-  private withOrigin(response: Answer): Answer {
+  private completeView(response: Answer): Answer {
     if (response.kind?.$case !== "clusterView") return response;
-    return { kind: { $case: "clusterView", value: { ...response.kind.value, origin: this.options.gate.origin } } };
+    return { kind: { $case: "clusterView", value: { ...response.kind.value, ...this.options.describe() } } };
   }
 
   /** Returns the caller's id if it is a known member and passes the handshake. */
-  private identifyMember(hello: Hello): MemberId | undefined {
+  private identifyMember(call: IncomingCall): MemberId | undefined {
+    const { addressBook, gate } = this.options;
+    const hello = readHello(call.headers);
     const { from } = hello;
-    const isKnown = from !== undefined && this.options.isMember(from);
-    return isKnown && checkHello(hello, this.options.gate) === undefined ? from : undefined;
+    const isKnown = from !== undefined && addressBook.isMember(from);
+    // A survey (see address-book.ts) is addressed to whichever member is at the URL.
+    const to = hello.to === 0n ? gate.memberId : hello.to;
+    return isKnown && this.check(call, { ...hello, to }) === undefined ? from : undefined;
+  }
+
+  private check({ headers }: IncomingCall, hello: Hello): Refusal | undefined {
+    const { addressBook, gate } = this.options;
+    return checkHello(hello, gate) ?? addressBook.refusal(readProcess(hello.from ?? 0n, headers));
   }
 
   /** Returns the caller's id if it passes the handshake. Otherwise refuses the call and returns undefined. */
   private admit(call: IncomingCall): MemberId | undefined {
     const hello = readHello(call.headers);
-    const refusal = checkHello(hello, this.options.gate);
+    const refusal = this.check(call, hello);
     if (refusal === undefined) {
       this.lastRefusals.delete(callerKey(hello));
       return hello.from;
@@ -231,8 +242,8 @@ export class PeerServer {
     if (this.lastRefusals.size >= streamsPerConnectionMax) this.lastRefusals.clear();
     this.lastRefusals.set(caller, refusal.reason);
     const { from, serverVersion } = hello;
-    // Log an origin mismatch as an error, because only an operator can fix it.
-    const level = refusal.kind === "origin" ? "error" : "warn";
+    // Log an error if only an operator can fix the cause.
+    const level = refusal.kind === "origin" || refusal.kind === "duplicate" ? "error" : "warn";
     this.options.logger[level]("rejected a peer connection", {
       member: from,
       reason: refusal.reason,

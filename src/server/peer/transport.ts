@@ -21,11 +21,12 @@
  *
  * A caller must have the same cluster id and the same data origin (see raft-log/origin.ts), and must not have been removed. An unknown
  * caller is accepted, because it may be a new member whose addition this member has not applied yet. Each caller sends its own peer URLs,
- * so that this member can connect back to an unknown caller.
+ * so that this member can connect back to an unknown caller, or to a member that has moved (see address-book.ts).
  */
 import { createServer, type Server, type Socket } from "node:net";
 import type { TLSSocket } from "node:tls";
-import type { Answer, Question } from "../../../proto/gen/internal/peer.js";
+import type { Answer, ClusterViewAnswer, Question } from "../../../proto/gen/internal/peer.js";
+import { WireError } from "../../../proto/status.js";
 import { invariant } from "../../base/invariant.js";
 import { type Admit, boundUrl, listenAt, socketOptions, withReusePort } from "../../serving/listen/multiplexed-port.js";
 import { type Admission, RefusalLog, TlsAcceptor } from "../../serving/tls/acceptor.js";
@@ -33,7 +34,9 @@ import type { TlsDialer } from "../../serving/tls/dialer.js";
 import { defaultDialer } from "../../serving/tls/setup.js";
 import type { MemberId, Message } from "../raft/types.js";
 import type { OutgoingSnapshot, PeerAddress, PeerListener } from "../replica/types.js";
-import { PeerUrlError, parsePeerUrl, peerUnreachable } from "./client-connection.js";
+import { AddressBook, type AddressProblem } from "./address-book.js";
+import { PeerUrlError, parsePeerUrl, peerUnreachable, requestAtUrl } from "./client-connection.js";
+import { helloHeaders, type PeerProcess } from "./handshake.js";
 import { Link, type LinkContext } from "./link.js";
 import { PeerServer } from "./peer-server.js";
 import { SnapshotSendError } from "./snapshot-chunk-transfer.js";
@@ -42,6 +45,8 @@ import type { PeerNetwork, PeerOptions, PeerTls } from "./types.js";
 const frameBytesMaxDefault = 64 * 1024 * 1024;
 /** Number of pings per election timeout. With several pings, one late receipt does not make a link look dead. */
 const pingsPerElection = 4;
+/** Timeout of a request in a survey, unless the election timeout is longer. */
+const surveyTimeoutMsMin = 2000;
 
 /** Starts listening for peers. Outgoing links are opened later, by `setMembers`. Rejects with PeerUrlError or a system error. */
 export async function startPeers(options: PeerOptions): Promise<PeerNetwork> {
@@ -54,7 +59,10 @@ class PeerTransport implements PeerNetwork {
   private readonly options: PeerOptions;
   private readonly linkContext: LinkContext;
   private readonly server: PeerServer;
-  private readonly addressBook = new AddressBook();
+  private readonly addressBook: AddressBook;
+  private readonly instance: string;
+  private readonly dialer: TlsDialer;
+  private readonly end = new AbortController();
   private readonly links = new Map<MemberId, Link>();
   private readonly closing = new Set<Promise<void>>();
   private readonly pingMs: number;
@@ -62,10 +70,15 @@ class PeerTransport implements PeerNetwork {
   private listener: PeerListener | undefined;
   private lastPingMs: number;
   private cancelPing: () => void = () => undefined;
-  private isClosed = false;
 
   constructor(options: PeerOptions) {
-    const { clusterId, memberId, origin, isNonMember, ownUrls, clock, random, electionMs, observer } = options;
+    const { clusterId, memberId, origin, isNonMember, clock, random, electionMs, observer } = options;
+    const { seedUrls = [] } = options;
+    let isDuplicate = false;
+    const onDuplicate = (reason: string): void => {
+      if (!isDuplicate) options.onDuplicate?.(reason);
+      isDuplicate = true;
+    };
     this.options = options;
     this.listener = options.listener;
     this.pingMs = electionMs / pingsPerElection;
@@ -74,22 +87,33 @@ class PeerTransport implements PeerNetwork {
     const gate = { clusterId, memberId, origin, isRemoved, isNonMember };
     const logger = options.logger.in("peer");
     const listener = (): PeerListener | undefined => (this.isClosed ? undefined : this.listener);
-    const dialer = options.tls?.dialer ?? defaultDialer(logger);
-    const dialerFor = (id: MemberId): TlsDialer => bindToMember(dialer, id, options.tls?.provenId);
+    this.instance = Buffer.from(random.bytes(8)).toString("hex");
+    this.dialer = options.tls?.dialer ?? defaultDialer(logger);
+    const dialerFor = (id: MemberId): TlsDialer => bindToMember(this.dialer, id, options.tls?.provenId);
     const unsent = (messages: readonly Message[]): void => this.reportUnsent(messages);
-    this.linkContext = { gate, ownUrls, clock, random, logger, electionMs, dialerFor, observer, listener, unsent };
-    this.server = new PeerServer({
-      gate,
+    const headers = (to: MemberId): Record<string, string> => this.headers(to);
+    const addressBook = new AddressBook({
+      memberId,
+      seedUrls,
       clock,
       logger,
-      observer,
-      listener,
+      electionMs,
+      requestView: (url, connectedId) => this.requestView(url, connectedId),
+      onChange: () => this.syncLinks(),
+      onRemoved: () => listener()?.removed(),
+    });
+    this.addressBook = addressBook;
+    const shared = { addressBook, headers, clock, logger, observer, listener };
+    this.linkContext = { ...shared, random, electionMs, dialerFor, unsent, onDuplicate };
+    this.server = new PeerServer({
+      ...shared,
+      gate,
       frameBytesMax: options.frameBytesMax ?? frameBytesMaxDefault,
-      isMember: (id) => this.addressBook.isMember(id),
-      onStream: (from, peerUrls) => this.recordCaller(from, peerUrls),
-      onNoStream: (from) => {
-        if (this.addressBook.removeCaller(from)) this.syncLinks();
+      describe: () => {
+        const { instance, urls } = this.process;
+        return { origin, process: { id: memberId, instance, urls: [...urls] }, connected: addressBook.sightings() };
       },
+      onStream: (from) => this.links.get(from)?.dialNow(),
       onFrame: (from, nowMs) => this.links.get(from)?.frameArrived(nowMs),
     });
   }
@@ -135,7 +159,6 @@ class PeerTransport implements PeerNetwork {
     if (this.isClosed) return;
     this.addressBook.setMembers(others.filter(({ id }) => !this.isForgotten(id)));
     this.syncLinks();
-    this.server.disconnectRemoved();
   }
 
   async sendSnapshot(to: MemberId, snapshot: OutgoingSnapshot): Promise<void> {
@@ -158,8 +181,12 @@ class PeerTransport implements PeerNetwork {
     return this.links.get(id)?.activeSinceMs(this.options.clock.monotonicMs());
   }
 
+  addressProblems(): readonly AddressProblem[] {
+    return this.addressBook.problems();
+  }
+
   async close(): Promise<void> {
-    this.isClosed = true;
+    this.end.abort();
     this.cancelPing();
     for (const link of this.links.values()) this.closeLink(link);
     this.links.clear();
@@ -167,18 +194,42 @@ class PeerTransport implements PeerNetwork {
     await Promise.all([this.ports?.close(), ...this.closing]);
   }
 
+  private get isClosed(): boolean {
+    return this.end.signal.aborted;
+  }
+
   private isForgotten(id: MemberId): boolean {
     return this.options.forgotten?.has(id) === true;
   }
 
-  /** Handles a stream that a peer has opened. The URLs that the peer advertises are recorded only if the link to that peer is down. */
-  private recordCaller(from: MemberId, peerUrls: readonly string[]): void {
-    const isLinkUp = this.links.get(from)?.isUp ?? false;
-    if (!isLinkUp && from !== this.options.memberId && this.addressBook.recordCaller(from, peerUrls)) this.syncLinks();
-    this.links.get(from)?.dialNow();
+  private get process(): Omit<PeerProcess, "id"> {
+    return { instance: this.instance, urls: this.options.configuredUrls ?? this.options.ownUrls() };
   }
 
-  /** Opens, updates and closes links to match the address book. */
+  private headers(to: MemberId): Record<string, string> {
+    const { clusterId, memberId: from, origin, ownUrls } = this.options;
+    return helloHeaders({ clusterId, from, to, peerUrls: ownUrls(), process: this.process, origin });
+  }
+
+  /** See {@link AddressBookOptions.requestView}. */
+  private async requestView(url: string, connectedId: MemberId | undefined): Promise<ClusterViewAnswer | undefined> {
+    const { clusterId, origin, electionMs } = this.options;
+    const request: Question = { kind: { $case: "clusterView", value: {} } };
+    const timeoutMs = Math.max(surveyTimeoutMsMin, electionMs);
+    const { dialer, end } = this;
+    try {
+      const { kind } = await (connectedId === undefined
+        ? requestAtUrl(url, request, { timeoutMs, dialer, headers: this.headers(0n), signal: end.signal })
+        : this.ask(connectedId, request, { timeoutMs }));
+      if (this.isClosed || kind?.$case !== "clusterView" || kind.value.clusterId !== clusterId) return undefined;
+      return origin === undefined || (kind.value.origin ?? origin) === origin ? kind.value : undefined;
+    } catch (error) {
+      if (error instanceof WireError || error instanceof PeerUrlError) return undefined;
+      throw error;
+    }
+  }
+
+  /** Opens, updates and closes links and incoming streams to match the address book. */
   private syncLinks(): void {
     if (this.isClosed) return;
     const wanted = new Map(this.addressBook.addresses().map((address) => [address.id, address]));
@@ -192,6 +243,8 @@ class PeerTransport implements PeerNetwork {
     for (const [id, address] of wanted) {
       if (id !== this.options.memberId && !this.links.has(id)) this.links.set(id, new Link(address, this.linkContext));
     }
+    for (const link of this.links.values()) link.disconnectIfRefused();
+    this.server.disconnectRefused();
   }
 
   private closeLink(link: Link): void {
@@ -222,6 +275,7 @@ class PeerTransport implements PeerNetwork {
         if (wasSuspended) link.restartPingTimers(nowMs);
         link.ping(nowMs);
       }
+      this.addressBook.tick();
       this.schedulePing();
     });
   }
@@ -246,56 +300,6 @@ function provenCaller(socket: Socket, provenId: PeerTls["provenId"]): MemberId |
 
 function sameUrls(address: PeerAddress, link: Link): boolean {
   return JSON.stringify(address.peerUrls) === JSON.stringify(link.peerUrls);
-}
-
-/** Maximum number of tracked callers that are not known members. Without certificates, a caller can claim any id. */
-const unknownCallersMax = 16;
-
-/**
- * The addresses of all peers. They come from the membership and from the URLs that callers advertise. The advertised URLs matter to a
- * member that was offline while a peer joined or moved. Without them, that member could not reply to the peer, even if the peer is the
- * leader.
- */
-export class AddressBook {
-  private members: ReadonlyMap<MemberId, PeerAddress> = new Map();
-  private readonly callers = new Map<MemberId, readonly string[]>();
-
-  setMembers(members: readonly PeerAddress[]): void {
-    this.members = new Map(members.map((address) => [address.id, address]));
-  }
-
-  isMember(id: MemberId): boolean {
-    return this.members.has(id);
-  }
-
-  /** Records the URLs that a caller advertises. Returns true if the address book changed. */
-  recordCaller(id: MemberId, peerUrls: readonly string[]): boolean {
-    const known = [...(this.members.get(id)?.peerUrls ?? []), ...(this.callers.get(id) ?? [])];
-    if (peerUrls.every((url) => known.includes(url))) return false;
-    if (!this.isMember(id) && this.unknownCallers().length >= unknownCallersMax) return false;
-    this.callers.set(id, peerUrls);
-    return true;
-  }
-
-  /**
-   * Forgets a caller's advertised URLs after its last stream has ended. Returns true if the caller is thereby removed from the address
-   * book.
-   */
-  removeCaller(id: MemberId): boolean {
-    return this.callers.delete(id) && !this.isMember(id);
-  }
-
-  /** Returns all members and callers, each with all of its known URLs. */
-  addresses(): readonly PeerAddress[] {
-    return [...this.members.keys(), ...this.unknownCallers()].map((id) => ({
-      id,
-      peerUrls: [...new Set([...(this.members.get(id)?.peerUrls ?? []), ...(this.callers.get(id) ?? [])])],
-    }));
-  }
-
-  private unknownCallers(): readonly MemberId[] {
-    return [...this.callers.keys()].filter((id) => !this.members.has(id));
-  }
 }
 
 /**

@@ -8,6 +8,7 @@ import type { Admission } from "../../serving/tls/acceptor.js";
 import type { TlsDialer } from "../../serving/tls/dialer.js";
 import type { MemberId } from "../raft/types.js";
 import type { PeerListener, Peers } from "../replica/types.js";
+import type { AddressProblem } from "./address-book.js";
 
 /** TLS settings for accepting and dialing peer connections. */
 export interface PeerTls {
@@ -37,8 +38,14 @@ export interface PeerOptions {
   readonly listenUrls: readonly string[];
   /** Whether other processes may listen on the same TCP ports. */
   readonly reusePort?: boolean;
-  /** This member's advertised peer URLs. They are sent with every call, since the peer may not know about this member yet. */
+  /** This member's peer URLs in the membership. They are sent with every call, since the peer may not know about this member yet. */
   readonly ownUrls: () => readonly string[];
+  /** The peer URLs in this member's flags, if any. Peers dial them if the member has moved. */
+  readonly configuredUrls?: readonly string[] | undefined;
+  /** The other members' peer URLs in this member's flags. They are tried while a peer is disconnected. */
+  readonly seedUrls?: readonly string[];
+  /** Called once if a peer reports that another process is running as this member. */
+  readonly onDuplicate?: (reason: string) => void;
   readonly clock: Clock;
   readonly random: Random;
   readonly logger: Logger;
@@ -68,6 +75,7 @@ export interface PeerNetwork extends Peers {
   readonly urls: readonly string[];
   /** Sets the listener. While there is no listener, messages are dropped, and snapshots and unary RPCs are refused. */
   attach(listener: PeerListener): void;
+  addressProblems(): readonly AddressProblem[];
   /** Closes all links and stops listening. */
   close(): Promise<void>;
 }

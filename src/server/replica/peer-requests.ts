@@ -119,6 +119,8 @@ export class PeerRequestHandler {
       clusterVersion: state.clusterVersion() ?? "",
       serverVersion: memberVersion,
       removed: [...state.removedMembers()],
+      // The transport adds its connections.
+      connected: [],
     };
   }
 

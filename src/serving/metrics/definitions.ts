@@ -404,6 +404,20 @@ const definitions = {
     ["Remote", "direction", "reason"],
     "1 while connections with a peer repeatedly fail because of a certificate, otherwise 0.",
   ),
+  peerAddressProblem: gauges(
+    "litecd_peer_address_problem",
+    ["Remote", "problem"],
+    "1 if a peer runs at an unlisted URL (moved), is refused there (refused), or was started twice in the last 15 minutes (duplicate).",
+  ),
+  peerUrlsChanged: gauges(
+    "litecd_peer_urls_changed",
+    ["urls"],
+    "1 while the peer URLs in this member's flags are not those in the member list.",
+  ),
+  peerLookupSeconds: gauge(
+    "litecd_peer_lookup_seconds",
+    "Duration of the last DNS lookup of a peer; the longest among the peers.",
+  ),
   networkDisconnectedPeers: counters(
     "etcd_network_disconnected_peers_total",
     ["Local", "Remote"],

@@ -295,6 +295,26 @@ const unhealthyCases: readonly (readonly [check: string, facts: Facts, findings:
     ["warning member-too-small: m1 holds 900 MB, but its disk and flags allow only 500 MB"],
   ],
   [
+    "member-moved",
+    reportedByFirst('litecd_peer_address_problem{Remote="2",problem="moved"} 1'),
+    ["warning member-moved: Member m2 runs at another peer URL than the one in the member list"],
+  ],
+  [
+    "member-address-refused",
+    reportedByFirst('litecd_peer_address_problem{Remote="2",problem="refused"} 1'),
+    ["critical member-address-refused: Member m2 is refused at a new peer URL by m1"],
+  ],
+  [
+    "member-copied",
+    reportedByFirst('litecd_peer_address_problem{Remote="2",problem="duplicate"} 1'),
+    ["warning member-copied: A second process was started as member m2 in the last 15 minutes, according to m1"],
+  ],
+  [
+    "dns-slow",
+    reportedByFirst("litecd_peer_lookup_seconds 5.01"),
+    ["warning dns-slow: The last DNS lookup of a peer took 5.0 s on member m1"],
+  ],
+  [
     "backup-stopped",
     backedUp({ url: "", configuredMembers: ["m2", "m3"] }),
     [
@@ -329,6 +349,10 @@ const unhealthyCases: readonly (readonly [check: string, facts: Facts, findings:
     ["warning backup-problem: v1/a/log/b is missing"],
   ],
 ];
+
+function reportedByFirst(sample: string) {
+  return cluster([member(1, { metrics: metrics(sample) }), member(2), member(3)]);
+}
 
 /** Returns a member that was behind, and reached the index `applied` one second later. */
 function laggard(number: number, applied: bigint): MemberFacts {

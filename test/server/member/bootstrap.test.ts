@@ -22,7 +22,14 @@ function member(id: bigint, url: string): Member {
 }
 
 function view(...members: readonly Member[]): Answer {
-  const value = { clusterId: 77n, members: [...members], clusterVersion: "3.7.0", serverVersion: "3.7.0", removed: [] };
+  const value = {
+    clusterId: 77n,
+    members: [...members],
+    clusterVersion: "3.7.0",
+    serverVersion: "3.7.0",
+    removed: [],
+    connected: [],
+  };
   return { kind: { $case: "clusterView", value } };
 }
 

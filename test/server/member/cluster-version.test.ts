@@ -66,7 +66,14 @@ function startMonitor({ replica }: MemberInstance, all: { version: string; other
   const respond = (): Answer => ({
     kind: {
       $case: "clusterView",
-      value: { clusterId: 0n, members: [], removed: [], clusterVersion: "", serverVersion: all.others ?? all.version },
+      value: {
+        clusterId: 0n,
+        members: [],
+        removed: [],
+        connected: [],
+        clusterVersion: "",
+        serverVersion: all.others ?? all.version,
+      },
     },
   });
   const versions = new ClusterVersion({

@@ -1,4 +1,4 @@
-/** Runs the SQL that the operations guide gives for reading a state file. Needs `dist`. */
+/** Runs the SQL that the reference gives for reading a state file. Needs `dist`. */
 import { readFileSync } from "node:fs";
 import { join } from "node:path";
 import BetterSqlite3 from "better-sqlite3";
@@ -8,7 +8,7 @@ import { createClient } from "../../../src/client/index.js";
 import { litecd, Member } from "../../support/member.js";
 import { readStoredState, stateFilePath } from "../../support/state-file.js";
 
-const guide = readFileSync(new URL("../../../docs/guides/operations.md", import.meta.url), "utf8");
+const guide = readFileSync(new URL("../../../docs/reference/cluster.md", import.meta.url), "utf8");
 const queries = Array.from(guide.matchAll(/^```sql\n(.*?)^```/gms), ([, sql]) => String(sql));
 
 /** Returns the query's rows as sorted `key=value@mod_revision`. */

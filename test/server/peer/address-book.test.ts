@@ -1,49 +1,158 @@
-/** Tests the address book, which merges the peer URLs in the membership with those that inbound peers advertise. */
-import { beforeEach, describe, expect, it } from "vitest";
-import { AddressBook } from "../../../src/server/peer/transport.js";
+/** Tests single decisions of the address book. test/sim/copies.test.ts tests them together, under partitions. */
+import { setImmediate } from "node:timers/promises";
+import { beforeEach, describe, expect, it, vi } from "vitest";
+import { ClusterViewAnswer } from "../../../proto/gen/internal/peer.js";
+import { silentLogger } from "../../../src/runtime/logger.js";
+import { AddressBook } from "../../../src/server/peer/address-book.js";
 
-describe("AddressBook", () => {
-  let book: AddressBook;
+const original = { id: 1n, instance: "a", urls: ["one"] };
+const moved = { id: 1n, instance: "b", urls: ["elsewhere"] };
+const third = { id: 3n, instance: "c", urls: ["three"] };
+const caller = { id: 2n, instance: "d", urls: ["two"] };
+
+let book: AddressBook;
+let nowMs: number;
+let views: Record<string, Parameters<typeof ClusterViewAnswer.fromPartial<Partial<ClusterViewAnswer>>>[0]>;
+const onRemoved = vi.fn();
+
+beforeEach(() => {
+  nowMs = 0;
+  views = {};
+  onRemoved.mockClear();
+  book = new AddressBook({
+    memberId: 9n,
+    seedUrls: ["seed"],
+    clock: { monotonicMs: () => nowMs },
+    logger: silentLogger,
+    electionMs: 1000,
+    requestView: async (url) => views[url] && ClusterViewAnswer.fromPartial(views[url]),
+    onChange: () => undefined,
+    onRemoved,
+  });
+  book.setMembers([original, third].map(({ id, urls }) => ({ id, peerUrls: urls })));
+});
+
+async function survey() {
+  nowMs += 1000;
+  book.tick();
+  await setImmediate();
+}
+
+const urlsOf = (id: bigint) => book.addresses().find((address) => address.id === id)?.peerUrls;
+const members = (url: string) => [{ id: 1n, name: "", peerUrls: [url], clientUrls: [], learner: false }];
+const report = (pingMs: number, reportMs: number) => [{ id: 1n, instance: "a", url: "one", pingMs, reportMs }];
+
+describe("a caller that is not a member", () => {
+  it("is dialed until it disconnects", () => {
+    expect(book.refusal(caller)).toBeUndefined();
+    book.addCaller(caller);
+    expect([urlsOf(2n), book.isMember(2n)]).toEqual([["two"], false]);
+    book.removeCaller(2n);
+    expect(urlsOf(2n)).toBeUndefined();
+  });
+
+  it("has a single entry after it has become a member", () => {
+    book.addCaller(caller);
+    book.setMembers([{ id: 2n, peerUrls: ["two"] }]);
+    book.removeCaller(2n);
+    expect(book.addresses()).toEqual([{ id: 2n, peerUrls: ["two"] }]);
+  });
+
+  it("is ignored without URLs, and beyond 16 such callers", () => {
+    book.addCaller({ ...caller, urls: [] });
+    expect(urlsOf(2n)).toBeUndefined();
+    for (let id = 100n; id < 200n; id++) book.addCaller({ ...caller, id });
+    expect(book.addresses()).toHaveLength(18);
+  });
+});
+
+describe("a member at a new URL", () => {
   beforeEach(() => {
-    book = new AddressBook();
-    book.setMembers([{ id: 1n, peerUrls: ["http://one"] }]);
+    expect(book.refusal(moved)?.kind).toBe("address");
   });
 
-  it("lists members at the URLs in the cluster membership", () => {
-    expect(book.addresses()).toEqual([{ id: 1n, peerUrls: ["http://one"] }]);
-    expect([book.isMember(1n), book.isMember(2n)]).toEqual([true, false]);
+  it("is accepted and dialed first after a survey without objections", async () => {
+    expect(urlsOf(1n)).toEqual(["one"]);
+    await survey();
+    expect(book.refusal(moved)).toBeUndefined();
+    expect(urlsOf(1n)).toEqual(["elsewhere", "one"]);
+    book.connected(moved, "elsewhere");
+    expect(book.problems()).toEqual([{ id: 1n, kind: "moved" }]);
   });
 
-  it("lists a non-member caller until it disconnects, without treating it as a member", () => {
-    expect(book.recordCaller(2n, ["http://two"])).toBe(true);
-    expect(book.recordCaller(2n, ["http://two"])).toBe(false);
-    expect(book.addresses()).toContainEqual({ id: 2n, peerUrls: ["http://two"] });
-    expect(book.isMember(2n)).toBe(false);
-    expect(book.removeCaller(2n)).toBe(true);
-    expect(book.addresses()).toEqual([{ id: 1n, peerUrls: ["http://one"] }]);
-    expect(book.removeCaller(2n)).toBe(false);
+  it("is dialed only at the stored URL if it responds there", async () => {
+    views = { one: { process: moved } };
+    await survey();
+    expect([book.refusal(moved), urlsOf(1n)]).toEqual([undefined, ["one"]]);
   });
 
-  it("lists both URLs of a member that moved, and drops the new URL when the member disconnects", () => {
-    expect(book.recordCaller(1n, ["http://one"])).toBe(false);
-    expect(book.recordCaller(1n, ["http://elsewhere"])).toBe(true);
-    expect(book.addresses()).toEqual([{ id: 1n, peerUrls: ["http://one", "http://elsewhere"] }]);
-    expect(book.removeCaller(1n)).toBe(false);
-    expect(book.addresses()).toEqual([{ id: 1n, peerUrls: ["http://one"] }]);
+  it("waits while another process responds at the stored URL", async () => {
+    views = { one: { process: original } };
+    await survey();
+    expect(book.refusal(moved)?.kind).toBe("address");
   });
 
-  it("keeps a single entry for a caller that becomes a member", () => {
-    book.recordCaller(2n, ["http://two"]);
-    book.setMembers([{ id: 2n, peerUrls: ["http://two"] }]);
-    expect(book.addresses()).toEqual([{ id: 2n, peerUrls: ["http://two"] }]);
-    expect(book.removeCaller(2n)).toBe(false);
-    expect(book.addresses()).toHaveLength(1);
+  it("waits while a member that has moved too is connected to another process", async () => {
+    views = { seed: { process: { ...third, urls: ["seed"] }, connected: report(1, 2) } };
+    await survey();
+    expect(book.refusal(moved)?.kind).toBe("address");
   });
 
-  it("ignores a caller that advertises no URLs, and limits the number of unknown callers", () => {
-    expect(book.recordCaller(2n, [])).toBe(false);
-    for (let id = 100n; id < 200n; id++) book.recordCaller(id, [`http://${id}`]);
-    expect(book.addresses()).toHaveLength(17);
-    expect(book.recordCaller(1n, ["http://elsewhere"])).toBe(true);
+  it("waits while a connected member does not respond", async () => {
+    book.connected(third, "three");
+    await survey();
+    expect(book.refusal(moved)?.kind).toBe("address");
+    views = { three: { process: third } };
+    await survey();
+    expect(book.refusal(moved)).toBeUndefined();
   });
+
+  it("waits for a member of an earlier release until that member has the new URL", async () => {
+    views = { three: { members: members("one") } };
+    for (let round = 0; round < 10; round++) {
+      await survey();
+      expect(book.refusal(moved)?.kind).toBe("address");
+    }
+    expect(book.problems()).toEqual([{ id: 1n, kind: "refused" }]);
+    views = { three: { members: members("elsewhere") } };
+    await survey();
+    expect(book.refusal(moved)).toBeUndefined();
+  });
+
+  it("is a duplicate only if the old process responds to a ping that was sent after the new one called", () => {
+    book.connected(original, "one");
+    book.responded(1n, -1);
+    expect(book.refusal(moved)?.kind).toBe("address");
+    book.responded(1n, 1);
+    expect(book.refusal(moved)?.kind).toBe("duplicate");
+    book.disconnected(1n);
+    expect(book.refusal(moved)?.kind).toBe("duplicate");
+    expect(book.problems()).toEqual([{ id: 1n, kind: "duplicate" }]);
+  });
+
+  it("is no duplicate because of a report from a machine whose clock stood still", async () => {
+    for (const reportMs of [501, 502]) {
+      views = { three: { process: third, connected: report(500, reportMs) } };
+      await survey();
+      expect(book.refusal(moved)?.kind).toBe("address");
+    }
+    views = { three: { process: third, connected: report(503, 504) } };
+    await survey();
+    expect(book.refusal(moved)?.kind).toBe("duplicate");
+  });
+});
+
+it("ignores the reports of a copied cluster", async () => {
+  const copy = { ...third, instance: "copy", urls: ["seed"] };
+  book.connected(third, "three");
+  const connected = [{ id: 1n, instance: "b", url: "elsewhere", pingMs: 1, reportMs: 2 }];
+  views = { three: { process: third }, seed: { process: copy, connected } };
+  await survey();
+  expect(book.refusal(original)).toBeUndefined();
+});
+
+it("learns of its own removal from an address on the command line", async () => {
+  views = { seed: { process: caller, removed: [9n] } };
+  await survey();
+  expect(onRemoved).toHaveBeenCalled();
 });

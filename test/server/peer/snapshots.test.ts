@@ -85,8 +85,11 @@ class Latch {
   }
 }
 
+/** Gives every transport the same instance id. */
+const sameInstance = { random: { below: () => 0, bytes: (length: number) => new Uint8Array(length) } };
+
 async function startPair(): Promise<AsyncDisposable & { a: TestPeer; b: TestPeer; sink: RecordingSink }> {
-  const a = await startTestPeer(1n);
+  const a = await startTestPeer(1n, sameInstance);
   const b = await startTestPeer(2n);
   const sink = new RecordingSink();
   b.listener.sink = (head) => sink.open(head);
@@ -227,8 +230,8 @@ describe("a snapshot", () => {
       "another snapshot is already being sent",
     );
     await expect.poll(() => pair.sink.bytes, polling).toBe(sizeBytes);
-    // Simulates the sender after a restart.
-    await using restarted = await startTestPeer(1n);
+    // Simulates a sender that has given up on its first transfer without the receiver noticing.
+    await using restarted = await startTestPeer(1n, sameInstance);
     restarted.transport.setMembers([{ id: 2n, peerUrls: [pair.b.url] }]);
     await expect
       .poll(

@@ -4,7 +4,7 @@ import { connect } from "node:net";
 import { afterAll, beforeAll, describe, expect, it } from "vitest";
 import type { Answer, Question } from "../../../proto/gen/internal/peer.js";
 import { silentLogger } from "../../../src/runtime/logger.js";
-import { requestAsNonMember } from "../../../src/server/peer/client-connection.js";
+import { requestAtUrl } from "../../../src/server/peer/client-connection.js";
 import type { TlsConfig } from "../../../src/serving/tls/config-and-pem-parsing.js";
 import { openTls } from "../../../src/serving/tls/setup.js";
 import { ManualClock } from "../../serving/grpc/harness.js";
@@ -120,14 +120,14 @@ describe("mutual TLS", () => {
       linkTo(a, b);
       await expect.poll(() => hasLogged(a, "failed to connect to peer"), polling).toBe(true);
       const { dialer } = await openTestTls(config);
-      await expect(requestAsNonMember(b.url, view, { timeoutMs: hourMs, dialer })).rejects.toThrow("peer unreachable");
+      await expect(requestAtUrl(b.url, view, { timeoutMs: hourMs, dialer })).rejects.toThrow("peer unreachable");
       await expect.poll(() => hasLogged(b, reason), polling).toBe(true);
     }
     expect(b.listener.requests).toEqual([]);
     const { dialer } = await openTestTls(
       await mutualTls({ signedBy: ourCa, certificate: { names: ["DNS:localhost"] } }),
     );
-    expect(await requestAsNonMember(b.url, view, { timeoutMs: hourMs, dialer })).toEqual(emptyResponse);
+    expect(await requestAtUrl(b.url, view, { timeoutMs: hourMs, dialer })).toEqual(emptyResponse);
   });
 
   it("rejects a caller whose address is not in its certificate, unless the address check is disabled", async () => {

@@ -17,9 +17,18 @@ const view: Question = { kind: { $case: "clusterView", value: {} } };
 const viewResponse: Answer = {
   kind: {
     $case: "clusterView",
-    value: { clusterId: 0xc1n, members: [], clusterVersion: "3.7.0", serverVersion: "3.7.0", removed: [9n] },
+    value: {
+      clusterId: 0xc1n,
+      members: [],
+      clusterVersion: "3.7.0",
+      serverVersion: "3.7.0",
+      removed: [9n],
+      connected: [],
+    },
   },
 };
+/** The transport adds its process and its connections. */
+const describedView = { kind: { value: { clusterId: 0xc1n, removed: [9n], process: { id: 2n } } } };
 const requestByUrl = createPeerUrlRequester(defaultDialer(silentLogger));
 const unreachable = { name: "WireError", code: 14, message: "peer unreachable" };
 
@@ -89,7 +98,7 @@ describe("a unary peer RPC", () => {
     const outcome = (request: Question): Promise<unknown> =>
       a.transport.ask(2n, request, { timeoutMs: hourMs }).catch((error: unknown) => error);
     b.listener.reply = () => Promise.resolve(viewResponse);
-    await expect.poll(() => outcome(view), polling).toEqual(viewResponse);
+    await expect.poll(() => outcome(view), polling).toMatchObject(describedView);
     expect(await outcome(renew)).toMatchObject({
       cause: {
         message: "the caller is not a cluster member, so it may only request the cluster id, member list and versions",
@@ -103,7 +112,7 @@ describe("a non-member", () => {
   it("can request the cluster view", async () => {
     await using b = await startTestPeer(2n);
     b.listener.reply = () => Promise.resolve(viewResponse);
-    expect(await requestByUrl(b.url, view, { timeoutMs: hourMs })).toEqual(viewResponse);
+    expect(await requestByUrl(b.url, view, { timeoutMs: hourMs })).toMatchObject(describedView);
     expect(b.listener.requests).toEqual([{ from: undefined, request: view }]);
   });
 

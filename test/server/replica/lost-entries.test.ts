@@ -40,9 +40,9 @@ it("advises a member of a managed cluster to join again, also if the record cann
   onTestFinished(() => rmSync(dir, { recursive: true }));
   const place = { dir, memberId: 1n, isManaged: true };
   const advice = "replace this member: empty its data directory and run 'litecd join' again";
-  expect(recordLostEntries(place, "evidence").message).toContain(advice);
+  expect(recordLostEntries(place, "entries-lost", "evidence").message).toContain(advice);
   expect(() => assertNoLostEntries(place)).toThrow(advice);
-  const { message } = recordLostEntries({ ...place, dir: join(dir, "missing") }, "evidence");
+  const { message } = recordLostEntries({ ...place, dir: join(dir, "missing") }, "entries-lost", "evidence");
   expect(message).toContain("recording this failed");
   expect(message).toContain(advice);
 });

@@ -153,6 +153,8 @@ export class SimMember {
       version.start();
       signal.addEventListener("abort", () => version.stop());
       this.shared.onStart(this, parts, signal);
+      const { electionMs } = this.shared.tuning;
+      this.shared.network.addresses.started({ id: this.id, process, replica, electionMs });
       const clientUrls = ["http://client.example:2379"];
       publish({ replica, clock, logger, name: this.name, clientUrls, signal }).catch(() => undefined);
     } catch (error) {

@@ -11,6 +11,7 @@ import type { SimCluster } from "./cluster.js";
 import { startWithEmptyDisk } from "./empty-disk.js";
 import type { SimMember } from "./member.js";
 import type { Operator } from "./operator.js";
+import { renumber } from "./renumber.js";
 import { rollBackDisk } from "./rolled-back-disk.js";
 
 export const faultKinds = [
@@ -46,6 +47,7 @@ export const faultKinds = [
   "cutWrite",
   "lowDisk",
   "rollback",
+  "renumber",
 ] as const;
 
 export type FaultKind = (typeof faultKinds)[number];
@@ -60,6 +62,7 @@ export const operatorFaults: readonly FaultKind[] = [
   "stateRot",
   "lostTail",
   "rollback",
+  "renumber",
 ];
 
 export interface NemesisOptions {
@@ -179,6 +182,8 @@ export class Nemesis {
         return this.lowDisks();
       case "rollback":
         return this.rollback();
+      case "renumber":
+        return renumber(this.cluster, this.random);
     }
   }
 
@@ -377,6 +382,8 @@ export class Nemesis {
     const known = this.cluster.leader?.parts?.replica.state.members() ?? [];
     const wasThere = known.some(({ id, clientUrls }) => id === member?.id && clientUrls.length > 0);
     if (member === undefined || !wasThere || member.damaged || !this.mayLose(member.id, "damaged")) return;
+    // A member's id is derived from its first URL, so with another URL it would bootstrap an unrelated cluster.
+    if (this.cluster.shared.network.addresses.hasMoved(member.id)) return;
     member.wipe();
     for (let tries = 0; tries < 10 && !this.stopped; tries += 1) {
       await this.world.sleep(this.random.around(1000));

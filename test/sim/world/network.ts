@@ -8,6 +8,7 @@ import { decodeFrame } from "../../../src/server/peer/raft-message-codec.js";
 import type { MemberId, Message } from "../../../src/server/raft/types.js";
 import type { OutgoingSnapshot, PeerAddress, PeerListener, Peers } from "../../../src/server/replica/types.js";
 import { encodeFrame } from "../../support/peer-frames.js";
+import { Addresses } from "./addresses.js";
 import type { SimProcess } from "./process.js";
 import type { RandomStream } from "./random.js";
 import type { World } from "./world.js";
@@ -75,6 +76,7 @@ function unavailable(why: string): WireError {
 
 export class Network {
   readonly world: World;
+  readonly addresses: Addresses;
   private readonly random: RandomStream;
   private readonly endpoints = new Map<MemberId, Endpoint>();
   private readonly links = new Map<MemberId, Map<MemberId, Link>>();
@@ -83,6 +85,7 @@ export class Network {
   constructor(world: World, observer: NetworkObserver) {
     this.world = world;
     this.observer = observer;
+    this.addresses = new Addresses(world, (from, to) => this.isOpen(from, to));
     this.world.after(handshakeEveryMs, () => this.simulateHandshakes());
     this.random = world.random("network");
   }
@@ -163,6 +166,7 @@ export class Network {
       send: (messages) => this.send(endpoint, messages.every(isReachable) ? messages : messages.filter(isReachable)),
       setMembers: (others) => {
         known = new Set(others.map((other) => other.id));
+        this.addresses.setMembers(id, others);
       },
       sendSnapshot: (to, snapshot) => this.sendSnapshot({ from: id, process, to }, snapshot),
       ask: (to, request, { timeoutMs }) => this.sendRequest({ from: id, process, to }, request, timeoutMs),
@@ -200,7 +204,7 @@ export class Network {
 
   private connectedSinceMs(from: MemberId, to: MemberId, process: SimProcess): number | undefined {
     const target = this.endpoint(to);
-    if (target.process === undefined || !this.isOpen(from, to)) return undefined;
+    if (target.process === undefined || !this.isOpen(from, to) || !this.addresses.connects(from, to)) return undefined;
     const sinceMs = Math.max(this.link(from, to).openSinceMs, this.link(to, from).openSinceMs);
     return process.clock.monotonicMs() - (this.world.nowMs - sinceMs);
   }
@@ -226,6 +230,7 @@ export class Network {
     }
     const link = this.link(from.id, to);
     const { conditions } = link;
+    if (!this.addresses.connects(from.id, to)) return this.reportUnsent(from, messages);
     if (link.cut) {
       if (link.holds) link.held.push(() => this.arrive(from, to, messages));
       else this.reportUnsent(from, messages);
@@ -323,7 +328,7 @@ export class Network {
     arrived: (process: SimProcess | undefined, listener: PeerListener | undefined) => void,
   ): void {
     const link = this.link(from, to);
-    if (link.cut || this.random.chance(link.conditions.loss)) return;
+    if (link.cut || !this.addresses.connects(from, to) || this.random.chance(link.conditions.loss)) return;
     this.world.after(link.conditions.latencyMs + this.random.fraction() * link.conditions.jitterMs, () => {
       if (link.cut) return;
       const { process, listener } = this.endpoint(to);

@@ -1,0 +1,363 @@
+/**
+ * Decides where each peer is dialed, and which process counts as that peer. This file also runs in the simulator, so it does no I/O itself.
+ *
+ * A member can come back at another address than the one in the membership, when no quorum is left to update it. A copy of its data
+ * directory looks the same: it has the member's id and key. Raft loses writes if it counts both, so each process has a random instance id,
+ * and these rules apply:
+ *
+ * 1. While this member is connected to one process of a peer, it refuses all others.
+ * 2. A process at a stored URL is accepted at once, unless another member has recently reported a process at another URL.
+ * 3. A process at another URL is accepted after a survey, in which nothing else responds at the stored URLs, and no member that responds is
+ *    connected to another process.
+ * 4. A refused process is a duplicate if the connected one has responded since. The two have then run at the same time, so the refused one
+ *    may lack acknowledged entries. It is told to stay out for good.
+ *
+ * A survey requests the cluster view from every known URL, including those on the command line. It also introduces this process, so that
+ * members find each other after all of them have moved. Surveys run only while a peer is disconnected, refused or not at a stored URL.
+ */
+import type { ClusterViewAnswer, PeerSighting } from "../../../proto/gen/internal/peer.js";
+import type { Clock } from "../../runtime/clock.js";
+import type { Logger } from "../../runtime/logger.js";
+import type { MemberId } from "../raft/types.js";
+import type { PeerAddress } from "../replica/types.js";
+import type { PeerProcess, Refusal } from "./handshake.js";
+
+export interface AddressBookOptions {
+  readonly memberId: MemberId;
+  /** The peer URLs on the command line. It is not known which member each belongs to. */
+  readonly seedUrls: readonly string[];
+  readonly clock: Pick<Clock, "monotonicMs">;
+  readonly logger: Logger;
+  readonly electionMs: number;
+  /** Resolves with undefined if no member of this cluster responds in time. `connectedId` is set if a link is connected to the URL. */
+  readonly requestView: (url: string, connectedId: MemberId | undefined) => Promise<ClusterViewAnswer | undefined>;
+  /** Called when the result of `addresses` or `refusal` may have changed. */
+  readonly onChange: () => void;
+  /** Called when a survey shows that this member was removed. */
+  readonly onRemoved: () => void;
+}
+
+/** A process that a member is connected to. */
+interface Sighting {
+  readonly id: MemberId;
+  readonly instance: string;
+  readonly url: string;
+  /** The process was running at this time or later. */
+  aliveMs: number;
+}
+
+interface Connection extends Sighting {
+  readonly sinceMs: number;
+  /** Set if the process must be disconnected, because another member counts another process. */
+  isDisputed: boolean;
+}
+
+/** Another member's connection. */
+interface Report extends Sighting {
+  readonly requestedMs: number;
+  /** On the other member's clock. */
+  readonly reportMs: number;
+}
+
+/** A process that was refused. */
+interface Claim {
+  readonly process: PeerProcess;
+  readonly sinceMs: number;
+  lastMs: number;
+  isDuplicate: boolean;
+}
+
+/** The response from one URL in a survey. */
+interface Reply {
+  readonly url: string;
+  readonly view: ClusterViewAnswer;
+}
+
+/** Limits the callers that are not known members, and the refused processes. Without certificates, a caller can claim any id. */
+const callersMax = 16;
+const surveyIntervalMs = 1000;
+/** How long a refused process is remembered after its last call. A duplicate exits at once, but must stay visible in the metrics. */
+const claimMs = { waiting: 10_000, duplicate: 15 * 60_000 };
+/** Another member's report is ignored when it is older than this, plus two election timeouts. */
+const reportAgeMs = 5000;
+
+export class AddressBook {
+  private readonly options: AddressBookOptions;
+  private members: ReadonlyMap<MemberId, PeerAddress> = new Map();
+  /** The accepted processes that are dialed at their announced URLs: those of members that have moved, and callers that are not members. */
+  private readonly announced = new Map<MemberId, PeerProcess>();
+  private readonly connections = new Map<MemberId, Connection>();
+  /** By member id and instance id. */
+  private readonly claims = new Map<string, Claim>();
+  /** The connections that each member reported last. */
+  private readonly reports = new Map<MemberId, readonly Report[]>();
+  private isSurveying = false;
+  private nextSurveyMs: number;
+
+  constructor(options: AddressBookOptions) {
+    this.options = options;
+    this.nextSurveyMs = this.nowMs + surveyIntervalMs;
+  }
+
+  setMembers(members: readonly PeerAddress[]): void {
+    for (const id of this.members.keys()) if (!members.some((member) => member.id === id)) this.announced.delete(id);
+    this.members = new Map(members.map((address) => [address.id, address]));
+    for (const id of this.reports.keys()) if (!this.isMember(id)) this.reports.delete(id);
+  }
+
+  isMember(id: MemberId): boolean {
+    return this.members.has(id);
+  }
+
+  /** Returns all members and callers, each with its URLs in the order in which to dial them. */
+  addresses(): readonly PeerAddress[] {
+    return [...new Set([...this.members.keys(), ...this.announced.keys()])].map((id) => ({
+      id,
+      peerUrls: [...new Set([...(this.announced.get(id)?.urls ?? []), ...this.storedUrls(id)])],
+    }));
+  }
+
+  /**
+   * Returns the reason why a process does not count as its member now, or undefined if it does. `dialedUrl` is the URL at which this member
+   * has reached the process. A refused process is included in the next survey.
+   */
+  refusal(process: PeerProcess, dialedUrl?: string): Refusal | undefined {
+    const { id, instance } = process;
+    const connection = this.connections.get(id);
+    if (connection?.instance === instance && !connection.isDisputed) return undefined;
+    const urls = this.urlsOf(process, dialedUrl);
+    const rival = connection?.instance === instance ? undefined : (connection ?? this.reportedRival(process, urls));
+    const isAccepted = !this.isMember(id) || this.isStored(id, urls) || this.announced.get(id)?.instance === instance;
+    if (rival === undefined && isAccepted && this.claims.get(claimKey(process))?.isDuplicate !== true) {
+      this.claims.delete(claimKey(process));
+      return undefined;
+    }
+    const claim = this.recordClaim(process);
+    claim.isDuplicate ||= rival !== undefined && rival.aliveMs > claim.sinceMs;
+    const member = `member ${id.toString(16)}`;
+    if (claim.isDuplicate)
+      return {
+        kind: "duplicate",
+        reason: `another process is running as ${member}${rival ? ` at ${rival.url}` : ""}, so the one at ${process.urls.join(",")} is a copy`,
+      };
+    const why = rival === undefined ? `has moved to ${process.urls.join(",")}` : `is still connected at ${rival.url}`;
+    return { kind: "address", reason: `${member} ${why}; waiting until no member reaches its previous process` };
+  }
+
+  /** Records an accepted caller that is not a member, so that this member can reply. The caller may be a leader that joined recently. */
+  addCaller(process: PeerProcess): void {
+    const { id, urls } = process;
+    const count = [...this.announced.keys()].filter((known) => known !== id && !this.isMember(known)).length;
+    if (this.isMember(id) || id === this.options.memberId || urls.length === 0 || count >= callersMax) return;
+    this.announced.set(id, process);
+    this.options.onChange();
+  }
+
+  /** Called when a caller's last stream has ended. */
+  removeCaller(id: MemberId): void {
+    if (!this.isMember(id) && this.announced.delete(id)) this.options.onChange();
+  }
+
+  /** Records that the link to a peer is connected to an accepted process. */
+  connected({ id, instance }: PeerProcess, url: string): void {
+    this.connections.set(id, { id, instance, url, aliveMs: -Infinity, sinceMs: this.nowMs, isDisputed: false });
+    if (this.storedUrls(id).includes(url)) this.announced.delete(id);
+    this.options.onChange();
+  }
+
+  /** Records that the connected process has responded to a ping that was sent at `sentMs`. */
+  responded(id: MemberId, sentMs: number): void {
+    const connection = this.connections.get(id);
+    if (connection !== undefined) connection.aliveMs = sentMs;
+  }
+
+  disconnected(id: MemberId): void {
+    this.connections.delete(id);
+  }
+
+  /** Returns this member's connections, for its cluster view. */
+  sightings(): PeerSighting[] {
+    return [...this.connections.values()].map(({ id, instance, url, aliveMs }) => {
+      return { id, instance, url, pingMs: aliveMs, reportMs: this.nowMs };
+    });
+  }
+
+  /** Returns the members that are connected at a URL other than the stored ones, and the processes that have been refused for a while. */
+  problems(): readonly AddressProblem[] {
+    const moved = this.moved().map(({ id }) => ({ id, kind: "moved" as const }));
+    const refused = [...this.claims.values()].flatMap(({ process: { id }, sinceMs, lastMs, isDuplicate }) => {
+      if (!isDuplicate && lastMs - sinceMs < claimMs.waiting) return [];
+      return { id, kind: isDuplicate ? ("duplicate" as const) : ("refused" as const) };
+    });
+    return [...moved, ...refused].filter(({ id }) => this.isMember(id));
+  }
+
+  /** Starts a survey if one is due. Called several times per election timeout. */
+  tick(): void {
+    for (const [key, { lastMs, isDuplicate }] of this.claims)
+      if (this.nowMs - lastMs > claimMs[isDuplicate ? "duplicate" : "waiting"]) this.claims.delete(key);
+    if (this.isSurveying) return;
+    const isSearching = this.waiting().length > 0 || [...this.members.keys()].some((id) => !this.connections.has(id));
+    if (!isSearching && this.moved().length === 0) {
+      this.reports.clear();
+      this.nextSurveyMs = this.nowMs + surveyIntervalMs;
+    } else if (this.nowMs >= this.nextSurveyMs) void this.survey(isSearching);
+  }
+
+  private async survey(isSearching: boolean): Promise<void> {
+    this.isSurveying = true;
+    this.nextSurveyMs = this.nowMs + surveyIntervalMs;
+    const claims = this.waiting();
+    const connections = [...this.connections.values()];
+    const urls = [...connections.map(({ url }) => url), ...(isSearching ? this.searchUrls(claims) : [])];
+    const replies = await Promise.all([...new Set(urls)].map((url) => this.request(url)));
+    this.isSurveying = false;
+    const responded = replies.filter((reply) => reply !== undefined);
+    // A connected member that does not respond may be the one that reaches the previous process.
+    const isComplete = connections.every(({ url }) => responded.some((reply) => reply.url === url));
+    for (const { process } of this.waiting().filter((claim) => claims.includes(claim))) {
+      if (!isComplete || this.connections.has(process.id)) continue;
+      if (this.isStored(process.id, process.urls) || responded.some((reply) => this.objects(reply, process))) continue;
+      this.accept(process, process.urls);
+    }
+  }
+
+  private searchUrls(claims: readonly Claim[]): readonly string[] {
+    const missing = this.addresses().filter(({ id }) => this.isMember(id) && !this.connections.has(id));
+    return [
+      ...missing.flatMap(({ peerUrls }) => peerUrls),
+      ...claims.flatMap(({ process }) => process.urls),
+      ...[...this.reports.values()].flat().flatMap(({ id, url }) => (id === this.options.memberId ? [] : url)),
+      ...this.options.seedUrls,
+    ];
+  }
+
+  private async request(url: string): Promise<Reply | undefined> {
+    const requestedMs = this.nowMs;
+    const connectedId = [...this.connections.values()].find((connection) => connection.url === url)?.id;
+    const view = await this.options.requestView(url, connectedId);
+    if (view === undefined) return undefined;
+    if (view.removed.includes(this.options.memberId) && this.connections.size === 0) this.options.onRemoved();
+    const { process } = view;
+    // A process that does not count may be part of a copied cluster. Its reports must not displace the real members.
+    if (process !== undefined && this.isMember(process.id) && this.refusal(process, url) === undefined) {
+      const reports = view.connected.map((sighting) => toReport(sighting, requestedMs, this.reports.get(process.id)));
+      this.reports.set(process.id, reports);
+      for (const report of reports) this.checkForDispute(report);
+      // The process announces an outdated URL, which happens after `member update` with unchanged flags.
+      if (
+        !this.connections.has(process.id) &&
+        !this.isStored(process.id, process.urls) &&
+        this.isStored(process.id, [url])
+      )
+        this.accept(process, []);
+    }
+    return { url, view };
+  }
+
+  /** Whether a response forbids accepting a process at its announced URLs. */
+  private objects({ url, view }: Reply, process: PeerProcess): boolean {
+    const { id, instance, urls } = process;
+    // An earlier release does not report its connections. It can only confirm a move that is already in its membership.
+    if (view.process === undefined) {
+      const stored = view.members.find((member) => member.id === id)?.peerUrls ?? [];
+      return !urls.includes(url) && !stored.some((one) => urls.includes(one));
+    }
+    if (view.process.id === id) return view.process.instance !== instance;
+    return view.connected.some((sighting) => isRival(sighting, process, urls));
+  }
+
+  private accept(process: PeerProcess, urls: readonly string[]): void {
+    const { id } = process;
+    this.claims.delete(claimKey(process));
+    this.announced.set(id, { ...process, urls });
+    const fields = { member: id, urls, "stored-urls": this.storedUrls(id) };
+    if (urls.length > 0) this.options.logger.warn("accepted a peer at a new address", fields);
+    this.options.onChange();
+  }
+
+  /** After a partition, two members may count different processes. A process that is not at a stored URL then gives way. */
+  private checkForDispute(theirs: Sighting): void {
+    const ours = this.moved().find(({ id }) => id === theirs.id);
+    if (ours === undefined || !isRival(theirs, ours, [ours.url]) || theirs.aliveMs <= ours.sinceMs) return;
+    ours.isDisputed = true;
+    this.announced.delete(ours.id);
+    this.options.onChange();
+  }
+
+  private reportedRival(process: PeerProcess, urls: readonly string[]): Sighting | undefined {
+    const oldestMs = this.nowMs - reportAgeMs - 2 * this.options.electionMs;
+    return [...this.reports.values()].flat().find((one) => one.requestedMs > oldestMs && isRival(one, process, urls));
+  }
+
+  private recordClaim(process: PeerProcess): Claim {
+    const key = claimKey(process);
+    const claim = this.claims.get(key) ?? { process, sinceMs: this.nowMs, lastMs: 0, isDuplicate: false };
+    claim.lastMs = this.nowMs;
+    if (!this.claims.has(key) && this.claims.size < callersMax) {
+      this.claims.set(key, claim);
+      this.nextSurveyMs = this.nowMs;
+    }
+    return claim;
+  }
+
+  /** Returns the URLs at which a process may be connected without being another process. */
+  private urlsOf({ id, instance, urls }: PeerProcess, dialedUrl: string | undefined): readonly string[] {
+    const isAtStoredUrl = this.isStored(id, dialedUrl === undefined ? urls : [dialedUrl, ...urls]);
+    const announced = this.announced.get(id);
+    const wasAtStoredUrl = announced?.instance === instance && announced.urls.length === 0;
+    return isAtStoredUrl || wasAtStoredUrl ? [...urls, ...this.storedUrls(id)] : urls;
+  }
+
+  private waiting(): readonly Claim[] {
+    return [...this.claims.values()].filter(({ process, isDuplicate }) => !isDuplicate && this.isMember(process.id));
+  }
+
+  private moved(): readonly Connection[] {
+    return [...this.connections.values()].filter(({ id, url }) => this.isMember(id) && !this.isStored(id, [url]));
+  }
+
+  private storedUrls(id: MemberId): readonly string[] {
+    return this.members.get(id)?.peerUrls ?? [];
+  }
+
+  private isStored(id: MemberId, urls: readonly string[]): boolean {
+    return this.storedUrls(id).some((url) => urls.includes(url));
+  }
+
+  private get nowMs(): number {
+    return this.options.clock.monotonicMs();
+  }
+}
+
+export interface AddressProblem {
+  readonly id: MemberId;
+  readonly kind: "moved" | "refused" | "duplicate";
+}
+
+function claimKey({ id, instance }: PeerProcess): string {
+  return `${id} ${instance}`;
+}
+
+/**
+ * A process was running after the previous report was requested if it has responded to a ping that was sent since. This needs no comparison
+ * of clocks, which matters because the clock of a suspended machine stands still.
+ */
+function toReport(
+  { pingMs, ...sighting }: PeerSighting,
+  requestedMs: number,
+  previous: readonly Report[] = [],
+): Report {
+  const last = previous.find(({ id, instance }) => id === sighting.id && instance === sighting.instance);
+  const aliveMs = last !== undefined && pingMs > last.reportMs ? last.requestedMs : (last?.aliveMs ?? -Infinity);
+  return { ...sighting, requestedMs, aliveMs };
+}
+
+/** Whether a sighting is of another process of the same member. Another process at one of `urls` is only its predecessor. */
+function isRival(
+  sighting: Omit<Sighting, "aliveMs">,
+  { id, instance }: Pick<PeerProcess, "id" | "instance">,
+  urls: readonly string[],
+): boolean {
+  return sighting.id === id && sighting.instance !== instance && !urls.includes(sighting.url);
+}
