@@ -1,7 +1,7 @@
-/** The `doctor` checks that explain why writes do not commit. */
+/** The `doctor` checks that explain why writes fail. */
 import { status as errors } from "../../../proto/status.js";
 import { memberName } from "../members/member-name.js";
-import { type Check, found, metricOf, mtuAdvice, noFindings, stalledSeconds } from "./check-support.js";
+import { type Check, formatUtc, found, metricOf, mtuAdvice, noFindings, stalledSeconds } from "./check-support.js";
 import type { Facts, Finding, MemberFacts, Outcome } from "./facts-and-findings.js";
 
 function diskStalled({ members }: Facts): Outcome {
@@ -75,7 +75,28 @@ function hasIncreased(member: MemberFacts, name: string): boolean {
   return (metricOf(member, name) ?? 0) > (metricOf({ metrics: member.earlierMetrics }, name) ?? Infinity);
 }
 
+const oversizedNoticeMs = 3_600_000;
+
+function requestOversized({ members, nowMs }: Facts): Outcome {
+  return found(
+    ...members.map((member): Finding | undefined => {
+      const atMs = (metricOf(member, "litecd_oversized_request_timestamp_seconds") ?? 0) * 1_000;
+      if (nowMs - atMs > oversizedNoticeMs) return undefined;
+      return {
+        level: "warning",
+        member: memberName(member),
+        what: `A transaction or delete on ${memberName(member)} read too much data on ${formatUtc(atMs)}`,
+        meaning: "Its client got an error. If only the response was too large, the write was applied nevertheless.",
+        help:
+          `The log line "a request read too much data" has the client's address. Make that client split its request. If a ` +
+          "larger response is needed and fits in memory, restart the member with a larger --max-txn-response-bytes.",
+      };
+    }),
+  );
+}
+
 export const writeChecks: readonly Check[] = [
   { name: "disk-stalled", needs: "more", run: diskStalled },
   { name: "writes-fail", needs: "api", run: writesFail },
+  { name: "request-oversized", needs: "more", run: requestOversized },
 ];

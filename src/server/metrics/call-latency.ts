@@ -4,6 +4,7 @@
  */
 import { encodedLength } from "../../../proto/encoded-length.js";
 import * as rpc from "../../../proto/gen/etcd/rpc.js";
+import { status, WireError } from "../../../proto/status.js";
 import type { Clock } from "../../runtime/clock.js";
 import type { LogFields, Logger } from "../../runtime/logger.js";
 import { type CallContext, Encoded, type Unary } from "../../serving/grpc/handler-types.js";
@@ -44,11 +45,24 @@ export function observeCalls(services: Services, options: CallObserverOptions): 
       };
       result.then(
         (response) => ended(succeeded, response),
-        () => ended(failed, undefined),
+        (error: unknown) => {
+          ended(failed, undefined);
+          if (error instanceof WireError && oversized.has(error.message)) recordOversized(options, error, context);
+        },
       );
       return result;
     };
   });
+}
+
+/** The errors of the limits that keep one request from exhausting the members. */
+const oversized: ReadonlySet<string> = new Set(
+  [status.AppliedWithoutResponse, status.ResponseTooLarge, status.TxnScansTooMuch].map(({ message }) => message),
+);
+
+function recordOversized({ metrics, logger, clock }: CallObserverOptions, error: WireError, call: CallContext): void {
+  metrics.oversizedRequestSeconds.set(Math.floor(clock.wallMs() / 1000));
+  logger.warn("a request read too much data", { remote: call.remote, error: error.message });
 }
 
 /** Streaming handlers. They are not wrapped, because the duration of a stream is not a meaningful latency. */

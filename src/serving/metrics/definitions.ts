@@ -206,6 +206,10 @@ const definitions = {
     "litecd_excess_connections_total",
     "Total number of connections that were refused or limited to a short HTTP/1 session because file descriptors were low.",
   ),
+  oversizedRequestSeconds: gauge(
+    "litecd_oversized_request_timestamp_seconds",
+    "Unix time at which a transaction or delete last exceeded the limit on its response or its scans, or 0.",
+  ),
   diskFreeBytes: gauges(
     "litecd_disk_free_bytes",
     ["dir"],

@@ -190,6 +190,17 @@ const unhealthyCases: readonly (readonly [check: string, facts: Facts, findings:
     ["critical writes-fail: A test write failed: timeout"],
   ],
   [
+    "request-oversized",
+    cluster(
+      [0, 7_200]
+        .map((age, at) =>
+          member(at + 1, { metrics: metrics(`litecd_oversized_request_timestamp_seconds ${nowMs / 1_000 - age}`) }),
+        )
+        .concat(member(3)),
+    ),
+    ["warning request-oversized: A transaction or delete on m1 read too much data on 2026-06-01 12:00 UTC"],
+  ],
+  [
     "disk-full",
     cluster([
       member(1),

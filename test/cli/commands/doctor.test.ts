@@ -8,7 +8,7 @@ import { createClient } from "../../../src/client/index.js";
 import { TestCa } from "../../support/certificates.js";
 import { Cluster, quickTicks } from "../../support/cluster.js";
 import { freePort } from "../../support/free-ports.js";
-import { Member } from "../../support/member.js";
+import { litecd, Member } from "../../support/member.js";
 import { waitedOutMs } from "../../support/timing.js";
 import { litectl } from "../captured.js";
 import { serverTargets } from "../servers.js";
@@ -153,6 +153,16 @@ describe.each(serverTargets)("on $name", ({ program }) => {
       ca.remove();
     }
   });
+});
+
+it("reports a transaction whose response exceeded the limit", async () => {
+  await using member = await Member.create(litecd, ["--unsafe-no-fsync", "--max-txn-response-bytes=1048576"]);
+  await member.start();
+  await using client = createClient({ endpoints: member.endpoint });
+  await client.put("k", "v".repeat(600_000));
+  const read = { request: { $case: "requestRange", value: { key: Buffer.from("k") } } } as const;
+  await expect(client.raw.kv.txn({ success: [read, read, read] })).rejects.toThrow("--max-txn-response-bytes");
+  expect((await doctor([member.endpoint])).names).toEqual([["request-oversized", "m1"]]);
 });
 
 describe("readPage", () => {
