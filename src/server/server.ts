@@ -250,7 +250,7 @@ async function openPorts(options: PortsOptions, member: Member): Promise<ClientP
   readMetricsFrom(metrics, member, config);
   readCertificateMetrics(metrics, security, member.replica.state);
   readClientCertificateMetrics(metrics, security, logger.in("tls"));
-  readAddressMetrics(metrics, member, config);
+  readAddressMetrics(metrics, member);
   const { clock } = member;
   const observed = observeCalls(services, { metrics, clock, logger: logger.in("api"), slowCallMs: config.slowCallMs });
   const traced = tracing?.services(observed) ?? observed;

@@ -46,13 +46,24 @@ describe("with etcd's flags", () => {
     await using client = connect(...cluster.members);
     await put(client, "before");
     await Promise.all(cluster.members.map((member) => member.stop()));
+    const stale = await cluster.prepare("stale");
+    await cp(cluster.member(1).dataDir, stale.dataDir, { recursive: true });
+    const live = cluster.members.slice(0, 3);
     const urls = [await newPeerUrl(), await newPeerUrl(), await newPeerUrl()];
     const flags = (at: number) => [
       ...peerFlags(urls[at] ?? ""),
       `--initial-cluster=${urls.map((url, index) => `m${index + 1}=${url}`).join()}`,
     ];
-    await Promise.all(cluster.members.map((member, at) => member.start(flags(at))));
+    await Promise.all(live.map((member, at) => member.start(flags(at))));
     expect(await client.get("key")).toMatchObject({ value: "before" });
+    // A restarted member must not return to the stored URL, where the old machine runs again.
+    await expect.poll(() => cluster.member(3).log.match(/"connected to peer"/g)?.length).toBeGreaterThan(1);
+    await cluster.member(3).end("SIGTERM");
+    stale.launch(peerFlags(cluster.member(1).peerUrl));
+    await expect.poll(() => stale.log).toContain("failed to connect to peer");
+    await cluster.member(3).start(flags(2));
+    expect(cluster.member(3).log).not.toContain(cluster.member(1).peerUrl);
+    await stale.stop();
     await cluster.member(1).stop();
     cluster.member(1).launch([...flags(0), "--force-new-cluster"]);
     expect(await cluster.member(1).gone()).toBe(2);

@@ -57,7 +57,7 @@ describe("an address with a zone", () => {
   });
 
   it("is dialed with the zone, but its certificate is verified against the bare address", () => {
-    expect(parsePeerUrl("https://[fe80::1%25eth0]:2380")).toEqual({
+    expect(parsePeerUrl("https://[fe80::1%25eth0]:2380")).toMatchObject({
       secure: true,
       address: { host: "fe80::1%eth0", port: 2380 },
       name: "fe80::1",

@@ -1,7 +1,7 @@
 /** Simulates copies of data directories and moves under partitions. Only the connections are simulated, with the production address book. */
 import { expect, it } from "vitest";
 import { isNightly, seeds } from "../support/settings.js";
-import { SimLinks } from "./world/links.js";
+import { type LinksOptions, SimLinks } from "./world/links.js";
 import { SimProcess } from "./world/process.js";
 import { World } from "./world/world.js";
 
@@ -33,7 +33,11 @@ class Machines {
     return `host${(this.hosts += 1)}`;
   }
 
-  start(id: bigint, url: string, { configuredUrl = url, seedUrls = [] as string[] } = {}) {
+  start(
+    id: bigint,
+    url: string,
+    { configuredUrl = url, seedUrls = [], disk = { moves: [] } }: Partial<LinksOptions> = {},
+  ) {
     const { world, random } = this;
     const process = new SimProcess(world, url, { rate: 0.95 + random.fraction() * 0.1, wallMs: 0 });
     const links: SimLinks = new SimLinks({
@@ -41,6 +45,7 @@ class Machines {
       url,
       configuredUrl,
       seedUrls,
+      disk,
       process,
       random,
       electionMs,
@@ -137,6 +142,41 @@ simulate("the old machine of a member that has moved stays out", async (machines
   expect(machines.duplicates.map(({ options }) => options.url)).toEqual([old.options.url]);
 });
 
+simulate("a cluster that has moved survives restarts while its old machines run again", async (machines) => {
+  const { world, random } = machines;
+  const old = await machines.startAll();
+  for (const { options } of old) options.process.stop();
+  const seedUrls = machines.ids.map(() => machines.newUrl());
+  const live = machines.ids.map((id, at) => machines.start(id, seedUrls[at] ?? "", { seedUrls }));
+  await world.sleep(settleMs);
+  const stale = old
+    .slice(0, random.between(1, old.length))
+    .map(({ options }) => machines.start(options.id, options.url));
+  for (const [at, { options }] of live.entries()) {
+    await world.sleep(random.around(5000));
+    options.process.stop();
+    await world.sleep(random.around(3000));
+    live[at] = machines.start(options.id, options.url, options);
+  }
+  await world.sleep(settleMs);
+  for (const from of live) expect(live.filter((to) => from.peer(to.identity.id) === to).length).toBe(live.length - 1);
+  for (const { options } of stale) options.process.stop();
+  expect(machines.running.length).toBe(live.length);
+});
+
+simulate("a member that missed a move gives up the old machine", async (machines) => {
+  const { world } = machines;
+  const [old, absent] = await machines.startAll();
+  for (const { options } of [old, absent]) options.process.stop();
+  const moved = machines.start(old.identity.id, machines.newUrl());
+  await world.sleep(settleMs);
+  for (const { options } of [absent, old]) machines.start(options.id, options.url);
+  await world.sleep(settleMs);
+  expect(machines.running).toContain(moved);
+  expect(machines.duplicates.map(({ options }) => options.url)).toEqual([old.options.url]);
+  machines.expectFullMesh();
+});
+
 simulate("after any partitions have healed, at most one process of each member is left", async (machines) => {
   const { world, random } = machines;
   const [original] = await machines.startAll();
@@ -180,7 +220,7 @@ simulate("members that restart, move or have outdated flags are never taken for 
     const url = random.pick([options.url, `stored${identity.id}`, machines.newUrl()]);
     const seedUrls = machines.running.map((other) => other.options.url);
     const configuredUrl = url.startsWith("stored") && random.chance(0.5) ? "outdated" : url;
-    machines.start(identity.id, url, { configuredUrl, seedUrls });
+    machines.start(identity.id, url, { configuredUrl, seedUrls, disk: options.disk });
     machines.partition([url, ...seedUrls], random.pick([0, 0.5]));
     const { process } = random.pick(machines.running).options;
     if (random.chance(0.3)) process.pause();

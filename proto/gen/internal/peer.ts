@@ -102,9 +102,13 @@ export interface PeerSighting {
   instance: string;
   /** The URL that the connection was opened to. */
   url: string;
-  /** On the reporter's monotonic clock: when it sent the last ping that the process has responded to, and when it wrote this report. */
+  /**
+   * On the reporter's monotonic clock: when it sent the last ping that the process has responded to, when it wrote this report, and when
+   * it first connected to the process.
+   */
   pingMs: number;
   reportMs: number;
+  sinceMs: number;
 }
 
 export interface MemberRecord {
@@ -1080,7 +1084,7 @@ export const PeerProcess: MessageFns<PeerProcess> = {
 };
 
 function createBasePeerSighting(): PeerSighting {
-  return { id: 0n, instance: "", url: "", pingMs: 0, reportMs: 0 };
+  return { id: 0n, instance: "", url: "", pingMs: 0, reportMs: 0, sinceMs: 0 };
 }
 
 export const PeerSighting: MessageFns<PeerSighting> = {
@@ -1102,6 +1106,9 @@ export const PeerSighting: MessageFns<PeerSighting> = {
     }
     if (message.reportMs !== 0) {
       writer.uint32(41).double(message.reportMs);
+    }
+    if (message.sinceMs !== 0) {
+      writer.uint32(49).double(message.sinceMs);
     }
     return writer;
   },
@@ -1159,6 +1166,14 @@ export const PeerSighting: MessageFns<PeerSighting> = {
             message.reportMs = reader.double();
             continue;
           }
+          case 6: {
+            if (tag !== 49) {
+              break;
+            }
+
+            message.sinceMs = reader.double();
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -1181,6 +1196,7 @@ export const PeerSighting: MessageFns<PeerSighting> = {
     message.url = object.url ?? "";
     message.pingMs = object.pingMs ?? 0;
     message.reportMs = object.reportMs ?? 0;
+    message.sinceMs = object.sinceMs ?? 0;
     return message;
   },
 };

@@ -2,58 +2,62 @@
 import { shellQuote } from "../../base/shell-quote.js";
 import { memberName } from "../members/member-name.js";
 import { type Check, found, listed } from "./check-support.js";
-import type { Facts, Finding, MemberFacts } from "./facts-and-findings.js";
+import type { Finding, MemberFacts } from "./facts-and-findings.js";
 
-/** Returns the labels of the series that have the value 1. Other checks report metrics that are unavailable. */
-function present({ metrics }: MemberFacts, series: { name: string; label: string; matching?: RegExp }): string[] {
-  if (metrics.kind === "unknown") return [];
-  const values = metrics.value.byLabel(series.name, series.label, series.matching);
-  return [...values].flatMap(([label, value]) => (value === 1 ? label : []));
+interface Problem {
+  readonly name: string;
+  readonly reporters: string;
+  /** The peer URLs of the process in question. */
+  readonly urls: string;
+  /** The advice to store these URLs, as a clause. */
+  readonly update: string;
 }
 
-/** Returns a check that describes each member of which other members report this problem. */
+/** Returns a check that describes each member of which other members report this problem. Other checks report unavailable metrics. */
 function reportedByPeers(
-  problem: "moved" | "refused" | "duplicate",
-  describe: (member: MemberFacts, reporters: string, facts: Facts) => Finding,
+  kind: "moved" | "refused" | "duplicate",
+  describe: (problem: Problem) => Finding,
 ): Check["run"] {
-  const series = { name: "litecd_peer_address_problem", label: "Remote", matching: new RegExp(`problem="${problem}"`) };
-  return (facts) =>
-    found(
-      ...facts.members.map((member) => {
-        const reporters = facts.members.filter((peer) => present(peer, series).includes(member.id.toString(16)));
-        if (reporters.length === 0) return undefined;
-        return { member: memberName(member), ...describe(member, listed(reporters.map(memberName)), facts) };
-      }),
-    );
+  const check = (member: MemberFacts, peers: readonly MemberFacts[]): Finding | undefined => {
+    const id = member.id.toString(16);
+    const matching = new RegExp(`^(?=.*Remote="${id}")(?=.*problem="${kind}")`);
+    const reports = peers.flatMap((peer) => {
+      const values =
+        peer.metrics.kind === "known"
+          ? peer.metrics.value.byLabel("litecd_peer_address_problem", "urls", matching)
+          : [];
+      return [...values].flatMap(([urls, value]) => (value === 1 ? { urls, reporter: memberName(peer) } : []));
+    });
+    const urls = reports[0]?.urls;
+    if (urls === undefined) return undefined;
+    const [name, reporters] = [memberName(member), listed([...new Set(reports.map(({ reporter }) => reporter))])];
+    const update =
+      `'litectl member update ${id} --peer-urls ${shellQuote(urls)}'. If another member is listed with that URL, ` +
+      "first update that member to any unused URL, or remove it if it is gone";
+    return { member: name, ...describe({ name, reporters, urls: shellQuote(urls), update }) };
+  };
+  return ({ members }) => found(...members.map((member) => check(member, members)));
 }
 
-function updateCommand(member: MemberFacts): string {
-  const [urls = "NEW-PEER-URL"] = present(member, { name: "litecd_peer_urls_changed", label: "urls" });
-  return `'litectl member update ${member.id.toString(16)} --peer-urls ${shellQuote(urls)}'`;
-}
-
-const moved = reportedByPeers("moved", (member) => ({
+const moved = reportedByPeers("moved", ({ name, update }) => ({
   level: "warning",
-  what: `Member ${memberName(member)} runs at another peer URL than the one in the member list`,
-  meaning:
-    "It works, but new members are given the old URL, and a copy of its data directory at the old URL would take precedence.",
-  help: `Run ${updateCommand(member)}, and delete any copy of its data directory.`,
+  what: `Member ${name} runs at another peer URL than the one in the member list`,
+  meaning: "New members, and members that have not reached it since it moved, look for it at the old URL.",
+  help: `Run ${update}.`,
 }));
 
-const refused = reportedByPeers("refused", (member, reporters) => ({
+const refused = reportedByPeers("refused", ({ name, reporters, update }) => ({
   level: "critical",
-  what: `Member ${memberName(member)} is refused at a new peer URL by ${reporters}`,
+  what: `Member ${name} is refused at a new peer URL by ${reporters}`,
   meaning: "Another process of this member still responds, or a member of an earlier release cannot rule that out.",
-  help: `If two processes run, stop the one on the copied data directory. Otherwise run ${updateCommand(member)}.`,
+  help: `If two processes run, stop the one on the outdated copy. Otherwise run ${update}.`,
 }));
 
-const duplicate = reportedByPeers("duplicate", (member, reporters) => ({
+const duplicate = reportedByPeers("duplicate", ({ name, reporters, urls }) => ({
   level: "warning",
-  what: `A second process was started as member ${memberName(member)} in the last 15 minutes, according to ${reporters}`,
-  meaning: "A data directory or a machine was copied. The second process was refused, and does not start again.",
-  help:
-    `Find its address in the log of ${reporters} ("another process is running"), and delete its data directory. ` +
-    "To move a member, stop it before you copy its data.",
+  what: `A second process was started as member ${name} in the last 15 minutes, according to ${reporters}`,
+  meaning: `A data directory or a machine was copied. The process with the peer URL ${urls} was refused, and does not start again.`,
+  help: "Check that the cluster has your latest writes before you delete that copy. To move a member, stop it before you copy its data.",
 }));
 
 const slowLookupSeconds = 1;

@@ -2,21 +2,16 @@
 
 import { parseHost } from "../../serving/listen/urls.js";
 import type { Metrics } from "../../serving/metrics/definitions.js";
-import type { ServerConfig } from "../config/config.js";
-import { configuredPeerUrls } from "../config/contradicted-flags.js";
 import { hostNames } from "../peer/host-names.js";
 import type { Member } from "./member.js";
 import { presenceGauges } from "./metrics.js";
 
-export function readAddressMetrics(metrics: Metrics, { peers, replica }: Member, config: ServerConfig): void {
-  const problems = () => peers.addressProblems().map(({ id, kind }) => ({ Remote: id.toString(16), problem: kind }));
+export function readAddressMetrics(metrics: Metrics, { peers, replica }: Member): void {
+  const problems = () =>
+    peers
+      .addressProblems()
+      .map(({ id, kind, urls }) => ({ Remote: id.toString(16), problem: kind, urls: urls.join(",") }));
   metrics.beforeScrape(presenceGauges(metrics.peerAddressProblem, problems));
-  const changedUrls = () => {
-    const stored = replica.state.members().find(({ id }) => id === replica.status().memberId)?.peerUrls ?? [];
-    const urls = configuredPeerUrls(config) ?? [];
-    return urls.every((url) => stored.includes(url)) ? [] : [{ urls: urls.join(",") }];
-  };
-  metrics.beforeScrape(presenceGauges(metrics.peerUrlsChanged, changedUrls));
   metrics.peerLookupSeconds.readFrom(() => {
     const urls = replica.state.members().flatMap(({ peerUrls }) => peerUrls);
     return Math.max(0, ...urls.map((url) => hostNames.durationMs(parseHost(url) ?? "") ?? 0)) / 1000;

@@ -60,7 +60,7 @@ function failure({ memberId, isManaged }: MemberPlace, cause: Cause, evidence: s
   const problem =
     cause === "copied"
       ? `this data directory is a copy of a member that has run elsewhere, so it may lack acknowledged writes (${evidence}); ` +
-        "if the other process still serves, delete this copy; otherwise"
+        "keep it until you have checked that the cluster has your latest writes. If the other process is gone,"
       : `this member has lost log entries that it had acknowledged, probably because its disk was restored from an older copy (${evidence});`;
   return new StorageFailure(
     "lostTail",

@@ -55,6 +55,7 @@ import {
 import { forceOnce, peerAdmission, recordForceFlag } from "./force-new-cluster.js";
 import { assertNoLostEntries, type MemberPlace, recordLostEntries } from "./lost-entries-record.js";
 import { countApplied, KeyCount, observePeers } from "./metrics.js";
+import { peerMovesIn } from "./peer-moves.js";
 import type { Security } from "./tls-setup.js";
 
 export interface MemberOptions {
@@ -329,6 +330,7 @@ function listenForPeers(
     ownUrls: () => ownRecord()?.peerUrls ?? config.initialAdvertisePeerUrls,
     configuredUrls: configuredPeerUrls(config),
     seedUrls: seedUrls(options),
+    moves: peerMovesIn(opened.dir, logger),
     onDuplicate: (reason) => onFatal(recordLostEntries(place, "copied", reason)),
     clock: systemClock,
     random: systemRandom,

@@ -6,11 +6,13 @@
  * and these rules apply:
  *
  * 1. While this member is connected to one process of a peer, it refuses all others.
- * 2. A process at a stored URL is accepted at once, unless another member has recently reported a process at another URL.
- * 3. A process at another URL is accepted after a survey, in which nothing else responds at the stored URLs, and no member that responds is
- *    connected to another process.
- * 4. A refused process is a duplicate if the connected one has responded since. The two have then run at the same time, so the refused one
- *    may lack acknowledged entries. It is told to stay out for good.
+ * 2. A process at the peer's home is accepted at once, unless another member has recently reported a process elsewhere. The home is where
+ *    this member last reached a peer that has moved, and otherwise the stored URLs.
+ * 3. Any other process is accepted after a survey, in which nothing else responds at the home, and no member that responds is connected to
+ *    another process.
+ * 4. If two members count different processes after a partition, the one that has counted its process for less time disconnects.
+ * 5. A refused process is a duplicate if the counted one has responded since, and a survey has found it connected to nobody. The two have
+ *    then run at the same time, so the refused one may lack acknowledged entries. It must stay out for good.
  *
  * A survey requests the cluster view from every known URL, including those on the command line. It also introduces this process, so that
  * members find each other after all of them have moved. Surveys run only while a peer is disconnected, refused or not at a stored URL.
@@ -22,8 +24,23 @@ import type { MemberId } from "../raft/types.js";
 import type { PeerAddress } from "../replica/types.js";
 import type { PeerProcess, Refusal } from "./handshake.js";
 
+/** A peer that was last reached at `to`. The record is void once its stored URLs are no longer `from`. */
+export interface Move {
+  readonly id: MemberId;
+  readonly from: readonly string[];
+  readonly to: readonly string[];
+}
+
+export interface MoveStore {
+  readonly saved: readonly Move[];
+  /** Never rejects. */
+  save(moves: readonly Move[]): Promise<void>;
+}
+
 export interface AddressBookOptions {
   readonly memberId: MemberId;
+  readonly instance: string;
+  readonly moves?: MoveStore | undefined;
   /** The peer URLs on the command line. It is not known which member each belongs to. */
   readonly seedUrls: readonly string[];
   readonly clock: Pick<Clock, "monotonicMs">;
@@ -47,6 +64,9 @@ interface Sighting {
 }
 
 interface Connection extends Sighting {
+  /** The URLs that the process announces. */
+  readonly urls: readonly string[];
+  /** When this member first connected to the process. */
   readonly sinceMs: number;
   /** Set if the process must be disconnected, because another member counts another process. */
   isDisputed: boolean;
@@ -57,6 +77,7 @@ interface Report extends Sighting {
   readonly requestedMs: number;
   /** On the other member's clock. */
   readonly reportMs: number;
+  readonly sinceMs: number;
 }
 
 /** A process that was refused. */
@@ -64,6 +85,8 @@ interface Claim {
   readonly process: PeerProcess;
   readonly sinceMs: number;
   lastMs: number;
+  /** Whether the last survey found the process connected to nobody. */
+  isAlone: boolean;
   isDuplicate: boolean;
 }
 
@@ -87,6 +110,9 @@ export class AddressBook {
   /** The accepted processes that are dialed at their announced URLs: those of members that have moved, and callers that are not members. */
   private readonly announced = new Map<MemberId, PeerProcess>();
   private readonly connections = new Map<MemberId, Connection>();
+  /** The latest connection to each peer, even if it has ended. */
+  private readonly latest = new Map<MemberId, Connection>();
+  private moves: readonly Move[];
   /** By member id and instance id. */
   private readonly claims = new Map<string, Claim>();
   /** The connections that each member reported last. */
@@ -96,6 +122,7 @@ export class AddressBook {
 
   constructor(options: AddressBookOptions) {
     this.options = options;
+    this.moves = options.moves?.saved ?? [];
     this.nextSurveyMs = this.nowMs + surveyIntervalMs;
   }
 
@@ -103,6 +130,10 @@ export class AddressBook {
     for (const id of this.members.keys()) if (!members.some((member) => member.id === id)) this.announced.delete(id);
     this.members = new Map(members.map((address) => [address.id, address]));
     for (const id of this.reports.keys()) if (!this.isMember(id)) this.reports.delete(id);
+    // A later `member update` back to the old URLs must not revive a record.
+    for (const { id, from } of this.moves)
+      if (this.isMember(id) && from.join() !== this.storedUrls(id).join()) this.setHome(id, undefined);
+    for (const id of this.latest.keys()) if (!this.isMember(id)) this.latest.delete(id);
   }
 
   isMember(id: MemberId): boolean {
@@ -111,10 +142,13 @@ export class AddressBook {
 
   /** Returns all members and callers, each with its URLs in the order in which to dial them. */
   addresses(): readonly PeerAddress[] {
-    return [...new Set([...this.members.keys(), ...this.announced.keys()])].map((id) => ({
-      id,
-      peerUrls: [...new Set([...(this.announced.get(id)?.urls ?? []), ...this.storedUrls(id)])],
-    }));
+    return [...new Set([...this.members.keys(), ...this.announced.keys()])].map((id) => {
+      const announced = this.announced.get(id)?.urls;
+      // An accepted process may also have returned to the stored URLs, with outdated flags.
+      const urls =
+        announced === undefined ? this.homeUrls(id) : [...announced, ...this.homeUrls(id), ...this.storedUrls(id)];
+      return { id, peerUrls: [...new Set(urls)] };
+    });
   }
 
   /**
@@ -124,21 +158,22 @@ export class AddressBook {
   refusal(process: PeerProcess, dialedUrl?: string): Refusal | undefined {
     const { id, instance } = process;
     const connection = this.connections.get(id);
-    if (connection?.instance === instance && !connection.isDisputed) return undefined;
+    const isConnected = connection?.instance === instance;
+    if (isConnected && !connection.isDisputed) return undefined;
     const urls = this.urlsOf(process, dialedUrl);
-    const rival = connection?.instance === instance ? undefined : (connection ?? this.reportedRival(process, urls));
-    const isAccepted = !this.isMember(id) || this.isStored(id, urls) || this.announced.get(id)?.instance === instance;
+    const rival = (isConnected ? undefined : connection) ?? this.reportedRival(process, urls);
+    const isAccepted = !this.isMember(id) || this.isHome(id, urls) || this.announced.get(id)?.instance === instance;
     if (rival === undefined && isAccepted && this.claims.get(claimKey(process))?.isDuplicate !== true) {
       this.claims.delete(claimKey(process));
       return undefined;
     }
     const claim = this.recordClaim(process);
-    claim.isDuplicate ||= rival !== undefined && rival.aliveMs > claim.sinceMs;
+    claim.isDuplicate ||= claim.isAlone && rival !== undefined && rival.aliveMs > claim.sinceMs;
     const member = `member ${id.toString(16)}`;
     if (claim.isDuplicate)
       return {
         kind: "duplicate",
-        reason: `another process is running as ${member}${rival ? ` at ${rival.url}` : ""}, so the one at ${process.urls.join(",")} is a copy`,
+        reason: `another process is running as ${member}${rival ? ` at ${rival.url}` : ""}, besides the one at ${process.urls.join(",")}`,
       };
     const why = rival === undefined ? `has moved to ${process.urls.join(",")}` : `is still connected at ${rival.url}`;
     return { kind: "address", reason: `${member} ${why}; waiting until no member reaches its previous process` };
@@ -159,9 +194,17 @@ export class AddressBook {
   }
 
   /** Records that the link to a peer is connected to an accepted process. */
-  connected({ id, instance }: PeerProcess, url: string): void {
-    this.connections.set(id, { id, instance, url, aliveMs: -Infinity, sinceMs: this.nowMs, isDisputed: false });
-    if (this.storedUrls(id).includes(url)) this.announced.delete(id);
+  connected(process: PeerProcess, url: string): void {
+    const { id, instance, urls } = process;
+    const last = this.latest.get(id);
+    const sinceMs = last?.instance === instance && !last.isDisputed ? last.sinceMs : this.nowMs;
+    const connection = { ...process, url, aliveMs: -Infinity, sinceMs, isDisputed: false };
+    this.connections.set(id, connection);
+    if (this.isMember(id)) {
+      this.latest.set(id, connection);
+      if (!this.isHome(id, [url])) this.setHome(id, this.isStored(id, [url]) ? undefined : urls);
+      this.announced.delete(id);
+    }
     this.options.onChange();
   }
 
@@ -177,17 +220,17 @@ export class AddressBook {
 
   /** Returns this member's connections, for its cluster view. */
   sightings(): PeerSighting[] {
-    return [...this.connections.values()].map(({ id, instance, url, aliveMs }) => {
-      return { id, instance, url, pingMs: aliveMs, reportMs: this.nowMs };
+    return [...this.connections.values()].map(({ id, instance, url, aliveMs, sinceMs }) => {
+      return { id, instance, url, sinceMs, pingMs: aliveMs, reportMs: this.nowMs };
     });
   }
 
   /** Returns the members that are connected at a URL other than the stored ones, and the processes that have been refused for a while. */
   problems(): readonly AddressProblem[] {
-    const moved = this.moved().map(({ id }) => ({ id, kind: "moved" as const }));
-    const refused = [...this.claims.values()].flatMap(({ process: { id }, sinceMs, lastMs, isDuplicate }) => {
+    const moved = this.moved().map(({ id, urls }) => ({ id, urls, kind: "moved" as const }));
+    const refused = [...this.claims.values()].flatMap(({ process: { id, urls }, sinceMs, lastMs, isDuplicate }) => {
       if (!isDuplicate && lastMs - sinceMs < claimMs.waiting) return [];
-      return { id, kind: isDuplicate ? ("duplicate" as const) : ("refused" as const) };
+      return { id, urls, kind: isDuplicate ? ("duplicate" as const) : ("refused" as const) };
     });
     return [...moved, ...refused].filter(({ id }) => this.isMember(id));
   }
@@ -215,9 +258,11 @@ export class AddressBook {
     const responded = replies.filter((reply) => reply !== undefined);
     // A connected member that does not respond may be the one that reaches the previous process.
     const isComplete = connections.every(({ url }) => responded.some((reply) => reply.url === url));
-    for (const { process } of this.waiting().filter((claim) => claims.includes(claim))) {
+    for (const claim of this.waiting().filter((one) => claims.includes(one))) {
+      const { process } = claim;
+      claim.isAlone = isComplete && !responded.some(({ view }) => showsConnected(view, process));
       if (!isComplete || this.connections.has(process.id)) continue;
-      if (this.isStored(process.id, process.urls) || responded.some((reply) => this.objects(reply, process))) continue;
+      if (this.isHome(process.id, process.urls) || responded.some((reply) => this.objects(reply, process))) continue;
       this.accept(process, process.urls);
     }
   }
@@ -226,7 +271,7 @@ export class AddressBook {
     const missing = this.addresses().filter(({ id }) => this.isMember(id) && !this.connections.has(id));
     return [
       ...missing.flatMap(({ peerUrls }) => peerUrls),
-      ...claims.flatMap(({ process }) => process.urls),
+      ...claims.flatMap(({ process }) => [...process.urls, ...this.storedUrls(process.id)]),
       ...[...this.reports.values()].flat().flatMap(({ id, url }) => (id === this.options.memberId ? [] : url)),
       ...this.options.seedUrls,
     ];
@@ -245,11 +290,7 @@ export class AddressBook {
       this.reports.set(process.id, reports);
       for (const report of reports) this.checkForDispute(report);
       // The process announces an outdated URL, which happens after `member update` with unchanged flags.
-      if (
-        !this.connections.has(process.id) &&
-        !this.isStored(process.id, process.urls) &&
-        this.isStored(process.id, [url])
-      )
+      if (!this.connections.has(process.id) && !this.isHome(process.id, process.urls) && this.isHome(process.id, [url]))
         this.accept(process, []);
     }
     return { url, view };
@@ -263,7 +304,10 @@ export class AddressBook {
       const stored = view.members.find((member) => member.id === id)?.peerUrls ?? [];
       return !urls.includes(url) && !stored.some((one) => urls.includes(one));
     }
-    if (view.process.id === id) return view.process.instance !== instance;
+    // A process that is connected to a copy of this member belongs to a copy of the cluster.
+    const self = { id: this.options.memberId, instance: this.options.instance };
+    if (view.process.id === id)
+      return view.process.instance !== instance || view.connected.some((sighting) => isRival(sighting, self, []));
     return view.connected.some((sighting) => isRival(sighting, process, urls));
   }
 
@@ -276,12 +320,13 @@ export class AddressBook {
     this.options.onChange();
   }
 
-  /** After a partition, two members may count different processes. A process that is not at a stored URL then gives way. */
-  private checkForDispute(theirs: Sighting): void {
-    const ours = this.moved().find(({ id }) => id === theirs.id);
+  /** Applies rule 4. */
+  private checkForDispute(theirs: Report): void {
+    const ours = this.connections.get(theirs.id);
     if (ours === undefined || !isRival(theirs, ours, [ours.url]) || theirs.aliveMs <= ours.sinceMs) return;
+    if (theirs.reportMs - theirs.sinceMs < theirs.requestedMs - ours.sinceMs) return;
     ours.isDisputed = true;
-    this.announced.delete(ours.id);
+    this.setHome(ours.id, undefined);
     this.options.onChange();
   }
 
@@ -292,7 +337,13 @@ export class AddressBook {
 
   private recordClaim(process: PeerProcess): Claim {
     const key = claimKey(process);
-    const claim = this.claims.get(key) ?? { process, sinceMs: this.nowMs, lastMs: 0, isDuplicate: false };
+    const claim = this.claims.get(key) ?? {
+      process,
+      sinceMs: this.nowMs,
+      lastMs: 0,
+      isAlone: false,
+      isDuplicate: false,
+    };
     claim.lastMs = this.nowMs;
     if (!this.claims.has(key) && this.claims.size < callersMax) {
       this.claims.set(key, claim);
@@ -303,10 +354,10 @@ export class AddressBook {
 
   /** Returns the URLs at which a process may be connected without being another process. */
   private urlsOf({ id, instance, urls }: PeerProcess, dialedUrl: string | undefined): readonly string[] {
-    const isAtStoredUrl = this.isStored(id, dialedUrl === undefined ? urls : [dialedUrl, ...urls]);
+    const isAtHome = this.isHome(id, dialedUrl === undefined ? urls : [dialedUrl, ...urls]);
     const announced = this.announced.get(id);
-    const wasAtStoredUrl = announced?.instance === instance && announced.urls.length === 0;
-    return isAtStoredUrl || wasAtStoredUrl ? [...urls, ...this.storedUrls(id)] : urls;
+    const wasAtHome = announced?.instance === instance && announced.urls.length === 0;
+    return isAtHome || wasAtHome ? [...urls, ...this.homeUrls(id)] : urls;
   }
 
   private waiting(): readonly Claim[] {
@@ -321,6 +372,21 @@ export class AddressBook {
     return this.members.get(id)?.peerUrls ?? [];
   }
 
+  private homeUrls(id: MemberId): readonly string[] {
+    return this.moves.find((move) => move.id === id)?.to ?? this.storedUrls(id);
+  }
+
+  private isHome(id: MemberId, urls: readonly string[]): boolean {
+    return this.homeUrls(id).some((url) => urls.includes(url));
+  }
+
+  /** Without `urls`, the stored URLs become the home again. */
+  private setHome(id: MemberId, urls: readonly string[] | undefined): void {
+    const others = this.moves.filter((move) => move.id !== id && this.isMember(move.id));
+    this.moves = urls === undefined ? others : [...others, { id, from: this.storedUrls(id), to: urls }];
+    void this.options.moves?.save(this.moves);
+  }
+
   private isStored(id: MemberId, urls: readonly string[]): boolean {
     return this.storedUrls(id).some((url) => urls.includes(url));
   }
@@ -332,6 +398,7 @@ export class AddressBook {
 
 export interface AddressProblem {
   readonly id: MemberId;
+  readonly urls: readonly string[];
   readonly kind: "moved" | "refused" | "duplicate";
 }
 
@@ -351,6 +418,12 @@ function toReport(
   const last = previous.find(({ id, instance }) => id === sighting.id && instance === sighting.instance);
   const aliveMs = last !== undefined && pingMs > last.reportMs ? last.requestedMs : (last?.aliveMs ?? -Infinity);
   return { ...sighting, requestedMs, aliveMs };
+}
+
+/** Whether a view shows that a process is connected to any member. */
+function showsConnected({ process, connected }: ClusterViewAnswer, { id, instance }: PeerProcess): boolean {
+  const isIt = (other: Pick<PeerProcess, "id" | "instance">): boolean => other.id === id && other.instance === instance;
+  return process !== undefined && isIt(process) ? connected.length > 0 : connected.some(isIt);
 }
 
 /** Whether a sighting is of another process of the same member. Another process at one of `urls` is only its predecessor. */

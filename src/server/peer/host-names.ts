@@ -38,9 +38,11 @@ export class HostNames {
     this.clock = clock;
   }
 
-  /** The duration of the last finished lookup of a host, whether or not it succeeded. */
+  /** Returns the duration of the last finished lookup of a host. A slow lookup is repeated, so that the next call can show a repair. */
   durationMs(host: string): number | undefined {
-    return this.last.get(host)?.durationMs;
+    const durationMs = this.last.get(host)?.durationMs;
+    if (durationMs !== undefined && durationMs > refreshMs) void this.refresh(host);
+    return durationMs;
   }
 
   /** Returns an endpoint that connects without another lookup, or the reason why the name cannot be resolved. */

@@ -94,6 +94,8 @@ class PeerTransport implements PeerNetwork {
     const headers = (to: MemberId): Record<string, string> => this.headers(to);
     const addressBook = new AddressBook({
       memberId,
+      instance: this.instance,
+      moves: options.moves,
       seedUrls,
       clock,
       logger,

@@ -8,7 +8,7 @@ import type { Admission } from "../../serving/tls/acceptor.js";
 import type { TlsDialer } from "../../serving/tls/dialer.js";
 import type { MemberId } from "../raft/types.js";
 import type { PeerListener, Peers } from "../replica/types.js";
-import type { AddressProblem } from "./address-book.js";
+import type { AddressProblem, MoveStore } from "./address-book.js";
 
 /** TLS settings for accepting and dialing peer connections. */
 export interface PeerTls {
@@ -44,6 +44,8 @@ export interface PeerOptions {
   readonly configuredUrls?: readonly string[] | undefined;
   /** The other members' peer URLs in this member's flags. They are tried while a peer is disconnected. */
   readonly seedUrls?: readonly string[];
+  /** Keeps the addresses of peers that have moved across a restart. */
+  readonly moves?: MoveStore;
   /** Called once if a peer reports that another process is running as this member. */
   readonly onDuplicate?: (reason: string) => void;
   readonly clock: Clock;

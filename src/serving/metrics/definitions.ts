@@ -410,13 +410,8 @@ const definitions = {
   ),
   peerAddressProblem: gauges(
     "litecd_peer_address_problem",
-    ["Remote", "problem"],
+    ["Remote", "problem", "urls"],
     "1 if a peer runs at an unlisted URL (moved), is refused there (refused), or was started twice in the last 15 minutes (duplicate).",
-  ),
-  peerUrlsChanged: gauges(
-    "litecd_peer_urls_changed",
-    ["urls"],
-    "1 while the peer URLs in this member's flags are not those in the member list.",
   ),
   peerLookupSeconds: gauge(
     "litecd_peer_lookup_seconds",

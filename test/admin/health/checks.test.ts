@@ -307,17 +307,17 @@ const unhealthyCases: readonly (readonly [check: string, facts: Facts, findings:
   ],
   [
     "member-moved",
-    reportedByFirst('litecd_peer_address_problem{Remote="2",problem="moved"} 1'),
+    reportedByFirst('litecd_peer_address_problem{Remote="2",problem="moved",urls="http://new:2380"} 1'),
     ["warning member-moved: Member m2 runs at another peer URL than the one in the member list"],
   ],
   [
     "member-address-refused",
-    reportedByFirst('litecd_peer_address_problem{Remote="2",problem="refused"} 1'),
+    reportedByFirst('litecd_peer_address_problem{Remote="2",problem="refused",urls="http://new:2380"} 1'),
     ["critical member-address-refused: Member m2 is refused at a new peer URL by m1"],
   ],
   [
     "member-copied",
-    reportedByFirst('litecd_peer_address_problem{Remote="2",problem="duplicate"} 1'),
+    reportedByFirst('litecd_peer_address_problem{Remote="2",problem="duplicate",urls="http://new:2380"} 1'),
     ["warning member-copied: A second process was started as member m2 in the last 15 minutes, according to m1"],
   ],
   [

@@ -50,11 +50,17 @@ async function fetchKeys({ from, key, issuer }: { from: bigint; key: string; iss
     revocation: undefined,
   });
   const { header } = await cluster.connect(cluster.admin, [target]).raw.cluster.memberList({});
-  const headers = helloHeaders({ clusterId: header?.clusterId ?? 0n, from, to: idOf(target), peerUrls: [] });
   const connection = openConnection(parsePeerUrl(`https://${target.address}`), dialer);
   const question: Question = { kind: { $case: "ca", value: { withKeys: true, withOldClients: false } } };
+  const ask = async (request: Question, headers: Record<string, string>) =>
+    (await sendPeerRequest(request, { connection, headers, clock: systemClock, timeoutMs: 10_000 })).kind;
   try {
-    return (await sendPeerRequest(question, { connection, headers, clock: systemClock, timeoutMs: 10_000 })).kind;
+    // The target accepts only the process that it is connected to.
+    const view = await ask({ kind: { $case: "clusterView", value: {} } }, helloHeaders());
+    const connected = view?.$case === "clusterView" ? view.value.connected : [];
+    const process = { instance: connected.find(({ id }) => id === from)?.instance ?? "", urls: [] };
+    const identity = { clusterId: header?.clusterId ?? 0n, from, to: idOf(target), peerUrls: [], process };
+    return await ask(question, helloHeaders(identity));
   } finally {
     connection.close();
   }

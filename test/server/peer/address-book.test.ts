@@ -21,6 +21,7 @@ beforeEach(() => {
   onRemoved.mockClear();
   book = new AddressBook({
     memberId: 9n,
+    instance: "self",
     seedUrls: ["seed"],
     clock: { monotonicMs: () => nowMs },
     logger: silentLogger,
@@ -40,7 +41,9 @@ async function survey() {
 
 const urlsOf = (id: bigint) => book.addresses().find((address) => address.id === id)?.peerUrls;
 const members = (url: string) => [{ id: 1n, name: "", peerUrls: [url], clientUrls: [], learner: false }];
-const report = (pingMs: number, reportMs: number) => [{ id: 1n, instance: "a", url: "one", pingMs, reportMs }];
+const report = (pingMs: number, reportMs: number) => [
+  { id: 1n, instance: "a", url: "one", sinceMs: 0, pingMs, reportMs },
+];
 
 describe("a caller that is not a member", () => {
   it("is dialed until it disconnects", () => {
@@ -77,7 +80,7 @@ describe("a member at a new URL", () => {
     expect(book.refusal(moved)).toBeUndefined();
     expect(urlsOf(1n)).toEqual(["elsewhere", "one"]);
     book.connected(moved, "elsewhere");
-    expect(book.problems()).toEqual([{ id: 1n, kind: "moved" }]);
+    expect(book.problems()).toEqual([{ id: 1n, urls: moved.urls, kind: "moved" }]);
   });
 
   it("is dialed only at the stored URL if it responds there", async () => {
@@ -113,21 +116,23 @@ describe("a member at a new URL", () => {
       await survey();
       expect(book.refusal(moved)?.kind).toBe("address");
     }
-    expect(book.problems()).toEqual([{ id: 1n, kind: "refused" }]);
+    expect(book.problems()).toEqual([{ id: 1n, urls: moved.urls, kind: "refused" }]);
     views = { three: { members: members("elsewhere") } };
     await survey();
     expect(book.refusal(moved)).toBeUndefined();
   });
 
-  it("is a duplicate only if the old process responds to a ping that was sent after the new one called", () => {
+  it("is a duplicate only if the old process responds to a ping that was sent after the new one called", async () => {
     book.connected(original, "one");
+    views = { one: { process: original } };
+    await survey();
     book.responded(1n, -1);
     expect(book.refusal(moved)?.kind).toBe("address");
     book.responded(1n, 1);
     expect(book.refusal(moved)?.kind).toBe("duplicate");
     book.disconnected(1n);
     expect(book.refusal(moved)?.kind).toBe("duplicate");
-    expect(book.problems()).toEqual([{ id: 1n, kind: "duplicate" }]);
+    expect(book.problems()).toEqual([{ id: 1n, urls: moved.urls, kind: "duplicate" }]);
   });
 
   it("is no duplicate because of a report from a machine whose clock stood still", async () => {
@@ -145,7 +150,7 @@ describe("a member at a new URL", () => {
 it("ignores the reports of a copied cluster", async () => {
   const copy = { ...third, instance: "copy", urls: ["seed"] };
   book.connected(third, "three");
-  const connected = [{ id: 1n, instance: "b", url: "elsewhere", pingMs: 1, reportMs: 2 }];
+  const connected = [{ id: 1n, instance: "b", url: "elsewhere", sinceMs: 0, pingMs: 1, reportMs: 2 }];
   views = { three: { process: third }, seed: { process: copy, connected } };
   await survey();
   expect(book.refusal(original)).toBeUndefined();

@@ -37,13 +37,16 @@ describe("HostNames", () => {
     expect(await names.resolve(endpoint)).toBe("the DNS lookup of m1.test failed: no such host");
   });
 
-  it("gives up after 30 s, and records the duration when the lookup ends", async () => {
+  it("gives up after 30 s, and reports the duration until a lookup is fast again", async () => {
     const names = create();
     lookup.mockReturnValueOnce(new Promise((resolve) => setTimeout(resolve, 40_000, loopback)));
     const result = names.resolve(endpoint);
     await vi.advanceTimersByTimeAsync(40_000);
     expect(await result).toBe("the DNS lookup of m1.test failed: no response within 30000 ms");
+    lookup.mockResolvedValueOnce(loopback);
     expect(names.durationMs("m1.test")).toBe(40_000);
+    await vi.advanceTimersByTimeAsync(0);
+    expect(names.durationMs("m1.test")).toBe(0);
   });
 });
 

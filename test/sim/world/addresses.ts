@@ -70,6 +70,7 @@ export class Addresses {
     const links = new SimLinks({
       id,
       url: this.urlOf(id),
+      disk: this.links.get(id)?.options.disk ?? { moves: [] },
       seedUrls: [...this.urls].flatMap(([other, url]) => (other === id ? [] : url)),
       process,
       random,

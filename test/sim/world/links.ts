@@ -4,7 +4,7 @@
  */
 import { ClusterViewAnswer } from "../../../proto/gen/internal/peer.js";
 import { silentLogger } from "../../../src/runtime/logger.js";
-import { AddressBook } from "../../../src/server/peer/address-book.js";
+import { AddressBook, type Move } from "../../../src/server/peer/address-book.js";
 import type { PeerProcess } from "../../../src/server/peer/handshake.js";
 import type { MemberId } from "../../../src/server/raft/types.js";
 import type { SimProcess } from "./process.js";
@@ -16,6 +16,8 @@ export interface LinksOptions {
   /** The URL in the process's flags. Default: the one that it listens on. */
   readonly configuredUrl?: string;
   readonly seedUrls: readonly string[];
+  /** The saved moves in the data directory. */
+  readonly disk: { moves: readonly Move[] };
   readonly process: SimProcess;
   readonly random: RandomStream;
   readonly electionMs: number;
@@ -47,6 +49,8 @@ export class SimLinks {
     this.book = new AddressBook({
       ...options,
       memberId: id,
+      instance: this.identity.instance,
+      moves: { saved: options.disk.moves, save: async (moves) => void (options.disk.moves = moves) },
       clock: process.clock,
       logger: silentLogger,
       requestView: (at, connectedId) => this.requestView(at, connectedId),
