@@ -52,8 +52,8 @@ async function fetchKeys({ from, key, issuer }: { from: bigint; key: string; iss
   const { header } = await cluster.connect(cluster.admin, [target]).raw.cluster.memberList({});
   const connection = openConnection(parsePeerUrl(`https://${target.address}`), dialer);
   const question: Question = { kind: { $case: "ca", value: { withKeys: true, withOldClients: false } } };
-  const ask = async (request: Question, headers: Record<string, string>) =>
-    (await sendPeerRequest(request, { connection, headers, clock: systemClock, timeoutMs: 10_000 })).kind;
+  const ask = async (message: Question, headers: Record<string, string>) =>
+    (await sendPeerRequest(message, { connection, headers, clock: systemClock, timeoutMs: 10_000 })).kind;
   try {
     // The target accepts only the process that it is connected to.
     const view = await ask({ kind: { $case: "clusterView", value: {} } }, helloHeaders());
