@@ -125,6 +125,10 @@ export interface TrustStatusResponse {
   rotationStartedSeconds: bigint;
   /** False in earlier releases, which finish a rotation without checking for connected clients. */
   checksConnections: boolean;
+  /** Unrevoked certificates that have expired. Their records last only until the next token or certificate is issued. */
+  expiredCertificates: ClientCertificate[];
+  /** The users of the listed certificates who no longer exist. */
+  deletedUsers: string[];
 }
 
 function createBaseJoinToken(): JoinToken {
@@ -1143,6 +1147,8 @@ function createBaseTrustStatusResponse(): TrustStatusResponse {
     peerCa: "",
     rotationStartedSeconds: 0n,
     checksConnections: false,
+    expiredCertificates: [],
+    deletedUsers: [],
   };
 }
 
@@ -1171,6 +1177,12 @@ export const TrustStatusResponse: MessageFns<TrustStatusResponse> = {
     }
     if (message.checksConnections !== false) {
       writer.uint32(56).bool(message.checksConnections);
+    }
+    for (const v of message.expiredCertificates) {
+      ClientCertificate.encode(v!, writer.uint32(66).fork()).join();
+    }
+    for (const v of message.deletedUsers) {
+      writer.uint32(74).string(v!);
     }
     return writer;
   },
@@ -1244,6 +1256,22 @@ export const TrustStatusResponse: MessageFns<TrustStatusResponse> = {
             message.checksConnections = reader.bool();
             continue;
           }
+          case 8: {
+            if (tag !== 66) {
+              break;
+            }
+
+            message.expiredCertificates.push(ClientCertificate.decode(reader, reader.uint32()));
+            continue;
+          }
+          case 9: {
+            if (tag !== 74) {
+              break;
+            }
+
+            message.deletedUsers.push(reader.string());
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -1273,6 +1301,8 @@ export const TrustStatusResponse: MessageFns<TrustStatusResponse> = {
         ? BigInt(object.rotationStartedSeconds)
         : 0n;
     message.checksConnections = object.checksConnections ?? false;
+    message.expiredCertificates = object.expiredCertificates?.map((e) => ClientCertificate.fromPartial(e)) || [];
+    message.deletedUsers = object.deletedUsers?.map((e) => e) || [];
     return message;
   },
 };

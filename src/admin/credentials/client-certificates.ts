@@ -100,13 +100,12 @@ export async function isUnrecorded(
   { raw, caller }: { readonly raw: RawClient; readonly caller: CallerFiles },
   options: CallOptions,
 ): Promise<boolean> {
-  const { serial, expires } = certificateFacts(certificate);
+  const { serial } = certificateFacts(certificate);
   const { certificates, clientCa, rotationStartedSeconds } = await trustCall(
     trustService(raw).trustStatus({}, options),
   );
   if (certificates.some((each) => each.serial === serial)) return false;
   const refuse = (reason: string): OperationError => new OperationError("failed", `certificate ${serial} ${reason}`);
-  if (expires.getTime() < Date.now()) throw refuse("has expired, so it need not be revoked");
   // The status omits the previous CA, but the caller may have verified the member with it.
   const isRotating = rotationStartedSeconds !== 0n;
   const trusted = isRotating && caller.cacert !== "" ? certificatesIn(readInputFile(caller.cacert)) : [];

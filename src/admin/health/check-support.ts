@@ -130,6 +130,17 @@ export function stalledSeconds(member: MemberFacts): number | undefined {
   return seconds < stalledSecondsMin || isInstalling ? undefined : seconds;
 }
 
+/** Returns for how long a member has been applying the same entries, or undefined if that is not long. */
+export function slowApplySeconds(member: MemberFacts): number | undefined {
+  const seconds = metricOf(member, "litecd_apply_pending_seconds") ?? 0;
+  return seconds < stalledSecondsMin ? undefined : seconds;
+}
+
+/** Whether `disk-stalled` or `apply-slow` reports the member, and so explains its other symptoms. */
+export function isBlocked(member: MemberFacts): boolean {
+  return (stalledSeconds(member) ?? slowApplySeconds(member)) !== undefined;
+}
+
 /** Returns the hexadecimal IDs of the members that have reported to their peers that they lost log entries. */
 export function membersWithLostEntries(peers: readonly Pick<MemberFacts, "metrics">[]): ReadonlySet<string> {
   const reports = peers.flatMap(({ metrics }) =>

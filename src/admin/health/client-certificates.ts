@@ -1,5 +1,5 @@
 /** Lists the client certificates that are in use, for `doctor` and the console. No I/O. */
-import type { ClientCertificate } from "../../../proto/gen/litecd/trust.js";
+import type { TrustStatusResponse } from "../../../proto/gen/litecd/trust.js";
 import { shellQuote } from "../../base/shell-quote.js";
 import {
   assessExpiry,
@@ -40,32 +40,35 @@ interface Reporter {
 }
 
 /**
- * Returns the last certificate of each holder and those that the members report, most urgent first. `records` is empty unless the user is
+ * Returns the last certificate of each holder and those that the members report, most urgent first. `trust` is undefined unless the user is
  * root in a managed cluster. The metrics contain no names, so their certificates are matched with the records by their validity.
  */
 export function listCertificatesInUse(
-  records: readonly ClientCertificate[],
+  trust: TrustStatusResponse | undefined,
   members: readonly Reporter[],
   nowMs: number,
 ): readonly CertificateInUse[] {
-  const issued = unrevoked(records);
+  const issued = unrevoked(trust?.certificates ?? []).filter(({ user }) => trust?.deletedUsers.includes(user) !== true);
+  const expired = unrevoked(trust?.expiredCertificates ?? []);
   const last = withoutReplaced(issued);
   const describe = ({ issuedMs, untilMs }: Lifetime, subject: string, help: string): CertificateInUse => {
     const what = `${subject} ${untilMs < nowMs ? "expired" : "expires"} on ${formatUtc(untilMs)}`;
     return { issuedMs, untilMs, level: assessExpiry({ issuedMs, untilMs }, nowMs), what, help };
   };
-  const named = last.map((one) =>
+  const describeIssued = (one: IssuedCertificate, article: string): CertificateInUse =>
     describe(
       one,
-      `The last client certificate of ${formatHolder(one)}`,
+      `${article} client certificate of ${formatHolder(one)}`,
       `Issue a new certificate with 'litectl cert issue ${issueArguments(one)}', and install it. ` +
         `If the certificate is no longer needed, run 'litectl cert revoke ${one.serial}'.`,
-    ),
-  );
+    );
+  const named = last.map((one) => describeIssued(one, "The last"));
   const reported = members.flatMap(({ certificates }) => certificates);
   const others = reported
     .filter((one, at) => reported.findIndex(isSame(one)) === at && !last.some(isSame(one)))
     .map((one) => {
+      const ended = expired.find(isSame(one));
+      if (ended !== undefined) return describeIssued(ended, "A");
       const names = members
         .filter(({ certificates }) => certificates.filter(isSame(one)).some(({ isConnected }) => isConnected))
         .map(({ name }) => name);

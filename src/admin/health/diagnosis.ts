@@ -70,7 +70,14 @@ export async function examineWithoutLogin(cluster: ConnectedCluster): Promise<Di
   return { ...found, unseen: skipped.map(({ name }) => ({ name, why: "not logged in" })), isOpen: true };
 }
 
-const outages: ReadonlySet<string> = new Set(["no-quorum", "no-leader", "disk-full", "disk-stalled", "writes-fail"]);
+const outages: ReadonlySet<string> = new Set([
+  "no-quorum",
+  "no-leader",
+  "disk-full",
+  "disk-stalled",
+  "apply-slow",
+  "writes-fail",
+]);
 
 export function diagnose(facts: Facts): Diagnosis {
   const outcomes = checks.map(({ name, needs, run }) => ({ name, needs, ...run(facts) }));

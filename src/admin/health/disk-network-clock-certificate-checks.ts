@@ -341,9 +341,10 @@ function certificateExpires({ nowMs, members, ownCertificate, isManaged = false 
   /** Each distinct certificate, with the URLs that present it. Several URLs often share a certificate or a CA. */
   const usages = new Map<string, { readonly certificate: Certificate; readonly urls: string[] }>();
   for (const member of members) {
-    for (const { url, chain } of member.certificates) {
+    for (const { url, chain, peerPort } of member.certificates) {
+      const hasMetric = peerPort !== undefined && filesFromMetrics(member, isManaged).some(({ use }) => use === "peer");
       // This is no failure, because a firewall often closes the peer ports to clients. `url-unreachable` covers the client URLs.
-      if (chain.kind === "unknown" && isResponding(member)) {
+      if (chain.kind === "unknown" && isResponding(member) && !hasMetric) {
         unseen.push({ member: memberName(member), why: `${url}: ${chain.why}` });
       }
       for (const [at, presented] of (chain.kind === "known" ? chain.value : []).entries()) {
@@ -412,8 +413,9 @@ const managedRenewalHelp = {
   ca: "Run 'litectl cert rotate-ca'.",
 };
 
-/** The files that no port presents, by the label `use` of the expiry metric. */
+/** The files that no port presents, by the label `use` of the expiry metric. "peer" is one of them if a peer port is unreachable. */
 const hiddenFiles = [
+  { use: "peer", title: "The peer certificate", flag: "--peer-cert-file", isCa: false },
   { use: "peer-client", title: "The peer client certificate", flag: "--peer-client-cert-file", isCa: false },
   { use: "peer-ca", title: "A peer CA", flag: "--peer-trusted-ca-file", isCa: true },
   { use: "client-ca", title: "A client CA", flag: "--trusted-ca-file", isCa: true },
@@ -423,11 +425,14 @@ function filesFromMetrics(member: MemberFacts, isManaged: boolean) {
   if (member.metrics.kind === "unknown") return [];
   const expiries = member.metrics.value.byLabel("litecd_certificate_expiry_timestamp_seconds", "use");
   const lifetimes = member.metrics.value.byLabel("litecd_certificate_lifetime_seconds", "use");
+  const isPeerHidden = member.certificates.some(
+    ({ chain, peerPort }) => peerPort !== undefined && chain.kind === "unknown",
+  );
   return hiddenFiles.flatMap(({ use, title, flag, isCa }) => {
     const [expiry, lifetime] = [expiries.get(use), lifetimes.get(use)];
-    if (expiry === undefined || lifetime === undefined) return [];
+    if (expiry === undefined || lifetime === undefined || (use === "peer" && !isPeerHidden)) return [];
     const name = `${title} of ${memberName(member)}${isManaged ? "" : ` (${flag})`}`;
-    return [{ name, isCa, fromMs: (expiry - lifetime) * 1_000, untilMs: expiry * 1_000 }];
+    return [{ name, use, isCa, fromMs: (expiry - lifetime) * 1_000, untilMs: expiry * 1_000 }];
   });
 }
 

@@ -10,7 +10,7 @@ import type { ConnectedCluster } from "../connected-cluster.js";
 import { largestPrefixes } from "../keys/history-size.js";
 import { ownCertificate } from "../members/certificates.js";
 import { isPaused } from "../members/disk-shortage.js";
-import { type Page, readPage } from "../members/http-pages.js";
+import { type Page, readMetricsPage } from "../members/http-pages.js";
 import {
   type Probe,
   type Survey,
@@ -186,7 +186,7 @@ async function scrapeMetrics(
   endpoint: string,
 ): Promise<Pick<MemberFacts, "metrics" | "clockAheadMs">> {
   const sentMs = Date.now();
-  const page = await tryFetch(readPage(cluster.web(endpoint), "/metrics", timeoutMs));
+  const page = await tryFetch(readMetricsPage(cluster.web(endpoint), timeoutMs));
   if (page.kind === "unknown") {
     const why = { ...page, why: `/metrics: ${page.why}` };
     return { metrics: why, clockAheadMs: why };

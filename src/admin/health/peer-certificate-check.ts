@@ -119,7 +119,8 @@ const remedies: Readonly<Record<RejectionReason, string>> = {
   "unknown-ca": `Issue the certificate from the CA that the other members trust, or add its CA to their --peer-trusted-ca-file. ${replace}`,
   host: `Issue a certificate whose subject alternative names include the host of the peer URL and the address that the member connects from. ${replace}`,
   address:
-    "Issue a certificate whose subject alternative names include that address, which the other members log. Behind NAT, start the " +
+    "If the certificate lists host names, a DNS record is probably missing or wrong: on the other members' machines, 'getent hosts NAME' " +
+    "must print that address, which they log. Otherwise, issue a certificate whose subject alternative names include it. Behind NAT, start the " +
     "other members with --peer-skip-client-san-verification instead.",
   usage: `Issue a certificate with both extended key usages, serverAuth and clientAuth. ${replace}`,
   name: "Issue a certificate with an allowed name, or add its name to that flag on the other members and restart them.",

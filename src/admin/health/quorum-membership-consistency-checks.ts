@@ -3,6 +3,7 @@
 import { hexId } from "../../base/format-numbers.js";
 import { shellQuote } from "../../base/shell-quote.js";
 import { isPaused } from "../members/disk-shortage.js";
+import { silentMessage } from "../members/endpoint-probe.js";
 import { memberName } from "../members/member-name.js";
 import {
   type Check,
@@ -16,6 +17,7 @@ import {
   hasAutoMaintenance,
   highestCommitIndex,
   highQuotaUsage,
+  isBlocked,
   isResponding,
   listed,
   membersWithLostEntries,
@@ -23,7 +25,6 @@ import {
   noFindings,
   rejoinAdvice,
   restoreQuorumAdvice,
-  stalledSeconds,
   statuses,
   withStatus,
 } from "./check-support.js";
@@ -59,7 +60,7 @@ function noLeader(facts: Facts): Outcome {
   if (getQuorum(facts).state === "lost") return noFindings; // reported by noQuorum
   const partitioned = facts.members.flatMap((member): Finding[] => {
     if (!isResponding(member) || member.isLearner || member.read.kind === "known" || isPaused(member)) return [];
-    if (stalledSeconds(member) !== undefined) return []; // reported by `disk-stalled`
+    if (isBlocked(member)) return [];
     return [
       {
         level: "critical",
@@ -117,7 +118,7 @@ function endpointSilent({ unreachableEndpoints: otherEndpoints }: Facts): Outcom
         level: "warning",
         what: `The configured endpoint ${endpoint} is not responding: ${why}`,
         meaning: "No member advertises this endpoint. Clients that use it lose time on failed connection attempts.",
-        help: "'litectl member list' shows the members' endpoints.",
+        help: `'litectl member list' shows the members' endpoints.${why === silentMessage ? ` ${waitingAdvice("ID")}` : ""}`,
       };
     }),
   );
@@ -150,6 +151,13 @@ const restartAdvice =
   "('systemctl start litecd'). If it was killed for lack of memory, raise its memory limit first. If its address has " +
   "changed, start it with the new address and those of the other members.";
 
+function waitingAdvice(id: string): string {
+  return (
+    `The process runs, but has probably not reached a quorum. Search its log for "failed to connect to peer", and check DNS and ` +
+    `the firewall. If the member has a new address, run 'litectl member update ${id} --peer-urls URL'. If its log has stopped, restart it.`
+  );
+}
+
 function memberSilent(facts: Facts): Outcome {
   const rolledBack = membersWithLostEntries(facts.members);
   const silent = facts.members.filter(
@@ -158,10 +166,15 @@ function memberSilent(facts: Facts): Outcome {
   return found(
     ...silent.map((member): Finding => {
       const urls = listed(member.urls.map(({ url }) => url)) || "any URL";
-      return {
+      const why = member.status.kind === "unknown" ? member.status.why : "";
+      const finding = {
         ...impactOfLosing(facts, member),
         member: member.name,
-        what: `${member.name} is not responding at ${urls}: ${member.status.kind === "unknown" ? member.status.why : ""}`,
+        what: `${member.name} is not responding at ${urls}: ${why}`,
+      };
+      if (why === silentMessage) return { ...finding, help: waitingAdvice(hexId(member.id)) };
+      return {
+        ...finding,
         help:
           facts.isManaged === true
             ? `${restartAdvice} To replace the member, ${rejoinAdvice(facts)}. If its machine is gone, ` +
@@ -378,7 +391,7 @@ function memberLags({ members }: Facts): Outcome {
     ...members.map((member): Finding | undefined => {
       const { later } = member;
       if (later === undefined || later.raftAppliedIndex >= newest || isPaused(member)) return undefined;
-      if (stalledSeconds(member) !== undefined) return undefined; // reported by `disk-stalled`
+      if (isBlocked(member)) return undefined;
       return {
         level: "warning",
         member: memberName(member),

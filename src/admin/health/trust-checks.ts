@@ -32,7 +32,7 @@ function clientsCutOff({ members }: Facts): Outcome {
   return found({
     level: "warning",
     what: `A CA rotation has disconnected clients of ${listed(names)}, and they have not reconnected`,
-    meaning: `Their certificates are from the previous CA. The log lines "closed a connection" have their addresses.`,
+    meaning: `Their certificates or CA files are from before the rotation. The log lines "closed a connection" and "rejected connection" have their addresses.`,
     help: `Run 'litectl cert issue USER --overwrite', install the new files, and restart the clients: ${restartAdvice}.`,
   });
 }
@@ -45,7 +45,7 @@ function clientCertificateExpires({ trust, members, ownCertificate: own, nowMs }
       (one) => own === undefined || !isSame(one)({ issuedMs: own.fromMs, untilMs: own.untilMs }),
     ),
   }));
-  const inUse = listCertificatesInUse(trust?.kind === "known" ? trust.value.certificates : [], reporters, nowMs);
+  const inUse = listCertificatesInUse(trust?.kind === "known" ? trust.value : undefined, reporters, nowMs);
   const meaning = "After expiry, clients that use this certificate cannot connect.";
   const { findings } = found(...inUse.map(({ level, what, help }) => level && { level, what, meaning, help }));
   return { findings, unseen: trust?.kind === "unknown" ? skipped(trust).unseen : [] };

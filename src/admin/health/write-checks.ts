@@ -1,7 +1,16 @@
 /** The `doctor` checks that explain why writes fail. */
 import { status as errors } from "../../../proto/status.js";
 import { memberName } from "../members/member-name.js";
-import { type Check, formatUtc, found, metricOf, mtuAdvice, noFindings, stalledSeconds } from "./check-support.js";
+import {
+  type Check,
+  formatUtc,
+  found,
+  metricOf,
+  mtuAdvice,
+  noFindings,
+  slowApplySeconds,
+  stalledSeconds,
+} from "./check-support.js";
 import type { Facts, Finding, MemberFacts, Outcome } from "./facts-and-findings.js";
 
 function diskStalled({ members }: Facts): Outcome {
@@ -23,6 +32,27 @@ function diskStalled({ members }: Facts): Outcome {
   );
 }
 
+const slowRequests = `Search the members' logs for "apply request took too long", and stop the client that sends those requests.`;
+
+function applySlow({ members }: Facts): Outcome {
+  return found(
+    ...members.map((member): Finding | undefined => {
+      const seconds = slowApplySeconds(member);
+      if (seconds === undefined) return undefined;
+      return {
+        level: "critical",
+        member: memberName(member),
+        what: `${memberName(member)} has been applying one request or batch for ${Math.round(seconds)} s`,
+        meaning:
+          "The request is probably expensive, such as a transaction over many keys. Writes and linearizable reads wait for it.",
+        help:
+          `Wait for it to end, because a restart applies it again. ${slowRequests} ` +
+          "If the member uses no CPU meanwhile, check its disk with 'iostat -x 1'.",
+      };
+    }),
+  );
+}
+
 function isLeader({ id, status }: MemberFacts): boolean {
   return status.kind === "known" && status.value.leader === id;
 }
@@ -38,7 +68,8 @@ function writesFail(facts: Facts): Outcome {
 function explain({ members }: Facts, why: string): Pick<Finding, "meaning" | "help"> {
   if (members.some((member) => stalledSeconds(member) !== undefined))
     return { meaning: "A member's disk has stalled.", help: 'See the finding "disk-stalled".' };
-  const slowRequests = `Search the members' logs for "apply request took too long", and stop the client that sends those requests.`;
+  if (members.some((member) => slowApplySeconds(member) !== undefined))
+    return { meaning: "A member is busy applying an earlier request.", help: 'See the finding "apply-slow".' };
   if (why === errors.TooManyRequests.message)
     return { meaning: "Writes arrive faster than the cluster commits or applies them.", help: slowRequests };
   if (members.some((member) => hasIncreased(member, "etcd_server_leader_changes_seen_total")))
@@ -97,6 +128,7 @@ function requestOversized({ members, nowMs }: Facts): Outcome {
 
 export const writeChecks: readonly Check[] = [
   { name: "disk-stalled", needs: "more", run: diskStalled },
+  { name: "apply-slow", needs: "more", run: applySlow },
   { name: "writes-fail", needs: "api", run: writesFail },
   { name: "request-oversized", needs: "more", run: requestOversized },
 ];

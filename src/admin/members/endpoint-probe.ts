@@ -95,7 +95,7 @@ const timeoutCode = "ETIMEDOUT";
 const tlsRequiredMessage =
   "the server does not accept plaintext; if it uses TLS, prefix the endpoint with https:// (see also --cacert)";
 
-const silentMessage =
+export const silentMessage =
   "the server accepts connections but does not respond; it may be overloaded, or waiting for a quorum after a restart";
 
 /** The problem with a server that fails an HTTP/1 request, by its response to HTTP/2. */

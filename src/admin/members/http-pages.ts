@@ -42,6 +42,22 @@ export async function readPage(web: HttpTarget, path: string, timeoutMs: number)
   }
 }
 
+/** Fetches `/metrics`. A port that serves only gRPC resets every HTTP request, so a reset is a failure only if another page gets a response. */
+export async function readMetricsPage(web: HttpTarget, timeoutMs: number): Promise<Page> {
+  try {
+    return await readPage(web, "/metrics", timeoutMs);
+  } catch (error) {
+    if (!isReset(error)) throw error;
+    if (await readPage(web, "/version", timeoutMs).then(() => false, isReset)) throw error;
+    throw error.cause;
+  }
+}
+
+/** Whether the request ended without an HTTP response. */
+function isReset(error: unknown): error is PageNotServed {
+  return error instanceof PageNotServed && error.cause !== undefined;
+}
+
 /** Converts the client's TLS options to Node's. */
 export function secureOptions({ ca, cert, key, insecureSkipVerify, serverName }: TlsOptions) {
   return {

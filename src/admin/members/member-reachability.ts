@@ -10,8 +10,9 @@ import { isEtcdError } from "../../client/index.js";
 import type { ConnectedCluster } from "../connected-cluster.js";
 import { deadlineCause, deadlineText, errorText } from "../error-text.js";
 import { type Fetched, known, type Unknown, unknown } from "../health/facts-and-findings.js";
+import { forceNewClusterAdvice } from "../health/rules.js";
 import { OperationError } from "../operation-error.js";
-import { diagnoseConnection, diagnoseEndpoint } from "./endpoint-probe.js";
+import { diagnoseConnection, diagnoseEndpoint, silentMessage } from "./endpoint-probe.js";
 import { PageNotServed } from "./http-pages.js";
 
 export interface SurveyedMember {
@@ -120,7 +121,10 @@ async function callEndpoint<T>(
   if (errorText(failure) !== deadlineText) return { ...toUnknown(failure), isRefusal: true };
   const why = describeError(failure);
   // For a failed TLS handshake, the client's own error is the most precise.
-  return unknown(why.includes("TLS: ") ? why : ((await reason) ?? why));
+  if (why.includes("TLS: ")) return unknown(why);
+  // The probe has connected, so the client timed out in the TLS handshake.
+  const isSilent = !isFast && why.startsWith("connection timed out");
+  return unknown((await reason) ?? (isSilent ? silentMessage : why));
 }
 
 /** The member list from one configured endpoint. */
@@ -170,6 +174,10 @@ export async function surveyMembers(probe: Probe): Promise<Survey> {
   };
 }
 
+const noQuorumAdvice =
+  "A restarted member responds only when it has a quorum. Start the missing members. If addresses have changed, start every member " +
+  `with all the new addresses. If a majority is permanently lost, ${forceNewClusterAdvice}`;
+
 /** Returns the member list of the first endpoint to respond, without waiting for the others. */
 async function firstList(
   lists: readonly Promise<EndpointMemberList>[],
@@ -185,6 +193,7 @@ async function firstList(
     const reasons = (await Promise.all(lists)).map(({ endpoint, list }) => {
       return `${endpoint}: ${list.kind === "unknown" ? list.why : ""}`;
     });
+    if (reasons.some((reason) => reason.endsWith(silentMessage))) reasons.push(noQuorumAdvice);
     throw new OperationError("failed", `failed to get the member list from any endpoint\n${reasons.join("\n")}`);
   }
 }

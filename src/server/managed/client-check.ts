@@ -1,5 +1,6 @@
 /** Checks client certificates against the trust document, after TLS has verified their signatures. */
 import { X509Certificate } from "node:crypto";
+import type { StateReader } from "../state/types.js";
 import { fingerprintOf, normalizeSerial, type TrustDocument } from "./trust-document.js";
 
 /** Returns why a certificate is refused, or undefined if it is accepted. */
@@ -21,6 +22,11 @@ export function createClientCheck({ authorities, certificates }: TrustDocument):
     if (recorded.has(fingerprintOf(certificate)) || certificate.verify(currentCa)) return undefined;
     return caReplaced;
   };
+}
+
+/** Whether a certificate is useless because its user does not exist. Without authentication, it works nevertheless. */
+export function isDeletedUser(auth: ReturnType<StateReader["auth"]>, user: string): boolean {
+  return auth.enabled && user !== "" && auth.user(user) === undefined;
 }
 
 /** Returns a test for whether one of these CAs has signed a certificate. */

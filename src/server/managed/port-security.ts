@@ -18,6 +18,7 @@ import type { TrustDocument } from "./trust-document.js";
 export interface AttachedMember {
   trustDocument(): TrustDocument | undefined;
   isMember(id: bigint): boolean;
+  isDeleted(user: string): boolean;
   serveJoin(socket: TLSSocket): void;
 }
 
@@ -60,6 +61,8 @@ export class PortSecurity {
     const issuer: ClientIssuer = {
       issued: () => unrevoked(this.#member?.trustDocument()?.certificates ?? []),
       isCaReplaced: (certificate) => this.#clientProblem(certificate) === caReplaced,
+      wasRotated: () => this.#member?.trustDocument()?.rotatedSeconds !== undefined,
+      isDeleted: (user) => this.#member?.isDeleted(user) === true,
     };
     this.security = { clients, peers: { admission, dialer, provenId }, issuer };
   }

@@ -8,6 +8,7 @@ import { Admissions } from "../replica/admissions.js";
 import type { RunningExtension } from "../server.js";
 import { CaRotation } from "./ca-rotation.js";
 import { CaSync } from "./ca-sync.js";
+import { isDeletedUser } from "./client-check.js";
 import { JoinEndpoint } from "./join-endpoint.js";
 import type { MemberCertificates } from "./member-certificates.js";
 import type { PortSecurity } from "./port-security.js";
@@ -54,6 +55,7 @@ export function runManaged(member: Member, options: RunningOptions): RunningExte
   ports.attach({
     trustDocument: () => store.local(),
     isMember: (id) => replica.state.members().some((known) => known.id === id),
+    isDeleted: (user) => isDeletedUser(replica.state.auth(), user),
     serveJoin: (socket) => (signal.aborted ? void socket.destroy() : void endpoint.serve(socket).catch(onFatal)),
   });
   peers.attach({

@@ -10,7 +10,7 @@ import type { GuardedDependencies } from "../api/dependencies.js";
 import { headerNow, type TrustHandlers } from "../api/types.js";
 import type { Caller } from "../state/auth-types.js";
 import { type CaRotation, precondition } from "./ca-rotation.js";
-import { issuedBy } from "./client-check.js";
+import { isDeletedUser, issuedBy } from "./client-check.js";
 import { describeObstacles } from "./finish-check.js";
 import { createToken, formatToken } from "./join-token.js";
 import type { MemberCertificates } from "./member-certificates.js";
@@ -194,13 +194,23 @@ function assertSurvivesRotation(own: X509Certificate, { authorities, certificate
   );
 }
 
-async function trustStatus({ store, clock }: TrustParts, _request: trust.TrustStatusRequest, { context }: Call) {
+async function trustStatus(
+  { store, clock, replica }: TrustParts,
+  _request: trust.TrustStatusRequest,
+  { context }: Call,
+) {
   const { authorities, rotatedSeconds = 0, tokens, certificates } = await store.latest(context);
   const isValid = (record: TokenRecord | CertificateRecord): boolean => !hasExpired(record, clock.wallMs());
   const currentId = caId(authorities.current.client);
+  const auth = replica.state.auth();
+  const users = new Set(certificates.map(({ user }) => user));
   return {
     tokens: tokens.filter(isValid).map(wireToken),
     certificates: certificates.filter(isValid).map((record) => wireCertificate(record, currentId)),
+    expiredCertificates: certificates
+      .filter((record) => !isValid(record) && !record.revoked)
+      .map((record) => wireCertificate(record, currentId)),
+    deletedUsers: [...users].filter((user) => isDeletedUser(auth, user)),
     clientCa: authorities.current.client,
     peerCa: authorities.current.peer,
     rotationStartedSeconds: BigInt(authorities.previous === undefined ? 0 : rotatedSeconds),

@@ -19,6 +19,9 @@ export interface ClientIssuer {
   /** Returns the certificates that are not revoked. */
   issued(): readonly IssuedCertificate[];
   isCaReplaced(certificate: X509Certificate): boolean;
+  /** Whether the CAs have ever been rotated. */
+  wasRotated(): boolean;
+  isDeleted(user: string): boolean;
 }
 
 export interface ClientCertificateOptions {
@@ -42,6 +45,8 @@ interface Used extends Lifetime {
 
 /** A certificate counts for this long after its last connection, so that scrapes also see clients that connect only briefly. */
 const retainedMs = 60 * 60_000;
+/** A gRPC client retries at least every 144 s, so a failed handshake counts for a little longer. */
+const distrustMs = 3 * 60_000;
 /** Further certificates are not tracked, which bounds the memory. */
 const trackedMax = 10_000;
 
@@ -49,6 +54,7 @@ export class ClientCertificates {
   readonly #options: ClientCertificateOptions;
   /** By fingerprint. */
   readonly #used = new Map<string, Used>();
+  #distrustedMs = -Infinity;
 
   constructor(options: ClientCertificateOptions) {
     this.#options = options;
@@ -73,12 +79,18 @@ export class ClientCertificates {
     if (used !== undefined) used.usedMs = this.#options.clock.monotonicMs();
   }
 
+  /** Records that a client has rejected the member's certificate. It sends none of its own, so it cannot be identified. */
+  distrusted(): void {
+    if (this.#options.issuer?.wasRotated() === true) this.#distrustedMs = this.#options.clock.monotonicMs();
+  }
+
   /** Returns the most urgent certificate by the value of the label `source`. Logs the holder, because labels must not name it. */
   mostUrgent(): Readonly<Record<"issued" | "connection", Lifetime | undefined>> {
     const { clock, logger, issuer, isRevoked } = this.#options;
     const nowMs = clock.wallMs();
-    const issued = withoutReplaced(issuer?.issued() ?? []);
-    const tracked = this.#current();
+    const hasUser = ({ user }: { readonly user: string }): boolean => issuer?.isDeleted(user) !== true;
+    const issued = withoutReplaced(issuer?.issued() ?? []).filter(hasUser);
+    const tracked = this.#current().filter(hasUser);
     // A certificate without connections counts as replaced once its user has one that expires later.
     const lastExpiry = new Map<string, number>();
     for (const { user, untilMs } of [...issued, ...tracked])
@@ -99,13 +111,17 @@ export class ClientCertificates {
     return { issued: sortByUrgency(issued, nowMs).find(({ untilMs }) => untilMs > nowMs), connection };
   }
 
-  /** Counts the certificates that a CA rotation has disconnected, and whose users have not connected with another one since. */
+  /**
+   * Counts the certificates that a CA rotation has disconnected, and whose users have not connected with another one since. Clients that
+   * still have the old CA file count as one more.
+   */
   countCutOff(): number {
     const tracked = this.#current();
     const lastUse = new Map<string, number>();
     for (const { user, connections, usedMs } of tracked.filter(({ isCutOff }) => !isCutOff))
       lastUse.set(user, Math.max(connections > 0 ? Infinity : usedMs, lastUse.get(user) ?? 0));
-    return tracked.filter(({ isCutOff, user, usedMs }) => isCutOff && (lastUse.get(user) ?? 0) <= usedMs).length;
+    const cutOff = tracked.filter(({ isCutOff, user, usedMs }) => isCutOff && (lastUse.get(user) ?? 0) <= usedMs);
+    return cutOff.length + (this.#options.clock.monotonicMs() - this.#distrustedMs < distrustMs ? 1 : 0);
   }
 
   #track(certificate: X509Certificate): Used | undefined {

@@ -119,6 +119,7 @@ export function readMetricsFrom(
   metrics.mvccDbOpenReadTransactions.readFrom(() => replica.counts().longReads);
   metrics.debuggingAuthRevision.readFrom(() => state.auth().revision);
   metrics.diskWritePendingSeconds.readFrom(() => replica.counts().pendingWriteMs / 1_000);
+  metrics.applyPendingSeconds.readFrom(() => replica.counts().applyingMs / 1_000);
   metrics.diskPaused.readFrom(() => toGaugeValue(replica.status().paused === true));
   metrics.diskWritesRefused.readFrom(() => toGaugeValue(replica.lacksSpaceQuorum()));
   metrics.raftTerm.readFrom(() => replica.status().term);

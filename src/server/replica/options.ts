@@ -127,8 +127,10 @@ export interface ReplicaCounts {
   readonly defragmenting: boolean;
   /** Whether a snapshot from a peer is being installed. */
   readonly installingSnapshot: boolean;
-  /** Age of the oldest write to the Raft log that has not finished, or 0. */
+  /** Age of the oldest write to the Raft log that has not finished, or 0. Also 0 while entries are being applied. */
   readonly pendingWriteMs: number;
+  /** Age of the batch of entries that is being applied, or 0. */
+  readonly applyingMs: number;
 }
 
 /** Receives replica events for metrics. All times are in ms. */

@@ -128,10 +128,13 @@ export class RaftDriver {
     return this.writes[0]?.ticks ?? 0;
   }
 
-  /** The age of the oldest in-flight write, or 0 if there is none. */
-  get pendingWriteMs(): number {
+  /** Returns what the store thread is waiting for. An apply blocks the writes to the log, so their age then says nothing about the disk. */
+  pendingWork(): { readonly pendingWriteMs: number; readonly applyingMs: number } {
+    const { clock, state } = this.options;
     const [oldest] = this.writes;
-    return oldest === undefined ? 0 : this.options.clock.monotonicMs() - oldest.startedMs;
+    const applyingMs = state.applyingMs?.() ?? 0;
+    const pendingWriteMs = oldest === undefined || applyingMs > 0 ? 0 : clock.monotonicMs() - oldest.startedMs;
+    return { pendingWriteMs, applyingMs };
   }
 
   /** Pauses the applying of entries. Once no apply is in flight, resolves to a function that resumes applying. Pauses must not overlap. */

@@ -190,7 +190,7 @@ export class LocalReplica implements Replica {
       longReads: maintenance.longReads + source.openCount,
       defragmenting: defragmentation.isRunning,
       installingSnapshot: receiver.isInstalling,
-      pendingWriteMs: this.driver.pendingWriteMs,
+      ...this.driver.pendingWork(),
     };
   }
 

@@ -45,6 +45,8 @@ export interface StateRunner {
   readonly file: string;
   /** Calls `done` with one result per entry once all entries are applied. */
   apply(entries: readonly Entry[], done: (applied: readonly Applied[]) => void): void;
+  /** While another thread is executing an `apply`, returns the age of that call. Returns 0 if it is only waiting, as for the log. */
+  applyingMs?(): number;
   /** Commits the open SQLite transaction. Revision timestamps are readable only after their commit. Does not sync. */
   commit(done: () => void): void;
   /** Merges up to `keysMax` recently changed keys into the key index. */

@@ -36,6 +36,8 @@ let log: PipelinedLogStore | undefined;
 let pipeline: Pipeline | undefined;
 let state: State | undefined;
 let recent: RecentMemory | undefined;
+/** 1 while this thread applies entries. The main thread reads it, because a busy thread cannot respond. */
+let applying: Int32Array | undefined;
 const readPoints = new Map<number, HeldReadPoint>();
 
 /** Queues work on the state. Work runs in submission order, and waits until the log is durable up to `index`. */
@@ -95,7 +97,9 @@ type AppliedReply = Transferred<Written<ApplyResponse>>;
 function apply(entries: readonly Entry[]): AppliedReply {
   const startedMs = nowMs();
   const stopwatch = new Stopwatch(entries.length, nowMs);
+  Atomics.store(opened(applying), 0, 1);
   const results = opened(state).apply(entries, stopwatch);
+  Atomics.store(opened(applying), 0, 0);
   const durationMs = nowMs() - startedMs;
   const applied = packApplied(results);
   return new Transferred(written({ applied, durationMs, times: stopwatch.times }), transferList(applied));
@@ -133,9 +137,9 @@ const handlers = {
   },
   checkLog: (rowsMax: number): TimedCheck => timedCheck(nowMs, () => opened(log).check(rowsMax)),
   limitLogWal: (bytesMax: number): void => opened(log).limitWal(bytesMax),
-  openState: (options: StateThreadOptions): Written<void> => {
+  openState: (options: StateThreadOptions & { readonly applying: Int32Array }): Written<void> => {
     state = openState(options);
-    ({ recent } = options);
+    ({ recent, applying } = options);
     return written(undefined);
   },
   apply: (packed: ArrayBuffer): AppliedReply | Promise<AppliedReply> => {

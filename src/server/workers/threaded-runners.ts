@@ -88,7 +88,8 @@ function openState(
 ): void {
   const { observer } = options;
   const recent = sharedRecentMemory();
-  const stateOptions = { ...options.state(initial), recent, defersCheckpoint: true, keepsReplacedFile: true };
+  const applying = new Int32Array(new SharedArrayBuffer(Int32Array.BYTES_PER_ELEMENT));
+  const stateOptions = { ...options.state(initial), recent, applying, defersCheckpoint: true, keepsReplacedFile: true };
   const { dir, file } = stateOptions;
   const onFailure = (failure: unknown): void => latch.fail(failure);
   store.call("openState", stateOptions, ({ tables, pages = 0 }) => {
@@ -152,7 +153,7 @@ interface ThreadedStateOptions {
   readonly owner: StateFileOwner;
   readonly reader: StateReaderHandle;
   /** The options with which the state was opened. */
-  readonly opened: StateThreadOptions & { readonly recent: RecentMemory };
+  readonly opened: StateThreadOptions & { readonly recent: RecentMemory; readonly applying: Int32Array };
   readonly observer: WorkObserver | undefined;
   /** Called when an operation on the main thread fails. The process must then exit. */
   readonly onFailure: (failure: unknown) => void;
@@ -169,6 +170,8 @@ class ThreadedState implements StateRunner {
   private readonly stopping = new AbortController();
   /** Whether the store thread's last report had an open transaction. */
   private hasUncommitted = false;
+  /** When each unfinished `apply` was submitted, in order. */
+  private readonly appliesMs: number[] = [];
   /**
    * The background syncs of the copies that the helper thread is writing. Once a copy is complete, `reports` tracks it until its result
    * has been reported.
@@ -188,17 +191,26 @@ class ThreadedState implements StateRunner {
     return this.options.owner.file;
   }
 
+  applyingMs(): number {
+    const [oldestMs] = this.appliesMs;
+    const isApplying = Atomics.load(this.options.opened.applying, 0) === 1;
+    return isApplying && oldestMs !== undefined ? performance.now() - oldestMs : 0;
+  }
+
   private get closing(): boolean {
     return this.stopping.signal.aborted;
   }
 
   apply(entries: readonly Entry[], done: (applied: readonly Applied[]) => void): void {
     const packed = packEntries(entries);
-    this.copyPolicy.applied(packed.byteLength, performance.now());
+    const nowMs = performance.now();
+    this.appliesMs.push(nowMs);
+    this.copyPolicy.applied(packed.byteLength, nowMs);
     this.options.store.call(
       "apply",
       packed,
       (written) => {
+        this.appliesMs.shift();
         const { applied, durationMs, times } = this.wrote(written);
         this.options.observer?.stateApplied({ entries, durationMs, times });
         this.readPoints.rate.applied(performance.now());

@@ -222,8 +222,9 @@ const definitions = {
   ),
   diskWritePendingSeconds: gauge(
     "litecd_disk_write_pending_seconds",
-    "Age of the oldest unfinished write to the Raft log, or 0. Unlike the fsync histogram, this shows a disk that hangs.",
+    "Age of the oldest unfinished write to the Raft log, or 0, also during an apply. Unlike the fsync histogram, this shows a disk that hangs.",
   ),
+  applyPendingSeconds: gauge("litecd_apply_pending_seconds", "Age of the entries that are being applied, or 0."),
   diskPaused: gauge(
     "litecd_disk_paused",
     "Whether this member has paused replication because of low disk space (1) or not (0).",
@@ -401,7 +402,7 @@ const definitions = {
   ),
   clientsCutOff: gauge(
     "litecd_clients_cut_off",
-    "Number of client certificates whose connections a CA rotation closed in the last hour, and whose users have not reconnected.",
+    "Number of client certificates whose connections a CA rotation closed in the last hour, and whose users have not reconnected. One more while clients reject the new CA.",
   ),
   peerCertificateRejected: gauges(
     rejectionsMetric,

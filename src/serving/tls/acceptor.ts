@@ -31,6 +31,8 @@ export interface Admission {
   readonly withoutCertificate?: { readonly protocol: string; readonly serve: (socket: TLSSocket) => void };
   /** Set by the member's metrics. Called with each rejected certificate and the reason that is logged. */
   onRejected?: (certificate: X509Certificate, problem: string) => void;
+  /** Set by the member's metrics. Called when a client ends the handshake because it does not trust the server's certificate. */
+  onDistrusted?: () => void;
 }
 
 /** An admitted TLS connection. */
@@ -96,7 +98,9 @@ export class TlsAcceptor {
     // Only close the socket here. The error listener of the TLS socket logs the error.
     plain.on("error", () => plain.destroy());
     socket.on("error", (error) => {
-      this.logRefusal(handshake, describeHandshakeError(error));
+      const reason = describeHandshakeError(error);
+      if (/alert.(?:bad.certificate|unknown.ca)/i.test(reason ?? "")) admission.onDistrusted?.();
+      this.logRefusal(handshake, reason);
       socket.destroy();
     });
     socket.once("close", () => this.logRefusal(handshake, undefined));

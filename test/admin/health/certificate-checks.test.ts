@@ -3,6 +3,7 @@ import { X509Certificate } from "node:crypto";
 import { describe, expect, it } from "vitest";
 import { diagnose } from "../../../src/admin/health/diagnosis.js";
 import { type Facts, known, type MemberFacts, unknown } from "../../../src/admin/health/facts-and-findings.js";
+import { rejectionsAtEndpoint } from "../../../src/admin/health/peer-certificate-check.js";
 import { toCertificate } from "../../../src/admin/members/certificates.js";
 import { parseServerHello } from "../../../src/admin/members/peer-port-probe.js";
 import {
@@ -184,4 +185,29 @@ describe("parseServerHello", () => {
     expect(parseServerHello(done)).toEqual({ chain: [], trustedCas: [] });
     expect(() => parseServerHello(Buffer.from("HTTP/1.1 400 Bad Request\r\n"))).toThrow("does not accept TLS 1.2");
   });
+});
+
+it("ignores the certificate of a deleted user, and names the user of an expired one", () => {
+  expect(expiringClients(managed([member(1)], { certificates: [record("a", 10)], deletedUsers: ["ada"] }))).toEqual([]);
+  const members = [member(1, reporting(clientCertificate("connection", -1)))];
+  expect(diagnose(managed(members, { expiredCertificates: [record("a", -1)] })).findings).toMatchObject([
+    { what: expect.stringContaining('of user "ada" expired'), help: expect.stringContaining("cert revoke a'") },
+  ]);
+});
+
+it("takes the expiry of a peer certificate from the metrics if the peer port is unreachable", () => {
+  const certificates = [{ url: "https://old:2380", chain: unknown("timed out"), peerPort: { trustedCas: [] } }];
+  const page = reporting(
+    `litecd_certificate_expiry_timestamp_seconds{use="peer"} ${(nowMs + dayMs) / 1_000}`,
+    'litecd_certificate_lifetime_seconds{use="peer"} 31536000',
+  );
+  expect(diagnose(cluster([member(1, { certificates, ...page })]))).toMatchObject({
+    findings: [{ what: expect.stringContaining("The peer certificate of m1 (--peer-cert-file) expires") }],
+    unseen: [],
+  });
+});
+
+it("suspects DNS first if a peer connects from an address that its certificate lacks", () => {
+  const [finding] = rejectionsAtEndpoint("m1:2379", metrics(rejected(2, "accept", "address")));
+  expect(finding?.help).toMatch(/^[^.]*DNS record/);
 });

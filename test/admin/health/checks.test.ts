@@ -3,6 +3,7 @@ import { stripVTControlCharacters } from "node:util";
 import { describe, expect, it } from "vitest";
 import { checks, diagnose } from "../../../src/admin/health/diagnosis.js";
 import { type Facts, known, type MemberFacts, unknown } from "../../../src/admin/health/facts-and-findings.js";
+import { silentMessage } from "../../../src/admin/members/endpoint-probe.js";
 import { diagnosisExitCode, styledText, toReport } from "../../../src/cli/commands/doctor.js";
 import {
   backedUp,
@@ -183,6 +184,19 @@ const unhealthyCases: readonly (readonly [check: string, facts: Facts, findings:
       }),
     ]),
     ["critical disk-stalled: The disk of m3 has stalled: a write to the Raft log has been pending for 9 s"],
+  ],
+  [
+    "apply-slow",
+    cluster([
+      member(1),
+      member(2),
+      member(3, {
+        read: failed("timeout"),
+        hash: failed("timeout"),
+        metrics: metrics("litecd_apply_pending_seconds 9"),
+      }),
+    ]),
+    ["critical apply-slow: m3 has been applying one request or batch for 9 s"],
   ],
   [
     "writes-fail",
@@ -483,6 +497,11 @@ describe("an unreachable member", () => {
     expect(diagnose(cluster([...members, silent(9)])).findings[0]?.meaning).toBe(meaning);
   });
 
+  it("is not to be replaced while it accepts connections", () => {
+    const [finding] = diagnose(cluster([member(1), member(2), silent(3, { status: unknown(silentMessage) })])).findings;
+    expect(finding?.help).toMatch(/^The process runs.*failed to connect to peer.*member update 3 /);
+  });
+
   it("may be unreachable only from this machine", () => {
     const { findings } = diagnose(cluster([member(1), silent(2), silent(3)]));
     expect(findings.map(({ level, meaning }) => [level, meaning])).toEqual([
@@ -526,6 +545,7 @@ describe("the report", () => {
   it.each([
     ["timeout", "", "", "ping -M do"],
     ["timeout", "", "litecd_disk_write_pending_seconds 5", '"disk-stalled"'],
+    ["timeout", "", "litecd_apply_pending_seconds 5", '"apply-slow"'],
     ["timeout", `${changes} 1`, `${changes} 2`, "'litectl doctor' again"],
     ["timeout", `${applied} 7`, `${applied} 7\netcd_server_proposals_committed_total 8`, "iostat"],
     ["etcdserver: too many requests", "", "", "stop the client"],

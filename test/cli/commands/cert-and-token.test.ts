@@ -176,6 +176,12 @@ describe("cert revoke", () => {
     }
   });
 
+  it("revokes an expired certificate, which ends its alert", async () => {
+    const { serial } = await json("cert", "issue", "root", "--ttl=1s", "--bundle", path("brief.json"));
+    await expect.poll(certificates, { timeout: 30_000 }).not.toContainEqual(expect.objectContaining({ serial }));
+    expect(await json("cert", "revoke", path("brief.json"))).toMatchObject({ serial, outcome: "revoked" });
+  });
+
   it("revokes a certificate that was signed offline only by its file, and not by its holder", async () => {
     const { dataDir, clientUrl } = cluster.member(1);
     const offline = ["cert", "issue", "root", "--data-dir", dataDir, "--endpoints", clientUrl.replace("https://", "")];

@@ -1,6 +1,9 @@
 /** Tests `doctor` and the certificate metrics on a cluster created with `litecd init`. */
 import { writeFileSync } from "node:fs";
+import { createConnection } from "node:net";
 import { join } from "node:path";
+import { Duplex } from "node:stream";
+import { connect } from "node:tls";
 import { afterAll, beforeAll, expect, it, vi } from "vitest";
 import { readPage } from "../../../src/admin/members/http-pages.js";
 import type { Bundle } from "../../../src/certificates/bundle.js";
@@ -99,10 +102,26 @@ it("reports a client certificate in the metrics and the console, until it is rep
     .toContain(`'litectl cert revoke ${old.serial}'`);
   _.mockRestore();
 
+  await root.raw.auth.userDelete({ name: "app" });
+  await expect.poll(() => leftHours("connection"), poll).toBe(365 * 24);
+  expect((await root.raw.trust.trustStatus({})).deletedUsers).toEqual(["app"]);
+  await root.raw.auth.userAdd({ name: "app", options: { noPassword: true } });
+  await expect.poll(() => leftHours("connection"), poll).toBe(2);
+
   for (const { serial } of [old, renewed]) await root.raw.trust.certificateRevoke({ serial });
   await expect.poll(() => leftHours("connection"), poll).toBe(365 * 24);
   expect(await leftHours("issued")).toBe(365 * 24);
 });
+
+/** Ends a handshake with the alert "bad certificate", as a Go client with another CA does. Node sends no such alert. */
+function rejectCertificateOf(url: string): void {
+  const { hostname, port } = new URL(url);
+  const plain = createConnection(Number(port), hostname).on("error", () => {});
+  const write = (hello: Buffer): void => {
+    plain.once("data", () => plain.end(Buffer.from("1503030002022a", "hex"))).write(hello);
+  };
+  connect({ socket: new Duplex({ read: () => {}, write }), maxVersion: "TLSv1.2" });
+}
 
 it("reports a CA rotation until it is finished, and then a member with other CAs", async () => {
   const ada = cluster.connect(await issue(root, "ada"), [cluster.member(0)]);
@@ -130,4 +149,9 @@ it("reports a CA rotation until it is finished, and then a member with other CAs
       ]),
     { timeout: 30_000 },
   );
+
+  rejectCertificateOf(cluster.member(1).clientUrl);
+  await cluster.member(1).logged("TLS handshake: ");
+  const { text } = await readPage({ url: cluster.member(1).clientUrl, tls: renewed }, "/metrics", 10_000);
+  expect(parseScrape(text).value("litecd_clients_cut_off")).toBe(1);
 });

@@ -2,7 +2,7 @@
 import { createServer, type ServerResponse } from "node:http";
 import { type AddressInfo, createServer as createMute, type Socket } from "node:net";
 import { afterAll, beforeAll, describe, expect, it } from "vitest";
-import { readPage } from "../../../src/admin/members/http-pages.js";
+import { readMetricsPage, readPage } from "../../../src/admin/members/http-pages.js";
 import { tryFetch } from "../../../src/admin/members/member-reachability.js";
 import { createClient } from "../../../src/client/index.js";
 import { TestCa } from "../../support/certificates.js";
@@ -165,6 +165,17 @@ it("reports a transaction whose response exceeded the limit", async () => {
   expect((await doctor([member.endpoint])).names).toEqual([["request-oversized", "m1"]]);
 });
 
+it("explains a TLS endpoint that accepts connections but never responds", async () => {
+  await using mute = createMute((socket) => void socket.on("error", () => {}).resume());
+  await new Promise<void>((resolve) => mute.listen(0, "127.0.0.1", resolve));
+  const endpoint = `https://127.0.0.1:${(mute.address() as AddressInfo).port}`;
+  const { exitCode, stderr } = await litectl(["doctor", "--endpoints", endpoint, `--command-timeout=${waitedOutMs}ms`]);
+  expect(exitCode).toBe(2);
+  expect(stderr).toMatch(
+    /accepts connections but does not respond.*\n.*Start the missing members.*--force-new-cluster/,
+  );
+});
+
 describe("readPage", () => {
   it("does not follow redirects", async () => {
     const requested: (string | undefined)[] = [];
@@ -196,6 +207,20 @@ describe("readPage", () => {
     await new Promise<void>((resolve) => server.listen(0, "127.0.0.1", resolve));
     const url = `http://127.0.0.1:${(server.address() as AddressInfo).port}`;
     const page = await tryFetch(readPage({ url, tls: {} }, "/metrics", 60_000));
+    expect(page.kind === "unknown" ? page.isFailure : page).toBe(isFailure);
+  });
+
+  it.each([
+    ["only /metrics", true],
+    ["every page", undefined],
+  ])("counts a reset of %s as a failure: %s", async (_, isFailure) => {
+    await using server = createServer(
+      ({ url }, response) =>
+        void (isFailure && url !== "/metrics" ? response.writeHead(404).end() : response.destroy()),
+    );
+    await new Promise<void>((resolve) => server.listen(0, "127.0.0.1", resolve));
+    const url = `http://127.0.0.1:${(server.address() as AddressInfo).port}`;
+    const page = await tryFetch(readMetricsPage({ url, tls: {} }, 60_000));
     expect(page.kind === "unknown" ? page.isFailure : page).toBe(isFailure);
   });
 

@@ -24,12 +24,22 @@ function issued(user: string, untilMs: number, lifeMs = 365 * dayMs): IssuedCert
 }
 
 function setUp(records: readonly IssuedCertificate[] = []) {
-  const world = { nowMs: 0, revoked: new Set<X509Certificate>(), replaced: new Set<X509Certificate>() };
+  const world = {
+    nowMs: 0,
+    wasRotated: false,
+    revoked: new Set<X509Certificate>(),
+    replaced: new Set<X509Certificate>(),
+  };
   const warn = vi.fn();
   const clients = new ClientCertificates({
     clock: { wallMs: () => world.nowMs, monotonicMs: () => world.nowMs },
     logger: { ...silentLogger, warn },
-    issuer: { issued: () => records, isCaReplaced: (one) => world.replaced.has(one) },
+    issuer: {
+      issued: () => records,
+      isCaReplaced: (one) => world.replaced.has(one),
+      wasRotated: () => world.wasRotated,
+      isDeleted: (user) => user === "deleted",
+    },
     isRevoked: (one) => world.revoked.has(one),
   });
   /** Returns the function that closes the connection. */
@@ -93,5 +103,22 @@ it("counts a client that a CA rotation has disconnected, until its user connects
   expect(clients.countCutOff()).toBe(1);
   world.nowMs++;
   connect(certificate("ada", 365))();
+  expect(clients.countCutOff()).toBe(0);
+});
+
+it("does not report the certificates of a deleted user", () => {
+  const { connect, clients } = setUp([issued("deleted", dayMs)]);
+  connect(certificate("deleted", 1));
+  expect(clients.mostUrgent()).toEqual({ issued: undefined, connection: undefined });
+});
+
+it("counts clients that reject the member's certificate after a CA rotation, until they stop", () => {
+  const { world, clients } = setUp();
+  clients.distrusted();
+  expect(clients.countCutOff()).toBe(0);
+  world.wasRotated = true;
+  clients.distrusted();
+  expect(clients.countCutOff()).toBe(1);
+  world.nowMs = 180_000;
   expect(clients.countCutOff()).toBe(0);
 });

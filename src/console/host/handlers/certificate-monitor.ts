@@ -1,5 +1,5 @@
 /** Gives the console the client certificates in use. Their holders are known only to root, in a cluster created with `litecd init`. */
-import type { ClientCertificate } from "../../../../proto/gen/litecd/trust.js";
+import type { TrustStatusResponse } from "../../../../proto/gen/litecd/trust.js";
 import type { ConnectedCluster } from "../../../admin/connected-cluster.js";
 import { trustService } from "../../../admin/credentials/trust-calls.js";
 import { listCertificatesInUse } from "../../../admin/health/client-certificates.js";
@@ -13,7 +13,7 @@ const listingIntervalMs = 30_000;
 
 export class CertificateMonitor {
   private readonly cluster: ConnectedCluster;
-  private records: readonly ClientCertificate[] = [];
+  private trust: TrustStatusResponse | undefined;
   private listed = { atMs: -Infinity, reported: "" };
 
   constructor(cluster: ConnectedCluster) {
@@ -25,10 +25,10 @@ export class CertificateMonitor {
     const reporters = members.map((one) => ({ name: memberName(one), certificates: one.clientCertificates ?? [] }));
     const issued = reporters.flatMap(({ certificates }) => certificates).filter(({ isConnected }) => !isConnected);
     const now = { atMs: performance.now(), reported: JSON.stringify(issued) };
-    if (issued.length === 0) this.records = [];
+    if (issued.length === 0) this.trust = undefined;
     else if (now.reported !== this.listed.reported || now.atMs - this.listed.atMs >= listingIntervalMs)
       void this.list(now);
-    return listCertificatesInUse(this.records, reporters, Date.now()).map(({ level, what, help }) => ({
+    return listCertificatesInUse(this.trust, reporters, Date.now()).map(({ level, what, help }) => ({
       level,
       what,
       help,
@@ -38,6 +38,6 @@ export class CertificateMonitor {
   private async list(now: typeof this.listed): Promise<void> {
     this.listed = now;
     const status = await tryFetch(trustService(this.cluster.client.raw).trustStatus({}, this.cluster.deadline()));
-    if (this.listed === now) this.records = status.kind === "known" ? status.value.certificates : [];
+    if (this.listed === now) this.trust = status.kind === "known" ? status.value : undefined;
   }
 }
