@@ -116,6 +116,8 @@ export class LeaseExpiry {
   /**
    * Registers a renewal that is waiting for a quorum to confirm this member's leadership. The lease does not expire until the returned
    * function is called, so that a client does not lose its lease because the server is slow. Does nothing if the lease has already expired.
+   *
+   * The returned function restarts the TTL even if the renewal failed, so that the client has time to try again.
    */
   beginRenewal(id: bigint): () => void {
     const lease = this.running.get(id);
@@ -123,6 +125,7 @@ export class LeaseExpiry {
     lease.pendingRenewals += 1;
     return () => {
       lease.pendingRenewals -= 1;
+      lease.deadlineMs = Math.max(lease.deadlineMs, this.options.nowMs() + lease.ttlSeconds * 1000);
     };
   }
 

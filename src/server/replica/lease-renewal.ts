@@ -16,7 +16,7 @@ import type { LeaseClock, LeaseTime, WaitOptions } from "./types.js";
 
 export interface ReplicaLeasesOptions {
   readonly memberId: bigint;
-  readonly core: Pick<RaftCore, "term" | "membership" | "appliedIndex">;
+  readonly core: Pick<RaftCore, "term" | "membership" | "appliedIndex" | "commitIndex">;
   readonly clock: Clock;
   readonly logger: Logger;
   readonly limits: Pick<ReplicaLimits, "heartbeatMs" | "electionMs">;
@@ -53,6 +53,8 @@ export class ReplicaLeases implements LeaseClock {
   private idCounter = 0n;
   private lastTickMs: number;
   private lastCheckpointMs = 0;
+  /** The applied index at the last tick, and for how many ticks committed entries have waited behind it. */
+  private applying = { index: 0, ticks: 0 };
   private leadershipCheck: "none" | "stalled" | "asking" = "none";
 
   constructor(options: ReplicaLeasesOptions) {
@@ -185,7 +187,11 @@ export class ReplicaLeases implements LeaseClock {
 
   /** Called on every Raft tick. */
   tick(): void {
-    this.active.tick();
+    const { appliedIndex: index, commitIndex } = this.options.core;
+    const isWaiting = commitIndex > index && index === this.applying.index;
+    this.applying = { index, ticks: isWaiting ? this.applying.ticks + 1 : 0 };
+    // Renewals wait for the apply, and a stream's next renewal is not read in the meantime. That time must not count against any lease.
+    this.active.tick(this.applying.ticks > stallHeartbeats);
     const nowMs = this.options.clock.monotonicMs();
     if (nowMs - this.lastTickMs > stallHeartbeats * this.options.limits.heartbeatMs && this.leadershipCheck === "none")
       this.leadershipCheck = "stalled";
@@ -297,6 +303,7 @@ export class ActiveClock {
   private readonly clock: Pick<Clock, "monotonicMs">;
   private readonly stepMsMax: number;
   private activeMs = 0;
+  private isPaused = false;
   private lastTickMs: number;
 
   constructor(clock: Pick<Clock, "monotonicMs">, options: { readonly tickMs: number }) {
@@ -305,9 +312,10 @@ export class ActiveClock {
     this.lastTickMs = clock.monotonicMs();
   }
 
-  /** Must be called on every tick. */
-  tick(): void {
+  /** Must be called on every tick. With `isPaused`, the clock stands still until the next tick. */
+  tick(isPaused = false): void {
     this.activeMs = this.nowMs();
+    this.isPaused = isPaused;
     this.lastTickMs = this.clock.monotonicMs();
   }
 
@@ -317,6 +325,7 @@ export class ActiveClock {
 
   /** Returns the milliseconds since construction, excluding time for which the process was suspended. */
   nowMs(): number {
+    if (this.isPaused) return this.activeMs;
     return this.activeMs + Math.min(this.clock.monotonicMs() - this.lastTickMs, this.stepMsMax);
   }
 }

@@ -103,13 +103,14 @@ describe("lease expiry", () => {
     expect(await expiry.renew(1n)).toBe(2);
     inTime();
     given();
+    // The failed renewal has also restarted the TTL.
+    advance(1999);
+    expiry.scan();
+    expect(ids()).toEqual([]);
+    advance(1);
     expiry.beginRenewal(2n);
-    advance(500);
     expiry.scan();
-    expect(ids()).toEqual([2n]);
-    advance(2000);
-    expiry.scan();
-    expect(ids()).toEqual([2n, 1n]);
+    expect(ids().toSorted((a, b) => Number(a - b))).toEqual([1n, 2n]);
   });
 
   it("retries a failed revocation, so that no key outlives its lease forever", async () => {

@@ -176,6 +176,19 @@ describe("a lease in a cluster", () => {
     expect(revocations).toEqual([{ id: 7n, onlyInTerm: BigInt(leader.core.term) }]);
   });
 
+  it("does not run down while the leader cannot apply", async () => {
+    const leader = await startThree();
+    await grant(leader, 7n, 5n);
+    await cluster.run(4000);
+    cluster.hangingState = leader.id;
+    const write = leader.replica.propose({ $case: "leaseGrant", value: { id: 8n, ttlSeconds: 60n } });
+    await cluster.run(1800);
+    cluster.hangingState = undefined;
+    await cluster.settle(write);
+    expect(await renew(leader, 7n)).toBe(5);
+    await cluster.until(() => leader.replica.state.lease(7n) === undefined, "the lease expires", 6000);
+  });
+
   it("does not expire because the process was paused", async () => {
     const leader = await startThree();
     await grant(leader, 7n, 5n);
