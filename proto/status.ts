@@ -133,7 +133,7 @@ export const status = {
   // Specific to litecd. etcd has no such limits, and can run out of memory or stall instead.
   TxnScansTooMuch: {
     code: Code.INVALID_ARGUMENT,
-    message: "etcdserver: the compares and deletes of the txn request scan too much data; split the request",
+    message: "etcdserver: the txn request scans or rewrites too much data; split the request",
   },
   ResponseTooLarge: {
     code: Code.RESOURCE_EXHAUSTED,

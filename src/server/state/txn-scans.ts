@@ -1,49 +1,96 @@
 /**
- * Limits the keys that a write transaction scans on every member. Its compares and deletes can cover the same range thousands of times, and
+ * Limits the data that a write transaction scans and rewrites. Its operations can cover the same range thousands of times, and
  * no member applies another entry in the meantime. The member that receives the request checks the limit before it proposes. A check during
  * apply would change the outcome of the entries that earlier releases have applied.
  */
-import { type Compare, Compare_CompareTarget, type TxnRequest } from "../../../proto/gen/etcd/rpc.js";
+import { Compare_CompareTarget, type RequestOp, type TxnRequest } from "../../../proto/gen/etcd/rpc.js";
 import { status, WireError } from "../../../proto/status.js";
 import type { KeyRange } from "./auth-types.js";
-import { toKeyInterval } from "./range.js";
+import { contains, toKeyInterval } from "./range.js";
 import type { StateSource } from "./state-tables.js";
 
 /** A transaction within these numbers is never measured, because its cost is at most a few times that of one command on the same keys. */
-const unmeasured = { ranges: 4, values: 128 } as const;
+const unmeasured = { comparesAndDeletes: 4, reads: 4, values: 128, rewrites: 16 } as const;
 
 export interface ScanLimits {
+  /** Counted with {@link keyWeights}. */
   readonly keysMax: number;
   readonly valueBytesMax: number;
+  readonly rewrittenBytesMax: number;
 }
 
-/** Each takes several seconds to apply. */
-const scanLimits: ScanLimits = { keysMax: 4_000_000, valueBytesMax: 4 * 2 ** 30 };
+/** Each takes up to about a second to apply. */
+const scanLimits: ScanLimits = { keysMax: 600_000, valueBytesMax: 512 * 2 ** 20, rewrittenBytesMax: 32 * 2 ** 20 };
 
-interface Scans {
-  /** The compares and deletes of more than one key. */
-  readonly ranges: KeyRange[];
+/** The relative cost of scanning one key. The keys that a read returns cost more, but the response limit bounds their number. */
+const keyWeights = { compare: 1, valueCompare: 2.5, delete: 1, read: 0.25, pastRead: 1 } as const;
+
+interface WeightedRange {
+  readonly range: KeyRange;
+  readonly weight: number;
+}
+
+/** The first three lists hold only operations on more than one key. */
+class Scans {
+  readonly compares: WeightedRange[] = [];
+  readonly deletes: KeyRange[] = [];
+  readonly reads: WeightedRange[] = [];
   /** The compares that load values. */
-  readonly values: Compare[];
-}
+  readonly values: KeyRange[] = [];
+  /** The keys of the puts that store the current value again. */
+  readonly rewrites: Uint8Array[] = [];
 
-/** Collects the scans of both branches and of all nested transactions. */
-function collectScans({ compare, success, failure }: TxnRequest, scans: Scans = { ranges: [], values: [] }): Scans {
-  for (const condition of compare) {
-    if (condition.rangeEnd.length > 0) scans.ranges.push(condition);
-    if (condition.target === Compare_CompareTarget.VALUE) scans.values.push(condition);
+  /** Collects the scans of both branches and of all nested transactions. */
+  constructor(request: TxnRequest) {
+    this.#addTxn(request);
   }
-  for (const { request } of [...success, ...failure]) {
-    if (request?.$case === "requestTxn") collectScans(request.value, scans);
-    if (request?.$case === "requestDeleteRange" && request.value.rangeEnd.length > 0) scans.ranges.push(request.value);
+
+  #addTxn({ compare, success, failure }: TxnRequest): void {
+    for (const range of compare) {
+      const loadsValues = range.target === Compare_CompareTarget.VALUE;
+      if (loadsValues) this.values.push(range);
+      if (range.rangeEnd.length > 0)
+        this.compares.push({ range, weight: loadsValues ? keyWeights.valueCompare : keyWeights.compare });
+    }
+    for (const operation of [...success, ...failure]) this.#addOperation(operation);
   }
-  return scans;
+
+  #addOperation({ request }: RequestOp): void {
+    if (request?.$case === "requestTxn") this.#addTxn(request.value);
+    else if (request?.$case === "requestPut") {
+      if (request.value.ignoreValue) this.rewrites.push(request.value.key);
+    } else if (request !== undefined && request.value.rangeEnd.length > 0) {
+      if (request.$case === "requestDeleteRange") this.deletes.push(request.value);
+      else
+        this.reads.push({
+          range: request.value,
+          weight: request.value.revision > 0n ? keyWeights.pastRead : keyWeights.read,
+        });
+    }
+  }
 }
 
 /** Whether a transaction needs {@link assertScansFit}. Reads no data. */
 export function hasManyScans(request: TxnRequest): boolean {
-  const { ranges, values } = collectScans(request);
-  return ranges.length > unmeasured.ranges || values.length > unmeasured.values;
+  const { compares, deletes, reads, values, rewrites } = new Scans(request);
+  return (
+    compares.length + deletes.length > unmeasured.comparesAndDeletes ||
+    reads.length > unmeasured.reads ||
+    values.length > unmeasured.values ||
+    rewrites.length > unmeasured.rewrites
+  );
+}
+
+/** Returns the deletes that overlap an earlier one in key order. The others together cost no more than one delete of all their keys. */
+function repeatedDeletes(deletes: readonly KeyRange[]): WeightedRange[] {
+  const repeated: WeightedRange[] = [];
+  let last: KeyRange | undefined;
+  for (const range of deletes.toSorted((a, b) => Buffer.compare(a.key, b.key))) {
+    if (last !== undefined && contains(toKeyInterval(last), range.key))
+      repeated.push({ range, weight: keyWeights.delete });
+    else last = range;
+  }
+  return repeated;
 }
 
 /** Throws WireError TxnScansTooMuch. Deleted keys count until they are compacted, because a scan has to skip them. */
@@ -52,14 +99,20 @@ export function assertScansFit(
   request: TxnRequest,
   limits: ScanLimits = scanLimits,
 ): void {
-  const { ranges, values } = collectScans(request);
-  let [keysLeft, bytesLeft] = [limits.keysMax, limits.valueBytesMax];
-  for (const range of ranges) {
-    keysLeft -= scanner.countUpTo(toKeyInterval(range), keysLeft + 1);
-    if (keysLeft < 0) throw new WireError(status.TxnScansTooMuch);
-  }
-  for (const condition of values) {
-    bytesLeft -= scanner.bytes(toKeyInterval(condition), undefined);
-    if (bytesLeft < 0) throw new WireError(status.TxnScansTooMuch);
+  const { compares, deletes, reads, values, rewrites } = new Scans(request);
+  assertWithin(
+    limits.keysMax,
+    [...compares, ...repeatedDeletes(deletes), ...reads],
+    ({ range, weight }, left) => weight * scanner.countUpTo(toKeyInterval(range), Math.floor(left / weight) + 1),
+  );
+  assertWithin(limits.valueBytesMax, values, (range) => scanner.bytes(toKeyInterval(range), undefined));
+  assertWithin(limits.rewrittenBytesMax, rewrites, (key) => scanner.bytes({ kind: "one", key }, undefined));
+}
+
+function assertWithin<Item>(limit: number, items: readonly Item[], cost: (item: Item, left: number) => number): void {
+  let left = limit;
+  for (const item of items) {
+    left -= cost(item, left);
+    if (left < 0) throw new WireError(status.TxnScansTooMuch);
   }
 }

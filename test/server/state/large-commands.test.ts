@@ -1,6 +1,11 @@
 /** Commands whose cost grows with the data: their memory is bounded, and their effect does not depend on who builds a response. */
 import { afterEach, describe, expect, it, vi } from "vitest";
-import { Compare_CompareResult, Compare_CompareTarget, type RangeRequest } from "../../../proto/gen/etcd/rpc.js";
+import {
+  Compare_CompareResult,
+  Compare_CompareTarget,
+  type RangeRequest,
+  type RequestOp,
+} from "../../../proto/gen/etcd/rpc.js";
 import { status } from "../../../proto/status.js";
 import type { StateOptions } from "../../../src/server/state/open-state.js";
 import { Scanner } from "../../../src/server/state/range-scan.js";
@@ -184,17 +189,38 @@ const values = (count: number) => ({
   compare: numbers(count).map(() => compare(keyAt(1), { target: Compare_CompareTarget.VALUE })),
 });
 
-it("measures the scans of a transaction with many range compares, range deletes or value compares", () => {
+const repeated = (count: number, operation: RequestOp) => ({
+  success: [op.txn({ success: numbers(count).map(() => operation) })],
+});
+const reads = (count: number, revision = 0n) =>
+  repeated(count, op.range("k/", "k0", { minModRevision: 99n, revision }));
+const rewrites = (count: number) => repeated(count, op.put(keyAt(1), "", { ignoreValue: true }));
+const valueRanges = (count: number) => ({
+  compare: numbers(count).map(() => compare("k/", { rangeEnd: bytes("k0"), target: Compare_CompareTarget.VALUE })),
+});
+const isMeasured = (request: Parameters<typeof txn>[0]) => hasManyScans(txn(request));
+
+it("measures a transaction only if it has many scans or rewrites", () => {
+  expect([ranges(4), values(128), reads(4), rewrites(16)].map(isMeasured)).not.toContain(true);
+  expect([ranges(5), values(129), reads(5), rewrites(17)].map(isMeasured)).not.toContain(false);
+});
+
+it("refuses a transaction that scans or rewrites too much", () => {
   const fixture = open();
   fill(fixture, 10, 1000);
   fixture.merge();
   const store = new StateStore({ dir: fixture.dir, file: fixture.state.file, mode: "secondary" });
-  const check = (request: Parameters<typeof txn>[0]) => () =>
-    store.readSnapshot(() => assertScansFit(store, txn(request), { keysMax: 50, valueBytesMax: 200_000 }));
-  const isMeasured = [ranges(4), ranges(5), values(128), values(129)].map((request) => hasManyScans(txn(request)));
-  expect(isMeasured).toEqual([false, true, false, true]);
-  for (const request of [ranges(5), values(190)]) expect(check(request)).not.toThrow();
-  for (const request of [ranges(6), values(200)]) expect(check(request)).toThrow(status.TxnScansTooMuch.message);
+  const limits = { keysMax: 50, valueBytesMax: 200_000, rewrittenBytesMax: 20_000 };
+  const check =
+    (request: Parameters<typeof txn>[0], keysMax = limits.keysMax) =>
+    () =>
+      store.readSnapshot(() => assertScansFit(store, txn(request), { ...limits, keysMax }));
+  for (const request of [ranges(6), values(190), valueRanges(2), reads(20), reads(5, 2n), rewrites(19)])
+    expect(check(request)).not.toThrow();
+  for (const request of [ranges(7), values(200), valueRanges(3), reads(21), reads(6, 2n), rewrites(20)])
+    expect(check(request)).toThrow(status.TxnScansTooMuch.message);
+  const disjoint = { success: numbers(9).map((n) => op.del(keyAt(n), keyAt(n + 1))) };
+  expect(check(disjoint, 0)).not.toThrow();
   store.close();
 });
 
