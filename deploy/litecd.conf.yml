@@ -24,7 +24,7 @@
 #auto-maintenance-min-age: 1000000000  # History that --auto-maintenance retains even when space runs out. Above 3s, fast writers can be refused instead of delayed.
 #max-txn-ops: 128  # Maximum number of operations in a transaction.
 #max-request-bytes: 1572864  # Maximum request size in bytes. If set above 63 MiB, it must be the same on all members.
-#max-txn-response-bytes: 268435456  # Maximum size of the response to a transaction or delete, in bytes. A write that exceeds it is applied, but returns an error.
+#max-txn-response-bytes: 268435456  # Maximum size of the response to a transaction or delete, and of a watch's events of one revision, in bytes. The default is at most an eighth of a container's memory limit.
 #max-concurrent-streams: 4294967295  # Maximum number of concurrent streams per client connection.
 #grpc-keepalive-min-time: 5000000000  # Minimum interval allowed between a client's pings.
 #grpc-keepalive-interval: 7200000000000  # Idle time after which the server pings a client; 0 disables pings.

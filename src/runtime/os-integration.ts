@@ -85,3 +85,8 @@ export function ensureWorkingDirectory(): void {
     process.chdir("/");
   }
 }
+
+/** Returns the memory limit of this process's container. Without a limit, returns 0 or a number that is at least the machine's memory. */
+export function memoryLimitBytes(): number {
+  return process.constrainedMemory() || 0;
+}

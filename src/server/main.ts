@@ -5,7 +5,7 @@ import { aborted } from "../base/signals.js";
 import { decodeText } from "../base/text-encoding.js";
 import { litecdVersion } from "../base/versions.js";
 import { createLogger, type Logger } from "../runtime/logger.js";
-import { defaultHost, notifySystemd } from "../runtime/os-integration.js";
+import { defaultHost, memoryLimitBytes, notifySystemd } from "../runtime/os-integration.js";
 import {
   exitBrokenPipe,
   exitFailed,
@@ -49,7 +49,14 @@ const loadServer = (): Promise<Program> => import("./index.js");
 export async function main(world: World, load: () => Promise<Program> = loadServer): Promise<void> {
   const unread = watchOutputs(world);
   const { argv, env, stderr } = world;
-  const sources = { argv: argv.slice(2), env, readFile, defaultHost, isAtTerminal: stderr.isTTY === true };
+  const sources = {
+    argv: argv.slice(2),
+    env,
+    readFile,
+    defaultHost,
+    isAtTerminal: stderr.isTTY === true,
+    memoryLimitBytes: memoryLimitBytes(),
+  };
   const [command, ...words] = sources.argv;
   const { parsed, managed }: ManagedParse =
     command === "init" || command === "join"

@@ -38,6 +38,6 @@ export function eventBytes({ kv, prevKv }: Event): number {
   return eventOverheadBytes + pairBytes(kv) + pairBytes(prevKv);
 }
 
-function pairBytes(kv: Event["kv"]): number {
+export function pairBytes(kv: Event["kv"]): number {
   return kv === undefined ? 0 : kv.key.length + kv.value.length;
 }

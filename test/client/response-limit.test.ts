@@ -56,3 +56,15 @@ it("refuses a transaction that compares gigabytes of values, before it is propos
   });
   expect(await client.raw.kv.txn(nested(1))).toMatchObject({ succeeded: true });
 });
+
+it("cancels a watch whose events of one revision are too large, and says why", async () => {
+  for (let n = 0; n < 7; n += 1) await client.put(`big/${n}`, "v".repeat(1_000_000));
+  const range = { key: Buffer.from("big/"), rangeEnd: Buffer.from("big0") };
+  const revision = (await client.raw.kv.deleteRange(range)).header?.revision ?? 0n;
+  await using watch = client.watch({ prefix: "big/" }, { from: revision, previous: true });
+  expect(await errorOf(watch[Symbol.asyncIterator]().next())).toMatchObject({
+    name: "CompactedError",
+    compactRevision: revision + 1n,
+    serverMessage: expect.stringContaining(`the events of revision ${revision} exceed --max-txn-response-bytes`),
+  });
+});

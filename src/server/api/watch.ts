@@ -189,13 +189,19 @@ function toWatchResponse(replica: Replica, message: WatchMessage): WatchResponse
       return { ...emptyResponse(replica, message), canceled: true, cancelReason: denialReason(message.error) };
     case "compacted": {
       const head = { watchId: message.watchId, revision: 0 };
-      return { ...emptyResponse(replica, head), canceled: true, compactRevision: BigInt(message.compactRevision) };
+      const compactRevision = BigInt(message.compactRevision);
+      const cancelReason = message.isOversized === true ? oversizedReason(message.compactRevision - 1) : "";
+      return { ...emptyResponse(replica, head), canceled: true, compactRevision, cancelReason };
     }
     case "progress":
       return emptyResponse(replica, message);
     case "events":
       return { ...emptyResponse(replica, message), events: message.events };
   }
+}
+
+function oversizedReason(revision: number): string {
+  return `etcdserver: the events of revision ${revision} exceed --max-txn-response-bytes; read the keys again, and watch from there`;
 }
 
 function refused(replica: Replica, revision: number, cancelReason: string): WatchResponse {

@@ -68,7 +68,7 @@ const member = {
   ),
   "max-txn-response-bytes": integer(
     268_435_456,
-    "Maximum size of the response to a transaction or delete, in bytes. A write that exceeds it is applied, but returns an error.",
+    "Maximum size of the response to a transaction or delete, and of a watch's events of one revision, in bytes. The default is at most an eighth of a container's memory limit.",
     { unit: "bytes", min: 1_048_576, max: 2_147_483_647 },
   ),
   "max-concurrent-streams": integer(4_294_967_295, "Maximum number of concurrent streams per client connection.", {

@@ -25,6 +25,8 @@ export interface ConfigSources {
   readonly defaultHost?: () => string | undefined;
   /** Whether the log goes to a terminal. If so, the default log format is "console". Default: false. */
   readonly isAtTerminal?: boolean;
+  /** @internal The memory limit of the process, as `process.constrainedMemory()` reports it. 0 means none. */
+  readonly memoryLimitBytes?: number;
 }
 
 /** Result of `parseConfig`: a server config, a development cluster, text to print, or an error. */
@@ -87,11 +89,11 @@ export function defaultConfig(): ServerConfig {
 
 /** @internal Like `parseConfig`, but builds the config with `buildServer`, and throws ConfigError or TlsRefused. */
 export function parseConfigWith(
-  { argv, env, readFile, isAtTerminal }: ConfigSources,
+  { argv, env, readFile, isAtTerminal, memoryLimitBytes = 0 }: ConfigSources,
   buildServer: Build,
 ): ParsedConfig {
   const build = (from: Settings): ServerConfig => {
-    const config = buildServer(from);
+    const config = withinMemory(buildServer(from), from, memoryLimitBytes);
     const useConsoleFormat = isAtTerminal === true && !from.isSet("log-format");
     return useConsoleFormat ? { ...config, log: { ...config.log, format: "console" } } : config;
   };
@@ -109,6 +111,12 @@ export function parseConfigWith(
         : fromFile({ path, readFile, ignored: ignoredBecauseOfFile(env, settings) }, build);
     }
   }
+}
+
+/** Lowers the default response limit to an eighth of the memory, because a response needs about three times its size. */
+function withinMemory(config: ServerConfig, settings: Settings, memoryLimitBytes: number): ServerConfig {
+  if (memoryLimitBytes <= 0 || settings.isSet("max-txn-response-bytes")) return config;
+  return { ...config, maxTxnResponseBytes: Math.min(config.maxTxnResponseBytes, Math.floor(memoryLimitBytes / 8)) };
 }
 
 /** @internal */

@@ -432,6 +432,8 @@ function memberDependencies(
     diskSpace: () => diskSpace(dir),
     watch: {
       progressNotifyIntervalMs: config.watchProgressNotifyIntervalMs,
+      // A put always fits, together with its previous value.
+      limits: { revisionBytesMax: Math.max(config.maxTxnResponseBytes, 4 * config.maxRequestBytes) },
       onEvents: (count: number) => metrics.debuggingMvccEventsTotal.inc(count),
     },
     onApplied: (batch: readonly Applied[]) => {

@@ -6,6 +6,7 @@
 import { status, WireError } from "../../../proto/status.js";
 import { contains, type Interval, isSingleKey, type KeyText, lowerBound } from "../../base/keys.js";
 import type { Change, ChangePage, ChangePosition, RevisionChanges, StateReader } from "../state/types.js";
+import { HeldChanges, type RevisionEvents } from "./revision-events.js";
 import { EventBatch, WatchedChange, type Watcher, type WatchLimits, type WatchOptions } from "./watcher.js";
 import { WatcherIndex } from "./watcher-index.js";
 import { type Budget, costs, type Work } from "./work-queue.js";
@@ -40,12 +41,16 @@ export interface Block {
   sortedKeys: readonly KeyText[] | undefined;
   /** The events that were last selected from this block. Only one selection is cached, because a selection can be as large as the block. */
   last: { readonly need: CatchUpNeed; readonly portion: SelectedEvents } | undefined;
+  /** Size of the events that were selected since the changes last forgot their previous values. */
+  selectedBytes: number;
 }
 
 /** A watcher's part of a block: its events up to and including revision `through`. */
 export interface SelectedEvents {
   readonly batch: EventBatch;
   readonly through: number;
+  /** Set if the watcher's events of the revision after `through` exceed the limit. */
+  readonly isNextOversized?: true;
 }
 
 const blocksMax = 8;
@@ -57,7 +62,7 @@ export function serves({ onlyFor }: Block, watcher: Watcher): boolean {
   return onlyFor?.has(watcher) ?? true;
 }
 
-type BlockLimits = Pick<WatchLimits, "blockRevisionsMax" | "blockBytesMax" | "sliceCostMax">;
+type BlockLimits = Pick<WatchLimits, "blockRevisionsMax" | "blockBytesMax" | "sliceCostMax" | "revisionBytesMax">;
 
 export class CatchUpReader {
   private readonly source: WatchSource;
@@ -85,7 +90,7 @@ export class CatchUpReader {
     // changes after `head`.
     const head = state.revision();
     if (from > head) return undefined;
-    const content = new BlockContent();
+    const content = new BlockContent(this.limits.revisionBytesMax);
     for (let at: ChangePosition | undefined = { revision: from, position: 0 }; at !== undefined; ) {
       const page = this.readPage(at, content);
       if (page === undefined) return undefined;
@@ -109,6 +114,7 @@ export class CatchUpReader {
       bytes,
       sortedKeys: undefined,
       last: undefined,
+      selectedBytes: 0,
     };
     this.addToCache(block);
     return block;
@@ -183,6 +189,13 @@ class BlockContent {
   onlyFor: ReadonlySet<Watcher> | undefined;
   private readonly wanted = new WatcherIndex();
   private revisions = 0;
+  private readonly revisionBytesMax: number;
+  /** Counts the last revision. */
+  private held: HeldChanges | undefined;
+
+  constructor(revisionBytesMax: number) {
+    this.revisionBytesMax = revisionBytesMax;
+  }
 
   get memoryBytes(): number {
     return this.bytes + changeOverheadBytes * this.changes.length;
@@ -205,6 +218,7 @@ class BlockContent {
     let count = 0;
     for (const { revision, changes } of page) {
       this.revisions = this.revisionsBefore(revision) + 1;
+      if (revision !== this.lastRevision) this.held = undefined;
       this.lastRevision = revision;
       count += changes.length;
       for (const change of changes)
@@ -213,10 +227,19 @@ class BlockContent {
     return costs.readChange * count + costs.byte * (this.bytes - bytesBefore);
   }
 
+  private isNeeded(watched: WatchedChange): boolean {
+    const held = (this.held ??= new HeldChanges(this.revisionBytesMax));
+    let isNeeded = false;
+    this.wanted.forEachGroup(watched.key, (group) => {
+      if (held.admits(group, watched)) isNeeded = true;
+    });
+    return isNeeded;
+  }
+
   private addChange(change: BlockChange): void {
     const { key, change: stored } = change.watched;
     this.bytes += stored.kv.key.length + stored.kv.value.length;
-    if (this.onlyFor !== undefined && !this.wanted.matches(key)) return;
+    if (this.onlyFor !== undefined && !this.isNeeded(change.watched)) return;
     this.changes.push(change);
     const known = this.byKey.get(key);
     if (known === undefined) this.byKey.set(key, [change]);
@@ -232,10 +255,22 @@ export interface CatchUpNeed {
   readonly bytesMax: number;
 }
 
+interface Selector {
+  readonly events: RevisionEvents;
+  readonly work: Budget;
+  readonly limits: BlockLimits;
+}
+
 /** Selects a watcher's events from a block. Consecutive watchers that need the same events share the result. */
-export function* selectEvents(block: Block, need: CatchUpNeed, budget: Budget): Work<SelectedEvents> {
+export function* selectEvents(block: Block, need: CatchUpNeed, selector: Selector): Work<SelectedEvents> {
   if (block.last === undefined || !isSameNeed(block.last.need, need)) {
-    block.last = { need, portion: yield* collectEvents(block, need, budget) };
+    // The size of a block excludes the previous values, so they must not pile up in it.
+    if (block.selectedBytes > selector.limits.blockBytesMax) {
+      for (const { watched } of block.changes) watched.forgetPrevious();
+      block.selectedBytes = 0;
+    }
+    block.last = { need, portion: yield* collectEvents(block, need, selector) };
+    block.selectedBytes += block.last.portion.batch.sizeBytes;
   }
   return block.last.portion;
 }
@@ -248,15 +283,26 @@ function isSameNeed(a: CatchUpNeed, b: CatchUpNeed): boolean {
 }
 
 /** Collects a watcher's events. Stops early, at a revision boundary, if the events reach the size limit. */
-function* collectEvents(block: Block, { options, next, bytesMax }: CatchUpNeed, budget: Budget): Work<SelectedEvents> {
+function* collectEvents(
+  block: Block,
+  { options, next, bytesMax }: CatchUpNeed,
+  { events, work }: Selector,
+): Work<SelectedEvents> {
   const { interval } = options;
   const batch = new EventBatch();
-  let through = next - 1;
-  for (const { revision, watched } of candidatesFor(block, interval, budget)) {
-    if (revision > through && batch.sizeBytes >= bytesMax) return { batch, through };
-    through = Math.max(through, revision);
-    const isWanted = revision >= next && contains(interval, watched.key);
-    if (budget.spend(isWanted ? batch.add(watched, options) : costs.skipChange)) yield;
+  const candidates = candidatesFor(block, interval, work);
+  let wanted: WatchedChange[] = [];
+  for (const [at, { revision, watched }] of candidates.entries()) {
+    if (revision >= next && contains(interval, watched.key)) wanted.push(watched);
+    if (work.spend(costs.skipChange)) yield;
+    if (wanted.length === 0 || candidates[at + 1]?.revision === revision) continue;
+    const countBefore = batch.events.length;
+    if (!(yield* events.add(batch, wanted, options, work))) {
+      batch.truncate(countBefore);
+      return { batch, through: revision - 1, isNextOversized: true };
+    }
+    if (batch.sizeBytes >= bytesMax && at + 1 < candidates.length) return { batch, through: revision };
+    wanted = [];
   }
   return { batch, through: block.through };
 }

@@ -8,6 +8,7 @@ import { invariant } from "../../base/invariant.js";
 import type { Applied, AppliedChanges } from "../state/types.js";
 import { CatchUpReader, isCompacted, type WatchSource } from "./catch-up.js";
 import { deliver } from "./delivery.js";
+import { RevisionEvents } from "./revision-events.js";
 import { type SharedStreamState, WatchStream, type WatchTally } from "./stream.js";
 import { defaultWatchLimits, type WatchLimits } from "./watcher.js";
 import { WatcherIndex } from "./watcher-index.js";
@@ -73,6 +74,7 @@ export class WatchHub {
       reader: new CatchUpReader(options.source, limits, this.streamWork, () =>
         [...this.streams.keys()].flatMap(({ behindWatchers }) => [...behindWatchers]),
       ),
+      events: new RevisionEvents(limits),
       work: this.streamWork,
       limits,
       tally: { watchers: 0, slowWatchers: 0, pendingEvents: 0 },
@@ -174,7 +176,7 @@ export class WatchHub {
   private *delivery(changes: AppliedChanges, bytes: number): Work {
     this.backlogBytes -= bytes;
     this.startedRevision = Math.max(this.startedRevision, changes.revision);
-    const events = yield* deliver(changes, this.host.index, this.deliveries);
+    const events = yield* deliver(changes, this.host, this.deliveries);
     if (events > 0) this.options.onEvents?.(events);
     this.delivered(changes.revision);
   }

@@ -8,6 +8,7 @@ import { invariant } from "../../base/invariant.js";
 import { isEmpty } from "../../base/keys.js";
 import { allWatchersId } from "../../serving/watch-events.js";
 import { type CatchUpReader, selectEvents, serves, type WatchSource } from "./catch-up.js";
+import type { RevisionEvents } from "./revision-events.js";
 import type { EventBatch, EventSink, Watcher, WatchLimits, WatchOptions } from "./watcher.js";
 import type { WatcherIndex } from "./watcher-index.js";
 import type { Work, WorkQueue } from "./work-queue.js";
@@ -24,7 +25,13 @@ export type WatchMessage =
   | { readonly kind: "canceled"; readonly watchId: bigint; readonly revision: number }
   /** The watcher was cancelled because its user was deleted or lost the permission. */
   | { readonly kind: "revoked"; readonly watchId: bigint; readonly error: WireError; readonly revision: number }
-  | { readonly kind: "compacted"; readonly watchId: bigint; readonly compactRevision: number }
+  /** With `isOversized`, nothing was compacted, but the revision before `compactRevision` is too large for this watcher. */
+  | {
+      readonly kind: "compacted";
+      readonly watchId: bigint;
+      readonly compactRevision: number;
+      readonly isOversized?: true;
+    }
   | { readonly kind: "progress"; readonly watchId: bigint; readonly revision: number }
   | EventsMessage;
 
@@ -44,6 +51,7 @@ export interface SharedStreamState {
   readonly source: WatchSource;
   readonly index: WatcherIndex;
   readonly reader: CatchUpReader;
+  readonly events: RevisionEvents;
   readonly work: WorkQueue;
   readonly limits: WatchLimits;
   readonly tally: WatchTally;
@@ -209,6 +217,13 @@ export class WatchStream implements EventSink {
     this.pushEvents(watcher, revision, batch);
   }
 
+  /** Reports a compaction just after the revision, because clients then read their keys again instead of resuming at that revision. */
+  cancelOversized(watcher: Watcher, revision: number): void {
+    this.drop(watcher);
+    this.compactedIds.add(watcher.id);
+    this.push({ kind: "compacted", watchId: watcher.id, compactRevision: revision + 1, isOversized: true });
+  }
+
   /**
    * Runs one bounded catch-up step. The step reads one block of changes, and serves the watchers that are furthest behind until the queue
    * is full. Call this method whenever the queue is empty and {@link behind} is true. The step runs on the work queue and may finish after
@@ -252,7 +267,7 @@ export class WatchStream implements EventSink {
 
   /** Queues the missed events of the watchers that are behind. The client may cancel a watcher whenever this generator yields. */
   private *readMissed(): Work {
-    const { limits, reader, work } = this.host;
+    const { limits, reader } = this.host;
     this.cancelCompacted();
     const waiting = [...this.behindWatchers].toSorted((a, b) => a.next - b.next).slice(0, limits.stepWatchersMax);
     const oldest = waiting[0];
@@ -262,12 +277,13 @@ export class WatchStream implements EventSink {
       if (block === undefined || watcher.next > block.through || this.full) break;
       if (!serves(block, watcher)) continue;
       const need = { options: watcher.options, next: watcher.next, bytesMax: limits.catchUpMessageBytesMax };
-      const { batch, through } = yield* selectEvents(block, need, work);
+      const { batch, through, isNextOversized } = yield* selectEvents(block, need, this.host);
       // The state can be ahead of the hub, so the block may have changes that follow a revocation which the hub has not seen yet.
       if (!this.behindWatchers.has(watcher) || this.revokeIfDenied(watcher)) continue;
       watcher.next = through + 1;
       if (batch.events.length > 0) this.pushEvents(watcher, block.head, batch);
-      this.updateSyncState(watcher);
+      if (isNextOversized === true) this.cancelOversized(watcher, watcher.next);
+      else this.updateSyncState(watcher);
     }
   }
 
@@ -299,8 +315,7 @@ export class WatchStream implements EventSink {
       this.fallBehind(watcher, watcher.next);
       return;
     }
-    if (this.behindWatchers.delete(watcher)) this.host.tally.slowWatchers -= 1;
-    if (this.host.tally.slowWatchers === 0) this.host.reader.clearCache();
+    this.leaveBehind(watcher);
     watcher.synced = true;
     this.host.index.add(watcher);
   }
@@ -319,7 +334,12 @@ export class WatchStream implements EventSink {
     this.watchers.delete(watcher.id);
     this.host.tally.watchers -= 1;
     if (watcher.synced) this.host.index.remove(watcher);
+    this.leaveBehind(watcher);
+  }
+
+  private leaveBehind(watcher: Watcher): void {
     if (this.behindWatchers.delete(watcher)) this.host.tally.slowWatchers -= 1;
+    if (this.host.tally.slowWatchers === 0) this.host.reader.clearCache();
   }
 
   /** Returns true if the watcher was cancelled. */

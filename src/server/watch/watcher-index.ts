@@ -34,10 +34,6 @@ export class WatcherIndex {
     else this.ranges.delete(interval);
   }
 
-  matches(key: KeyText): boolean {
-    return this.keys.has(key) || this.ranges.holds(key);
-  }
-
   forEachGroup(key: KeyText, visit: (group: WatcherGroup) => void): void {
     const ofKey = this.keys.get(key);
     if (ofKey !== undefined) visit(ofKey);

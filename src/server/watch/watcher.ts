@@ -2,7 +2,7 @@
 import { type Event, Event_EventType } from "../../../proto/gen/etcd/kv.js";
 import type { WireError } from "../../../proto/status.js";
 import { type Interval, type KeyText, keyText } from "../../base/keys.js";
-import { encodeEventsCached, eventBytes } from "../../serving/watch-events.js";
+import { encodeEventsCached, eventBytes, pairBytes } from "../../serving/watch-events.js";
 import type { Change } from "../state/types.js";
 import { type Budget, costs, type Work } from "./work-queue.js";
 
@@ -34,6 +34,8 @@ export type WatchPermission = (deletedUsers?: ReadonlySet<string>) => WireError 
 export interface EventSink {
   /** Queues all events of one revision for a watcher, or marks the watcher as behind if the queue is full. */
   offer(watcher: Watcher, revision: number, batch: EventBatch): void;
+  /** Cancels a watcher whose events of this revision exceed {@link WatchLimits.revisionBytesMax}. */
+  cancelOversized(watcher: Watcher, revision: number): void;
 }
 
 export interface Watcher {
@@ -57,26 +59,39 @@ export class WatchedChange {
   readonly change: Change;
   private plain: Event | undefined;
   private full: Event | undefined;
+  private measuredBytes: number | undefined;
 
   constructor(change: Change) {
     this.change = change;
     this.key = keyText(change.kv.key);
   }
 
-  /** Returns the event for a watcher of this key, or undefined if the watcher's filters exclude the event. */
-  eventFor(options: WatchOptions): Event | undefined {
-    if (this.change.kind === "put" ? !options.puts : !options.deletes) return undefined;
-    if (!options.previousKv) {
-      this.plain ??= this.event(undefined);
-      return this.plain;
-    }
-    this.full ??= this.event(this.change.previous());
-    return this.full;
+  /** Whether the watcher's filters let this change through. */
+  passes({ puts, deletes }: WatchOptions): boolean {
+    return this.change.kind === "put" ? puts : deletes;
   }
 
-  private event(prevKv: Event["prevKv"]): Event {
+  /** Returns the event for a watcher of this key, or undefined if the watcher's filters exclude the event. */
+  eventFor(options: WatchOptions): Event | undefined {
+    if (!this.passes(options)) return undefined;
+    return options.previousKv ? (this.full ??= this.newEvent(options)) : (this.plain ??= this.newEvent(options));
+  }
+
+  /** Builds an event that this object does not keep. */
+  newEvent({ previousKv }: WatchOptions): Event {
     const { kind, kv } = this.change;
+    const prevKv = previousKv ? this.change.previous() : undefined;
     return { type: kind === "put" ? Event_EventType.PUT : Event_EventType.DELETE, kv, prevKv };
+  }
+
+  /** Returns the size of the previous key and value, without keeping them in memory. */
+  previousBytes(): number {
+    this.measuredBytes ??= pairBytes(this.full === undefined ? this.change.previous() : this.full.prevKv);
+    return this.measuredBytes;
+  }
+
+  forgetPrevious(): void {
+    this.full = undefined;
   }
 }
 
@@ -86,9 +101,13 @@ export class EventBatch {
   /** Sum of {@link eventBytes}. */
   sizeBytes = 0;
 
-  /** Adds the event for a change unless the options filter it out. Returns the estimated cost of this call. */
-  add(change: WatchedChange, options: WatchOptions): number {
-    const event = change.eventFor(options);
+  /** Removes the events after the first `count`. */
+  truncate(count: number): void {
+    for (const event of this.events.splice(count)) this.sizeBytes -= eventBytes(event);
+  }
+
+  /** Adds an event, unless it was filtered out. Returns the estimated cost of building it. */
+  add(event: Event | undefined): number {
     if (event === undefined) return costs.skipChange;
     this.events.push(event);
     this.sizeBytes += eventBytes(event);
@@ -99,6 +118,9 @@ export class EventBatch {
 
 const encodedChunksByList = new WeakMap<readonly Event[], readonly Uint8Array[]>();
 
+/** Maps an event to a chunk that starts with it. Lists that overlap, such as those of nested prefixes, share their encoded chunks. */
+const chunksByFirstEvent = new WeakMap<Event, readonly Event[]>();
+
 /** Bytes of events to encode without yielding. */
 export const chunkBytesMax: number = 128 * 1024;
 
@@ -107,19 +129,34 @@ export function* encodeInChunks(events: readonly Event[], budget: Budget): Work<
   const cached = encodedChunksByList.get(events);
   if (cached !== undefined) return cached;
   const chunks: Uint8Array[] = [];
-  let start = 0;
-  let bytes = 0;
-  for (const [at, event] of events.entries()) {
-    bytes += eventBytes(event);
-    if (bytes < chunkBytesMax && at < events.length - 1) continue;
-    const chunk = events.slice(start, at + 1);
-    chunks.push(encodeEventsCached(chunk));
-    if (budget.spend(costs.encodeEvent * chunk.length + costs.byte * bytes)) yield;
-    start = at + 1;
-    bytes = 0;
+  for (let start = 0; start < events.length; ) {
+    const chunk = chunkAt(events, start);
+    const bytes = encodeEventsCached(chunk);
+    chunks.push(bytes);
+    start += chunk.length;
+    if (budget.spend(costs.encodeEvent * chunk.length + costs.byte * bytes.length)) yield;
   }
   encodedChunksByList.set(events, chunks);
   return chunks;
+}
+
+/** Returns the chunk that starts at `start`. A new chunk ends where a known one starts. */
+function chunkAt(events: readonly Event[], start: number): readonly Event[] {
+  const first = events[start];
+  const known = first && chunksByFirstEvent.get(first);
+  if (known?.every((event, at) => event === events[start + at]) === true) return known;
+  const chunk: Event[] = [];
+  for (
+    let bytes = 0, event = first;
+    event !== undefined && bytes < chunkBytesMax;
+    event = events[start + chunk.length]
+  ) {
+    if (event !== first && chunksByFirstEvent.has(event)) break;
+    chunk.push(event);
+    bytes += eventBytes(event);
+  }
+  if (first !== undefined && known === undefined) chunksByFirstEvent.set(first, chunk);
+  return chunk;
 }
 
 /** Limits on the memory of watch streams and on the work done in one synchronous step. */
@@ -137,6 +174,8 @@ export interface WatchLimits {
   readonly blockBytesMax: number;
   /** Size limit of a catch-up message. The revision that reaches this limit is the last one in the message. */
   readonly catchUpMessageBytesMax: number;
+  /** Maximum size of one watcher's events of one revision, including previous values. A watcher that exceeds it is cancelled. */
+  readonly revisionBytesMax: number;
   /** Maximum watchers served by one catch-up step. */
   readonly stepWatchersMax: number;
   /** Maximum estimated work before yielding to the event loop; see `costs`. */
@@ -154,6 +193,7 @@ export const defaultWatchLimits: WatchLimits = {
   blockRevisionsMax: 1000,
   blockBytesMax: 16 * 1024 * 1024,
   catchUpMessageBytesMax: 4 * 1024 * 1024,
+  revisionBytesMax: 256 * 1024 * 1024,
   stepWatchersMax: 512,
   sliceCostMax: 15_000,
   backlogBytesMax: 64 * 1024 * 1024,

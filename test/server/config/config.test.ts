@@ -6,12 +6,22 @@ import { describe, expect, it } from "vitest";
 import { litecdVersion } from "../../../src/base/versions.js";
 import { bootstrapProblem, computeClusterId, computeMemberId } from "../../../src/server/config/bootstrap-checks.js";
 import { durationWithDays, parseDurationMs } from "../../../src/server/config/flag-types.js";
-import { defaultConfig } from "../../../src/server/config/parse.js";
+import { defaultConfig, parseConfig } from "../../../src/server/config/parse.js";
 import { parseHost } from "../../../src/serving/listen/urls.js";
 import { realEtcdDirectory, startEtcd } from "../../support/real-etcd.js";
 import { configOf, errorOf, parse } from "./parse.js";
 
 describe("the config", () => {
+  it.each([
+    [0, [], 2 ** 28],
+    [2 ** 64, [], 2 ** 28],
+    [2 ** 29, [], 2 ** 26],
+    [2 ** 29, ["--max-txn-response-bytes=268435456"], 2 ** 28],
+  ])("derives the response limit from a memory limit of %d and %j", (memoryLimitBytes, argv, maxTxnResponseBytes) => {
+    const parsed = parseConfig({ argv, env: {}, readFile: () => "", memoryLimitBytes });
+    expect(parsed).toMatchObject({ config: { maxTxnResponseBytes } });
+  });
+
   it("has etcd's defaults", () => {
     expect(defaultConfig()).toMatchObject({
       name: "default",

@@ -466,7 +466,10 @@ export function cancellationError(response: WatchResponse, resumeRevision: bigin
   const text = cancelText(cancelReason);
   const name = statusName(text);
   if (compactRevision > 0n || name === "Compacted") {
-    return new CompactedError({ compactRevision, resumeRevision }, where);
+    return new CompactedError(
+      { compactRevision, resumeRevision },
+      text === "" ? where : { ...where, serverMessage: text },
+    );
   }
   return new EtcdError(text === "" ? "the server canceled the watch" : `the server rejected the watch: ${text}`, {
     code: name ?? "Other",
