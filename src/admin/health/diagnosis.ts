@@ -1,6 +1,9 @@
 /** Runs the `doctor` checks on the facts gathered from a cluster, and collects their findings and the checks that were skipped. */
 import type { BackupState } from "../../../proto/gen/litecd/backup.js";
 import type { ConnectedCluster } from "../connected-cluster.js";
+import { silentMessage } from "../members/endpoint-probe.js";
+import { surveyMembers } from "../members/member-reachability.js";
+import { OperationError } from "../operation-error.js";
 import { addressChecks } from "./address-checks.js";
 import { autoMaintenanceChecks } from "./auto-maintenance-checks.js";
 import { backupChecks } from "./backup-checks.js";
@@ -60,6 +63,17 @@ interface SafeWrite {
 /** Gathers facts and runs all checks. Throws OperationError if no endpoint returns the member list. */
 export async function examine(cluster: ConnectedCluster): Promise<Diagnosis> {
   return diagnose(await gather(cluster));
+}
+
+/** Returns the error for members that accept connections but do not respond, which explains a login that has timed out. */
+export async function findWaitingMembers(cluster: ConnectedCluster): Promise<OperationError | undefined> {
+  try {
+    await surveyMembers({ cluster, timeoutMs: cluster.deadline().timeoutMs });
+    return undefined;
+  } catch (error) {
+    if (!(error instanceof OperationError)) throw error;
+    return error.message.includes(silentMessage) ? error : undefined;
+  }
 }
 
 /** Runs the checks that need no login. Returns undefined if they do not explain why the login failed. */

@@ -165,16 +165,25 @@ it("reports a transaction whose response exceeded the limit", async () => {
   expect((await doctor([member.endpoint])).names).toEqual([["request-oversized", "m1"]]);
 });
 
-it("explains a TLS endpoint that accepts connections but never responds", async () => {
-  await using mute = createMute((socket) => void socket.on("error", () => {}).resume());
-  await new Promise<void>((resolve) => mute.listen(0, "127.0.0.1", resolve));
-  const endpoint = `https://127.0.0.1:${(mute.address() as AddressInfo).port}`;
-  const { exitCode, stderr } = await litectl(["doctor", "--endpoints", endpoint, `--command-timeout=${waitedOutMs}ms`]);
-  expect(exitCode).toBe(2);
-  expect(stderr).toMatch(
-    /accepts connections but does not respond.*\n.*Start the missing members.*--force-new-cluster/,
-  );
-});
+it.each(["--user=", "--user=root:secret"])(
+  "explains a TLS endpoint that accepts connections but never responds, with %s",
+  async (user) => {
+    await using mute = createMute((socket) => void socket.on("error", () => {}).resume());
+    await new Promise<void>((resolve) => mute.listen(0, "127.0.0.1", resolve));
+    const endpoint = `https://127.0.0.1:${(mute.address() as AddressInfo).port}`;
+    const { exitCode, stderr } = await litectl([
+      "doctor",
+      user,
+      "--endpoints",
+      endpoint,
+      `--command-timeout=${waitedOutMs}ms`,
+    ]);
+    expect(exitCode).toBe(2);
+    expect(stderr).toMatch(
+      /accepts connections but does not respond.*\n.*Start the missing members.*--force-new-cluster/,
+    );
+  },
+);
 
 describe("readPage", () => {
   it("does not follow redirects", async () => {
