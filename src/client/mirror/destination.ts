@@ -112,7 +112,7 @@ export class Destination {
       } catch (error) {
         if (!isEtcdError(error) || signal?.aborted === true || finalErrors.has(error.code)) throw error;
         // A write with an unknown outcome is safe to retry, because the retry's compare fails if the write was applied.
-        if (!error.retryable && error.outcome !== "unknown") throw error;
+        if (!error.retryable && error.outcome === "not-applied") throw error;
         if (performance.now() - startMs >= maxDisconnectedMs) throw error;
         // If the signal aborts during the wait, the next attempt rejects with the client's abort error.
         await sleep(retryMs, signal);
