@@ -72,7 +72,8 @@ class Client {
       case "created":
         return this.created(message);
       case "denied":
-        throw new Error("unexpected denied message");
+      case "revoked":
+        throw new Error(`unexpected ${message.kind} message`);
       case "refused":
         expect(this.requested.shift()?.interval).toSatisfy(isEmpty);
         return;
