@@ -1,6 +1,7 @@
 /** Runs the `doctor` checks on the facts gathered from a cluster, and collects their findings and the checks that were skipped. */
 import type { BackupState } from "../../../proto/gen/litecd/backup.js";
 import type { ConnectedCluster } from "../connected-cluster.js";
+import { deadlineText, errorText } from "../error-text.js";
 import { silentMessage } from "../members/endpoint-probe.js";
 import { surveyMembers } from "../members/member-reachability.js";
 import { OperationError } from "../operation-error.js";
@@ -65,14 +66,15 @@ export async function examine(cluster: ConnectedCluster): Promise<Diagnosis> {
   return diagnose(await gather(cluster));
 }
 
-/** Returns the error for members that accept connections but do not respond, which explains a login that has timed out. */
-export async function findWaitingMembers(cluster: ConnectedCluster): Promise<OperationError | undefined> {
+/** Returns the error to report for `failure`. A login times out if the members accept connections but wait for a quorum. */
+export async function explainFailure(cluster: ConnectedCluster, failure: unknown): Promise<unknown> {
+  if (errorText(failure) !== deadlineText) return failure;
   try {
     await surveyMembers({ cluster, timeoutMs: cluster.deadline().timeoutMs });
-    return undefined;
+    return failure;
   } catch (error) {
     if (!(error instanceof OperationError)) throw error;
-    return error.message.includes(silentMessage) ? error : undefined;
+    return error.message.includes(silentMessage) ? error : failure;
   }
 }
 

@@ -1,6 +1,5 @@
 /** `doctor`: checks a cluster for common problems. */
 
-import { deadlineText, errorText } from "../../admin/error-text.js";
 import { listed } from "../../admin/health/check-support.js";
 import type { Diagnosis, Named } from "../../admin/health/diagnosis.js";
 import type { SkippedCheck } from "../../admin/health/facts-and-findings.js";
@@ -49,7 +48,7 @@ and "members" is 0 if the number is unknown. With a continuous backup, there is 
 
   protected async execute({ args }: Call<typeof Doctor>): Promise<void> {
     if (args.length > 0) throw badArguments("'doctor' takes no arguments: select the cluster with --endpoints");
-    const { examine, examineWithoutLogin, findWaitingMembers } = await import("../../admin/health/diagnosis.js");
+    const { examine, examineWithoutLogin, explainFailure } = await import("../../admin/health/diagnosis.js");
     const sessionConfig = await this.sessionConfig("report");
     let isExamined = false;
     try {
@@ -64,8 +63,7 @@ and "members" is 0 if the number is unknown. With a continuous backup, there is 
       // cannot read the member list.
       await using session = await SessionClass.open(withoutLogin(sessionConfig));
       const diagnosis = await ProgressLine.during(progressText, () => examineWithoutLogin(session));
-      if (diagnosis === undefined)
-        throw (errorText(error) === deadlineText ? await findWaitingMembers(session) : undefined) ?? error;
+      if (diagnosis === undefined) throw await explainFailure(session, error);
       await this.show(session, diagnosis);
     }
   }
