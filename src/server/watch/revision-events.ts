@@ -7,7 +7,7 @@ import type { EventBatch, WatchedChange, WatchLimits, WatchOptions } from "./wat
 import type { WatcherGroup } from "./watcher-index.js";
 import { type Budget, costs, type Work } from "./work-queue.js";
 
-/** What an event counts towards the limit, in addition to its keys and values. */
+/** The size that each event adds towards the limit, besides its keys and values. */
 const eventOverheadBytes = 256;
 
 function plainBytes({ change: { kv } }: WatchedChange): number {

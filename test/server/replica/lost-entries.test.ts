@@ -1,4 +1,4 @@
-/** What a member does about its own lost entries, and about the reports of its peers. */
+/** Tests the handling of a member's own lost entries, and of its peers' reports. */
 import { mkdtempSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
