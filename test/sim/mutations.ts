@@ -88,8 +88,8 @@ export const mutations: readonly Mutation[] = [
     patches: [
       {
         file: "src/server/replica/linearizable-reads.ts",
-        find: "if (round !== undefined) round.index ??= index;",
-        replace: "if (round !== undefined) for (const other of this.rounds) other.index ??= index;",
+        find: "round.index ??= index;",
+        replace: "for (const other of this.rounds) other.index ??= index;",
       },
     ],
   },

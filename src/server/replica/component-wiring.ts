@@ -2,6 +2,8 @@
 
 import { Mutex } from "../../base/mutex.js";
 import type { MembershipChange, RaftEvent } from "../raft/types.js";
+import { serverCaller } from "../state/auth-types.js";
+import { encodeCommand } from "../state/command-codec.js";
 import type { CommandBody, HashResult } from "../state/types.js";
 import { AppliedWait } from "./applied-wait.js";
 import { AutoCompactor } from "./auto-compaction.js";
@@ -13,7 +15,7 @@ import { LeaderCalls } from "./leader-calls.js";
 import { LeadershipTransfer } from "./leadership-transfer.js";
 import { LeadershipWaits } from "./leadership-waits.js";
 import { ReplicaLeases } from "./lease-renewal.js";
-import { LinearizableReads } from "./linearizable-reads.js";
+import { LinearizableReads, type ReadStage } from "./linearizable-reads.js";
 import { LogCompactor } from "./log-compaction.js";
 import { LostEntries } from "./lost-entries.js";
 import { LowDisk } from "./low-disk.js";
@@ -39,7 +41,7 @@ import { TimeMarks } from "./time-marks.js";
 /** Callbacks that the components use to call the replica. */
 interface ReplicaHooks {
   readonly step: (event: RaftEvent) => void;
-  readonly linearizableRead: () => Promise<void>;
+  readonly linearizableRead: (until?: ReadStage) => Promise<void>;
   /** Rejects with NotLeader if this member is not the leader. */
   readonly proposeAsLeader: (body: CommandBody) => Promise<unknown>;
   /** Proposes a command on behalf of the server, from any member. */
@@ -82,6 +84,12 @@ export function createComponents(options: ReplicaOptions, retainedLog: RetainedL
   const timeMarks = new TimeMarks({ core, state, identity, bootCount, clock, step, nextRequestId });
   const requestReadIndex = (requestId: number): void => step({ kind: "read", requestId });
   const reads = new LinearizableReads({ timeoutMs: requestTimeoutMs, nextRequestId, requestReadIndex });
+  // A checkpoint of no leases is a command without effect that every release can apply. No request waits for its result.
+  const probe = (): void => {
+    const request = { origin: memberId, boot: bootCount, sequence: nextRequestId() };
+    const body: CommandBody = { $case: "leaseCheckpoint", value: { leases: [], onlyInTerm: BigInt(core.term) } };
+    step({ kind: "propose", requestId: request.sequence, data: encodeCommand(request, body, serverCaller) });
+  };
   const leadership = new LeadershipWaits();
   const calls = new LeaderCalls({
     memberId,
@@ -278,6 +286,6 @@ export function createComponents(options: ReplicaOptions, retainedLog: RetainedL
     peerDown: new PeerDown({ core, step, clock, random, electionMs }),
     removal: new RemovalNotice({ memberId, core, onRemoved, clock, logger }),
     heartbeatMonitor: new HeartbeatMonitor({ core, heartbeatMs, logger, observer }),
-    slowLeader: new SlowLeader({ core, limits, step, logger }),
+    slowLeader: new SlowLeader({ core, limits, step, logger, probe }),
   };
 }

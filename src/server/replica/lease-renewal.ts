@@ -11,12 +11,14 @@ import type { AppliedWait } from "./applied-wait.js";
 import type { LeaderCalls } from "./leader-calls.js";
 import type { LeadershipWaits } from "./leadership-waits.js";
 import { LeaseExpiry } from "./lease-expiry.js";
+import type { ReadStage } from "./linearizable-reads.js";
 import type { ReplicaLimits, ReplicaObserver } from "./options.js";
+import { PendingRevocations } from "./pending-revocations.js";
 import type { LeaseClock, LeaseTime, WaitOptions } from "./types.js";
 
 export interface ReplicaLeasesOptions {
   readonly memberId: bigint;
-  readonly core: Pick<RaftCore, "term" | "membership" | "appliedIndex" | "commitIndex">;
+  readonly core: Pick<RaftCore, "term" | "membership" | "appliedIndex" | "commitIndex" | "lastIndex" | "entries">;
   readonly clock: Clock;
   readonly logger: Logger;
   readonly limits: Pick<ReplicaLimits, "heartbeatMs" | "electionMs">;
@@ -27,7 +29,7 @@ export interface ReplicaLeasesOptions {
   readonly leadership: Pick<LeadershipWaits, "during">;
   /** Proposes only while this member is the leader, and only in its current term. */
   readonly proposeAsLeader: (body: CommandBody) => Promise<unknown>;
-  readonly linearizableRead: () => Promise<void>;
+  readonly linearizableRead: (until?: ReadStage) => Promise<void>;
   readonly appliedWait: Pick<AppliedWait, "reached">;
   readonly observer?: Pick<ReplicaObserver, "leaseExpired"> | undefined;
 }
@@ -50,6 +52,7 @@ export class ReplicaLeases implements LeaseClock {
   private readonly options: ReplicaLeasesOptions;
   private readonly active: ActiveClock;
   private readonly expiry: LeaseExpiry;
+  private revocations: PendingRevocations;
   private idCounter = 0n;
   private lastTickMs: number;
   private lastCheckpointMs = 0;
@@ -64,6 +67,7 @@ export class ReplicaLeases implements LeaseClock {
     this.ttlSecondsMin = Math.ceil((Math.floor((3 * electionTicks) / 2) * heartbeatMs) / 1000);
     this.active = new ActiveClock(options.clock, { tickMs: heartbeatMs });
     this.lastTickMs = options.clock.monotonicMs();
+    this.revocations = new PendingRevocations(options.core);
     this.expiry = new LeaseExpiry({
       revoke: (id) => this.revokeExpired(id),
       nowMs: () => this.active.nowMs(),
@@ -88,7 +92,8 @@ export class ReplicaLeases implements LeaseClock {
   }
 
   renewAtOnce(id: bigint): number | undefined {
-    if (!this.isHeapCurrent || this.expiry.activeCheckpoints(id) !== undefined) return undefined;
+    if (!this.isSoleVoter || !this.expiry.primary) return undefined;
+    if (this.revocations.has(id) || this.expiry.activeCheckpoints(id) !== undefined) return undefined;
     return this.expiry.renewRunning(id);
   }
 
@@ -110,16 +115,17 @@ export class ReplicaLeases implements LeaseClock {
 
   /**
    * Renews a lease on the leader. Resolves to the TTL in seconds, or to 0 if the lease does not exist. Rejects with NotPrimaryLessor on a
-   * non-leader.
+   * non-leader. Normally does not wait for entries to be applied, because a client gives its lease up after one TTL without a response.
    */
   async renewAsLeader(id: bigint): Promise<number> {
     const release = this.expiry.beginRenewal(id);
     try {
-      if (this.isHeapCurrent) {
+      await this.whilePrimary(() => this.options.linearizableRead("confirmed"));
+      if (!this.revocations.has(id)) {
         const renewed = await this.clearCheckpointAndRenew(id);
         if (renewed !== undefined) return renewed;
       }
-      // The grant may be committed but not applied yet. Look the lease up again once all acknowledged writes are applied.
+      // A grant or revocation may be committed but not applied yet. Look the lease up again once all acknowledged writes are applied.
       await this.confirmPrimary();
       return (await this.clearCheckpointAndRenew(id)) ?? 0;
     } finally {
@@ -161,6 +167,7 @@ export class ReplicaLeases implements LeaseClock {
 
   promote(): void {
     this.leadershipCheck = "none";
+    this.revocations = new PendingRevocations(this.options.core);
     this.lastCheckpointMs = this.active.nowMs();
     this.expiry.promote(this.options.state.leases());
   }
@@ -190,7 +197,7 @@ export class ReplicaLeases implements LeaseClock {
     const { appliedIndex: index, commitIndex } = this.options.core;
     const isWaiting = commitIndex > index && index === this.applying.index;
     this.applying = { index, ticks: isWaiting ? this.applying.ticks + 1 : 0 };
-    // Renewals wait for the apply, and a stream's next renewal is not read in the meantime. That time must not count against any lease.
+    // Some renewals wait for the apply, and their stream's next renewal is not read in the meantime. That time must not count against a lease.
     this.active.tick(this.applying.ticks > stallHeartbeats);
     const nowMs = this.options.clock.monotonicMs();
     if (nowMs - this.lastTickMs > stallHeartbeats * this.options.limits.heartbeatMs && this.leadershipCheck === "none")
@@ -224,16 +231,10 @@ export class ReplicaLeases implements LeaseClock {
     }
   }
 
-  /**
-   * Whether the expiry heap reflects every change that a client may have seen. There are two conditions:
-   * - The cluster has a single member. Any other member, even a learner, could apply a change before the leader does.
-   * - The state's applied index is not ahead of the Raft core's. Reads can see a SQLite commit before the heap is updated.
-   */
-  private get isHeapCurrent(): boolean {
-    const { core, state, memberId } = this.options;
-    const { voters, learners } = core.membership;
-    const isAlone = voters.length === 1 && voters[0] === memberId && learners.length === 0;
-    return isAlone && this.expiry.primary && state.appliedIndex() <= core.appliedIndex;
+  /** A sole voter needs no quorum to confirm its leadership. */
+  private get isSoleVoter(): boolean {
+    const { voters } = this.options.core.membership;
+    return voters.length === 1 && voters[0] === this.options.memberId;
   }
 
   /**
@@ -242,10 +243,16 @@ export class ReplicaLeases implements LeaseClock {
    * the Raft core marks them as committed.
    */
   async confirmPrimary(): Promise<void> {
-    const { core, state, appliedWait } = this.options;
+    const { state, appliedWait, linearizableRead } = this.options;
+    await this.whilePrimary(() => Promise.all([linearizableRead(), appliedWait.reached(state.appliedIndex())]));
+  }
+
+  /** Rejects with NotPrimaryLessor unless this member is the primary, in one term, from before `work` until after it. */
+  private async whilePrimary(work: () => Promise<unknown>): Promise<void> {
+    const { core } = this.options;
     const { term } = core;
     if (!this.expiry.primary) throw new WireError(status.NotPrimaryLessor);
-    await this.whileLeader(Promise.all([this.options.linearizableRead(), appliedWait.reached(state.appliedIndex())]));
+    await this.whileLeader(work());
     if (!this.expiry.primary || core.term !== term) throw new WireError(status.NotPrimaryLessor);
   }
 

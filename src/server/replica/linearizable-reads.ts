@@ -12,7 +12,11 @@ import type { WaitOptions } from "./types.js";
 
 const retryAfterMs = 500;
 
+/** How far a read waits: until a quorum has confirmed the read index, or until this member has also applied that index. */
+export type ReadStage = "confirmed" | "applied";
+
 interface PendingRead {
+  readonly until: ReadStage;
   readonly deadlineMs: number;
   readonly options: Partial<WaitOptions>;
   readonly resolve: () => void;
@@ -51,9 +55,9 @@ export class LinearizableReads {
     return this.rounds.length > 0;
   }
 
-  wait(nowMs: number, options: Partial<WaitOptions> = {}): Promise<void> {
+  wait(nowMs: number, options: Partial<WaitOptions> = {}, until: ReadStage = "applied"): Promise<void> {
     return new Promise((resolve, reject) => {
-      this.nextRoundReaders.push({ deadlineMs: nowMs + this.options.timeoutMs, options, resolve, reject });
+      this.nextRoundReaders.push({ until, deadlineMs: nowMs + this.options.timeoutMs, options, resolve, reject });
     });
   }
 
@@ -69,7 +73,10 @@ export class LinearizableReads {
   /** Records the read index that the leader confirmed. A response to any of the round's attempts is valid. */
   confirmed(requestId: number, index: number): void {
     const round = this.rounds.find((candidate) => candidate.requestIds.includes(requestId));
-    if (round !== undefined) round.index ??= index;
+    if (round === undefined) return;
+    round.index ??= index;
+    for (const { until, resolve } of round.readers) if (until === "confirmed") resolve();
+    round.readers = round.readers.filter(({ until }) => until === "applied");
   }
 
   /** Resolves every round whose read index is applied. */

@@ -14,6 +14,7 @@ import type { BackupAccess } from "./backup-access.js";
 import { type Components, createComponents } from "./component-wiring.js";
 import type { ExpectedFile } from "./defragmentation.js";
 import type { ReplicaLeases } from "./lease-renewal.js";
+import type { ReadStage } from "./linearizable-reads.js";
 import type { Maintenance } from "./maintenance.js";
 import type { MembershipChanges } from "./membership-changes.js";
 import type { ReplicaCounts, ReplicaOptions } from "./options.js";
@@ -62,7 +63,7 @@ export class LocalReplica implements Replica {
     this.driver = this.createDriver(retainedLog);
     this.components = createComponents(options, retainedLog, {
       step: (event) => this.driver.step(event),
-      linearizableRead: () => this.linearizableRead(),
+      linearizableRead: (until) => this.linearizableRead(undefined, until),
       proposeAsLeader: (body) => this.proposeAsLeader(body),
       propose: (body) => this.propose(body, { caller: serverCaller }),
       proposeChange: (change, body) => this.proposeChange(change, body),
@@ -234,11 +235,11 @@ export class LocalReplica implements Replica {
     return (await this.submit(body, "here", own)) as unknown as Outcome<K>;
   }
 
-  linearizableRead(options?: WaitOptions): Promise<void> {
+  linearizableRead(options?: WaitOptions, until?: ReadStage): Promise<void> {
     if (this.closed) return Promise.reject(new WireError(status.Stopped));
     if (this.components.lowDisk.isPaused) return Promise.reject(new WireError(status.NoLeader));
     this.driver.schedule();
-    return this.components.reads.wait(this.options.clock.monotonicMs(), options);
+    return this.components.reads.wait(this.options.clock.monotonicMs(), options, until);
   }
 
   /**

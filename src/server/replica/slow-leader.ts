@@ -2,6 +2,9 @@
  * Transfers leadership when the leader's disk or state machine stalls. A stalled leader still sends heartbeats, so no follower starts an
  * election. Without a transfer, requests would time out and leases would expire. Time is counted in ticks, so that a suspended process is
  * not mistaken for a slow disk.
+ *
+ * An expensive entry stalls every member, and a member that is applying cannot store a vote. A transfer would then leave no leader to renew
+ * leases. The leader therefore appends an entry halfway through a stall, and transfers only once the other members have committed it.
  */
 import type { Logger } from "../../runtime/logger.js";
 import type { RaftCore } from "../raft/core.js";
@@ -9,10 +12,15 @@ import type { RaftEvent } from "../raft/types.js";
 import type { ReplicaLimits } from "./options.js";
 
 export interface SlowLeaderOptions {
-  readonly core: Pick<RaftCore, "role" | "transferring" | "transferCandidate" | "commitIndex" | "appliedIndex">;
+  readonly core: Pick<
+    RaftCore,
+    "role" | "transferring" | "transferCandidate" | "commitIndex" | "appliedIndex" | "lastIndex"
+  >;
   readonly limits: Pick<ReplicaLimits, "heartbeatMs" | "electionMs">;
   readonly logger: Logger;
   readonly step: (event: RaftEvent) => void;
+  /** Appends an entry that has no effect, if the log accepts one. */
+  readonly probe: () => void;
 }
 
 /** Work counts as stalled after this many election timeouts without progress. */
@@ -28,6 +36,8 @@ export class SlowLeader {
    * attempts.
    */
   private cooldownTicks = 0;
+  /** The end of the log after the probe of the current stall. */
+  private probeIndex: number | undefined;
 
   constructor(options: SlowLeaderOptions) {
     this.options = options;
@@ -37,6 +47,17 @@ export class SlowLeader {
   tick(writeTicks: number): void {
     this.countApplying();
     this.cooldownTicks = Math.max(0, this.cooldownTicks - 1);
+    const { core, probe } = this.options;
+    if (core.role !== "leader" || !this.isStalled(2 * Math.max(writeTicks, this.applyTicks))) {
+      this.probeIndex = undefined;
+      return;
+    }
+    if (this.probeIndex === undefined) {
+      if (core.transferCandidate === undefined) return;
+      probe();
+      this.probeIndex = core.lastIndex;
+    }
+    if (core.commitIndex < this.probeIndex) return;
     if (this.isStalled(writeTicks)) this.handOver("a disk write is stalled", writeTicks);
     else if (this.isStalled(this.applyTicks)) this.handOver("applying committed entries is stalled", this.applyTicks);
   }
@@ -61,7 +82,7 @@ export class SlowLeader {
   private handOver(problem: string, owedTicks: number): void {
     const { core, logger, step } = this.options;
     const { transferCandidate: to } = core;
-    if (this.cooldownTicks > 0 || core.role !== "leader" || core.transferring || to === undefined) return;
+    if (this.cooldownTicks > 0 || core.transferring || to === undefined) return;
     this.cooldownTicks = this.stalledTicks;
     logger.warn(`${problem}; transferring leadership`, { to, owedTicks });
     step({ kind: "transfer", to });

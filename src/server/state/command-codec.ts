@@ -4,7 +4,7 @@
  */
 import { BinaryReader } from "@bufbuild/protobuf/wire";
 import { encoded } from "../../../proto/encoded.js";
-import { Command } from "../../../proto/gen/internal/command.js";
+import { Command, LeaseRevoke } from "../../../proto/gen/internal/command.js";
 import { invariant } from "../../base/invariant.js";
 import { anonymousCaller, type Caller, serverCaller } from "./auth-types.js";
 import type { CommandBody, RequestId } from "./types.js";
@@ -79,6 +79,19 @@ export function decodeCommand(data: Uint8Array): DecodedCommand {
   };
   const span = body.$case === "timeMark" && caller?.server === true ? toSafeInteger(caller.authRevision) : 0;
   return span === 0 ? command : { ...command, span };
+}
+
+/** The field number of `Command.lease_revoke`. */
+const leaseRevokeField = 15;
+
+/** Returns the id of the lease that a command revokes, if any. Decodes no other command, however large. */
+export function decodeRevokedLease(data: Uint8Array): bigint | undefined {
+  for (const reader = new BinaryReader(data); reader.pos < reader.len; ) {
+    const [field, wireType] = reader.tag();
+    if (field === leaseRevokeField) return LeaseRevoke.decode(reader, reader.uint32()).id;
+    reader.skip(wireType);
+  }
+  return undefined;
 }
 
 /** Converts a protobuf integer to a `number`. No member writes values above 2^53. */

@@ -85,6 +85,8 @@ export class InMemoryCluster {
   /** Members whose log writes, or whose state machine calls, hang. */
   hangingDisk: bigint | undefined;
   hangingState: bigint | undefined;
+  /** Members that neither write nor apply, like a member whose store thread is busy with an expensive entry. */
+  readonly busy = new Set<bigint>();
   snapshotsSent = 0;
   snapshotsTried = 0;
   /** A snapshot transfer waits for this promise after its last chunk, before it finishes. */
@@ -171,11 +173,11 @@ export class InMemoryCluster {
       bootCount: initial.bootCount,
       log: inlineLog(
         stores.log,
-        unless(() => this.hangingDisk === id),
+        unless(() => this.hangingDisk === id || this.busy.has(id)),
       ),
       state: inlineState(
         stores.state,
-        unless(() => this.hangingState === id),
+        unless(() => this.hangingState === id || this.busy.has(id)),
       ),
       clock,
       schedule: defer,

@@ -5,7 +5,7 @@ import { afterEach, describe, expect, it, vi } from "vitest";
 import { status } from "../../../proto/status.js";
 import type { Message, RaftEvent } from "../../../src/server/raft/types.js";
 import { decodeCommand } from "../../../src/server/state/command-codec.js";
-import { InMemoryCluster, type MemberInstance, neverAborted, peerUrl } from "./in-memory-cluster.js";
+import { InMemoryCluster, type MemberInstance, neverAborted, peerUrl, putCommand } from "./in-memory-cluster.js";
 
 let cluster = new InMemoryCluster();
 
@@ -217,6 +217,68 @@ describe("a lease in a cluster", () => {
     await cluster.run(3000);
     await expect(renew(follower, 7n)).rejects.toMatchObject(status.NoLeader);
     expect(leader.alive).toBe(false);
+  });
+});
+
+describe("a lease while an expensive entry is applied", () => {
+  /** Commits a put, and keeps every member busy from then on. */
+  async function occupyAll(leader: MemberInstance): Promise<void> {
+    cluster.hangingState = leader.id;
+    leader.replica.propose(putCommand("expensive")).catch(() => undefined);
+    await cluster.until(() => leader.core.commitIndex === leader.core.lastIndex, "the entry is committed");
+    for (const { id } of cluster.running()) cluster.busy.add(id);
+  }
+
+  it.each([1, 3])("is renewed through each of %i members, and the leader stays", async (size) => {
+    cluster = new InMemoryCluster();
+    cluster.bootstrap(size);
+    const leader = await cluster.leader();
+    await grant(leader, 7n, 5n);
+    const { term } = leader.core;
+    if (size > 1) await occupyAll(leader);
+    else {
+      cluster.busy.add(leader.id);
+      leader.replica.propose(putCommand("expensive")).catch(() => undefined);
+    }
+    for (let second = 0; second < 10; second += 1) {
+      await cluster.run(1000);
+      for (const { replica } of cluster.running())
+        expect(await cluster.settle(replica.leases.renew(7n, neverAborted()), 100)).toBe(5);
+    }
+    expect(cluster.keys(leader.id)).toEqual([]);
+    expect(cluster.running().map(({ core }) => core.term)).toEqual(Array(size).fill(term));
+  });
+
+  it("keeps its leader until enough members are free to elect another", async () => {
+    const leader = await startThree();
+    await grant(leader, 7n, 5n);
+    await occupyAll(leader);
+    const [first, second] = cluster.running().filter(({ id }) => id !== leader.id);
+    await cluster.run(3000);
+    cluster.busy.delete(first?.id ?? 0n);
+    await cluster.run(3000);
+    expect(await cluster.settle(leader.replica.leases.renewAsLeader(7n), 100)).toBe(5);
+    cluster.busy.delete(second?.id ?? 0n);
+    await cluster.until(() => [first, second].some((other) => other?.replica.leases.primary), "a new leader", 1000);
+  });
+
+  it("is not renewed if a follower has applied its revocation, while other leases are", async () => {
+    const leader = await startThree();
+    const follower = await cluster.follower();
+    await grant(leader, 7n, 60n);
+    await grant(leader, 8n, 60n);
+    cluster.hangingState = leader.id;
+    await cluster.settle(follower.replica.propose(putCommand("k")));
+    expect(await cluster.settle(leader.replica.leases.renew(7n, neverAborted()), 100)).toBe(60);
+    await cluster.settle(follower.replica.propose({ $case: "leaseRevoke", value: { id: 7n, onlyInTerm: 0n } }));
+    const renewal = leader.replica.leases.renew(7n, neverAborted());
+    expect(await cluster.settle(leader.replica.leases.renew(8n, neverAborted()), 100)).toBe(60);
+    cluster.hangingState = undefined;
+    expect(await cluster.settle(renewal)).toBe(0);
+    await grant(leader, 7n, 30n);
+    cluster.hangingState = leader.id;
+    await cluster.settle(follower.replica.propose(putCommand("k")));
+    expect(await cluster.settle(leader.replica.leases.renew(7n, neverAborted()), 100)).toBe(30);
   });
 });
 
