@@ -32,8 +32,7 @@ export class Guard {
   async caller(context: CallContext): Promise<Caller> {
     const auth = this.replica.state.auth();
     if (!auth.enabled) return anonymousCaller;
-    const { metadata } = context;
-    const token = metadata.get("token")?.[0] ?? metadata.get("authorization")?.[0];
+    const token = sentToken(context);
     if (token !== undefined) return this.identifyByToken(token, context);
     const name = certificateUser(context);
     return name === undefined ? anonymousCaller : { kind: "user", name, authRevision: auth.revision };
@@ -52,7 +51,7 @@ export class Guard {
       user === undefined ? anonymousCaller : { kind: "user", name: user, authRevision: Number.MAX_SAFE_INTEGER };
     // Copy the keys, so that the watcher does not keep the buffer of its request in memory.
     const copy = { key: new Uint8Array(range.key), rangeEnd: new Uint8Array(range.rangeEnd) };
-    return readPermission(this.replica, lasting, copy);
+    return readPermission(this.replica, lasting, copy, caller.kind === "user" && sentToken(context) !== undefined);
   }
 
   /** Rejects unless the caller has the root role in this member's local state. */
@@ -77,6 +76,10 @@ export class Guard {
   }
 }
 
+function sentToken({ metadata }: CallContext): string | undefined {
+  return metadata.get("token")?.[0] ?? metadata.get("authorization")?.[0];
+}
+
 /**
  * Returns the user that the client's certificate names. Ignores the certificate of a call from a JSON gateway (grpc-gateway). Such a gateway
  * connects with the server's own certificate, which does not identify the original caller.
@@ -85,10 +88,21 @@ function certificateUser({ metadata, certificateName }: CallContext): string | u
   return certificateName === "" || metadata.has("grpcgateway-accept") ? undefined : certificateName;
 }
 
-function readPermission({ state }: Replica, caller: Caller, range: KeyRange): WatchPermission {
-  return (deletedUsers) => {
-    const isDeleted = caller.kind === "user" && deletedUsers?.has(caller.name) === true;
-    if (isDeleted && state.auth().enabled) return new WireError(status.PermissionDenied);
+function readPermission({ state }: Replica, caller: Caller, range: KeyRange, hasToken: boolean): WatchPermission {
+  const name = caller.kind === "user" ? caller.name : undefined;
+  const currentHash = (): string | undefined =>
+    name !== undefined && hasToken ? state.auth().user(name)?.passwordHash : undefined;
+  let passwordHash = currentHash();
+  return (update) => {
+    const { enabled } = state.auth();
+    if (update === "snapshot") {
+      // Only the salted hash shows that the user is still the same. If it differs, the client must log in again.
+      const hash = currentHash();
+      if (enabled && hash !== undefined && hash !== passwordHash) return new WireError(status.InvalidAuthToken);
+    } else if (update !== undefined) {
+      if (enabled && name !== undefined && update.has(name)) return new WireError(status.PermissionDenied);
+      passwordHash = currentHash();
+    }
     try {
       state.assertAllowed({ caller, accessType: "read" }, range);
       return undefined;

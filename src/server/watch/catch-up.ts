@@ -6,9 +6,9 @@
 import { status, WireError } from "../../../proto/status.js";
 import { contains, type Interval, isSingleKey, type KeyText, lowerBound } from "../../base/keys.js";
 import type { Change, ChangePage, ChangePosition, RevisionChanges, StateReader } from "../state/types.js";
-import { HeldChanges, type RevisionEvents } from "./revision-events.js";
+import { HeldChanges } from "./held-changes.js";
+import type { NotAdded, RevisionEvents } from "./revision-events.js";
 import { EventBatch, WatchedChange, type Watcher, type WatchLimits, type WatchOptions } from "./watcher.js";
-import { WatcherIndex } from "./watcher-index.js";
 import { type Budget, costs, type Work } from "./work-queue.js";
 
 /** The source of missed changes. Do not cache `state`, because a member may switch to another state file. */
@@ -30,8 +30,8 @@ export interface Block {
   /** The store's revision when the block was read. It is at least `through`. */
   readonly head: number;
   readonly changes: readonly BlockChange[];
-  /** Set if the block was too large to hold every change. It is then complete only for these watchers. */
-  readonly onlyFor: ReadonlySet<Watcher> | undefined;
+  /** Set if the block was too large to hold every change. It is then complete only for some watchers. */
+  readonly held: HeldChanges | undefined;
   readonly byKey: ReadonlyMap<KeyText, readonly BlockChange[]>;
   readonly bytes: number;
   /**
@@ -49,8 +49,8 @@ export interface Block {
 export interface SelectedEvents {
   readonly batch: EventBatch;
   readonly through: number;
-  /** Set if the watcher's events of the revision after `through` exceed the limit. */
-  readonly isNextOversized?: true;
+  /** Set if the watcher's events of the revision after `through` do not fit in memory. */
+  readonly nextNotAdded?: NotAdded;
 }
 
 const blocksMax = 8;
@@ -58,8 +58,8 @@ const blocksMax = 8;
 const changeOverheadBytes = 512;
 
 /** Whether a block has all of a watcher's events. */
-export function serves({ onlyFor }: Block, watcher: Watcher): boolean {
-  return onlyFor?.has(watcher) ?? true;
+export function serves({ held }: Block, watcher: Watcher): boolean {
+  return held?.complete.has(watcher) ?? true;
 }
 
 type BlockLimits = Pick<WatchLimits, "blockRevisionsMax" | "blockBytesMax" | "sliceCostMax" | "revisionBytesMax">;
@@ -80,28 +80,35 @@ export class CatchUpReader {
     this.budget = budget;
   }
 
-  /** Returns a block with the next revision of a watcher that is behind, or undefined if that revision is in the future or compacted. */
+  /**
+   * Returns a block with the next revision of a watcher that is behind. Returns undefined if that revision is in the future or compacted, or
+   * if other streams should go first.
+   */
   *blockFor(watcher: Watcher): Work<Block | undefined> {
     const from = watcher.next;
     const { state } = this.source;
     const known = this.blocks.find((block) => block.from <= from && from <= block.through && serves(block, watcher));
     if (known !== undefined) return known;
+    // A new block would evict the block that had no space for this watcher, before the streams in the queue have used it.
+    if (this.blocks[0]?.held?.leftOut.delete(watcher) === true) return undefined;
     // Read `head` before reading the changes, so that the read cannot miss a change at or below `head`. A concurrent write can only add
     // changes after `head`.
     const head = state.revision();
     if (from > head) return undefined;
-    const content = new BlockContent(this.limits.revisionBytesMax);
+    const content = new BlockContent();
     for (let at: ChangePosition | undefined = { revision: from, position: 0 }; at !== undefined; ) {
       const page = this.readPage(at, content);
       if (page === undefined) return undefined;
       const cost = content.add(page);
       // A block ends only with a revision, which can be as large as the whole store.
-      if (content.onlyFor === undefined && content.memoryBytes > 2 * this.limits.blockBytesMax)
-        content.restrictTo(this.behind());
+      if (content.held === undefined && content.memoryBytes > 2 * this.limits.blockBytesMax) {
+        this.clearCache();
+        content.held = new HeldChanges(watcher, this.behind(), this.limits.revisionBytesMax);
+      }
       at = page.at(-1)?.next;
       if (this.budget.spend(cost)) yield;
     }
-    const { changes, onlyFor, byKey, bytes } = content;
+    const { changes, held, byKey, bytes } = content;
     // A block ends at its last change, because a limit may have cut the read short. An empty block extends to `head`.
     const through = content.lastRevision ?? head;
     const block = {
@@ -109,7 +116,7 @@ export class CatchUpReader {
       through,
       head: Math.max(head, through),
       changes,
-      onlyFor,
+      held,
       byKey,
       bytes,
       sortedKeys: undefined,
@@ -156,6 +163,11 @@ export class CatchUpReader {
     this.blocks = [block, ...others];
   }
 
+  /** Called when the events of a large revision are no longer counted. A selection could keep them in memory, or be blocked by them. */
+  forgetSelections(): void {
+    for (const block of this.blocks) block.last = undefined;
+  }
+
   /** Clears the cache. Called when no watcher is behind, or when the state was replaced. */
   clearCache(): void {
     this.blocks = [];
@@ -186,25 +198,12 @@ class BlockContent {
   /** Size of the changes that were read, including those that were not added. */
   bytes = 0;
   lastRevision: number | undefined;
-  onlyFor: ReadonlySet<Watcher> | undefined;
-  private readonly wanted = new WatcherIndex();
+  /** Once set, decides which changes are added. */
+  held: HeldChanges | undefined;
   private revisions = 0;
-  private readonly revisionBytesMax: number;
-  /** Counts the last revision. */
-  private held: HeldChanges | undefined;
-
-  constructor(revisionBytesMax: number) {
-    this.revisionBytesMax = revisionBytesMax;
-  }
 
   get memoryBytes(): number {
     return this.bytes + changeOverheadBytes * this.changes.length;
-  }
-
-  /** From now on, adds only the changes that one of the watchers needs. */
-  restrictTo(watchers: Iterable<Watcher>): void {
-    this.onlyFor = new Set(watchers);
-    for (const watcher of this.onlyFor) this.wanted.add(watcher);
   }
 
   /** Returns the number of revisions in the block that precede `revision`. The caller passes the revision at which the next page starts. */
@@ -218,7 +217,6 @@ class BlockContent {
     let count = 0;
     for (const { revision, changes } of page) {
       this.revisions = this.revisionsBefore(revision) + 1;
-      if (revision !== this.lastRevision) this.held = undefined;
       this.lastRevision = revision;
       count += changes.length;
       for (const change of changes)
@@ -227,19 +225,10 @@ class BlockContent {
     return costs.readChange * count + costs.byte * (this.bytes - bytesBefore);
   }
 
-  private isNeeded(watched: WatchedChange): boolean {
-    const held = (this.held ??= new HeldChanges(this.revisionBytesMax));
-    let isNeeded = false;
-    this.wanted.forEachGroup(watched.key, (group) => {
-      if (held.admits(group, watched)) isNeeded = true;
-    });
-    return isNeeded;
-  }
-
   private addChange(change: BlockChange): void {
     const { key, change: stored } = change.watched;
     this.bytes += stored.kv.key.length + stored.kv.value.length;
-    if (this.onlyFor !== undefined && !this.isNeeded(change.watched)) return;
+    if (this.held?.admits(change.watched) === false) return;
     this.changes.push(change);
     const known = this.byKey.get(key);
     if (known === undefined) this.byKey.set(key, [change]);
@@ -270,7 +259,7 @@ export function* selectEvents(block: Block, need: CatchUpNeed, selector: Selecto
       block.selectedBytes = 0;
     }
     block.last = { need, portion: yield* collectEvents(block, need, selector) };
-    block.selectedBytes += block.last.portion.batch.sizeBytes;
+    block.selectedBytes += block.last.portion.batch.builtBytes;
   }
   return block.last.portion;
 }
@@ -297,11 +286,13 @@ function* collectEvents(
     if (work.spend(costs.skipChange)) yield;
     if (wanted.length === 0 || candidates[at + 1]?.revision === revision) continue;
     const countBefore = batch.events.length;
-    if (!(yield* events.add(batch, wanted, options, work))) {
+    const nextNotAdded = yield* events.add(batch, wanted, options, work);
+    if (nextNotAdded !== undefined) {
       batch.truncate(countBefore);
-      return { batch, through: revision - 1, isNextOversized: true };
+      return { batch, through: revision - 1, nextNotAdded };
     }
-    if (batch.sizeBytes >= bytesMax && at + 1 < candidates.length) return { batch, through: revision };
+    const isFull = batch.sizeBytes >= bytesMax || batch.shared !== undefined;
+    if (isFull && at + 1 < candidates.length) return { batch, through: revision };
     wanted = [];
   }
   return { batch, through: block.through };

@@ -4,7 +4,7 @@
  */
 
 import type { AppliedChanges } from "../state/types.js";
-import { HeldChanges } from "./revision-events.js";
+import { type NotAdded, plainBytes } from "./revision-events.js";
 import type { SharedStreamState } from "./stream.js";
 import { EventBatch, WatchedChange, type WatchOptions } from "./watcher.js";
 import type { WatcherGroup } from "./watcher-index.js";
@@ -12,46 +12,68 @@ import { type Budget, costs, type Work } from "./work-queue.js";
 
 type Host = Pick<SharedStreamState, "index" | "events" | "limits">;
 
+/** Memory for one entry in a group's list of changes. */
+const referenceBytes = 8;
+
 /**
  * Delivers a revision, and returns the number of events offered to watchers. A large revision takes several time slices. Watchers may be
  * added or removed between slices, but a watcher added then must have a later start revision.
+ *
+ * Delivers nothing and returns undefined if the watched changes are too many to hold at once. Catch-up can read them in parts.
  */
-export function* deliver(applied: AppliedChanges, host: Host, budget: Budget): Work<number> {
+export function* deliver(applied: AppliedChanges, host: Host, budget: Budget): Work<number | undefined> {
   const { revision } = applied;
   let offered = 0;
-  for (const [group, changes] of yield* match(applied, host, budget)) {
-    const batches: (EventBatch | "oversized" | undefined)[] = [];
+  let loaded = { bytes: 0, lists: [] as (readonly WatchedChange[])[] };
+  const matches = yield* match(applied, host, budget);
+  if (matches === undefined) return undefined;
+  for (const [group, changes] of matches) {
+    const bytesBefore = loadedPreviousBytes(changes);
+    const batches: (EventBatch | NotAdded | undefined)[] = [];
     for (const watcher of group) {
       // Skip a watcher that starts at a later revision, or that has already read this revision while catching up.
       if (revision < watcher.next) continue;
       const { options } = watcher;
       const batch = (batches[optionsKey(options)] ??= yield* buildEvents(host, changes, options, budget));
       if (!group.has(watcher)) continue;
-      if (batch === "oversized") watcher.sink.cancelOversized(watcher, revision);
-      if (batch === "oversized" || batch.events.length === 0) continue;
+      if (typeof batch === "string") watcher.sink.withhold(watcher, revision, batch);
+      if (typeof batch === "string" || batch.events.length === 0) continue;
       watcher.sink.offer(watcher, revision, batch);
       offered += batch.events.length;
     }
+    // Groups that overlap share the previous values, but those must not pile up.
+    loaded.bytes += loadedPreviousBytes(changes) - bytesBefore;
+    loaded.lists.push(changes);
+    if (loaded.bytes <= host.limits.blockBytesMax) continue;
+    for (const list of loaded.lists) for (const change of list) change.forgetPrevious();
+    loaded = { bytes: 0, lists: [] };
   }
   return offered;
+}
+
+function loadedPreviousBytes(changes: readonly WatchedChange[]): number {
+  return changes.reduce((sum, change) => sum + change.loadedPreviousBytes, 0);
 }
 
 function* match(
   { changes, isOmitted }: AppliedChanges,
   { index, limits }: Host,
   budget: Budget,
-): Work<ReadonlyMap<WatcherGroup, readonly WatchedChange[]>> {
+): Work<ReadonlyMap<WatcherGroup, readonly WatchedChange[]> | undefined> {
   const matches = new Map<WatcherGroup, WatchedChange[]>();
-  const held = isOmitted === true ? new HeldChanges(limits.revisionBytesMax) : undefined;
+  let heldBytes = 0;
   for (const change of changes) {
     const watched = new WatchedChange(change);
+    let groups = 0;
     index.forEachGroup(watched.key, (group) => {
-      if (held?.admits(group, watched) === false) return;
+      groups += 1;
       const known = matches.get(group);
       if (known === undefined) matches.set(group, [watched]);
       else known.push(watched);
       budget.spend(costs.skipChange);
     });
+    heldBytes += referenceBytes * groups + (groups > 0 && isOmitted === true ? plainBytes(watched) : 0);
+    if (heldBytes > limits.revisionBytesMax) return undefined;
     if (budget.spend(costs.matchChange + costs.byte * (change.kv.key.length + change.kv.value.length))) yield;
   }
   return matches;
@@ -62,9 +84,9 @@ function* buildEvents(
   changes: readonly WatchedChange[],
   options: WatchOptions,
   budget: Budget,
-): Work<EventBatch | "oversized"> {
+): Work<EventBatch | NotAdded> {
   const batch = new EventBatch();
-  return (yield* events.add(batch, changes, options, budget)) ? batch : "oversized";
+  return (yield* events.add(batch, changes, options, budget)) ?? batch;
 }
 
 /** Returns a key that is equal for any two sets of options that produce the same events. */

@@ -1,22 +1,23 @@
 /**
- * The watch hub dispatches applied changes to the matching watchers. The hub has no timer. Its owner calls {@link WatchHub.onApplied} after
+ * The watch hub dispatches applied changes to the matching watchers. The hub's owner calls {@link WatchHub.onApplied} after
  * every batch, and {@link WatchHub.tick} when progress notifications are due. A batch is normally delivered before `onApplied` returns. A
  * large batch is delivered over several time slices (see work-queue.ts).
  */
 
 import { invariant } from "../../base/invariant.js";
+import type { Clock } from "../../runtime/clock.js";
 import type { Applied, AppliedChanges } from "../state/types.js";
 import { CatchUpReader, isCompacted, type WatchSource } from "./catch-up.js";
 import { deliver } from "./delivery.js";
 import { RevisionEvents } from "./revision-events.js";
 import { type SharedStreamState, WatchStream, type WatchTally } from "./stream.js";
-import { defaultWatchLimits, type WatchLimits } from "./watcher.js";
+import { type AuthUpdate, defaultWatchLimits, type WatchLimits } from "./watcher.js";
 import { WatcherIndex } from "./watcher-index.js";
 import { type Work, WorkQueue } from "./work-queue.js";
 
 export interface WatchHubOptions {
   readonly source: WatchSource;
-  readonly clock: { monotonicMs(): number };
+  readonly clock: Pick<Clock, "monotonicMs" | "after">;
   /** Adds jitter to periodic progress notifications. */
   readonly random: { below(bound: number): number };
   /** Runs the callback in a later event-loop iteration. An error thrown by the callback must end the process. */
@@ -74,7 +75,8 @@ export class WatchHub {
       reader: new CatchUpReader(options.source, limits, this.streamWork, () =>
         [...this.streams.keys()].flatMap(({ behindWatchers }) => [...behindWatchers]),
       ),
-      events: new RevisionEvents(limits),
+      events: new RevisionEvents({ limits, schedule: options.schedule, onFreed: () => this.retryBlocked() }),
+      clock: options.clock,
       work: this.streamWork,
       limits,
       tally: { watchers: 0, slowWatchers: 0, pendingEvents: 0 },
@@ -101,7 +103,7 @@ export class WatchHub {
     this.deliveries.refill();
     this.sends.refill();
     // Revoke first, because the batch may have changes that follow a revocation.
-    if (batch.some(changesPermissions)) this.checkPermissions(batch);
+    if (batch.some(changesPermissions)) this.checkPermissions(deletedUsers(batch));
     for (const { changes } of batch) if (changes !== undefined) this.enqueue(changes);
   }
 
@@ -122,7 +124,7 @@ export class WatchHub {
   /** Call after a snapshot has replaced the state. Every watcher catches up from its own next revision. */
   restored(): void {
     this.host.reader.clearCache();
-    this.checkPermissions([]);
+    this.checkPermissions("snapshot");
     this.dropBacklog();
   }
 
@@ -146,11 +148,13 @@ export class WatchHub {
     return { streams: this.streams.size, ...this.host.tally };
   }
 
-  private checkPermissions(batch: readonly Applied[]): void {
-    const deletedUsers = new Set(
-      batch.flatMap(({ auth }) => (auth?.kind === "userTokensVoid" && auth.isDeleted === true ? [auth.user] : [])),
-    );
-    for (const stream of this.streams.keys()) stream.checkPermissions(deletedUsers);
+  private retryBlocked(): void {
+    this.host.reader.forgetSelections();
+    for (const stream of this.streams.keys()) stream.retryBlocked();
+  }
+
+  private checkPermissions(update: AuthUpdate): void {
+    for (const stream of this.streams.keys()) stream.checkPermissions(update);
   }
 
   private nextProgressMs(nowMs: number): number {
@@ -177,6 +181,7 @@ export class WatchHub {
     this.backlogBytes -= bytes;
     this.startedRevision = Math.max(this.startedRevision, changes.revision);
     const events = yield* deliver(changes, this.host, this.deliveries);
+    if (events === undefined) return this.dropBacklog();
     if (events > 0) this.options.onEvents?.(events);
     this.delivered(changes.revision);
   }
@@ -205,6 +210,12 @@ export class WatchHub {
     for (const stream of this.streams.keys()) stream.resync(head);
     this.delivered(head);
   }
+}
+
+function deletedUsers(batch: readonly Applied[]): ReadonlySet<string> {
+  return new Set(
+    batch.flatMap(({ auth }) => (auth?.kind === "userTokensVoid" && auth.isDeleted === true ? [auth.user] : [])),
+  );
 }
 
 function changesPermissions({ auth }: Applied): boolean {

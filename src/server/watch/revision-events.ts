@@ -1,53 +1,90 @@
 /**
  * Builds a watcher's events for one revision, within a size limit. A revision is never split over messages, and one delete can carry the
  * whole store as previous values. A large revision is therefore measured before it is loaded, and is loaded once for all watchers.
+ *
+ * A stream's queue bounds the memory of ordinary messages. The events that exceed the size of an ordinary message count against one limit
+ * for all streams, until every message that has some of them is sent.
  */
 import type { Event } from "../../../proto/gen/etcd/kv.js";
 import type { EventBatch, WatchedChange, WatchLimits, WatchOptions } from "./watcher.js";
-import type { WatcherGroup } from "./watcher-index.js";
 import { type Budget, costs, type Work } from "./work-queue.js";
 
 /** The size that each event adds towards the limit, besides its keys and values. */
 const eventOverheadBytes = 256;
 
-function plainBytes({ change: { kv } }: WatchedChange): number {
+/** Returns the size of a change towards the limit, without its previous value. */
+export function plainBytes({ change: { kv } }: WatchedChange): number {
   return eventOverheadBytes + kv.key.length + kv.value.length;
 }
 
-type SharedEvents = Map<string, Event>;
+/** The loaded events of one large revision. */
+export interface SharedEvents {
+  readonly revision: bigint;
+  readonly byName: Map<string, Event>;
+  bytes: number;
+  /** The number of unsent messages, and of batches that are being built, that have some of the events. */
+  users: number;
+}
+
+/** "oversized": the events alone exceed the limit. "blocked": they will fit once other watchers' messages are sent. */
+export type NotAdded = "oversized" | "blocked";
+
+interface RevisionEventsOptions {
+  readonly limits: Pick<WatchLimits, "revisionBytesMax" | "catchUpMessageBytesMax">;
+  readonly schedule: (work: () => void) => void;
+  /** Called when blocked events may fit. */
+  readonly onFreed: () => void;
+}
 
 export class RevisionEvents {
-  private readonly limits: Pick<WatchLimits, "revisionBytesMax" | "catchUpMessageBytesMax">;
-  /** The events of large revisions. `holders` keeps each entry alive for as long as a message uses it. */
-  private readonly shared = new Map<bigint, WeakRef<SharedEvents>>();
-  private readonly holders = new WeakMap<readonly Event[], SharedEvents>();
+  private readonly options: RevisionEventsOptions;
+  private readonly loaded = new Set<SharedEvents>();
 
-  constructor(limits: RevisionEvents["limits"]) {
-    this.limits = limits;
+  constructor(options: RevisionEventsOptions) {
+    this.options = options;
   }
 
-  /** Adds the events for the changes of one revision. Returns false if they exceed the limit; the batch may then hold some of them. */
-  *add(batch: EventBatch, changes: readonly WatchedChange[], options: WatchOptions, budget: Budget): Work<boolean> {
-    const { revisionBytesMax, catchUpMessageBytesMax } = this.limits;
+  /** Adds the events for the changes of one revision. If it returns a reason, the batch may hold some of the events. */
+  *add(
+    batch: EventBatch,
+    changes: readonly WatchedChange[],
+    options: WatchOptions,
+    budget: Budget,
+  ): Work<NotAdded | undefined> {
+    const { revisionBytesMax, catchUpMessageBytesMax } = this.options.limits;
     let [bytes, added] = [0, 0];
     for (const change of changes) {
       if (bytes > catchUpMessageBytesMax) break;
       const event = change.eventFor(options);
-      if (event !== undefined) bytes += plainBytes(change) + (options.previousKv ? change.previousBytes() : 0);
-      if (bytes > revisionBytesMax) return false;
+      if (event !== undefined) bytes += limitedBytes(change, options);
+      if (bytes > revisionBytesMax) return "oversized";
       added += 1;
       if (budget.spend(batch.add(event))) yield;
     }
-    if (added === changes.length) return true;
+    if (added === changes.length) return undefined;
     const rest = changes.slice(added).filter((change) => change.passes(options));
     for (const change of rest) {
-      const previousBytes = options.previousKv ? change.previousBytes() : 0;
-      bytes += plainBytes(change) + previousBytes;
-      if (bytes > revisionBytesMax) return false;
-      if (budget.spend(previousBytes > 0 ? costs.readPrevious + costs.byte * previousBytes : costs.skipChange)) yield;
+      const size = limitedBytes(change, options);
+      bytes += size;
+      if (bytes > revisionBytesMax) return "oversized";
+      if (budget.spend(options.previousKv ? costs.readPrevious + costs.byte * size : costs.skipChange)) yield;
     }
-    yield* this.addShared(batch, rest, options, budget);
-    return true;
+    return yield* this.addShared(batch, rest, options, budget);
+  }
+
+  /** Keeps the events counted until {@link release} is called. */
+  retain(shared: SharedEvents): void {
+    shared.users += 1;
+    this.loaded.add(shared);
+  }
+
+  release(shared: SharedEvents): void {
+    shared.users -= 1;
+    if (shared.users > 0) return;
+    // A batch that was just built gets its messages in the same event-loop iteration.
+    this.options.schedule(() => {
+      if (shared.users === 0 && this.loaded.delete(shared) && shared.bytes > 0) this.options.onFreed();
+    });
   }
 
   private *addShared(
@@ -55,39 +92,43 @@ export class RevisionEvents {
     changes: readonly WatchedChange[],
     options: WatchOptions,
     budget: Budget,
-  ): Work {
+  ): Work<NotAdded | undefined> {
     const revision = changes[0]?.change.kv.modRevision;
-    if (revision === undefined) return;
-    for (const [known, events] of this.shared) if (events.deref() === undefined) this.shared.delete(known);
-    const events = this.shared.get(revision)?.deref() ?? new Map<string, Event>();
-    this.shared.set(revision, new WeakRef(events));
-    this.holders.set(batch.events, events);
-    for (const change of changes) {
-      const name = `${Number(options.previousKv)} ${change.change.kv.version} ${change.key}`;
-      const event = events.get(name) ?? change.newEvent(options);
-      events.set(name, event);
-      if (budget.spend(batch.add(event))) yield;
+    if (revision === undefined) return undefined;
+    const shared = [...this.loaded].find((known) => known.revision === revision) ?? {
+      revision,
+      byName: new Map<string, Event>(),
+      bytes: 0,
+      users: 0,
+    };
+    this.retain(shared);
+    try {
+      let newBytes = 0;
+      for (const change of changes) {
+        if (!shared.byName.has(eventName(change, options))) newBytes += limitedBytes(change, options);
+        if (budget.spend(costs.buildEvent)) yield;
+      }
+      const loadedBytes = [...this.loaded].reduce((sum, { bytes }) => sum + bytes, 0);
+      if (newBytes > 0 && loadedBytes + newBytes > this.options.limits.revisionBytesMax) return "blocked";
+      shared.bytes += newBytes;
+      batch.shared = shared;
+      for (const change of changes) {
+        const name = eventName(change, options);
+        const event = shared.byName.get(name) ?? change.newEvent(options);
+        shared.byName.set(name, event);
+        if (budget.spend(batch.add(event))) yield;
+      }
+    } finally {
+      this.release(shared);
     }
+    return undefined;
   }
 }
 
-/**
- * Decides which changes of one revision to hold for each group of watchers. Once the puts or the deletes of a group exceed the limit, no more
- * of them are needed: those that are held already make {@link RevisionEvents.add} fail for every watcher that wants that kind.
- */
-export class HeldChanges {
-  private readonly bytesMax: number;
-  private readonly bytes = new Map<WatcherGroup, { put: number; delete: number }>();
+function limitedBytes(change: WatchedChange, { previousKv }: WatchOptions): number {
+  return plainBytes(change) + (previousKv ? change.previousBytes() : 0);
+}
 
-  constructor(bytesMax: number) {
-    this.bytesMax = bytesMax;
-  }
-
-  admits(group: WatcherGroup, watched: WatchedChange): boolean {
-    const held = this.bytes.get(group) ?? { put: 0, delete: 0 };
-    if (held[watched.change.kind] > this.bytesMax) return false;
-    held[watched.change.kind] += plainBytes(watched);
-    this.bytes.set(group, held);
-    return true;
-  }
+function eventName({ change, key }: WatchedChange, { previousKv }: WatchOptions): string {
+  return `${Number(previousKv)} ${change.kv.version} ${key}`;
 }

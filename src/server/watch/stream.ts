@@ -6,10 +6,11 @@ import type { Event } from "../../../proto/gen/etcd/kv.js";
 import type { WireError } from "../../../proto/status.js";
 import { invariant } from "../../base/invariant.js";
 import { isEmpty } from "../../base/keys.js";
+import type { Clock } from "../../runtime/clock.js";
 import { allWatchersId } from "../../serving/watch-events.js";
 import { type CatchUpReader, selectEvents, serves, type WatchSource } from "./catch-up.js";
-import type { RevisionEvents } from "./revision-events.js";
-import type { EventBatch, EventSink, Watcher, WatchLimits, WatchOptions } from "./watcher.js";
+import type { NotAdded, RevisionEvents, SharedEvents } from "./revision-events.js";
+import type { AuthUpdate, EventBatch, EventSink, Watcher, WatchLimits, WatchOptions } from "./watcher.js";
 import type { WatcherIndex } from "./watcher-index.js";
 import type { Work, WorkQueue } from "./work-queue.js";
 
@@ -44,6 +45,8 @@ export interface EventsMessage {
   readonly fragment: boolean;
   /** Approximate size of the encoded events. */
   readonly sizeBytes: number;
+  /** Set if the events count against the limit for all streams. */
+  readonly shared: SharedEvents | undefined;
 }
 
 /** State that the hub shares with all streams. */
@@ -52,6 +55,7 @@ export interface SharedStreamState {
   readonly index: WatcherIndex;
   readonly reader: CatchUpReader;
   readonly events: RevisionEvents;
+  readonly clock: Pick<Clock, "after">;
   readonly work: WorkQueue;
   readonly limits: WatchLimits;
   readonly tally: WatchTally;
@@ -81,6 +85,8 @@ export class WatchStream implements EventSink {
   private readonly watchers = new Map<bigint, Watcher>();
   /** Only this stream may change the set. */
   readonly behindWatchers: Set<Watcher> = new Set();
+  /** The watchers that are behind, and cannot catch up before large messages of other watchers are sent. */
+  private readonly blockedWatchers = new Set<Watcher>();
   /**
    * IDs of the watchers that were cancelled because of a compaction. As in etcd, such an ID stays in use until the client also cancels the
    * watcher.
@@ -88,6 +94,8 @@ export class WatchStream implements EventSink {
   private readonly compactedIds = new Set<bigint>();
   private queue: WatchMessage[] = [];
   private queuedBytes = 0;
+  /** The shared events of the message that was taken last. */
+  private sending: SharedEvents | undefined;
   private nextId = 0n;
   private catchUpJob: Work | undefined;
   /** A pending progress request is not served until this revision has been delivered. */
@@ -108,9 +116,9 @@ export class WatchStream implements EventSink {
     return this.queue.length >= queueMessagesMax || this.queuedBytes >= queueBytesMax;
   }
 
-  /** Whether any watcher must catch up from the state; see {@link catchUp}. */
+  /** Whether any watcher must catch up from the state, and can do so now; see {@link catchUp}. */
   get behind(): boolean {
-    return this.behindWatchers.size > 0;
+    return this.behindWatchers.size > this.blockedWatchers.size;
   }
 
   /** Whether a step of {@link catchUp} is still running. `onReady` is called when the step ends. */
@@ -155,8 +163,8 @@ export class WatchStream implements EventSink {
   }
 
   /** Cancels the watchers that have lost their permission. */
-  checkPermissions(deletedUsers: ReadonlySet<string>): void {
-    for (const watcher of this.watchers.values()) this.revokeIfDenied(watcher, deletedUsers);
+  checkPermissions(update: AuthUpdate): void {
+    for (const watcher of this.watchers.values()) this.revokeIfDenied(watcher, update);
   }
 
   /**
@@ -173,7 +181,7 @@ export class WatchStream implements EventSink {
     const revision = this.host.deliveredRevision();
     if (revision < this.progressAfter) return;
     this.host.awaitingProgress.delete(this);
-    if (this.watchers.size === 0 || this.behind) return;
+    if (this.watchers.size === 0 || this.behindWatchers.size > 0) return;
     for (const watcher of this.watchers.values()) if (!isUpToDate(watcher, revision)) return;
     this.push({ kind: "progress", watchId: allWatchersId, revision });
   }
@@ -189,9 +197,11 @@ export class WatchStream implements EventSink {
     }
   }
 
-  /** Dequeues the next message to send. */
+  /** Dequeues the next message to send. Call only once the previous message is sent. */
   take(): WatchMessage | undefined {
     const message = this.queue.shift();
+    if (this.sending !== undefined) this.host.events.release(this.sending);
+    this.sending = message?.kind === "events" ? message.shared : undefined;
     if (message?.kind === "events") {
       this.queuedBytes -= message.sizeBytes;
       this.host.tally.pendingEvents -= message.events.length;
@@ -217,11 +227,16 @@ export class WatchStream implements EventSink {
     this.pushEvents(watcher, revision, batch);
   }
 
-  /** Reports a compaction just after the revision, because clients then read their keys again instead of resuming at that revision. */
-  cancelOversized(watcher: Watcher, revision: number): void {
-    this.drop(watcher);
-    this.compactedIds.add(watcher.id);
-    this.push({ kind: "compacted", watchId: watcher.id, compactRevision: revision + 1, isOversized: true });
+  withhold(watcher: Watcher, revision: number, reason: NotAdded): void {
+    if (reason === "oversized") this.cancelOversized(watcher, revision);
+    else this.fallBehind(watcher, revision);
+  }
+
+  /** Lets the blocked watchers try to catch up again. */
+  retryBlocked(): void {
+    if (this.blockedWatchers.size === 0) return;
+    this.blockedWatchers.clear();
+    this.onReady();
   }
 
   /**
@@ -251,7 +266,7 @@ export class WatchStream implements EventSink {
     if (this.catchUpJob !== undefined) this.host.work.remove(this.catchUpJob);
     this.host.awaitingProgress.delete(this);
     for (const watcher of this.watchers.values()) this.drop(watcher);
-    while (this.queue.length > 0) this.take();
+    while (this.take() !== undefined);
     this.host.closed(this);
   }
 
@@ -269,7 +284,10 @@ export class WatchStream implements EventSink {
   private *readMissed(): Work {
     const { limits, reader } = this.host;
     this.cancelCompacted();
-    const waiting = [...this.behindWatchers].toSorted((a, b) => a.next - b.next).slice(0, limits.stepWatchersMax);
+    const waiting = [...this.behindWatchers]
+      .filter((watcher) => !this.blockedWatchers.has(watcher))
+      .toSorted((a, b) => a.next - b.next)
+      .slice(0, limits.stepWatchersMax);
     const oldest = waiting[0];
     if (oldest === undefined || this.full) return;
     const block = yield* reader.blockFor(oldest);
@@ -277,14 +295,22 @@ export class WatchStream implements EventSink {
       if (block === undefined || watcher.next > block.through || this.full) break;
       if (!serves(block, watcher)) continue;
       const need = { options: watcher.options, next: watcher.next, bytesMax: limits.catchUpMessageBytesMax };
-      const { batch, through, isNextOversized } = yield* selectEvents(block, need, this.host);
+      const { batch, through, nextNotAdded } = yield* selectEvents(block, need, this.host);
       // The state can be ahead of the hub, so the block may have changes that follow a revocation which the hub has not seen yet.
       if (!this.behindWatchers.has(watcher) || this.revokeIfDenied(watcher)) continue;
+      if (through >= watcher.next) endWait(watcher);
       watcher.next = through + 1;
       if (batch.events.length > 0) this.pushEvents(watcher, block.head, batch);
-      if (isNextOversized === true) this.cancelOversized(watcher, watcher.next);
+      if (nextNotAdded === "oversized") this.cancelOversized(watcher, watcher.next);
+      else if (nextNotAdded === "blocked") this.block(watcher);
       else this.updateSyncState(watcher);
     }
+  }
+
+  private block(watcher: Watcher): void {
+    const { clock, limits } = this.host;
+    this.blockedWatchers.add(watcher);
+    watcher.stopWaiting ??= clock.after(limits.blockedMsMax, () => this.cancelOversized(watcher, watcher.next));
   }
 
   /** The latest revision that a read would see. The state may be ahead of the hub. */
@@ -334,6 +360,8 @@ export class WatchStream implements EventSink {
     this.watchers.delete(watcher.id);
     this.host.tally.watchers -= 1;
     if (watcher.synced) this.host.index.remove(watcher);
+    this.blockedWatchers.delete(watcher);
+    endWait(watcher);
     this.leaveBehind(watcher);
   }
 
@@ -343,12 +371,19 @@ export class WatchStream implements EventSink {
   }
 
   /** Returns true if the watcher was cancelled. */
-  private revokeIfDenied(watcher: Watcher, deletedUsers?: ReadonlySet<string>): boolean {
-    const error = watcher.options.permission?.(deletedUsers);
+  private revokeIfDenied(watcher: Watcher, update?: AuthUpdate): boolean {
+    const error = watcher.options.permission?.(update);
     if (error === undefined) return false;
     this.drop(watcher);
     this.push({ kind: "revoked", watchId: watcher.id, error, revision: this.headRevision() });
     return true;
+  }
+
+  /** Reports a compaction just after the revision, because clients then read their keys again instead of resuming at that revision. */
+  private cancelOversized(watcher: Watcher, revision: number): void {
+    this.drop(watcher);
+    this.compactedIds.add(watcher.id);
+    this.push({ kind: "compacted", watchId: watcher.id, compactRevision: revision + 1, isOversized: true });
   }
 
   /** Cancels the watchers that need a compacted revision. */
@@ -362,18 +397,24 @@ export class WatchStream implements EventSink {
     }
   }
 
-  private pushEvents(watcher: Watcher, revision: number, { events, sizeBytes }: EventBatch): void {
+  private pushEvents(watcher: Watcher, revision: number, { events, sizeBytes, shared }: EventBatch): void {
+    if (shared !== undefined) this.host.events.retain(shared);
     watcher.quiet = false;
     this.queuedBytes += sizeBytes;
     this.host.tally.pendingEvents += events.length;
     const { fragment } = watcher.options;
-    this.push({ kind: "events", watchId: watcher.id, revision, events, fragment, sizeBytes });
+    this.push({ kind: "events", watchId: watcher.id, revision, events, fragment, sizeBytes, shared });
   }
 
   private push(message: WatchMessage): void {
     this.queue.push(message);
     this.onReady();
   }
+}
+
+function endWait(watcher: Watcher): void {
+  watcher.stopWaiting?.();
+  watcher.stopWaiting = undefined;
 }
 
 /** Whether a progress message for `revision` may be sent to this synced watcher. A watcher that starts later must not get one. */

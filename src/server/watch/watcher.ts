@@ -4,6 +4,7 @@ import type { WireError } from "../../../proto/status.js";
 import { type Interval, type KeyText, keyText } from "../../base/keys.js";
 import { encodeEventsCached, eventBytes, pairBytes } from "../../serving/watch-events.js";
 import type { Change } from "../state/types.js";
+import type { NotAdded, SharedEvents } from "./revision-events.js";
 import { type Budget, costs, type Work } from "./work-queue.js";
 
 /** Options of a watch create request. */
@@ -24,18 +25,21 @@ export interface WatchOptions {
   readonly permission?: WatchPermission;
 }
 
+/** The users that a batch of entries has deleted, or "snapshot" if a snapshot hides which changes were made. */
+export type AuthUpdate = ReadonlySet<string> | "snapshot";
+
 /**
- * Checks a watcher's read permission against the latest state, and returns the error if it is denied. `deletedUsers` names the users that
- * were just deleted: a new user of the same name inherits no watcher.
+ * Checks a watcher's read permission against the latest state, and returns the error if it is denied. Must be called with every update, so
+ * that a new user inherits no watcher from a deleted user of the same name.
  */
-export type WatchPermission = (deletedUsers?: ReadonlySet<string>) => WireError | undefined;
+export type WatchPermission = (update?: AuthUpdate) => WireError | undefined;
 
 /** Receives a watcher's live events. */
 export interface EventSink {
   /** Queues all events of one revision for a watcher, or marks the watcher as behind if the queue is full. */
   offer(watcher: Watcher, revision: number, batch: EventBatch): void;
-  /** Cancels a watcher whose events of this revision exceed {@link WatchLimits.revisionBytesMax}. */
-  cancelOversized(watcher: Watcher, revision: number): void;
+  /** Cancels a watcher whose events of this revision are oversized, or marks it as behind if they are blocked. */
+  withhold(watcher: Watcher, revision: number, reason: NotAdded): void;
 }
 
 export interface Watcher {
@@ -48,6 +52,8 @@ export interface Watcher {
   synced: boolean;
   /** Whether the watcher has had no events since the last check for periodic progress notifications. */
   quiet: boolean;
+  /** Set from when the watcher's next revision is first blocked until that revision is queued. Stops the timer that limits the wait. */
+  stopWaiting?: (() => void) | undefined;
 }
 
 /**
@@ -90,6 +96,10 @@ export class WatchedChange {
     return this.measuredBytes;
   }
 
+  get loadedPreviousBytes(): number {
+    return pairBytes(this.full?.prevKv);
+  }
+
   forgetPrevious(): void {
     this.full = undefined;
   }
@@ -100,6 +110,10 @@ export class EventBatch {
   readonly events: Event[] = [];
   /** Sum of {@link eventBytes}. */
   sizeBytes = 0;
+  /** Like `sizeBytes`, but includes the events that were removed again. */
+  builtBytes = 0;
+  /** Set if the last revision of the batch is large. */
+  shared: SharedEvents | undefined;
 
   /** Removes the events after the first `count`. */
   truncate(count: number): void {
@@ -110,7 +124,9 @@ export class EventBatch {
   add(event: Event | undefined): number {
     if (event === undefined) return costs.skipChange;
     this.events.push(event);
-    this.sizeBytes += eventBytes(event);
+    const bytes = eventBytes(event);
+    this.sizeBytes += bytes;
+    this.builtBytes += bytes;
     const { prevKv } = event;
     return prevKv === undefined ? costs.buildEvent : costs.readPrevious + costs.byte * prevKv.value.length;
   }
@@ -174,8 +190,13 @@ export interface WatchLimits {
   readonly blockBytesMax: number;
   /** Size limit of a catch-up message. The revision that reaches this limit is the last one in the message. */
   readonly catchUpMessageBytesMax: number;
-  /** Maximum size of one watcher's events of one revision, including previous values. A watcher that exceeds it is cancelled. */
+  /**
+   * Maximum size of the unsent events of large revisions, including previous values, over all streams. A watcher is cancelled if its own
+   * events of one revision exceed the limit. Otherwise the watcher waits until its events fit.
+   */
   readonly revisionBytesMax: number;
+  /** Maximum duration of that wait. The watcher is then cancelled, because a client that does not read can block it forever. */
+  readonly blockedMsMax: number;
   /** Maximum watchers served by one catch-up step. */
   readonly stepWatchersMax: number;
   /** Maximum estimated work before yielding to the event loop; see `costs`. */
@@ -194,6 +215,7 @@ export const defaultWatchLimits: WatchLimits = {
   blockBytesMax: 16 * 1024 * 1024,
   catchUpMessageBytesMax: 4 * 1024 * 1024,
   revisionBytesMax: 256 * 1024 * 1024,
+  blockedMsMax: 30_000,
   stepWatchersMax: 512,
   sliceCostMax: 15_000,
   backlogBytesMax: 64 * 1024 * 1024,

@@ -39,6 +39,7 @@ export class WorkQueue implements Budget {
   private readonly options: WorkQueueOptions;
   /** In order of arrival. */
   private readonly jobs = new Set<Work>();
+  private running: Work | undefined;
   private spent = 0;
   /** Whether a slice is running or scheduled. */
   private isActive = false;
@@ -73,18 +74,23 @@ export class WorkQueue implements Budget {
     if (!this.isActive) this.runSlice();
   }
 
+  /** Ends a job, and runs its `finally` blocks. A job that removes itself must then return. */
   remove(job: Work): void {
-    this.jobs.delete(job);
+    if (this.jobs.delete(job) && job !== this.running) job.return();
   }
 
   clear(): void {
-    this.jobs.clear();
+    for (const job of this.jobs) this.remove(job);
   }
 
   private runSlice(): void {
     this.isActive = true;
     for (const job of this.jobs) {
-      if (this.spend(0) || job.next().done !== true) return this.scheduleSlice();
+      if (this.spend(0)) return this.scheduleSlice();
+      this.running = job;
+      const { done } = job.next();
+      this.running = undefined;
+      if (done !== true) return this.scheduleSlice();
       this.jobs.delete(job);
     }
     this.isActive = false;

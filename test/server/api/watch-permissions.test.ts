@@ -1,11 +1,13 @@
 /** A watch ends when its user is deleted or loses the read permission, and delivers no later change. */
-import { afterEach, expect, it } from "vitest";
+import { afterEach, describe, expect, it } from "vitest";
 import { WatchCreateRequest, type WatchRequest } from "../../../proto/gen/etcd/rpc.js";
 import type { Auth } from "../../../proto/gen/internal/command.js";
 import { status } from "../../../proto/status.js";
+import { SimpleTokens } from "../../../src/server/api/tokens.js";
 import { serverCaller } from "../../../src/server/state/auth-types.js";
 import type { Applied } from "../../../src/server/state/types.js";
-import { putCommand } from "../replica/in-memory-cluster.js";
+import type { CallContext } from "../../../src/serving/grpc/handler-types.js";
+import { neverAborted, putCommand } from "../replica/in-memory-cluster.js";
 import { useFixtures } from "./fixture.js";
 
 type Op = Auth["op"];
@@ -37,11 +39,11 @@ async function setUp(last: readonly Op[] = [enable]) {
   await apply(grant(0), grantRole("ada", "r"), ...last);
   const as = (certificateName: string | undefined) => ({ ...fixture.context(), certificateName });
   /** Returns a function that reads the next response. */
-  const watch = async (user: string | undefined, startRevision = 0n) => {
+  const watch = async (user: string | undefined, startRevision = 0n, context: CallContext = as(user)) => {
     async function* requests(): AsyncGenerator<WatchRequest> {
       yield { requestUnion: { $case: "createRequest", value: WatchCreateRequest.create({ ...range, startRevision }) } };
     }
-    const responses = services.watch.watch(requests(), as(user))[Symbol.asyncIterator]();
+    const responses = services.watch.watch(requests(), context)[Symbol.asyncIterator]();
     const next = async (): Promise<unknown> => (await responses.next()).value;
     expect(await next()).toMatchObject({ created: true, canceled: false });
     return next;
@@ -120,6 +122,38 @@ it("cancels a watch if the revocation arrives in a snapshot", async () => {
   await apply(revokeRole);
   fixture.hub.restored();
   expect(await ada()).toMatchObject(canceled);
+});
+
+describe("a watch with a token", () => {
+  const add = (passwordHash: string): Op => ({
+    $case: "userAdd",
+    value: { name: "bob", passwordHash, noPassword: false },
+  });
+  const recreate = [{ $case: "userDelete", value: { name: "bob" } }, add("other"), grantRole("bob", "r")] as const;
+  const changePassword: Op = { $case: "userChangePassword", value: { name: "bob", passwordHash: "other" } };
+  const loginNeeded = { canceled: true, cancelReason: expect.stringContaining(status.InvalidAuthToken.message) };
+  const continued = { canceled: false, events: [{}] };
+
+  it.each<[string, readonly Op[], readonly Op[], object]>([
+    ["needs a new login if a snapshot has a new user of its name", [], recreate, loginNeeded],
+    ["continues if a snapshot changes only other users", [], [deleteAda, addUser("ada")], continued],
+    ["continues if its password was changed before a snapshot", [changePassword], [deleteAda], continued],
+  ])("%s", async (_, before, inSnapshot, expected) => {
+    const { fixture, apply, watch, holdBack, put } = await setUp();
+    await apply(add("first"), grantRole("bob", "r"));
+    const authRevision = fixture.replica.state.auth().revision;
+    const token = await new SimpleTokens(fixture.replica, fixture.tokens).assign(
+      { user: "bob", authRevision },
+      neverAborted(),
+    );
+    const bob = await watch(undefined, 0n, { ...fixture.context(), metadata: new Map([["token", [token]]]) });
+    await apply(...before);
+    holdBack();
+    await apply(...inSnapshot);
+    await put();
+    fixture.hub.restored();
+    expect(await bob()).toMatchObject(expected);
+  });
 });
 
 it("ends the observation of an election", async () => {

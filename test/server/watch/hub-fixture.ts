@@ -13,12 +13,20 @@ export class HubFixture {
   readonly hub: WatchHub;
   nowMs = 0;
   events = 0;
+  readonly timers = new Set<{ atMs: number; run: () => void }>();
   private readonly scheduled: (() => void)[] = [];
 
   constructor(limits: Partial<WatchLimits> = {}) {
     this.hub = new WatchHub({
       source: this.store.source,
-      clock: { monotonicMs: () => this.nowMs },
+      clock: {
+        monotonicMs: () => this.nowMs,
+        after: (ms, run) => {
+          const timer = { atMs: this.nowMs + ms, run };
+          this.timers.add(timer);
+          return () => this.timers.delete(timer);
+        },
+      },
       random: { below: () => 0 },
       progressNotifyIntervalMs: progressIntervalMs,
       schedule: (work) => this.scheduled.push(work),
@@ -36,6 +44,7 @@ export class HubFixture {
 
   tick(ms = progressIntervalMs): void {
     this.nowMs += ms;
+    for (const timer of this.timers) if (timer.atMs <= this.nowMs && this.timers.delete(timer)) timer.run();
     this.hub.tick(this.nowMs);
   }
 

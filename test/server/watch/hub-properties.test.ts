@@ -207,7 +207,7 @@ class Run {
   private readonly streams: readonly { readonly stream: WatchStream; readonly client: Client }[];
   private unnotified: Applied[] = [];
 
-  constructor(sliceCostMax: number) {
+  constructor(sliceCostMax: number, revisionBytesMax: number) {
     this.fixture = new HubFixture({
       queueMessagesMax: 3,
       queueBytesMax: 400,
@@ -217,6 +217,7 @@ class Run {
       stepWatchersMax: 3,
       sliceCostMax,
       backlogBytesMax: 400,
+      revisionBytesMax,
     });
     this.streams = [0, 1, 2].map(() => ({ stream: this.fixture.open(), client: new Client() }));
   }
@@ -261,16 +262,19 @@ class Run {
   finish(): void {
     this.notifyHub();
     this.fixture.settle();
-    for (const [at, { stream: open, client }] of this.streams.entries()) {
-      do {
+    do {
+      for (const [at, { stream: open }] of this.streams.entries()) {
         this.take(at, 1000);
         catchUp(open);
         this.fixture.settle();
-      } while (open.behind || open.queued > 0);
+      }
+    } while (this.streams.some(({ stream: open }) => open.behind || open.queued > 0));
+    for (const { stream: open, client } of this.streams) {
       for (const watched of client.watchers.values()) checkWatcher(watched, this.fixture.store);
       open.close();
     }
     expect(this.fixture.hub.stats()).toEqual({ streams: 0, watchers: 0, slowWatchers: 0, pendingEvents: 0 });
+    expect(this.fixture.timers.size).toBe(0);
   }
 
   private notifyHub(): void {
@@ -295,12 +299,19 @@ class Run {
 }
 
 describe("in any history, each watcher", () => {
-  it.each([Number.POSITIVE_INFINITY, 12, 1])(
-    "receives exactly its events: ordered, unique, in whole revisions, and none at or below a progress notification (slices of %d)",
-    (sliceCostMax) => {
+  // Under the finite limits, watchers block each other. Under the lowest, a revision of three changes is oversized.
+  it.each([
+    [Number.POSITIVE_INFINITY, Number.POSITIVE_INFINITY],
+    [12, Number.POSITIVE_INFINITY],
+    [1, Number.POSITIVE_INFINITY],
+    [12, 800],
+    [1, 530],
+  ])(
+    "receives exactly its events: ordered, unique, in whole revisions, and none at or below a progress notification (slices of %d, limit of %d)",
+    (sliceCostMax, revisionBytesMax) => {
       fc.assert(
         fc.property(fc.array(step, { minLength: 10, maxLength: 120, size: "max" }), (steps) => {
-          const run = new Run(sliceCostMax);
+          const run = new Run(sliceCostMax, revisionBytesMax);
           for (const one of steps) run.do(one);
           run.finish();
         }),

@@ -1,8 +1,8 @@
 /** A watcher's events of one revision are limited in size, and watchers share the events of a large revision. */
-import { describe, expect, it } from "vitest";
+import { describe, expect, it, vi } from "vitest";
 import type { EventsMessage, WatchStream } from "../../../src/server/watch/stream.js";
-import { encodeInChunks } from "../../../src/server/watch/watcher.js";
-import { drain, HubFixture, line, watching } from "./hub-fixture.js";
+import { encodeInChunks, WatchedChange } from "../../../src/server/watch/watcher.js";
+import { catchUp, drain, HubFixture, line, watching } from "./hub-fixture.js";
 import { put, remove } from "./naive-store.js";
 
 const keys = Array.from({ length: 100 }, (_, n) => `k${n + 100}`);
@@ -79,4 +79,128 @@ it("holds and encodes a large revision once, for watchers of different ranges th
   expect(new Set(lists.flat()).size).toBeLessThan(115);
   const chunks = lists.flatMap((events) => encodeInChunks(events, { spend: () => false }).next().value ?? []);
   expect([...new Set(chunks)].reduce((sum, { length }) => sum + length, 0)).toBeLessThan(1_500_000);
+});
+
+describe("watchers of different keys that together exceed the limit", () => {
+  /** Returns five streams, each with a watcher of a fifth of the keys, and deletes all keys. Two of the five messages fit in the limit. */
+  function deleted(isOmitted = false): { fixture: HubFixture; streams: WatchStream[] } {
+    const fixture = filled(400_000);
+    const streams = [10, 12, 14, 16, 18].map((tens) => {
+      const stream = fixture.open();
+      stream.create(watching(`k${tens}`, { rangeEnd: `k${tens + 1}~`, previousKv: true }));
+      drain(stream);
+      return stream;
+    });
+    const { changes, ...applied } = fixture.store.apply(...keys.map(remove));
+    const omitted = changes && { ...changes, changes: [], isOmitted: true as const };
+    fixture.hub.onApplied([{ ...applied, changes: isOmitted ? omitted : changes }]);
+    return { fixture, streams };
+  }
+
+  /** Lets the streams catch up as far as they can without sending anything. */
+  function load(fixture: HubFixture, streams: readonly WatchStream[]): void {
+    fixture.settle();
+    for (const stream of streams) while (stream.behind && stream.queued === 0) catchUp(stream);
+  }
+
+  it.each([false, true])("take turns, and all get their events (read from the state: %s)", (isOmitted) => {
+    const { fixture, streams } = deleted(isOmitted);
+    const rounds = [1, 2, 3].map(() => {
+      load(fixture, streams);
+      const loaded = fixture.hub.stats().pendingEvents;
+      return [loaded, ...streams.filter(({ queued }) => queued > 0).flatMap(received)];
+    });
+    const two = [40, "20 events", "20 events"];
+    expect(rounds).toEqual([two, two, [20, "20 events"]]);
+    expect(fixture.hub.stats()).toMatchObject({ watchers: 5, slowWatchers: 0 });
+    expect(fixture.timers.size).toBe(0);
+  });
+
+  it("count a message until it is sent, or its stream is closed", () => {
+    const { fixture, streams } = deleted();
+    streams[0]?.take();
+    streams[1]?.take();
+    load(fixture, streams);
+    expect(streams.map(({ queued }) => queued)).toEqual([0, 0, 0, 0, 0]);
+    streams[0]?.close();
+    streams[1]?.take();
+    load(fixture, streams);
+    expect(streams.map(({ queued }) => queued)).toEqual([0, 0, 1, 1, 0]);
+  });
+
+  it("are cancelled after a bounded wait for clients that do not read, while their streams' other watchers continue", () => {
+    const { fixture, streams } = deleted();
+    const last = streams[4] as WatchStream;
+    last.create(watching("k199", { startRevision: 2 }));
+    last.requestProgress();
+    load(fixture, streams);
+    fixture.write(put("k199"));
+    expect(received(last)).toEqual(["1 events", "2 events"]);
+    last.requestProgress();
+    fixture.tick(29_000);
+    expect(received(last)).toEqual([]);
+    fixture.tick(1000);
+    expect(received(last)).toEqual(["0 compacted at 4"]);
+    expect(received(streams[0] as WatchStream)).toEqual(["20 events"]);
+  });
+
+  it("are not blocked by a stream that closed while its events were being loaded", () => {
+    const fixture = new HubFixture({ revisionBytesMax: 600_000, catchUpMessageBytesMax: 30_000, sliceCostMax: 100 });
+    fixture.write(...keys.map((key) => put(key, value)));
+    const [first, second] = ["k10", "k15"].map((start, at) => {
+      const stream = fixture.open();
+      stream.create(watching(start, { rangeEnd: at === 0 ? "k15" : "l", startRevision: 3, previousKv: true }));
+      return stream;
+    }) as [WatchStream, WatchStream];
+    fixture.store.apply(...keys.map(remove));
+    fixture.hub.restored();
+    const loads = vi.spyOn(WatchedChange.prototype, "newEvent");
+    catchUp(first);
+    while (loads.mock.calls.length < 10) expect(fixture.slice()).toBe(true);
+    first.close();
+    loads.mockRestore();
+    fixture.settle();
+    catchUp(second);
+    fixture.settle();
+    expect(received(second)).toEqual(["50 events"]);
+  });
+
+  it("get a revision of many small changes in parts, with few reads in any order of the streams", () => {
+    // The changes of all watchers count 26 000 bytes.
+    const fixture = new HubFixture({ revisionBytesMax: 12_000, blockBytesMax: 100, sliceCostMax: 20 });
+    fixture.write(...keys.map((key) => put(key)));
+    fixture.settle();
+    const streams = keys.toReversed().map((key) => {
+      const stream = fixture.open();
+      stream.create(watching(key));
+      drain(stream);
+      return stream;
+    });
+    const reads = vi.spyOn(fixture.store.source.state, "changesSince");
+    const { changes, ...applied } = fixture.store.apply(...keys.map(remove));
+    fixture.hub.onApplied([{ ...applied, changes: changes && { ...changes, changes: [], isOmitted: true } }]);
+    fixture.settle();
+    const served: number[] = [];
+    while (streams.some(({ behind }) => behind)) {
+      for (const stream of streams) if (stream.behind) catchUp(stream);
+      fixture.settle();
+      served.push(fixture.hub.stats().pendingEvents);
+    }
+    expect(served[0]).toBeLessThan(46);
+    expect(streams.map(received)).toEqual(keys.map(() => ["1 events"]));
+    expect(reads.mock.calls.filter(([, , , page]) => page?.position === 0).length).toBeLessThan(8);
+  });
+});
+
+it("does not hold the previous values of many watchers until a delivery ends", () => {
+  const fixture = filled(2_000_000);
+  const stream = fixture.open();
+  for (const key of keys) stream.create(watching(key, { previousKv: true }));
+  drain(stream);
+  const built = vi.spyOn(WatchedChange.prototype, "eventFor");
+  fixture.write(...keys.map(remove));
+  const held = built.mock.contexts.map((change) => (change as WatchedChange).loadedPreviousBytes);
+  built.mockRestore();
+  expect(held).toHaveLength(100);
+  expect(held.reduce((sum, bytes) => sum + bytes)).toBeLessThanOrEqual(10_000);
 });
