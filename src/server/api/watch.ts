@@ -20,7 +20,7 @@ import { type CallContext, Encoded } from "../../serving/grpc/handler-types.js";
 import { allWatchersId, encodeEventsCached } from "../../serving/watch-events.js";
 import type { Replica } from "../replica/types.js";
 import type { WatchHub } from "../watch/hub.js";
-import type { WatchMessage, WatchStream } from "../watch/stream.js";
+import type { EventsMessage, WatchMessage, WatchStream } from "../watch/stream.js";
 import { chunkBytesMax, encodeInChunks, type WatchOptions, type WatchPermission } from "../watch/watcher.js";
 import { type Budget, costs, type Work, type WorkQueue } from "../watch/work-queue.js";
 import type { GuardedDependencies } from "./dependencies.js";
@@ -39,56 +39,67 @@ export function createWatch(deps: GuardedDependencies): WatchHandlers {
 }
 
 /** Encodes a response. The encoded events are shared by all watchers that receive them. */
-function encodeResponse(response: WatchResponse, chunks?: readonly Uint8Array[]): WatchResponse | Encoded {
+function encodeResponse(response: WatchResponse, chunks?: Uint8Array[]): WatchResponse | Encoded {
   const { events } = response;
   if (events.length === 0) return response;
   const head = encoded((writer) => WatchResponse.encode({ ...response, events: [] }, writer));
-  return new Encoded([head, ...(chunks ?? [encodeEventsCached(events)])]);
+  chunks?.unshift(head);
+  return new Encoded(chunks ?? [head, encodeEventsCached(events)]);
 }
 
 interface WatchCall<Output> {
   readonly deps: GuardedDependencies;
   readonly context: CallContext;
-  /** Converts a response for the transport. `chunks` holds the encoded events of a large response. */
-  readonly finish: (response: WatchResponse, chunks?: readonly Uint8Array[]) => Output;
+  /** Converts a response for the transport. `chunks` holds the encoded events of a large response, and may become part of it. */
+  readonly finish: (response: WatchResponse, chunks?: Uint8Array[]) => Output;
 }
 
-async function* watch<Output>(
-  { deps, context, finish }: WatchCall<Output>,
-  requests: AsyncIterable<WatchRequest>,
-): AsyncGenerator<Output> {
+async function* watch<Output>(call: WatchCall<Output>, requests: AsyncIterable<WatchRequest>): AsyncGenerator<Output> {
+  const { deps, context, finish } = call;
   const { hub, clock, replica, guard } = deps;
   const feed = new WatchFeed({ hub, clock, signal: context.signal, abortStatus: status.WatchCanceled });
   // Runs until the request stream or the call ends. `feed.messages()` rethrows any failure.
   void readRequests(requests, feed, (request) =>
     guard.watcher(context, { key: startKey(request), rangeEnd: request.rangeEnd }),
   );
-  const fragmentBytes = deps.limits.requestBytesMax + fragmentSlackBytes;
   try {
     for await (const message of feed.messages()) {
-      const response = toWatchResponse(replica, message);
       if (message.kind !== "events" || message.sizeBytes < pacedBytesMin) {
-        yield finish(response);
-        continue;
-      }
-      if (message.sizeBytes < chunkBytesMax || message.events.length === 1) {
+        yield finish(toWatchResponse(replica, message));
+      } else if (message.sizeBytes < chunkBytesMax || message.events.length === 1) {
         await feed.waitToSend(message.sizeBytes);
-        yield finish(response);
-        continue;
-      }
-      const shouldFragment = message.fragment && message.sizeBytes >= fragmentBytes / 2;
-      const parts = shouldFragment
-        ? await feed.perform(fragments(response, fragmentBytes, hub.streamWork))
-        : [response];
-      for (const part of parts) {
-        const chunks = await feed.perform(encodeInChunks(part.events, hub.streamWork));
-        await feed.waitToSend(message.sizeBytes / parts.length);
-        yield finish(part, chunks);
+        yield finish(toWatchResponse(replica, message));
+      } else {
+        yield* sendLarge(call, feed, message);
       }
     }
   } finally {
     feed.close();
   }
+}
+
+/**
+ * Empties the message and its responses once they are sent. V8 keeps the last values of a suspended function alive, so every idle stream
+ * would otherwise hold its last message.
+ */
+async function* sendLarge<Output>(
+  { deps: { hub, replica, limits }, finish }: WatchCall<Output>,
+  feed: WatchFeed,
+  message: EventsMessage,
+): AsyncGenerator<Output> {
+  const response = toWatchResponse(replica, message);
+  const fragmentBytes = limits.requestBytesMax + fragmentSlackBytes;
+  const shouldFragment = message.fragment && message.sizeBytes >= fragmentBytes / 2;
+  const parts = shouldFragment ? await feed.perform(fragments(response, fragmentBytes, hub.streamWork)) : [response];
+  for (const part of parts) {
+    const chunks = [...(await feed.perform(encodeInChunks(part.events, hub.streamWork)))];
+    await feed.waitToSend(message.sizeBytes / parts.length);
+    yield finish(part, chunks);
+    chunks.length = 0;
+    if (message.shared !== undefined) part.events = [];
+  }
+  message.events = [];
+  message.shared = undefined;
 }
 
 /** Handles the client's requests. Watchers stay active after the client half-closes the stream. */

@@ -259,7 +259,7 @@ export function* selectEvents(block: Block, need: CatchUpNeed, selector: Selecto
       block.selectedBytes = 0;
     }
     block.last = { need, portion: yield* collectEvents(block, need, selector) };
-    block.selectedBytes += block.last.portion.batch.builtBytes;
+    block.selectedBytes += block.last.portion.batch.sizeBytes;
   }
   return block.last.portion;
 }
@@ -285,12 +285,8 @@ function* collectEvents(
     if (revision >= next && contains(interval, watched.key)) wanted.push(watched);
     if (work.spend(costs.skipChange)) yield;
     if (wanted.length === 0 || candidates[at + 1]?.revision === revision) continue;
-    const countBefore = batch.events.length;
     const nextNotAdded = yield* events.add(batch, wanted, options, work);
-    if (nextNotAdded !== undefined) {
-      batch.truncate(countBefore);
-      return { batch, through: revision - 1, nextNotAdded };
-    }
+    if (nextNotAdded !== undefined) return { batch, through: revision - 1, nextNotAdded };
     const isFull = batch.sizeBytes >= bytesMax || batch.shared !== undefined;
     if (isFull && at + 1 < candidates.length) return { batch, through: revision };
     wanted = [];

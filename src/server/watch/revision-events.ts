@@ -44,7 +44,7 @@ export class RevisionEvents {
     this.options = options;
   }
 
-  /** Adds the events for the changes of one revision. If it returns a reason, the batch may hold some of the events. */
+  /** Adds all events for the changes of one revision, or returns the reason for adding none. */
   *add(
     batch: EventBatch,
     changes: readonly WatchedChange[],
@@ -52,24 +52,23 @@ export class RevisionEvents {
     budget: Budget,
   ): Work<NotAdded | undefined> {
     const { revisionBytesMax, catchUpMessageBytesMax } = this.options.limits;
-    let [bytes, added] = [0, 0];
+    const own: WatchedChange[] = [];
+    const rest: WatchedChange[] = [];
+    let bytes = 0;
     for (const change of changes) {
-      if (bytes > catchUpMessageBytesMax) break;
-      const event = change.eventFor(options);
-      if (event !== undefined) bytes += limitedBytes(change, options);
-      if (bytes > revisionBytesMax) return "oversized";
-      added += 1;
-      if (budget.spend(batch.add(event))) yield;
+      let cost: number = costs.skipChange;
+      if (change.passes(options)) {
+        const isOwn = bytes <= catchUpMessageBytesMax;
+        (isOwn ? own : rest).push(change);
+        if (options.previousKv) cost += change.measurePrevious(isOwn);
+        bytes += limitedBytes(change, options);
+      }
+      if (bytes > revisionBytesMax) break;
+      if (budget.spend(cost)) yield;
     }
-    if (added === changes.length) return undefined;
-    const rest = changes.slice(added).filter((change) => change.passes(options));
-    for (const change of rest) {
-      const size = limitedBytes(change, options);
-      bytes += size;
-      if (bytes > revisionBytesMax) return "oversized";
-      if (budget.spend(options.previousKv ? costs.readPrevious + costs.byte * size : costs.skipChange)) yield;
-    }
-    return yield* this.addShared(batch, rest, options, budget);
+    const notAdded = bytes > revisionBytesMax ? "oversized" : yield* this.addAll(batch, { own, rest }, options, budget);
+    if (notAdded !== undefined) for (const change of own) change.forgetPrevious();
+    return notAdded;
   }
 
   /** Keeps the events counted until {@link release} is called. */
@@ -87,46 +86,58 @@ export class RevisionEvents {
     });
   }
 
-  private *addShared(
+  /** Adds the events that count against the stream (`own`), and the others if they fit in the limit for all streams. */
+  private *addAll(
     batch: EventBatch,
-    changes: readonly WatchedChange[],
+    { own, rest }: Record<"own" | "rest", readonly WatchedChange[]>,
     options: WatchOptions,
     budget: Budget,
   ): Work<NotAdded | undefined> {
-    const revision = changes[0]?.change.kv.modRevision;
-    if (revision === undefined) return undefined;
-    const shared = [...this.loaded].find((known) => known.revision === revision) ?? {
-      revision,
-      byName: new Map<string, Event>(),
-      bytes: 0,
-      users: 0,
-    };
-    this.retain(shared);
+    const revision = rest[0]?.change.kv.modRevision;
+    const shared = revision === undefined ? undefined : this.eventsOf(revision);
+    if (shared !== undefined) this.retain(shared);
     try {
-      let newBytes = 0;
-      for (const change of changes) {
-        if (!shared.byName.has(eventName(change, options))) newBytes += limitedBytes(change, options);
-        if (budget.spend(costs.buildEvent)) yield;
-      }
-      const loadedBytes = [...this.loaded].reduce((sum, { bytes }) => sum + bytes, 0);
-      if (newBytes > 0 && loadedBytes + newBytes > this.options.limits.revisionBytesMax) return "blocked";
-      shared.bytes += newBytes;
+      if (shared !== undefined && !(yield* this.reserve(shared, rest, options, budget))) return "blocked";
       batch.shared = shared;
-      for (const change of changes) {
+      for (const change of own) if (budget.spend(batch.add(change.eventFor(options)))) yield;
+      for (const change of rest) {
         const name = eventName(change, options);
-        const event = shared.byName.get(name) ?? change.newEvent(options);
-        shared.byName.set(name, event);
+        const event = shared?.byName.get(name) ?? change.newEvent(options);
+        shared?.byName.set(name, event);
         if (budget.spend(batch.add(event))) yield;
       }
+      return undefined;
     } finally {
-      this.release(shared);
+      if (shared !== undefined) this.release(shared);
     }
-    return undefined;
+  }
+
+  private eventsOf(revision: bigint): SharedEvents {
+    const known = [...this.loaded].find((shared) => shared.revision === revision);
+    return known ?? { revision, byName: new Map(), bytes: 0, users: 0 };
+  }
+
+  /** Counts the changes that are not loaded yet. Returns false if they do not fit. */
+  private *reserve(
+    shared: SharedEvents,
+    changes: readonly WatchedChange[],
+    options: WatchOptions,
+    budget: Budget,
+  ): Work<boolean> {
+    let newBytes = 0;
+    for (const change of changes) {
+      if (!shared.byName.has(eventName(change, options))) newBytes += limitedBytes(change, options);
+      if (budget.spend(costs.buildEvent)) yield;
+    }
+    const loadedBytes = [...this.loaded].reduce((sum, { bytes }) => sum + bytes, 0);
+    if (newBytes > 0 && loadedBytes + newBytes > this.options.limits.revisionBytesMax) return false;
+    shared.bytes += newBytes;
+    return true;
   }
 }
 
 function limitedBytes(change: WatchedChange, { previousKv }: WatchOptions): number {
-  return plainBytes(change) + (previousKv ? change.previousBytes() : 0);
+  return plainBytes(change) + (previousKv ? change.previousBytes : 0);
 }
 
 function eventName({ change, key }: WatchedChange, { previousKv }: WatchOptions): string {

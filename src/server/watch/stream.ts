@@ -41,12 +41,12 @@ export interface EventsMessage {
   readonly kind: "events";
   readonly watchId: bigint;
   readonly revision: number;
-  readonly events: Event[];
+  events: Event[];
   readonly fragment: boolean;
   /** Approximate size of the encoded events. */
   readonly sizeBytes: number;
   /** Set if the events count against the limit for all streams. */
-  readonly shared: SharedEvents | undefined;
+  shared: SharedEvents | undefined;
 }
 
 /** State that the hub shares with all streams. */

@@ -77,23 +77,30 @@ export class WatchedChange {
     return this.change.kind === "put" ? puts : deletes;
   }
 
-  /** Returns the event for a watcher of this key, or undefined if the watcher's filters exclude the event. */
-  eventFor(options: WatchOptions): Event | undefined {
-    if (!this.passes(options)) return undefined;
+  /** Returns the event for a watcher of this key. */
+  eventFor(options: WatchOptions): Event {
     return options.previousKv ? (this.full ??= this.newEvent(options)) : (this.plain ??= this.newEvent(options));
   }
 
   /** Builds an event that this object does not keep. */
-  newEvent({ previousKv }: WatchOptions): Event {
+  newEvent({ previousKv }: Pick<WatchOptions, "previousKv">): Event {
     const { kind, kv } = this.change;
     const prevKv = previousKv ? this.change.previous() : undefined;
     return { type: kind === "put" ? Event_EventType.PUT : Event_EventType.DELETE, kv, prevKv };
   }
 
-  /** Returns the size of the previous key and value, without keeping them in memory. */
-  previousBytes(): number {
-    this.measuredBytes ??= pairBytes(this.full === undefined ? this.change.previous() : this.full.prevKv);
-    return this.measuredBytes;
+  /** Sets {@link previousBytes}, and returns the estimated cost. With `keeps`, a value that had to be read stays in memory. */
+  measurePrevious(keeps: boolean): number {
+    if (this.measuredBytes !== undefined) return 0;
+    const event = this.newEvent({ previousKv: true });
+    if (keeps) this.full = event;
+    this.measuredBytes = pairBytes(event.prevKv);
+    return costs.readPrevious + costs.byte * this.measuredBytes;
+  }
+
+  /** The size of the previous key and value. */
+  get previousBytes(): number {
+    return this.measuredBytes ?? 0;
   }
 
   get loadedPreviousBytes(): number {
@@ -110,23 +117,13 @@ export class EventBatch {
   readonly events: Event[] = [];
   /** Sum of {@link eventBytes}. */
   sizeBytes = 0;
-  /** Like `sizeBytes`, but includes the events that were removed again. */
-  builtBytes = 0;
   /** Set if the last revision of the batch is large. */
   shared: SharedEvents | undefined;
 
-  /** Removes the events after the first `count`. */
-  truncate(count: number): void {
-    for (const event of this.events.splice(count)) this.sizeBytes -= eventBytes(event);
-  }
-
-  /** Adds an event, unless it was filtered out. Returns the estimated cost of building it. */
-  add(event: Event | undefined): number {
-    if (event === undefined) return costs.skipChange;
+  /** Adds an event, and returns the estimated cost of building it. */
+  add(event: Event): number {
     this.events.push(event);
-    const bytes = eventBytes(event);
-    this.sizeBytes += bytes;
-    this.builtBytes += bytes;
+    this.sizeBytes += eventBytes(event);
     const { prevKv } = event;
     return prevKv === undefined ? costs.buildEvent : costs.readPrevious + costs.byte * prevKv.value.length;
   }

@@ -1,5 +1,5 @@
 /** A watcher's events of one revision are limited in size, and watchers share the events of a large revision. */
-import { describe, expect, it, vi } from "vitest";
+import { describe, expect, it, onTestFinished, vi } from "vitest";
 import type { EventsMessage, WatchStream } from "../../../src/server/watch/stream.js";
 import { encodeInChunks, WatchedChange } from "../../../src/server/watch/watcher.js";
 import { catchUp, drain, HubFixture, line, watching } from "./hub-fixture.js";
@@ -116,6 +116,18 @@ describe("watchers of different keys that together exceed the limit", () => {
     expect(fixture.timers.size).toBe(0);
   });
 
+  it("read no previous value again while they wait", () => {
+    const { fixture, streams } = deleted();
+    load(fixture, streams);
+    const reads = vi.spyOn(WatchedChange.prototype, "newEvent");
+    onTestFinished(() => reads.mockRestore());
+    streams[0]?.close();
+    streams[1]?.close();
+    load(fixture, streams);
+    expect(fixture.hub.stats()).toMatchObject({ pendingEvents: 40, slowWatchers: 1 });
+    expect(reads).toHaveBeenCalledTimes(40);
+  });
+
   it("count a message until it is sent, or its stream is closed", () => {
     const { fixture, streams } = deleted();
     streams[0]?.take();
@@ -156,7 +168,7 @@ describe("watchers of different keys that together exceed the limit", () => {
     fixture.hub.restored();
     const loads = vi.spyOn(WatchedChange.prototype, "newEvent");
     catchUp(first);
-    while (loads.mock.calls.length < 10) expect(fixture.slice()).toBe(true);
+    while (loads.mock.calls.length < 60) expect(fixture.slice()).toBe(true);
     first.close();
     loads.mockRestore();
     fixture.settle();
