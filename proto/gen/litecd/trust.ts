@@ -125,7 +125,7 @@ export interface TrustStatusResponse {
   rotationStartedSeconds: bigint;
   /** False in earlier releases, which finish a rotation without checking for connected clients. */
   checksConnections: boolean;
-  /** Unrevoked certificates that have expired. Their records last only until the next token or certificate is issued. */
+  /** Unrevoked certificates that have expired. Those that were replaced, and the oldest of many, may be missing. */
   expiredCertificates: ClientCertificate[];
   /** The users of the listed certificates who no longer exist. */
   deletedUsers: string[];

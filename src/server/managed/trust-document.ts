@@ -5,7 +5,7 @@
 import { X509Certificate } from "node:crypto";
 import type { Authorities, CaFile } from "../../certificates/ca-file.js";
 import { keyDigest } from "../../certificates/issue.js";
-import { getLifetime } from "../../certificates/lifetime.js";
+import { getLifetime, unrevoked, withoutReplaced } from "../../certificates/lifetime.js";
 import { type JoinToken, secretDigest } from "./join-token.js";
 
 export interface TrustDocument {
@@ -93,12 +93,19 @@ export function hasExpired({ expiresSeconds }: TokenRecord | CertificateRecord, 
 /** Expired revocations are retained up to this number, so that one member with a wrong clock cannot undo a revocation. */
 const revocationsRetained = 1000;
 
-/** Drops the records of expired tokens and certificates. */
+/** Space for expired certificates that were not replaced. Clients may still try to use them, and `doctor` needs their records to name them. */
+const unreplacedBytesMax = 32 * 1024;
+
+/** Drops the records of expired tokens and certificates, except the latest that were revoked or not replaced. */
 export function withoutExpired(document: TrustDocument, nowMs: number): TrustDocument {
-  const revoked = document.certificates.filter((record) => record.revoked);
-  const retained = new Set(
-    revoked.toSorted((a, b) => b.expiresSeconds - a.expiresSeconds).slice(0, revocationsRetained),
-  );
+  const latest = document.certificates.toSorted((a, b) => b.expiresSeconds - a.expiresSeconds);
+  const retained = new Set(latest.filter(({ revoked }) => revoked).slice(0, revocationsRetained));
+  const unreplaced = new Set(withoutReplaced(unrevoked(latest)).map(({ serial }) => serial));
+  let bytes = 0;
+  for (const record of latest.filter((one) => hasExpired(one, nowMs) && unreplaced.has(one.serial))) {
+    bytes += jsonBytes(record);
+    if (bytes <= unreplacedBytesMax) retained.add(record);
+  }
   return {
     ...document,
     tokens: document.tokens.filter((record) => !hasExpired(record, nowMs)),
@@ -116,4 +123,8 @@ export function withAuthorities(document: TrustDocument, authorities: Authoritie
     tokens: current.peer === document.authorities.current.peer ? document.tokens : [],
     certificates: document.certificates.filter(({ ca }) => trusted.has(ca)),
   };
+}
+
+export function jsonBytes(value: unknown): number {
+  return Buffer.byteLength(JSON.stringify(value));
 }

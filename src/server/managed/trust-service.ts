@@ -22,6 +22,7 @@ import {
   expirySeconds,
   fingerprintOf,
   hasExpired,
+  jsonBytes,
   normalizeSerial,
   type TokenRecord,
   type TrustDocument,
@@ -281,15 +282,12 @@ function withCertificate(before: TrustDocument, record: CertificateRecord, nowMs
   const document = withoutExpired(before, nowMs);
   const certificates = [...document.certificates, record];
   const bytesMax = certificateBytesMax + (record.user === "root" || record.revoked ? reservedBytes : 0);
-  if (jsonBytes(certificates.filter(({ ca }) => ca === record.ca)) > bytesMax)
+  const counted = certificates.filter((one) => one.ca === record.ca && (one.revoked || !hasExpired(one, nowMs)));
+  if (jsonBytes(counted) > bytesMax)
     throw exhausted(
       "too many unexpired certificates, including revoked ones: wait until some expire, or run 'litectl cert rotate-ca'",
     );
   return { ...document, certificates };
-}
-
-function jsonBytes(value: unknown): number {
-  return Buffer.byteLength(JSON.stringify(value));
 }
 
 function exhausted(message: string): WireError {

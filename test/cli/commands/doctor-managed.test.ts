@@ -113,6 +113,15 @@ it("reports a client certificate in the metrics and the console, until it is rep
   expect(await leftHours("issued")).toBe(365 * 24);
 });
 
+it("keeps the record of an expired certificate while other users get new ones", async () => {
+  await root.raw.auth.userAdd({ name: "late", options: { noPassword: true } });
+  const { serial } = await issue(root, "late", 1n);
+  const expired = async () => (await root.raw.trust.trustStatus({})).expiredCertificates.map((one) => one.serial);
+  await expect.poll(expired).toContain(serial);
+  await issue(root, "ada");
+  expect(await expired()).toContain(serial);
+});
+
 /** Ends a handshake with the alert "bad certificate", as a Go client with another CA does. Node sends no such alert. */
 function rejectCertificateOf(url: string): void {
   const { hostname, port } = new URL(url);

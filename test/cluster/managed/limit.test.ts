@@ -29,3 +29,16 @@ it("still revokes, admits members and completes a CA rotation, whatever the requ
   await root.close();
   await vi.waitFor(() => renewed.raw.trust.rotateCa({ finish: true }, { timeoutMs: 60_000 }), 20_000);
 });
+
+it("does not count expired certificates against the limit", async () => {
+  await using cluster = await ManagedCluster.start(1);
+  const root = cluster.connect();
+  // The limit of 768 KiB holds 13 of these records, but not together with the expired one.
+  const [user, expired] = ["u".repeat(59_000), "e".repeat(30_000)];
+  for (const name of [user, expired]) await root.auth.users.add(name, { noPassword: true });
+  await issue(root, expired, 1n);
+  const countExpired = async () => (await root.raw.trust.trustStatus({})).expiredCertificates.length;
+  await expect.poll(countExpired).toBe(1);
+  for (let count = 0; count < 13; count++) await issue(root, user);
+  expect(await countExpired()).toBe(1);
+});

@@ -22,6 +22,17 @@ describe("dropping expired records", () => {
     });
   });
 
+  it("retains the last certificate of a user who has no newer one, so that doctor can name it", () => {
+    const certificates = [5, 6, 7, 11].map((end) => ({ ...certificate(end, false), user: end < 7 ? "ada" : "bob" }));
+    const retained = withoutExpired({ authorities, tokens: [], certificates }, 10_000).certificates;
+    expect(retained.map(({ serial }) => serial)).toEqual(["6", "11"]);
+  });
+
+  it("retains only the latest 32 KiB of such certificates", () => {
+    const certificates = [1, 2, 3, 4].map((end) => ({ ...certificate(end, false), user: `${end}`.repeat(10_000) }));
+    expect(withoutExpired({ authorities, tokens: [], certificates }, 1e9).certificates).toEqual(certificates.slice(1));
+  });
+
   it("retains only the latest 1000 revocations that have expired", () => {
     const certificates = Array.from({ length: 1005 }, (_, at) => certificate(at + 1, true));
     expect(withoutExpired({ authorities, tokens: [], certificates }, 1e9).certificates).toEqual(certificates.slice(5));
