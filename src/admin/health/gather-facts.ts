@@ -167,11 +167,12 @@ async function sendProbeWrites({ cluster, timeoutMs }: Probe, endpoint: string):
   return true;
 }
 
-/** Scrapes the metrics a second time. */
+/** Scrapes the metrics a second time. The port has just served them, so every error is a failure. */
 async function rescrapeMetrics(probe: Probe, member: MemberFacts): Promise<MemberFacts> {
   const { endpoint, metrics: earlierMetrics } = member;
   if (endpoint === undefined || earlierMetrics.kind === "unknown") return member;
-  return { ...member, earlierMetrics, metrics: (await scrapeMetrics(probe, endpoint)).metrics };
+  const { metrics } = await scrapeMetrics(probe, endpoint);
+  return { ...member, earlierMetrics, metrics: metrics.kind === "known" ? metrics : { ...metrics, isFailure: true } };
 }
 
 function isShortOfSpace(member: MemberFacts): boolean {

@@ -77,6 +77,11 @@ function explain({ members }: Facts, why: string): Pick<Finding, "meaning" | "he
       meaning: "The leader changed during the test.",
       help: `Run 'litectl doctor' again. If the write fails again, suspect the network. ${mtuAdvice}`,
     };
+  if (!/timed out|timeout|deadline/i.test(why))
+    return {
+      meaning: "The writes of other clients probably fail with the same error.",
+      help: "Fix the other findings first. If there are none, check the members' logs.",
+    };
   if (members.some(isApplyStuck))
     return {
       meaning: "Entries commit, but are not applied. An expensive request or a slow disk blocks the state machine.",

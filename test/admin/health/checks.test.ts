@@ -549,6 +549,10 @@ describe("the report", () => {
     ["timeout", `${changes} 1`, `${changes} 2`, "'litectl doctor' again"],
     ["timeout", `${applied} 7`, `${applied} 7\netcd_server_proposals_committed_total 8`, "iostat"],
     ["etcdserver: too many requests", "", "", "stop the client"],
+    ["etcdserver: request timed out", "", "", "ping -M do"],
+    ["Deadline exceeded", "", "", "ping -M do"],
+    ["etcdserver: mvcc: database space exceeded", "", "", "Fix the other findings first"],
+    ["connection refused", "", "", "Fix the other findings first"],
   ])("explains a test write that fails with %s, between the metrics %j and %j", (error, before, after, advice) => {
     const first = member(1, { earlierMetrics: metrics(before), metrics: metrics(after) });
     const { findings } = diagnose(cluster([first, member(2), member(3)], { writes: failed(error) }));

@@ -1,7 +1,7 @@
 /** Tests `doctor` on healthy and unhealthy clusters of litecd and etcd. */
 import { createServer, type ServerResponse } from "node:http";
-import { type AddressInfo, createServer as createMute, type Socket } from "node:net";
-import { afterAll, beforeAll, describe, expect, it } from "vitest";
+import { type AddressInfo, connect, createServer as createMute, type Socket } from "node:net";
+import { afterAll, beforeAll, describe, expect, it, onTestFinished } from "vitest";
 import { readMetricsPage, readPage } from "../../../src/admin/members/http-pages.js";
 import { tryFetch } from "../../../src/admin/members/member-reachability.js";
 import { createClient } from "../../../src/client/index.js";
@@ -163,6 +163,31 @@ it("reports a transaction whose response exceeded the limit", async () => {
   const read = { request: { $case: "requestRange", value: { key: Buffer.from("k") } } } as const;
   await expect(client.raw.kv.txn({ success: [read, read, read] })).rejects.toThrow("--max-txn-response-bytes");
   expect((await doctor([member.endpoint])).names).toEqual([["request-oversized", "m1"]]);
+});
+
+it("reports a front end that starts to reset HTTP requests, but not a port that serves only gRPC", async () => {
+  const port = await freePort();
+  const endpoint = `127.0.0.1:${port}`;
+  await using member = await Member.create(litecd, ["--unsafe-no-fsync", `--advertise-client-urls=http://${endpoint}`]);
+  await member.start();
+  let isResetting = false;
+  const frontEnd = createMute((socket) => {
+    socket.on("error", () => {});
+    socket.once("data", (first) => {
+      if (isResetting && first.toString().startsWith("GET ")) return void socket.resetAndDestroy();
+      isResetting ||= first.toString().startsWith("GET /metrics");
+      const upstream = connect(Number(member.endpoint.split(":")[1]), "127.0.0.1").on("error", () => socket.destroy());
+      upstream.write(first);
+      socket.pipe(upstream).pipe(socket);
+    });
+  });
+  onTestFinished(() => void frontEnd.close());
+  await new Promise<void>((resolve) => frontEnd.listen(port, "127.0.0.1", resolve));
+  expect((await doctor([endpoint])).names).toEqual([["check-failed", "m1"]]);
+  expect(await doctor([endpoint])).toMatchObject({
+    names: [],
+    unseen: expect.arrayContaining([expect.objectContaining({ why: expect.stringContaining("/metrics") })]),
+  });
 });
 
 it.each(["--user=", "--user=root:secret"])(
