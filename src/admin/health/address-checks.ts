@@ -1,7 +1,7 @@
 /** The `doctor` checks for members that have moved, copies of a data directory, and slow DNS lookups between members. */
 import { shellQuote } from "../../base/shell-quote.js";
 import { memberName } from "../members/member-name.js";
-import { type Check, found, listed } from "./check-support.js";
+import { type Check, found, listed, metricOf } from "./check-support.js";
 import type { Finding, MemberFacts } from "./facts-and-findings.js";
 
 interface Problem {
@@ -22,10 +22,8 @@ function reportedByPeers(
     const id = member.id.toString(16);
     const matching = new RegExp(`^(?=.*Remote="${id}")(?=.*problem="${kind}")`);
     const reports = peers.flatMap((peer) => {
-      const values =
-        peer.metrics.kind === "known"
-          ? peer.metrics.value.byLabel("litecd_peer_address_problem", "urls", matching)
-          : [];
+      if (peer.metrics.kind === "unknown") return [];
+      const values = peer.metrics.value.byLabel("litecd_peer_address_problem", "urls", matching);
       return [...values].flatMap(([urls, value]) => (value === 1 ? { urls, reporter: memberName(peer) } : []));
     });
     const urls = reports[0]?.urls;
@@ -63,8 +61,7 @@ const duplicate = reportedByPeers("duplicate", ({ name, reporters, urls }) => ({
 const slowLookupSeconds = 1;
 
 function slowLookup(member: MemberFacts): Finding | undefined {
-  const { metrics } = member;
-  const seconds = metrics.kind === "known" ? (metrics.value.sum("litecd_peer_lookup_seconds") ?? 0) : 0;
+  const seconds = metricOf(member, "litecd_peer_lookup_seconds") ?? 0;
   if (seconds < slowLookupSeconds) return undefined;
   return {
     level: "warning",

@@ -1,7 +1,7 @@
 /** The `doctor` checks of clusters that run with `--auto-maintenance`. */
 import { humanSize } from "../../base/format-numbers.js";
 import { memberName } from "../members/member-name.js";
-import { type Check, found, hasAutoMaintenance, listed, noFindings, statuses } from "./check-support.js";
+import { type Check, found, hasAutoMaintenance, listed, metricOf, noFindings, statuses } from "./check-support.js";
 import type { Facts, Finding, Outcome } from "./facts-and-findings.js";
 
 function partlyMaintained({ members }: Facts): Outcome {
@@ -20,7 +20,7 @@ function partlyMaintained({ members }: Facts): Outcome {
 function memberTooSmall(facts: Facts): Outcome {
   return found(
     ...statuses(facts).map(([member, { dbSizeInUse, dbSizeQuota }]): Finding | undefined => {
-      const own = member.metrics.kind === "known" ? member.metrics.value.sum("litecd_quota_member_bytes") : undefined;
+      const own = metricOf(member, "litecd_quota_member_bytes");
       if (own === undefined || own < 0 || dbSizeInUse <= own) return undefined;
       // A similar quota is no problem of this member. The check "space-low" reports that the whole cluster is full.
       if (dbSizeQuota >= 0n && dbSizeQuota <= 1.1 * own) return undefined;

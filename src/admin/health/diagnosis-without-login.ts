@@ -105,7 +105,7 @@ function unreachableFindings({ endpoint, metrics }: EndpointMetrics): readonly N
       level: "warning",
       what: `${endpoint} is not responding: ${metrics.why}`,
       meaning: "If this endpoint is a member, the cluster may need it for a quorum.",
-      help: 'Read the end of the member\'s log. Unless it says "replace this member", restart the member.',
+      help: 'Read the end of the member\'s log. Unless it shows "replace this member", restart the member.',
     },
   ];
 }

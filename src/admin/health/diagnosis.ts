@@ -127,10 +127,9 @@ export function diagnose(facts: Facts): Diagnosis {
 
 /** Returns one finding for each request that failed, with the checks that needed its response. */
 function describeFailures(failed: readonly Named<SkippedCheck>[]): readonly Named<Finding>[] {
-  const distinct = failed.filter((one, at) => failed.findIndex((other) => isSameRequest(one, other)) === at);
-  return distinct.map((first) => {
-    const { member, why } = first;
-    const names = new Set(failed.filter((other) => isSameRequest(first, other)).map(({ name }) => name));
+  const requests = new Map(failed.map((one) => [JSON.stringify([one.member, one.why]), one]));
+  return [...requests.values()].map(({ member, why }) => {
+    const names = new Set(failed.filter((one) => one.member === member && one.why === why).map(({ name }) => name));
     return {
       name: "check-failed",
       level: "warning",
@@ -140,10 +139,6 @@ function describeFailures(failed: readonly Named<SkippedCheck>[]): readonly Name
       help: "Check the member's log and the network to it. If a large cluster only needs more time, raise --command-timeout.",
     };
   });
-}
-
-function isSameRequest(one: SkippedCheck, other: SkippedCheck): boolean {
-  return one.member === other.member && one.why === other.why;
 }
 
 function findSafeWrite(state: BackupState, nowMs: number): SafeWrite | undefined {

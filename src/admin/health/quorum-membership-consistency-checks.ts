@@ -59,8 +59,8 @@ function noQuorum(facts: Facts): Outcome {
 function noLeader(facts: Facts): Outcome {
   if (getQuorum(facts).state === "lost") return noFindings; // reported by noQuorum
   const partitioned = facts.members.flatMap((member): Finding[] => {
-    if (!isResponding(member) || member.isLearner || member.read.kind === "known" || isPaused(member)) return [];
-    if (isBlocked(member)) return [];
+    if (!isResponding(member) || member.isLearner || member.read.kind === "known") return [];
+    if (isPaused(member) || isBlocked(member)) return [];
     return [
       {
         level: "critical",
@@ -147,7 +147,7 @@ function memberRolledBack(facts: Facts): Outcome {
 
 /** systemd does not restart a member after exit code 70, and a restart does not help in every case. */
 const restartAdvice =
-  `Read the end of the member's log ('journalctl -u litecd -n 20'). Unless it says "replace this member", restart the member ` +
+  `Read the end of the member's log ('journalctl -u litecd -n 20'). Unless it shows "replace this member", restart the member ` +
   "('systemctl start litecd'). If it was killed for lack of memory, raise its memory limit first. If its address has " +
   "changed, start it with the new address and those of the other members.";
 

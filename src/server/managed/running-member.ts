@@ -37,15 +37,8 @@ export function runManaged(member: Member, options: RunningOptions): RunningExte
   const { config, certificates, ports, onFatal } = options;
   const logger = options.logger.in("join");
   const store = new TrustStore(replica);
-  const { clients } = ports;
-  const sync = new CaSync({
-    replica,
-    peers,
-    certificates,
-    clients,
-    dataDir: config.dataDir,
-    logger: options.logger.in("tls"),
-  });
+  const [{ clients }, { dataDir }] = [ports, config];
+  const sync = new CaSync({ replica, peers, certificates, clients, dataDir, logger: options.logger.in("tls") });
   const rotation = new CaRotation({ replica, store, sync, certificates, clock });
   const { electionTimeoutMs: electionMs, heartbeatIntervalMs: heartbeatMs } = config;
   const admissions = new Admissions({ replica, peers, clock, logger, electionMs, heartbeatMs });

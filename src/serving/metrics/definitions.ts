@@ -222,7 +222,7 @@ const definitions = {
   ),
   diskWritePendingSeconds: gauge(
     "litecd_disk_write_pending_seconds",
-    "Age of the oldest unfinished write to the Raft log, or 0, also during an apply. Unlike the fsync histogram, this shows a disk that hangs.",
+    "Age of the oldest unfinished write to the Raft log; 0 if there is none or entries are being applied. Unlike the fsync histogram, this shows a disk that hangs.",
   ),
   applyPendingSeconds: gauge("litecd_apply_pending_seconds", "Age of the entries that are being applied, or 0."),
   diskPaused: gauge(

@@ -28,11 +28,8 @@ export class CertificateMonitor {
     if (issued.length === 0) this.trust = undefined;
     else if (now.reported !== this.listed.reported || now.atMs - this.listed.atMs >= listingIntervalMs)
       void this.list(now);
-    return listCertificatesInUse(this.trust, reporters, Date.now()).map(({ level, what, help }) => ({
-      level,
-      what,
-      help,
-    }));
+    const inUse = listCertificatesInUse(this.trust, reporters, Date.now());
+    return inUse.map(({ level, what, help }) => ({ level, what, help }));
   }
 
   private async list(now: typeof this.listed): Promise<void> {
