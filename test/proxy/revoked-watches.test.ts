@@ -3,7 +3,7 @@ import { afterAll, beforeAll, expect, it, onTestFinished } from "vitest";
 import { createClient } from "../../src/client/index.js";
 import { onLitecdCluster } from "../support/cluster-targets.js";
 import type { CallExtras } from "../support/raw-client.js";
-import { bytes, type ProxyFixture, startProxyFixture } from "./fixture.js";
+import { bytes, create, type ProxyFixture, startProxyFixture, watching } from "./fixture.js";
 
 /** Returns a function that reads the next event. */
 async function watch(endpoints: string, username?: string): Promise<() => Promise<unknown>> {
@@ -41,11 +41,29 @@ onLitecdCluster("a watch", (target) => {
     const endpoints = [fixture.member.endpoint, fixture.proxy.endpoint];
     const anonymous = await Promise.all(endpoints.map((endpoint) => watch(endpoint)));
     const known = await Promise.all(endpoints.map((endpoint) => watch(endpoint, "root")));
+    const stream = await watching(fixture.client, "p/");
     await fixture.direct.authEnable();
     root = { metadata: { token: (await fixture.direct.authenticate({ name: "root", password: "p" })).token } };
     await put("first");
     for (const next of anonymous) await expect(next()).rejects.toMatchObject({ code: "UserEmpty" });
     for (const next of known) expect(await next()).toMatchObject({ value: "first" });
+    // The proxy cancels the watch, as a member does, and does not end the stream.
+    expect(await stream.next()).toMatchObject({
+      canceled: true,
+      cancelReason: expect.stringContaining("name is empty"),
+    });
+  });
+
+  it("releases its id at the proxy when it is cancelled", async () => {
+    await addUser("ada");
+    const { token } = await fixture.direct.authenticate({ name: "ada", password: "p" });
+    const stream = fixture.client.watch({ metadata: { token } });
+    const start = () => create(stream, "k/", { key: bytes("k"), rangeEnd: bytes(""), watchId: 7n });
+    expect(await start()).toMatchObject({ created: true, canceled: false });
+    await fixture.direct.userRevokeRole({ name: "ada", role: "reader" }, root);
+    expect(await stream.next()).toMatchObject({ watchId: 7n, canceled: true });
+    await fixture.direct.userGrantRole({ user: "ada", role: "reader" }, root);
+    expect(await start()).toMatchObject({ watchId: 7n, created: true, canceled: false });
   });
 
   it.each(["member", "proxy"] as const)("at the %s fails for revoked users only", async (via) => {

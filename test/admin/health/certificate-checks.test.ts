@@ -211,3 +211,9 @@ it("suspects DNS first if a peer connects from an address that its certificate l
   const [finding] = rejectionsAtEndpoint("m1:2379", metrics(rejected(2, "accept", "address")));
   expect(finding?.help).toMatch(/^[^.]*DNS record/);
 });
+
+it("reports its own certificate once, although the members report it too", () => {
+  const ownCertificate = { subject: "ada", fromMs: nowMs - 355 * dayMs, untilMs: nowMs + 10 * dayMs };
+  const { findings: all } = diagnose(cluster([...exporting("connection"), member(3)], { ownCertificate }));
+  expect(all).toMatchObject([{ name: "certificate-expires" }]);
+});

@@ -541,6 +541,25 @@ describe("the report", () => {
     });
   });
 
+  it("lists a failed request as skipped only if an outage of the same member explains it", () => {
+    const stalled = member(3, { hash: failed("timeout"), metrics: metrics("litecd_disk_write_pending_seconds 9") });
+    const { findings, unseen } = diagnose(cluster([member(1, { hash: failed("timeout") }), member(2), stalled]));
+    expect(findings).toMatchObject([
+      { name: "disk-stalled", member: "m3" },
+      { name: "check-failed", member: "m1" },
+    ]);
+    expect(unseen).toMatchObject([{ name: "data-differs", member: "m3" }]);
+  });
+
+  it("reports the cause of a member's lag instead of the lag, and does not take a snapshot for a stall", () => {
+    const behind = laggard(3, 10n);
+    const names = (page: string) =>
+      diagnose(cluster([member(1), member(2), { ...behind, metrics: metrics(page) }])).findings.map(({ name }) => name);
+    const pending = "litecd_disk_write_pending_seconds 9";
+    expect(names(pending)).toEqual(["disk-stalled"]);
+    expect(names(`${pending}\netcd_server_snapshot_apply_in_progress_total 1`)).toEqual(["member-lags"]);
+  });
+
   const [changes, applied] = ["etcd_server_leader_changes_seen_total", "etcd_server_proposals_applied_total"];
   it.each([
     ["timeout", "", "", "ping -M do"],
@@ -561,6 +580,7 @@ describe("the report", () => {
 
   it("lists the disk check as skipped if the test writes are denied", () => {
     const diagnosis = diagnose(cluster([member(1)], { writes: unknown("permission denied") }));
+    expect(diagnosis.findings).toEqual([]);
     expect(diagnosis.unseen).toEqual([
       { name: "disk-slow", member: "m1", why: "the test writes failed: permission denied" },
     ]);

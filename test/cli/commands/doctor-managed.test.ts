@@ -108,7 +108,9 @@ it("reports a client certificate in the metrics and the console, until it is rep
   await root.raw.auth.userAdd({ name: "app", options: { noPassword: true } });
   await expect.poll(() => leftHours("connection"), poll).toBe(2);
 
-  for (const { serial } of [old, renewed]) await root.raw.trust.certificateRevoke({ serial });
+  await root.raw.trust.certificateRevoke({ serial: renewed.serial });
+  await expect.poll(() => leftHours("issued"), poll).toBe(2);
+  await root.raw.trust.certificateRevoke({ serial: old.serial });
   await expect.poll(() => leftHours("connection"), poll).toBe(365 * 24);
   expect(await leftHours("issued")).toBe(365 * 24);
 });

@@ -1,10 +1,18 @@
 /** Which client certificate the expiry metrics report. */
 import type { X509Certificate } from "node:crypto";
 import { Socket } from "node:net";
+import type { TLSSocket } from "node:tls";
 import { expect, it, vi } from "vitest";
 import type { IssuedCertificate } from "../../../src/certificates/lifetime.js";
+import { systemClock } from "../../../src/runtime/clock.js";
 import { silentLogger } from "../../../src/runtime/logger.js";
+import { readClientCertificateMetrics } from "../../../src/server/member/certificate-metrics.js";
 import { ClientCertificates } from "../../../src/server/member/client-certificates.js";
+import type { Security } from "../../../src/server/member/tls-setup.js";
+import { createMetrics } from "../../../src/serving/metrics/definitions.js";
+import { renderMetrics } from "../../../src/serving/metrics/prometheus-text.js";
+import type { Admission } from "../../../src/serving/tls/acceptor.js";
+import { parseScrape } from "./scrape.js";
 
 const [hourMs, dayMs] = [3_600_000, 86_400_000];
 
@@ -121,4 +129,26 @@ it("counts clients that reject the member's certificate after a CA rotation, unt
   expect(clients.countCutOff()).toBe(1);
   world.nowMs = 180_000;
   expect(clients.countCutOff()).toBe(0);
+});
+
+it("exports a client's certificate while the client retries, and removes the series when it is revoked", async () => {
+  const [metrics, revoked] = [createMetrics(), new Set<X509Certificate>()];
+  const problem = ([leaf]: readonly X509Certificate[]) =>
+    revoked.has(leaf as X509Certificate) ? "revoked" : undefined;
+  const admission = { revocation: { problem } } as unknown as Admission;
+  using monotonicMs = vi.spyOn(systemClock, "monotonicMs").mockReturnValue(0);
+  readClientCertificateMetrics(metrics, { clients: admission } as Security, silentLogger);
+  const expiry = async () =>
+    parseScrape(await renderMetrics(metrics.all())).value("litecd_client_certificate_expiry_timestamp_seconds", {
+      source: "connection",
+    });
+  const [old, socket] = [certificate("ada", 1), new Socket()];
+  admission.onAdmitted?.(socket as TLSSocket, old);
+  socket.emit("close");
+  monotonicMs.mockReturnValue(hourMs);
+  admission.onRejected?.(old, "expired");
+  monotonicMs.mockReturnValue(2 * hourMs);
+  expect(await expiry()).toBe(86_400);
+  revoked.add(old);
+  expect(await expiry()).toBeUndefined();
 });
