@@ -41,6 +41,18 @@ describe("with etcd's flags", () => {
     expect(report).not.toContain("Member m3 runs at another peer URL");
   });
 
+  it("reports a sole member that has moved, until the member list is updated", async () => {
+    await using cluster = await Cluster.start({ program: litecd, size: 1 });
+    const [member, url] = [cluster.member(1), await newPeerUrl()];
+    await member.stop();
+    await member.start(peerFlags(url));
+    await using client = connect(member);
+    const [{ id } = { id: 0n }] = await client.cluster.members();
+    expect(await doctor(member)).toContain(`litectl member update ${id.toString(16)} --peer-urls ${url}`);
+    await client.raw.cluster.memberUpdate({ ID: id, peerURLs: [url] });
+    expect(await (await fetch(`http://${member.endpoint}/metrics`)).text()).not.toMatch(/problem="moved".* 1$/m);
+  });
+
   it("keeps its data after all members have moved, and refuses to force a new cluster beside them", async () => {
     await using cluster = await Cluster.start({ program: litecd, size: 3, flags: quickTicks });
     await using client = connect(...cluster.members);

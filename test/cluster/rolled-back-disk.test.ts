@@ -43,7 +43,7 @@ it("stops a member with a rolled-back disk for good, except with --force-new-clu
   expect(await lastWords(member)).toContain(advice);
   for (const { endpoint } of others) {
     const metrics = await (await fetch(`http://${endpoint}/metrics`)).text();
-    expect(metrics).toContain(`litecd_peer_entries_lost{Remote="${id}"} 1`);
+    expect(metrics).toContain(`litecd_peer_entries_lost{Remote="${id}",lost_by="peer"} 1`);
   }
 
   await Promise.all(others.map((other) => other.stop()));
@@ -52,4 +52,34 @@ it("stops a member with a rolled-back disk for good, except with --force-new-clu
   await member.start(["--force-new-cluster", ...quickTicks]);
   expect((await connect(member).range({ key })).kvs).toMatchObject([{ value: Buffer.from("old") }]);
   expect(existsSync(join(member.dataDir, "member", "entries-lost"))).toBe(false);
+});
+
+it("stops the only member with some writes after a rolled-back disk has let the others elect a leader", async () => {
+  await using cluster = await Cluster.start({ program: litecd, size: 3, flags: quickTicks });
+  const [intact, absent, restored] = [cluster.member(1), cluster.member(2), cluster.member(3)];
+  await connect(intact).put({ key, value: Buffer.from("old") });
+  await Promise.all([absent.stop(), restored.stop()]);
+  const copy = join(restored.directory, "copy");
+  cpSync(restored.dataDir, copy, { recursive: true });
+  await restored.start();
+  await connect(intact).put({ key, value: Buffer.from("acknowledged") });
+  await Promise.all([intact.stop(), restored.stop()]);
+  rmSync(restored.dataDir, { recursive: true });
+  cpSync(copy, restored.dataDir, { recursive: true });
+  await Promise.all([absent.start(), restored.start()]);
+  // The others must get beyond the intact member's term and log, or it would replace their leader.
+  for (let elections = 0; elections < 3; elections++) {
+    const { leader, header } = await connect(absent).status();
+    const [from, to] = leader === header?.memberId ? [absent, restored] : [restored, absent];
+    await connect(from).moveLeader({ targetID: (await connect(to).status()).header?.memberId ?? 0n });
+    await connect(to).put({ key: Buffer.from("other"), value: key });
+  }
+
+  const advice = "this member has acknowledged writes that the leader lacks";
+  expect(await lastWords(intact)).toContain(advice);
+  expect(await (await fetch(`http://${absent.endpoint}/metrics`)).text()).toContain('lost_by="leader"} 1');
+  await Promise.all([absent.stop(), restored.stop()]);
+  expect(await lastWords(intact)).toContain(advice);
+  await intact.start(["--force-new-cluster"]);
+  expect((await connect(intact).range({ key })).kvs).toMatchObject([{ value: Buffer.from("acknowledged") }]);
 });

@@ -67,7 +67,11 @@ export interface Failure {
 
 export interface ClusterViewQuestion {
   /** Set by a member that is about to stop because it has lost acknowledged log entries. Earlier releases ignore this field. */
-  entriesLost?: boolean | undefined;
+  entriesLost?:
+    | boolean
+    | undefined;
+  /** Set by a member that is about to stop because it has committed entries that the leader lacks. Earlier releases ignore this field. */
+  aheadOfLeader?: boolean | undefined;
 }
 
 export interface ClusterViewAnswer {
@@ -777,13 +781,16 @@ export const Failure: MessageFns<Failure> = {
 };
 
 function createBaseClusterViewQuestion(): ClusterViewQuestion {
-  return { entriesLost: undefined };
+  return { entriesLost: undefined, aheadOfLeader: undefined };
 }
 
 export const ClusterViewQuestion: MessageFns<ClusterViewQuestion> = {
   encode(message: ClusterViewQuestion, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
     if (message.entriesLost !== undefined) {
       writer.uint32(8).bool(message.entriesLost);
+    }
+    if (message.aheadOfLeader !== undefined) {
+      writer.uint32(16).bool(message.aheadOfLeader);
     }
     return writer;
   },
@@ -809,6 +816,14 @@ export const ClusterViewQuestion: MessageFns<ClusterViewQuestion> = {
             message.entriesLost = reader.bool();
             continue;
           }
+          case 2: {
+            if (tag !== 16) {
+              break;
+            }
+
+            message.aheadOfLeader = reader.bool();
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -827,6 +842,7 @@ export const ClusterViewQuestion: MessageFns<ClusterViewQuestion> = {
   fromPartial<I extends Exact<DeepPartial<ClusterViewQuestion>, I>>(object: I): ClusterViewQuestion {
     const message = createBaseClusterViewQuestion();
     message.entriesLost = object.entriesLost ?? undefined;
+    message.aheadOfLeader = object.aheadOfLeader ?? undefined;
     return message;
   },
 };

@@ -11,28 +11,38 @@ interface Problem {
   readonly urls: string;
   /** The advice to store these URLs, as a clause. */
   readonly update: string;
+  /** Whether a peer is connected to this member at a new URL. */
+  readonly hasMoved: boolean;
+}
+
+type ProblemKind = "moved" | "refused" | "duplicate";
+
+function reportsOf(
+  id: string,
+  kind: ProblemKind,
+  peers: readonly MemberFacts[],
+): Record<"urls" | "reporter", string>[] {
+  const matching = new RegExp(`^(?=.*Remote="${id}")(?=.*problem="${kind}")`);
+  return peers.flatMap((peer) => {
+    if (peer.metrics.kind === "unknown") return [];
+    const values = peer.metrics.value.byLabel("litecd_peer_address_problem", "urls", matching);
+    return [...values].flatMap(([urls, value]) => (value === 1 ? { urls, reporter: memberName(peer) } : []));
+  });
 }
 
 /** Returns a check that describes each member of which other members report this problem. Other checks report unavailable metrics. */
-function reportedByPeers(
-  kind: "moved" | "refused" | "duplicate",
-  describe: (problem: Problem) => Finding,
-): Check["run"] {
+function reportedByPeers(kind: ProblemKind, describe: (problem: Problem) => Finding): Check["run"] {
   const check = (member: MemberFacts, peers: readonly MemberFacts[]): Finding | undefined => {
     const id = member.id.toString(16);
-    const matching = new RegExp(`^(?=.*Remote="${id}")(?=.*problem="${kind}")`);
-    const reports = peers.flatMap((peer) => {
-      if (peer.metrics.kind === "unknown") return [];
-      const values = peer.metrics.value.byLabel("litecd_peer_address_problem", "urls", matching);
-      return [...values].flatMap(([urls, value]) => (value === 1 ? { urls, reporter: memberName(peer) } : []));
-    });
+    const reports = reportsOf(id, kind, peers);
     const urls = reports[0]?.urls;
     if (urls === undefined) return undefined;
     const [name, reporters] = [memberName(member), listed([...new Set(reports.map(({ reporter }) => reporter))])];
     const update =
       `'litectl member update ${id} --peer-urls ${shellQuote(urls)}'. If another member is listed with that URL, ` +
       "first update that member to any unused URL, or remove it if it is gone";
-    return { member: name, ...describe({ name, reporters, urls: shellQuote(urls), update }) };
+    const hasMoved = reportsOf(id, "moved", peers).length > 0;
+    return { member: name, ...describe({ name, reporters, urls: shellQuote(urls), update, hasMoved }) };
   };
   return ({ members }) => found(...members.map((member) => check(member, members)));
 }
@@ -44,11 +54,13 @@ const moved = reportedByPeers("moved", ({ name, update }) => ({
   help: `Run ${update}.`,
 }));
 
-const refused = reportedByPeers("refused", ({ name, reporters, update }) => ({
+const refused = reportedByPeers("refused", ({ name, reporters, urls, update, hasMoved }) => ({
   level: "critical",
-  what: `Member ${name} is refused at a new peer URL by ${reporters}`,
+  what: `Member ${name} is refused at ${hasMoved ? "a second" : "a new"} peer URL by ${reporters}`,
   meaning: "Another process of this member still responds, or a member of an earlier release cannot rule that out.",
-  help: `If two processes run, stop the one on the outdated copy. Otherwise run ${update}.`,
+  help: hasMoved
+    ? `The member has moved. Stop the process at ${urls}, which runs on the outdated copy.`
+    : `If two processes run, stop the one on the outdated copy. Otherwise run ${update}.`,
 }));
 
 const duplicate = reportedByPeers("duplicate", ({ name, reporters, urls }) => ({

@@ -141,16 +141,41 @@ export function isBlocked(member: MemberFacts): boolean {
   return (stalledSeconds(member) ?? slowApplySeconds(member)) !== undefined;
 }
 
-/** Returns the hexadecimal IDs of the members that have reported to their peers that they lost log entries. */
-export function membersWithLostEntries(peers: readonly Pick<MemberFacts, "metrics">[]): ReadonlySet<string> {
+/** Returns the hexadecimal IDs of the members that have reported to their peers that they, or the leader, lost log entries. */
+export function membersWithLostEntries(
+  peers: readonly Pick<MemberFacts, "metrics">[],
+  lostBy?: "peer" | "leader",
+): ReadonlySet<string> {
+  const matching = new RegExp(`lost_by="${lostBy ?? ""}`);
   const reports = peers.flatMap(({ metrics }) =>
-    metrics.kind === "known" ? [...metrics.value.byLabel("litecd_peer_entries_lost", "Remote")] : [],
+    metrics.kind === "known" ? [...metrics.value.byLabel("litecd_peer_entries_lost", "Remote", matching)] : [],
   );
   return new Set(reports.filter(([, value]) => value === 1).map(([id]) => id));
 }
 
 export function describeLostEntries(name: string): string {
   return `${name} has lost log entries that it had acknowledged, and refuses to start. Its disk was probably restored from an older copy`;
+}
+
+/** A member that has lost entries cannot help to restore the quorum. */
+export const rolledBackWithoutQuorumAdvice =
+  "Keep its data directory for now. Start the other missing members, if they have their data. If too few members with intact " +
+  "disks are left for a quorum, restart one of those with --force-new-cluster.";
+
+/** Returns a finding for each member that has reported committed entries that the leader lacks. */
+export function lostWrites(
+  peers: readonly Pick<MemberFacts, "metrics">[],
+  name: (id: string) => string,
+): readonly Finding[] {
+  return [...membersWithLostEntries(peers, "leader")].map(name).map((member) => ({
+    level: "critical",
+    member,
+    what: `Member ${member} has acknowledged writes that the leader lacks, and refuses to start`,
+    meaning: "The other members serve without those writes, probably because a disk was restored from an older copy.",
+    help:
+      `Do not empty the data directory of ${member}. To keep its writes, save the newer ones with 'litectl export', stop all ` +
+      `members, and start ${member} with --force-new-cluster. To give its writes up, replace ${member}.`,
+  }));
 }
 
 /** The advice to show when a fix needs a quorum but the cluster has lost its quorum. */

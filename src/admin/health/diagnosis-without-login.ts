@@ -4,7 +4,12 @@ import type { ConnectedCluster } from "../connected-cluster.js";
 import { getDiskShortage, isPaused } from "../members/disk-shortage.js";
 import { diagnoseConnection } from "../members/endpoint-probe.js";
 import { describeLostQuorum, type EndpointMetrics, hasLeader, metricsAt } from "../members/leader-from-metrics.js";
-import { describeLostEntries, membersWithLostEntries, restoreQuorumAdvice } from "./check-support.js";
+import {
+  describeLostEntries,
+  lostWrites,
+  membersWithLostEntries,
+  rolledBackWithoutQuorumAdvice,
+} from "./check-support.js";
 import { type Finding, unknown } from "./facts-and-findings.js";
 import { peerCertificateCheck, rejectionsAtEndpoint } from "./peer-certificate-check.js";
 import { forceNewClusterAdvice } from "./rules.js";
@@ -33,6 +38,7 @@ export async function findWithoutLogin(
       ...leaders,
       ...certificates,
       ...rolledBackFindings(reports),
+      ...lostWrites(reports, String).map((finding) => ({ name: "writes-lost", ...finding })),
       ...paused,
       ...reports.flatMap(unreachableFindings),
     ],
@@ -73,12 +79,12 @@ function partitionedFinding({ endpoint }: EndpointMetrics): NamedFinding {
 }
 
 function rolledBackFindings(reports: readonly EndpointMetrics[]): readonly NamedFinding[] {
-  return [...membersWithLostEntries(reports)].map((id) => ({
+  return [...membersWithLostEntries(reports, "peer")].map((id) => ({
     name: "member-rolled-back",
     level: "critical",
     what: describeLostEntries(`Member ${id}`),
     meaning: "The member does not count towards the quorum, and must be replaced.",
-    help: `Keep its data directory for now. ${restoreQuorumAdvice}`,
+    help: rolledBackWithoutQuorumAdvice,
   }));
 }
 
@@ -105,7 +111,7 @@ function unreachableFindings({ endpoint, metrics }: EndpointMetrics): readonly N
       level: "warning",
       what: `${endpoint} is not responding: ${metrics.why}`,
       meaning: "If this endpoint is a member, the cluster may need it for a quorum.",
-      help: 'Read the end of the member\'s log. Unless it shows "replace this member", restart the member.',
+      help: 'Read the end of the member\'s log. Unless it shows "replace this member" or "acknowledged writes", restart the member.',
     },
   ];
 }

@@ -20,11 +20,13 @@ import {
   isBlocked,
   isResponding,
   listed,
+  lostWrites,
   membersWithLostEntries,
   mtuAdvice,
   noFindings,
   rejoinAdvice,
   restoreQuorumAdvice,
+  rolledBackWithoutQuorumAdvice,
   statuses,
   withStatus,
 } from "./check-support.js";
@@ -125,7 +127,7 @@ function endpointSilent({ unreachableEndpoints: otherEndpoints }: Facts): Outcom
 }
 
 function memberRolledBack(facts: Facts): Outcome {
-  const ids = membersWithLostEntries(facts.members);
+  const ids = membersWithLostEntries(facts.members, "peer");
   const lost = facts.members.filter((member) => !isResponding(member) && ids.has(hexId(member.id)));
   return found(
     ...lost.map((member): Finding => {
@@ -139,22 +141,28 @@ function memberRolledBack(facts: Facts): Outcome {
             ? `Replace the member: ${rejoinAdvice(facts)}.`
             : `Replace the member: run 'litectl member remove ${hexId(member.id)}' and 'litectl member add ${shellQuote(name)} ` +
               "--peer-urls URL', and start it with an empty data directory and the printed settings.",
-        helpWithoutQuorum: `Keep its data directory for now. ${restoreQuorumAdvice}`,
+        helpWithoutQuorum: rolledBackWithoutQuorumAdvice,
       };
     }),
   );
 }
 
+function writesLost({ members }: Facts): Outcome {
+  const names = new Map(members.map((member) => [hexId(member.id), memberName(member)]));
+  return found(...lostWrites(members, (id) => names.get(id) ?? id));
+}
+
 /** systemd does not restart a member after exit code 70, and a restart does not help in every case. */
 const restartAdvice =
-  `Read the end of the member's log ('journalctl -u litecd -n 20'). Unless it shows "replace this member", restart the member ` +
+  `Read the end of the member's log ('journalctl -u litecd -n 20'). Unless it shows "replace this member" or "acknowledged writes", restart the member ` +
   "('systemctl start litecd'). If it was killed for lack of memory, raise its memory limit first. If its address has " +
   "changed, start it with the new address and those of the other members.";
 
 function waitingAdvice(id: string): string {
   return (
     `The process runs, but has probably not reached a quorum. Search its log for "failed to connect to peer", and check DNS and ` +
-    `the firewall. If the member has a new address, run 'litectl member update ${id} --peer-urls URL'. If its log has stopped, restart it.`
+    `the firewall. If the member has a new address, run 'litectl member update ${id} --peer-urls URL'. ` +
+    `If the log mentions an "earlier release", stop or upgrade that member. If its log has stopped, restart it.`
   );
 }
 
@@ -438,6 +446,7 @@ export const clusterChecks: readonly Check[] = [
   { name: "separate-stores", needs: "api", run: separateStores },
   { name: "data-differs", needs: "api", run: dataDiffers },
   { name: "endpoint-silent", needs: "api", run: endpointSilent },
+  { name: "writes-lost", needs: "more", run: writesLost },
   { name: "member-rolled-back", needs: "more", run: memberRolledBack },
   { name: "member-silent", needs: "api", run: memberSilent },
   { name: "member-unstarted", needs: "api", run: memberUnstarted },

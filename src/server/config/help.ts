@@ -90,8 +90,8 @@ export const chapters: readonly Chapter[] = [
         "The last durable position of the Raft log and the latest vote. Used at startup to detect that the end of the log was lost.",
       ],
       [
-        "member/entries-lost",
-        "Exists only if a leader has shown that the member lost log entries that it had acknowledged. The member then refuses to start.",
+        "member/entries-lost, member/ahead-of-leader, member/copied",
+        "Exists only if the member has lost acknowledged log entries, has entries that the leader lost, or is a copy. The member then refuses to start.",
       ],
       [
         "member/ballast",

@@ -2,6 +2,7 @@
  * The record that a member has lost log entries that it had acknowledged. Only the leader that received the acknowledgements can show the
  * loss. A later leader would accept the member, whose vote could then elect a leader that lacks committed entries.
  * A process that has run beside another with the same member id (peer/address-book.ts) lacks whatever that one acknowledged.
+ * A member that has committed entries which the leader lacks is recorded too, because the leader's next snapshot would overwrite them.
  *
  * The record is the existence of a file, so a torn write or a full disk cannot invalidate it. The file's text is for the operator.
  */
@@ -12,8 +13,9 @@ import { syncDirectory, syncFile } from "../sqlite/data-directory-files.js";
 import { StorageFailure } from "../sqlite/storage-errors.js";
 
 /** The causes, which are also the names of their files. */
-const causes = ["entries-lost", "copied"] as const;
-type Cause = (typeof causes)[number];
+const causes = ["entries-lost", "copied", "ahead-of-leader"] as const;
+/** A leader that is behind a follower needs no record. Its disk may be intact, and the decision depends on the follower's data. */
+type Cause = (typeof causes)[number] | "behind-follower";
 
 export interface MemberPlace {
   /** The `member` directory inside the data directory. */
@@ -25,6 +27,7 @@ export interface MemberPlace {
 
 /** Records the loss durably. Returns the error with which the member must stop, even if the record could not be written. */
 export function recordLostEntries(place: MemberPlace, cause: Cause, evidence: string): StorageFailure {
+  if (cause === "behind-follower") return failure(place, cause, evidence);
   const path = join(place.dir, cause);
   try {
     writeFileSync(path, Buffer.from(`${evidence}\n`), { mode: 0o600 });
@@ -57,6 +60,16 @@ function failure({ memberId, isManaged }: MemberPlace, cause: Cause, evidence: s
     ? "empty its data directory and run 'litecd join' again"
     : `run 'litectl member remove ${memberId.toString(16)}' and 'litectl member add', ` +
       "then start it on an empty data directory with --initial-cluster-state existing";
+  if (cause === "ahead-of-leader" || cause === "behind-follower") {
+    const [holder, other] =
+      cause === "ahead-of-leader" ? ["this member", "the leader"] : ["another member", "this leader"];
+    return new StorageFailure(
+      "lostTail",
+      `${holder} has acknowledged writes that ${other} lacks, probably because a disk was restored from an older copy (${evidence}); ` +
+        "do not empty the data directory that has them. To keep them, stop all members, and start that member with " +
+        `--force-new-cluster. To give them up, ${cause === "ahead-of-leader" ? `replace it: ${how}` : "stop and replace that member"}`,
+    );
+  }
   const problem =
     cause === "copied"
       ? `this data directory is a copy of a member that has run elsewhere, so it may lack acknowledged writes (${evidence}); ` +

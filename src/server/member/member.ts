@@ -354,7 +354,7 @@ function assemble(options: MemberOptions, opened: Opened, peers: PeerNetwork): O
     // Close peer connections before the state, because incoming connections are checked against the state.
     closePeers: () => peers.close(),
     onRemoved: removal.resolve,
-    recordLostEntries: (evidence) => recordLostEntries(memberPlace(options, opened), "entries-lost", evidence),
+    recordLostEntries: ({ kind, message }) => recordLostEntries(memberPlace(options, opened), kind, message),
   });
   const { replica, hub } = assembled;
   peers.attach(assembled.listener);

@@ -173,8 +173,8 @@ function peerLabels(replica: LocalReplica) {
   return replica.state.members().map(({ id }) => ({ Local, Remote: id.toString(16) }));
 }
 
-function lostEntriesLabels(replica: LocalReplica): readonly { readonly Remote: string }[] {
-  return replica.counts().peersWithLostEntries.map((id) => ({ Remote: id.toString(16) }));
+function lostEntriesLabels(replica: LocalReplica): readonly Record<"Remote" | "lost_by", string>[] {
+  return replica.counts().peersWithLostEntries.map(({ id, lostBy }) => ({ Remote: id.toString(16), lost_by: lostBy }));
 }
 
 /** Returns no labels until the cluster has a version. */

@@ -40,6 +40,8 @@ export interface MoveStore {
 export interface AddressBookOptions {
   readonly memberId: MemberId;
   readonly instance: string;
+  /** See raft-log/origin.ts. */
+  readonly origin?: string | undefined;
   readonly moves?: MoveStore | undefined;
   /** The peer URLs on the command line. It is not known which member each belongs to. */
   readonly seedUrls: readonly string[];
@@ -88,6 +90,7 @@ interface Claim {
   /** Whether the last survey found the process connected to nobody. */
   isAlone: boolean;
   isDuplicate: boolean;
+  isWarned?: true;
 }
 
 /** The response from one URL in a survey. */
@@ -262,9 +265,22 @@ export class AddressBook {
       const { process } = claim;
       claim.isAlone = isComplete && !responded.some(({ view }) => showsConnected(view, process));
       if (!isComplete || this.connections.has(process.id)) continue;
-      if (this.isHome(process.id, process.urls) || responded.some((reply) => this.objects(reply, process))) continue;
-      this.accept(process, process.urls);
+      if (this.isHome(process.id, process.urls)) continue;
+      const objections = responded.filter((reply) => this.objects(reply, process));
+      if (objections.length === 0) this.accept(process, process.urls);
+      else this.warnOfEarlierRelease(claim, objections);
     }
+  }
+
+  private warnOfEarlierRelease(claim: Claim, objections: readonly Reply[]): void {
+    const urls = objections.flatMap(({ url, view }) => (view.process === undefined ? url : []));
+    if (urls.length === 0 || claim.isWarned === true) return;
+    claim.isWarned = true;
+    this.options.logger.warn("cannot accept a peer at a new address while a member of an earlier release responds", {
+      member: claim.process.id,
+      "earlier-release-at": urls,
+      hint: "run 'litectl member update' for the peer; without a quorum, upgrade or stop the member of the earlier release",
+    });
   }
 
   private searchUrls(claims: readonly Claim[]): readonly string[] {
@@ -283,6 +299,9 @@ export class AddressBook {
     const view = await this.options.requestView(url, connectedId);
     if (view === undefined) return undefined;
     if (view.removed.includes(this.options.memberId) && this.connections.size === 0) this.options.onRemoved();
+    // A cluster that was forced or restored has the same id, but does not replace this one.
+    const { origin } = this.options;
+    if (origin !== undefined && (view.origin ?? origin) !== origin) return undefined;
     const { process } = view;
     // A process that does not count may be part of a copied cluster. Its reports must not displace the real members.
     if (process !== undefined && this.isMember(process.id) && this.refusal(process, url) === undefined) {

@@ -95,6 +95,7 @@ class PeerTransport implements PeerNetwork {
     const addressBook = new AddressBook({
       memberId,
       instance: this.instance,
+      origin,
       moves: options.moves,
       seedUrls,
       clock,
@@ -184,7 +185,10 @@ class PeerTransport implements PeerNetwork {
   }
 
   addressProblems(): readonly AddressProblem[] {
-    return this.addressBook.problems();
+    const { memberId: id, configuredUrls: urls, ownUrls } = this.options;
+    // Peers report a member that has moved. A member without peers must do so itself, before a new member gets its old URLs.
+    const hasMoved = this.links.size === 0 && urls?.some((url) => ownUrls().includes(url)) === false;
+    return hasMoved ? [{ id, urls, kind: "moved" }] : this.addressBook.problems();
   }
 
   async close(): Promise<void> {
@@ -215,7 +219,7 @@ class PeerTransport implements PeerNetwork {
 
   /** See {@link AddressBookOptions.requestView}. */
   private async requestView(url: string, connectedId: MemberId | undefined): Promise<ClusterViewAnswer | undefined> {
-    const { clusterId, origin, electionMs } = this.options;
+    const { clusterId, electionMs } = this.options;
     const request: Question = { kind: { $case: "clusterView", value: {} } };
     const timeoutMs = Math.max(surveyTimeoutMsMin, electionMs);
     const { dialer, end } = this;
@@ -224,7 +228,7 @@ class PeerTransport implements PeerNetwork {
         ? requestAtUrl(url, request, { timeoutMs, dialer, headers: this.headers(0n), signal: end.signal })
         : this.ask(connectedId, request, { timeoutMs }));
       if (this.isClosed || kind?.$case !== "clusterView" || kind.value.clusterId !== clusterId) return undefined;
-      return origin === undefined || (kind.value.origin ?? origin) === origin ? kind.value : undefined;
+      return kind.value;
     } catch (error) {
       if (error instanceof WireError || error instanceof PeerUrlError) return undefined;
       throw error;

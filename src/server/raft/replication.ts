@@ -30,11 +30,10 @@ export function onAppendReply(state: RaftState, response: AppendReply): void {
     peer.rejected(response.index, retry, state.log.firstIndex);
     return;
   }
-  invariant(response.index <= state.log.lastIndex, "a peer must not acknowledge an index beyond the leader's log", {
-    peer: response.from,
-    index: response.index,
-    lastIndex: state.log.lastIndex,
-  });
+  if (response.index > state.log.lastIndex) {
+    const evidence = `member ${response.from.toString(16)} has committed entry ${response.index}, but the leader's log ends at entry ${state.log.lastIndex}`;
+    throw new EntriesLost("behind-follower", evidence);
+  }
   peer.accepted(response.index, state.log.firstIndex);
   advanceCommit(state);
 }
@@ -142,6 +141,7 @@ function voterMatchIndexes(state: RaftState): number[] {
 
 export function onAppend(state: RaftState, request: AppendRequest): void {
   follow(state, request.from);
+  assertLeaderHasCommitted(state, request);
   const { log } = state;
   const { previousIndex, previousTerm, entries } = request;
   const accept = (index: number): void => {
@@ -166,6 +166,29 @@ export function onAppend(state: RaftState, request: AppendRequest): void {
 }
 
 /**
+ * Throws {@link EntriesLost} if an append contradicts a committed entry. Members whose disks were rolled back can elect a leader that lacks
+ * such entries, and can even repeat a term. By the Log Matching Property, it is enough to compare the last entry that both logs cover.
+ */
+function assertLeaderHasCommitted(
+  { log }: RaftState,
+  { previousIndex, previousTerm, entries, from }: AppendRequest,
+): void {
+  if (previousIndex > log.commit) return;
+  const index = Math.min(log.commit, previousIndex + entries.length);
+  const theirs = entries[index - previousIndex - 1];
+  const [theirTerm, ourTerm] = [theirs?.term ?? previousTerm, log.term(Math.max(index, log.firstIndex - 1)) ?? 0];
+  // The term of a compacted entry is at most that of the last compacted entry.
+  const hasSameTerm = index < log.firstIndex - 1 ? theirTerm <= ourTerm : theirTerm === ourTerm;
+  const [ours] = theirs === undefined || index < log.firstIndex ? [] : log.slice({ from: index, to: index }, 0);
+  const hasSameData = ours === undefined || theirs === undefined || Buffer.compare(ours.data, theirs.data) === 0;
+  if (hasSameTerm && hasSameData) return;
+  throw new EntriesLost(
+    "ahead-of-leader",
+    `it has committed entries up to ${log.commit}, but the leader ${from.toString(16)} has a different entry ${index}`,
+  );
+}
+
+/**
  * Throws {@link EntriesLost} if the heartbeat proves a loss. A heartbeat's commit index never exceeds what this member has acknowledged in
  * the heartbeat's term. An acknowledgement is sent only once the entries and the term are durable, and no leader overwrites its own
  * entries. An intact member therefore has both. Call this before adopting the heartbeat's term.
@@ -177,6 +200,7 @@ export function assertNothingLost({ log, term }: RaftState, heartbeat: Heartbeat
   const hasEntry = commit <= log.commit || (ownTerm !== undefined && ownTerm === (commitTerm ?? ownTerm));
   if (hasEntry && term === heartbeat.term) return;
   throw new EntriesLost(
+    "entries-lost",
     `it acknowledged entry ${commit} in term ${heartbeat.term}, but is in term ${term} with a log that ends at entry ${log.lastIndex} of term ${log.lastTerm}`,
   );
 }

@@ -331,8 +331,20 @@ export type Message = MessageHead &
       }
   );
 
-/** A leader has shown that this member lost entries that it had acknowledged. The member must not take part in Raft again. */
+/**
+ * The logs of two members show that acknowledged entries were lost, which only a failure outside Raft can cause. This member must stop.
+ *
+ * - "entries-lost": this member has lost entries that it had acknowledged.
+ * - "ahead-of-leader": this member has committed entries that the leader lacks.
+ * - "behind-follower": this member is such a leader.
+ */
 export class EntriesLost extends Error {
   override readonly name = "EntriesLost";
   readonly reason = "entriesLost";
+  readonly kind: "entries-lost" | "ahead-of-leader" | "behind-follower";
+
+  constructor(kind: EntriesLost["kind"], evidence: string) {
+    super(evidence);
+    this.kind = kind;
+  }
 }

@@ -1,13 +1,14 @@
 /**
- * Reports of lost log entries. A member that has lost acknowledged entries stops, so it cannot show the cause to a client. It reports the
+ * Reports of lost log entries. A member that has lost acknowledged entries, or has entries that the leader lacks, stops, so it cannot show the cause to a client. It reports the
  * loss to its peers first, which export it as a metric. The reports are diagnostics only, and are kept in memory.
  */
+import type { ClusterViewQuestion } from "../../../proto/gen/internal/peer.js";
 import { WireError } from "../../../proto/status.js";
 import { pause } from "../../base/cancellation.js";
 import type { Clock } from "../../runtime/clock.js";
 import type { Logger } from "../../runtime/logger.js";
 import type { RaftCore } from "../raft/core.js";
-import type { MemberId } from "../raft/types.js";
+import type { EntriesLost, MemberId } from "../raft/types.js";
 import type { StateReader } from "../state/types.js";
 import type { Peers } from "./types.js";
 
@@ -24,48 +25,59 @@ interface LostEntriesOptions {
   readonly logger: Logger;
 }
 
+/** A peer that has stopped, and whose log it is that lacks entries. */
+export interface LossReport {
+  readonly id: MemberId;
+  readonly lostBy: "peer" | "leader";
+}
+
 export class LostEntries {
   private readonly options: LostEntriesOptions;
-  /** The time of each peer's report. */
-  private readonly reportedMs = new Map<MemberId, number>();
+  private readonly reports = new Map<MemberId, { readonly lostBy: LossReport["lostBy"]; readonly atMs: number }>();
 
   constructor(options: LostEntriesOptions) {
     this.options = options;
   }
 
   /** The peers that have reported lost entries, and have neither been removed nor returned. */
-  members(): readonly MemberId[] {
-    return [...this.reportedMs.keys()].filter((id) => !this.options.state.isRemoved(id));
+  members(): readonly LossReport[] {
+    return [...this.reports].flatMap(([id, { lostBy }]) => (this.options.state.isRemoved(id) ? [] : { id, lostBy }));
   }
 
-  reportedBy(id: MemberId): void {
+  receive(id: MemberId, { entriesLost, aheadOfLeader }: ClusterViewQuestion): void {
+    if (entriesLost !== true && aheadOfLeader !== true) return;
     const { clock, logger } = this.options;
-    this.reportedMs.set(id, clock.monotonicMs());
-    logger.warn("a peer has lost log entries that it had acknowledged, and must be replaced", { "member-id": id });
+    this.reports.set(id, { lostBy: entriesLost === true ? "peer" : "leader", atMs: clock.monotonicMs() });
+    const fields = { "member-id": id };
+    if (entriesLost === true)
+      logger.warn("a peer has lost log entries that it had acknowledged, and must be replaced", fields);
+    else logger.error("a peer has acknowledged writes that the leader lacks; do not empty its data directory", fields);
   }
 
   /** A Raft message shows that the peer runs on its proper disk again, unless the message was in flight during the report. */
   messageFrom(id: MemberId): void {
-    const reportedMs = this.reportedMs.size === 0 ? undefined : this.reportedMs.get(id);
+    const reportedMs = this.reports.size === 0 ? undefined : this.reports.get(id)?.atMs;
     if (reportedMs !== undefined && this.options.clock.monotonicMs() - reportedMs > reportWithinMs)
-      this.reportedMs.delete(id);
+      this.reports.delete(id);
   }
 
   /** Reports this member's loss to every peer that responds in time. */
-  async reportOwn(): Promise<void> {
+  async reportOwn({ kind }: EntriesLost): Promise<void> {
+    if (kind === "behind-follower") return;
+    const value = kind === "entries-lost" ? { entriesLost: true } : { aheadOfLeader: true };
     const { core, memberId, clock } = this.options;
     const { voters, learners } = core.membership;
     // The configuration is as old as the disk, so it may lack the leader.
     const ids = [...new Set([...voters, ...learners, core.leader ?? memberId])].filter((id) => id !== memberId);
     const endMs = clock.monotonicMs() + reportWithinMs;
-    await Promise.all(ids.map((id) => this.reportTo(id, endMs)));
+    await Promise.all(ids.map((id) => this.reportTo(id, value, endMs)));
   }
 
-  private async reportTo(id: MemberId, endMs: number): Promise<void> {
+  private async reportTo(id: MemberId, value: ClusterViewQuestion, endMs: number): Promise<void> {
     const { peers, clock } = this.options;
     for (let timeoutMs = reportWithinMs; timeoutMs > 0; timeoutMs = endMs - clock.monotonicMs()) {
       try {
-        await peers.ask(id, { kind: { $case: "clusterView", value: { entriesLost: true } } }, { timeoutMs });
+        await peers.ask(id, { kind: { $case: "clusterView", value } }, { timeoutMs });
         return;
       } catch (error) {
         if (!(error instanceof WireError)) throw error;

@@ -6,9 +6,11 @@
 import type { Clock, Random } from "../../runtime/clock.js";
 import type { Logger } from "../../runtime/logger.js";
 import type { RaftCore } from "../raft/core.js";
+import type { EntriesLost } from "../raft/types.js";
 import type { Identity } from "../raft-log/types.js";
 import type { LogRunner, StateRunner, WorkObserver } from "../workers/runner-interfaces.js";
 import type { DiskSpace } from "./ballast.js";
+import type { LossReport } from "./lost-entries.js";
 import type { RevisionHistory } from "./revision-history.js";
 import type { AppliedListener, PeerAddress, Peers, SnapshotFiles } from "./types.js";
 
@@ -106,7 +108,7 @@ export interface ReplicaOptions {
   /** Called at most once, when this member has been removed from the cluster and has to stop. */
   readonly onRemoved: () => void;
   /** Records durably that this member has lost acknowledged entries. Returns the error for `onFatal`. */
-  readonly recordLostEntries?: ((evidence: string) => Error) | undefined;
+  readonly recordLostEntries?: ((loss: EntriesLost) => Error) | undefined;
   /** Called when the in-memory state may differ from the state on disk, or when an invariant is violated. The process must exit. */
   readonly onFatal: (error: unknown) => void;
   readonly observer: ReplicaObserver | undefined;
@@ -120,7 +122,7 @@ export interface ReplicaCounts {
   readonly failedReads: number;
   readonly leaderChanges: number;
   /** The peers that have stopped because they lost acknowledged entries. */
-  readonly peersWithLostEntries: readonly bigint[];
+  readonly peersWithLostEntries: readonly LossReport[];
   /** Number of read transactions that are open for snapshots and hashes. */
   readonly longReads: number;
   /** Whether a defragmentation is running. */

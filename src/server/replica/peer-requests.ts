@@ -23,7 +23,7 @@ interface PeerRequestHandlerOptions {
   /** Hashes this member's stored data at a revision. Rejects with a WireError. */
   readonly hashKv: (revision: number) => Promise<HashResult>;
   readonly backup: Pick<BackupAccess, "state">;
-  readonly lostEntries: Pick<LostEntries, "reportedBy">;
+  readonly lostEntries: Pick<LostEntries, "receive">;
   readonly spaceReport: () => SpaceAnswer;
   readonly clock: Clock;
   readonly logger: Logger;
@@ -51,8 +51,7 @@ export class PeerRequestHandler {
           message: "only cluster members may send this peer request",
         });
       }
-      if (from !== undefined && request.$case === "clusterView" && request.value.entriesLost === true)
-        this.options.lostEntries.reportedBy(from);
+      if (from !== undefined && request.$case === "clusterView") this.options.lostEntries.receive(from, request.value);
       return { kind: await this.dispatch(request) };
     } catch (error) {
       return { kind: { $case: "failure", value: this.failure(error) } };

@@ -466,9 +466,9 @@ export class LocalReplica implements Replica {
 
   /** The driver has already stopped, so this member neither votes nor acknowledges while it reports the loss. */
   private entriesLost(loss: EntriesLost): void {
-    const failure = this.options.recordLostEntries?.(loss.message) ?? loss;
+    const failure = this.options.recordLostEntries?.(loss) ?? loss;
     const stop = (): void => this.fatal(failure);
-    this.components.lostEntries.reportOwn().then(stop, stop);
+    this.components.lostEntries.reportOwn(loss).then(stop, stop);
   }
 
   private fatal(error: unknown): void {

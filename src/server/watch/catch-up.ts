@@ -7,8 +7,15 @@ import { status, WireError } from "../../../proto/status.js";
 import { contains, type Interval, isSingleKey, type KeyText, lowerBound } from "../../base/keys.js";
 import type { Change, ChangePage, ChangePosition, RevisionChanges, StateReader } from "../state/types.js";
 import { HeldChanges } from "./held-changes.js";
-import type { NotAdded, RevisionEvents } from "./revision-events.js";
-import { EventBatch, WatchedChange, type Watcher, type WatchLimits, type WatchOptions } from "./watcher.js";
+import type { RevisionEvents } from "./revision-events.js";
+import {
+  EventBatch,
+  type NotAdded,
+  WatchedChange,
+  type Watcher,
+  type WatchLimits,
+  type WatchOptions,
+} from "./watcher.js";
 import { type Budget, costs, type Work } from "./work-queue.js";
 
 /** The source of missed changes. Do not cache `state`, because a member may switch to another state file. */

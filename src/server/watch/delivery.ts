@@ -4,9 +4,9 @@
  */
 
 import type { AppliedChanges } from "../state/types.js";
-import { type NotAdded, plainBytes } from "./revision-events.js";
+import { plainBytes } from "./revision-events.js";
 import type { SharedStreamState } from "./stream.js";
-import { EventBatch, WatchedChange, type WatchOptions } from "./watcher.js";
+import { EventBatch, type NotAdded, WatchedChange, type WatchOptions } from "./watcher.js";
 import type { WatcherGroup } from "./watcher-index.js";
 import { type Budget, costs, type Work } from "./work-queue.js";
 

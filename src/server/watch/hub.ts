@@ -5,19 +5,18 @@
  */
 
 import { invariant } from "../../base/invariant.js";
-import type { Clock } from "../../runtime/clock.js";
 import type { Applied, AppliedChanges } from "../state/types.js";
 import { CatchUpReader, isCompacted, type WatchSource } from "./catch-up.js";
 import { deliver } from "./delivery.js";
 import { RevisionEvents } from "./revision-events.js";
-import { type SharedStreamState, WatchStream, type WatchTally } from "./stream.js";
+import { type SharedStreamState, type Timers, WatchStream, type WatchTally } from "./stream.js";
 import { type AuthUpdate, defaultWatchLimits, type WatchLimits } from "./watcher.js";
 import { WatcherIndex } from "./watcher-index.js";
 import { type Work, WorkQueue } from "./work-queue.js";
 
 export interface WatchHubOptions {
   readonly source: WatchSource;
-  readonly clock: Pick<Clock, "monotonicMs" | "after">;
+  readonly clock: Timers & { monotonicMs(): number };
   /** Adds jitter to periodic progress notifications. */
   readonly random: { below(bound: number): number };
   /** Runs the callback in a later event-loop iteration. An error thrown by the callback must end the process. */

@@ -5,8 +5,7 @@
  * A stream's queue bounds the memory of ordinary messages. The events that exceed the size of an ordinary message count against one limit
  * for all streams, until every message that has some of them is sent.
  */
-import type { Event } from "../../../proto/gen/etcd/kv.js";
-import type { EventBatch, WatchedChange, WatchLimits, WatchOptions } from "./watcher.js";
+import type { EventBatch, NotAdded, SharedEvents, WatchedChange, WatchLimits, WatchOptions } from "./watcher.js";
 import { type Budget, costs, type Work } from "./work-queue.js";
 
 /** The size that each event adds towards the limit, besides its keys and values. */
@@ -16,18 +15,6 @@ const eventOverheadBytes = 256;
 export function plainBytes({ change: { kv } }: WatchedChange): number {
   return eventOverheadBytes + kv.key.length + kv.value.length;
 }
-
-/** The loaded events of one large revision. */
-export interface SharedEvents {
-  readonly revision: bigint;
-  readonly byName: Map<string, Event>;
-  bytes: number;
-  /** The number of unsent messages, and of batches that are being built, that have some of the events. */
-  users: number;
-}
-
-/** "oversized": the events alone exceed the limit. "blocked": they will fit once other watchers' messages are sent. */
-export type NotAdded = "oversized" | "blocked";
 
 interface RevisionEventsOptions {
   readonly limits: Pick<WatchLimits, "revisionBytesMax" | "catchUpMessageBytesMax">;

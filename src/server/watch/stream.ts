@@ -6,11 +6,19 @@ import type { Event } from "../../../proto/gen/etcd/kv.js";
 import type { WireError } from "../../../proto/status.js";
 import { invariant } from "../../base/invariant.js";
 import { isEmpty } from "../../base/keys.js";
-import type { Clock } from "../../runtime/clock.js";
 import { allWatchersId } from "../../serving/watch-events.js";
 import { type CatchUpReader, selectEvents, serves, type WatchSource } from "./catch-up.js";
-import type { NotAdded, RevisionEvents, SharedEvents } from "./revision-events.js";
-import type { AuthUpdate, EventBatch, EventSink, Watcher, WatchLimits, WatchOptions } from "./watcher.js";
+import type { RevisionEvents } from "./revision-events.js";
+import type {
+  AuthUpdate,
+  EventBatch,
+  EventSink,
+  NotAdded,
+  SharedEvents,
+  Watcher,
+  WatchLimits,
+  WatchOptions,
+} from "./watcher.js";
 import type { WatcherIndex } from "./watcher-index.js";
 import type { Work, WorkQueue } from "./work-queue.js";
 
@@ -49,13 +57,18 @@ export interface EventsMessage {
   shared: SharedEvents | undefined;
 }
 
+export interface Timers {
+  /** Returns a function that cancels the timer. */
+  after(ms: number, run: () => void): () => void;
+}
+
 /** State that the hub shares with all streams. */
 export interface SharedStreamState {
   readonly source: WatchSource;
   readonly index: WatcherIndex;
   readonly reader: CatchUpReader;
   readonly events: RevisionEvents;
-  readonly clock: Pick<Clock, "after">;
+  readonly clock: Timers;
   readonly work: WorkQueue;
   readonly limits: WatchLimits;
   readonly tally: WatchTally;

@@ -4,7 +4,6 @@ import type { WireError } from "../../../proto/status.js";
 import { type Interval, type KeyText, keyText } from "../../base/keys.js";
 import { encodeEventsCached, eventBytes, pairBytes } from "../../serving/watch-events.js";
 import type { Change } from "../state/types.js";
-import type { NotAdded, SharedEvents } from "./revision-events.js";
 import { type Budget, costs, type Work } from "./work-queue.js";
 
 /** Options of a watch create request. */
@@ -111,6 +110,18 @@ export class WatchedChange {
     this.full = undefined;
   }
 }
+
+/** The loaded events of one large revision. */
+export interface SharedEvents {
+  readonly revision: bigint;
+  readonly byName: Map<string, Event>;
+  bytes: number;
+  /** The number of unsent messages, and of batches that are being built, that have some of the events. */
+  users: number;
+}
+
+/** "oversized": the events alone exceed the limit. "blocked": they will fit once other watchers' messages are sent. */
+export type NotAdded = "oversized" | "blocked";
 
 /** The events of one message. Several watchers may get the same batch. */
 export class EventBatch {

@@ -248,8 +248,8 @@ const definitions = {
   ),
   peerEntriesLost: gauges(
     "litecd_peer_entries_lost",
-    ["Remote"],
-    "1 for each peer that has stopped because it lost Raft log entries that it had acknowledged. That peer must be replaced.",
+    ["Remote", "lost_by"],
+    "1 for each peer that has stopped because acknowledged Raft log entries are missing, either on that peer or on the leader.",
   ),
   raftTerm: gauge("litecd_raft_term", "Current Raft term. Increases with every election."),
   stateWalSizeBytes: gauge(

@@ -123,8 +123,21 @@ const unhealthyCases: readonly (readonly [check: string, facts: Facts, findings:
     ["warning endpoint-silent: The configured endpoint old:2379 is not responding: nobody is there"],
   ],
   [
+    "writes-lost",
+    cluster([
+      member(1),
+      member(2, { metrics: metrics('litecd_peer_entries_lost{Remote="3",lost_by="leader"} 1') }),
+      silent(3),
+    ]),
+    ["critical writes-lost: Member m3 has acknowledged writes that the leader lacks, and refuses to start"],
+  ],
+  [
     "member-rolled-back",
-    cluster([member(1), member(2, { metrics: metrics('litecd_peer_entries_lost{Remote="3"} 1') }), silent(3)]),
+    cluster([
+      member(1),
+      member(2, { metrics: metrics('litecd_peer_entries_lost{Remote="3",lost_by="peer"} 1') }),
+      silent(3),
+    ]),
     [
       "critical member-rolled-back: m3 has lost log entries that it had acknowledged, and refuses to start. " +
         "Its disk was probably restored from an older copy",
@@ -328,6 +341,17 @@ const unhealthyCases: readonly (readonly [check: string, facts: Facts, findings:
     "member-address-refused",
     reportedByFirst('litecd_peer_address_problem{Remote="2",problem="refused",urls="http://new:2380"} 1'),
     ["critical member-address-refused: Member m2 is refused at a new peer URL by m1"],
+  ],
+  [
+    "member-address-refused",
+    reportedByFirst(
+      'litecd_peer_address_problem{Remote="2",problem="refused",urls="http://old:2380"} 1\n' +
+        'litecd_peer_address_problem{Remote="2",problem="moved",urls="http://new:2380"} 1',
+    ),
+    [
+      "critical member-address-refused: Member m2 is refused at a second peer URL by m1",
+      "warning member-moved: Member m2 runs at another peer URL than the one in the member list",
+    ],
   ],
   [
     "member-copied",
@@ -657,7 +681,7 @@ describe("the report", () => {
     Object.assign(process.stdout, { isTTY: true, columns: 50 });
     const text = stripVTControlCharacters(styledText(diagnose(cluster([member(1), member(2), silent(3)]))));
     Object.assign(process.stdout, { isTTY, columns });
-    expect(text).toContain("\n  ('systemctl start litecd').");
+    expect(text).toContain("log\n  ('journalctl -u litecd -n 20').");
     expect(text).toContain("\n  'litectl member remove 3', then\n  'litectl member add'.\n");
   });
 

@@ -191,7 +191,7 @@ it("reports a front end that starts to reset HTTP requests, but not a port that 
 });
 
 it("reports a member with a rolled-back disk from the metrics alone, when there is no quorum to log in", async () => {
-  const page = 'etcd_server_has_leader 0\nlitecd_peer_entries_lost{Remote="3"} 1\n';
+  const page = 'etcd_server_has_leader 0\nlitecd_peer_entries_lost{Remote="3",lost_by="peer"} 1\n';
   await using server = createServer((_request, response) => void response.end(page));
   await new Promise<void>((resolve) => server.listen(0, "127.0.0.1", resolve));
   const url = `http://127.0.0.1:${(server.address() as AddressInfo).port}`;

@@ -124,11 +124,12 @@ it("cancels a watch if the revocation arrives in a snapshot", async () => {
   expect(await ada()).toMatchObject(canceled);
 });
 
+const add = (passwordHash: string): Op => ({
+  $case: "userAdd",
+  value: { name: "bob", passwordHash, noPassword: false },
+});
+
 describe("a watch with a token", () => {
-  const add = (passwordHash: string): Op => ({
-    $case: "userAdd",
-    value: { name: "bob", passwordHash, noPassword: false },
-  });
   const recreate = [{ $case: "userDelete", value: { name: "bob" } }, add("other"), grantRole("bob", "r")] as const;
   const changePassword: Op = { $case: "userChangePassword", value: { name: "bob", passwordHash: "other" } };
   const loginNeeded = { canceled: true, cancelReason: expect.stringContaining(status.InvalidAuthToken.message) };

@@ -13,18 +13,19 @@ const caller = { id: 2n, instance: "d", urls: ["two"] };
 let book: AddressBook;
 let nowMs: number;
 let views: Record<string, Parameters<typeof ClusterViewAnswer.fromPartial<Partial<ClusterViewAnswer>>>[0]>;
-const onRemoved = vi.fn();
+const [onRemoved, warn] = [vi.fn(), vi.fn()];
 
 beforeEach(() => {
   nowMs = 0;
   views = {};
-  onRemoved.mockClear();
+  vi.clearAllMocks();
   book = new AddressBook({
     memberId: 9n,
     instance: "self",
+    origin: "first",
     seedUrls: ["seed"],
     clock: { monotonicMs: () => nowMs },
-    logger: silentLogger,
+    logger: { ...silentLogger, warn },
     electionMs: 1000,
     requestView: async (url) => views[url] && ClusterViewAnswer.fromPartial(views[url]),
     onChange: () => undefined,
@@ -117,6 +118,7 @@ describe("a member at a new URL", () => {
       expect(book.refusal(moved)?.kind).toBe("address");
     }
     expect(book.problems()).toEqual([{ id: 1n, urls: moved.urls, kind: "refused" }]);
+    expect(warn).toHaveBeenCalledExactlyOnceWith(expect.stringContaining("earlier release"), expect.anything());
     views = { three: { members: members("elsewhere") } };
     await survey();
     expect(book.refusal(moved)).toBeUndefined();
@@ -158,6 +160,16 @@ it("ignores the reports of a copied cluster", async () => {
 
 it("learns of its own removal from an address on the command line", async () => {
   views = { seed: { process: caller, removed: [9n] } };
+  await survey();
+  expect(onRemoved).toHaveBeenCalled();
+});
+
+it("learns of its removal from a forced cluster, and ignores that cluster otherwise", async () => {
+  views = { seed: { process: moved, origin: "forced" } };
+  await survey();
+  await survey();
+  expect([urlsOf(1n), onRemoved.mock.calls]).toEqual([["one"], []]);
+  views = { seed: { process: moved, origin: "forced", removed: [9n] } };
   await survey();
   expect(onRemoved).toHaveBeenCalled();
 });

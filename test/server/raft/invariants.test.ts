@@ -121,7 +121,7 @@ describe("after every step", () => {
     const core = leading(threeMembers());
     const reply = { term: 1, rejected: false, index: 9, hintIndex: 0, hintTerm: 0 };
     expect(() => core.step(from(2n, "appendReply", reply))).toThrow(
-      "must not acknowledge an index beyond the leader's log",
+      "member 2 has committed entry 9, but the leader's log ends at entry 1",
     );
   });
 });

@@ -448,3 +448,47 @@ describe("a heartbeat that commits an acknowledged entry", () => {
     expect(() => followerOfThreeEntries().step(from(2n, "heartbeat", { ...heartbeat, readRound: 0 }))).not.toThrow();
   });
 });
+
+const command = (index: number, term: number, data = "") => ({
+  index,
+  term,
+  kind: "command" as const,
+  data: bytes(data),
+});
+
+/** Returns a step in which a leader of term 3 appends to a follower that has committed entries 1 to 3, of term 2. */
+function append(
+  previousIndex: number,
+  previousTerm: number,
+  entries: ReturnType<typeof command>[],
+  isCompacted = false,
+) {
+  const core = followerOfThreeEntries();
+  core.step(from(2n, "heartbeat", { term: 2, commit: 3, readRound: 0 }));
+  if (isCompacted) {
+    core.step({ kind: "durable", appendId: core.take()?.append?.id ?? 0 });
+    core.take();
+    core.step({ kind: "applied", index: 3 });
+    core.step({ kind: "compact", index: 3 });
+  }
+  return () => core.step(from(3n, "append", { term: 3, previousIndex, previousTerm, entries, commit: 0 }));
+}
+
+describe("an append that covers committed entries", () => {
+  it.each<[string, Parameters<typeof append>]>([
+    ["has another term at a committed index", [1, 2, [command(2, 3)]]],
+    ["follows another entry at the commit index", [3, 3, [command(4, 3)]]],
+    ["has other data in a term that was used twice", [2, 2, [command(3, 2, "other"), command(4, 3)]]],
+    ["has a later term than a compacted entry can have", [1, 2, [command(2, 3)], true]],
+  ])("shows that the leader lacks entries if it %s", (_, request) => {
+    expect(append(...request)).toThrow(expect.objectContaining({ kind: "ahead-of-leader" }));
+  });
+
+  it.each<[string, Parameters<typeof append>]>([
+    ["repeats them", [1, 2, [command(2, 2), command(3, 2), command(4, 3)]]],
+    ["repeats compacted entries", [0, 0, [command(1, 1), command(2, 2)], true]],
+    ["starts after them", [5, 3, [command(6, 3)]]],
+  ])("is harmless if it %s", (_, request) => {
+    expect(append(...request)).not.toThrow();
+  });
+});

@@ -220,15 +220,15 @@ describe("a lease in a cluster", () => {
   });
 });
 
-describe("a lease while an expensive entry is applied", () => {
-  /** Commits a put, and keeps every member busy from then on. */
-  async function occupyAll(leader: MemberInstance): Promise<void> {
-    cluster.hangingState = leader.id;
-    leader.replica.propose(putCommand("expensive")).catch(() => undefined);
-    await cluster.until(() => leader.core.commitIndex === leader.core.lastIndex, "the entry is committed");
-    for (const { id } of cluster.running()) cluster.busy.add(id);
-  }
+/** Commits a put, and keeps every member busy from then on. */
+async function occupyAll(leader: MemberInstance): Promise<void> {
+  cluster.hangingState = leader.id;
+  leader.replica.propose(putCommand("expensive")).catch(() => undefined);
+  await cluster.until(() => leader.core.commitIndex === leader.core.lastIndex, "the entry is committed");
+  for (const { id } of cluster.running()) cluster.busy.add(id);
+}
 
+describe("a lease while an expensive entry is applied", () => {
   it.each([1, 3])("is renewed through each of %i members, and the leader stays", async (size) => {
     cluster = new InMemoryCluster();
     cluster.bootstrap(size);

@@ -24,7 +24,7 @@ it("shows a peer's report until that peer is removed, and ignores the report of 
   await cluster.run(300);
   cluster.kill(follower.id);
   await cluster.run(6000);
-  expect(reported()).toEqual([follower.id]);
+  expect(reported()).toEqual([{ id: follower.id, lostBy: "peer" }]);
   await cluster.settle(leader.replica.members.remove(follower.id, neverAborted()));
   expect(reported()).toEqual([]);
 });

@@ -81,28 +81,28 @@ it("holds and encodes a large revision once, for watchers of different ranges th
   expect([...new Set(chunks)].reduce((sum, { length }) => sum + length, 0)).toBeLessThan(1_500_000);
 });
 
+/** Returns five streams, each with a watcher of a fifth of the keys, and deletes all keys. Two of the five messages fit in the limit. */
+function deleted(isOmitted = false): { fixture: HubFixture; streams: WatchStream[] } {
+  const fixture = filled(400_000);
+  const streams = [10, 12, 14, 16, 18].map((tens) => {
+    const stream = fixture.open();
+    stream.create(watching(`k${tens}`, { rangeEnd: `k${tens + 1}~`, previousKv: true }));
+    drain(stream);
+    return stream;
+  });
+  const { changes, ...applied } = fixture.store.apply(...keys.map(remove));
+  const omitted = changes && { ...changes, changes: [], isOmitted: true as const };
+  fixture.hub.onApplied([{ ...applied, changes: isOmitted ? omitted : changes }]);
+  return { fixture, streams };
+}
+
+/** Lets the streams catch up as far as they can without sending anything. */
+function load(fixture: HubFixture, streams: readonly WatchStream[]): void {
+  fixture.settle();
+  for (const stream of streams) while (stream.behind && stream.queued === 0) catchUp(stream);
+}
+
 describe("watchers of different keys that together exceed the limit", () => {
-  /** Returns five streams, each with a watcher of a fifth of the keys, and deletes all keys. Two of the five messages fit in the limit. */
-  function deleted(isOmitted = false): { fixture: HubFixture; streams: WatchStream[] } {
-    const fixture = filled(400_000);
-    const streams = [10, 12, 14, 16, 18].map((tens) => {
-      const stream = fixture.open();
-      stream.create(watching(`k${tens}`, { rangeEnd: `k${tens + 1}~`, previousKv: true }));
-      drain(stream);
-      return stream;
-    });
-    const { changes, ...applied } = fixture.store.apply(...keys.map(remove));
-    const omitted = changes && { ...changes, changes: [], isOmitted: true as const };
-    fixture.hub.onApplied([{ ...applied, changes: isOmitted ? omitted : changes }]);
-    return { fixture, streams };
-  }
-
-  /** Lets the streams catch up as far as they can without sending anything. */
-  function load(fixture: HubFixture, streams: readonly WatchStream[]): void {
-    fixture.settle();
-    for (const stream of streams) while (stream.behind && stream.queued === 0) catchUp(stream);
-  }
-
   it.each([false, true])("take turns, and all get their events (read from the state: %s)", (isOmitted) => {
     const { fixture, streams } = deleted(isOmitted);
     const rounds = [1, 2, 3].map(() => {

@@ -83,7 +83,7 @@ export function assemble(member: SimMember, process: SimProcess, bootstrap: Boot
     files: snapshotFilesIn(dir, silentLogger),
     watch: { progressNotifyIntervalMs: tuning.watchProgressMs, limits: tuning.watch },
     onRemoved: () => process.after(0, () => member.removed()),
-    recordLostEntries: (evidence) => recordLostEntries(place, "entries-lost", evidence),
+    recordLostEntries: ({ kind, message }) => recordLostEntries(place, kind, message),
     onFatal,
     observer: undefined,
     ...(tuning.hasAutoMaintenance === true ? autoMaintenanceOptions(member, process) : {}),
