@@ -457,7 +457,7 @@ const command = (index: number, term: number, data = "") => ({
 });
 
 /** Returns a step in which a leader of term 3 appends to a follower that has committed entries 1 to 3, of term 2. */
-function append(
+function appendFromLeader(
   previousIndex: number,
   previousTerm: number,
   entries: ReturnType<typeof command>[],
@@ -475,20 +475,20 @@ function append(
 }
 
 describe("an append that covers committed entries", () => {
-  it.each<[string, Parameters<typeof append>]>([
+  it.each<[string, Parameters<typeof appendFromLeader>]>([
     ["has another term at a committed index", [1, 2, [command(2, 3)]]],
     ["follows another entry at the commit index", [3, 3, [command(4, 3)]]],
     ["has other data in a term that was used twice", [2, 2, [command(3, 2, "other"), command(4, 3)]]],
     ["has a later term than a compacted entry can have", [1, 2, [command(2, 3)], true]],
   ])("shows that the leader lacks entries if it %s", (_, request) => {
-    expect(append(...request)).toThrow(expect.objectContaining({ kind: "ahead-of-leader" }));
+    expect(appendFromLeader(...request)).toThrow(expect.objectContaining({ kind: "ahead-of-leader" }));
   });
 
-  it.each<[string, Parameters<typeof append>]>([
+  it.each<[string, Parameters<typeof appendFromLeader>]>([
     ["repeats them", [1, 2, [command(2, 2), command(3, 2), command(4, 3)]]],
     ["repeats compacted entries", [0, 0, [command(1, 1), command(2, 2)], true]],
     ["starts after them", [5, 3, [command(6, 3)]]],
   ])("is harmless if it %s", (_, request) => {
-    expect(append(...request)).not.toThrow();
+    expect(appendFromLeader(...request)).not.toThrow();
   });
 });
