@@ -34,6 +34,24 @@ export async function trustCall<Response>(call: Promise<Response>): Promise<Resp
   }
 }
 
+/**
+ * Returns a URL of a member that checks for connected clients before it finishes a CA rotation, or undefined if none responds. Tries
+ * `urls` and the voters' advertised URLs, since `urls` may lead only to members of an earlier release.
+ */
+export async function findCheckingMember(
+  raw: RawClient,
+  urls: readonly string[],
+  options: CallOptions,
+): Promise<string | undefined> {
+  const { endpoints: advertised } = await fetchVoters(raw, options);
+  const attempts = [...new Set([...urls, ...advertised])].map(async (endpoint) => {
+    const { checksConnections } = await trustService(raw).trustStatus({}, { ...options, target: { endpoint } });
+    if (!checksConnections) throw new Error("earlier release");
+    return endpoint;
+  });
+  return await Promise.any(attempts).catch(() => undefined);
+}
+
 interface Voters {
   /** The client URLs of the voters that have started. */
   readonly endpoints: readonly string[];

@@ -31,12 +31,16 @@ export default class CertRotateCa extends BaseCommand<typeof CertRotateCa> {
     if (args.length > 0) throw badArguments("'cert rotate-ca' takes no arguments");
     if (force && !finish) throw badArguments("--force needs --finish");
     const { isEtcdError } = await import("../../../client/index.js");
-    const { trustCall, trustService } = await import("../../../admin/credentials/trust-calls.js");
+    const { findCheckingMember, trustCall, trustService } = await import("../../../admin/credentials/trust-calls.js");
     await using session = await this.connect("report");
     // An unreachable or unsuitable cluster fails here, before the prompt and the long timeout.
-    const { checksConnections } = await trustCall(trustService(session.raw).trustStatus({}, session.deadline()));
-    if (finish && !force && !checksConnections)
-      await writeError("Warning: this member runs an earlier release, and does not check for connected clients.");
+    await trustCall(trustService(session.raw).trustStatus({}, session.deadline()));
+    const urls = session.endpoints.map((endpoint) => session.web(endpoint).url);
+    const checker = finish && !force ? await findCheckingMember(session.raw, urls, session.deadline()) : undefined;
+    if (finish && !force && checker === undefined)
+      await writeError(
+        "Warning: the members that respond run an earlier release, and do not check for connected clients.",
+      );
     const description = finish
       ? "Stop accepting the client certificates of the previous CA"
       : "Replace the CAs and revoke all join tokens";
@@ -44,7 +48,8 @@ export default class CertRotateCa extends BaseCommand<typeof CertRotateCa> {
     await requireConfirmation({ description, isConfirmed: yes || session.context?.protected === true });
     // Read before the rotation, so that an error cannot hide its result.
     const holder = await ownHolder(session);
-    const options = session.isDeadlineGiven ? session.deadline() : { timeoutMs: defaultTimeoutMs };
+    const deadline = session.isDeadlineGiven ? session.deadline() : { timeoutMs: defaultTimeoutMs };
+    const options = checker === undefined ? deadline : session.at(checker, deadline);
     try {
       await trustCall(trustService(session.raw).rotateCa({ finish, force }, options));
     } catch (error) {
