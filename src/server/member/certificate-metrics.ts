@@ -55,6 +55,7 @@ export function readClientCertificateMetrics(
     clients.admitted(socket, certificate);
   };
   admission.onRejected = (certificate) => clients.rejected(certificate);
+  admission.onExpired = (certificate, remote) => clients.expired(certificate, remote);
   admission.onDistrusted = () => clients.distrusted();
   metrics.clientsCutOff.readFrom(() => clients.countCutOff());
   const { clientCertificateExpirySeconds: expiry, clientCertificateLifetimeSeconds: lifetime } = metrics;

@@ -39,6 +39,8 @@ interface Used extends Lifetime {
   connections: number;
   /** Monotonic time of the last use. */
   usedMs: number;
+  /** Monotonic time of the last handshake that failed because the certificate had expired. */
+  expiredUseMs: number;
   isCutOff: boolean;
   isLogged: boolean;
 }
@@ -46,7 +48,7 @@ interface Used extends Lifetime {
 /** A certificate counts for this long after its last connection, so that scrapes also see clients that connect only briefly. */
 const retainedMs = 60 * 60_000;
 /** A gRPC client retries at least every 144 s, so a failed handshake counts for a little longer. */
-const distrustMs = 3 * 60_000;
+const retryMs = 3 * 60_000;
 /** Further certificates are not tracked, which bounds the memory. */
 const trackedMax = 10_000;
 
@@ -73,10 +75,17 @@ export class ClientCertificates {
     });
   }
 
-  /** A client that retries with its expired certificate keeps the alert firing. Unknown certificates are ignored: anyone can send one. */
+  /** A rejected certificate still counts as used. Unknown certificates are ignored: anyone can send one. */
   rejected({ fingerprint256 }: X509Certificate): void {
     const used = this.#used.get(fingerprint256);
     if (used !== undefined) used.usedMs = this.#options.clock.monotonicMs();
+  }
+
+  /** Records that a client was locked out by the expiry of its certificate. A trusted CA must have signed the certificate. */
+  expired(certificate: X509Certificate, remote: string): void {
+    const used = this.#used.get(certificate.fingerprint256) ?? this.#track(certificate);
+    const nowMs = this.#options.clock.monotonicMs();
+    if (used !== undefined) Object.assign(used, { remote, usedMs: nowMs, expiredUseMs: nowMs });
   }
 
   /** Records that a client has rejected the member's certificate. It sends none of its own, so it cannot be identified. */
@@ -91,12 +100,13 @@ export class ClientCertificates {
     const hasUser = ({ user }: { readonly user: string }): boolean => issuer?.isDeleted(user) !== true;
     const issued = withoutReplaced(issuer?.issued() ?? []).filter(hasUser);
     const tracked = this.#current().filter(hasUser);
-    // A certificate without connections counts as replaced once its user has one that expires later.
+    // A certificate counts as replaced once its user has one that expires later, unless a client is connected or retries with it.
     const lastExpiry = new Map<string, number>();
     for (const { user, untilMs } of [...issued, ...tracked])
       lastExpiry.set(user, Math.max(untilMs, lastExpiry.get(user) ?? 0));
     const inUse = tracked.filter(
-      ({ user, untilMs, connections }) => connections > 0 || untilMs === lastExpiry.get(user),
+      ({ user, untilMs, connections, expiredUseMs }) =>
+        connections > 0 || clock.monotonicMs() - expiredUseMs < retryMs || untilMs === lastExpiry.get(user),
     );
     const connection = sortByUrgency(inUse, nowMs).find(({ certificate }) => !isRevoked(certificate));
     if (connection !== undefined && !connection.isLogged && assessExpiry(connection, nowMs) !== undefined) {
@@ -118,15 +128,16 @@ export class ClientCertificates {
   countCutOff(): number {
     const tracked = this.#current();
     const lastUse = new Map<string, number>();
-    for (const { user, connections, usedMs } of tracked.filter(({ isCutOff }) => !isCutOff))
+    const working = tracked.filter(({ isCutOff, expiredUseMs }) => !isCutOff && expiredUseMs === -Infinity);
+    for (const { user, connections, usedMs } of working)
       lastUse.set(user, Math.max(connections > 0 ? Infinity : usedMs, lastUse.get(user) ?? 0));
     const cutOff = tracked.filter(({ isCutOff, user, usedMs }) => isCutOff && (lastUse.get(user) ?? 0) <= usedMs);
-    return cutOff.length + (this.#options.clock.monotonicMs() - this.#distrustedMs < distrustMs ? 1 : 0);
+    return cutOff.length + (this.#options.clock.monotonicMs() - this.#distrustedMs < retryMs ? 1 : 0);
   }
 
   #track(certificate: X509Certificate): Used | undefined {
     if (this.#used.size >= trackedMax && this.#current().length >= trackedMax) return undefined;
-    const state = { remote: "", connections: 0, usedMs: 0, isCutOff: false, isLogged: false };
+    const state = { remote: "", connections: 0, usedMs: 0, expiredUseMs: -Infinity, isCutOff: false, isLogged: false };
     const used = { ...getLifetime(certificate), certificate, user: getCommonName(certificate) ?? "", ...state };
     this.#used.set(certificate.fingerprint256, used);
     return used;

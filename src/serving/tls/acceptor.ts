@@ -31,6 +31,8 @@ export interface Admission {
   readonly withoutCertificate?: { readonly protocol: string; readonly serve: (socket: TLSSocket) => void };
   /** Set by the member's metrics. Called with each rejected certificate and the reason that is logged. */
   onRejected?: (certificate: X509Certificate, problem: string) => void;
+  /** Set by the member's metrics. Called if a rejected certificate has expired, and a trusted CA has signed it. */
+  onExpired?: (certificate: X509Certificate, remote: string) => void;
   /** Set by the member's metrics. Called when a client ends the handshake because it does not trust the server's certificate. */
   onDistrusted?: () => void;
 }
@@ -128,16 +130,20 @@ export class TlsAcceptor {
 
   /** Verifies the client's certificate. The handshake has already proven that the client holds the certificate's private key. */
   private async verifyClient(socket: TLSSocket, handshake: Handshake): Promise<void> {
-    const { credentials, requireCertificate, onAdmitted } = this.options.admission;
+    const { credentials, requireCertificate, onAdmitted, onRejected, onExpired } = this.options.admission;
     const chain = requireCertificate ? getPresentedChain(socket, handshake.loaded) : [];
     const problem = requireCertificate ? await this.checkClient(socket, chain, handshake) : undefined;
-    if (problem !== undefined && chain[0] !== undefined) this.options.admission.onRejected?.(chain[0], problem);
+    const [certificate] = chain;
+    if (problem !== undefined && certificate !== undefined) {
+      onRejected?.(certificate, problem);
+      if (onExpired && checkExpiry([certificate]) && isSignedByTrustedCa(chain, handshake.loaded))
+        onExpired(certificate, handshake.remote);
+    }
     if (problem !== undefined) return this.refuse(handshake, problem);
     if (handshake.isDecided || socket.destroyed) return;
     handshake.isDecided = true;
     handshake.cancelTimeout();
     credentials.remember(handshake.loaded, chain);
-    const [certificate] = chain;
     if (certificate !== undefined) onAdmitted?.(socket, certificate);
     this.options.onSecured({
       socket,
@@ -199,6 +205,20 @@ function getPresentedChain(socket: TLSSocket, { presentedChains }: LoadedCredent
 /** Returns OpenSSL's error code if a certificate has expired. OpenSSL does not recheck expiry for resumed sessions. */
 function checkExpiry(chain: readonly X509Certificate[]): string | undefined {
   return chain.some(({ validTo }) => Date.parse(validTo) < Date.now()) ? "CERT_HAS_EXPIRED" : undefined;
+}
+
+/** Checks only the signatures. OpenSSL reports just its last error, so CERT_HAS_EXPIRED can hide an unknown issuer. */
+function isSignedByTrustedCa(chain: readonly X509Certificate[], { trusted }: LoadedCredentials): boolean {
+  try {
+    for (const [at, certificate] of chain.entries()) {
+      if (trusted.some(({ publicKey }) => certificate.verify(publicKey))) return true;
+      const issuer = chain[at + 1];
+      if (issuer?.ca !== true || !certificate.verify(issuer.publicKey)) break;
+    }
+  } catch {
+    // The client chooses the chain, which may have a key that cannot be parsed.
+  }
+  return false;
 }
 
 /** Returns the reason for a handshake failure, or undefined if the client simply disconnected. */

@@ -95,6 +95,23 @@ it("reports a certificate for an hour after its last use, which includes a rejec
   expect(leftDays()).toBeUndefined();
 });
 
+it.each([true, false])(
+  "reports a replaced certificate while a client retries after its expiry (known: %s)",
+  (isKnown) => {
+    const { connect, leftDays, world, clients } = setUp([issued("ada", 300 * dayMs)]);
+    const old = certificate("ada", -1);
+    if (isKnown) connect(old)();
+    clients.expired(old, "10.0.0.1:1");
+    world.nowMs = 179_000;
+    expect(leftDays()).toBe(-1);
+    world.nowMs = 180_000;
+    expect(leftDays()).toBeUndefined();
+    clients.expired(old, "10.0.0.1:2");
+    world.revoked.add(old);
+    expect(leftDays()).toBeUndefined();
+  },
+);
+
 it("reports the last issued certificate of a user, and does not let a short-lived one hide it", () => {
   const due = issued("bob", 10 * dayMs);
   const others = [issued("ada", dayMs), issued("ada", 300 * dayMs), issued("job", hourMs, hourMs), issued("gone", -1)];
@@ -151,4 +168,6 @@ it("exports a client's certificate while the client retries, and removes the ser
   expect(await expiry()).toBe(86_400);
   revoked.add(old);
   expect(await expiry()).toBeUndefined();
+  admission.onExpired?.(certificate("bob", 2), "10.0.0.1:1");
+  expect(await expiry()).toBe(2 * 86_400);
 });

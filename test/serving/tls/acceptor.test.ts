@@ -5,7 +5,7 @@ import { writeFileSync } from "node:fs";
 import { connect as connectTcp, createServer, type Socket } from "node:net";
 import { type ConnectionOptions, connect } from "node:tls";
 import { afterAll, afterEach, beforeAll, describe, expect, it, vi } from "vitest";
-import { RefusalLog, type Secured, TlsAcceptor } from "../../../src/serving/tls/acceptor.js";
+import { type Admission, RefusalLog, type Secured, TlsAcceptor } from "../../../src/serving/tls/acceptor.js";
 import type { TlsConfig } from "../../../src/serving/tls/config-and-pem-parsing.js";
 import { TestCa } from "../../support/certificates.js";
 import { hourMs, useStallFreeClock } from "../../support/timing.js";
@@ -34,6 +34,7 @@ afterEach(async () => {
 
 interface TestPort {
   readonly port: number;
+  readonly admission: Admission;
   readonly lines: string[];
   readonly accepted: Secured[];
 }
@@ -66,7 +67,7 @@ async function openPort(config: TlsConfig, handshakeTimeoutMs = 10_000): Promise
     for (const socket of sockets) socket.destroy();
     await new Promise((resolve) => void server.close(resolve));
   });
-  return { port: (server.address() as { port: number }).port, lines, accepted };
+  return { port: (server.address() as { port: number }).port, admission, lines, accepted };
 }
 
 interface HandshakeResult {
@@ -374,4 +375,23 @@ describe("the log of rejected connections", () => {
     expect(JSON.parse(lines[10] ?? "")).toMatchObject({ "remote-addr": "10.0.0.1:1", "lines-left-out-before": 92 });
     expect(lines[11]).not.toContain("left-out");
   });
+});
+
+it("reports an expired certificate only if a trusted CA has signed it", async () => {
+  const tlsPort = await openPort(await mutualTls({ signedBy: ours }));
+  const reported: string[] = [];
+  tlsPort.admission.onExpired = ({ subject }) => reported.push(subject);
+  const [namesake, validHours] = [await TestCa.create("ours"), { from: -2, until: -1 }];
+  const issuers = {
+    direct: ours,
+    indirect: await ours.intermediate("below"),
+    foreign: theirs,
+    "foreign-indirect": await theirs.intermediate("ours"),
+    namesake,
+  };
+  for (const [commonName, ca] of Object.entries(issuers))
+    await handshake(tlsPort, await ca.issue({ commonName, validHours }));
+  await handshake(tlsPort, await ours.issue({ commonName: "early", validHours: { from: 1, until: 2 } }));
+  namesake.remove();
+  expect(reported).toEqual(["CN=direct", "CN=indirect"]);
 });
