@@ -3,6 +3,7 @@ import type { BackupState } from "../../../proto/gen/litecd/backup.js";
 import type { ConnectedCluster } from "../connected-cluster.js";
 import { deadlineText, errorText } from "../error-text.js";
 import { silentMessage } from "../members/endpoint-probe.js";
+import { lookUpHost } from "../members/host-lookup.js";
 import { surveyMembers } from "../members/member-reachability.js";
 import { OperationError } from "../operation-error.js";
 import { addressChecks } from "./address-checks.js";
@@ -66,9 +67,13 @@ export async function examine(cluster: ConnectedCluster): Promise<Diagnosis> {
   return diagnose(await gather(cluster));
 }
 
-/** Returns the error to report for `failure`. A login times out if the members accept connections but wait for a quorum. */
+/** Returns the error to report for `failure`. A login times out if the members accept connections but wait for a quorum, or if DNS is slow. */
 export async function explainFailure(cluster: ConnectedCluster, failure: unknown): Promise<unknown> {
   if (errorText(failure) !== deadlineText) return failure;
+  const lookups = await Promise.all(cluster.endpoints.map((endpoint) => lookUpHost(cluster.web(endpoint).url)));
+  const dnsProblems = lookups.flatMap(({ problem, slow }) => problem ?? (slow === undefined ? [] : `the ${slow.text}`));
+  if (dnsProblems.length === lookups.length)
+    return new OperationError("failed", `${deadlineText}: ${dnsProblems[0]}; fix DNS, or raise --dial-timeout`);
   try {
     await surveyMembers({ cluster, timeoutMs: cluster.deadline().timeoutMs });
     return failure;

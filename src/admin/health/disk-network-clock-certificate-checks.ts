@@ -452,6 +452,16 @@ function expiryFinding(
   };
 }
 
+function localDnsSlow({ slowLookup }: Facts): Outcome {
+  if (slowLookup === undefined) return noFindings;
+  return found({
+    level: "warning",
+    what: `The ${slowLookup}`,
+    meaning: "A name server is slow or down. Clients on this machine connect slowly, or time out.",
+    help: "Fix or remove the failing name server in /etc/resolv.conf.",
+  });
+}
+
 export const resourceChecks: readonly Check[] = [
   { name: "disk-full", needs: "more", run: diskFull },
   { name: "space-low", needs: "more", run: spaceLow },
@@ -463,5 +473,6 @@ export const resourceChecks: readonly Check[] = [
   { name: "network-slow", needs: "api", run: networkSlow },
   { name: "many-elections", needs: "more", run: manyElections },
   { name: "clock-off", needs: "more", run: clockSkew },
+  { name: "local-dns-slow", needs: "more", run: localDnsSlow },
   { name: "files-run-out", needs: "more", run: fileDescriptorsLow },
 ];

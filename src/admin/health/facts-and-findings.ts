@@ -38,6 +38,8 @@ export interface Facts {
   readonly unreachableEndpoints: readonly { readonly endpoint: string; readonly why: string }[];
   /** Pairs of configured endpoints that report the same cluster ID but do not replicate to each other. */
   readonly separateStores?: readonly SeparateStores[];
+  /** Describes a slow DNS lookup of an endpoint on the machine that runs `doctor`. */
+  readonly slowLookup?: string | undefined;
   readonly leases: Fetched<number>;
   /** Whether the test writes succeeded. `doctor` sends no-op writes between two metrics scrapes to measure fsync latency. */
   readonly writes: Fetched<true>;

@@ -10,6 +10,7 @@ import type { ConnectedCluster } from "../connected-cluster.js";
 import { largestPrefixes } from "../keys/history-size.js";
 import { ownCertificate } from "../members/certificates.js";
 import { isPaused } from "../members/disk-shortage.js";
+import { lookUpHost } from "../members/host-lookup.js";
 import { type Page, readMetricsPage } from "../members/http-pages.js";
 import {
   type Probe,
@@ -87,12 +88,15 @@ async function gatherFrom(probe: Probe, survey: Survey, separateStores: readonly
   const leases =
     callOptions === undefined ? unknown("no member is responding") : await tryFetch(countLeases(cluster, callOptions));
   const isMany = leases.kind === "known" && leases.value >= leaseCountThreshold;
+  const endpoints = [...cluster.endpoints, ...members.flatMap(({ endpoint }) => endpoint ?? [])];
+  const lookups = await Promise.all(endpoints.map((endpoint) => lookUpHost(cluster.web(endpoint).url)));
   return {
     nowMs: Date.now(),
     members: await recheckLaggingMembers(probe, hashed),
     clusters,
     separateStores,
     unreachableEndpoints,
+    slowLookup: lookups.find(({ slow }) => slow !== undefined)?.slow?.text,
     leases,
     writes,
     largest:
@@ -186,6 +190,8 @@ async function scrapeMetrics(
   { cluster, timeoutMs }: Probe,
   endpoint: string,
 ): Promise<Pick<MemberFacts, "metrics" | "clockAheadMs">> {
+  // A slow lookup must not count as clock skew. Its result is cached for the request.
+  await lookUpHost(cluster.web(endpoint).url);
   const sentMs = Date.now();
   const page = await tryFetch(readMetricsPage(cluster.web(endpoint), timeoutMs));
   if (page.kind === "unknown") {

@@ -2,6 +2,7 @@
 import { proveSeparate, type StoreCalls, separateStoresMessage } from "../../base/separate-stores.js";
 import type { EtcdClient } from "../../client/index.js";
 import type { ConnectedCluster } from "../connected-cluster.js";
+import { withLookupTime } from "../members/host-lookup.js";
 import { tryFetch } from "../members/member-reachability.js";
 import type { SeparateStores } from "./facts-and-findings.js";
 
@@ -56,9 +57,13 @@ async function reach(
   const { raw } = ownClient ?? cluster.client;
   const callOptions = (msMax: number) =>
     cluster.at(endpoint, { timeoutMs: Math.min(cluster.deadline().timeoutMs, msMax) });
-  const first = await responseOrUndefined(
-    raw.maintenance.status({}, callOptions(ownClient === undefined ? callMsMax : loginMsMax)),
+  const { url } = cluster.web(endpoint);
+  const firstMs = await withLookupTime(
+    ownClient === undefined ? callMsMax : loginMsMax,
+    [url],
+    cluster.deadline().timeoutMs,
   );
+  const first = await responseOrUndefined(raw.maintenance.status({}, callOptions(firstMs)));
   if (first?.header === undefined) return undefined;
   const calls: StoreCalls = {
     status: () => responseOrUndefined(raw.maintenance.status({}, callOptions(callMsMax))),

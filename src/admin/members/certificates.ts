@@ -2,6 +2,7 @@
 import { X509Certificate } from "node:crypto";
 import { connect, type DetailedPeerCertificate } from "node:tls";
 import { getLifetime } from "../../certificates/lifetime.js";
+import { lookUpHost } from "./host-lookup.js";
 import { type HttpTarget, secureOptions } from "./http-pages.js";
 
 /** A certificate's subject and validity period. Times are in ms since the Unix epoch. */
@@ -29,10 +30,12 @@ export function commonName(name: string | undefined): string | undefined {
 export async function certificatesAt({ url, tls }: HttpTarget, timeoutMs: number): Promise<readonly Certificate[]> {
   const { hostname, port } = new URL(url);
   const host = hostname.replace(/^\[(.*)\]$/, "$1");
+  const { options: resolved } = await lookUpHost(url);
   return await new Promise((resolve, reject) => {
     const servername = /^[\d.]+$|:/.test(host) ? {} : { servername: host };
     const socket = connect({
       ...servername,
+      ...resolved,
       ...secureOptions(tls),
       host,
       port: port === "" ? 443 : Number(port),

@@ -1,13 +1,14 @@
 /** Diagnoses an unresponsive endpoint with a connection attempt and plaintext HTTP requests. */
 
 import { get as httpGet, type RequestOptions } from "node:http";
-import { connect, type NetConnectOpts, type Socket } from "node:net";
+import { connect, type LookupFunction, type NetConnectOpts, type Socket } from "node:net";
 import { errorCode } from "../../base/error-values.js";
 import { type PlaintextResponse, probePlaintext } from "../../base/plaintext-probe.js";
 import { after } from "../../base/timers.js";
 import { EndpointError, type EndpointUrl, parseEndpoint } from "../../client/transport/endpoint-urls.js";
+import { lookUpHost } from "./host-lookup.js";
 
-/** Timeout of each probe. Short, because a user is waiting for the result. */
+/** Timeout of each probe, without the DNS lookup. Short, because a user is waiting for the result. */
 const timeoutMs = 1_000;
 const bodyBytesMax = 4_096;
 
@@ -18,41 +19,44 @@ const bodyBytesMax = 4_096;
 export async function diagnoseEndpoint(url: string): Promise<string | undefined> {
   const problem = await diagnoseConnection(url);
   if (problem !== undefined || /^(?:https|unixs):/.test(url)) return problem;
-  const address = toAddress(url);
+  const address = await toAddress(url);
   return typeof address === "string" ? address : await diagnoseProtocol(address);
 }
 
 /** Returns the reason why connecting to an endpoint fails, or undefined if it succeeds. */
 export async function diagnoseConnection(url: string): Promise<string | undefined> {
-  const address = toAddress(url);
+  const address = await toAddress(url);
   if (typeof address === "string") return address;
   try {
     await connected(connect(toConnectOptions(address)));
     return undefined;
   } catch (error) {
-    return describeConnectError(error, address.socketPath ?? address.host);
+    return connectErrorTexts[errorCode(error)] ?? `connection timed out after ${timeoutMs / 1_000} s`;
   }
 }
 
 interface SocketAddress {
   readonly host: string;
   readonly port: number;
+  readonly lookup?: LookupFunction;
   /** Overrides host and port. */
   readonly socketPath?: string;
 }
 
-function toConnectOptions({ host, port, socketPath }: SocketAddress): NetConnectOpts {
-  return socketPath === undefined ? { host, port } : { path: socketPath };
+function toConnectOptions({ socketPath, ...address }: SocketAddress): NetConnectOpts {
+  return socketPath === undefined ? address : { path: socketPath };
 }
 
-/** Returns the endpoint's address, or an error message if the URL is invalid. */
-function toAddress(url: string): SocketAddress | string {
+/** Returns the endpoint's address, or an error message if the URL is invalid or its host cannot be resolved. */
+async function toAddress(url: string): Promise<SocketAddress | string> {
   const read = tryParseEndpoint(url);
   if (typeof read === "string") return read;
   const { host, target } = read;
   const socketPath = /^unix:(.*)$/.exec(target)?.[1];
   const port = Number(/:(\d+)$/.exec(target)?.[1] ?? 443);
-  return socketPath === undefined ? { host, port } : { host, port, socketPath };
+  if (socketPath !== undefined) return { host, port, socketPath };
+  const { problem, options } = await lookUpHost(url);
+  return problem ?? { host, port, ...options };
 }
 
 /** Parses an endpoint URL, or returns an error message. */
@@ -84,12 +88,6 @@ const connectErrorTexts: Readonly<Record<string, string>> = {
   ENOENT: "no such socket",
   EACCES: "permission denied",
 };
-
-function describeConnectError(error: unknown, host: string): string {
-  const code = errorCode(error);
-  if (code === "ENOTFOUND" || code === "EAI_AGAIN") return `cannot resolve host ${host}`;
-  return connectErrorTexts[code] ?? `connection timed out after ${timeoutMs / 1_000} s`;
-}
 
 const timeoutCode = "ETIMEDOUT";
 const tlsRequiredMessage =

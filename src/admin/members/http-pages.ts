@@ -4,6 +4,7 @@ import { type ClientRequest, type IncomingMessage, request as plainRequest } fro
 import { request as secureRequest } from "node:https";
 import { errorCode } from "../../base/error-values.js";
 import type { Pem, TlsOptions } from "../../client/index.js";
+import { lookUpHost } from "./host-lookup.js";
 
 /** The base URL and TLS options of a server's HTTP pages. */
 export interface HttpTarget {
@@ -23,15 +24,16 @@ export class PageNotServed extends Error {}
 /** Maximum page size. The metrics of a busy member are about 256 KiB. */
 const pageBytesMax = 64 * 1024 * 1024;
 
-/** Fetches a page within a total of `timeoutMs`. Rejects unless the status is 200; redirects are not followed. */
+/** Fetches a page within `timeoutMs` after the DNS lookup. Rejects unless the status is 200; redirects are not followed. */
 export async function readPage(web: HttpTarget, path: string, timeoutMs: number): Promise<Page> {
   const { url, tls } = web;
   const socketPath = /^unixs?:(.*)$/.exec(url)?.[1];
   const where = new URL(path, socketPath === undefined ? url : "http://localhost");
   const isSecure = /^(?:https|unixs):/.test(url);
   if (isSecure) where.protocol = "https:";
+  const { options: resolved } = await lookUpHost(url);
   const signal = AbortSignal.timeout(timeoutMs);
-  const options = { signal, agent: false as const, ...(socketPath === undefined ? {} : { socketPath }) };
+  const options = { ...resolved, signal, agent: false as const, ...(socketPath === undefined ? {} : { socketPath }) };
   try {
     return await sendRequest(
       isSecure ? secureRequest(where, { ...options, ...secureOptions(tls) }) : plainRequest(where, options),

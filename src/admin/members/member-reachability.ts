@@ -13,6 +13,7 @@ import { type Fetched, known, type Unknown, unknown } from "../health/facts-and-
 import { forceNewClusterAdvice } from "../health/rules.js";
 import { OperationError } from "../operation-error.js";
 import { diagnoseConnection, diagnoseEndpoint, silentMessage } from "./endpoint-probe.js";
+import { lookUpHost } from "./host-lookup.js";
 import { PageNotServed } from "./http-pages.js";
 
 export interface SurveyedMember {
@@ -97,11 +98,15 @@ async function retryUnlessNoLeader<T>(
   }
 }
 
-/** Calls one endpoint. A connection failure is detected in about a second and gets a specific error message. */
+/**
+ * Calls one endpoint. A connection failure is detected in about a second and gets a specific error message.
+ * A call that times out during a slow DNS lookup is repeated once, with more time.
+ */
 async function callEndpoint<T>(
   { cluster, timeoutMs }: Probe,
   endpoint: string,
   send: (options: CallOptions) => Promise<T>,
+  isRepeated = false,
 ): Promise<Fetched<T>> {
   const { url } = cluster.web(endpoint);
   const abort = new AbortController();
@@ -112,13 +117,18 @@ async function callEndpoint<T>(
     return undefined;
   });
   const isFast = await Promise.race([call.then(() => true), delay(fastResponseMs, false, { ref: false })]);
-  const connectProblem = isFast ? undefined : await diagnoseConnection(url);
+  const diagnosis = isFast ? undefined : diagnoseConnection(url);
+  // An open connection works without DNS, so a response does not wait for the diagnosis.
+  const connectProblem = await Promise.race([diagnosis, call.then((response) => (response ? undefined : diagnosis))]);
   if (connectProblem !== undefined) abort.abort();
   const reason = isFast || connectProblem !== undefined ? connectProblem : diagnoseEndpoint(url);
   const result = await call;
   if (result !== undefined) return result;
   if (connectProblem !== undefined) return unknown(connectProblem);
   if (errorText(failure) !== deadlineText) return { ...toUnknown(failure), isRefusal: true };
+  const { slow } = await lookUpHost(url);
+  if (slow !== undefined && !isRepeated)
+    return callEndpoint({ cluster, timeoutMs: timeoutMs + slow.ms }, endpoint, send, true);
   const why = describeError(failure);
   // For a failed TLS handshake, the client's own error is the most precise.
   if (why.includes("TLS: ")) return unknown(why);

@@ -8,6 +8,7 @@ import { Duplex } from "node:stream";
 import { connect as connectTls } from "node:tls";
 import { toError } from "../../base/error-values.js";
 import { parseDerValues } from "../../certificates/der-parser.js";
+import { lookUpHost } from "./host-lookup.js";
 
 export interface ServerHello {
   /** The certificate chain, leaf first. */
@@ -24,7 +25,7 @@ const responseBytesMax = 256 * 1024;
 export async function probePeerPort(url: string, timeoutMs: number): Promise<ServerHello> {
   const { hostname, port } = new URL(url);
   const host = hostname.replace(/^\[(.*)\]$/, "$1");
-  const socket = connectTcp({ host, port: port === "" ? 443 : Number(port) });
+  const socket = connectTcp({ ...(await lookUpHost(url)).options, host, port: port === "" ? 443 : Number(port) });
   // The TLS client only writes its ClientHello. It never receives the response, so the handshake goes no further.
   const writeOnly = new Duplex({ read: () => undefined, write: (bytes: Buffer, _, done) => socket.write(bytes, done) });
   const timer = setTimeout(() => socket.destroy(new Error(`timed out after ${timeoutMs / 1_000} s`)), timeoutMs);

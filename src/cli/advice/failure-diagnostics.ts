@@ -8,6 +8,7 @@ import { openConnection } from "../../admin/connection/connection.js";
 import { endpointUrls, needsTerminal } from "../../admin/connection/endpoints.js";
 import { describePause, getDiskShortage, isPaused } from "../../admin/members/disk-shortage.js";
 import { diagnoseEndpoint } from "../../admin/members/endpoint-probe.js";
+import { lookUpHost, withLookupTime } from "../../admin/members/host-lookup.js";
 import { type HttpTarget, readPage } from "../../admin/members/http-pages.js";
 import { describeLostQuorum, metricsAt } from "../../admin/members/leader-from-metrics.js";
 import { memberName } from "../../admin/members/member-name.js";
@@ -77,7 +78,10 @@ export async function probeEndpoints({ values, hasTarget }: FailedLine): Promise
   if (!hasTarget) return [];
   const addresses = endpointUrls(values).slice(0, endpointCountMax);
   const problems = await Promise.all(
-    addresses.map(async ({ endpoint, url }) => ({ endpoint, what: await diagnoseEndpoint(url) })),
+    addresses.map(async ({ endpoint, url }) => {
+      const [what, { slow }] = await Promise.all([diagnoseEndpoint(url), lookUpHost(url)]);
+      return { endpoint, what: what ?? (slow && `the ${slow.text}`) };
+    }),
   );
   return problems.flatMap(({ endpoint, what }) => (what === undefined ? [] : [`${endpoint}: ${what}`]));
 }
@@ -122,9 +126,9 @@ const anyKey = Uint8Array.of(0);
 
 /** Returns the oldest revision that compaction has left readable, or undefined if the lookup fails. */
 export function oldestRevision(line: FailedLine): Promise<bigint | undefined> {
-  return tryQuery(line, async (raw) => {
+  return tryQuery(line, async (raw, firstCallMs) => {
     // A watch at revision 1 is a cheap way to get the compact revision: the server reports it when it cancels the watch.
-    const limit = { signal: AbortSignal.timeout(timeoutMs) };
+    const limit = { signal: AbortSignal.timeout(firstCallMs) };
     for await (const { compactRevision } of raw.watch({ key: anyKey, startRevision: 1n }, limit)) {
       if (compactRevision !== 0n) return compactRevision;
     }
@@ -134,8 +138,8 @@ export function oldestRevision(line: FailedLine): Promise<bigint | undefined> {
 
 /** Returns the current revision, or undefined if the lookup fails. */
 export function currentRevision(line: FailedLine): Promise<bigint | undefined> {
-  return tryQuery(line, async (raw) => {
-    const { header } = await raw.kv.range({ key: anyKey, countOnly: true }, { timeoutMs });
+  return tryQuery(line, async (raw, firstCallMs) => {
+    const { header } = await raw.kv.range({ key: anyKey, countOnly: true }, { timeoutMs: firstCallMs });
     return header?.revision;
   });
 }
@@ -151,14 +155,19 @@ export interface FullDisks {
 
 /** Finds the members whose disks are nearly full. Returns undefined if the member list is unavailable. */
 export function findFullDisks(line: FailedLine): Promise<FullDisks | undefined> {
-  return tryQuery(line, async (raw, httpTarget) => {
-    const { members } = await raw.cluster.memberList({ linearizable: false }, { timeoutMs });
+  return tryQuery(line, async (raw, firstCallMs, httpTarget) => {
+    const { members } = await raw.cluster.memberList({ linearizable: false }, { timeoutMs: firstCallMs });
     const reports = await Promise.all(
       members.flatMap((member) =>
         member.clientURLs.slice(0, 1).map(async (url) => {
           const target = httpTarget(url);
           const [status, metrics] = await Promise.all([
-            tryFetch(raw.maintenance.status({}, { timeoutMs, target: { endpoint: target.url } })),
+            tryFetch(
+              raw.maintenance.status(
+                {},
+                { timeoutMs: await withLookupTime(timeoutMs, [target.url]), target: { endpoint: target.url } },
+              ),
+            ),
             tryFetch(readPage(target, "/metrics", timeoutMs).then(({ text }) => new Metrics(text))),
           ]);
           return { name: memberName({ id: member.ID, name: member.name }), status, metrics };
@@ -184,13 +193,14 @@ export function findFullDisks(line: FailedLine): Promise<FullDisks | undefined> 
  */
 async function tryQuery<T>(
   line: FailedLine,
-  query: (raw: RawClient, httpTarget: (endpoint: string) => HttpTarget) => Promise<T>,
+  query: (raw: RawClient, firstCallMs: number, httpTarget: (endpoint: string) => HttpTarget) => Promise<T>,
 ): Promise<T | undefined> {
   if (!line.hasTarget || needsTerminal(line.values)) return undefined;
   try {
     const { endpoints, options, address } = await openConnection(line.values, line.given);
     await using client = createClient({ ...options, endpoints: endpoints.map(address) });
-    return await query(client.raw, (endpoint) => ({ url: address(endpoint), tls: options.tls ?? {} }));
+    const firstCallMs = await withLookupTime(timeoutMs, endpoints.map(address));
+    return await query(client.raw, firstCallMs, (endpoint) => ({ url: address(endpoint), tls: options.tls ?? {} }));
   } catch {
     return undefined;
   }

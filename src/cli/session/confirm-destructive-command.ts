@@ -118,8 +118,11 @@ async function recordIdentity(session: Session): Promise<void> {
   );
   const { name, ...rest } = context;
   if (!isIdentityMissing(name, rest)) return;
+  const { withLookupTime } = await import("../../admin/members/host-lookup.js");
+  const urls = session.endpoints.map((endpoint) => session.web(endpoint).url);
+  const timeoutMs = await withLookupTime(identityTimeoutMs, urls);
   // If the cluster is still unreachable, the command itself reports the error.
-  const identity = await fetchIdentity(session.client, { timeoutMs: identityTimeoutMs }).catch(() => undefined);
+  const identity = await fetchIdentity(session.client, { timeoutMs }).catch(() => undefined);
   if (identity !== undefined) await rememberCluster(name, rest, identity);
 }
 

@@ -90,7 +90,9 @@ async function probeCluster(context: Context, findsEndpoints: boolean): Promise<
   const { createClient, isEtcdError } = await import("../../client/index.js");
   const { endpoints, options, address } = await openConnection(connectionValues(context), new Map());
   await using client = createClient({ ...options, endpoints: endpoints.map(address) });
-  const fetch = (): ReturnType<typeof fetchVoters> => fetchVoters(client.raw, { timeoutMs: probeTimeoutMs });
+  const { withLookupTime } = await import("../../admin/members/host-lookup.js");
+  const timeoutMs = await withLookupTime(probeTimeoutMs, endpoints.map(address));
+  const fetch = (): ReturnType<typeof fetchVoters> => fetchVoters(client.raw, { timeoutMs });
   try {
     let voters = await fetch();
     // If the cluster advertises none of the bundle's endpoints, they belong to a load balancer or a tunnel.

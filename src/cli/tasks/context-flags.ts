@@ -110,7 +110,9 @@ export async function recordClusterIdentity(name: string, context: Context | und
   // Fetching the cluster's identity needs no login.
   const { endpoints, options, address } = await openConnection(connectionValues(context), new Map());
   await using client = createClient({ ...options, endpoints: endpoints.map(address) });
-  const identity = await fetchIdentity(client, { timeoutMs: identityTimeoutMs }).catch(() => undefined);
+  const { withLookupTime } = await import("../../admin/members/host-lookup.js");
+  const timeoutMs = await withLookupTime(identityTimeoutMs, endpoints.map(address));
+  const identity = await fetchIdentity(client, { timeoutMs }).catch(() => undefined);
   await rememberCluster(name, context, identity);
   return identity !== undefined;
 }

@@ -8,8 +8,8 @@ import { connect, isIP, type Socket } from "node:net";
 import { Code } from "../../../proto/status.js";
 import { linkSignals, onAbort, sleep } from "../../base/abort.js";
 import { errorMessage } from "../../base/error-values.js";
-import { nodeDns } from "../../base/lazy-builtins.js";
 import { tlsAlertRecordType } from "../../base/plaintext-probe.js";
+import { sharedLookup } from "../../base/shared-lookup.js";
 import { ClientConnection } from "../../http2/client.js";
 import type { EndpointUrl } from "./endpoint-urls.js";
 import type { SocketConnector } from "./socket-connector.js";
@@ -84,12 +84,15 @@ function unlessAborted<T>(signal: AbortSignal, work: Promise<T>): Promise<T> {
   });
 }
 
-/** Resolves the host on every dial, since a member may have restarted with a different address. */
+/**
+ * Resolves the host on every dial, since a member may have restarted with a different address. A dial joins a pending lookup, so a retry
+ * can succeed even if every lookup takes longer than the connect timeout.
+ */
 async function resolveAddresses({ target, host }: EndpointUrl): Promise<readonly DialAddress[]> {
   const path = /^unix:(.*)$/s.exec(target)?.[1];
   if (path !== undefined) return [{ path }];
   const port = Number(/:(\d+)$/.exec(target)?.[1] ?? portDefault);
-  const addresses = isIP(host) === 0 ? await nodeDns().lookup(host, { all: true }) : [{ address: host }];
+  const addresses = isIP(host) === 0 ? await sharedLookup(host) : [{ address: host }];
   return addresses.map(({ address }) => ({ host: address, port }));
 }
 

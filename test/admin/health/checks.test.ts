@@ -296,6 +296,11 @@ const unhealthyCases: readonly (readonly [check: string, facts: Facts, findings:
     ["warning clock-off: The clock of m2 is 65 s behind that of another member"],
   ],
   [
+    "local-dns-slow",
+    { ...cluster([member(1)]), slowLookup: "DNS lookup of m1 took 2.0 s on this machine" },
+    ["warning local-dns-slow: The DNS lookup of m1 took 2.0 s on this machine"],
+  ],
+  [
     "files-run-out",
     cluster([member(1, { metrics: metrics("os_fd_used 950\nos_fd_limit 1024") })]),
     ["warning files-run-out: m1 has 950 files open, of a maximum of 1,024"],
