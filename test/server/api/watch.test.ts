@@ -1,4 +1,7 @@
 /** The Watch service: response formats, the stream's lifecycle, and slow or disconnected clients. */
+import { setImmediate as nextIteration } from "node:timers/promises";
+import { setFlagsFromString } from "node:v8";
+import { runInNewContext } from "node:vm";
 import { afterEach, describe, expect, it } from "vitest";
 import { type WatchRequest, WatchResponse } from "../../../proto/gen/etcd/rpc.js";
 import { status } from "../../../proto/status.js";
@@ -312,4 +315,25 @@ describe("the stream", () => {
     }
     expect(revisions).toEqual(Array.from({ length: 500 }, (_, n) => BigInt(n + 2)));
   });
+});
+
+it("holds nothing of a large message once the stream is idle again", async () => {
+  setFlagsFromString("--expose-gc");
+  const collectGarbage = runInNewContext("gc") as () => void;
+  const fixture = openFixture({ watchLimits: { catchUpMessageBytesMax: 1000 } });
+  const requests = new Inbox<WatchRequest>();
+  const responses = fixture.services.watch.watchEncoded(requests, fixture.context())[Symbol.asyncIterator]();
+  requests.send(watchCreate("a", { rangeEnd: bytes("b") }));
+  await responses.next();
+  const success = ["a1", "a2", "a3"].map((key) => op.put(key, "v".repeat(100_000)));
+  await fixture.services.kv.txn(txn({ success }), fixture.context());
+  const chunk = await responses.next().then(({ value }) => new WeakRef((value as Encoded).chunks.at(-1) ?? {}));
+  responses.next().catch(() => undefined);
+  await expect
+    .poll(async () => {
+      await nextIteration();
+      collectGarbage();
+      return chunk.deref() === undefined;
+    })
+    .toBe(true);
 });
