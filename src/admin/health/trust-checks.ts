@@ -31,8 +31,8 @@ function clientsCutOff({ members }: Facts): Outcome {
   if (names.length === 0) return noFindings;
   return found({
     level: "warning",
-    what: `A CA rotation has disconnected clients of ${listed(names)}, and they have not reconnected`,
-    meaning: `Their certificates or CA files are from before the rotation. The log lines "closed a connection" and "rejected connection" have their addresses.`,
+    what: `Clients of ${listed(names)} cannot connect, probably since a CA rotation`,
+    meaning: `Their certificates or CA files are not from the current CA. The log lines "closed a connection" and "rejected connection" have their addresses.`,
     help: `Run 'litectl cert issue USER --overwrite', install the new files, and restart the clients: ${restartAdvice}.`,
   });
 }

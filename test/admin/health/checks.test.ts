@@ -320,7 +320,7 @@ const unhealthyCases: readonly (readonly [check: string, facts: Facts, findings:
   [
     "clients-cut-off",
     managed([member(1, { metrics: metrics("litecd_clients_cut_off 1") })]),
-    ["warning clients-cut-off: A CA rotation has disconnected clients of m1, and they have not reconnected"],
+    ["warning clients-cut-off: Clients of m1 cannot connect, probably since a CA rotation"],
   ],
   [
     "client-certificate-expires",
