@@ -6,6 +6,7 @@ import { status, WireError } from "../../../proto/status.js";
 import type { Clock } from "../../runtime/clock.js";
 import type { Logger } from "../../runtime/logger.js";
 import type { RaftCore } from "../raft/core.js";
+import type { Caller } from "../state/auth-types.js";
 import type { CommandBody, LeaseChange, StateReader } from "../state/types.js";
 import type { AppliedWait } from "./applied-wait.js";
 import type { LeaderCalls } from "./leader-calls.js";
@@ -13,7 +14,7 @@ import type { LeadershipWaits } from "./leadership-waits.js";
 import { LeaseExpiry } from "./lease-expiry.js";
 import type { ReadStage } from "./linearizable-reads.js";
 import type { ReplicaLimits, ReplicaObserver } from "./options.js";
-import { PendingRevocations } from "./pending-revocations.js";
+import { PendingLeaseCommands } from "./pending-lease-commands.js";
 import type { LeaseClock, LeaseTime, WaitOptions } from "./types.js";
 
 export interface ReplicaLeasesOptions {
@@ -52,7 +53,7 @@ export class ReplicaLeases implements LeaseClock {
   private readonly options: ReplicaLeasesOptions;
   private readonly active: ActiveClock;
   private readonly expiry: LeaseExpiry;
-  private revocations: PendingRevocations;
+  private pending: PendingLeaseCommands;
   private idCounter = 0n;
   private lastTickMs: number;
   private lastCheckpointMs = 0;
@@ -67,7 +68,7 @@ export class ReplicaLeases implements LeaseClock {
     this.ttlSecondsMin = Math.ceil((Math.floor((3 * electionTicks) / 2) * heartbeatMs) / 1000);
     this.active = new ActiveClock(options.clock, { tickMs: heartbeatMs });
     this.lastTickMs = options.clock.monotonicMs();
-    this.revocations = new PendingRevocations(options.core);
+    this.pending = new PendingLeaseCommands(options.core);
     this.expiry = new LeaseExpiry({
       revoke: (id) => this.revokeExpired(id),
       nowMs: () => this.active.nowMs(),
@@ -93,7 +94,7 @@ export class ReplicaLeases implements LeaseClock {
 
   renewAtOnce(id: bigint): number | undefined {
     if (!this.isSoleVoter || !this.expiry.primary) return undefined;
-    if (this.revocations.has(id) || this.expiry.activeCheckpoints(id) !== undefined) return undefined;
+    if (this.pending.lastFor(id) !== undefined || this.expiry.activeCheckpoints(id) !== undefined) return undefined;
     return this.expiry.renewRunning(id);
   }
 
@@ -121,12 +122,13 @@ export class ReplicaLeases implements LeaseClock {
     const release = this.expiry.beginRenewal(id);
     try {
       await this.whilePrimary(() => this.options.linearizableRead("confirmed"));
-      if (!this.revocations.has(id)) {
-        const renewed = await this.clearCheckpointAndRenew(id);
-        if (renewed !== undefined) return renewed;
+      if (this.pending.lastFor(id) !== undefined) {
+        // Look the lease up once all acknowledged writes are applied. A long wait would delay the other renewals of the client's stream.
+        const applied = this.confirmPrimary();
+        const predicted = (await this.settlesSoon(applied)) ? undefined : this.predictRenewal(id);
+        if (predicted !== undefined) return predicted;
+        await applied;
       }
-      // A grant or revocation may be committed but not applied yet. Look the lease up again once all acknowledged writes are applied.
-      await this.confirmPrimary();
       return (await this.clearCheckpointAndRenew(id)) ?? 0;
     } finally {
       release();
@@ -167,7 +169,7 @@ export class ReplicaLeases implements LeaseClock {
 
   promote(): void {
     this.leadershipCheck = "none";
-    this.revocations = new PendingRevocations(this.options.core);
+    this.pending = new PendingLeaseCommands(this.options.core);
     this.lastCheckpointMs = this.active.nowMs();
     this.expiry.promote(this.options.state.leases());
   }
@@ -229,6 +231,32 @@ export class ReplicaLeases implements LeaseClock {
         return;
       case "asking":
     }
+  }
+
+  private settlesSoon(work: Promise<void>): Promise<boolean> {
+    const { clock, limits } = this.options;
+    return new Promise((resolve) => {
+      const cancel = clock.after(stallHeartbeats * limits.heartbeatMs, () => resolve(false));
+      const settled = (): void => {
+        cancel();
+        resolve(true);
+      };
+      work.then(settled, settled);
+    });
+  }
+
+  /** Renews a lease as if the commands in the log were applied. Returns undefined if the renewal has to wait for them. */
+  private predictRenewal(id: bigint): number | undefined {
+    const { core, state } = this.options;
+    const command = this.pending.lastFor(id);
+    if (command === undefined || !this.expiry.primary || this.expiry.activeCheckpoints(id) !== undefined)
+      return undefined;
+    const { body, caller, index } = command;
+    if (body.$case === "leaseGrant")
+      return Math.min(Number(body.value.ttlSeconds), this.expiry.renewRunning(id) ?? Infinity);
+    // A sole voter applies entries before the Raft core marks them as committed.
+    const isCommitted = index <= Math.max(core.commitIndex, state.appliedIndex());
+    return isCommitted && mayRevoke(state, caller, id) ? 0 : this.expiry.renewRunning(id);
   }
 
   /** A sole voter needs no quorum to confirm its leadership. */
@@ -299,6 +327,16 @@ export class ReplicaLeases implements LeaseClock {
       this.options.logger.warn("failed to revoke an expired lease", { "lease-id": id, error });
       throw error;
     }
+  }
+}
+
+function mayRevoke(state: StateReader, caller: Caller, id: bigint): boolean {
+  try {
+    state.assertLeaseAllowed({ caller, accessType: "write" }, id);
+    return true;
+  } catch (error) {
+    if (error instanceof WireError) return false;
+    throw error;
   }
 }
 

@@ -4,7 +4,8 @@
  * not mistaken for a slow disk.
  *
  * An expensive entry stalls every member, and a member that is applying cannot store a vote. A transfer would then leave no leader to renew
- * leases. The leader therefore appends an entry halfway through a stall, and transfers only once the other members have committed it.
+ * leases. From halfway through a stall, the leader therefore appends one probe after another. It transfers only once the other members
+ * have kept committing them for an election timeout, so not in the gap between two expensive entries.
  */
 import type { Logger } from "../../runtime/logger.js";
 import type { RaftCore } from "../raft/core.js";
@@ -36,8 +37,8 @@ export class SlowLeader {
    * attempts.
    */
   private cooldownTicks = 0;
-  /** The end of the log after the probe of the current stall. */
-  private probeIndex: number | undefined;
+  /** The end of the log after the latest probe, that probe's age, and for how long the probes before it have committed in time. */
+  private probing: { readonly index: number; ageTicks: number; readonly healthyTicks: number } | undefined;
 
   constructor(options: SlowLeaderOptions) {
     this.options = options;
@@ -48,18 +49,23 @@ export class SlowLeader {
     this.countApplying();
     this.cooldownTicks = Math.max(0, this.cooldownTicks - 1);
     const { core, probe } = this.options;
-    if (core.role !== "leader" || !this.isStalled(2 * Math.max(writeTicks, this.applyTicks))) {
-      this.probeIndex = undefined;
+    const ticks = Math.max(writeTicks, this.applyTicks);
+    if (core.role !== "leader" || !this.isStalled(2 * ticks)) {
+      this.probing = undefined;
       return;
     }
-    if (this.probeIndex === undefined) {
-      if (core.transferCandidate === undefined) return;
-      probe();
-      this.probeIndex = core.lastIndex;
-    }
-    if (core.commitIndex < this.probeIndex) return;
-    if (this.isStalled(writeTicks)) this.handOver("a disk write is stalled", writeTicks);
-    else if (this.isStalled(this.applyTicks)) this.handOver("applying committed entries is stalled", this.applyTicks);
+    if (this.probing === undefined && core.transferCandidate === undefined) return;
+    const last = this.probing ?? { index: 0, ageTicks: -1, healthyTicks: 0 };
+    last.ageTicks += 1;
+    if (core.commitIndex < last.index) return;
+    const healthyTicks = this.isStalled(2 * last.ageTicks) ? 0 : last.healthyTicks + last.ageTicks;
+    if (this.isStalled(ticks) && this.isStalled(2 * healthyTicks))
+      this.handOver(
+        this.isStalled(writeTicks) ? "a disk write is stalled" : "applying committed entries is stalled",
+        ticks,
+      );
+    if (!core.transferring) probe();
+    this.probing = { index: core.lastIndex, ageTicks: 0, healthyTicks };
   }
 
   private countApplying(): void {

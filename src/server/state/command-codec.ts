@@ -4,7 +4,7 @@
  */
 import { BinaryReader } from "@bufbuild/protobuf/wire";
 import { encoded } from "../../../proto/encoded.js";
-import { Command, LeaseRevoke } from "../../../proto/gen/internal/command.js";
+import { Command } from "../../../proto/gen/internal/command.js";
 import { invariant } from "../../base/invariant.js";
 import { anonymousCaller, type Caller, serverCaller } from "./auth-types.js";
 import type { CommandBody, RequestId } from "./types.js";
@@ -81,14 +81,19 @@ export function decodeCommand(data: Uint8Array): DecodedCommand {
   return span === 0 ? command : { ...command, span };
 }
 
-/** The field number of `Command.lease_revoke`. */
-const leaseRevokeField = 15;
+export interface LeaseCommand {
+  readonly caller: Caller;
+  readonly body: Extract<CommandBody, { readonly $case: "leaseGrant" | "leaseRevoke" }>;
+}
 
-/** Returns the id of the lease that a command revokes, if any. Decodes no other command, however large. */
-export function decodeRevokedLease(data: Uint8Array): bigint | undefined {
+/** The field numbers of `Command.lease_grant` and `Command.lease_revoke`. */
+const leaseFields: ReadonlySet<number> = new Set([14, 15]);
+
+/** Decodes a command that grants or revokes a lease. Skips any other command, however large. */
+export function decodeLeaseCommand(data: Uint8Array): LeaseCommand | undefined {
   for (const reader = new BinaryReader(data); reader.pos < reader.len; ) {
     const [field, wireType] = reader.tag();
-    if (field === leaseRevokeField) return LeaseRevoke.decode(reader, reader.uint32()).id;
+    if (leaseFields.has(field)) return decodeCommand(data) as LeaseCommand;
     reader.skip(wireType);
   }
   return undefined;

@@ -2,7 +2,7 @@
  * Tests leases in a cluster: the leader tracks their TTLs, any member serves lease requests, and a leader change never shortens a lease.
  */
 import { afterEach, describe, expect, it, vi } from "vitest";
-import { status } from "../../../proto/status.js";
+import { status, WireError } from "../../../proto/status.js";
 import type { Message, RaftEvent } from "../../../src/server/raft/types.js";
 import { decodeCommand } from "../../../src/server/state/command-codec.js";
 import { InMemoryCluster, type MemberInstance, neverAborted, peerUrl, putCommand } from "./in-memory-cluster.js";
@@ -259,7 +259,46 @@ describe("a lease while an expensive entry is applied", () => {
     await cluster.run(3000);
     expect(await cluster.settle(leader.replica.leases.renewAsLeader(7n), 100)).toBe(5);
     cluster.busy.delete(second?.id ?? 0n);
-    await cluster.until(() => [first, second].some((other) => other?.replica.leases.primary), "a new leader", 1000);
+    await cluster.until(() => [first, second].some((other) => other?.replica.leases.primary), "a new leader", 2000);
+  });
+
+  it("keeps its leader if the followers are free only between two expensive entries", async () => {
+    const leader = await startThree();
+    await grant(leader, 7n, 5n);
+    await occupyAll(leader);
+    await cluster.run(3000);
+    for (const { id } of cluster.running()) if (id !== leader.id) cluster.busy.delete(id);
+    await cluster.run(500);
+    for (const { id } of cluster.running()) cluster.busy.add(id);
+    await cluster.run(3000);
+    expect(await cluster.settle(leader.replica.leases.renewAsLeader(7n), 100)).toBe(5);
+  });
+
+  it("gets a prompt response if it is unknown, or its grant or revocation waits behind that entry", async () => {
+    const leader = await startThree();
+    const follower = await cluster.follower();
+    for (const id of [7n, 8n]) await grant(leader, id, 60n);
+    cluster.hangingState = leader.id;
+    await grant(follower, 9n, 30n);
+    await cluster.settle(follower.replica.propose({ $case: "leaseRevoke", value: { id: 7n, onlyInTerm: 0n } }));
+    for (const { id } of cluster.running()) cluster.busy.add(id);
+    // This revocation cannot commit, so no client has seen its effect.
+    leader.replica.propose({ $case: "leaseRevoke", value: { id: 8n, onlyInTerm: 0n } }).catch(() => undefined);
+    const renewals = [7n, 8n, 9n, 10n].map((id) => follower.replica.leases.renew(id, neverAborted()));
+    expect(await cluster.settle(Promise.all(renewals), 500)).toEqual([0, 60, 30, 0]);
+  });
+
+  it("is renewed if the revocation that waits behind that entry will be denied", async () => {
+    const leader = await startThree();
+    await grant(leader, 7n, 60n);
+    await occupyAll(leader);
+    cluster.busy.clear();
+    vi.spyOn(leader.replica.state, "assertLeaseAllowed").mockImplementation(() => {
+      throw new WireError(status.PermissionDenied);
+    });
+    leader.replica.propose({ $case: "leaseRevoke", value: { id: 7n, onlyInTerm: 0n } }).catch(() => undefined);
+    await cluster.until(() => leader.core.commitIndex === leader.core.lastIndex, "the revocation is committed");
+    expect(await cluster.settle(leader.replica.leases.renew(7n, neverAborted()), 500)).toBe(60);
   });
 
   it("is not renewed if a follower has applied its revocation, while other leases are", async () => {
