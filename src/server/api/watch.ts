@@ -21,7 +21,13 @@ import { allWatchersId, encodeEventsCached } from "../../serving/watch-events.js
 import type { Replica } from "../replica/types.js";
 import type { WatchHub } from "../watch/hub.js";
 import type { EventsMessage, WatchMessage, WatchStream } from "../watch/stream.js";
-import { chunkBytesMax, encodeInChunks, type WatchOptions, type WatchPermission } from "../watch/watcher.js";
+import {
+  chunkBytesMax,
+  encodeInChunks,
+  type NotAdded,
+  type WatchOptions,
+  type WatchPermission,
+} from "../watch/watcher.js";
 import { type Budget, costs, type Work, type WorkQueue } from "../watch/work-queue.js";
 import type { GuardedDependencies } from "./dependencies.js";
 import { headerAt, type WatchHandlers } from "./types.js";
@@ -30,6 +36,9 @@ import { headerAt, type WatchHandlers } from "./types.js";
 const fragmentSlackBytes = 512 * 1024;
 /** A smaller message is sent without waiting for its turn, so that it is not delayed by other clients' large messages. */
 const pacedBytesMin = 4 * 1024;
+
+/** A stream that blocks other watches is reset if its client has read nothing for this long. */
+const unreadMsMax = 10_000;
 
 export function createWatch(deps: GuardedDependencies): WatchHandlers {
   return {
@@ -58,6 +67,10 @@ async function* watch<Output>(call: WatchCall<Output>, requests: AsyncIterable<W
   const { deps, context, finish } = call;
   const { hub, clock, replica, guard } = deps;
   const feed = new WatchFeed({ hub, clock, signal: context.signal, abortStatus: status.WatchCanceled });
+  feed.stream.onBlocking = () => {
+    if (context.resetIfUnread?.(unreadMsMax) === true)
+      deps.logger.warn("reset a watch stream whose unread events blocked other watches", { remote: context.remote });
+  };
   // Runs until the request stream or the call ends. `feed.messages()` rethrows any failure.
   void readRequests(requests, feed, (request) =>
     guard.watcher(context, { key: startKey(request), rangeEnd: request.rangeEnd }),
@@ -201,7 +214,8 @@ function toWatchResponse(replica: Replica, message: WatchMessage): WatchResponse
     case "compacted": {
       const head = { watchId: message.watchId, revision: 0 };
       const compactRevision = BigInt(message.compactRevision);
-      const cancelReason = message.isOversized === true ? oversizedReason(message.compactRevision - 1) : "";
+      const cancelReason =
+        message.notAdded === undefined ? "" : oversizedReason(message.compactRevision - 1, message.notAdded);
       return { ...emptyResponse(replica, head), canceled: true, compactRevision, cancelReason };
     }
     case "progress":
@@ -211,8 +225,9 @@ function toWatchResponse(replica: Replica, message: WatchMessage): WatchResponse
   }
 }
 
-function oversizedReason(revision: number): string {
-  return `etcdserver: the events of revision ${revision} exceed --max-txn-response-bytes; read the keys again, and watch from there`;
+function oversizedReason(revision: number, notAdded: NotAdded): string {
+  const others = notAdded === "blocked" ? " and the unsent events of other watches" : "";
+  return `etcdserver: the events of revision ${revision}${others} exceed --max-txn-response-bytes; read the keys again, and watch from there`;
 }
 
 function refused(replica: Replica, revision: number, cancelReason: string): WatchResponse {

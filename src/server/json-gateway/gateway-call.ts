@@ -26,6 +26,8 @@ type Written = (error?: Error | null) => void;
 export interface ResponseWriter {
   message(chunk: JsonChunk, sent: Written): void;
   end(status: WireStatus, sent: () => void): void;
+  /** Closes the connection of a streaming call. */
+  destroy?(): void;
 }
 
 export interface GatewayCallOptions {
@@ -131,6 +133,11 @@ export class GatewayCall implements CallStream {
     this.requests = [];
     for (const { sent } of this.responses.splice(0)) sent?.("dropped");
     this.listener?.onClose(undefined);
+  }
+
+  reset(): void {
+    this.options.writer.destroy?.();
+    this.destroy();
   }
 
   listen(listener: StreamListener): void {
@@ -385,6 +392,10 @@ class StreamWriter implements ResponseWriter {
     if (status.code === Code.OK) response.end(sent);
     else response.end(`${streamErrorBody(status)}\n`, sent);
   }
+
+  destroy(): void {
+    this.response.destroy();
+  }
 }
 
 /** Browsers cannot set WebSocket headers, so a client may send its token in the list of subprotocols: `Bearer, <token>`. */
@@ -441,5 +452,6 @@ export function createSocketWriter(kind: JsonMethod["kind"], socket: WebSocket):
       socket.close(1000);
       sent();
     },
+    destroy: () => socket.terminate(),
   };
 }

@@ -83,6 +83,9 @@ export class WatchHub {
       startedRevision: () => this.startedRevision,
       appliedRevision: () => this.lastApplied,
       awaitingProgress: new Set(),
+      notifyBlockers: () => {
+        for (const stream of this.streams.keys()) if (stream.holdsSharedEvents) stream.onBlocking?.();
+      },
       closed: (stream) => this.streams.delete(stream),
     };
   }

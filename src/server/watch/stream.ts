@@ -34,12 +34,12 @@ export type WatchMessage =
   | { readonly kind: "canceled"; readonly watchId: bigint; readonly revision: number }
   /** The watcher was cancelled because its user was deleted or lost the permission. */
   | { readonly kind: "revoked"; readonly watchId: bigint; readonly error: WireError; readonly revision: number }
-  /** With `isOversized`, nothing was compacted, but the revision before `compactRevision` is too large for this watcher. */
+  /** With `notAdded`, nothing was compacted, but the events of the revision before `compactRevision` do not fit in memory. */
   | {
       readonly kind: "compacted";
       readonly watchId: bigint;
       readonly compactRevision: number;
-      readonly isOversized?: true;
+      readonly notAdded?: NotAdded;
     }
   | { readonly kind: "progress"; readonly watchId: bigint; readonly revision: number }
   | EventsMessage;
@@ -80,6 +80,8 @@ export interface SharedStreamState {
   appliedRevision(): number;
   /** Streams with a progress request that waits for `deliveredRevision` to catch up. */
   readonly awaitingProgress: Set<WatchStream>;
+  /** Called when a watcher has been blocked for a while. */
+  notifyBlockers(): void;
   closed(stream: WatchStream): void;
 }
 
@@ -92,9 +94,14 @@ export interface WatchTally {
   pendingEvents: number;
 }
 
+/** The wait of a blocked watcher is divided into this many parts. The streams that block it are notified between them. */
+const blockedChecks = 6;
+
 export class WatchStream implements EventSink {
   private readonly host: SharedStreamState;
   private readonly onReady: () => void;
+  /** Called when this stream's unsent events have blocked another watcher for a while. */
+  onBlocking: (() => void) | undefined;
   private readonly watchers = new Map<bigint, Watcher>();
   /** Only this stream may change the set. */
   readonly behindWatchers: Set<Watcher> = new Set();
@@ -132,6 +139,11 @@ export class WatchStream implements EventSink {
   /** Whether any watcher must catch up from the state, and can do so now; see {@link catchUp}. */
   get behind(): boolean {
     return this.behindWatchers.size > this.blockedWatchers.size;
+  }
+
+  /** Whether an unsent message counts against the limit for all streams. */
+  get holdsSharedEvents(): boolean {
+    return this.sending !== undefined || this.queue.some((one) => one.kind === "events" && one.shared !== undefined);
   }
 
   /** Whether a step of {@link catchUp} is still running. `onReady` is called when the step ends. */
@@ -321,9 +333,17 @@ export class WatchStream implements EventSink {
   }
 
   private block(watcher: Watcher): void {
-    const { clock, limits } = this.host;
     this.blockedWatchers.add(watcher);
-    watcher.stopWaiting ??= clock.after(limits.blockedMsMax, () => this.cancelOversized(watcher, watcher.next));
+    if (watcher.stopWaiting === undefined) this.wait(watcher, blockedChecks);
+  }
+
+  private wait(watcher: Watcher, checksLeft: number): void {
+    const { clock, limits } = this.host;
+    watcher.stopWaiting = clock.after(limits.blockedMsMax / blockedChecks, () => {
+      if (checksLeft === 1) return this.cancelOversized(watcher, watcher.next, "blocked");
+      this.wait(watcher, checksLeft - 1);
+      this.host.notifyBlockers();
+    });
   }
 
   /** The latest revision that a read would see. The state may be ahead of the hub. */
@@ -393,10 +413,10 @@ export class WatchStream implements EventSink {
   }
 
   /** Reports a compaction just after the revision, because clients then read their keys again instead of resuming at that revision. */
-  private cancelOversized(watcher: Watcher, revision: number): void {
+  private cancelOversized(watcher: Watcher, revision: number, notAdded: NotAdded = "oversized"): void {
     this.drop(watcher);
     this.compactedIds.add(watcher.id);
-    this.push({ kind: "compacted", watchId: watcher.id, compactRevision: revision + 1, isOversized: true });
+    this.push({ kind: "compacted", watchId: watcher.id, compactRevision: revision + 1, notAdded });
   }
 
   /** Cancels the watchers that need a compacted revision. */

@@ -203,7 +203,7 @@ export interface WatchLimits {
    * events of one revision exceed the limit. Otherwise the watcher waits until its events fit.
    */
   readonly revisionBytesMax: number;
-  /** Maximum duration of that wait. The watcher is then cancelled, because a client that does not read can block it forever. */
+  /** Maximum duration of that wait. The watcher is then cancelled. */
   readonly blockedMsMax: number;
   /** Maximum watchers served by one catch-up step. */
   readonly stepWatchersMax: number;

@@ -11,6 +11,8 @@ export interface CallContext {
   readonly remote: string;
   /** Common name of the verified client certificate, if the listener requested one. */
   readonly certificateName: string | undefined;
+  /** Resets the call and frees its unsent responses, if the client has read none of them for `idleMs`. Returns whether it did. */
+  resetIfUnread?(idleMs: number): boolean;
 }
 
 /**

@@ -17,6 +17,7 @@ import {
   statusFields,
 } from "../../grpc/frames.js";
 import type { ParsedHeaders } from "../../http2/headers.js";
+import { errorCode } from "../../http2/protocol.js";
 import type { Stream, StreamListener } from "../../http2/stream.js";
 import type { Clock } from "../../runtime/clock.js";
 import type { Logger } from "../../runtime/logger.js";
@@ -31,7 +32,7 @@ import type { Method } from "./types.js";
  */
 export type CallStream = Pick<
   Stream,
-  "isOver" | "hasBackpressure" | "listen" | "pause" | "resume" | "respond" | "write" | "end"
+  "isOver" | "hasBackpressure" | "listen" | "pause" | "resume" | "respond" | "write" | "end" | "reset"
 >;
 
 /** A new stream and its request headers. */
@@ -82,6 +83,8 @@ export class Call implements CallContext, StreamListener {
   private waitingBytes = 0;
   private wasDequeued = false;
   private whenDrained: (() => void) | undefined;
+  /** When a large response, or a chunk of it, was last queued or sent. */
+  private movedMs = 0;
   private responding = false;
   /** Whether the handler has paused delivery of requests. */
   private isPaused = false;
@@ -265,6 +268,14 @@ export class Call implements CallContext, StreamListener {
     this.notifyAborted(wireStatus);
   }
 
+  resetIfUnread(idleMs: number): boolean {
+    const { stream } = this.incoming;
+    if (this.gone || !stream.hasBackpressure || this.host.clock.monotonicMs() - this.movedMs < idleMs) return false;
+    // etcd's clients resume a watch after this code.
+    stream.reset(errorCode.internalError);
+    return true;
+  }
+
   /** Counts a handler as running. Call the returned function when the handler finishes. */
   trackHandler(): () => void {
     return this.host.load.trackHandler();
@@ -316,7 +327,11 @@ export class Call implements CallContext, StreamListener {
   private trackResponse({ length }: Uint8Array): (() => void) | undefined {
     if (length < largeResponseBytes) return undefined;
     this.host.load.chargeResponse(length);
-    return () => this.host.load.releaseResponse(length);
+    this.movedMs = this.host.clock.monotonicMs();
+    return () => {
+      this.movedMs = this.host.clock.monotonicMs();
+      this.host.load.releaseResponse(length);
+    };
   }
 
   private get gone(): boolean {

@@ -149,9 +149,11 @@ describe("watchers of different keys that together exceed the limit", () => {
     fixture.write(put("k199"));
     expect(received(last)).toEqual(["1 events", "2 events"]);
     last.requestProgress();
-    fixture.tick(29_000);
-    expect(received(last)).toEqual([]);
-    fixture.tick(1000);
+    const notified = new Set<number>();
+    for (const [at, stream] of streams.entries()) stream.onBlocking = () => notified.add(at);
+    for (let checks = 0; checks < 5; checks++) fixture.tick(5000);
+    expect([received(last), [...notified]]).toEqual([[], [0, 1]]);
+    fixture.tick(5000);
     expect(received(last)).toEqual(["0 compacted at 4"]);
     expect(received(streams[0] as WatchStream)).toEqual(["20 events"]);
   });

@@ -1,7 +1,8 @@
 /** A client that reads slowly but steadily gets the complete response, however large it is. */
 import { connect, type Socket } from "node:net";
 import { expect, it } from "vitest";
-import { RangeResponse } from "../../../proto/gen/etcd/rpc.js";
+import { RangeResponse, WatchResponse } from "../../../proto/gen/etcd/rpc.js";
+import type { CallContext } from "../../../src/serving/grpc/handler-types.js";
 import { flag, frame, grpcFields, headers, parseFrames, settings, type, u32 } from "../../server/attacks/frames.js";
 import { ManualClock, startRpc } from "./harness.js";
 
@@ -51,4 +52,29 @@ it("a client that reads some data between stall checks gets everything, even if 
   socket.destroy();
   const data = parseFrames(Buffer.concat(received)).filter((each) => each.type === type.data);
   expect(data.reduce((sum, { payload }) => sum + payload.length, 0)).toBeGreaterThan(whole - (1 << 16));
+});
+
+it("a handler can reset a stream whose client has read nothing for a while, but not before", async () => {
+  const clock = new ManualClock();
+  const contexts: CallContext[] = [];
+  async function* watch(_: unknown, context: CallContext): AsyncGenerator<WatchResponse> {
+    contexts.push(context);
+    yield WatchResponse.fromPartial({ events: [{ kv: { value: Buffer.alloc(responseBytes) } }] });
+  }
+  await using server = await startRpc({ watch: { watch } }, { clock });
+  const socket = connect({ port: server.port, host: "127.0.0.1" });
+  const received: Buffer[] = [];
+  socket.on("data", (chunk: Buffer) => received.push(chunk)).on("error", () => undefined);
+  const types = () => parseFrames(Buffer.concat(received)).map((each) => each.type);
+  // The client never opens its flow-control window.
+  socket.write(Buffer.concat([preface, settings([]), headers(1, grpcFields("/etcdserverpb.Watch/Watch"), endHeaders)]));
+  await expect.poll(types, polling).toContain(type.data);
+  const [context] = contexts as [CallContext];
+  clock.advance(9000);
+  expect(context.resetIfUnread?.(10_000)).toBe(false);
+  clock.advance(1000);
+  expect(context.resetIfUnread?.(10_000)).toBe(true);
+  await expect.poll(() => context.signal.aborted, polling).toBe(true);
+  await expect.poll(types, polling).toContain(type.reset);
+  socket.destroy();
 });
