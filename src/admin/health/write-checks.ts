@@ -22,7 +22,7 @@ function diskStalled({ members }: Facts): Outcome {
       return {
         level: "critical",
         member: memberName(member),
-        what: `The disk of ${memberName(member)} has stalled: a write to the Raft log has been pending for ${Math.round(seconds)} s`,
+        what: `The disk of ${memberName(member)} has stalled: a write has been pending for ${Math.round(seconds)} s`,
         meaning: "The member stores and applies nothing. Writes and linearizable reads of its clients time out.",
         help:
           `${handOver}Check the disk on the member's machine with 'dmesg' and 'iostat -x 1'. The member resumes with its disk. ` +

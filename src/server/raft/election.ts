@@ -65,7 +65,7 @@ export function isSticky(state: RaftState): boolean {
 
 export function onVoteRequest(state: RaftState, request: VoteRequest): void {
   learnCommit(state, request);
-  const granted = mayVoteFor(state, request) && isUpToDate(state, request);
+  const granted = mayVoteFor(state, request) && isUpToDate(state, request) && !hasOtherHistory(state, request);
   if (granted && request.kind === "vote") {
     state.vote = request.from;
     state.electionElapsed = 0;
@@ -86,7 +86,7 @@ export function onVoteReply(state: RaftState, reply: VoteReply): void {
   learnCommit(state, reply);
   if (!isAwaited(state, reply)) return;
   // Only a voter's first reply in a round counts.
-  if (!state.votes.has(reply.from)) state.votes.set(reply.from, reply.granted);
+  if (!state.votes.has(reply.from)) state.votes.set(reply.from, reply.granted && !hasOtherHistory(state, reply));
   actOnVotes(state);
 }
 
@@ -108,6 +108,16 @@ function learnCommit(state: RaftState, { committed: known }: VoteRequest | VoteR
   if (state.membership === membership || state.role === "follower") return;
   if (state.isVoter) actOnVotes(state);
   else becomeFollower(state, state.term, undefined);
+}
+
+/**
+ * Whether the sender contradicts this member's committed entries, which can happen after a disk was rolled back. A vote must not count then,
+ * or a single member with a higher term would replace the majority's history.
+ */
+function hasOtherHistory({ log }: RaftState, message: VoteRequest | VoteReply): boolean {
+  if ("lastIndex" in message && message.lastIndex < log.commit) return true;
+  const { committed: theirs } = message;
+  return theirs !== undefined && theirs.index <= log.commit && (log.term(theirs.index) ?? theirs.term) !== theirs.term;
 }
 
 function isAwaited(state: RaftState, reply: VoteReply): boolean {

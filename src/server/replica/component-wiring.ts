@@ -31,7 +31,7 @@ import type { RetainedLog } from "./retained-log.js";
 import { RunnerCallbacks } from "./runner-callbacks.js";
 import { Scrubber } from "./scrubber.js";
 import { SlowLeader } from "./slow-leader.js";
-import { SnapshotReceiver } from "./snapshot-receiver.js";
+import { latestChange, SnapshotReceiver } from "./snapshot-receiver.js";
 import { SnapshotSender } from "./snapshot-send-scheduler.js";
 import { SnapshotSource } from "./snapshot-source.js";
 import { AutoMaintenance, spaceReport } from "./space/auto-maintenance.js";
@@ -49,6 +49,8 @@ interface ReplicaHooks {
   /** Proposes a membership change and returns its request id. */
   readonly proposeChange: (change: MembershipChange, body: CommandBody) => number;
   readonly pauseApplying: () => Promise<() => void>;
+  /** Stops the replica with a fatal error. */
+  readonly fail: (error: unknown) => void;
 }
 
 /** Maximum total size of the commands that are buffered while there is no leader or the flow control window is full. */
@@ -148,6 +150,8 @@ export function createComponents(options: ReplicaOptions, retainedLog: RetainedL
     clock,
     logger,
     observer,
+    latestChange: () => latestChange(reader),
+    onEntriesLost: hooks.fail,
     onSpaceChecked: (shortage) => lowDisk.snapshotChecked(shortage),
   });
   const backup = new BackupAccess({ core, retainedLog, callbacks, logBytesMax: limits.logBytesMax });

@@ -112,6 +112,11 @@ export class RaftDriver {
     this.commitUpdates.discard();
   }
 
+  fail(error: unknown): void {
+    this.stop();
+    this.options.onFatal(error);
+  }
+
   /** Stops the driver and stores the final commit index. After a failure or {@link stop}, writes nothing. */
   close(): void {
     const hardState = this.stopped ? undefined : this.options.core.finalHardState();
@@ -252,8 +257,7 @@ export class RaftDriver {
     try {
       work();
     } catch (error) {
-      this.stop();
-      this.options.onFatal(error);
+      this.fail(error);
     }
   }
 }

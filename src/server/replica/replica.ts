@@ -68,6 +68,7 @@ export class LocalReplica implements Replica {
       propose: (body) => this.propose(body, { caller: serverCaller }),
       proposeChange: (change, body) => this.proposeChange(change, body),
       pauseApplying: () => this.driver.pauseApplying(),
+      fail: (error) => this.driver.fail(error),
     });
     this.state = options.state.reader;
     this.leases = this.components.leases;

@@ -2,16 +2,19 @@
  * Receives snapshots from the leader, one at a time. A snapshot is written to a new state file, verified, and passed to the Raft core,
  * which decides whether to install it. A failed snapshot leaves no file behind.
  */
+
 import { join } from "node:path";
+import { WireError } from "../../../proto/status.js";
 import type { DiskShortage } from "../../base/disk-shortage.js";
 import { isError } from "../../base/error-values.js";
 import type { Mutex } from "../../base/mutex.js";
 import type { Clock } from "../../runtime/clock.js";
 import type { Logger } from "../../runtime/logger.js";
 import type { RaftCore } from "../raft/core.js";
-import type { RaftEvent, SnapshotMeta } from "../raft/types.js";
+import { EntriesLost, type RaftEvent, type SnapshotMeta } from "../raft/types.js";
 import { nextStateFile } from "../sqlite/data-directory-files.js";
-import type { StateFileCheck } from "../state/inspect-state-file.js";
+import type { KnownChange, StateFileCheck } from "../state/inspect-state-file.js";
+import type { StateReader } from "../state/types.js";
 import type { StateRunner } from "../workers/runner-interfaces.js";
 import { workBytes } from "./ballast.js";
 import type { ReplicaObserver, ReplicaOptions } from "./options.js";
@@ -28,6 +31,10 @@ interface SnapshotReceiverOptions {
   readonly clusterId: bigint;
   readonly core: Pick<RaftCore, "term" | "commitIndex" | "installs">;
   readonly state: Pick<StateRunner, "file" | "receive">;
+  /** Returns this member's latest change, unless it is compacted. */
+  readonly latestChange: () => KnownChange | undefined;
+  /** Stops the member, because the snapshot would overwrite writes that the leader lacks. */
+  readonly onEntriesLost: (loss: EntriesLost) => void;
   readonly logger: Logger;
   readonly files: SnapshotFiles;
   readonly dataDir: string;
@@ -66,6 +73,7 @@ export class SnapshotReceiver {
       );
     const incoming = new IncomingSnapshot(this.options, {
       head,
+      known: this.options.latestChange(),
       fileLock: this.fileLock(head),
       stopped: this.stopped,
       install: (snapshot) => this.install(head, snapshot),
@@ -124,6 +132,7 @@ export class SnapshotReceiver {
 
 interface IncomingTransfer {
   readonly head: SnapshotHead;
+  readonly known: KnownChange | undefined;
   /** Resolves to the release function once this snapshot holds the lock on the next state file. */
   readonly fileLock: Promise<() => void>;
   /** Resolves when the member stops. */
@@ -264,7 +273,9 @@ class IncomingSnapshot implements SnapshotSink {
 
   private async checkReceivedFile(name: string): Promise<StateFileCheck> {
     const { state, dataDir } = this.options;
-    const fileCheck = new Promise<StateFileCheck>((resolve) => state.receive(join(dataDir, name), resolve));
+    const fileCheck = new Promise<StateFileCheck>((resolve) =>
+      state.receive(join(dataDir, name), resolve, this.transfer.known),
+    );
     const stop = this.transfer.stopped.then(() => {
       throw new SnapshotRefused("this member is stopping");
     });
@@ -280,6 +291,11 @@ class IncomingSnapshot implements SnapshotSink {
     const { appliedIndex: index, appliedTerm: term, membership } = facts;
     if (index !== head.index || term !== head.term)
       throw new SnapshotRefused("the snapshot's index or term differs from its header");
+    if (fileCheck.lacksKnownChange === true) {
+      const evidence = `the snapshot of leader ${head.from.toString(16)} lacks its revision ${this.transfer.known?.revision}`;
+      options.onEntriesLost(new EntriesLost("ahead-of-leader", evidence));
+      throw new SnapshotRefused("this member has acknowledged writes that the snapshot lacks");
+    }
     return { index, term, membership, file: name };
   }
 
@@ -293,4 +309,21 @@ class IncomingSnapshot implements SnapshotSink {
 function isNewer(head: SnapshotHead, other: SnapshotHead): boolean {
   if (head.senderTerm !== other.senderTerm) return head.senderTerm > other.senderTerm;
   return head.index > other.index;
+}
+
+/** Returns the first change of the latest revision. There is none in an empty store, or after a revision bump or a compaction. */
+export function latestChange(state: Pick<StateReader, "revision" | "changesSince">): KnownChange | undefined {
+  const revision = state.revision();
+  try {
+    const [found] = state.changesSince(revision, 1, Number.POSITIVE_INFINITY, {
+      position: 0,
+      changesMax: 1,
+      bytesMax: 1,
+    });
+    const kv = found?.revision === revision ? found.changes[0]?.kv : undefined;
+    return kv && { revision, key: Uint8Array.from(kv.key), value: Uint8Array.from(kv.value) };
+  } catch (error) {
+    if (error instanceof WireError) return undefined;
+    throw error;
+  }
 }

@@ -7,6 +7,8 @@ import { upgradeFile } from "../sqlite/migrate-file.js";
 import { withCompanionCleanup } from "../sqlite/read-offline.js";
 import { StorageFailure, StorageRefused } from "../sqlite/storage-errors.js";
 import { checkConsistency, Inconsistent } from "./consistency.js";
+import { decodePair } from "./key-value-codec.js";
+import { RevisionTable, revisionId } from "./revision-table.js";
 import { stateSchema } from "./schema.js";
 import { MemberTable, MetaTable, toMembership } from "./small-tables.js";
 
@@ -20,9 +22,17 @@ export interface StateFileSummary {
   readonly sizeBytes: number;
 }
 
+/** The first change of a revision in the receiver's state. Every later state of the same history has it, until it is compacted. */
+export interface KnownChange {
+  readonly revision: number;
+  readonly key: Uint8Array;
+  readonly value: Uint8Array;
+}
+
 /** Result of checking a state file: its summary, or why it cannot be used. */
 export type StateFileCheck =
-  | { readonly kind: "intact"; readonly facts: StateFileSummary }
+  /** `lacksKnownChange` is set if the file belongs to another history than the {@link KnownChange} that was passed. */
+  | { readonly kind: "intact"; readonly facts: StateFileSummary; readonly lacksKnownChange?: true }
   | { readonly kind: "refused"; readonly why: string };
 
 /**
@@ -56,7 +66,20 @@ export function findDamage(path: string): string | undefined {
  * Checks a state file that was received as a snapshot. A file from an older litecd is first upgraded in place, so no other process may use
  * the file.
  */
-export function receiveStateFile(path: string): StateFileCheck {
+export function receiveStateFile(path: string, known?: KnownChange): StateFileCheck {
+  const check = checkOrUpgrade(path);
+  if (check.kind === "refused" || known === undefined) return check;
+  return withFile(path, (database) => lacksChange(database, known)) ? { ...check, lacksKnownChange: true } : check;
+}
+
+function lacksChange(database: Database, { revision, key, value }: KnownChange): boolean {
+  if ((new MetaTable(database).number("compact_revision") ?? 0) >= revision) return false;
+  const row = new RevisionTable(database, { pending: undefined }).find(revisionId(revision, 0));
+  const pair = row && decodePair(row.kv);
+  return pair === undefined || Buffer.compare(pair.key, key) !== 0 || Buffer.compare(pair.value, value) !== 0;
+}
+
+function checkOrUpgrade(path: string): StateFileCheck {
   try {
     return checkStateFile(path);
   } catch (error) {

@@ -94,7 +94,7 @@ const handlers = {
   hashCompaction: (compaction: Compaction): HashResult | undefined =>
     atOneCommit((source, readable) => hashCompaction(source, readable, compaction)),
   hashAll: (): number => atOneCommit(hashAll),
-  receive: (path: string): StateFileCheck => receiveStateFile(path),
+  receive: (args: Parameters<typeof receiveStateFile>): StateFileCheck => receiveStateFile(...args),
 };
 
 export type HelperWork = typeof handlers;

@@ -99,7 +99,7 @@ export function inlineState(state: State, options: InlineStateOptions): StateRun
         state.commit();
         return state.reader.hashAll();
       }, done),
-    receive: (path, done) => worker.perform(() => receiveStateFile(path), done),
+    receive: (path, done, known) => worker.perform(() => receiveStateFile(path, known), done),
     applyToCopy: (step, done) => worker.perform(() => copyUpdater.apply(step), done),
     syncCopy: (pace, done) => worker.perform(() => copyUpdater.sync(pace), done),
     leaveCopy: (done) => worker.perform(() => copyUpdater.closeCopy(), done),

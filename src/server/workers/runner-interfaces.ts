@@ -10,7 +10,7 @@ import type { Entry } from "../raft/types.js";
 import type { LogBatch, LogRead } from "../raft-log/types.js";
 import type { CheckStep } from "../sqlite/database.js";
 import type { ExportFailed } from "../sqlite/storage-errors.js";
-import type { StateFileCheck, StateFileSummary } from "../state/inspect-state-file.js";
+import type { KnownChange, StateFileCheck, StateFileSummary } from "../state/inspect-state-file.js";
 import type { Applied, Compaction, CopyPace, HashResult, StateReader } from "../state/types.js";
 
 export interface LogRunner {
@@ -95,7 +95,7 @@ export interface StateRunner {
   /** Hashes the entire state. The result can be compared between litecd members, but not with etcd. */
   hashAll(done: (hash: number) => void): void;
   /** Checks a received state file, and upgrades the file's schema if an older litecd wrote it. */
-  receive(path: string, done: (reception: StateFileCheck) => void): void;
+  receive(path: string, done: (reception: StateFileCheck) => void, known?: KnownChange): void;
   /**
    * Switches to another state file in the data directory. No entries may be applied until `done` is called. Work that was submitted before
    * then may still read the old file, which is deleted as soon as that is safe.

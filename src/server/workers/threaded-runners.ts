@@ -10,7 +10,7 @@ import type { LogStoreOptions } from "../raft-log/log-store.js";
 import type { InitialState } from "../raft-log/types.js";
 import { removeDatabase, walFileBytes } from "../sqlite/data-directory-files.js";
 import { asFailure, ExportFailed, noSpaceForCopy, StorageFailure } from "../sqlite/storage-errors.js";
-import type { StateFileCheck } from "../state/inspect-state-file.js";
+import type { KnownChange, StateFileCheck } from "../state/inspect-state-file.js";
 import { openStateReader, type StateReaderHandle } from "../state/open-reader.js";
 import { addNewTables, type RecentMemory, sharedRecentMemory } from "../state/recent/memory.js";
 import { checkpointFramesMin } from "../state/state-file-connection.js";
@@ -329,8 +329,8 @@ class ThreadedState implements StateRunner {
     this.commitAndRunOnHelper(() => this.options.helper.call("hashAll", undefined, done));
   }
 
-  receive(path: string, done: (reception: StateFileCheck) => void): void {
-    this.options.helper.call("receive", path, done);
+  receive(path: string, done: (reception: StateFileCheck) => void, known?: KnownChange): void {
+    this.options.helper.call("receive", [path, known], done);
   }
 
   /** Switches to another state file. Reads are not interrupted: they use the old file until the new file is open. */

@@ -196,7 +196,7 @@ const unhealthyCases: readonly (readonly [check: string, facts: Facts, findings:
         metrics: metrics("litecd_disk_write_pending_seconds 9"),
       }),
     ]),
-    ["critical disk-stalled: The disk of m3 has stalled: a write to the Raft log has been pending for 9 s"],
+    ["critical disk-stalled: The disk of m3 has stalled: a write has been pending for 9 s"],
   ],
   [
     "apply-slow",

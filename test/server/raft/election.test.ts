@@ -377,3 +377,31 @@ describe("the core's PRNG", () => {
     expect(Math.max(...counts)).toBeLessThan(11_000);
   });
 });
+
+/** Returns a member that has committed three entries of term 2. */
+const committedMember = () =>
+  threeMembers({ hardState: { term: 2, vote: undefined, commit: 3 }, entries: terms(2, 2, 2) });
+
+describe("a vote across two histories, as after a disk was rolled back,", () => {
+  it.each([
+    ["denied if the candidate's log ends before the commit index", 2, { index: 1, term: 2 }, false],
+    ["denied if the candidate has committed another entry", 9, { index: 3, term: 4 }, false],
+    ["granted if the committed entries agree", 9, { index: 3, term: 2 }, true],
+  ])("is %s", (_, lastIndex, committed, granted) => {
+    const effects = stepAndTake(
+      committedMember(),
+      from(2n, "vote", { term: 5, lastIndex, lastTerm: 4, forced: false, committed }),
+    );
+    expect(messages(effects)).toMatchObject([{ kind: "voteReply", granted }]);
+  });
+
+  it.each([
+    [1, "preCandidate"],
+    [2, "candidate"],
+  ])("counts only if the voter's committed entry agrees (its term is %i)", (term, role) => {
+    const core = committedMember();
+    core.step({ kind: "campaign" });
+    core.step(from(2n, "preVoteReply", { term: 3, granted: true, committed: { index: 2, term } }));
+    expect(core.role).toBe(role);
+  });
+});

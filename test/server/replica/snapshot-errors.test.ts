@@ -41,6 +41,8 @@ function createReceiver() {
     clusterId: 1n,
     core: { term: 1, commitIndex: 1, installs: [] },
     state: { file: "state-1.db", receive: vi.fn() },
+    latestChange: vi.fn(),
+    onEntriesLost: vi.fn(),
     step: vi.fn(),
   });
   return { ...parts, receiver };

@@ -2,7 +2,7 @@
 import { EventEmitter, once } from "node:events";
 import { existsSync, readdirSync } from "node:fs";
 import { dirname } from "node:path";
-import { afterEach, describe, expect, it } from "vitest";
+import { afterEach, describe, expect, it, vi } from "vitest";
 import { drain, watching } from "../watch/hub-fixture.js";
 import { InMemoryCluster, type MemberInstance, neverAborted, putCommand } from "./in-memory-cluster.js";
 import { defaultLimits } from "./one-member.js";
@@ -61,6 +61,30 @@ describe("a member that lags behind the leader's compacted log", () => {
     await cluster.put(leader.id, "next");
     await cluster.until(() => cluster.keys(follower.id).length === 101, "the follower replicates the log");
     expect(follower.stores.state.file).not.toBe("state-1.db");
+  });
+
+  it.each([
+    ["stops and keeps its data if the snapshot lacks its last write", false],
+    ["cannot compare a last write that the snapshot has compacted", true],
+  ])("%s", async (_, isCompacted) => {
+    const leader = await shortLogs();
+    const follower = await cluster.follower();
+    await cluster.put(follower.id, "k", "of the leader");
+    cluster.isolate(follower.id);
+    await write(leader, 100);
+    if (isCompacted)
+      await cluster.settle(leader.replica.propose({ $case: "compact", value: { revision: 50n, physical: false } }));
+    await cluster.until(() => leader.core.firstIndex > 50, "the leader's log is compacted");
+    const { state } = follower.replica;
+    const other = state.changesSince(2, 1);
+    for (const { kv } of other[0]?.changes ?? []) kv.value = Buffer.from("of another history");
+    vi.spyOn(state, "changesSince").mockReturnValue(other);
+    cluster.heal();
+    const installed = cluster.until(() => cluster.keys(follower.id).length === 101, "the snapshot is installed");
+    if (isCompacted) return await installed;
+    await expect(installed).rejects.toMatchObject({ kind: "ahead-of-leader" });
+    expect(cluster.keys(follower.id)).toEqual(["k=of the leader"]);
+    cluster.fatal.length = 0;
   });
 
   it("opens the installed state after a restart", async () => {
