@@ -63,11 +63,12 @@ it("stops the only member with some writes after a rolled-back disk has let the 
   cpSync(restored.dataDir, copy, { recursive: true });
   await restored.start();
   await connect(intact).put({ key, value: Buffer.from("acknowledged") });
-  await Promise.all([intact.stop(), restored.stop()]);
+  // After a kill, a member cannot distinguish its last writes from uncommitted entries.
+  await Promise.all([intact.end("SIGTERM"), restored.stop()]);
   rmSync(restored.dataDir, { recursive: true });
   cpSync(copy, restored.dataDir, { recursive: true });
   await Promise.all([absent.start(), restored.start()]);
-  // The others must get beyond the intact member's term and log, or it would replace their leader.
+  // The others first repeat the intact member's term. A later leader must not hide that.
   for (let elections = 0; elections < 3; elections++) {
     const { leader, header } = await connect(absent).status();
     const [from, to] = leader === header?.memberId ? [absent, restored] : [restored, absent];

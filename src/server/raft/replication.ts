@@ -20,6 +20,7 @@ type SnapshotReceived = Extract<RaftEvent, { kind: "snapshotReceived" }>;
 
 /** Approximate memory use of an entry, excluding its payload. */
 const ENTRY_OVERHEAD_BYTES = 256;
+const RESENT_ENTRIES_MAX = 1000;
 
 export function onAppendReply(state: RaftState, response: AppendReply): void {
   const peer = state.peers.get(response.from);
@@ -272,7 +273,7 @@ function reply(
 ): void {
   const { index, rejectedTerm } = result;
   const rejected = rejectedTerm !== undefined;
-  const hintIndex = rejected ? state.log.findConflictByTerm({ index, term: rejectedTerm }) : 0;
+  const hintIndex = rejected ? rejectionHint(state, { index, term: rejectedTerm }) : 0;
   const hintTerm = rejected ? (state.log.term(hintIndex) ?? 0) : 0;
   state.outbox.promise({
     kind: "appendReply",
@@ -284,6 +285,17 @@ function reply(
     hintIndex,
     hintTerm,
   });
+}
+
+/**
+ * If the last committed entry is from an earlier term, the hint points just before it, so that the leader sends that entry again. If its term
+ * was used twice, only its data shows that the histories differ; see {@link assertLeaderHasCommitted}. The hint does not go back far,
+ * because the leader may have compacted those entries.
+ */
+function rejectionHint({ log, term }: RaftState, rejected: { readonly index: number; readonly term: number }): number {
+  const hint = log.findConflictByTerm(rejected);
+  const isUnchecked = log.commit >= log.firstIndex && log.term(log.commit) !== term;
+  return isUnchecked && hint - log.commit < RESENT_ENTRIES_MAX ? Math.min(hint, log.commit - 1) : hint;
 }
 
 /** Raises the commit index and immediately activates any newly committed membership changes. Returns true if the commit index advanced. */

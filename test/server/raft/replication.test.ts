@@ -474,6 +474,12 @@ function appendFromLeader(
   return () => core.step(from(3n, "append", { term: 3, previousIndex, previousTerm, entries, commit: 0 }));
 }
 
+it("asks a new leader for the last committed entry again, in case its term was used twice", () => {
+  const core = threeMembers({ hardState: { term: 2, vote: undefined, commit: 3 }, entries: terms(2, 2, 2) });
+  const probe = from(2n, "append", { term: 3, previousIndex: 9, previousTerm: 3, entries: [], commit: 9 });
+  expect(messages(stepAndTake(core, probe))).toMatchObject([{ rejected: true, hintIndex: 2, hintTerm: 2 }]);
+});
+
 describe("an append that covers committed entries", () => {
   it.each<[string, Parameters<typeof appendFromLeader>]>([
     ["has another term at a committed index", [1, 2, [command(2, 3)]]],
