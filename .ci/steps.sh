@@ -10,10 +10,15 @@ touch "$scratch/times" "$scratch/failures"
 steps_passed=0
 steps_failed=0
 
+# The CPU seconds that the whole machine has used. Unlike the shell's own count, they include orphaned processes.
+cpu_seconds() { awk '$1 == "cpu" { print int(($2 + $3 + $4 + $7 + $8) / 100) }' /proc/stat 2>/dev/null || echo 0; }
+cpu_at_start=$(cpu_seconds)
+
 finish() {
   local code=$? passed failed
   trap - EXIT
-  node .ci/summary.mjs "$scratch/reports" >"$scratch/summary"
+  mkdir -p .cache
+  node .ci/summary.mjs "$scratch/reports" .cache/test-times.tsv >"$scratch/summary"
   read -r passed failed <"$scratch/summary"
   cat "$scratch/times"
   sed 1d "$scratch/summary"
@@ -21,7 +26,7 @@ finish() {
   failed=$((failed + steps_failed))
   [ "$code" -eq 0 ] || [ "$failed" -gt 0 ] || failed=1
   rm -rf "$scratch" "${memory:-}"
-  echo "This took $SECONDS s."
+  echo "This took $SECONDS s, and $(($(cpu_seconds) - cpu_at_start)) CPU s."
   echo "$((passed + steps_passed)) passed, $failed failed"
   exit $((failed > 0))
 }
@@ -30,7 +35,8 @@ trap 'exit 130' INT TERM
 
 # step NAME COMMAND...
 step() {
-  local name=$1 began=$SECONDS
+  local name=$1 began=$SECONDS cpu_before
+  cpu_before=$(cpu_seconds)
   shift
   echo "---- $name"
   if "$@" 2>&1 </dev/null | tee "$scratch/log"; then
@@ -39,7 +45,7 @@ step() {
     steps_failed=$((steps_failed + 1))
     { echo "FAILED $name"; tail -n 30 "$scratch/log"; } >>"$scratch/failures"
   fi
-  echo "$((SECONDS - began)) s for $name" >>"$scratch/times"
+  echo "$((SECONDS - began)) s and $(($(cpu_seconds) - cpu_before)) CPU s for $name" >>"$scratch/times"
 }
 
 # required NAME COMMAND...: a step that later steps depend on. Exits if it fails.

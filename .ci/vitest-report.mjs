@@ -25,7 +25,9 @@ function outcome(module) {
   const failed = results.filter(({ state }) => state === "failed" || state in reasons);
   const suites = [module, ...module.children.allSuites()].filter((suite) => suite.errors().length > 0);
   return {
+    suite: module.project.name,
     file: module.relativeModuleId,
+    cpuSeconds: module.meta().cpuSeconds ?? 0,
     seconds: Math.round(module.diagnostic().duration / 1000),
     passed: results.filter(({ state }) => state === "passed").length,
     retried: tests

@@ -5,12 +5,17 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { afterAll, beforeAll, expect, vi } from "vitest";
 import { allowRetries, quarantine } from "../quarantine.js";
+import { takeCpuSeconds } from "./cpu-time.js";
 import { isolate } from "./isolation.js";
 import { isNightly, usesGrpcJs } from "./settings.js";
 import { killIfBlocked } from "./watchdog.js";
 
 // The nightly property tests compute for many minutes without yielding.
 killIfBlocked(expect.getState().testPath ?? "a test", isNightly ? 3600 : 300);
+
+// The hook that is registered first runs last. .ci/vitest-report.mjs reads the result.
+// oxlint-disable-next-line no-empty-pattern -- vitest requires a destructured context
+afterAll(({}, file) => void Object.assign(file.meta, { cpuSeconds: takeCpuSeconds() }));
 
 const userFiles = join(tmpdir(), `litecd-user-${randomUUID()}`);
 isolate(process.env, userFiles);
