@@ -7,7 +7,7 @@ import { copyFile, mkdtemp } from "node:fs/promises";
 import { dirname, join } from "node:path";
 import { promisify } from "node:util";
 import BetterSqlite3 from "better-sqlite3";
-import { afterAll, beforeAll, describe, expect, it, vi } from "vitest";
+import { beforeAll, describe, expect, it, vi } from "vitest";
 import { createClient, type EtcdClient } from "../../src/client/index.js";
 import { litecd, litectl, Member, type Program } from "../support/member.js";
 import { isNightly } from "../support/settings.js";
@@ -84,13 +84,11 @@ describe.skipIf(!hasReleasedCommits).each(isNightly ? releases : releases.slice(
   "A release with $name",
   { timeout: 300_000 },
   ({ commit, storageVersion }) => {
-    let released: Program & AsyncDisposable;
+    let released: Program;
 
     beforeAll(async () => {
       released = await buildReleasedVersion(commit);
     }, 300_000);
-
-    afterAll(() => released?.[Symbol.asyncDispose]());
 
     async function enableDowngrade({ maintenance }: EtcdClient): Promise<void> {
       if (storageVersion === "3.7") return;

@@ -1,8 +1,9 @@
 /** Builds released versions of litecd from the git history, for tests that run them together with the current version. */
 import { execFile, spawnSync } from "node:child_process";
-import { mkdir, mkdtemp, rm, symlink, writeFile } from "node:fs/promises";
-import { tmpdir } from "node:os";
-import { join } from "node:path";
+import { createHash } from "node:crypto";
+import { existsSync } from "node:fs";
+import { mkdir, mkdtemp, readFile, rename, rm, symlink, writeFile } from "node:fs/promises";
+import { dirname, join } from "node:path";
 import { fileURLToPath } from "node:url";
 import type { Program } from "../support/member.js";
 
@@ -25,24 +26,39 @@ export const hasReleasedCommits: boolean = Object.values(releasedCommits).every(
   (commit) => spawnSync("git", ["cat-file", "-e", `${commit}^{commit}`], { cwd: root }).status === 0,
 );
 
-/** Builds the programs of a commit into a temporary directory, which is deleted on disposal. */
-export async function buildReleasedVersion(commit: string): Promise<Program & AsyncDisposable> {
-  const directory = await mkdtemp(join(tmpdir(), "litecd-released-"));
-  const dispose = (): Promise<void> => rm(directory, { recursive: true, force: true });
+/**
+ * Returns the server of a commit. The build is cached in .cache, under a hash of everything that goes into it: the commit, the
+ * installed packages and this file.
+ */
+export async function buildReleasedVersion(commit: string): Promise<Program> {
+  const inputs = await Promise.all(
+    [join(root, "package-lock.json"), new URL(import.meta.url)].map((path) => readFile(path)),
+  );
+  const hash = inputs.reduce((sum, input) => sum.update(input), createHash("sha256")).digest("hex");
+  const cached = join(root, ".cache/released", `${commit.slice(0, 7)}-${hash.slice(0, 12)}`);
+  if (!existsSync(cached)) await buildInto(cached, commit);
+  return { name: "litecd-released", command: process.execPath, args: [join(cached, "bin", "litecd.js")] };
+}
+
+async function buildInto(destination: string, commit: string): Promise<void> {
+  await mkdir(dirname(destination), { recursive: true });
+  const directory = await mkdtemp(`${destination}-partial-`);
   try {
     const archive = join(directory, "source.tar");
-    await run("git", ["archive", "--format=tar", `--output=${archive}`, commit], root);
+    await run("git", ["archive", "--format=tar", `--output=${archive}`, commit, ":!test", ":!docs"], root);
     await run("tar", ["-xf", archive], directory);
+    await rm(archive);
     await symlink(join(root, "node_modules"), join(directory, "node_modules"));
     await stubChartLibrary(directory);
     // Bundle without type checking, because the current compiler reports errors in the old source.
     await run("node", ["scripts/bundle.mjs"], directory);
-  } catch (error) {
-    await dispose();
-    throw error;
+    // Another test file may have finished the same build first.
+    await rename(directory, destination).catch((error: unknown) => {
+      if (!existsSync(destination)) throw error;
+    });
+  } finally {
+    await rm(directory, { recursive: true, force: true });
   }
-  const args = [join(directory, "bin", "litecd.js")];
-  return { name: "litecd-released", command: process.execPath, args, [Symbol.asyncDispose]: dispose };
 }
 
 /** The console of 084324b bundles uPlot, which is no longer a dependency. Members do not need it. */

@@ -172,7 +172,7 @@ const nightlyOrFirst = <T>(cases: T[]): T[] => (isNightly ? cases : cases.slice(
 describe.skipIf(!hasReleasedCommits).each(nightlyOrFirst(Object.entries(releasedCommits)))(
   `${area}: %s`,
   (_name, commit) => {
-    let released: Program & AsyncDisposable;
+    let released: Program;
     let certificateAuthority: TestCa;
 
     beforeAll(async () => {
@@ -180,10 +180,7 @@ describe.skipIf(!hasReleasedCommits).each(nightlyOrFirst(Object.entries(released
       released = await buildReleasedVersion(commit);
     }, 300_000);
 
-    afterAll(async () => {
-      certificateAuthority.remove();
-      await released?.[Symbol.asyncDispose]();
-    });
+    afterAll(() => certificateAuthority.remove());
 
     it.each(
       nightlyOrFirst<[string, () => ConnectionSetup | Promise<ConnectionSetup>]>([
@@ -291,7 +288,7 @@ describe.skipIf(!hasReleasedCommits).each(nightlyOrFirst(Object.entries(released
 
 describe.runIf(hasReleasedCommits && isNightly)(`${area}: members that record whole seconds`, () => {
   it("share logs and state files with members that record milliseconds", { timeout: 600_000 }, async () => {
-    await using released = await buildReleasedVersion(wholeSecondsCommit);
+    const released = await buildReleasedVersion(wholeSecondsCommit);
     const checking = [...flags, "--scrub-interval=1s", "--corrupt-check-time=1s"];
     await using cluster = await Cluster.create({ program: released, size: 3, flags: checking });
     await Promise.all(cluster.members.map(start));

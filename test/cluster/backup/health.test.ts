@@ -349,7 +349,7 @@ describe("members with different flags", () => {
   });
 
   it.runIf(hasReleasedCommits)("work with the release that introduced the backup", { timeout: 300_000 }, async () => {
-    await using released = await buildReleasedVersion(firstBackupCommit);
+    const released = await buildReleasedVersion(firstBackupCommit);
     using folder = new BackupFolder();
     await using cluster = await Cluster.create({
       program: residentLitecd,
