@@ -1,7 +1,11 @@
 /** Runs the suites defined in test/suites.ts. Each test file runs in its own process. */
+import { spawnSync } from "node:child_process";
 import { defineConfig } from "vitest/config";
 import { nightlyOnly, stages, suites } from "./test/suites.js";
 import { isNightly } from "./test/support/settings.js";
+
+const head = spawnSync("git", ["rev-parse", "HEAD"], { encoding: "utf8" });
+if (head.status === 0) process.env["LITECD_TEST_COMMIT_SEED"] ||= String(Number.parseInt(head.stdout.slice(0, 7), 16));
 
 export default defineConfig({
   test: {
@@ -15,7 +19,7 @@ export default defineConfig({
     testTimeout: 180_000,
     hookTimeout: 180_000,
     expect: { poll: { timeout: 30_000, interval: 20 } },
-    projects: [...suites, ...(isNightly ? [nightlyOnly] : [])].map(({ name, files, stage, env = {} }) => ({
+    projects: [...suites, ...(isNightly ? nightlyOnly : [])].map(({ name, files, stage, env = {} }) => ({
       extends: true,
       test: {
         name,

@@ -27,6 +27,7 @@ function outcome(module) {
   return {
     suite: module.project.name,
     file: module.relativeModuleId,
+    repeatCommand: module.meta().repeatCommand,
     cpuSeconds: module.meta().cpuSeconds ?? 0,
     seconds: Math.round(module.diagnostic().duration / 1000),
     passed: results.filter(({ state }) => state === "passed").length,

@@ -74,19 +74,20 @@ const sdkOnGrpcJs = [...quickOnBoth, ...sdk].filter((path) =>
   ),
 );
 
-/**
- * Tests that need large downloads or systemd, or that take much CPU time for a peripheral feature or for checking the simulator itself. Only
- * the nightly run includes them.
- */
-export const nightlyOnly: Suite = {
-  name: "toolchains",
-  stage: "busy",
-  files: [
-    take("package/runtimes release/service deploy/kubernetes network-faults/etcd-library"),
-    take("deploy/chart-cluster deploy/compose cli/commands/doctor-certificates"),
-    take("sim/mutations package/runners network-faults/grpc-libraries"),
-  ].flat(),
-};
+/** Only the nightly run includes these suites. */
+export const nightlyOnly: readonly Suite[] = [
+  // Tests that need large downloads or systemd, or that take much CPU time for third-party programs.
+  {
+    name: "toolchains",
+    stage: "busy",
+    files: [
+      take("package/runtimes release/service deploy/kubernetes network-faults/etcd-library"),
+      take("deploy/compose package/runners network-faults/grpc-libraries"),
+    ].flat(),
+  },
+  // Growth of memory shows only after half an hour.
+  { name: "soak", stage: "alone", files: take("soak") },
+];
 
 /**
  * Removes PATH and etcd, so that a test that needs another program fails as it would on a bare machine. Not applied to proxied runs,
@@ -123,7 +124,7 @@ export const suites: readonly Suite[] = [
   { name: "packaging", stage: "waiting", files: take("package release deploy ci bench") },
   { name: "crashes", stage: "waiting", files: take("crash") },
   { name: "clusters", stage: "clusters", files: take("cluster") },
-  { name: "chaos", stage: "alone", files: take("chaos soak") },
+  { name: "chaos", stage: "alone", files: take("chaos") },
   { name: "transcripts", stage: "alone", files: take("golden") },
   { name: "simulator", stage: "simulator", files: take("sim fuzz") },
 ];

@@ -13,13 +13,12 @@ import { join } from "node:path";
 import { describe, expect, it } from "vitest";
 import { etcdIn, litecd } from "../support/member.js";
 import { realEtcdDirectory } from "../support/real-etcd.js";
-import { isNightly, isProxied, onlyServer, repeatCommand, seedOr } from "../support/settings.js";
+import { isNightly, isProxied, onlyServer, repeatCommand, seedOfRun } from "../support/settings.js";
 import { compiler } from "../support/slow-disk.js";
 import { type ChaosReport, runChaos } from "./run.js";
 
 /** Total duration of the three-member and five-member runs, excluding verification. */
 const minutes = isNightly ? 10 : 0.5;
-const seed = seedOr(1);
 const program = onlyServer === "etcd" ? etcdIn(realEtcdDirectory) : litecd;
 /** `Links` reads this file to find out which process opened a connection. */
 const skipReason = existsSync("/proc/net/tcp") ? undefined : "the links between members need Linux";
@@ -34,7 +33,7 @@ function jsonReplacer(_: string, value: unknown): unknown {
   return value === Infinity ? "never" : value;
 }
 
-async function saveReport(report: ChaosReport, size: number): Promise<string> {
+async function saveReport(report: ChaosReport, size: number, seed: number): Promise<string> {
   const path = join(tmpdir(), `litecd-chaos-${size}-${seed}.json`);
   await writeFile(path, JSON.stringify({ ...report, tally: Object.fromEntries(report.tally) }, jsonReplacer));
   return path;
@@ -45,6 +44,7 @@ describe.skipIf(skipReason !== undefined)("a cluster under member and network fa
   it.each([3, 5])(
     `upholds every guarantee with %i members (${minutes} minutes in total)`,
     async (size) => {
+      const seed = seedOfRun(size === 3 ? 0 : 1);
       const report = await runChaos({ program, size, seed, forMs, slowDisk, proxies: isProxied });
       const { violations, evidence, tally, revision } = report;
       const reproduce = repeatCommand("test/chaos/chaos");
@@ -53,7 +53,7 @@ describe.skipIf(skipReason !== undefined)("a cluster under member and network fa
           `${revision} revisions, ${evidence.sessions.length} watches, ${evidence.leases.length} leases; ${reproduce}`,
       );
       if (violations.length > 0) {
-        const reportPath = await saveReport(report, size);
+        const reportPath = await saveReport(report, size, seed);
         throw new Error(
           `${violations.length} violations:\n${violations.slice(0, 12).join("\n")}\nTo reproduce: ${reproduce}\nFull report: ${reportPath}`,
         );

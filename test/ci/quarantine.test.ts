@@ -18,7 +18,7 @@ it("the quarantine list has at most five tests, each existing, non-critical and 
 });
 
 it("only the quarantine list makes vitest retry", () => {
-  const tests = [...suites, nightlyOnly].flatMap(({ files }) => files);
+  const tests = [...suites, ...nightlyOnly].flatMap(({ files }) => files);
   const files = [...tests, "vitest.config.ts", "package.json", ".ci/run", ".ci/nightly"];
   expect(files.filter((file) => /\bretry: (?:\d|\{ count)|-{2}retry[= ]\d/.test(read(file)))).toEqual([]);
 });

@@ -14,12 +14,43 @@ it.each([
   ["LITECD_NIGHTLY", "yes"],
   ["LITECD_TEST_PROXY", "true"],
   ["LITECD_TEST_SEED", "abc"],
+  ["LITECD_TEST_COMMIT_SEED", "-1"],
   ["LITECD_TEST_SERVER", "foo"],
   ["LITECD_TEST_PROGRAMS", "/missing"],
   ["LITECD_GOLDEN", "/missing"],
 ])("rejects %s=%s", async (name, value) => {
   setOnly({ [name]: value });
   await expect(import("../support/settings.js")).rejects.toThrow(`invalid ${name} "${value}"`);
+});
+
+it.each([
+  [{ LITECD_TEST_COMMIT_SEED: "500" }, [279, 1, 2, 500, 501], [7, 500]],
+  [{ LITECD_TEST_COMMIT_SEED: "500", LITECD_TEST_SEED: "40" }, [40, 41, 42, 43, 44], [40, 40]],
+])("with %j, chooses the seeds %j", async (settings, expected, ofRuns) => {
+  setOnly(settings);
+  const { seeds, seedOfRun, repeatCommand } = await import("../support/settings.js");
+  expect([seeds(5, [279]), [seedOfRun(0, 7), seedOfRun(1, 7)]]).toEqual([expected, ofRuns]);
+  expect(repeatCommand("a.test.ts")).toMatch(/LITECD_TEST_COMMIT_SEED=500 npm run test:all -- a.test.ts$/);
+});
+
+const cases = async (seed: string): Promise<number[]> => {
+  setOnly({ LITECD_TEST_COMMIT_SEED: seed });
+  const { fc } = await import("../support/fast-check.js");
+  const seen: number[] = [];
+  fc.assert(
+    fc.property(fc.noBias(fc.integer()), (n) => void seen.push(n)),
+    { numRuns: 4 },
+  );
+  await fc.assert(
+    fc.asyncProperty(fc.noBias(fc.integer()), async (n) => void seen.push(n)),
+    { numRuns: 2 },
+  );
+  return seen;
+};
+
+it("runs half of a property's cases with the commit's seed", async () => {
+  const [first, second] = [await cases("500"), await cases("501")];
+  expect(first.map((n, at) => n === second[at])).toEqual([true, true, false, false, true, false]);
 });
 
 it("treats 0 and an empty value as off", async () => {

@@ -11,7 +11,6 @@ import { mirror } from "../../src/client/mirror/index.js";
 import { rangeInside, wireRange } from "../../src/client/ranges.js";
 import { fc } from "../support/fast-check.js";
 import type { RealEtcd } from "../support/real-etcd.js";
-import { seedOr } from "../support/settings.js";
 import { onTargets, withServer } from "./on-targets.js";
 import { take } from "./watch-events.js";
 
@@ -50,7 +49,7 @@ describe("a range with several fields", () => {
       );
       expect(contains(keyRangeToInterval(range), keyText(key))).toBe(expected);
     });
-    fc.assert(property, { numRuns: 3_000, seed: seedOr(1) });
+    fc.assert(property, { numRuns: 3_000, seed: 1 });
   });
 
   it("is narrowed by other fields when all is true", () => {

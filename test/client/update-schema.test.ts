@@ -1,11 +1,11 @@
 /** Read-modify-write through `json(schema)`, with zod and valibot: what is stored, and what is refused. */
 import { randomUUID } from "node:crypto";
-import fc from "fast-check";
 import * as v from "valibot";
 import { afterAll, describe, expect, it } from "vitest";
 import { z } from "zod";
 import { type StmTransaction, stm } from "../../src/client/concurrency/index.js";
 import { type Codec, createClient, json, type StandardSchema } from "../../src/client/index.js";
+import { fc } from "../support/fast-check.js";
 import { litecd, Member } from "../support/member.js";
 
 const member = await Member.create(litecd, ["--unsafe-no-fsync"]);
@@ -131,7 +131,7 @@ describe.each<[string, StandardSchema<Job>, StandardSchema<Job[]>, StandardSchem
       const result = await updated(list, jobs, change);
       expect(result).toEqual(change(structuredClone(jobs)));
     });
-    await fc.assert(property, { seed: 1, numRuns: 30 });
+    await fc.assert(property, { numRuns: 30 });
     expect(await updated(list, [a, b], (old) => old.map((one) => ({ ...one, tries: one.tries + 2 })))).toEqual([
       { ...a, tries: 5 },
       { ...b, tries: 3 },

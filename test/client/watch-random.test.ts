@@ -18,12 +18,11 @@ import {
 import { startTcpProxy } from "../../src/server/testing/proxy.js";
 import type { TcpProxy } from "../../src/server/testing/types.js";
 import type { RealEtcd } from "../support/real-etcd.js";
-import { isNightly, seedOr } from "../support/settings.js";
+import { isNightly, seedOfRun } from "../support/settings.js";
 import { onTargets, withServer } from "./on-targets.js";
 import { eventKey, eventRevision } from "./watch-events.js";
 
 const seconds = isNightly ? 30 : 3;
-const seed = seedOr(20_261_122);
 
 /** Returns a seeded PRNG (mulberry32) for numbers in [0, 1). */
 function randomFrom(start: number): () => number {
@@ -297,6 +296,7 @@ onTargets("watchers under random faults", (target) => {
   let server: RealEtcd;
   let direct: EtcdClient;
   withServer(target, (started) => ({ server, client: direct } = started));
+  const seed = seedOfRun(target.name === "etcd" ? 0 : 1, 20_261_122);
 
   it(`get every event once and in order (seed ${seed})`, { timeout: 180_000 + seconds * 3_000 }, async () => {
     await using one = await startTcpProxy(server.endpoint);

@@ -9,7 +9,6 @@ import { duration, nameText } from "../../src/console/page/format.js";
 import { Level } from "../../src/console/page/key-tree-level.js";
 import { toCurves } from "../../src/console/page/sparkline.js";
 import { fc } from "../support/fast-check.js";
-import { seedOr } from "../support/settings.js";
 
 const keys = (...names: string[]) => names.map((name) => ({ kind: "key", name, keys: 1 }) as const);
 
@@ -62,7 +61,7 @@ describe("a tree level", () => {
         }
         expect(level.entries().map(({ name }) => name)).toEqual([...present].toSorted().map(nameFromHex));
       }),
-      { seed: seedOr(36) },
+      { seed: 36 },
     );
   });
 });

@@ -6,13 +6,13 @@ import { mkdtempSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { expect, it } from "vitest";
-import { isNightly, repeatCommand, seedOr } from "../support/settings.js";
+import { isNightly, repeatCommand, seedOfRun } from "../support/settings.js";
 import { type Outcome, rotDisks } from "./bit-rot/flip-bits.js";
 
 const count = isNightly ? 500 : 34;
 /** A seed for which no bit flip leads to a wrong response. */
 const strictSeed = 90_754_980;
-const seed = seedOr(strictSeed);
+const seed = seedOfRun(0, strictSeed);
 const changes = 200;
 /** Targeted mode flips only bits that are in use, and hits small tables as often as large ones. */
 const targetingModes = isNightly ? [false, true] : [false];

@@ -7,11 +7,11 @@ import { join } from "node:path";
 import { describe, expect, it } from "vitest";
 import { etcdIn, litecd } from "../support/member.js";
 import { realEtcdDirectory } from "../support/real-etcd.js";
-import { isNightly, onlyServer, repeatCommand, seedOr } from "../support/settings.js";
+import { isNightly, onlyServer, repeatCommand, seedOfRun } from "../support/settings.js";
 import { runCrashes } from "./run.js";
 
 const cycles = isNightly ? 500 : 20;
-const seed = seedOr(1);
+const seed = seedOfRun(0);
 const program = onlyServer === "etcd" ? etcdIn(realEtcdDirectory) : litecd;
 
 /** Copies the data directory after the first kill, and restores that stale copy after each later kill. */

@@ -6,7 +6,7 @@ import { expect, it, vi } from "vitest";
 import { Cluster } from "../support/cluster.js";
 import { litecd, type Member } from "../support/member.js";
 import { type RawClient, rawClient } from "../support/raw-client.js";
-import { isNightly, seedOr } from "../support/settings.js";
+import { isNightly, seedOfRun } from "../support/settings.js";
 import { readStoredState } from "../support/state-file.js";
 import { type Change, compareKeys, Ledger, replay, type Write } from "./history.js";
 import { keepWriting, readHistory, readKeys, send, type Workload } from "./load.js";
@@ -24,7 +24,7 @@ const polling = { timeout: 60_000, interval: 10 };
 
 class MergeCrashes {
   readonly #members: readonly Member[];
-  readonly #rng = new SeededRandom(seedOr(1));
+  readonly #rng = new SeededRandom(seedOfRun(1));
   readonly #ledger = new Ledger();
   readonly #writers: readonly (readonly Writer[])[];
   #keys = new Set<string>();

@@ -1,6 +1,7 @@
 /** Runs the fuzz targets as tests: all seeds, all regression inputs, and mutations up to 1000 runs per target. */
 import { existsSync, readdirSync, readFileSync } from "node:fs";
 import { describe, expect, it } from "vitest";
+import { halves } from "../support/settings.js";
 import { search } from "./fuzzer.js";
 import { must, type Target } from "./target.js";
 import { loadTarget, targetNames } from "./targets/index.js";
@@ -17,14 +18,13 @@ const withoutCoverage = { seed: 1, onRunStart: () => undefined, coverage: undefi
 describe("fuzz targets", () => {
   it.each(targetNames)("%s", async (name) => {
     const target = await loadTarget(name);
-    const { runs, finding } = await search({
-      ...withoutCoverage,
-      target,
-      known: regressionInputs(name),
-      shouldContinue: (count) => count < 1000,
-    });
-    expect(finding).toBeUndefined();
-    expect(runs).toBeGreaterThanOrEqual(1000);
+    for (const { seed, count: runsMin } of halves(1000)) {
+      const known = regressionInputs(name);
+      const shouldContinue = (count: number): boolean => count < runsMin;
+      const { runs, finding } = await search({ ...withoutCoverage, seed, target, known, shouldContinue });
+      expect(finding).toBeUndefined();
+      expect(runs).toBeGreaterThanOrEqual(runsMin);
+    }
   });
 });
 

@@ -8,7 +8,6 @@ import { ServerConnection } from "../../src/http2/server.js";
 import type { Stream } from "../../src/http2/stream.js";
 import { frame, headers, settings, type } from "../server/attacks/frames.js";
 import { fc } from "../support/fast-check.js";
-import { seedOr } from "../support/settings.js";
 import { duplexPair, settle } from "./duplex-pair.js";
 import {
   data,
@@ -23,7 +22,7 @@ import {
   windowUpdate,
 } from "./wire.js";
 
-const seeded = { seed: seedOr(9113) };
+const seeded = { seed: 9113 };
 
 describe("frames", () => {
   const frames = fc.array(

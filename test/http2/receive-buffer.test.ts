@@ -4,7 +4,6 @@ import { describe, expect, it } from "vitest";
 import { MessageReader, writeFrameHeader } from "../../src/grpc/frames.js";
 import { ReceiveBuffer } from "../../src/http2/receive-buffer.js";
 import { fc } from "../support/fast-check.js";
-import { seedOr } from "../support/settings.js";
 
 type Step = { readonly add: Uint8Array } | { readonly take: number } | "keep";
 
@@ -30,7 +29,7 @@ describe("the receive buffer", () => {
         }
         expect(Buffer.concat([...taken, bytes.view]).toJSON().data).toEqual(added);
       }),
-      { seed: seedOr(1), numRuns: 500 },
+      { seed: 1, numRuns: 500 },
     );
   });
 

@@ -7,7 +7,7 @@ import { expectNoViolation } from "./simulate.js";
 
 const chosen = seeds(isNightly ? 300 : 6);
 
-it(`automatic membership has no violation in seeds ${chosen[0]} to ${chosen.at(-1)}`, { timeout: hourMs }, async () => {
+it(`automatic membership has no violation in ${chosen.length} seeds`, { timeout: hourMs }, async () => {
   const outcomes = await expectNoViolation(await buildSimulator(undefined), chosen, ["--join", "--ops", "5"]);
   const tally = (what: string): number => outcomes.reduce((sum, { tallies }) => sum + (tallies[what] ?? 0), 0);
   for (const what of ["promote", "replaced voters", "replaced learners", "lapsed learners", "duplicate names"])

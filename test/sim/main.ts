@@ -17,7 +17,6 @@ Error.stackTraceLimit = options.trace ? 30 : 3;
 process.exitCode = await main(options);
 
 async function main(settings: SimOptions): Promise<number> {
-  const { first, last } = settings.seeds;
   const total = {
     seeds: 0,
     failed: 0,
@@ -27,7 +26,7 @@ async function main(settings: SimOptions): Promise<number> {
     events: 0,
     tallies: new Map<string, number>(),
   };
-  for (let seed = first; seed <= last; seed += 1) {
+  for (const seed of eachSeed(settings)) {
     const result = await runOne(settings, runOptions(settings, seed));
     total.seeds += 1;
     total.simulatedMs += result.simulatedMs;
@@ -44,6 +43,10 @@ async function main(settings: SimOptions): Promise<number> {
   }
   summary(settings, total);
   return total.failed === 0 ? 0 : 1;
+}
+
+function* eachSeed({ seeds }: SimOptions): Generator<number> {
+  for (const { first, last } of seeds) for (let seed = first; seed <= last; seed += 1) yield seed;
 }
 
 function runOptions(settings: SimOptions, seed: number): RunOptions {

@@ -12,9 +12,11 @@ describe("the simulator finds a planted bug:", () => {
       const bundle = await buildSimulator(name);
       const faults = only === undefined ? [] : ["--only", only.join()];
       if (join === true) faults.push("--join", "--clients", "0");
-      const violationIn = async (range: string): Promise<Outcome["violation"]> =>
-        (await simulate(bundle, ["--seeds", range, "--minutes", String(minutes), ...faults])).at(-1)?.violation;
-      const violation = (await violationIn(`${finder}..${finder}`)) ?? (await violationIn(`1..${seeds}`));
+      const lastOutcome = async (range: string): Promise<Outcome | undefined> =>
+        (await simulate(bundle, ["--seeds", range, "--minutes", String(minutes), ...faults])).at(-1);
+      const first = await lastOutcome(String(finder));
+      const { seed, violation } = (first?.violation === undefined ? await lastOutcome(`1..${seeds}`) : first) ?? {};
+      if (violation !== undefined && seed !== finder) console.log(`To find ${name} sooner, set its finder to ${seed}.`);
       expect(finds, violation?.message).toContain(violation?.check);
     },
   );

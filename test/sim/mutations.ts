@@ -52,7 +52,7 @@ export const mutations: readonly Mutation[] = [
     name: "times-of-another-term",
     finds: ["state hash"],
     seeds: 40,
-    finder: 5,
+    finder: 24,
     minutes: 2,
     bug: "a restarted member forgets which revisions are still waiting for a timestamp from their term",
     patches: [
@@ -177,7 +177,7 @@ export const mutations: readonly Mutation[] = [
     patches: [
       {
         file: "src/server/watch/stream.ts",
-        find: "if (this.watchers.size === 0 || this.behind) return;",
+        find: "if (this.watchers.size === 0 || this.behindWatchers.size > 0) return;",
         replace: "if (this.watchers.size === 0) return;",
       },
       {
@@ -196,8 +196,8 @@ export const mutations: readonly Mutation[] = [
     patches: [
       {
         file: "src/server/watch/stream.ts",
-        find: "this.fallBehind(watcher, revision);",
-        replace: "this.fallBehind(watcher, revision + 1);",
+        find: "this.fallBehind(watcher, revision);\n      return;",
+        replace: "this.fallBehind(watcher, revision + 1); return;",
       },
     ],
   },
@@ -242,7 +242,6 @@ export const mutations: readonly Mutation[] = [
     name: "defragment-while-applying",
     finds: ["invariant", "state machine"],
     seeds: 30,
-    finder: 2,
     minutes: 2,
     bug: "entries applied during defragmentation are lost, or the revision differs afterwards (etcd 14685)",
     only: ["defrag"],
@@ -319,7 +318,7 @@ export const mutations: readonly Mutation[] = [
     name: "vote-for-shorter-log",
     finds: ["leader completeness", "invariant"],
     seeds: 15,
-    finder: 2,
+    finder: 6,
     minutes: 3,
     bug: "a member votes for a candidate whose log is behind its own (thesis 3.6.1)",
     patches: [
@@ -339,7 +338,7 @@ export const mutations: readonly Mutation[] = [
     name: "learner-counts",
     finds: ["quorum durability"],
     seeds: 20,
-    finder: 4,
+    finder: 3,
     minutes: 3,
     bug: "a learner counts towards the commit quorum",
     patches: [

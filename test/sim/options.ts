@@ -3,7 +3,7 @@ import { parseArgs } from "node:util";
 import { type FaultKind, faultKinds, operatorFaults } from "./cluster/nemesis.js";
 
 export interface SimOptions {
-  readonly seeds: { readonly first: number; readonly last: number };
+  readonly seeds: readonly { readonly first: number; readonly last: number }[];
   readonly minutes: number;
   readonly opsPerSecond: number;
   readonly only: readonly FaultKind[] | undefined;
@@ -45,7 +45,7 @@ export function readOptions(args: readonly string[]): SimOptions {
   const unsupported = values.join ? only?.find((kind) => operatorFaults.includes(kind)) : undefined;
   if (unsupported !== undefined) throw new Error(`the fault ${unsupported} cannot be combined with --join`);
   return {
-    seeds: parseSeeds(values.seed, values.seeds),
+    seeds: parseSeeds(values.seed ?? values.seeds ?? "1..10"),
     minutes: Number(values.minutes),
     opsPerSecond: Number(values.ops),
     only,
@@ -60,10 +60,13 @@ export function readOptions(args: readonly string[]): SimOptions {
   };
 }
 
-function parseSeeds(seed: string | undefined, seeds: string | undefined): SimOptions["seeds"] {
-  if (seed !== undefined) return { first: Number(seed), last: Number(seed) };
-  const [first = "1", last = "10"] = (seeds ?? "1..10").split("..");
-  return { first: Number(first), last: Number(last) };
+/** Parses a list of seeds and ranges, such as `15,100..120`. */
+function parseSeeds(list: string): SimOptions["seeds"] {
+  return list.split(",").map((range) => {
+    const [, first, last = first] = /^(\d+)(?:\.\.(\d+))?$/.exec(range) ?? [];
+    if (first === undefined) throw new Error(`invalid seeds "${range}": use a number, or a range such as 1..10`);
+    return { first: Number(first), last: Number(last) };
+  });
 }
 
 function parseFaults(list: string): readonly FaultKind[] {

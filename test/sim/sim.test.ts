@@ -5,9 +5,13 @@ import { hourMs } from "../support/timing.js";
 import { buildSimulator } from "./build.js";
 import { expectNoViolation } from "./simulate.js";
 
-const chosen = seeds(isNightly ? 600 : 50);
+/** Add every seed that finds a bug. */
+const bugFinders = [1, 15, 279, 517, 351_833_501, 351_833_713];
+/** With these, the fixed seeds alone trigger every rare event. */
+const rareEventSeeds = [10, 21, 23, 28];
+const chosen = seeds(isNightly ? 600 : 50, [...bugFinders, ...rareEventSeeds]);
 
-it(`the simulator finds no violation in seeds ${chosen[0]} to ${chosen.at(-1)}`, {
+it(`the simulator finds no violation in ${chosen.length} seeds`, {
   timeout: 2 * hourMs,
 }, async () => {
   const outcomes = await expectNoViolation(await buildSimulator(undefined), chosen);

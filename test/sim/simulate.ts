@@ -29,16 +29,14 @@ export async function simulate(bundle: string, args: readonly string[]): Promise
     .map((line) => JSON.parse(line) as Outcome);
 }
 
-/** Simulates two minutes for each of the consecutive seeds, in two processes, and expects no violation. */
+/** Simulates two minutes for each seed, in two processes, and expects no violation. */
 export async function expectNoViolation(
   bundle: string,
   seeds: readonly number[],
   args: readonly string[] = [],
 ): Promise<Outcome[]> {
   const halves = [seeds.slice(0, seeds.length / 2), seeds.slice(seeds.length / 2)];
-  const runs = halves.map((half) =>
-    simulate(bundle, ["--seeds", `${half[0]}..${half.at(-1)}`, "--minutes", "2", ...args]),
-  );
+  const runs = halves.map((half) => simulate(bundle, ["--seeds", half.join(), "--minutes", "2", ...args]));
   const outcomes = (await Promise.all(runs)).flat();
   const failed = outcomes.find(({ violation }) => violation !== undefined);
   expect(

@@ -1,21 +1,20 @@
 /**
  * Soak test: a cluster of three under a mixed load must have no errors, no elections and no lost events, its WALs must stay small, and its
- * memory must stop growing. It runs for 15 seconds in CI; `npm run soak` runs for an hour and prints one line per minute.
+ * memory must stop growing. It is part of the nightly run. `npm run soak` runs it for an hour, and prints one line per minute.
  */
 import { describe, expect, it } from "vitest";
 import { createClient } from "../../src/client/index.js";
 import { Cluster } from "../support/cluster.js";
 import { etcdIn, litecd } from "../support/member.js";
 import { realEtcdDirectory } from "../support/real-etcd.js";
-import { isNightly, onlyServer } from "../support/settings.js";
+import { onlyServer } from "../support/settings.js";
 import { measureVitals, type Vitals } from "./vitals.js";
 import { Workload } from "./workload.js";
 
-const minutes = isNightly ? 60 : 0.25;
+const minutes = 60;
 const perSecond = 300;
 const program = onlyServer === "etcd" ? etcdIn(realEtcdDirectory) : litecd;
-/** Sampling interval: one minute, or a fifth of a short run. */
-const sampleIntervalMs = Math.min(60_000, (minutes * 60_000) / 5);
+const sampleIntervalMs = 60_000;
 const mebibyte = 2 ** 20;
 /** 64 MiB for the log plus 256 MiB for the state, the sizes to which SQLite truncates their WALs. */
 const walBytesMax = 320 * mebibyte;
@@ -27,8 +26,7 @@ function quantile(numbers: readonly number[], part: number): number {
   return numbers.toSorted((a, b) => a - b)[Math.floor((numbers.length - 1) * part)] ?? 0;
 }
 
-/** A short run shares the machine with other tests, which can starve the leader of CPU. */
-const flags = ["--snapshot-count=10000", ...(minutes < 1 ? ["--election-timeout=5000"] : [])];
+const flags = ["--snapshot-count=10000"];
 
 const inMebibytes = (bytes: readonly number[]): string => bytes.map((one) => Math.round(one / mebibyte)).join("/");
 
@@ -69,7 +67,6 @@ describe("a cluster under a mixed load", { timeout: minutes * 60_000 + 120_000 }
     for (const [number] of cluster.members.entries()) {
       const walBytes = history.map((vitals) => vitals[number]?.walBytes ?? 0);
       expect(Math.max(...walBytes)).toBeLessThan(walBytesMax);
-      if (minutes < 2 * warmUpMinutes) continue;
       const memory = history.map((vitals) => vitals[number]?.residentBytes ?? 0);
       const settled = quantile(memory.slice(warmUpMinutes, 2 * warmUpMinutes), 0.5);
       expect(quantile(memory.slice(-10), 0.5)).toBeLessThan(settled * 1.15);

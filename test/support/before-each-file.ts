@@ -7,7 +7,7 @@ import { afterAll, beforeAll, expect, vi } from "vitest";
 import { allowRetries, quarantine } from "../quarantine.js";
 import { takeCpuSeconds } from "./cpu-time.js";
 import { isolate } from "./isolation.js";
-import { isNightly, usesGrpcJs } from "./settings.js";
+import { isNightly, repeatCommand, usesGrpcJs } from "./settings.js";
 import { killIfBlocked } from "./watchdog.js";
 
 // The nightly property tests compute for many minutes without yielding.
@@ -15,7 +15,9 @@ killIfBlocked(expect.getState().testPath ?? "a test", isNightly ? 3600 : 300);
 
 // The hook that is registered first runs last. .ci/vitest-report.mjs reads the result.
 // oxlint-disable-next-line no-empty-pattern -- vitest requires a destructured context
-afterAll(({}, file) => void Object.assign(file.meta, { cpuSeconds: takeCpuSeconds() }));
+afterAll(({}, file) => {
+  Object.assign(file.meta, { cpuSeconds: takeCpuSeconds(), repeatCommand: repeatCommand(file.name) });
+});
 
 const userFiles = join(tmpdir(), `litecd-user-${randomUUID()}`);
 isolate(process.env, userFiles);

@@ -1,7 +1,2 @@
-/** fast-check, configured with the seed of this test run instead of a new seed every time. */
-import * as fastCheck from "fast-check";
-import { seedOr } from "./settings.js";
-
-fastCheck.configureGlobal({ seed: seedOr(1) });
-
-export * as fc from "fast-check";
+/** fast-check with the seeds of this test run, instead of a new seed every time. */
+export * as fc from "./seeded-fast-check.js";

@@ -36,19 +36,39 @@ function directoryWith(name: string, file: string): string | undefined {
   return resolve(value);
 }
 
-const seed = env["LITECD_TEST_SEED"] || undefined;
-if (seed !== undefined && !/^\d{1,9}$/.test(seed)) {
-  throw new Error(`invalid LITECD_TEST_SEED "${seed}": use a number of up to nine digits`);
+function seedIn(name: string): number | undefined {
+  const value = env[name] || undefined;
+  if (value !== undefined && !/^\d{1,9}$/.test(value))
+    throw new Error(`invalid ${name} "${value}": use a number of up to nine digits`);
+  return value === undefined ? undefined : Number(value);
 }
 
-/** Returns the seed of a randomized test: LITECD_TEST_SEED if it is set, otherwise the test's default. */
-export function seedOr(defaultSeed: number): number {
-  return seed === undefined ? defaultSeed : Number(seed);
+/** Replaces both the fixed seeds and those of the commit. */
+const chosenSeed = seedIn("LITECD_TEST_SEED");
+/** vitest.config.ts derives the variable from the commit hash, unless it is set already. */
+const commitSeed = seedIn("LITECD_TEST_COMMIT_SEED") ?? 1_000_000;
+
+/** Returns the seed of one half of a randomized test: the fixed seed for an even `run`, and the commit's seed for an odd one. */
+export function seedOfRun(run: number, fixedSeed = 1): number {
+  return chosenSeed ?? (run % 2 === 0 ? fixedSeed : commitSeed);
 }
 
-/** Consecutive seeds, from 1 or from LITECD_TEST_SEED. */
-export function seeds(count: number): number[] {
-  return Array.from({ length: count }, (_, offset) => seedOr(1) + offset);
+/** Divides `count` runs between the fixed seed and the commit's seed. */
+export function halves(count: number, fixedSeed = 1): { readonly seed: number; readonly count: number }[] {
+  if (chosenSeed !== undefined || count < 2) return [{ seed: seedOfRun(0, fixedSeed), count }];
+  return [Math.ceil(count / 2), Math.floor(count / 2)].map((half, run) => ({
+    seed: seedOfRun(run, fixedSeed),
+    count: half,
+  }));
+}
+
+/** Returns `count` seeds. The fixed half starts with `pinned` and continues from 1. The other half counts up from the commit's seed. */
+export function seeds(count: number, pinned: readonly number[] = []): number[] {
+  return halves(count).flatMap(({ seed, count: length }, run) => {
+    const consecutive = Array.from({ length }, (_, offset) => seed + offset);
+    if (run > 0 || chosenSeed !== undefined) return consecutive;
+    return [...new Set([...pinned, ...consecutive])].slice(0, Math.max(length, pinned.length));
+  });
 }
 
 /** Restricts tests that run against both litecd and etcd to one of them. Undefined means both. */
@@ -64,9 +84,15 @@ export function underTest<T extends { readonly name: string }>(servers: readonly
 
 /** The command that runs a test file again with the settings of this run. */
 export function repeatCommand(file: string): string {
-  const names = ["NIGHTLY", "TEST_SEED", "TEST_SERVER", "TEST_PROXY", "TEST_GRPC_JS", "TEST_PROGRAMS"].map(
-    (name) => `LITECD_${name}`,
-  );
+  const names = [
+    "NIGHTLY",
+    "TEST_SEED",
+    "TEST_COMMIT_SEED",
+    "TEST_SERVER",
+    "TEST_PROXY",
+    "TEST_GRPC_JS",
+    "TEST_PROGRAMS",
+  ].map((name) => `LITECD_${name}`);
   const settings = names.filter((name) => env[name]).map((name) => `${name}=${env[name]}`);
   return [...settings, "npm run test:all --", file].join(" ");
 }

@@ -3,7 +3,6 @@
 import { expect, it } from "vitest";
 import { mergeTexts } from "../../../src/admin/values/merge.js";
 import { fc } from "../../support/fast-check.js";
-import { seedOr } from "../../support/settings.js";
 
 const names = { ours: "yours", theirs: "theirs" };
 const base = "a\nb\nc\nd";
@@ -50,6 +49,6 @@ it("keeps one-sided and identical changes, and is symmetric", () => {
       if (one.conflicts === 0) expect(one.text).toBe(other.text);
     }),
     // An empty text differs from a text with one empty line.
-    { seed: seedOr(1), numRuns: 500, examples: [[["\na", "", "\n"]]] },
+    { seed: 1, numRuns: 500, examples: [[["\na", "", "\n"]]] },
   );
 });

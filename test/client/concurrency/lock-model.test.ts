@@ -9,11 +9,11 @@ import { type Held, lock } from "../../../src/client/concurrency/index.js";
 import { createClient, isEtcdError } from "../../../src/client/index.js";
 import { startTcpProxy } from "../../../src/server/testing/proxy.js";
 import type { TcpProxy } from "../../../src/server/testing/types.js";
-import { isNightly, seedOr } from "../../support/settings.js";
+import { isNightly, seedOfRun } from "../../support/settings.js";
 import { ExclusionChecker, seededRandom } from "./exclusion-checker.js";
 import { type Fixture, onTargets } from "./on-targets.js";
 
-const seed = seedOr(7);
+const firstSeed = 7;
 const rounds = isNightly ? 6 : 2;
 const contenderCount = 5;
 const faults = ["none", "none", "cut", "silent", "refused", "revoked", "robbed"] as const;
@@ -104,14 +104,14 @@ class Contender {
 
 onTargets("lock model", (fixture) => {
   it(
-    `never has two holders at once (seed ${seed})`,
+    "never has two holders at once",
     async () => {
       const name = fixture.name();
       await using checker = new ExclusionChecker(fixture.client, name);
       await checker.begin();
       const contenders = Array.from(
         { length: contenderCount },
-        (_, index) => new Contender(fixture, checker, name, seededRandom(seed * 1_000 + index)),
+        (_, index) => new Contender(fixture, checker, name, seededRandom(seedOfRun(index, firstSeed) * 1_000 + index)),
       );
       await Promise.all(contenders.map((contender) => contender.run()));
       await checker.verify(contenderCount);

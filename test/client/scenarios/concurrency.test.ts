@@ -5,12 +5,11 @@ import { expect, it } from "vitest";
 import { campaign, type Held, lock, session } from "../../../src/client/concurrency/index.js";
 import { createClient, type EtcdClient } from "../../../src/client/index.js";
 import { type RealEtcd, realEtcdDirectory } from "../../support/real-etcd.js";
-import { isNightly, seedOr } from "../../support/settings.js";
+import { isNightly, seedOfRun } from "../../support/settings.js";
 import { ExclusionChecker, seededRandom } from "../concurrency/exclusion-checker.js";
 import { onTargets, withServer } from "../on-targets.js";
 
 const rounds = isNightly ? 30 : 6;
-const seed = seedOr(29);
 /** How a holder's tenure ends. To the other contenders, a revoked lease looks like an expired one. */
 const fates = ["releases", "dies", "is revoked", "loses its key"] as const;
 
@@ -115,6 +114,7 @@ onTargets({ name: "the SDK and etcdctl", timeout: 180_000 + rounds * 5_000 }, (t
   }
 
   async function runRounds(kind: "lock" | "election"): Promise<void> {
+    const seed = seedOfRun(kind === "lock" ? 0 : 1, 29);
     const name = `${kind} ${seed}`;
     const random = seededRandom(seed);
     const fate = (): Fate => fates[random(fates.length)] ?? "releases";

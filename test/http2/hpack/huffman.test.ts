@@ -3,7 +3,6 @@
 import { describe, expect, it } from "vitest";
 import { huffmanBytes, readHuffman, writeHuffman } from "../../../src/http2/hpack/huffman.js";
 import { fc } from "../../support/fast-check.js";
-import { seedOr } from "../../support/settings.js";
 
 function written(text: string): Buffer {
   const bytes = Buffer.alloc(huffmanBytes(text));
@@ -53,7 +52,7 @@ describe("the Huffman code", () => {
       fc.property(text, (any) => {
         expect(read(written(any))).toBe(any);
       }),
-      { seed: seedOr(7541) },
+      { seed: 7541 },
     );
   });
 

@@ -4,7 +4,6 @@ import { describe, expect, it } from "vitest";
 import { writeHuffman } from "../../../src/http2/hpack/huffman.js";
 import { staticNames, staticValues } from "../../../src/http2/hpack/tables.js";
 import { fc } from "../../support/fast-check.js";
-import { seedOr } from "../../support/settings.js";
 import { NodeServer } from "./node-server.js";
 
 const head = [":method", "GET", ":scheme", "http", ":path", "/", ":authority", "a"];
@@ -79,7 +78,7 @@ describe("node:http2", () => {
           }
         }
       }),
-      { seed: seedOr(7541), numRuns: 20 },
+      { seed: 7541, numRuns: 20 },
     );
   });
 

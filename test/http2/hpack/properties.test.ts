@@ -4,11 +4,10 @@ import { describe, expect, it } from "vitest";
 import { CompressionError, HeaderDecoder } from "../../../src/http2/hpack/decoder.js";
 import { HeaderEncoder } from "../../../src/http2/hpack/encoder.js";
 import { fc } from "../../support/fast-check.js";
-import { seedOr } from "../../support/settings.js";
 import { added, decoded, dynamicTable, hex, indexed, integer, newDecoder, tableSize } from "./blocks.js";
 import { DecodingError, ReferenceDecoder } from "./reference.js";
 
-const seed = seedOr(7541);
+const seed = 7541;
 const latin1 = fc.uint8Array({ maxLength: 60 }).map((bytes) => Buffer.from(bytes).toString("latin1"));
 const text = fc.oneof(latin1, fc.constantFrom("", "a", "b", "x".repeat(1000), "\n".repeat(500)));
 

@@ -8,7 +8,6 @@ import { openLogStore } from "../../../src/server/raft-log/log-store.js";
 import type { LogBatch, LogStore } from "../../../src/server/raft-log/types.js";
 import { openState } from "../../../src/server/state/open-state.js";
 import { fc } from "../../support/fast-check.js";
-import { seedOr } from "../../support/settings.js";
 import { command } from "./command-arbitraries.js";
 import { clusterId, memberId, StateFixture } from "./state-fixture.js";
 
@@ -91,7 +90,7 @@ function hashAfterPowerLoss(member: Member, lost: number): [hash: number, replay
 describe("a power loss", () => {
   it("loses nothing that is in the log, wherever it truncates the state's unsynced writes", () => {
     const member = new Member();
-    const commands = fc.sample(command, { seed: seedOr(4711), numRuns: 240 });
+    const commands = fc.sample(command, { seed: 4711, numRuns: 240 });
     let replayed = 0;
     for (let at = 0; at < commands.length; at += 12) {
       const bodies = commands.slice(at, at + 12);

@@ -9,7 +9,6 @@ import type { CommandBody } from "../../../src/server/state/types.js";
 import { fc } from "../../support/fast-check.js";
 import { type RawClient, rawClient } from "../../support/raw-client.js";
 import { type RealEtcd, startRealEtcd } from "../../support/real-etcd.js";
-import { seedOr } from "../../support/settings.js";
 import { command, rangeRequest } from "./command-arbitraries.js";
 import { showRange, showResult } from "./model.js";
 import { failure, StateFixture } from "./state-fixture.js";
@@ -126,7 +125,7 @@ describe("a history applied to both litecd and a real etcd", () => {
   }
 
   it("yields the same pairs and hashes", async () => {
-    const seed = seedOr(20261120);
+    const seed = 20261120;
     const commands = fc.sample(command, { seed, numRuns: 600 }).filter(isComparable);
     const ranges = fc.sample(rangeRequest, { seed, numRuns: 600 });
     let applied = 0;

@@ -13,7 +13,6 @@ import {
   unpackApplied,
 } from "../../../src/server/workers/packed-batches.js";
 import { fc } from "../../support/fast-check.js";
-import { seedOr } from "../../support/settings.js";
 import { command } from "../state/command-arbitraries.js";
 import { del, op, put, StateFixture } from "../state/state-fixture.js";
 
@@ -65,7 +64,7 @@ function roundTrip(applied: readonly Applied[]): readonly Applied[] {
 
 describe("applied entries", () => {
   it("survive the transfer to another thread unchanged, for random commands", () => {
-    const bodies = fc.sample(command, { seed: seedOr(99), numRuns: 400 });
+    const bodies = fc.sample(command, { seed: 99, numRuns: 400 });
     let changes = 0;
     for (let at = 0; at < bodies.length; at += 10) {
       const applied = fixture.applyBatch(bodies.slice(at, at + 10));
