@@ -1,4 +1,5 @@
 /** The probes of `doctor`, `top` and the failure hints with a slow name server on the machine that runs them. */
+
 import dns from "node:dns";
 import { afterAll, beforeAll, expect, it, onTestFinished, vi } from "vitest";
 import { diagnoseConnection } from "../../src/admin/members/endpoint-probe.js";
@@ -6,6 +7,7 @@ import { withLookupTime } from "../../src/admin/members/host-lookup.js";
 import { readPage } from "../../src/admin/members/http-pages.js";
 import { createClient } from "../../src/client/index.js";
 import { litectl } from "../cli/captured.js";
+import { fakeTerminal } from "../cli/fake-terminal.js";
 import { Cluster } from "../support/cluster.js";
 import { litecd } from "../support/member.js";
 
@@ -52,13 +54,7 @@ it("does not count the lookup against the timeout of a page or a first call", as
 });
 
 it("names DNS in the hint for a timeout", async () => {
-  const { isTTY } = process.stderr;
-  process.stderr.isTTY = true;
-  vi.stubEnv("TERM", "xterm");
-  onTestFinished(() => {
-    process.stderr.isTTY = isTTY;
-    vi.unstubAllEnvs();
-  });
+  fakeTerminal();
   const { stderr } = await litectl(["get", "k", "--command-timeout=100ms", "--endpoints", slowUrl("hint.test", 1_100)]);
   expect(stderr).toContain("the DNS lookup of hint.test took");
 });

@@ -1,4 +1,5 @@
 /** Tests the hints for an endpoint that is not a healthy member, and the timeout flag that a hint names. */
+
 import { createServer as createHttp1Server } from "node:http";
 import { createServer as createHttp2Server } from "node:http2";
 import { createServer, type Socket } from "node:net";
@@ -16,6 +17,7 @@ import { TestCa } from "../../support/certificates.js";
 import { createEndlessWebServer, listenDuringTest } from "../../support/foreign-servers.js";
 import { useStallFreeClock, waitedOutMs } from "../../support/timing.js";
 import { litectl } from "../captured.js";
+import { fakeTerminal } from "../fake-terminal.js";
 
 let clock: Disposable;
 beforeEach(() => {
@@ -23,16 +25,6 @@ beforeEach(() => {
   clock = useStallFreeClock();
 });
 afterEach(() => clock[Symbol.dispose]());
-
-function fakeTerminal(): void {
-  const { isTTY } = process.stderr;
-  process.stderr.isTTY = true;
-  vi.stubEnv("TERM", "xterm");
-  onTestFinished(() => {
-    process.stderr.isTTY = isTTY;
-    vi.unstubAllEnvs();
-  });
-}
 
 const respondWith = (bytes: string) => () => createServer((socket) => socket.resume().end(bytes, "latin1"));
 

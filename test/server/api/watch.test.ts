@@ -2,7 +2,7 @@
 import { setImmediate as nextIteration } from "node:timers/promises";
 import { setFlagsFromString } from "node:v8";
 import { runInNewContext } from "node:vm";
-import { afterEach, describe, expect, it } from "vitest";
+import { afterEach, describe, expect, it, vi } from "vitest";
 import { type WatchRequest, WatchResponse } from "../../../proto/gen/etcd/rpc.js";
 import { status } from "../../../proto/status.js";
 import type { Encoded } from "../../../src/serving/grpc/handler-types.js";
@@ -336,4 +336,27 @@ it("holds nothing of a large message once the stream is idle again", async () =>
       return chunk.deref() === undefined;
     })
     .toBe(true);
+});
+
+it("asks the transport to reset a stream whose unsent events block another watch", async () => {
+  const watchLimits = { catchUpMessageBytesMax: 1000, revisionBytesMax: 350_000, blockedMsMax: 60 };
+  const fixture = openFixture({ watchLimits });
+  const resets = { a: vi.fn(() => false), b: vi.fn(() => false) };
+  const streams = (["a", "b"] as const).map((prefix) => {
+    const requests = new Inbox<WatchRequest>();
+    requests.send(watchCreate(prefix, { rangeEnd: bytes(`${prefix}~`) }));
+    const context = { ...fixture.context(), resetIfUnread: resets[prefix] };
+    return fixture.services.watch.watch(requests, context)[Symbol.asyncIterator]();
+  });
+  await Promise.all(streams.map(next));
+  for (const prefix of ["a", "b"]) {
+    const success = [1, 2, 3].map((n) => op.put(`${prefix}${n}`, "v".repeat(100_000)));
+    await fixture.services.kv.txn(txn({ success }), fixture.context());
+  }
+  expect(await next(streams[1] as AsyncIterator<WatchResponse>)).toMatchObject({
+    canceled: true,
+    cancelReason: expect.stringContaining("the unsent events of other watches"),
+  });
+  expect(resets.a).toHaveBeenCalledWith(10_000);
+  expect(resets.b).not.toHaveBeenCalled();
 });
