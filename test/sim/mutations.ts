@@ -424,8 +424,8 @@ export const mutations: readonly Mutation[] = [
     patches: [
       {
         file: "src/server/replica/lease-expiry.ts",
-        find: "if (lease === undefined || !this.isExpired(lease)) return this.renewRunning(id);",
-        replace: "if (lease === undefined || lease.ttlSeconds >= 0) return this.renewRunning(id);",
+        find: "return lease !== undefined && this.isExpired(lease);",
+        replace: "return lease !== undefined && lease.ttlSeconds < 0;",
       },
       {
         file: "src/server/replica/lease-expiry.ts",

@@ -24,7 +24,7 @@ interface Deadline {
 }
 
 interface Waiter {
-  readonly resolve: (ttlSeconds: number) => void;
+  readonly resolve: () => void;
   readonly reject: (error: WireError) => void;
 }
 
@@ -39,9 +39,11 @@ interface TrackedLease {
    */
   checkpoints: number;
   clearedCheckpoints: number;
+  /** The shortest remaining time in a checkpoint that is not cleared, or the TTL. Every later leader grants at least this much. */
+  guaranteedSeconds: number;
   /** Number of renewals that arrived before the deadline and are waiting for a quorum to confirm this member's leadership. */
   pendingRenewals: number;
-  /** Renewals that are waiting for the expired lease to be revoked. */
+  /** Callers that are waiting for the expired lease to be revoked. */
   readonly waiters: Waiter[];
 }
 
@@ -81,7 +83,7 @@ export class LeaseExpiry {
     const startMs = this.options.nowMs() + this.options.extendMs;
     const deadlines = leases.map((lease) => ({ lease, atMs: startMs + getRemainingSeconds(lease) * 1000 }));
     for (const { lease, atMs } of spreadDeadlines(deadlines)) {
-      this.start(lease, atMs, lease.remainingSeconds > 0 ? 1 : 0);
+      this.start(lease, atMs, lease.remainingSeconds);
     }
   }
 
@@ -129,25 +131,24 @@ export class LeaseExpiry {
     };
   }
 
-  /**
-   * Renews a lease and returns its TTL in seconds, or undefined if the lease is unknown. For an expired lease, returns a promise that
-   * resolves to 0 once the lease is revoked. The promise rejects with NotPrimaryLessor if this member loses leadership first.
-   */
-  renew(id: bigint): Promise<number> | number | undefined {
+  /** Whether the lease has expired and is not revoked yet. */
+  isOverdue(id: bigint): boolean {
     const lease = this.running.get(id);
-    if (lease === undefined || !this.isExpired(lease)) return this.renewRunning(id);
-    return new Promise((resolve, reject) => lease.waiters.push({ resolve, reject }));
+    return lease !== undefined && this.isExpired(lease);
   }
 
-  /** Renews a lease that has not expired and returns its TTL. Returns undefined for any other lease, and always on a non-leader. */
-  renewRunning(id: bigint): number | undefined {
+  /**
+   * Renews a lease that has not expired. Returns its TTL, or less while a checkpoint could shorten the lease after a leader change. Returns
+   * undefined for any other lease, and always on a non-leader.
+   */
+  renew(id: bigint): number | undefined {
     const lease = this.running.get(id);
     if (lease === undefined || this.isExpired(lease)) return undefined;
     lease.deadlineMs = this.options.nowMs() + lease.ttlSeconds * 1000;
     // A renewal can move the deadline earlier, because it drops the extra time that a new leader adds to every lease. The lease then needs
     // an earlier heap entry.
     if (lease.deadlineMs < lease.queuedMs) this.queue(id, lease, lease.deadlineMs);
-    return lease.ttlSeconds;
+    return lease.guaranteedSeconds;
   }
 
   remainingSeconds(id: bigint): number | undefined {
@@ -176,7 +177,9 @@ export class LeaseExpiry {
     );
     return longLeases.map(([id, lease]) => {
       lease.checkpoints += 1;
-      return { id, remainingSeconds: Math.ceil((lease.deadlineMs - nowMs) / 1000) };
+      const remainingSeconds = Math.ceil((lease.deadlineMs - nowMs) / 1000);
+      lease.guaranteedSeconds = Math.min(lease.guaranteedSeconds, remainingSeconds);
+      return { id, remainingSeconds };
     });
   }
 
@@ -192,7 +195,9 @@ export class LeaseExpiry {
   /** Records that the first `checkpoints` checkpoints of the lease are cleared. Called once the entry that clears them is applied. */
   checkpointsCleared(id: bigint, checkpoints: number): void {
     const lease = this.running.get(id);
-    if (lease !== undefined) lease.clearedCheckpoints = Math.max(lease.clearedCheckpoints, checkpoints);
+    if (lease === undefined) return;
+    lease.clearedCheckpoints = Math.max(lease.clearedCheckpoints, checkpoints);
+    if (lease.clearedCheckpoints >= lease.checkpoints) lease.guaranteedSeconds = lease.ttlSeconds;
   }
 
   /** Finds up to `expiredPerScanMax` expired leases and revokes them. Called twice a second. */
@@ -226,10 +231,7 @@ export class LeaseExpiry {
 
   /** Returns the leases that have expired and are not revoked yet, in order of expiry. */
   overdue(): readonly bigint[] {
-    return this.ordered().filter((id) => {
-      const lease = this.running.get(id);
-      return lease !== undefined && this.isExpired(lease);
-    });
+    return this.ordered().filter((id) => this.isOverdue(id));
   }
 
   /**
@@ -243,7 +245,7 @@ export class LeaseExpiry {
     lease.deadlineMs = Math.min(lease.deadlineMs, this.options.nowMs());
     this.expired.add(id);
     this.revokeExpired();
-    await new Promise((resolve, reject) => lease.waiters.push({ resolve, reject }));
+    await new Promise<void>((resolve, reject) => lease.waiters.push({ resolve, reject }));
   }
 
   private revokeExpired(): void {
@@ -269,12 +271,17 @@ export class LeaseExpiry {
     return lease.pendingRenewals === 0 && lease.deadlineMs <= this.options.nowMs();
   }
 
-  private start({ id, ttlSeconds }: Pick<Lease, "id" | "ttlSeconds">, deadlineMs: number, checkpoints: number): void {
+  private start(
+    { id, ttlSeconds }: Pick<Lease, "id" | "ttlSeconds">,
+    deadlineMs: number,
+    checkpointSeconds: number,
+  ): void {
     const lease = {
       ttlSeconds,
       deadlineMs,
       queuedMs: deadlineMs,
-      checkpoints,
+      checkpoints: checkpointSeconds > 0 ? 1 : 0,
+      guaranteedSeconds: Math.min(ttlSeconds, checkpointSeconds || ttlSeconds),
       clearedCheckpoints: 0,
       pendingRenewals: 0,
       waiters: [],
@@ -292,7 +299,7 @@ export class LeaseExpiry {
     const lease = this.running.get(id);
     this.running.delete(id);
     this.expired.delete(id);
-    for (const { resolve } of lease?.waiters ?? []) resolve(0);
+    for (const { resolve } of lease?.waiters ?? []) resolve();
   }
 }
 

@@ -54,6 +54,8 @@ export class ReplicaLeases implements LeaseClock {
   private readonly active: ActiveClock;
   private readonly expiry: LeaseExpiry;
   private pending: PendingLeaseCommands;
+  /** The leases for which {@link settle} is running, oldest first. */
+  private readonly settling = new Map<bigint, { readonly sinceMs: number; readonly done: Promise<void> }>();
   private idCounter = 0n;
   private lastTickMs: number;
   private lastCheckpointMs = 0;
@@ -93,9 +95,7 @@ export class ReplicaLeases implements LeaseClock {
   }
 
   renewAtOnce(id: bigint): number | undefined {
-    if (!this.isSoleVoter || !this.expiry.primary) return undefined;
-    if (this.pending.lastFor(id) !== undefined || this.expiry.activeCheckpoints(id) !== undefined) return undefined;
-    return this.expiry.renewRunning(id);
+    return this.isSoleVoter && this.expiry.primary && this.isSettled(id) ? this.expiry.renew(id) : undefined;
   }
 
   async timeToLive(id: bigint, options: WaitOptions): Promise<LeaseTime | undefined> {
@@ -116,20 +116,15 @@ export class ReplicaLeases implements LeaseClock {
 
   /**
    * Renews a lease on the leader. Resolves to the TTL in seconds, or to 0 if the lease does not exist. Rejects with NotPrimaryLessor on a
-   * non-leader. Normally does not wait for entries to be applied, because a client gives its lease up after one TTL without a response.
+   * non-leader. Waits only briefly for entries to be applied, because a client gives its lease up after one TTL without a response.
    */
   async renewAsLeader(id: bigint): Promise<number> {
     const release = this.expiry.beginRenewal(id);
     try {
       await this.whilePrimary(() => this.options.linearizableRead("confirmed"));
-      if (this.pending.lastFor(id) !== undefined) {
-        // Look the lease up once all acknowledged writes are applied. A long wait would delay the other renewals of the client's stream.
-        const applied = this.confirmPrimary();
-        const predicted = (await this.settlesSoon(applied)) ? undefined : this.predictRenewal(id);
-        if (predicted !== undefined) return predicted;
-        await applied;
-      }
-      return (await this.clearCheckpointAndRenew(id)) ?? 0;
+      if (!this.isSettled(id)) await this.whilePrimary(() => this.waitBriefly(id));
+      if (!this.expiry.primary) throw new WireError(status.NotPrimaryLessor);
+      return this.renewAsCommitted(id);
     } finally {
       release();
     }
@@ -199,7 +194,7 @@ export class ReplicaLeases implements LeaseClock {
     const { appliedIndex: index, commitIndex } = this.options.core;
     const isWaiting = commitIndex > index && index === this.applying.index;
     this.applying = { index, ticks: isWaiting ? this.applying.ticks + 1 : 0 };
-    // Some renewals wait for the apply, and their stream's next renewal is not read in the meantime. That time must not count against a lease.
+    // Logins wait for the apply, so a client may be unable to renew. That time must not count against a lease.
     this.active.tick(this.applying.ticks > stallHeartbeats);
     const nowMs = this.options.clock.monotonicMs();
     if (nowMs - this.lastTickMs > stallHeartbeats * this.options.limits.heartbeatMs && this.leadershipCheck === "none")
@@ -233,30 +228,63 @@ export class ReplicaLeases implements LeaseClock {
     }
   }
 
-  private settlesSoon(work: Promise<void>): Promise<boolean> {
+  /** Whether a renewal of the lease depends on no log entry. */
+  private isSettled(id: bigint): boolean {
+    const { expiry, pending } = this;
+    return pending.find(id).length === 0 && !expiry.isOverdue(id) && expiry.activeCheckpoints(id) === undefined;
+  }
+
+  /**
+   * Waits for the lease's pending commands. Then revokes the lease if it has expired. Otherwise clears its checkpoints, from which the next
+   * leader would restore a shorter time.
+   */
+  private async settle(id: bigint): Promise<void> {
+    if (this.pending.find(id).length > 0) await this.confirmPrimary();
+    if (this.expiry.isOverdue(id)) return this.expiry.expireNow(id);
+    for (let checkpoints = this.expiry.activeCheckpoints(id); checkpoints !== undefined; ) {
+      await this.whileLeader(this.options.proposeAsLeader(this.checkpointCommand([{ id, remainingSeconds: 0n }])));
+      this.expiry.checkpointsCleared(id, checkpoints);
+      checkpoints = this.expiry.activeCheckpoints(id);
+    }
+  }
+
+  /**
+   * Starts {@link settle}, and stops waiting for it if the log is slow. A stream's renewals are served in order, and behind a proxy they
+   * come from many clients. The timeout counts from the oldest unfinished wait, so that the delays of one stream do not add up.
+   */
+  private async waitBriefly(id: bigint): Promise<void> {
     const { clock, limits } = this.options;
-    return new Promise((resolve) => {
-      const cancel = clock.after(stallHeartbeats * limits.heartbeatMs, () => resolve(false));
-      const settled = (): void => {
-        cancel();
-        resolve(true);
-      };
-      work.then(settled, settled);
+    const nowMs = clock.monotonicMs();
+    const own = this.settling.get(id) ?? { sinceMs: nowMs, done: this.settle(id) };
+    if (!this.settling.has(id)) {
+      this.settling.set(id, own);
+      // After a failure, the lease stays unsettled and the next renewal tries again.
+      const forget = (): boolean => this.settling.delete(id);
+      own.done.then(forget, forget);
+    }
+    const [oldest = own] = this.settling.values();
+    const leftMs = oldest.sinceMs + stallHeartbeats * limits.heartbeatMs - nowMs;
+    if (leftMs <= 0) return;
+    await new Promise<void>((resolve) => {
+      const cancel = clock.after(leftMs, resolve);
+      void own.done.then(resolve, () => resolve()).then(cancel);
     });
   }
 
-  /** Renews a lease as if the commands in the log were applied. Returns undefined if the renewal has to wait for them. */
-  private predictRenewal(id: bigint): number | undefined {
+  /**
+   * Renews a lease as if the committed commands were applied. No client can have seen the effect of any other command. An expired lease
+   * gets 0 even before its revocation commits: a client may always give a lease up early.
+   */
+  private renewAsCommitted(id: bigint): number {
     const { core, state } = this.options;
-    const command = this.pending.lastFor(id);
-    if (command === undefined || !this.expiry.primary || this.expiry.activeCheckpoints(id) !== undefined)
-      return undefined;
-    const { body, caller, index } = command;
-    if (body.$case === "leaseGrant")
-      return Math.min(Number(body.value.ttlSeconds), this.expiry.renewRunning(id) ?? Infinity);
-    // A sole voter applies entries before the Raft core marks them as committed.
-    const isCommitted = index <= Math.max(core.commitIndex, state.appliedIndex());
-    return isCommitted && mayRevoke(state, caller, id) ? 0 : this.expiry.renewRunning(id);
+    let ttlSeconds = this.expiry.isOverdue(id) ? 0 : this.expiry.renew(id);
+    for (const { body, caller, index } of this.pending.find(id)) {
+      // A sole voter applies entries before the Raft core marks them as committed.
+      if (index > Math.max(core.commitIndex, state.appliedIndex())) break;
+      if (body.$case === "leaseGrant") ttlSeconds ??= Number(body.value.ttlSeconds);
+      else if (mayRevoke(state, caller, id)) ttlSeconds = undefined;
+    }
+    return ttlSeconds ?? 0;
   }
 
   /** A sole voter needs no quorum to confirm its leadership. */
@@ -287,17 +315,6 @@ export class ReplicaLeases implements LeaseClock {
   /** Ends a wait when this member loses leadership, so that a pending renewal moves to the next leader before the lease expires there. */
   private whileLeader<T>(work: Promise<T>): Promise<T> {
     return this.options.leadership.during(work, status.NotPrimaryLessor);
-  }
-
-  /** Clears any checkpoint before renewing. Otherwise the next leader would restore the shorter, checkpointed time. */
-  private async clearCheckpointAndRenew(id: bigint): Promise<number | undefined> {
-    for (let checkpoints = this.expiry.activeCheckpoints(id); checkpoints !== undefined; ) {
-      await this.whileLeader(this.options.proposeAsLeader(this.checkpointCommand([{ id, remainingSeconds: 0n }])));
-      this.expiry.checkpointsCleared(id, checkpoints);
-      checkpoints = this.expiry.activeCheckpoints(id);
-    }
-    if (!this.expiry.primary) throw new WireError(status.NotPrimaryLessor);
-    return this.expiry.renew(id);
   }
 
   private checkpoint(): void {

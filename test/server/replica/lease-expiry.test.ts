@@ -35,7 +35,7 @@ describe("lease expiry", () => {
     const { expiry, advance, ids } = leader();
     expiry.follow([{ kind: "granted", id: 7n, ttlSeconds: 3 }]);
     advance(2500);
-    expect(await expiry.renew(7n)).toBe(3);
+    expect(expiry.renew(7n)).toBe(3);
     advance(100);
     expect(expiry.remainingSeconds(7n)).toBe(2);
     advance(2899);
@@ -51,7 +51,7 @@ describe("lease expiry", () => {
     const renewed = Array.from({ length: 5000 }, (_, index) => BigInt(index + 10));
     expiry.follow([...renewed, 7n].map((id) => ({ kind: "granted", id, ttlSeconds: 3 })));
     advance(1000);
-    for (const id of renewed) expiry.renewRunning(id);
+    for (const id of renewed) expiry.renew(id);
     advance(2000);
     expiry.scan();
     expect(ids()).toEqual([7n]);
@@ -62,7 +62,7 @@ describe("lease expiry", () => {
 
   it("drops the extension from a leader change when the lease is renewed", () => {
     const { expiry, advance, ids } = leader([{ id: 1n, ttlSeconds: 10 }]);
-    expiry.renewRunning(1n);
+    expiry.renew(1n);
     advance(9_999);
     expiry.scan();
     expect(ids()).toEqual([]);
@@ -79,15 +79,15 @@ describe("lease expiry", () => {
     expect(ids()).toEqual([]);
   });
 
-  it("blocks the renewal of an expired lease until it is revoked, and then returns 0", async () => {
+  it("does not renew an expired lease, and reports when it is revoked", async () => {
     const { expiry, advance } = leader();
     expiry.follow([{ kind: "granted", id: 7n, ttlSeconds: 2 }]);
     advance(2000);
-    const renewal = expiry.renew(7n);
-    expiry.scan();
+    expect([expiry.renew(7n), expiry.isOverdue(7n)]).toEqual([undefined, true]);
+    const revoked = expiry.expireNow(7n);
     expiry.follow([{ kind: "revoked", id: 7n }]);
-    expect(await renewal).toBe(0);
-    expect(expiry.renew(7n)).toBeUndefined();
+    await revoked;
+    expect([expiry.renew(7n), expiry.isOverdue(7n)]).toEqual([undefined, false]);
   });
 
   it("defers expiry for a pending renewal that arrived in time, but not for a late one", async () => {
@@ -100,7 +100,7 @@ describe("lease expiry", () => {
     advance(2000);
     expiry.scan();
     expect(ids()).toEqual([]);
-    expect(await expiry.renew(1n)).toBe(2);
+    expect(expiry.renew(1n)).toBe(2);
     inTime();
     given();
     // The failed renewal has also restarted the TTL.
@@ -149,13 +149,13 @@ describe("lease expiry", () => {
     expect(expiry.ordered()).toEqual([]);
   });
 
-  it("fails a blocked renewal with NotPrimaryLessor when the member loses leadership", async () => {
+  it("fails the wait for a revocation with NotPrimaryLessor when the member loses leadership", async () => {
     const { expiry, advance } = leader();
     expiry.follow([{ kind: "granted", id: 7n, ttlSeconds: 2 }]);
     advance(2000);
-    const renewal = expiry.renew(7n);
+    const revoked = expiry.expireNow(7n);
     expiry.demote();
-    await expect(renewal).rejects.toMatchObject(status.NotPrimaryLessor);
+    await expect(revoked).rejects.toMatchObject(status.NotPrimaryLessor);
   });
 
   it("starts a lease with the remaining TTL from its checkpoint", () => {

@@ -136,18 +136,25 @@ describe("a lease in a cluster", () => {
     await cluster.until(() => leader.replica.state.lease(7n) === undefined, "the lease expires", 3000);
   });
 
-  it("that has expired is renewed by the next leader if its revocation never committed", async () => {
+  it("that has expired is revoked before its renewal returns 0", async () => {
+    const leader = await startThree();
+    await grant(leader, 7n, 5n);
+    await cluster.run(5010);
+    expect(leader.replica.state.lease(7n)).toBeDefined();
+    const renewal = leader.replica.leases.renew(7n, neverAborted());
+    expect(await cluster.settle(renewal.then((ttl) => [ttl, leader.replica.state.lease(7n)]))).toEqual([0, undefined]);
+  });
+
+  it("that has expired gets 0 although its revocation cannot commit, and is revoked by the next leader", async () => {
     const leader = await startThree();
     const follower = await cluster.follower();
     await grant(leader, 7n, 5n);
-    // Nothing commits from here on, so the revocation hangs and the renewal waits for it.
     cluster.drops = (message) => message.from === leader.id && holdsEntries(message);
     await cluster.run(6500);
-    const renewal = follower.replica.leases.renew(7n, neverAborted());
-    await cluster.run(100);
+    expect(await cluster.settle(follower.replica.leases.renew(7n, neverAborted()), 500)).toBe(0);
     cluster.isolate(leader.id);
     cluster.drops = () => false;
-    expect(await cluster.settle(renewal)).toBe(5);
+    await cluster.until(() => follower.replica.state.lease(7n) === undefined, "the lease is revoked");
   });
 
   it("is not revoked after a process stall until the leader has confirmed its quorum", async () => {
@@ -286,6 +293,59 @@ describe("a lease while an expensive entry is applied", () => {
     leader.replica.propose({ $case: "leaseRevoke", value: { id: 8n, onlyInTerm: 0n } }).catch(() => undefined);
     const renewals = [7n, 8n, 9n, 10n].map((id) => follower.replica.leases.renew(id, neverAborted()));
     expect(await cluster.settle(Promise.all(renewals), 500)).toEqual([0, 60, 30, 0]);
+  });
+
+  it("does not wait behind the renewals of many expired leases", async () => {
+    const leader = await startThree();
+    const follower = await cluster.follower();
+    const expired = Array.from({ length: 40 }, (_, at) => BigInt(100 + at));
+    await grant(leader, 7n, 60n);
+    for (const id of expired) await grant(leader, id, 5n);
+    for (const { id } of cluster.running()) cluster.busy.add(id);
+    await cluster.run(6000);
+    const inOrder = async () => {
+      const ttls = [];
+      for (const id of [...expired, ...expired, 7n]) ttls.push(await follower.replica.leases.renew(id, neverAborted()));
+      return ttls;
+    };
+    expect(await cluster.settle(inOrder(), 1500)).toEqual([...Array(80).fill(0), 60]);
+    cluster.busy.clear();
+    await cluster.until(() => leader.replica.state.leases().length === 1, "the expired leases are revoked");
+  });
+
+  it.each(["stays", "fails"])("gets the time of its checkpoint, which holds if the leader %s", async (fate) => {
+    const leader = await startThree({ leaseCheckpoint: true });
+    await grant(leader, 7n, 1000n);
+    await cluster.run(301_000);
+    const checkpointed = leader.replica.state.lease(7n)?.remainingSeconds ?? 0;
+    await occupyAll(leader);
+    cluster.drops = holdsEntries;
+    const { lastIndex } = leader.core;
+    for (const limitMs of [500, 100, 100])
+      expect(await cluster.settle(leader.replica.leases.renew(7n, neverAborted()), limitMs)).toBe(checkpointed);
+    expect(leader.core.lastIndex).toBe(lastIndex + 1);
+    if (fate === "fails") cluster.kill(leader.id);
+    cluster.drops = () => false;
+    cluster.hangingState = undefined;
+    cluster.busy.clear();
+    const next = await cluster.leader();
+    expect(await remaining(next, 7n)).toBeGreaterThanOrEqual(fate === "fails" ? checkpointed : 995);
+    await cluster.run(1000);
+    expect(await renew(next, 7n)).toBe(1000);
+  });
+
+  it("follows its committed commands, and ignores a later one that cannot commit", async () => {
+    const leader = await startThree();
+    const follower = await cluster.follower();
+    await grant(leader, 7n, 60n);
+    cluster.hangingState = leader.id;
+    await grant(follower, 8n, 30n);
+    await cluster.settle(follower.replica.propose({ $case: "leaseRevoke", value: { id: 7n, onlyInTerm: 0n } }));
+    for (const { id } of cluster.running()) cluster.busy.add(id);
+    leader.replica.propose({ $case: "leaseGrant", value: { id: 7n, ttlSeconds: 60n } }).catch(() => undefined);
+    leader.replica.propose({ $case: "leaseRevoke", value: { id: 8n, onlyInTerm: 0n } }).catch(() => undefined);
+    const renewals = [7n, 8n].map((id) => follower.replica.leases.renew(id, neverAborted()));
+    expect(await cluster.settle(Promise.all(renewals), 500)).toEqual([0, 30]);
   });
 
   it("is renewed if the revocation that waits behind that entry will be denied", async () => {
