@@ -1,9 +1,10 @@
 /** A stream must end when its client disconnects, even if its handler always has another response ready. */
 import { once } from "node:events";
 import { connect } from "node:net";
-import { expect, it } from "vitest";
+import { expect, it, onTestFinished } from "vitest";
 import { WebSocket } from "ws";
 import { WatchResponse } from "../../../proto/gen/etcd/rpc.js";
+import type { CallContext } from "../../../src/serving/grpc/handler-types.js";
 import { startGateway } from "./harness.js";
 
 const request = '{"create_request":{}}';
@@ -49,4 +50,30 @@ it.each([
   await leave(gateway.port);
   await expect.poll(() => ending.cause).not.toBe("");
   expect(ending.cause).toBe("cancelled");
+});
+
+it.each(["HTTP", "WebSocket"])("closes the %s connection of an unread stream that is reset", async (protocol) => {
+  const call: { context?: CallContext; hasEnded?: true } = {};
+  async function* watch(requests: AsyncIterable<unknown>, context: CallContext) {
+    await requests[Symbol.asyncIterator]().next();
+    call.context = context;
+    try {
+      for (;;) yield response;
+    } finally {
+      call.hasEnded = true;
+    }
+  }
+  await using gateway = await startGateway({ watch: { watch } });
+  const { port } = gateway;
+  const socket =
+    protocol === "HTTP" ? connect({ port, host: "127.0.0.1" }) : new WebSocket(`ws://127.0.0.1:${port}/v3/watch`);
+  onTestFinished(() => void (socket instanceof WebSocket ? socket.terminate() : socket.destroy()));
+  if (socket instanceof WebSocket) await once(socket, "open").then(() => socket.send(request));
+  else
+    socket.write(`POST /v3/watch HTTP/1.1\r\nHost: 127.0.0.1\r\nContent-Length: ${request.length}\r\n\r\n${request}`);
+  socket.pause();
+  await expect.poll(() => call.context?.resetIfUnread?.(200)).toBe(true);
+  await expect.poll(() => call.hasEnded).toBe(true);
+  socket.resume();
+  await once(socket, "close");
 });
