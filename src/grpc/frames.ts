@@ -32,8 +32,13 @@ export class MessageReader {
   }
 
   push(chunk: Buffer): void {
+    this.bytes.add(chunk, this.announcedBytes);
+  }
+
+  /** The size of the next message with its header, or 0 if the header has not arrived. */
+  get announcedBytes(): number {
     const { view } = this.bytes;
-    this.bytes.add(chunk, view.length < frameHeaderBytes ? 0 : frameHeaderBytes + view.readUInt32BE(1));
+    return view.length < frameHeaderBytes ? 0 : frameHeaderBytes + view.readUInt32BE(1);
   }
 
   /** Number of buffered bytes that have not been returned as messages. */

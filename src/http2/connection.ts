@@ -203,7 +203,8 @@ export abstract class Connection implements StreamHost {
   }
 
   countUnread(bytes: number): void {
-    this.window.countUnread(bytes);
+    // A client needs no total limit, because it chooses its number of streams. With one, paused streams could block all others.
+    if (this.role === "server") this.window.countUnread(bytes);
   }
 
   onLocalEnd(_stream: Stream): void {

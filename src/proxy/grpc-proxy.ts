@@ -2,7 +2,7 @@
 import type { RequestListener } from "node:http";
 import type { Socket } from "node:net";
 import { goQuote, milliseconds } from "../base/go-formats.js";
-import { prefixWatch, stripEvents } from "../client/namespace.js";
+import { prefixWatch } from "../client/namespace.js";
 import { withoutSecrets } from "../client/transport/endpoint-urls.js";
 import { type SharedTlsOptions, sharedIdentity, TlsIdentity } from "../client/transport/tls.js";
 import type { ConnectionSettings } from "../client/transport/transport.js";
@@ -52,7 +52,7 @@ export async function startGrpcProxy(given: GrpcProxyValues, environment: ProxyE
   const syncMs = milliseconds(values["endpoints-auto-sync-interval"]);
   const members = new Members({ endpoints, settings, syncMs, logger });
   const metrics = createMetrics();
-  const parts = createComponents(values, members, metrics);
+  const parts = createComponents(values, members, metrics, logger);
   let registry: ProxyRegistry | undefined;
   const advertised = values["advertise-client-url"];
   const listed = advertised === "" ? undefined : () => registry?.members() ?? [selfAsMember(advertised)];
@@ -181,16 +181,17 @@ async function loadMemberTls(
   return { ...tls, [sharedIdentity]: identity };
 }
 
-function createComponents(values: GrpcProxyValues, members: Members, metrics: Metrics) {
+function createComponents(values: GrpcProxyValues, members: Members, metrics: Metrics, logger: Logger) {
   const namespace = Buffer.from(values.namespace);
   const hasNoNamespace = namespace.length === 0;
-  const feeds = new Feeds(members, (response) => (hasNoNamespace ? undefined : stripEvents(response, namespace)));
+  const feeds = new Feeds(members, namespace);
   const [cache, renewals, sharedEvents] = [new Cache(feeds), new Renewals(members), new Counter()];
   const memoryByConnection = new Map<string, WatchMemory>();
   const watch = createWatch({
     memoryByConnection,
     feeds,
     sharedEvents,
+    logger,
     enter: (request) => (hasNoNamespace ? request : prefixWatch(request, namespace)),
   });
   // These metrics are gauges to match etcd, even though some names end in `_total`.

@@ -8,7 +8,6 @@ import {
   RangeRequest,
   type ResponseHeader,
   type WatchRequest,
-  type WatchResponse,
 } from "../../proto/gen/etcd/rpc.js";
 import { Code, status, WireError } from "../../proto/status.js";
 import { linkSignals, onAbort, sleep } from "../base/abort.js";
@@ -16,10 +15,17 @@ import { abortError } from "../base/cancellation.js";
 import { proveSeparate, separateStoresMessage } from "../base/separate-stores.js";
 import { authMethods, kvMethods, maintenanceMethods, streamMethods } from "../client/calls/rpc-table.js";
 import { withoutSecrets } from "../client/transport/endpoint-urls.js";
-import { type ConnectionSettings, type Duplex, type Method, TransportError } from "../client/transport/transport.js";
+import {
+  type ConnectionSettings,
+  type Duplex,
+  type Method,
+  TransportError,
+  type WireCall,
+} from "../client/transport/transport.js";
 import { CheckedProgress, statusMsMax } from "../client/watch/stream/progress-verification.js";
 import type { Logger } from "../runtime/logger.js";
 import { type Caller, isFromLearner, type Metadata, toWireError } from "./caller-metadata.js";
+import { decodeUpstreamResponse, type UpstreamResponse } from "./encoded-events.js";
 import { isLoop, viaThisProxy } from "./grpc-proxy-loop-detection.js";
 import { Member, type PooledConnection, probe, type State, states } from "./member-connections.js";
 
@@ -198,9 +204,9 @@ export class Members {
    * Like {@link duplex}, but opens a watch stream. The stream is wrapped in `CheckedProgress`, because some member versions send unreliable
    * progress notifications.
    */
-  watch(callOptions: ForwardOptions): Promise<Duplex<WatchRequest, WatchResponse>> {
+  watch(callOptions: ForwardOptions & Pick<WireCall, "mayReceive">): Promise<Duplex<WatchRequest, UpstreamResponse>> {
     return this.attempt(callOptions, async ({ connection }, release) => {
-      const stream = connection.duplex(unpooledWatch, { ...callOptions, deadlineMs: undefined });
+      const stream = connection.duplex(upstreamWatch, { ...callOptions, deadlineMs: undefined });
       onAbort(callOptions.signal, release);
       const wire = { ...callOptions, deadlineMs: statusMsMax };
       return new CheckedProgress(stream, { status: () => connection.unary(maintenanceMethods.status, {}, wire) });
@@ -399,17 +405,7 @@ export class Members {
 const authErrorCodes: readonly number[] = [Code.INVALID_ARGUMENT, Code.UNAUTHENTICATED, Code.PERMISSION_DENIED];
 const withLeader: Metadata = { ...viaThisProxy, hasleader: "true" };
 
-/**
- * The Watch method, with a decoder that copies each message out of Node's shared buffer pool. Events are views of their message, so a
- * buffered event would otherwise keep a whole 8 KiB pool buffer alive.
- */
-const unpooledWatch: typeof streamMethods.watch = {
-  ...streamMethods.watch,
-  decode: (bytes) =>
-    streamMethods.watch.decode(
-      bytes.length === bytes.buffer.byteLength ? bytes : Buffer.from(new Uint8Array(bytes).buffer),
-    ),
-};
+const upstreamWatch: typeof streamMethods.watch = { ...streamMethods.watch, decode: decodeUpstreamResponse };
 
 /**
  * Returns the member state that a probe error implies. An auth error means "healthy", because a learner or a member without a leader would

@@ -3,15 +3,20 @@
  * share a feed. Each reader consumes the buffer at its own pace, and the feed never waits for a reader. If a reader's next event has
  * already been dropped from the buffer, the reader switches to another feed.
  */
-import type { Event } from "../../proto/gen/etcd/kv.js";
-import type { ResponseHeader, WatchCreateRequest, WatchRequest, WatchResponse } from "../../proto/gen/etcd/rpc.js";
-import { status } from "../../proto/status.js";
+import {
+  type ResponseHeader,
+  type WatchCreateRequest,
+  type WatchRequest,
+  WatchResponse,
+} from "../../proto/gen/etcd/rpc.js";
+import { Code, status } from "../../proto/status.js";
 import { sleep } from "../base/abort.js";
-import { rawEventRevision } from "../base/event-revision.js";
 import { after } from "../base/timers.js";
-import type { Duplex } from "../client/transport/transport.js";
-import { eventBytes } from "../serving/watch-events.js";
+import { type Duplex, TransportError } from "../client/transport/transport.js";
+import { unreadMsMax } from "../serving/watch-events.js";
 import { type Caller, isTransient, toWireError, unavailable } from "./caller-metadata.js";
+import { type EncodedEvents, type UpstreamResponse, withoutNamespace } from "./encoded-events.js";
+import { type LargeBatches, Reservation } from "./large-batches.js";
 import type { Members } from "./member-selection.js";
 import { Coalescer } from "./request-coalescer.js";
 import { Lineage } from "./restore-detection.js";
@@ -27,11 +32,13 @@ export interface Shape extends Pick<WatchCreateRequest, "key" | "rangeEnd" | "fi
 /** The events of one or more complete revisions. `parts` has one entry for each message or fragment that the member sent. */
 export interface Batch {
   readonly header: ResponseHeader | undefined;
-  readonly parts: readonly (readonly Event[])[];
+  readonly parts: readonly EncodedEvents[];
   readonly first: number;
   readonly last: number;
   /** Estimated memory use. */
   readonly bytes: number;
+  /** Set for a batch that is larger than a feed's buffer. Whoever keeps its events must hold the reservation. */
+  readonly reservation: Reservation | undefined;
 }
 
 export interface Reader {
@@ -51,24 +58,31 @@ export type Ending =
 
 export interface FeedHost {
   readonly members: Members;
-  /** Reports a change, positive or negative, in the size of the feed's buffer. */
+  /** Reports a change, positive or negative, in the size of the feed's buffer. Large batches are not included. */
   onBufferChange(feed: Feed, bytes: number): void;
   /** Reports that readers are switching to another feed. The switch is over when `work` settles. */
   trackResume(work: Promise<unknown>): void;
-  /** Removes the namespace from the keys of a member's events. */
-  stripNamespace(response: WatchResponse): void;
+  /** The prefix to remove from the keys of a member's events. */
+  readonly namespace: Uint8Array;
+  readonly largeBatches: LargeBatches;
 }
 
-export const feedBytesMax = 4 << 20;
+const feedBytesMax = 4 << 20;
 /** Timeout of a progress request. A member does not respond to progress requests while the watch is catching up. */
 const progressMsMax = 1_000;
 const createdMsMax = 10_000;
 const pauseAfterBreakMs = 100;
 /** Heap overhead per object, excluding keys and values, measured on Node 20. */
-const objectBytes = { batch: 600, event: 500 };
+const objectBytes = { batch: 1_200, event: 20 };
 
 /** The errors with which a member cancels a watch that is no longer permitted. */
 const revocations = [status.PermissionDenied, status.UserEmpty];
+
+interface IncomingBatch {
+  readonly fragments: EncodedEvents[];
+  bytes: number;
+  reservation?: Reservation;
+}
 
 export class Feed {
   readonly shape: Shape;
@@ -92,9 +106,12 @@ export class Feed {
   private readonly caller: Caller;
   private readonly ended = new AbortController();
   private readonly progressRequests = new Coalescer<boolean>();
-  private stream: Duplex<WatchRequest, WatchResponse> | undefined;
+  private stream: Duplex<WatchRequest, UpstreamResponse> | undefined;
   private batches: Batch[] = [];
-  private fragments: Event[][] = [];
+  /** The batch that is arriving. */
+  private incoming: IncomingBatch = { fragments: [], bytes: 0 };
+  /** Releases the reservation of each large batch in the buffer. */
+  private readonly releases = new Map<Batch, () => void>();
   private bytes = 0;
   private onProgress: ((hasResponded: boolean) => void) | undefined;
   /** Resolves with the member's first response, or with undefined if there was none. */
@@ -150,7 +167,8 @@ export class Feed {
   end(ending: Ending): void {
     if (this.ending !== undefined) return;
     this.ending = ending;
-    this.fragments = [];
+    const { reservation } = this.takeIncoming();
+    if (reservation !== undefined) this.host.largeBatches.free(reservation);
     this.ended.abort();
     this.onProgress?.(false);
     this.wake();
@@ -162,7 +180,8 @@ export class Feed {
     const timer = after(createdMsMax, () => this.end({ kind: "stopped" }));
     const stopWaiting = this.host.members.onStalled(this.caller, () => this.end(stalledTokenEnding()));
     try {
-      this.stream = await this.host.members.watch({ metadata: this.caller.metadata, signal });
+      const mayReceive = this.mayReceive.bind(this);
+      this.stream = await this.host.members.watch({ metadata: this.caller.metadata, signal, mayReceive });
       const value = { ...this.shape, startRevision: start, watchId: 0n, progressNotify: true };
       this.stream.write({ requestUnion: { $case: "createRequest", value } });
       for await (const response of this.stream) {
@@ -177,7 +196,9 @@ export class Feed {
         if (signal.aborted) break;
       }
     } catch (error) {
-      if (!isTransient(error)) this.end({ kind: "failed", error: toWireError(error) });
+      // A member resets a stream whose large batch is not read, as while this feed waits for memory.
+      const mayResume = isTransient(error) || (this.incoming.reservation !== undefined && isReset(error));
+      if (!mayResume) this.end({ kind: "failed", error: toWireError(error) });
       this.wasInterrupted = this.stream !== undefined && !signal.aborted;
     }
     timer.cancel();
@@ -210,8 +231,8 @@ export class Feed {
     } else this.isLive = revision === this.through;
   }
 
-  private handleResponse(response: WatchResponse): void {
-    const { header, events } = response;
+  private handleResponse(response: UpstreamResponse): void {
+    const { header, encoded } = response;
     if (response.canceled) {
       if (revocations.some(({ message }) => response.cancelReason.endsWith(message)))
         return this.end({ kind: "revoked", response });
@@ -220,33 +241,70 @@ export class Feed {
     }
     this.header = header;
     this.lineage.record(response);
-    if (events.length === 0) return this.handleProgress(response);
-    this.host.stripNamespace(response);
-    this.fragments.push(events);
+    if (encoded === undefined) return this.handleProgress(response);
+    this.incoming.bytes += encoded.bytes.length;
+    this.incoming.fragments.push(withoutNamespace(encoded, this.host.namespace));
     // Detach the events from the response. A `for await` loop holds on to the last response it received, which would keep the events in
     // memory after their batch is dropped.
     response.events = [];
-    if (!response.fragment) this.append(createBatch(header, this.fragments.splice(0)));
+    response.encoded = undefined;
+    if (!response.fragment) this.append(header);
+  }
+
+  /** Reserves memory for a message that makes its batch large. */
+  private mayReceive(messageBytes: number, resume: () => void): boolean {
+    const { largeBatches } = this.host;
+    const bytes = this.incoming.bytes + messageBytes;
+    if (bytes <= feedBytesMax) return true;
+    this.incoming.reservation ??= new Reservation(largeBatches);
+    return largeBatches.reserve(this.incoming.reservation, bytes, { resume, onTimeout: () => this.cancelBlocked() });
+  }
+
+  /** Reports a compaction, as a member does, because clients then read their keys again. */
+  private cancelBlocked(): void {
+    const cancelReason =
+      "litecd grpc-proxy: timed out waiting for other clients to read their large events; read the keys again, and watch from there";
+    const fields = { header: this.header, canceled: true, compactRevision: BigInt(this.through + 2), cancelReason };
+    this.end({ kind: "compacted", response: WatchResponse.create(fields) });
+  }
+
+  private takeIncoming(): IncomingBatch {
+    const { incoming } = this;
+    this.incoming = { fragments: [], bytes: 0 };
+    return incoming;
   }
 
   private handleProgress({ header, watchId }: WatchResponse): void {
     // Ignore a progress notification that arrives between the fragments of a revision.
-    if (this.fragments.length > 0) return;
+    if (this.incoming.fragments.length > 0) return;
     this.through = Math.max(this.through, Number(header?.revision ?? 0n));
     this.isLive = true;
     if (watchId === -1n) this.onProgress?.(true);
     else this.wake("progress");
   }
 
-  private append(batch: Batch): void {
+  private append(header: ResponseHeader | undefined): void {
     if (this.bytes > feedBytesMax) this.trim();
     if (this.bytes > feedBytesMax) return this.end({ kind: "stopped" });
+    const { fragments, reservation } = this.takeIncoming();
+    const batch = createBatch({ header, reservation }, fragments);
     this.batches.push(batch);
     this.through = Math.max(this.through, batch.last);
     this.isLive ||= batch.last >= Number(batch.header?.revision ?? 0n);
     this.bytes += batch.bytes;
-    this.host.onBufferChange(this, batch.bytes);
+    if (reservation === undefined) this.host.onBufferChange(this, batch.bytes);
+    else this.holdUntilTaken(batch, reservation);
     this.wake();
+  }
+
+  /** Keeps a large batch until all readers have taken it, or for a limited time if it blocks other batches. */
+  private holdUntilTaken(batch: Batch, reservation: Reservation): void {
+    const untilMs = performance.now() + unreadMsMax;
+    const release = reservation.hold((isBlocking) => {
+      const isTaken = [...this.readers].every(({ next }) => next > batch.last);
+      if (isTaken || (isBlocking && performance.now() >= untilMs)) this.drop(this.batches.indexOf(batch) + 1);
+    });
+    this.releases.set(batch, release);
   }
 
   /** Drops about a quarter of the buffer, oldest first. Never drops a batch that the fastest reader still needs. */
@@ -263,11 +321,12 @@ export class Feed {
   }
 
   private drop(count: number): void {
-    const dropped = this.batches.splice(0, count);
-    const bytes = dropped.reduce((sum, batch) => sum + batch.bytes, 0);
-    this.from = Math.max(this.from, (dropped.at(-1)?.last ?? 0) + 1);
-    this.bytes -= bytes;
-    this.host.onBufferChange(this, -bytes);
+    for (const batch of this.batches.splice(0, count)) {
+      this.from = Math.max(this.from, batch.last + 1);
+      this.bytes -= batch.bytes;
+      this.releases.get(batch)?.();
+      if (!this.releases.delete(batch)) this.host.onBufferChange(this, -batch.bytes);
+    }
   }
 
   private wake(reason?: "progress"): void {
@@ -282,16 +341,20 @@ export function stalledTokenEnding(): Extract<Ending, { readonly kind: "failed" 
   return { kind: "failed", error: unavailable(`the watch cannot continue: ${why}`) };
 }
 
-export function createBatch(header: ResponseHeader | undefined, parts: readonly (readonly Event[])[]): Batch {
-  // Each event is stored twice: as received, and encoded for clients.
-  const bytes = parts.flat().reduce((sum, event) => sum + 2 * eventBytes(event) + objectBytes.event, objectBytes.batch);
-  return {
-    header,
-    parts,
-    bytes,
-    first: Number(rawEventRevision(parts[0]?.[0])),
-    last: Number(rawEventRevision(parts.at(-1)?.at(-1))),
-  };
+function isReset(error: unknown): boolean {
+  return error instanceof TransportError && error.grpcStatus === Code.INTERNAL && error.cause === undefined;
+}
+
+export function createBatch(
+  { header, reservation }: Pick<Batch, "header" | "reservation">,
+  parts: readonly EncodedEvents[],
+): Batch {
+  const bytes = parts.reduce(
+    (sum, part) => sum + part.bytes.length + objectBytes.event * part.ends.length,
+    objectBytes.batch,
+  );
+  const [first = 0, last = 0] = [parts[0]?.revisions[0], parts.at(-1)?.revisions.at(-1)];
+  return { header, reservation, parts, bytes, first, last };
 }
 
 /**

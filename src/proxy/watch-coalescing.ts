@@ -9,13 +9,13 @@
  * A watch that starts at a past revision or falls behind reads from a separate catch-up feed, which other watches can share. Once the watch
  * has caught up, it moves to the live feed.
  */
-import type { Event } from "../../proto/gen/etcd/kv.js";
 import { RangeRequest, type ResponseHeader, type WatchResponse } from "../../proto/gen/etcd/rpc.js";
 import { WireError } from "../../proto/status.js";
 import { linkSignals, sleep } from "../base/abort.js";
-import { rawEventRevision } from "../base/event-revision.js";
 import { kvMethods } from "../client/calls/rpc-table.js";
 import { type Caller, isTransient, unavailable } from "./caller-metadata.js";
+import { sliceEvents } from "./encoded-events.js";
+import { LargeBatches } from "./large-batches.js";
 import type { Members } from "./member-selection.js";
 import { Coalescer } from "./request-coalescer.js";
 import type { Lineage } from "./restore-detection.js";
@@ -32,7 +32,7 @@ import {
 import type { WatchMemory } from "./watch-memory.js";
 
 const checkAttemptsMax = 3;
-/** Maximum total size of the buffers of all feeds. */
+/** Maximum total size of the buffers of all feeds, without their large batches. */
 const bufferedBytesMax = 128 << 20;
 const sweepMs = 1_000;
 /** How long a feed stays open after its last reader leaves, since that client may reconnect. */
@@ -47,7 +47,8 @@ type Verdict = { readonly kind: "same" } | { readonly kind: "unchecked" } | Fail
 
 export class Feeds implements FeedHost {
   readonly members: Members;
-  readonly stripNamespace: (response: WatchResponse) => void;
+  readonly namespace: Uint8Array;
+  readonly largeBatches = new LargeBatches();
   private readonly byShape = new Map<string, Set<Feed>>();
   /** Feeds with buffered events, least recently appended first. */
   private readonly buffering = new Set<Feed>();
@@ -61,13 +62,13 @@ export class Feeds implements FeedHost {
   private resumingCount = 0;
   private bytes = 0;
 
-  constructor(members: Members, stripNamespace: (response: WatchResponse) => void) {
+  constructor(members: Members, namespace: Uint8Array) {
     this.members = members;
-    this.stripNamespace = stripNamespace;
+    this.namespace = namespace;
   }
 
   get bufferedBytes(): number {
-    return this.bytes;
+    return this.bytes + this.largeBatches.bytes;
   }
 
   /** Returns the number of upstream watches (`feeds`), and the number of readers beyond the first on each of them (`sharing`). */
@@ -459,12 +460,8 @@ function batchesForMessage(batches: readonly Batch[]): readonly Batch[] {
 
 function filterByRevision(batches: readonly Batch[], from: number, limit: number): readonly Batch[] {
   if ((batches[0]?.first ?? from) >= from && (batches.at(-1)?.last ?? limit) <= limit) return batches;
-  const isWanted = (event: Event): boolean => {
-    const revision = Number(rawEventRevision(event));
-    return revision >= from && revision <= limit;
-  };
-  return batches.flatMap(({ header, parts }) => {
-    const wanted = parts.map((events) => events.filter(isWanted)).filter(({ length }) => length > 0);
-    return wanted.length === 0 ? [] : [createBatch(header, wanted)];
+  return batches.flatMap((batch) => {
+    const wanted = batch.parts.flatMap((events) => sliceEvents(events, from, limit) ?? []);
+    return wanted.length === 0 ? [] : [createBatch(batch, wanted)];
   });
 }

@@ -9,16 +9,19 @@ import { onAbort } from "../base/abort.js";
 import { abortErrorOr } from "../base/cancellation.js";
 import { after } from "../base/timers.js";
 import { WakeUp } from "../base/wake-up.js";
+import type { Logger } from "../runtime/logger.js";
 import { type CallContext, type Duplex, Encoded } from "../serving/grpc/handler-types.js";
 import type { Counter } from "../serving/metrics/instruments.js";
-import { allWatchersId, encodeEventsCached } from "../serving/watch-events.js";
+import { allWatchersId, unreadMsMax } from "../serving/watch-events.js";
 import { type Caller, getCaller, getForwardableMetadata, unavailable } from "./caller-metadata.js";
+import type { Reservation } from "./large-batches.js";
 import { type Batch, type Shape, toShape } from "./upstream-watch.js";
 import { type Feeds, Subscription, type WatchUpdate } from "./watch-coalescing.js";
 import { WatchMemory } from "./watch-memory.js";
 
 export interface WatchOptions {
   readonly feeds: Feeds;
+  readonly logger: Logger;
   /** Adds the namespace to a client's watch request. */
   readonly enter: (request: WatchCreateRequest) => WatchCreateRequest;
   /** Counts events that were delivered to additional watchers from a shared feed. */
@@ -35,6 +38,8 @@ const possibleRestoreMessage =
 const queuedResponsesMax = 128;
 /** Maximum time to hold back events while a progress request waits for all of the stream's feeds to respond. */
 const holdMsMax = 250;
+/** Large messages are written in chunks, so that a slow reader can be distinguished from one that has stopped. */
+const chunkBytesMax = 128 << 10;
 
 type OutgoingResponse = WatchResponse | Encoded;
 
@@ -62,6 +67,8 @@ class ClientStream {
   /** Watchers that may have updates, served round-robin. */
   private readonly ready = new Set<Watcher>();
   private readonly queue: OutgoingResponse[] = [];
+  /** For each unsent message of a large batch, the function that frees it. */
+  private readonly releases = new Map<OutgoingResponse, () => void>();
   private readonly arrived = new WakeUp();
   private readonly taken = new WakeUp();
   private header: ResponseHeader | undefined;
@@ -101,6 +108,7 @@ class ClientStream {
         if (response !== undefined) {
           this.taken.wake();
           yield response;
+          this.releases.get(response)?.();
         } else if (this.failure === undefined) await this.arrived.wait();
         else throw this.failure.error;
       }
@@ -108,6 +116,7 @@ class ClientStream {
       stopListening();
       stopMonitoring?.();
       this.isOver = true;
+      for (const release of this.releases.values()) release();
       for (const watcher of this.watchers.values()) this.remove(watcher);
       this.memory.countStream(-1);
       if (this.memory.bytes === 0) this.shared.memoryByConnection.delete(remote);
@@ -300,20 +309,41 @@ class ClientStream {
   }
 
   /**
-   * Queues events for one watcher. Only the watch id differs between watchers, so the header and the events are encoded once and shared.
+   * Queues events for one watcher. Only the watch id differs between watchers, so they share the encoded header and events.
    */
   private queueEvents({ idField }: Watcher, batches: readonly Batch[], header: ResponseHeader | undefined): void {
     const head = headerField(header);
     for (const batch of batches) {
       if (!delivered.has(batch)) delivered.add(batch);
-      else for (const { length } of batch.parts) this.shared.sharedEvents.inc(length);
+      else for (const { ends } of batch.parts) this.shared.sharedEvents.inc(ends.length);
     }
-    const parts = batches.length === 1 ? (batches[0]?.parts.map(encodeEventsCached) ?? []) : [concatBatches(batches)];
+    const only = batches.length === 1 ? batches[0] : undefined;
+    const parts = only?.parts.map(({ bytes }) => bytes) ?? [concatBatches(batches)];
     for (const [at, events] of parts.entries()) {
-      this.queue.push(
-        new Encoded(at < parts.length - 1 ? [head, idField, fragmentField, events] : [head, idField, events]),
-      );
+      const fields = at < parts.length - 1 ? [head, idField, fragmentField] : [head, idField];
+      if (only?.reservation === undefined) this.queue.push(new Encoded([...fields, events]));
+      else this.queueLarge(fields, events, only.reservation);
     }
+  }
+
+  private queueLarge(fields: readonly Uint8Array[], events: Uint8Array, reservation: Reservation): void {
+    const { context, shared } = this;
+    const chunks = [...fields];
+    for (let at = 0; at < events.length; at += chunkBytesMax) chunks.push(events.subarray(at, at + chunkBytesMax));
+    const message = new Encoded(chunks);
+    const release = reservation.hold((isBlocking) => {
+      if (isBlocking && context.resetIfUnread?.(unreadMsMax) === true)
+        shared.logger.warn("reset a watch stream whose unread events blocked other watches", {
+          remote: context.remote,
+        });
+    });
+    this.queue.push(message);
+    this.releases.set(message, () => {
+      this.releases.delete(message);
+      // V8 keeps the last values of a suspended function alive, so an idle stream would hold its last message.
+      chunks.length = 0;
+      release();
+    });
   }
 }
 
@@ -331,7 +361,7 @@ function concatBatches(batches: readonly Batch[]): Uint8Array {
     known?.length !== batches.length ||
     known.some((batch, at) => batch !== batches[at])
   ) {
-    lastJoined = { batches, bytes: Buffer.concat(batches.flatMap(({ parts }) => parts.map(encodeEventsCached))) };
+    lastJoined = { batches, bytes: Buffer.concat(batches.flatMap(({ parts }) => parts.map(({ bytes }) => bytes))) };
   }
   return lastJoined.bytes;
 }

@@ -6,10 +6,13 @@ import { WatchResponse } from "../../proto/gen/etcd/rpc.js";
 /** The watch ID that addresses all watchers of a stream. No watcher may use it. */
 export const allWatchersId = -1n;
 
+/** A stream that blocks other watches is reset if its client has read nothing for this long. */
+export const unreadMsMax = 10_000;
+
 const encodedByEvent = new WeakMap<Event, Uint8Array>();
 const encodedByList = new WeakMap<readonly Event[], Uint8Array>();
 
-/** Encodes events as fields of a WatchResponse. The result is cached and shared by all watchers. */
+/** Like {@link encodeEvents}, but the result is cached and shared by all watchers. */
 export function encodeEventsCached(events: readonly Event[]): Uint8Array {
   const [first] = events;
   if (events.length === 1 && first !== undefined) return encodeEventCached(first);
@@ -24,7 +27,8 @@ function encodeEventCached(event: Event): Uint8Array {
   return cached;
 }
 
-function encodeEvents(events: readonly Event[]): Uint8Array {
+/** Encodes events as fields of a WatchResponse. */
+export function encodeEvents(events: readonly Event[]): Uint8Array {
   return encoded((writer) => WatchResponse.encode({ ...noResponse, events: [...events] }, writer));
 }
 

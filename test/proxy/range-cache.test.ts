@@ -8,7 +8,7 @@ import { Feeds } from "../../src/proxy/watch-coalescing.js";
 function startCache() {
   vi.useFakeTimers({ toFake: ["setInterval", "setTimeout", "clearInterval", "clearTimeout", "performance"] });
   const watch = vi.fn<() => Promise<never>>(() => new Promise(() => {}));
-  const feeds = new Feeds({ watch, onStalled: () => () => undefined } as unknown as Members, () => undefined);
+  const feeds = new Feeds({ watch, onStalled: () => () => undefined } as unknown as Members, Buffer.of());
   const cache = new Cache(feeds);
   onTestFinished(() => {
     cache.close();

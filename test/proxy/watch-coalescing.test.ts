@@ -3,6 +3,7 @@ import { PassThrough } from "node:stream";
 import { expect, it, onTestFinished, vi } from "vitest";
 import { type DeepPartial, WatchResponse } from "../../proto/gen/etcd/rpc.js";
 import type { Caller } from "../../src/proxy/caller-metadata.js";
+import { decodeUpstreamResponse } from "../../src/proxy/encoded-events.js";
 import type { Members } from "../../src/proxy/member-selection.js";
 import { toShape } from "../../src/proxy/upstream-watch.js";
 import { Feeds, Subscription } from "../../src/proxy/watch-coalescing.js";
@@ -22,13 +23,13 @@ async function startLateWatch() {
     streams.push(responses);
     return { write: () => undefined, [Symbol.asyncIterator]: () => responses[Symbol.asyncIterator]() };
   };
-  const feeds = new Feeds({ watch, onStalled: () => () => undefined } as unknown as Members, () => undefined);
+  const feeds = new Feeds({ watch, onStalled: () => () => undefined } as unknown as Members, Buffer.of());
   onTestFinished(() => {
     feeds.close();
     vi.useRealTimers();
   });
   const respond = async (stream: number, response: DeepPartial<WatchResponse>) => {
-    streams[stream]?.write(WatchResponse.create(response));
+    streams[stream]?.write(decodeUpstreamResponse(WatchResponse.encode(WatchResponse.create(response)).finish()));
     await new Promise(setImmediate);
   };
   const options = { shape, caller, onUpdate: () => undefined };

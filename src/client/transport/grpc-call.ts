@@ -25,13 +25,16 @@ interface PromiseResolvers<Value> {
   readonly reject: (error: TransportError) => void;
 }
 
+/** A message of this size is never a view of a socket's read buffer. */
+const uncopiedBytesMin = 1 << 20;
+
 const deadlineExceeded: WireStatus = { code: Code.DEADLINE_EXCEEDED, message: "Deadline exceeded" };
 
 /** Base class of calls: handles message decoding, the final status, the deadline and cancellation. */
 abstract class Call<Res> implements StreamListener {
   protected readonly stream: Stream;
   protected reader: MessageReader | undefined;
-  private readonly settings: CallSettings<Res>;
+  protected readonly settings: CallSettings<Res>;
   private deadline: Timer | undefined;
   private readonly dueMs: number;
   private readonly unlisten: (() => void) | undefined;
@@ -95,8 +98,11 @@ abstract class Call<Res> implements StreamListener {
   protected readMessage(): Res | undefined {
     try {
       const bytes = this.reader?.next();
-      // Copy the bytes first. Otherwise a decoded value would keep the whole receive buffer alive.
-      return bytes === undefined ? undefined : this.settings.method.decode(Buffer.from(bytes));
+      if (bytes === undefined) return undefined;
+      // Copy the bytes unless they fill the receive buffer. Otherwise a decoded value would keep that whole buffer alive.
+      const { buffer, byteOffset, length } = bytes;
+      const fillsBuffer = length >= uncopiedBytesMin && length >= 0.9 * buffer.byteLength;
+      return this.settings.method.decode(fillsBuffer ? Buffer.from(buffer, byteOffset, length) : Buffer.from(bytes));
     } catch (cause) {
       if (cause instanceof WireError) throw toTransportError(cause, "sent");
       const message = "failed to decode the response";
@@ -209,7 +215,10 @@ export class StreamCall<Req, Res> extends Call<Res> implements Duplex<Req, Res>,
     this.deliver();
     if (this.reader === undefined) return;
     this.reader.detach();
-    if (this.waiting === undefined && this.reader.bufferedBytes >= unreadBytesMax) this.stream.pause();
+    if (this.reader.bufferedBytes < unreadBytesMax) return;
+    const { mayReceive } = this.settings.wire;
+    if (this.waiting === undefined || mayReceive?.(this.reader.announcedBytes, () => this.stream.resume()) === false)
+      this.stream.pause();
   }
 
   protected override onFinished(failure: TransportError | undefined): void {

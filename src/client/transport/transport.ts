@@ -56,6 +56,11 @@ export interface WireCall {
   readonly signal: AbortSignal | undefined;
   /** Maximum size of a response message for this call. Default: the connection's limit. A transport may ignore this option. */
   readonly responseBytesMax?: number;
+  /**
+   * @internal Called with the full size of a stream's large message, repeatedly while the message arrives. Returning false pauses the
+   * stream until `resume` is called.
+   */
+  readonly mayReceive?: (bytes: number, resume: () => void) => boolean;
 }
 
 /** A call that failed with a gRPC status. */

@@ -17,7 +17,7 @@ import { rangeToInterval } from "../../base/keys.js";
 import { WakeUp } from "../../base/wake-up.js";
 import type { Clock } from "../../runtime/clock.js";
 import { type CallContext, Encoded } from "../../serving/grpc/handler-types.js";
-import { allWatchersId, encodeEventsCached } from "../../serving/watch-events.js";
+import { allWatchersId, encodeEventsCached, unreadMsMax } from "../../serving/watch-events.js";
 import type { Replica } from "../replica/types.js";
 import type { WatchHub } from "../watch/hub.js";
 import type { EventsMessage, WatchMessage, WatchStream } from "../watch/stream.js";
@@ -36,9 +36,6 @@ import { headerAt, type WatchHandlers } from "./types.js";
 const fragmentSlackBytes = 512 * 1024;
 /** A smaller message is sent without waiting for its turn, so that it is not delayed by other clients' large messages. */
 const pacedBytesMin = 4 * 1024;
-
-/** A stream that blocks other watches is reset if its client has read nothing for this long. */
-const unreadMsMax = 10_000;
 
 export function createWatch(deps: GuardedDependencies): WatchHandlers {
   return {

@@ -1,8 +1,11 @@
 /** A client that reads slowly but steadily gets the complete response, however large it is. */
 import { connect, type Socket } from "node:net";
-import { expect, it } from "vitest";
+import { expect, it, onTestFinished } from "vitest";
 import { RangeResponse, WatchResponse } from "../../../proto/gen/etcd/rpc.js";
-import type { CallContext } from "../../../src/serving/grpc/handler-types.js";
+import { streamMethods } from "../../../src/client/calls/rpc-table.js";
+import { connectGrpc } from "../../../src/client/transport/grpc.js";
+import type { ConnectionSettings } from "../../../src/client/transport/transport.js";
+import { type CallContext, Encoded } from "../../../src/serving/grpc/handler-types.js";
 import { flag, frame, grpcFields, headers, parseFrames, settings, type, u32 } from "../../server/attacks/frames.js";
 import { ManualClock, startRpc } from "./harness.js";
 
@@ -77,4 +80,24 @@ it("a handler can reset a stream whose client has read nothing for a while, but 
   await expect.poll(() => context.signal.aborted, polling).toBe(true);
   await expect.poll(types, polling).toContain(type.reset);
   socket.destroy();
+});
+
+it("many streams that a client has paused do not block its connection", async () => {
+  const response = WatchResponse.fromPartial({ events: [{ kv: { value: Buffer.alloc(2 * responseBytes) } }] });
+  const message = new Encoded([WatchResponse.encode(response).finish()]);
+  async function* watchEncoded() {
+    yield message;
+  }
+  await using server = await startRpc({ watch: { watchEncoded } });
+  const options = { keepAlive: false, connectTimeoutMs: 30_000, onConnection: () => undefined, log: () => undefined };
+  const connection = connectGrpc(`http://127.0.0.1:${server.port}`, options as unknown as ConnectionSettings);
+  onTestFinished(() => connection.close());
+  await connection.ready({ timeoutMs: 30_000, signal: undefined });
+  const wire = { metadata: {}, deadlineMs: 30_000, signal: undefined };
+  const read = (mayReceive: boolean) => {
+    const stream = connection.duplex(streamMethods.watch, { ...wire, mayReceive: () => mayReceive });
+    return stream[Symbol.asyncIterator]().next();
+  };
+  const paused = Array.from({ length: 80 }, () => read(false).then(() => "a paused stream"));
+  expect(await Promise.race([...paused, read(true).then(() => "the active stream")])).toBe("the active stream");
 });

@@ -1,0 +1,174 @@
+/** Large revisions pass through the proxy in bounded memory, and a client that does not read delays others only for a limited time. */
+import { PassThrough } from "node:stream";
+import { describe, expect, it, onTestFinished, vi } from "vitest";
+import { type DeepPartial, WatchRequest, WatchResponse } from "../../proto/gen/etcd/rpc.js";
+import { Code } from "../../proto/status.js";
+import { TransportError, type WireCall } from "../../src/client/transport/transport.js";
+import { decodeUpstreamResponse } from "../../src/proxy/encoded-events.js";
+import type { Members } from "../../src/proxy/member-selection.js";
+import { Feeds } from "../../src/proxy/watch-coalescing.js";
+import { createWatch } from "../../src/proxy/watch-service.js";
+import { silentLogger } from "../../src/runtime/logger.js";
+import { startTcpProxy } from "../../src/server/testing/proxy.js";
+import type { CallContext, Encoded } from "../../src/serving/grpc/handler-types.js";
+import { Counter } from "../../src/serving/metrics/instruments.js";
+import { onClusterTargets } from "../support/cluster-targets.js";
+import { bytes, startProxyFixture, text, watching } from "./fixture.js";
+
+const mebibyte = 1 << 20;
+
+/** A proxy's watch service in front of a fake member, which announces large messages without having to send them. */
+function openProxy() {
+  vi.useFakeTimers({ toFake: ["setInterval", "setTimeout", "clearTimeout", "performance"] });
+  const upstreams: { responses: PassThrough; mayReceive: WireCall["mayReceive"] }[] = [];
+  const header = { revision: 1n };
+  const wire = (response: DeepPartial<WatchResponse>) =>
+    decodeUpstreamResponse(WatchResponse.encode(WatchResponse.create({ header, ...response })).finish());
+  const members = {
+    watch: async ({ mayReceive }: WireCall) => {
+      const responses = new PassThrough({ objectMode: true });
+      responses.write(wire({ created: true }));
+      upstreams.push({ responses, mayReceive });
+      return { write: () => undefined, [Symbol.asyncIterator]: () => responses[Symbol.asyncIterator]() };
+    },
+    unary: async () => ({ header, kvs: [], count: 0n }),
+    onStalled: () => () => undefined,
+    hadOutageSince: () => false,
+  };
+  const feeds = new Feeds(members as unknown as Members, Buffer.of());
+  const serve = createWatch({
+    feeds,
+    logger: silentLogger,
+    enter: (request) => request,
+    sharedEvents: new Counter(),
+    memoryByConnection: new Map(),
+  });
+  onTestFinished(() => void vi.useRealTimers());
+  const watch = async (key: string) => {
+    const requests = new PassThrough({ objectMode: true });
+    requests.write(WatchRequest.create({ requestUnion: { $case: "createRequest", value: { key: bytes(key) } } }));
+    const [resetIfUnread, resume] = [vi.fn(() => false), vi.fn()];
+    const context = { metadata: new Map(), signal: new AbortController().signal, remote: key, resetIfUnread };
+    const client = serve(requests, context as unknown as CallContext)[Symbol.asyncIterator]();
+    await client.next();
+    const upstream = upstreams.at(-1);
+    const events = [{ kv: { key: bytes(key), modRevision: 2n } }];
+    return {
+      client,
+      resetIfUnread,
+      resume,
+      announce: (mebibytes: number) => upstream?.mayReceive?.(mebibytes * mebibyte, resume),
+      send: () => upstream?.responses.write(wire({ events })),
+      fail: (error: Error) => upstream?.responses.destroy(error),
+    };
+  };
+  return { feeds, upstreams, watch };
+}
+
+describe("a large batch", () => {
+  it("waits until the one before it is read, while smaller batches pass", async () => {
+    const { watch } = openProxy();
+    const [a, b, c, d] = [await watch("a"), await watch("b"), await watch("c"), await watch("d")];
+    expect([a.announce(200), b.announce(200), c.announce(63), d.announce(4), d.announce(5)]).toEqual([
+      true,
+      false,
+      true,
+      true,
+      false,
+    ]);
+    a.send();
+    const message = (await a.client.next()).value as Encoded;
+    await vi.advanceTimersByTimeAsync(1000);
+    expect(b.resume).not.toHaveBeenCalled();
+    expect(a.resetIfUnread).toHaveBeenCalledWith(10_000);
+    void a.client.next();
+    await vi.advanceTimersByTimeAsync(0);
+    expect([b.resume.mock.calls.length, d.resume.mock.calls.length, message.chunks]).toEqual([1, 0, []]);
+  });
+
+  it("can grow without waiting once it has the overflow slot", async () => {
+    const { watch } = openProxy();
+    const [a, b] = [await watch("a"), await watch("b")];
+    expect([a.announce(30), b.announce(30), a.announce(40), b.announce(70), a.announce(500)]).toEqual([
+      true,
+      true,
+      true,
+      false,
+      true,
+    ]);
+  });
+
+  it("may stay unread while it blocks nothing, and is freed when its client disconnects", async () => {
+    const { watch, feeds } = openProxy();
+    const a = await watch("a");
+    a.announce(200);
+    a.send();
+    await a.client.next();
+    await vi.advanceTimersByTimeAsync(120_000);
+    expect([a.resetIfUnread.mock.calls, feeds.bufferedBytes]).toEqual([[], 200 * mebibyte]);
+    await a.client.return?.();
+    expect(feeds.bufferedBytes).toBe(0);
+  });
+
+  it("is dropped after 10 s if it blocks another, and its client has not read the previous message", async () => {
+    const { watch } = openProxy();
+    const [a, b] = [await watch("a"), await watch("b")];
+    a.announce(200);
+    b.announce(200);
+    a.send();
+    await vi.advanceTimersByTimeAsync(9000);
+    expect(b.resume).not.toHaveBeenCalled();
+    await vi.advanceTimersByTimeAsync(2000);
+    expect(b.resume).toHaveBeenCalled();
+  });
+
+  it("cancels its watch as compacted after 60 s behind one batch, but not behind several", async () => {
+    const { watch } = openProxy();
+    const [a, b, c] = [await watch("a"), await watch("b"), await watch("c")];
+    for (const each of [a, b, c]) each.announce(200);
+    const received = vi.fn();
+    void c.client.next().then(({ value }) => received(value));
+    await vi.advanceTimersByTimeAsync(50_000);
+    await a.client.return?.();
+    await vi.advanceTimersByTimeAsync(50_000);
+    expect(received).not.toHaveBeenCalled();
+    await vi.advanceTimersByTimeAsync(20_000);
+    expect(received.mock.calls).toMatchObject([[{ canceled: true, compactRevision: 3n }]]);
+  });
+
+  it("is requested again if the member resets its stream", async () => {
+    const { watch, upstreams, feeds } = openProxy();
+    const a = await watch("a");
+    a.announce(200);
+    const settled = vi.fn();
+    a.client.next().then(settled, settled);
+    a.fail(new TransportError("reset", { grpcStatus: Code.INTERNAL, sent: true }));
+    await vi.advanceTimersByTimeAsync(500);
+    expect([settled.mock.calls, upstreams.length, feeds.bufferedBytes]).toEqual([[], 2, 0]);
+  });
+});
+
+onClusterTargets("a large delete behind the proxy", (target) => {
+  it("reaches every watcher, one after another, and a client that does not read is reset", async () => {
+    await using fixture = await startProxyFixture(target, ["--namespace=ns/"]);
+    await using link = await startTcpProxy(`http://${fixture.proxy.endpoint}`);
+    const keys = Array.from({ length: 66 }, (_, at) => `a/b/${100 + at}`);
+    for (const key of keys) await fixture.put(`ns/${key}`, key.padEnd(mebibyte));
+    const kept = async () => Math.floor((await fixture.proxyMetric("litecd_grpc_proxy_kept_event_bytes")) / mebibyte);
+    await watching(fixture.connect(link.endpoint.replace("http://", "")), "a/", { prevKv: true });
+    link.flow({ replies: "hold" });
+    const { header } = await fixture.client.deleteRange({ key: bytes("a/"), rangeEnd: bytes("a0") });
+    await expect.poll(kept).toBe(66);
+    const options = { prevKv: true, startRevision: header?.revision ?? 0n };
+    const whole = await watching(fixture.client, "a/b/", options);
+    const small = await watching(fixture.client, "small/");
+    await fixture.put("ns/small/k");
+    await small.next();
+    const { events } = await whole.next(60_000);
+    expect(fixture.proxy.log).toContain("reset a watch stream");
+    expect(
+      events.map(({ kv, prevKv }) => [kv?.key, prevKv?.key, prevKv?.value].map((each) => text(each).trim())),
+    ).toEqual(keys.map((key) => [key, key, key]));
+    await expect.poll(kept).toBe(0);
+  });
+});
