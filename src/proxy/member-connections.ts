@@ -19,6 +19,8 @@ export const probe = { intervalMs: 1_000, unhealthyIntervalMs: 250, timeoutMs: 2
 
 export interface PooledConnection {
   readonly connection: Connection;
+  /** Watches have their own connections, because a member delays all new calls on a connection with large unread responses. */
+  readonly isForWatches: boolean;
   usedSlots: number;
 }
 
@@ -43,15 +45,22 @@ export class Member {
     this.probing = connectGrpc(endpoint, settings);
   }
 
-  acquire(slots: number): PooledConnection {
-    let pooled = this.pool.find(({ usedSlots }) => usedSlots + slots <= callsMax);
+  acquire(slots: number, isForWatches: boolean): PooledConnection {
+    let pooled = this.pool.find((one) => one.isForWatches === isForWatches && one.usedSlots + slots <= callsMax);
     if (pooled === undefined)
-      this.pool.push((pooled = { connection: connectGrpc(this.endpoint, this.settings), usedSlots: 0 }));
+      this.pool.push((pooled = { connection: connectGrpc(this.endpoint, this.settings), isForWatches, usedSlots: 0 }));
     pooled.usedSlots += slots;
     return pooled;
   }
 
-  closeConnections(isDue: (pooled: PooledConnection, at: number) => boolean): void {
+  /** Closes the unused connections, except the first of each kind. */
+  closeSpareConnections(): void {
+    const isFirst = (pooled: PooledConnection): boolean =>
+      pooled === this.pool.find(({ isForWatches }) => isForWatches === pooled.isForWatches);
+    this.closeConnections((pooled) => pooled.usedSlots === 0 && !isFirst(pooled));
+  }
+
+  closeConnections(isDue: (pooled: PooledConnection) => boolean): void {
     const due = this.pool.filter(isDue);
     this.pool = this.pool.filter((pooled) => !due.includes(pooled));
     for (const { connection } of due) connection.close();

@@ -42,6 +42,8 @@ export interface ForwardOptions {
   readonly signal: AbortSignal;
   /** How many of a connection's `callsMax` slots the call occupies. Defaults to 1. */
   readonly slots?: number;
+  /** Set for watches only. */
+  readonly mayReceive?: NonNullable<WireCall["mayReceive"]>;
 }
 
 /**
@@ -204,7 +206,7 @@ export class Members {
    * Like {@link duplex}, but opens a watch stream. The stream is wrapped in `CheckedProgress`, because some member versions send unreliable
    * progress notifications.
    */
-  watch(callOptions: ForwardOptions & Pick<WireCall, "mayReceive">): Promise<Duplex<WatchRequest, UpstreamResponse>> {
+  watch(callOptions: ForwardOptions): Promise<Duplex<WatchRequest, UpstreamResponse>> {
     return this.attempt(callOptions, async ({ connection }, release) => {
       const stream = connection.duplex(upstreamWatch, { ...callOptions, deadlineMs: undefined });
       onAbort(callOptions.signal, release);
@@ -220,7 +222,7 @@ export class Members {
   }
 
   private async attempt<Result>(
-    { signal, metadata, slots = 1 }: ForwardOptions,
+    { signal, metadata, slots = 1, mayReceive }: ForwardOptions,
     use: (pooled: PooledConnection, release: () => void) => Promise<Result>,
   ): Promise<Result> {
     for (const untilMs = performance.now() + waitMs; performance.now() < untilMs; ) {
@@ -233,7 +235,7 @@ export class Members {
         await this.waitForChange(untilMs, signal);
         continue;
       }
-      const pooled = member.acquire(slots);
+      const pooled = member.acquire(slots, mayReceive !== undefined);
       let held = slots;
       const release = (): void => {
         pooled.usedSlots -= held;
@@ -295,9 +297,8 @@ export class Members {
         for (const listener of this.allUnreachableListeners) listener();
       const shouldFailOver =
         performance.now() - member.lastHealthyMs > unhealthyMsMax && this.select()?.state === "healthy";
-      member.closeConnections(
-        ({ usedSlots }, at) => (shouldFailOver && member.state !== "healthy") || (usedSlots === 0 && at > 0),
-      );
+      if (shouldFailOver && member.state !== "healthy") member.closeConnections(() => true);
+      else member.closeSpareConnections();
     }
   }
 

@@ -162,8 +162,10 @@ onClusterTargets("a large delete behind the proxy", (target) => {
     const options = { prevKv: true, startRevision: header?.revision ?? 0n };
     const whole = await watching(fixture.client, "a/b/", options);
     const small = await watching(fixture.client, "small/");
-    await fixture.put("ns/small/k");
+    await fixture.client.put({ key: bytes("small/k") });
     await small.next();
+    // A member delays calls that share a connection with unread batches.
+    expect(fixture.link.connectionCount, "probes, calls and watches").toBe(3);
     const { events } = await whole.next(60_000);
     expect(fixture.proxy.log).toContain("reset a watch stream");
     expect(
