@@ -16,6 +16,12 @@ type Host = Pick<SharedStreamState, "index" | "events" | "limits">;
 const referenceBytes = 8;
 
 /**
+ * Watchers with more changes than this in a revision that is read from disk get them by catching up. Building their events takes seconds, and
+ * the later revisions of all other watchers would wait for that.
+ */
+const liveChangesMax = 10_000;
+
+/**
  * Delivers a revision, and returns the number of events offered to watchers. A large revision takes several time slices. Watchers may be
  * added or removed between slices, but a watcher added then must have a later start revision.
  *
@@ -29,12 +35,15 @@ export function* deliver(applied: AppliedChanges, host: Host, budget: Budget): W
   if (matches === undefined) return undefined;
   for (const [group, changes] of matches) {
     const bytesBefore = loadedPreviousBytes(changes);
+    const isExpensive = applied.isOmitted === true && changes.length > liveChangesMax;
     const batches: (EventBatch | NotAdded | undefined)[] = [];
     for (const watcher of group) {
       // Skip a watcher that starts at a later revision, or that has already read this revision while catching up.
       if (revision < watcher.next) continue;
       const { options } = watcher;
-      const batch = (batches[optionsKey(options)] ??= yield* buildEvents(host, changes, options, budget));
+      const batch = (batches[optionsKey(options)] ??= isExpensive
+        ? "blocked"
+        : yield* buildEvents(host, changes, options, budget));
       if (!group.has(watcher)) continue;
       if (typeof batch === "string") watcher.sink.withhold(watcher, revision, batch);
       if (typeof batch === "string" || batch.events.length === 0) continue;

@@ -218,3 +218,18 @@ it("does not hold the previous values of many watchers until a delivery ends", (
   expect(held).toHaveLength(100);
   expect(held.reduce((sum, bytes) => sum + bytes)).toBeLessThanOrEqual(10_000);
 });
+
+it("delivers later revisions to other watchers before it builds the events of a mass delete", () => {
+  const fixture = new HubFixture();
+  const many = Array.from({ length: 10_001 }, (_, n) => `k${n}`);
+  fixture.write(...many.map((key) => put(key)));
+  const [large, small] = [fixture.open(), fixture.open()];
+  large.create(watching("k", withPrevious));
+  small.create(watching("other"));
+  const { changes, ...applied } = fixture.store.apply(...many.map(remove));
+  fixture.hub.onApplied([{ ...applied, changes: changes && { ...changes, changes: [], isOmitted: true } }]);
+  fixture.write(put("other"));
+  fixture.settle();
+  expect(fixture.hub.stats().pendingEvents).toBe(1);
+  expect([received(small), received(large)]).toEqual([["1 events"], ["10001 events"]]);
+});
