@@ -66,7 +66,8 @@ function failure({ memberId, isManaged }: MemberPlace, cause: Cause, evidence: s
     return new StorageFailure(
       "lostTail",
       `${holder} has acknowledged writes that ${other} lacks, probably because a disk was restored from an older copy (${evidence}); ` +
-        "do not empty the data directory that has them. To keep them, stop all members, and start that member with " +
+        "do not empty the data directory that has them. To keep them, save newer writes with 'litectl export', " +
+        "stop all members, and start that member with " +
         `--force-new-cluster. To give them up, ${cause === "ahead-of-leader" ? `replace it: ${how}` : "stop and replace that member"}`,
     );
   }
