@@ -2,9 +2,10 @@
  * Iterates over the keys of a range or a lease, and holds only one page of them in memory. Every member runs the compares, deletes and lease
  * revocations of the log, so their memory must not grow with the data. The caller may delete the keys that it has received.
  */
+import type { KeyValue } from "../../../proto/gen/etcd/kv.js";
 import { keyBytesAfter } from "../../base/keys.js";
 import type { KeyRef } from "./key-table.js";
-import { noBytes } from "./key-value-codec.js";
+import { decodePair, noBytes } from "./key-value-codec.js";
 import { nextChunkKeys } from "./range-chunks.js";
 import type { Interval, RecentKey } from "./recent/view.js";
 import type { StateSource } from "./state-tables.js";
@@ -33,12 +34,25 @@ export function liveKeys({ tables: { keys, scanner } }: StateSource, interval: I
   });
 }
 
+/** Like {@link liveKeys}, but with the values. */
+export function livePairs({ tables: { scanner } }: StateSource, interval: Interval): Iterable<KeyValue> {
+  if (interval.kind === "one") {
+    const change = scanner.latestOne(interval.key);
+    return change === undefined ? [] : [decodePair(change.kv)];
+  }
+  return inPages(interval.from, (from, rowsMax) => {
+    const scan = { interval: { ...interval, from }, filter: undefined, rowsMax, bytesMax: pageBytes };
+    const rows = scanner.latest({ ...scan, order: "keyAscending" }).map(({ kv }) => decodePair(kv));
+    return { rows, lastKey: rows.at(-1)?.key };
+  });
+}
+
 /** Returns the keys that are attached to a lease, in byte order. */
 export function attachedKeys({ tables: { keys } }: StateSource, lease: bigint): Iterable<KeyRef> {
   return inPages(noBytes, (from, keysMax) => keys.pageOfLease(lease, from, keysMax));
 }
 
-function* inPages<Row extends KeyRef>(
+function* inPages<Row extends Pick<KeyRef, "key">>(
   first: Uint8Array,
   read: (from: Uint8Array, keysMax: number) => Page<Row>,
 ): Generator<Row> {

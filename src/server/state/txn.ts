@@ -18,8 +18,9 @@ import {
   type TxnResponse,
 } from "../../../proto/gen/etcd/rpc.js";
 import { status, WireError } from "../../../proto/status.js";
-import { liveKeys } from "./key-pages.js";
-import { decodePair, noBytes } from "./key-value-codec.js";
+import { keyText } from "../../base/keys.js";
+import { liveKeys, livePairs } from "./key-pages.js";
+import { noBytes } from "./key-value-codec.js";
 import {
   assertChangesFit,
   assertExists,
@@ -79,7 +80,7 @@ export function isReadOnly({ success, failure }: TxnRequest): boolean {
 }
 
 function choosePath(store: StateSource, { compare, success, failure }: TxnRequest): ExecutionPath {
-  const succeeded = compare.every((condition) => evaluateCompare(store, condition));
+  const succeeded = byRange(compare).every((compares) => evaluateCompares(store, compares));
   const steps = (succeeded ? success : failure).map((operation): Step => {
     const { request } = operation;
     return request?.$case === "requestTxn"
@@ -183,17 +184,35 @@ function emptyHeader(): ResponseHeader {
   return headerInTxn(0);
 }
 
-/** Whether a compare holds for every key in its range in the current state. */
-export function evaluateCompare(store: StateSource, compare: Compare): boolean {
-  const loadsValues = compare.target === Compare_CompareTarget.VALUE;
+type SameRange = [Compare, ...Compare[]];
+
+/** Groups the compares of each range of several keys, so that the range is scanned once. */
+function byRange(compares: readonly Compare[]): readonly SameRange[] {
+  if (compares.length < 2) return compares.map((compare) => [compare]);
+  const groups = new Map<string | Compare, SameRange>();
+  for (const compare of compares) {
+    const { key, rangeEnd } = compare;
+    const id = rangeEnd.length === 0 ? compare : `${key.length} ${keyText(key)}${keyText(rangeEnd)}`;
+    if (groups.get(id)?.push(compare) === undefined) groups.set(id, [compare]);
+  }
+  return [...groups.values()];
+}
+
+/** Whether the compares hold for every key in their range in the current state. */
+function evaluateCompares(store: StateSource, compares: SameRange): boolean {
+  const loadsValues = compares.some(({ target }) => target === Compare_CompareTarget.VALUE);
   let isEmpty = true;
-  for (const { id, createRevision, version, lease } of liveKeys(store, toKeyInterval(compare))) {
-    const value = loadsValues ? decodePair(store.tables.revisions.get(id).kv).value : noBytes;
-    if (!matches(compare, { createRevision, modRevision: BigInt(revisionOf(id)), version, lease, value })) return false;
+  for (const pair of (loadsValues ? livePairs : withoutValues)(store, toKeyInterval(compares[0]))) {
+    for (const compare of compares) if (!matches(compare, pair)) return false;
     isEmpty = false;
   }
-  // If the range contains no keys, evaluate the compare as for a key that does not exist.
-  return !isEmpty || (!loadsValues && matches(compare, undefined));
+  // If the range contains no keys, evaluate the compares as for a key that does not exist.
+  return !isEmpty || (!loadsValues && compares.every((compare) => matches(compare, undefined)));
+}
+
+function* withoutValues(store: StateSource, interval: Interval): Iterable<Compared> {
+  for (const { id, createRevision, version, lease } of liveKeys(store, interval))
+    yield { createRevision, modRevision: BigInt(revisionOf(id)), version, lease, value: noBytes };
 }
 
 /** The fields that a compare can test. */

@@ -169,8 +169,34 @@ describe.each([
     const deleted = fixture.apply({ $case: "deleteRange", value: del("k/", "k0", true) });
     expect(changedKeys(deleted)).toEqual(numbers(1500).map(keyAt));
     expect(deleted.result).toMatchObject({ response: { deleted: 1500, previous: { length: 1500 } } });
-    for (const scan of scans) expect(scan).not.toHaveBeenCalled();
+    const limits = scans.flatMap(({ mock }) => mock.calls.map(([{ rowsMax }]) => rowsMax));
+    expect(limits.filter((rowsMax) => rowsMax < 0 || rowsMax > 256)).toEqual([]);
     expect(Math.max(...pages.mock.calls.map(([, rowsMax]) => rowsMax))).toBe(256);
+  });
+
+  it("the compares of one range share a scan, which reaches the last of many large values", () => {
+    const fixture = open();
+    fill(fixture, 40, 200_000);
+    fixture.put(keyAt(40), "last");
+    const differs = (value: string, end = "k0") =>
+      compare("k/", {
+        rangeEnd: bytes(end),
+        target: Compare_CompareTarget.VALUE,
+        result: Compare_CompareResult.NOT_EQUAL,
+        targetUnion: { $case: "value", value: bytes(value) },
+      });
+    const loads = countLoads();
+    expect(fixture.txn({ compare: ["a", "b", "c", "d"].map((value) => differs(value)) }).result).toMatchObject({
+      response: { response: { succeeded: true } },
+    });
+    expect(loads()).toBeLessThan(82);
+    for (const [end, succeeded] of [
+      ["k0", false],
+      [keyAt(40), true],
+    ] as const)
+      expect(fixture.txn({ compare: [differs("a"), differs("last", end)] }).result).toMatchObject({
+        response: { response: { succeeded } },
+      });
   });
 
   it("a revocation deletes the keys of many pages in byte order", () => {
