@@ -25,6 +25,7 @@ export const joinMutations: readonly Mutation[] = [
   {
     ...scenario,
     name: "replaces-without-a-slot",
+    finder: 5,
     finds: ["removal"],
     bug: "a wiped voter is removed while another learner keeps its successor out",
     patches: [{ file: rules, find: "if (former?.learner === true)", replace: "if (former !== undefined)" }],

@@ -81,7 +81,7 @@ export const mutations: readonly Mutation[] = [
     name: "read-answer-for-another",
     finds: ["stale read"],
     seeds: 40,
-    finder: 9,
+    finder: 13,
     minutes: 3,
     bug: "the response to an earlier ReadIndex request is used for a later one (etcd 20418)",
     only: ["pause", "split", "reorder"],
@@ -317,9 +317,10 @@ export const mutations: readonly Mutation[] = [
   {
     name: "vote-for-shorter-log",
     finds: ["leader completeness", "invariant"],
-    seeds: 15,
-    finder: 6,
-    minutes: 3,
+    seeds: 25,
+    finder: 2,
+    minutes: 2,
+    only: ["crashAll", "island", "delay"],
     bug: "a member votes for a candidate whose log is behind its own (thesis 3.6.1)",
     patches: [
       {

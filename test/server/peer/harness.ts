@@ -71,6 +71,8 @@ export interface TestPeer extends AsyncDisposable {
   readonly listener: RecordingListener;
   readonly id: MemberId;
   readonly url: string;
+  /** Announces the URL of a proxy. Otherwise a peer takes the real URL for a new address, and sends requests to check it. */
+  readonly advertise: (url: string) => void;
   /** Log lines, as JSON. */
   readonly lines: string[];
 }
@@ -79,11 +81,12 @@ export interface TestPeer extends AsyncDisposable {
 export async function startTestPeer(id: MemberId, options: Partial<PeerOptions> = {}): Promise<TestPeer> {
   const listener = new RecordingListener();
   const lines: string[] = [];
+  let advertised: string[] | undefined;
   const transport: PeerNetwork = await startPeers({
     clusterId,
     memberId: id,
     listenUrls: ["http://127.0.0.1:0"],
-    ownUrls: () => transport.urls,
+    ownUrls: () => advertised ?? transport.urls,
     clock: systemClock,
     random: systemRandom,
     logger: logTo(lines),
@@ -93,7 +96,8 @@ export async function startTestPeer(id: MemberId, options: Partial<PeerOptions> 
     ...options,
   });
   const [url = ""] = transport.urls;
-  return { transport, listener, id, url, lines, [Symbol.asyncDispose]: () => transport.close() };
+  const advertise = (other: string): void => void (advertised = [other]);
+  return { transport, listener, id, url, lines, advertise, [Symbol.asyncDispose]: () => transport.close() };
 }
 
 /** Links every peer to all others. */

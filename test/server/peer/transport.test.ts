@@ -194,6 +194,7 @@ describe("a link that is down", () => {
     await using a = await startTestPeer(1n);
     await using b = await startTestPeer(2n);
     await using proxy = await startTcpProxy(b.url);
+    b.advertise(proxy.endpoint);
     a.transport.setMembers([{ id: 2n, peerUrls: [proxy.endpoint] }]);
     b.transport.setMembers([{ id: 1n, peerUrls: [a.url] }]);
     await connected(a, b);
@@ -258,6 +259,7 @@ describe("forwarded proposals", () => {
     await using a = await startTestPeer(1n, { electionMs: 5_000 });
     await using b = await startTestPeer(2n, { electionMs: 5_000 });
     await using proxy = await startTcpProxy(b.url);
+    b.advertise(proxy.endpoint);
     a.transport.setMembers([{ id: 2n, peerUrls: [proxy.endpoint] }]);
     b.transport.setMembers([{ id: 1n, peerUrls: [a.url] }]);
     await connected(a, b);
@@ -328,6 +330,7 @@ describe("an unresponsive peer", () => {
       await using a = await startTestPeer(1n, { clock });
       await using b = await startTestPeer(2n, { clock });
       await using proxy = await startTcpProxy(b.url);
+      b.advertise(proxy.endpoint);
       a.transport.setMembers([{ id: 2n, peerUrls: [proxy.endpoint] }]);
       b.transport.setMembers([{ id: 1n, peerUrls: [a.url] }]);
       await pollAdvancing(clock, () => a.transport.connectedSinceMs(2n)).toBeDefined();
@@ -350,6 +353,7 @@ describe("an unresponsive peer", () => {
     await using a = await startTestPeer(1n, { clock });
     await using b = await startTestPeer(2n, { clock });
     await using proxy = await startTcpProxy(b.url);
+    b.advertise(proxy.endpoint);
     a.transport.setMembers([{ id: 2n, peerUrls: [proxy.endpoint] }]);
     b.transport.setMembers([{ id: 1n, peerUrls: [a.url] }]);
     await pollAdvancing(clock, () => a.transport.connectedSinceMs(2n)).toBeDefined();
@@ -388,6 +392,7 @@ describe("an unresponsive peer", () => {
     await using a = await startTestPeer(1n, { electionMs: 5_000 });
     await using b = await startTestPeer(2n, { electionMs: 5_000 });
     await using proxy = await startTcpProxy(b.url);
+    b.advertise(proxy.endpoint);
     a.transport.setMembers([{ id: 2n, peerUrls: [proxy.endpoint] }]);
     b.transport.setMembers([{ id: 1n, peerUrls: [a.url] }]);
     await connected(a, b);

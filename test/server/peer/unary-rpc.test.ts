@@ -79,6 +79,7 @@ describe("a unary peer RPC", () => {
     await using a = await startTestPeer(1n);
     await using b = await startTestPeer(2n);
     await using proxy = await startTcpProxy(b.url);
+    b.advertise(proxy.endpoint);
     a.transport.setMembers([{ id: 2n, peerUrls: [proxy.endpoint] }]);
     b.transport.setMembers([{ id: 1n, peerUrls: [a.url] }]);
     await linked(a, b);

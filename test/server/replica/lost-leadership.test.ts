@@ -32,13 +32,15 @@ it("moves the renewals and TTL queries of a stalled leader to the next leader", 
   expect(await cluster.settle(Promise.all(calls), handOverMs)).toEqual([600, 600, 600, 600]);
 });
 
-it("moves a renewal that waits for its checkpoint to be cleared", async () => {
+it("renews a lease for the time of an inherited checkpoint until the next leader has cleared it", async () => {
   const { cluster, leader, follower } = await startWithLease();
   const value = { leases: [{ id: 7n, remainingSeconds: 400n }], onlyInTerm: BigInt(leader.core.term) };
   await cluster.settle(leader.replica.proposeAsLeader({ $case: "leaseCheckpoint", value }));
   await cluster.settle(leader.replica.members.transfer(follower.id, neverAborted()));
   await cluster.until(() => follower.replica.leases.primary, "the new leader has inherited the checkpoint");
   cluster.hangingDisk = follower.id;
+  expect(await cluster.settle(follower.replica.leases.renew(7n, neverAborted()), 500)).toBe(400);
+  await cluster.until(() => !follower.replica.leases.primary, "the stalled leader has handed over", handOverMs);
   expect(await cluster.settle(follower.replica.leases.renew(7n, neverAborted()), handOverMs)).toBe(600);
 });
 

@@ -47,6 +47,14 @@ const keyAt = (n: number): string => `k/${String(n).padStart(4, "0")}`;
 const numbers = (count: number): number[] => Array.from({ length: count }, (_, n) => n);
 const changedKeys = ({ changes }: Applied): string[] => Array.from(changes?.changes ?? [], ({ kv }) => text(kv.key));
 
+const differs = (value: string, end = "k0") =>
+  compare("k/", {
+    rangeEnd: bytes(end),
+    target: Compare_CompareTarget.VALUE,
+    result: Compare_CompareResult.NOT_EQUAL,
+    targetUnion: { $case: "value", value: bytes(value) },
+  });
+
 function fill(fixture: StateFixture, count: number, valueBytes = 1): void {
   fixture.txn({ success: numbers(count).map((n) => op.put(keyAt(n), "v".repeat(valueBytes))) });
 }
@@ -169,34 +177,9 @@ describe.each([
     const deleted = fixture.apply({ $case: "deleteRange", value: del("k/", "k0", true) });
     expect(changedKeys(deleted)).toEqual(numbers(1500).map(keyAt));
     expect(deleted.result).toMatchObject({ response: { deleted: 1500, previous: { length: 1500 } } });
-    const limits = scans.flatMap(({ mock }) => mock.calls.map(([{ rowsMax }]) => rowsMax));
-    expect(limits.filter((rowsMax) => rowsMax < 0 || rowsMax > 256)).toEqual([]);
+    const pageSizes = scans.flatMap(({ mock }) => mock.calls.map(([{ rowsMax }]) => rowsMax));
+    expect(pageSizes.filter((rowsMax) => rowsMax < 0 || rowsMax > 256)).toEqual([]);
     expect(Math.max(...pages.mock.calls.map(([, rowsMax]) => rowsMax))).toBe(256);
-  });
-
-  it("the compares of one range share a scan, which reaches the last of many large values", () => {
-    const fixture = open();
-    fill(fixture, 40, 200_000);
-    fixture.put(keyAt(40), "last");
-    const differs = (value: string, end = "k0") =>
-      compare("k/", {
-        rangeEnd: bytes(end),
-        target: Compare_CompareTarget.VALUE,
-        result: Compare_CompareResult.NOT_EQUAL,
-        targetUnion: { $case: "value", value: bytes(value) },
-      });
-    const loads = countLoads();
-    expect(fixture.txn({ compare: ["a", "b", "c", "d"].map((value) => differs(value)) }).result).toMatchObject({
-      response: { response: { succeeded: true } },
-    });
-    expect(loads()).toBeLessThan(82);
-    for (const [end, succeeded] of [
-      ["k0", false],
-      [keyAt(40), true],
-    ] as const)
-      expect(fixture.txn({ compare: [differs("a"), differs("last", end)] }).result).toMatchObject({
-        response: { response: { succeeded } },
-      });
   });
 
   it("a revocation deletes the keys of many pages in byte order", () => {
@@ -266,4 +249,22 @@ it("omits the changes that would take a batch over its memory limit", () => {
     [20, 0, true],
     [1, 1, undefined],
   ]);
+});
+
+it("the compares of one range share a scan, which reaches the last of many large values", () => {
+  const fixture = open();
+  fill(fixture, 40, 200_000);
+  fixture.put(keyAt(40), "last");
+  const loads = countLoads();
+  expect(fixture.txn({ compare: ["a", "b", "c", "d"].map((value) => differs(value)) }).result).toMatchObject({
+    response: { response: { succeeded: true } },
+  });
+  expect(loads()).toBeLessThan(82);
+  for (const [end, succeeded] of [
+    ["k0", false],
+    [keyAt(40), true],
+  ] as const)
+    expect(fixture.txn({ compare: [differs("a"), differs("last", end)] }).result).toMatchObject({
+      response: { response: { succeeded } },
+    });
 });
