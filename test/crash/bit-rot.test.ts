@@ -6,13 +6,12 @@ import { mkdtempSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { expect, it } from "vitest";
-import { isNightly, repeatCommand, seedOfRun } from "../support/settings.js";
+import { halves, isNightly, repeatCommand } from "../support/settings.js";
 import { type Outcome, rotDisks } from "./bit-rot/flip-bits.js";
 
-const count = isNightly ? 500 : 34;
+const flips = isNightly ? 500 : 34;
 /** A seed for which no bit flip leads to a wrong response. */
 const strictSeed = 90_754_980;
-const seed = seedOfRun(0, strictSeed);
 const changes = 200;
 /** Targeted mode flips only bits that are in use, and hits small tables as often as large ones. */
 const targetingModes = isNightly ? [false, true] : [false];
@@ -30,12 +29,12 @@ function summary(outcomes: readonly Outcome[]): string {
     .join("\n");
 }
 
-it.each(targetingModes)(
-  `returns correct data or fails after each of ${count} bit flips, targeted: %s`,
+it.each(targetingModes.flatMap((targeted) => halves(flips, strictSeed).map((half) => ({ ...half, targeted }))))(
+  "returns correct data or fails after each of $count bit flips, seed $seed, targeted: $targeted",
   {
-    timeout: 180_000 + count * 2000,
+    timeout: 180_000 + flips * 2000,
   },
-  (targeted) => {
+  ({ seed, count, targeted }) => {
     const dir = mkdtempSync(join(tmpdir(), "litecd-rot-"));
     try {
       const outcomes = [...rotDisks(dir, { seed, count, changes, targeted })];

@@ -7,11 +7,10 @@ import { join } from "node:path";
 import { describe, expect, it } from "vitest";
 import { etcdIn, litecd } from "../support/member.js";
 import { realEtcdDirectory } from "../support/real-etcd.js";
-import { isNightly, onlyServer, repeatCommand, seedOfRun } from "../support/settings.js";
+import { halves, isNightly, onlyServer, repeatCommand, seedOfRun } from "../support/settings.js";
 import { runCrashes } from "./run.js";
 
-const cycles = isNightly ? 500 : 20;
-const seed = seedOfRun(0);
+const allCycles = isNightly ? 500 : 20;
 const program = onlyServer === "etcd" ? etcdIn(realEtcdDirectory) : litecd;
 
 /** Copies the data directory after the first kill, and restores that stale copy after each later kill. */
@@ -23,9 +22,9 @@ async function rollBackData(directory: string, cycle: number): Promise<void> {
 }
 
 describe("a member that is killed under load", () => {
-  it(
-    `loses no acknowledged write, applies none twice and never lowers its revision over ${cycles} kills`,
-    async () => {
+  it.each(halves(allCycles))(
+    "loses no acknowledged write, applies none twice and never lowers its revision over $count kills with seed $seed",
+    async ({ seed, count: cycles }) => {
       const reproduce = repeatCommand("test/crash/crash");
       const report = await runCrashes({ program, seed, cycles }).catch((error: unknown) => {
         throw new Error(`${error instanceof Error ? error.message : String(error)}\nTo reproduce: ${reproduce}`, {
@@ -38,11 +37,11 @@ describe("a member that is killed under load", () => {
       expect(report.kills).toBeGreaterThanOrEqual(cycles);
       expect(report.revisions).toBeGreaterThan(cycles);
     },
-    180_000 + cycles * 15_000,
+    180_000 + allCycles * 15_000,
   );
 
   it("fails the check when its data directory is rolled back to an older state", async () => {
-    const run = runCrashes({ program, seed, cycles: 2, whileDead: rollBackData });
+    const run = runCrashes({ program, seed: seedOfRun(0), cycles: 2, whileDead: rollBackData });
     await expect(run).rejects.toThrow(/lost|went back|not ready|ended with/);
   });
 });

@@ -24,14 +24,15 @@ const polling = { timeout: 60_000, interval: 10 };
 
 class MergeCrashes {
   readonly #members: readonly Member[];
-  readonly #rng = new SeededRandom(seedOfRun(1));
+  readonly #rng: SeededRandom;
   readonly #ledger = new Ledger();
   readonly #writers: readonly (readonly Writer[])[];
   #keys = new Set<string>();
   #compactRevision = 0;
 
-  constructor(members: readonly Member[]) {
+  constructor(members: readonly Member[], seed: number) {
     this.#members = members;
+    this.#rng = new SeededRandom(seed);
     this.#writers = members.map(({ name }) =>
       Array.from({ length: writersPerMember }, (_, n) => new Writer(`${name}-${n}`, this.#rng)),
     );
@@ -159,7 +160,7 @@ it.each([1, 3])(
   async (size) => {
     await using cluster = await Cluster.start({ program: litecd, size, flags: slowCompaction });
     const { members } = cluster;
-    const crashes = new MergeCrashes(members);
+    const crashes = new MergeCrashes(members, seedOfRun(size === 1 ? 0 : 1));
     let hits = 0;
     for (let kills = 0; hits < hitsMin && kills < killsMax; kills += 1) {
       if (await crashes.killDuringMerge()) hits += 1;
