@@ -29,6 +29,7 @@ onTargets("kv", (target) => {
     const found = await client.as(bytes).get(Uint8Array.of(0, 255, 128));
     expect(found?.value).toEqual(binary);
     expect(found?.keyBytes).toEqual(Uint8Array.of(0, 255, 128));
+    expect((await client.as(bytes).list({ prefix: Uint8Array.of(0, 255) })).kvs).toMatchObject([{ value: binary }]);
   });
 
   it("increments the revision on every write", async () => {
@@ -110,7 +111,11 @@ onTargets("kv", (target) => {
     expect(conflicts).toHaveLength(49);
     for (const conflict of conflicts) expect(conflict).toBeInstanceOf(ConflictError);
     const winner = await client.as(bytes).get("once");
-    expect((conflicts[0] as ConflictError).current?.value).toEqual(winner?.value);
+    expect(Buffer.from(winner?.value ?? []).toString()).toBe(
+      `${results.findIndex(({ status }) => status === "fulfilled")}`,
+    );
+    for (const conflict of conflicts)
+      expect(conflict).toMatchObject({ code: "Conflict", outcome: "not-applied", current: winner });
   });
 
   it("puts and deletes only if ifRevision matches", async () => {
@@ -152,11 +157,16 @@ onTargets("kv", (target) => {
     const no = await client.txn({
       if: [cmp.modRevision("txn/a").equal(1n)],
       then: [op.put("txn/never", "!")],
-      else: [op.get("txn/a"), op.delete("txn/a", { previous: true })],
+      else: [
+        op.get("txn/a"),
+        op.delete("txn/a", { previous: true }),
+        op.txn({ if: [cmp.exists("txn/none")], then: [], else: [op.delete("txn/none")] }),
+      ],
     });
     if (no.succeeded) throw new Error("expected the compare to fail");
     expect(no.results[0].kvs[0]?.value).toBe("1");
     expect(no.results[1].previous[0]?.value).toBe("1");
+    expect(no.results[2]).toMatchObject({ succeeded: false, results: [{ deleted: 0 }] });
     expect(await client.get("txn/never")).toBeUndefined();
   });
 

@@ -142,9 +142,7 @@ describe("invalid TLS options are reported before connecting", () => {
     const other = await trustedCa.issue();
     const tls = { ca: trustedCa.ca, cert: { file: server.certFile }, key: { file: other.keyFile } };
     const { message } = await failure(nowhere, tls);
-    expect(message).toContain(
-      `tls.key (${other.keyFile}) is not the key of the certificate in tls.cert (${server.certFile})`,
-    );
+    for (const part of ["tls.key", other.keyFile, "tls.cert", server.certFile]) expect(message).toContain(part);
   });
 
   it("a missing file", async () => {

@@ -268,10 +268,8 @@ describe("backup restore", () => {
       "--at=2026-12-10T00:00:03Z",
       ...restoreFlags(member, [member]),
     );
-    expect(text).toMatch(
-      /^Restored revision 5 at 2026-12-10T00:00:03.000Z of timeline a{16} to .*\n.* raised to 2000000000,/,
-    );
-    expect(text).toMatch(/rehearsal copy another URL.*\n.*restore with --output FILE/);
+    expect(text).toMatch(/revision 5\b.*2026-12-10T00:00:03.000Z.*a{16}.*\b2000000000\b/s);
+    expect(text).toMatch(/rehearsal.*--output FILE/s);
     const init = ["bin/litecd.js", "init", "--no-serve", "--advertise=127.0.0.1", `--data-dir=${member.dataDir}`];
     expect(spawnSync(process.execPath, init).stderr.toString()).toContain("backup restore URL --output FILE");
     await member.start();

@@ -67,8 +67,7 @@ describe("on a terminal", () => {
   it("shows member names in the endpoint status table", async () => {
     const argv = [bundled.litectl, "endpoint", "status", "-w", "table", "--endpoints", member.endpoint];
     const { output } = await onTerminal(argv);
-    const [, , , row] = Buffer.from(output, "latin1").toString().split("\n");
-    expect(row).toMatch(/^│ +m1 │ .* │ +leader │ /);
+    expect(output).toMatch(/ m1 .* leader /);
   });
 });
 

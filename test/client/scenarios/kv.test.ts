@@ -1,14 +1,13 @@
-/** Keys, values, scans, transactions, namespaces and lease ids, end to end. */
+/** Scans, namespaces and lease ids, end to end. */
 /* oxlint-disable unicorn/no-thenable -- `then` is the name of a transaction's branch */
 import { setFlagsFromString } from "node:v8";
 import { runInNewContext } from "node:vm";
 import { InterceptingCall, type Interceptor } from "@grpc/grpc-js";
 import { expect, it } from "vitest";
 import {
-  bytes,
   type ClientOptions,
   CompactedError,
-  ConflictError,
+  type ConflictError,
   cmp,
   createClient,
   type EtcdClient,
@@ -24,29 +23,6 @@ onTargets("keys and values", (target) => {
   let client: EtcdClient;
   const another = (options: Partial<ClientOptions> = {}) => createClient({ endpoints: server.endpoint, ...options });
   withServer(target, (started) => ({ server, client } = started));
-
-  it("round-trips text, binary and empty values, and increments the revision on each write", async () => {
-    const view = client.as(bytes);
-    const values = [
-      new TextEncoder().encode("grüße 🌍\0"),
-      Uint8Array.from({ length: 256 }, (_, index) => index),
-      new Uint8Array(0),
-    ];
-    let revision = (await view.put("1/start", new Uint8Array(1))).header.revision;
-    for (const [index, value] of values.entries()) {
-      const key = Uint8Array.of(49, 47, 255, index);
-      expect((await view.put(key, value)).header.revision).toBe(++revision);
-      const found = await view.get(key);
-      expect([found?.keyBytes, found?.value, found?.version]).toEqual([key, value, 1]);
-    }
-    const { kvs, count, more } = await view.list({ prefix: Uint8Array.of(49, 47, 255) });
-    expect(kvs.map((kv) => kv.value)).toEqual(values);
-    expect([count, more]).toEqual([3, false]);
-    const removed = await view.delete({ prefix: "1/" }, { previous: true });
-    expect(removed.header.revision).toBe(revision + 1n);
-    expect([removed.deleted, await view.count({ prefix: "1/" })]).toEqual([4, 0]);
-    expect(removed.previous.filter((kv) => kv.keyBytes.length === 4).map((kv) => kv.value)).toEqual(values);
-  });
 
   it("scans 20,000 keys of 1 KiB at one revision in bounded memory while another client writes", async () => {
     await fill(client, 20_000);
@@ -125,52 +101,6 @@ onTargets("keys and values", (target) => {
       return "whole";
     })().catch((error: unknown) => error);
     expect(await rest).toMatchObject({ code: "Compacted", resumeRevision: pinned + 6n });
-  });
-
-  it("of fifty clients that put a key if it is absent, one succeeds and 49 get a ConflictError", async () => {
-    const clients = Array.from({ length: 50 }, () => another());
-    const results = await Promise.allSettled(
-      clients.map((each, index) => each.put("5/once", `${index}`, { ifAbsent: true })),
-    );
-    await Promise.all(clients.map((each) => each.close()));
-    const reasons = results.flatMap((each) => (each.status === "rejected" ? [each.reason as unknown] : []));
-    expect(reasons).toHaveLength(49);
-    const winner = await client.as(bytes).get("5/once");
-    expect(winner?.value).toEqual(encodeText(results.findIndex((each) => each.status === "fulfilled")));
-    for (const reason of reasons) {
-      expect(reason).toBeInstanceOf(ConflictError);
-      expect(reason).toMatchObject({ code: "Conflict", outcome: "not-applied", current: winner });
-    }
-  });
-
-  it("a transaction applies only one branch and returns typed results", async () => {
-    await client.put("6/a", "1");
-    const transaction = {
-      if: [cmp.value("6/a").equal("1")],
-      then: [
-        op.put("6/then", "x", { previous: true }),
-        op.get("6/a"),
-        op.txn({
-          if: [cmp.exists("6/none")],
-          then: [op.put("6/inner-then", "!")],
-          else: [op.delete({ prefix: "6/d" }), op.get({ prefix: "6/" }, { keysOnly: true, limit: 1 })],
-        }),
-      ],
-      else: [op.put("6/else", "y"), op.delete("6/a", { previous: true })],
-    } as const;
-    const yes = await client.txn(transaction);
-    if (!yes.succeeded) throw new Error("expected the compare to succeed");
-    const [put, range, inner] = yes.results;
-    expect([put.previous, put.header.revision]).toEqual([undefined, yes.header.revision]);
-    expect(range.kvs[0]?.value).toBe("1");
-    if (inner.succeeded) throw new Error("expected the inner compare to fail");
-    expect([inner.results[0].deleted, inner.results[1].more]).toEqual([0, true]);
-
-    await client.put("6/a", "2");
-    const no = await client.txn(transaction);
-    if (no.succeeded) throw new Error("expected the compare to fail");
-    expect(no.results[1].previous[0]?.value).toBe("2");
-    expect((await client.list({ prefix: "6/" })).kvs.map((kv) => kv.key)).toEqual(["6/else", "6/then"]);
   });
 
   it("a namespace never exposes its prefix in a response and does not touch neighbouring keys", async () => {

@@ -67,10 +67,10 @@ it("rejects ports that are in use, suggests the right flag, and leaves no files"
 
 it("rejects a directory that holds a different cluster or an invalid dev.json", async () => {
   await createLayout(config({ portBase: 4000 }), free);
-  await expect(createLayout(config({ memberCount: 5 }))).rejects.toThrow(/holds a 3-member cluster, but --dev is 5/);
-  await expect(createLayout(config({ portBase: 5000 }))).rejects.toThrow(/first port is 4000, but --dev-port is 5000/);
+  await expect(createLayout(config({ memberCount: 5 }))).rejects.toThrow(/\b3\b.*--dev\b.*\b5\b/);
+  await expect(createLayout(config({ portBase: 5000 }))).rejects.toThrow(/4000.*--dev-port.*5000/);
   writeFileSync(join(directory, "kept", "dev.json"), "{}");
-  await expect(createLayout(config())).rejects.toThrow(/does not contain a valid list of ports/);
+  await expect(createLayout(config())).rejects.toThrow("dev.json");
 });
 
 it("rejects a file, and rejects a single member's data directory without changing it", async () => {

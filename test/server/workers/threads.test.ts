@@ -1,5 +1,5 @@
 /** Tests of the log and state runners. Inline and threaded runners must have the same ordering, results and failures. */
-import { existsSync, mkdirSync, readdirSync, statSync, writeFileSync } from "node:fs";
+import { existsSync, mkdirSync, readdirSync, rmSync, statSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { pathToFileURL } from "node:url";
 import { afterEach, beforeEach, describe, expect, it } from "vitest";
@@ -64,16 +64,24 @@ async function end(durable: Durable): Promise<void> {
 
 /** Writes thread entry points in which the `victim` thread exits on its first message that is not an open request. */
 function dyingThreads(victim: "store" | "helper"): URL {
+  return interceptedThreads(victim, "process.exit(3)");
+}
+
+/** Writes thread entry points in which the `victim` thread runs `code` before each message that is not an open request. */
+function interceptedThreads(victim: "store" | "helper", code: string): URL {
   const entries = join(directory.dir, "..", "threads");
   mkdirSync(entries);
   writeFileSync(join(entries, "package.json"), '{"type":"module"}');
   for (const name of ["store", "helper"]) {
     const real = `await import(${JSON.stringify(new URL(`${name}-thread.js`, compiledThreads).href)});`;
-    const dies = `import { parentPort } from "node:worker_threads";
+    const intercepts = `import { parentPort } from "node:worker_threads";
       const on = parentPort.on.bind(parentPort);
       parentPort.on = (event, listener) =>
-        on(event, (message) => (message.every(({ kind }) => kind.startsWith("open")) ? listener(message) : process.exit(3)));`;
-    writeFileSync(join(entries, `${name}-thread.js`), name === victim ? dies + real : real);
+        on(event, (message) => {
+          if (!message.every(({ kind }) => kind.startsWith("open"))) ${code};
+          listener(message);
+        });`;
+    writeFileSync(join(entries, `${name}-thread.js`), name === victim ? intercepts + real : real);
   }
   return pathToFileURL(`${entries}/`);
 }
@@ -603,12 +611,16 @@ describe("threads", () => {
   });
 
   it("hash the state without blocking concurrent applies", async () => {
-    const durable = await start({ mode: "threaded" });
-    for (let n = 0; n < 20; n += 1) await apply(durable, puts(2 + n * 100, 100, 10_000));
+    const gate = join(directory.dir, "..", "gate");
+    const waitAtGate = `while (process.getBuiltinModule("node:fs").existsSync(${JSON.stringify(gate)}))`;
+    const durable = await start({ mode: "threaded", entries: interceptedThreads("helper", waitAtGate) });
+    await apply(durable, puts(2, 10));
+    writeFileSync(gate, "");
     const order: string[] = [];
     const hashed = report<HashOutcome>((done) => durable.state.hashKv(0, done)).then(() => order.push("hashed"));
-    await apply(durable, puts(2002, 10));
+    await apply(durable, puts(12, 10));
     order.push("applied");
+    rmSync(gate);
     await hashed;
     expect(order).toEqual(["applied", "hashed"]);
   });
