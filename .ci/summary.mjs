@@ -9,8 +9,8 @@ const slowestMax = 10;
 
 const [folder, timesPath] = process.argv.slice(2);
 const files = readdirSync(folder).flatMap((name) => JSON.parse(readFileSync(`${folder}/${name}`, "utf8")));
-const failures = files.flatMap(({ file, repeatCommand, failed }) =>
-  failed.map((failure) => ({ file, repeatCommand, ...failure })),
+const failures = files.flatMap(({ file, repeatCommand, earlierFiles, failed }) =>
+  failed.map((failure) => ({ file, repeatCommand, earlierFiles, ...failure })),
 );
 console.log(
   files.reduce((sum, { passed }) => sum + passed, 0),
@@ -31,8 +31,9 @@ if (timesPath !== undefined && timed.length > 0) {
   console.log(`The times of all files are in ${timesPath}.`);
 }
 for (const { file, retried } of files) for (const name of retried) console.log(`FLAKY ${file} > ${name}`);
-for (const { file, name, why, tookMs, repeatCommand } of failures) {
+for (const { file, name, why, tookMs, repeatCommand, earlierFiles = [] } of failures) {
   console.log(`FAILED ${file} > ${name}\n${why}`);
   if (tookMs !== undefined) console.log(`    after ${Math.round(tookMs)} ms`);
   if (repeatCommand !== undefined) console.log(`    repeat: ${repeatCommand}`);
+  if (earlierFiles.length > 0) console.log(`    its process had run: ${earlierFiles.join(" ")}`);
 }

@@ -28,6 +28,7 @@ function outcome(module) {
     suite: module.project.name,
     file: module.relativeModuleId,
     repeatCommand: module.meta().repeatCommand,
+    earlierFiles: module.meta().earlierFiles,
     cpuSeconds: module.meta().cpuSeconds ?? 0,
     seconds: Math.round(module.diagnostic().duration / 1000),
     passed: results.filter(({ state }) => state === "passed").length,

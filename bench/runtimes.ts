@@ -7,7 +7,7 @@ import { cp, mkdir, readdir, symlink, writeFile } from "node:fs/promises";
 import { homedir } from "node:os";
 import { delimiter, dirname, join } from "node:path";
 import { promisify } from "node:util";
-import { litecd, type Program } from "../test/support/member.js";
+import { onNode, type Program } from "../test/support/member.js";
 import { UsageError } from "./settings.js";
 
 /** A server program to measure, which gets a column in the report. */
@@ -18,6 +18,7 @@ export interface Contender {
 }
 
 const run = promisify(execFile);
+const litecd = onNode("litecd");
 const root = dirname(dirname(litecd.args[0] ?? ""));
 
 /** better-sqlite3 13 has binaries for every runtime except Node 20. The package's own copy is built for the Node that installed it. */

@@ -1,7 +1,7 @@
 /** The test suites. Each is a vitest project: `npm run test:all -- --project clusters` runs one. */
 import { readdirSync } from "node:fs";
 import { fileURLToPath } from "node:url";
-import { isProxied, onlyServer } from "./support/settings.js";
+import { binaryDirectory, isProxied, onlyServer } from "./support/settings.js";
 
 export interface Suite {
   readonly name: string;
@@ -95,6 +95,12 @@ export const nightlyOnly: readonly Suite[] = [
  */
 const bareMachine = isProxied ? {} : { LITECD_TEST_ETCD: "none", PATH: "none" };
 
+/**
+ * For suites that start many short-lived programs. The standalone binary starts in a fraction of Node's CPU time, so they use it if one was
+ * built. The other suites test the programs on Node, and the nightly run tests everything there.
+ */
+const onBinary = binaryDirectory === undefined ? {} : { LITECD_TEST_PROGRAMS: binaryDirectory };
+
 export const suites: readonly Suite[] = [
   {
     name: "quick",
@@ -109,23 +115,23 @@ export const suites: readonly Suite[] = [
     env: { LITECD_TEST_SERVER: "etcd" },
   },
   { name: "server", stage: "busy", files: take("server serving runtime base certificates checkers backup") },
-  { name: "cli", stage: "busy", files: take("cli admin") },
+  { name: "cli", stage: "busy", files: take("cli admin"), env: onBinary },
   { name: "interop", stage: "busy", files: take("conformance interop network-faults") },
-  { name: "browser", stage: "busy", files: take("console") },
-  { name: "sdk", stage: "waiting", files: sdk },
+  { name: "browser", stage: "busy", files: take("console"), env: onBinary },
+  { name: "sdk", stage: "waiting", files: sdk, env: onBinary },
   {
     name: "sdk-on-grpc-js",
     stage: "waiting",
     files: isProxied ? [] : sdkOnGrpcJs,
-    env: { LITECD_TEST_GRPC_JS: "1", LITECD_TEST_SERVER: onlyServer ?? "litecd" },
+    env: { ...onBinary, LITECD_TEST_GRPC_JS: "1", LITECD_TEST_SERVER: onlyServer ?? "litecd" },
   },
   { name: "proxy", stage: "waiting", files: take("proxy") },
-  { name: "docs", stage: "waiting", files: take("docs examples") },
-  { name: "packaging", stage: "waiting", files: take("package release deploy ci bench") },
+  { name: "docs", stage: "waiting", files: take("docs examples"), env: onBinary },
+  { name: "packaging", stage: "waiting", files: take("package release deploy ci bench"), env: onBinary },
   { name: "crashes", stage: "waiting", files: take("crash") },
-  { name: "clusters", stage: "clusters", files: take("cluster") },
+  { name: "clusters", stage: "clusters", files: take("cluster"), env: onBinary },
   { name: "chaos", stage: "alone", files: take("chaos") },
-  { name: "transcripts", stage: "alone", files: take("golden") },
+  { name: "transcripts", stage: "alone", files: take("golden"), env: onBinary },
   { name: "simulator", stage: "simulator", files: take("sim fuzz") },
 ];
 

@@ -9,7 +9,7 @@ import { cpuTimeUs, diskBytes, memoryUsage } from "../../bench/processes.js";
 import { formatRunInfo, median, percentile, table } from "../../bench/report.js";
 import { litecdOnRuntimes } from "../../bench/runtimes.js";
 import { setting, UsageError } from "../../bench/settings.js";
-import { inShell, litecd } from "../support/member.js";
+import { inShell, litecd, onNode } from "../support/member.js";
 
 afterEach(() => vi.unstubAllEnvs());
 
@@ -77,7 +77,7 @@ describe("runtimes", () => {
   it("are taken from LITECD_BENCH_RUNTIMES", async () => {
     vi.stubEnv("LITECD_BENCH_RUNTIMES", process.execPath);
     const runtimes = await litecdOnRuntimes(tmpdir(), progress);
-    expect(runtimes).toEqual([{ name: `Node ${process.versions.node}`, program: litecd }]);
+    expect(runtimes).toEqual([{ name: `Node ${process.versions.node}`, program: onNode("litecd") }]);
   });
 
   it("may be standalone binaries, which are named by their paths", async () => {

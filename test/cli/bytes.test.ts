@@ -11,6 +11,7 @@ import { exactEnvironment } from "../../src/base/raw-arguments.js";
 import { createClient, type EtcdClient } from "../../src/client/index.js";
 import { startTestServer, type TestServer } from "../../src/server/testing/index.js";
 import { targets } from "../client/targets.js";
+import { onNode } from "../support/member.js";
 import type { RealEtcd } from "../support/real-etcd.js";
 import { type Bundled, bundledLitectl } from "./bundled.js";
 import { litectl, litectlBytes } from "./captured.js";
@@ -22,7 +23,7 @@ const cafe = Buffer.of(0x63, 0x61, 0x66, 0xe9);
 const typed = `"$(printf 'caf\\351')"`;
 let bundled: Bundled;
 beforeAll(async () => {
-  bundled = await bundledLitectl();
+  bundled = await bundledLitectl(onNode("litectl"));
 });
 afterAll(() => bundled[Symbol.asyncDispose]());
 

@@ -6,6 +6,7 @@ import { join } from "node:path";
 import { afterEach, beforeEach, expect, it, vi } from "vitest";
 import { onLitecdCluster } from "../support/cluster-targets.js";
 import { freePorts } from "../support/free-ports.js";
+import { onNode } from "../support/member.js";
 import { rawClient } from "../support/raw-client.js";
 
 /** A running `litecd --dev` process and its output. */
@@ -81,7 +82,7 @@ onLitecdCluster("litecd --dev", ({ program }) => {
     expect([existsSync(data), cluster.err]).toEqual([false, ""]);
   });
 
-  it.runIf(program.command === process.execPath)("names the leader after a slow response and an election", async () => {
+  it("names the leader after a slow response and an election", async () => {
     const hook = join(directory, "slow.cjs");
     writeFileSync(
       hook,
@@ -93,7 +94,7 @@ onLitecdCluster("litecd --dev", ({ program }) => {
         return fetch(...args);
       };`,
     );
-    const cluster = new DevProcess(program.command, ["--require", hook, ...program.args, "--dev", "2"]);
+    const cluster = new DevProcess(process.execPath, ["--require", hook, ...onNode("litecd").args, "--dev", "2"]);
     running.push(cluster);
     await cluster.endpoints();
     expect(cluster.out).toContain("the leader");

@@ -8,7 +8,7 @@ import { quickTicks } from "../support/cluster.js";
 import { onLitecdCluster } from "../support/cluster-targets.js";
 import { startDnsStub } from "../support/dns-stub.js";
 import { freePorts } from "../support/free-ports.js";
-import { etcdIn, Member } from "../support/member.js";
+import { etcdIn, Member, onNode } from "../support/member.js";
 import { realEtcdDirectory } from "../support/real-etcd.js";
 
 async function expectOneCluster(members: readonly Member[]): Promise<void> {
@@ -67,8 +67,8 @@ onLitecdCluster("Member discovery", ({ program, flags: baseFlags }) => {
     const records = new Map<string, { target: string; port: number }[]>();
     await using names = await startDnsStub(records);
     const resolver = `import dns from "node:dns"; dns.setServers(["${names.address}"]);`;
-    const args = ["--import", `data:text/javascript,${encodeURIComponent(resolver)}`, ...program.args];
-    const members = await createMembers(["a", "b"], ["--discovery-srv=x.test"], { ...program, args });
+    const args = ["--import", `data:text/javascript,${encodeURIComponent(resolver)}`, ...onNode("litecd").args];
+    const members = await createMembers(["a", "b"], ["--discovery-srv=x.test"], { ...onNode("litecd"), args });
     const ports = members.map(({ peerUrl }) => Number(new URL(peerUrl).port));
     records.set(
       "_etcd-server._tcp.x.test",

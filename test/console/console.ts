@@ -8,7 +8,7 @@ import { delimiter, join } from "node:path";
 import { type Browser, chromium } from "playwright-core";
 import { mapConcurrently } from "../../src/base/map-concurrently.js";
 import { createClient, op, type PutOptions } from "../../src/client/index.js";
-import { litectl } from "../support/member.js";
+import { litectl, type Program } from "../support/member.js";
 
 export interface RunningConsole extends AsyncDisposable {
   /** The console's URL, including the secret after the #. */
@@ -23,9 +23,10 @@ export async function startConsole(
   endpoint: string,
   flags: readonly string[] = [],
   configHome?: string,
+  program: Program = litectl,
 ): Promise<RunningConsole> {
   const args = [
-    ...litectl.args,
+    ...program.args,
     ...(endpoint === "" ? [] : ["--endpoints", endpoint]),
     "console",
     "--no-open",
@@ -37,7 +38,7 @@ export async function startConsole(
   // Isolates the console from the developer's own contexts and favourites.
   const home = configHome ?? (await mkdtemp(join(tmpdir(), "litecd-console-")));
   const env = { ...process.env, XDG_CONFIG_HOME: home, XDG_STATE_HOME: home };
-  const child = spawn(litectl.command, args, { env, stdio: ["ignore", "pipe", "pipe"] });
+  const child = spawn(program.command, args, { env, stdio: ["ignore", "pipe", "pipe"] });
   const closed = once(child, "close").then(async () => configHome ?? (await rm(home, { recursive: true })));
   let output = "";
   const address = await new Promise<string>((resolve, reject) => {

@@ -15,7 +15,7 @@ import type { RequestContext } from "../../src/console/host/request-context.js";
 import type { KeyView } from "../../src/console/messages.js";
 import { configMap } from "../admin/values/sample-values.js";
 import { onTerminal } from "../cli/on-terminal.js";
-import { litectl, Member, residentLitecd } from "../support/member.js";
+import { litectl, Member, onNode, residentLitecd } from "../support/member.js";
 import { putAll, type RunningConsole, startConsole } from "./console.js";
 
 let member: Member;
@@ -430,9 +430,11 @@ it("preserves the bytes of non-UTF-8 keys in requests and responses", async () =
 
 it("times out a search with a pathological pattern, and serves the next request", async () => {
   await client.put(`endless/${"a".repeat(60)}`, "");
-  const { result } = await callApi(readOnly, "search", { text: `endless/${"*a".repeat(20)}b`, isInValues: false });
+  // The standalone binary's regular expression engine finishes this match.
+  await using running = await startConsole(member.endpoint, [], undefined, onNode("litectl"));
+  const { result } = await callApi(running, "search", { text: `endless/${"*a".repeat(20)}b`, isInValues: false });
   expect(result["error"]).toMatch(/^matching the pattern against key .* timed out after 1s/);
-  expect(await callApi(readOnly, "key", { key: "app/name" })).toMatchObject({ status: 200 });
+  expect(await callApi(running, "key", { key: "app/name" })).toMatchObject({ status: 200 });
 });
 
 it("serves a snapshot at a single-use URL", async () => {

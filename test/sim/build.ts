@@ -28,7 +28,7 @@ export async function buildSimulator(mutationName: string | undefined): Promise<
     target: "node20",
     format: "esm",
     packages: "external",
-    sourcemap: "inline",
+    sourcemap: mutation === undefined && "inline",
     logLevel: "warning",
     plugins: [simulationPlugin(mutation, applied)],
   });

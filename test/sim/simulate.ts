@@ -16,13 +16,15 @@ export interface Outcome {
 /** Runs seeds and returns their outcomes. Stops at the first failed check unless `args` includes --keep-going. */
 export async function simulate(bundle: string, args: readonly string[]): Promise<Outcome[]> {
   const options = { maxBuffer: 64 * 1024 * 1024 };
-  const { stdout } = await execute(process.execPath, [bundle, "--json", ...args], options).catch(
-    (error: { code?: unknown; stdout: string; stderr: string }) => {
-      // Exit code 1 means that a check failed.
-      if (error.code !== 1 || error.stdout === "") throw new Error(error.stderr, { cause: error });
-      return error;
-    },
-  );
+  const { stdout } = await execute(
+    process.execPath,
+    ["--single-threaded-gc", bundle, "--json", ...args],
+    options,
+  ).catch((error: { code?: unknown; stdout: string; stderr: string }) => {
+    // Exit code 1 means that a check failed.
+    if (error.code !== 1 || error.stdout === "") throw new Error(error.stderr, { cause: error });
+    return error;
+  });
   return stdout
     .split("\n")
     .filter((line) => line !== "")

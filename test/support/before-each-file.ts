@@ -2,26 +2,36 @@
 import { randomUUID } from "node:crypto";
 import { rmSync } from "node:fs";
 import { tmpdir } from "node:os";
-import { join } from "node:path";
+import { join, relative } from "node:path";
 import { afterAll, beforeAll, expect, vi } from "vitest";
 import { allowRetries, quarantine } from "../quarantine.js";
 import { takeCpuSeconds } from "./cpu-time.js";
 import { isolate } from "./isolation.js";
+import { filesInProcess, rememberState } from "./process-state.js";
 import { isNightly, repeatCommand, usesGrpcJs } from "./settings.js";
 import { killIfBlocked } from "./watchdog.js";
 
 // The nightly property tests compute for many minutes without yielding.
 killIfBlocked(expect.getState().testPath ?? "a test", isNightly ? 3600 : 300);
 
-// The hook that is registered first runs last. .ci/vitest-report.mjs reads the result.
-// oxlint-disable-next-line no-empty-pattern -- vitest requires a destructured context
-afterAll(({}, file) => {
-  Object.assign(file.meta, { cpuSeconds: takeCpuSeconds(), repeatCommand: repeatCommand(file.name) });
-});
-
 const userFiles = join(tmpdir(), `litecd-user-${randomUUID()}`);
 isolate(process.env, userFiles);
-afterAll(() => rmSync(userFiles, { recursive: true, force: true }));
+const earlierFiles = [...filesInProcess];
+filesInProcess.push(relative(".", expect.getState().testPath ?? ""));
+const isUnchanged = rememberState();
+
+// The hook that is registered first runs last. .ci/vitest-report.mjs and shared-processes.ts read the result.
+// oxlint-disable-next-line no-empty-pattern -- vitest requires a destructured context
+afterAll(async ({}, file) => {
+  vi.useRealTimers().unstubAllEnvs().unstubAllGlobals().restoreAllMocks();
+  rmSync(userFiles, { recursive: true, force: true });
+  Object.assign(file.meta, {
+    isClean: await isUnchanged(),
+    cpuSeconds: takeCpuSeconds(),
+    repeatCommand: repeatCommand(file.name),
+    earlierFiles,
+  });
+});
 
 if (usesGrpcJs) {
   vi.doMock("../../src/client/transport/grpc.js", async () => ({
@@ -33,11 +43,12 @@ if (usesGrpcJs) {
 beforeAll(({}, file) => allowRetries(file, quarantine));
 
 // A fast path for equal byte arrays. vitest compares them element by element, which takes seconds per megabyte.
-expect.addEqualityTesters([
-  (a, b) =>
-    (a instanceof Uint8Array &&
-      b instanceof Uint8Array &&
-      a.constructor === b.constructor &&
-      Buffer.compare(a, b) === 0) ||
-    undefined,
-]);
+if (earlierFiles.length === 0)
+  expect.addEqualityTesters([
+    (a, b) =>
+      (a instanceof Uint8Array &&
+        b instanceof Uint8Array &&
+        a.constructor === b.constructor &&
+        Buffer.compare(a, b) === 0) ||
+      undefined,
+  ]);

@@ -26,6 +26,11 @@ export const isStandalone: boolean = programsDirectory !== undefined;
 
 function litecdProgram(name: "litecd" | "litectl"): Program {
   if (programsDirectory !== undefined) return { name, command: join(programsDirectory, name), args: [] };
+  return onNode(name);
+}
+
+/** The package's program, for tests of behaviour that depends on Node. */
+export function onNode(name: "litecd" | "litectl"): Program {
   const file = fileURLToPath(new URL(`../../bin/${name}.js`, import.meta.url));
   return { name, command: process.execPath, args: [file] };
 }

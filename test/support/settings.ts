@@ -20,6 +20,9 @@ export const usesGrpcJs: boolean = isOn("LITECD_TEST_GRPC_JS");
 /** The folder of a standalone binary to test instead of the package's programs. */
 export const programsDirectory: string | undefined = directoryWith("LITECD_TEST_PROGRAMS", "litecd");
 
+/** The folder of a standalone binary for the suites that start many processes. See test/suites.ts. */
+export const binaryDirectory: string | undefined = directoryWith("LITECD_TEST_BINARY", "litecd");
+
 /** The folder of etcdctl's recorded transcripts. */
 export const transcriptsDirectory: string | undefined = directoryWith("LITECD_GOLDEN", "replay.py");
 

@@ -5,8 +5,9 @@ const checkEveryMs = 1000;
 
 // It counts CPU time, so that a busy machine, a debugger or a synchronous child process does not trigger it.
 const watcher = `
-  const { beats, file, limitSeconds } = require("node:worker_threads").workerData;
-  let seen, since;
+  const { parentPort, workerData: { beats, limitSeconds } } = require("node:worker_threads");
+  let seen, since, file;
+  parentPort.on("message", (next) => (file = next));
   setInterval(() => {
     const { user, system } = process.cpuUsage();
     const seconds = (user + system) / 1e6;
@@ -17,9 +18,18 @@ const watcher = `
     process.kill(process.pid, "SIGKILL");
   }, ${checkEveryMs});`;
 
-/** Kills this process, and names the file on stderr, if the event loop does not run for `limitSeconds` of CPU time. */
+let thread: Worker | undefined;
+
+/**
+ * Kills this process, and names the file on stderr, if the event loop does not run for `limitSeconds` of CPU time. Later calls change only
+ * the file.
+ */
 export function killIfBlocked(file: string, limitSeconds: number): void {
-  const beats = new Int32Array(new SharedArrayBuffer(4));
-  new Worker(watcher, { eval: true, execArgv: [], workerData: { beats, file, limitSeconds } }).unref();
-  setInterval(() => Atomics.add(beats, 0, 1), checkEveryMs / 2).unref();
+  if (thread === undefined) {
+    const beats = new Int32Array(new SharedArrayBuffer(4));
+    thread = new Worker(watcher, { eval: true, execArgv: [], workerData: { beats, limitSeconds } });
+    thread.unref();
+    setInterval(() => Atomics.add(beats, 0, 1), checkEveryMs / 2).unref();
+  }
+  thread.postMessage(file, []);
 }

@@ -11,7 +11,7 @@ import type { RangePart } from "../../../src/cli/output/results.js";
 import { firstPageKeys } from "../../../src/cli/tasks/read-range-in-parts.js";
 import { createClient, type EtcdClient } from "../../../src/client/index.js";
 import { startTestServer } from "../../../src/server/testing/index.js";
-import { etcdIn, Member } from "../../support/member.js";
+import { etcdIn, Member, onNode } from "../../support/member.js";
 import { realEtcdDirectory } from "../../support/real-etcd.js";
 import { underTest } from "../../support/settings.js";
 import { type Bundled, bundledLitectl } from "../bundled.js";
@@ -224,7 +224,7 @@ describe.skipIf(!existsSync("/proc/self/status"))("a large range", () => {
   const growthMax = 140 * 1024 * 1024;
 
   beforeAll(async () => {
-    [bundled, server] = await Promise.all([bundledLitectl(), startOurs()]);
+    [bundled, server] = await Promise.all([bundledLitectl(onNode("litectl")), startOurs()]);
     await using client = createClient({ endpoints: server.endpoint });
     const value = "x".repeat(valueBytes);
     for (let at = 0; at < values; at += 10) {

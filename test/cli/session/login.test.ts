@@ -207,7 +207,7 @@ describe.each(serverTargets)("logging in to $name", ({ name, program }) => {
       try {
         const title = async (): Promise<string> =>
           (await promisify(execFile)("ps", ["-ww", "-o", "comm=,args=", "-p", String(watch.pid)])).stdout;
-        await expect.poll(title).toMatch(/litectl\.js watch k/);
+        await expect.poll(title).toMatch(/litectl(?:\.js)? watch k/);
         expect(await title()).not.toContain(mark);
       } finally {
         watch.kill("SIGKILL");

@@ -3,6 +3,7 @@ import { execFile } from "node:child_process";
 import { afterAll, beforeAll, describe, expect, it } from "vitest";
 import { bytes, createClient, type EtcdClient, isEtcdError } from "../../../src/client/index.js";
 import { startTestServer, type TestServer } from "../../../src/server/testing/index.js";
+import { onNode } from "../../support/member.js";
 import { writeStdin } from "../../support/write-stdin.js";
 import { type Bundled, bundledLitectl } from "../bundled.js";
 import type { Captured } from "../captured.js";
@@ -12,7 +13,7 @@ let server: TestServer;
 let client: EtcdClient;
 
 beforeAll(async () => {
-  [bundled, server] = await Promise.all([bundledLitectl(), startTestServer()]);
+  [bundled, server] = await Promise.all([bundledLitectl(onNode("litectl")), startTestServer()]);
   client = createClient({ endpoints: server.endpoint });
 });
 afterAll(async () => {
