@@ -19,6 +19,7 @@ import type { Clock } from "../../runtime/clock.js";
 import { type CallContext, Encoded } from "../../serving/grpc/handler-types.js";
 import { allWatchersId, encodeEventsCached, unreadMsMax } from "../../serving/watch-events.js";
 import type { Replica } from "../replica/types.js";
+import { liveChangesMax } from "../watch/delivery.js";
 import type { WatchHub } from "../watch/hub.js";
 import type { EventsMessage, WatchMessage, WatchStream } from "../watch/stream.js";
 import {
@@ -100,9 +101,10 @@ async function* sendLarge<Output>(
   const response = toWatchResponse(replica, message);
   const fragmentBytes = limits.requestBytesMax + fragmentSlackBytes;
   const shouldFragment = message.fragment && message.sizeBytes >= fragmentBytes / 2;
-  const parts = shouldFragment ? await feed.perform(fragments(response, fragmentBytes, hub.streamWork)) : [response];
+  const work = message.shared !== undefined && message.events.length > liveChangesMax ? hub.massWork : hub.streamWork;
+  const parts = shouldFragment ? await feed.perform(fragments(response, fragmentBytes, work), work) : [response];
   for (const part of parts) {
-    const chunks = [...(await feed.perform(encodeInChunks(part.events, hub.streamWork)))];
+    const chunks = [...(await feed.perform(encodeInChunks(part.events, work), work))];
     await feed.waitToSend(message.sizeBytes / parts.length);
     yield finish(part, chunks);
     chunks.length = 0;
@@ -348,7 +350,7 @@ export class WatchFeed {
   }
 
   /** Runs a long job in time slices. Cancels the job and rejects when the signal aborts. */
-  async perform<Result>(work: Work<Result>, queue: WorkQueue = this.options.hub.streamWork): Promise<Result> {
+  async perform<Result>(work: Work<Result>, queue: WorkQueue): Promise<Result> {
     const { signal, abortStatus } = this.options;
     let job: Work | undefined;
     let stopListening: (() => void) | undefined;

@@ -16,7 +16,7 @@ import {
   type WatchLimits,
   type WatchOptions,
 } from "./watcher.js";
-import { type Budget, costs, type Work } from "./work-queue.js";
+import { type Budget, costs, type Work, type WorkQueue } from "./work-queue.js";
 
 /** The source of missed changes. Do not cache `state`, because a member may switch to another state file. */
 export interface WatchSource {
@@ -70,6 +70,12 @@ export function serves({ held }: Block, watcher: Watcher): boolean {
 }
 
 type BlockLimits = Pick<WatchLimits, "blockRevisionsMax" | "blockBytesMax" | "sliceCostMax" | "revisionBytesMax">;
+
+/** A queue of catch-up steps. It has its own reader, because a block must be used by one job at a time. */
+export interface CatchUpLane {
+  readonly work: WorkQueue;
+  readonly reader: CatchUpReader;
+}
 
 export class CatchUpReader {
   private readonly source: WatchSource;

@@ -19,7 +19,7 @@ const referenceBytes = 8;
  * Watchers with more changes than this in a revision that is read from disk get them by catching up. Building their events takes seconds, and
  * the later revisions of all other watchers would wait for that.
  */
-const liveChangesMax = 10_000;
+export const liveChangesMax = 10_000;
 
 /**
  * Delivers a revision, and returns the number of events offered to watchers. A large revision takes several time slices. Watchers may be

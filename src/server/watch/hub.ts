@@ -6,11 +6,11 @@
 
 import { invariant } from "../../base/invariant.js";
 import type { Applied, AppliedChanges } from "../state/types.js";
-import { CatchUpReader, isCompacted, type WatchSource } from "./catch-up.js";
-import { deliver } from "./delivery.js";
+import { type CatchUpLane, CatchUpReader, isCompacted, type WatchSource } from "./catch-up.js";
+import { deliver, liveChangesMax } from "./delivery.js";
 import { RevisionEvents } from "./revision-events.js";
 import { type SharedStreamState, type Timers, WatchStream, type WatchTally } from "./stream.js";
-import { type AuthUpdate, defaultWatchLimits, type WatchLimits } from "./watcher.js";
+import { type AuthUpdate, defaultWatchLimits, type Watcher, type WatchLimits } from "./watcher.js";
 import { WatcherIndex } from "./watcher-index.js";
 import { type Work, WorkQueue } from "./work-queue.js";
 
@@ -53,6 +53,10 @@ export class WatchHub {
   /** The revision being delivered. Equals `deliveredRevision` when no delivery is in progress. */
   private startedRevision: number;
   private lastApplied = 0;
+  /** The latest revision with so many changes that reading it takes seconds. */
+  private massRevision = 0;
+  /** Like {@link streamWork}, for the jobs of such revisions. All other streams would otherwise wait for them. */
+  readonly massWork: WorkQueue;
   /** Total size of the queued revisions whose delivery has not started. */
   private backlogBytes = 0;
   private readonly suspensionListeners = new Set<() => void>();
@@ -68,15 +72,19 @@ export class WatchHub {
     this.deliveries = new WorkQueue(slices);
     this.streamWork = new WorkQueue(slices);
     this.sends = new WorkQueue(slices);
+    this.massWork = new WorkQueue(slices);
+    const behind = (): Watcher[] => [...this.streams.keys()].flatMap(({ behindWatchers }) => [...behindWatchers]);
+    const lane = (work: WorkQueue): CatchUpLane => ({
+      work,
+      reader: new CatchUpReader(options.source, limits, work, behind),
+    });
     this.host = {
       source: options.source,
       index: new WatcherIndex(),
-      reader: new CatchUpReader(options.source, limits, this.streamWork, () =>
-        [...this.streams.keys()].flatMap(({ behindWatchers }) => [...behindWatchers]),
-      ),
+      lanes: [lane(this.streamWork), lane(this.massWork)],
+      massRevision: () => this.massRevision,
       events: new RevisionEvents({ limits, schedule: options.schedule, onFreed: () => this.retryBlocked() }),
       clock: options.clock,
-      work: this.streamWork,
       limits,
       tally: { watchers: 0, slowWatchers: 0, pendingEvents: 0 },
       deliveredRevision: () => this.deliveredRevision,
@@ -125,7 +133,7 @@ export class WatchHub {
 
   /** Call after a snapshot has replaced the state. Every watcher catches up from its own next revision. */
   restored(): void {
-    this.host.reader.clearCache();
+    for (const { reader } of this.host.lanes) reader.clearCache();
     this.checkPermissions("snapshot");
     this.dropBacklog();
   }
@@ -151,7 +159,7 @@ export class WatchHub {
   }
 
   private retryBlocked(): void {
-    this.host.reader.forgetSelections();
+    for (const { reader } of this.host.lanes) reader.forgetSelections();
     for (const stream of this.streams.keys()) stream.retryBlocked();
   }
 
@@ -171,6 +179,7 @@ export class WatchHub {
       last: this.lastApplied,
     });
     this.lastApplied = revision;
+    if (changes.isOmitted === true && counts.puts + counts.deletes > liveChangesMax) this.massRevision = revision;
     if (this.deliveries.isIdle && this.host.index.size === 0) return this.delivered(revision);
     if (this.backlogBytes > this.host.limits.backlogBytesMax) return this.dropBacklog();
     if (changes.isOmitted === true) return this.deliveries.add(this.deliveryFromState(changes));
@@ -190,7 +199,7 @@ export class WatchHub {
 
   private *deliveryFromState(omitted: AppliedChanges): Work {
     try {
-      yield* this.delivery({ ...omitted, changes: this.host.reader.changesIn(omitted.revision) }, 0);
+      yield* this.delivery({ ...omitted, changes: this.host.lanes[0].reader.changesIn(omitted.revision) }, 0);
     } catch (error) {
       if (!isCompacted(error)) throw error;
       // No event of the revision has been offered yet. The watchers learn of the compaction when they try to catch up.

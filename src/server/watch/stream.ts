@@ -7,7 +7,7 @@ import type { WireError } from "../../../proto/status.js";
 import { invariant } from "../../base/invariant.js";
 import { isEmpty } from "../../base/keys.js";
 import { allWatchersId } from "../../serving/watch-events.js";
-import { type CatchUpReader, selectEvents, serves, type WatchSource } from "./catch-up.js";
+import { type CatchUpLane, selectEvents, serves, type WatchSource } from "./catch-up.js";
 import type { RevisionEvents } from "./revision-events.js";
 import type {
   AuthUpdate,
@@ -20,7 +20,7 @@ import type {
   WatchOptions,
 } from "./watcher.js";
 import type { WatcherIndex } from "./watcher-index.js";
-import type { Work, WorkQueue } from "./work-queue.js";
+import type { Work } from "./work-queue.js";
 
 /** Why a watcher was not created. */
 export type Refusal = "emptyRange" | "duplicateId" | "compacted";
@@ -66,10 +66,11 @@ export interface Timers {
 export interface SharedStreamState {
   readonly source: WatchSource;
   readonly index: WatcherIndex;
-  readonly reader: CatchUpReader;
+  /** The second lane serves the streams that have yet to pass `massRevision`. */
+  readonly lanes: readonly [CatchUpLane, CatchUpLane];
+  massRevision(): number;
   readonly events: RevisionEvents;
   readonly clock: Timers;
-  readonly work: WorkQueue;
   readonly limits: WatchLimits;
   readonly tally: WatchTally;
   /** Highest revision whose changes were offered to every synced watcher. */
@@ -271,8 +272,10 @@ export class WatchStream implements EventSink {
    */
   catchUp(onError: (error: unknown) => void): void {
     if (this.catchUpJob !== undefined) return;
-    this.catchUpJob = this.runCatchUp(onError);
-    this.host.work.add(this.catchUpJob);
+    const isBeforeMass = [...this.behindWatchers].some(({ next }) => next <= this.host.massRevision());
+    const lane = this.host.lanes[isBeforeMass ? 1 : 0];
+    this.catchUpJob = this.runCatchUp(lane, onError);
+    lane.work.add(this.catchUpJob);
   }
 
   /**
@@ -288,16 +291,16 @@ export class WatchStream implements EventSink {
   }
 
   close(): void {
-    if (this.catchUpJob !== undefined) this.host.work.remove(this.catchUpJob);
+    if (this.catchUpJob !== undefined) for (const { work } of this.host.lanes) work.remove(this.catchUpJob);
     this.host.awaitingProgress.delete(this);
     for (const watcher of this.watchers.values()) this.drop(watcher);
     while (this.take() !== undefined);
     this.host.closed(this);
   }
 
-  private *runCatchUp(onError: (error: unknown) => void): Work {
+  private *runCatchUp(lane: CatchUpLane, onError: (error: unknown) => void): Work {
     try {
-      yield* this.readMissed();
+      yield* this.readMissed(lane);
     } catch (error) {
       onError(error);
     }
@@ -306,8 +309,8 @@ export class WatchStream implements EventSink {
   }
 
   /** Queues the missed events of the watchers that are behind. The client may cancel a watcher whenever this generator yields. */
-  private *readMissed(): Work {
-    const { limits, reader } = this.host;
+  private *readMissed({ reader, work }: CatchUpLane): Work {
+    const { limits, events } = this.host;
     this.cancelCompacted();
     const waiting = [...this.behindWatchers]
       .filter((watcher) => !this.blockedWatchers.has(watcher))
@@ -320,7 +323,7 @@ export class WatchStream implements EventSink {
       if (block === undefined || watcher.next > block.through || this.full) break;
       if (!serves(block, watcher)) continue;
       const need = { options: watcher.options, next: watcher.next, bytesMax: limits.catchUpMessageBytesMax };
-      const { batch, through, nextNotAdded } = yield* selectEvents(block, need, this.host);
+      const { batch, through, nextNotAdded } = yield* selectEvents(block, need, { limits, events, work });
       // The state can be ahead of the hub, so the block may have changes that follow a revocation which the hub has not seen yet.
       if (!this.behindWatchers.has(watcher) || this.revokeIfDenied(watcher)) continue;
       if (through >= watcher.next) endWait(watcher);
@@ -400,7 +403,7 @@ export class WatchStream implements EventSink {
 
   private leaveBehind(watcher: Watcher): void {
     if (this.behindWatchers.delete(watcher)) this.host.tally.slowWatchers -= 1;
-    if (this.host.tally.slowWatchers === 0) this.host.reader.clearCache();
+    if (this.host.tally.slowWatchers === 0) for (const { reader } of this.host.lanes) reader.clearCache();
   }
 
   /** Returns true if the watcher was cancelled. */

@@ -219,8 +219,8 @@ it("does not hold the previous values of many watchers until a delivery ends", (
   expect(held.reduce((sum, bytes) => sum + bytes)).toBeLessThanOrEqual(10_000);
 });
 
-it("delivers later revisions to other watchers before it builds the events of a mass delete", () => {
-  const fixture = new HubFixture();
+it("serves live and new watchers of other keys before it builds the events of a mass delete", () => {
+  const fixture = new HubFixture({ sliceCostMax: 15_000 });
   const many = Array.from({ length: 10_001 }, (_, n) => `k${n}`);
   fixture.write(...many.map((key) => put(key)));
   const [large, small] = [fixture.open(), fixture.open()];
@@ -231,5 +231,11 @@ it("delivers later revisions to other watchers before it builds the events of a 
   fixture.write(put("other"));
   fixture.settle();
   expect(fixture.hub.stats().pendingEvents).toBe(1);
-  expect([received(small), received(large)]).toEqual([["1 events"], ["10001 events"]]);
+  large.catchUp(() => expect.unreachable());
+  const late = fixture.open();
+  late.create(watching("other", { startRevision: 4 }));
+  late.catchUp(() => expect.unreachable());
+  expect([large.catchingUp, late.catchingUp]).toEqual([true, false]);
+  fixture.settle();
+  expect([small, late, large].map(received)).toEqual([["1 events"], ["1 events"], ["10001 events"]]);
 });
