@@ -2,7 +2,7 @@
 import { writeFileSync } from "node:fs";
 
 const linesMax = 15;
-const actualLengthMax = 1000;
+const valueLengthMax = 1000;
 
 export default class Report {
   onTestRunEnd(modules, errors) {
@@ -50,16 +50,17 @@ function failure(name, errors) {
 }
 
 /**
- * Returns the message, the actual value if the message abbreviates it, and the stack frames in project files. A timeout's stack lacks the
+ * Returns the message, the compared values if the message abbreviates them, and the stack frames in project files. A timeout's stack lacks the
  * message, and most frames are vitest's.
  */
-function errorLines({ message, actual, stack = "", cause }) {
+function errorLines({ message, actual, expected, stack = "", cause }) {
   const frames = stack.split("\n").filter((line) => /^\s+at /.test(line) && !/node_modules|<anonymous>/.test(line));
-  const isAbbreviated = typeof actual === "string" && String(message).includes("…");
-  const value = isAbbreviated ? [`actual: ${actual.replaceAll(/[\s\p{Cc}]+/gu, " ").slice(0, actualLengthMax)}`] : [];
+  const values = Object.entries(String(message).includes("…") ? { actual, expected } : {})
+    .filter(([, value]) => typeof value === "string")
+    .map(([name, value]) => `${name}: ${value.replaceAll(/[\s\p{Cc}]+/gu, " ").slice(0, valueLengthMax)}`);
   return [
     ...String(message).split("\n"),
-    ...value,
+    ...values,
     ...frames,
     ...(cause?.message ? [`caused by: ${cause.message}`] : []),
   ];

@@ -144,7 +144,9 @@ function structureOf(value: unknown): unknown {
     return items.toSorted((a, b) => JSON.stringify(a).localeCompare(JSON.stringify(b)));
   }
   if (value === null || typeof value !== "object") return typeof value;
-  return Object.fromEntries(Object.entries(value).map(([name, member]) => [name, structureOf(member)]));
+  // A response omits the milliseconds of a time that falls on a whole second.
+  const fields = Object.entries(value).filter(([name]) => !name.endsWith("milliseconds"));
+  return Object.fromEntries(fields.map(([name, member]) => [name, structureOf(member)]));
 }
 
 const callers = ["anonymous", "bad-token", "bob", "alice", "root"];
