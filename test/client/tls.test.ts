@@ -143,6 +143,7 @@ describe("invalid TLS options are reported before connecting", () => {
     const tls = { ca: trustedCa.ca, cert: { file: server.certFile }, key: { file: other.keyFile } };
     const { message } = await failure(nowhere, tls);
     for (const part of ["tls.key", other.keyFile, "tls.cert", server.certFile]) expect(message).toContain(part);
+    expect(message).toMatch(/is not the key of/);
   });
 
   it("a missing file", async () => {

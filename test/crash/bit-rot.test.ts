@@ -9,7 +9,7 @@ import { expect, it } from "vitest";
 import { halves, isNightly, repeatCommand } from "../support/settings.js";
 import { type Outcome, rotDisks } from "./bit-rot/flip-bits.js";
 
-const flips = isNightly ? 500 : 34;
+const flips = isNightly ? 500 : 68;
 /** A seed for which no bit flip leads to a wrong response. */
 const strictSeed = 90_754_980;
 const changes = 200;

@@ -133,7 +133,7 @@ describe("the range thread", () => {
     for (const call of calls) expect(await isStalled(call)).toBe(true);
     expect(await isStalled(txnCall({ success: [op.range("k", "l", { revision: 2n })] }))).toBe(true);
     const gets = (count: number) => txnCall({ success: times(count, (n) => op.range(keyAt(n), "", { revision: 2n })) });
-    expect([await isStalled(gets(128)), await isStalled(gets(2))]).toEqual([true, false]);
+    expect([await isStalled(gets(128)), await isStalled(gets(100))]).toEqual([true, false]);
     expect(await isStalled(rangeCall("k", "l", { revision: 3n }))).toBe(false);
     expect(await isStalled(rangeCall(keyAt(0), "", { revision: 2n }))).toBe(false);
 
