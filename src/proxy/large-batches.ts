@@ -6,19 +6,12 @@
  * flow control. The batch in the slot never waits, so batches that arrive in fragments cannot deadlock.
  */
 import { after, type Timer } from "../base/timers.js";
+import { Contention, contentionTickMs } from "../serving/watch-contention.js";
 
 const poolBytesMax = 64 << 20;
-/** Maximum wait behind any one batch. */
-const waitMsMax = 60_000;
-const reviewMs = 100;
 
-/** Called periodically to ask a holder of a batch to release it. `isBlocking` is true if other batches are waiting. */
-export type Review = (isBlocking: boolean) => void;
-
-export interface Waiter {
-  readonly resume: () => void;
-  readonly onTimeout: () => void;
-}
+/** Called periodically to ask a holder of a batch to release it. See {@link Contention.unreadMsMax}, which is Infinity if nothing waits. */
+export type Review = (unreadMsMax: number) => void;
 
 /** The memory of one batch. */
 export class Reservation {
@@ -42,15 +35,16 @@ export class Reservation {
 export class LargeBatches {
   private readonly granted = new Set<Reservation>();
   /** In order of arrival. */
-  private readonly waiting = new Map<Reservation, Waiter & { readonly bytes: number; readonly sinceMs: number }>();
-  private overflow: { readonly reservation: Reservation; readonly sinceMs: number } | undefined;
+  private readonly waiting = new Map<Reservation, { readonly bytes: number; readonly resume: () => void }>();
+  private overflow: Reservation | undefined;
+  private contention = new Contention();
   private timer: Timer | undefined;
   bytes = 0;
 
-  /** Grows a reservation to `bytes`. If that is not possible now, returns false and notifies the waiter later. */
-  reserve(reservation: Reservation, bytes: number, waiter: Waiter): boolean {
+  /** Grows a reservation to `bytes`. If that is not possible now, returns false and calls `resume` later. */
+  reserve(reservation: Reservation, bytes: number, resume: () => void): boolean {
     if (this.grant(reservation, bytes)) return true;
-    this.waiting.set(reservation, { ...waiter, bytes, sinceMs: performance.now() });
+    this.waiting.set(reservation, { bytes, resume });
     return false;
   }
 
@@ -58,28 +52,32 @@ export class LargeBatches {
     this.waiting.delete(reservation);
     if (!this.granted.delete(reservation)) return;
     this.bytes -= reservation.bytes;
-    if (this.overflow?.reservation === reservation) this.overflow = undefined;
+    if (this.overflow === reservation) this.overflow = undefined;
     for (const [next, { bytes, resume }] of this.waiting) if (this.grant(next, bytes)) resume();
   }
 
   private grant(reservation: Reservation, bytes: number): boolean {
     const total = this.bytes + bytes - reservation.bytes;
-    if (total - (this.overflow?.reservation.bytes ?? 0) > poolBytesMax) {
-      this.overflow ??= { reservation, sinceMs: performance.now() };
-      if (this.overflow.reservation !== reservation) return false;
+    if (total - (this.overflow?.bytes ?? 0) > poolBytesMax) {
+      this.overflow ??= reservation;
+      if (this.overflow !== reservation) return false;
     }
     this.bytes = total;
     reservation.bytes = bytes;
     this.granted.add(reservation);
     this.waiting.delete(reservation);
-    this.timer ??= after(reviewMs, () => this.review()).unref();
+    this.timer ??= after(contentionTickMs, () => this.review()).unref();
     return true;
   }
 
   private review(): void {
-    for (const { holders } of this.granted) for (const review of holders) review(this.waiting.size > 0);
-    for (const { sinceMs, onTimeout } of this.waiting.values())
-      if (performance.now() - Math.max(sinceMs, this.overflow?.sinceMs ?? 0) >= waitMsMax) onTimeout();
-    this.timer = this.granted.size === 0 ? undefined : after(reviewMs, () => this.review()).unref();
+    const { contention, granted, waiting } = this;
+    if (waiting.size > 0) contention.tick();
+    for (const reservation of granted) {
+      if (waiting.has(reservation)) continue;
+      for (const review of reservation.holders) review(waiting.size > 0 ? contention.unreadMsMax(review) : Infinity);
+    }
+    if (granted.size === 0) this.contention = new Contention();
+    this.timer = this.granted.size === 0 ? undefined : after(contentionTickMs, () => this.review()).unref();
   }
 }

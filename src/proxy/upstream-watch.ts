@@ -7,13 +7,12 @@ import {
   type ResponseHeader,
   type WatchCreateRequest,
   type WatchRequest,
-  WatchResponse,
+  type WatchResponse,
 } from "../../proto/gen/etcd/rpc.js";
 import { Code, status } from "../../proto/status.js";
 import { sleep } from "../base/abort.js";
 import { after } from "../base/timers.js";
 import { type Duplex, TransportError } from "../client/transport/transport.js";
-import { unreadMsMax } from "../serving/watch-events.js";
 import { type Caller, isTransient, toWireError, unavailable } from "./caller-metadata.js";
 import { type EncodedEvents, type UpstreamResponse, withoutNamespace } from "./encoded-events.js";
 import { type LargeBatches, Reservation } from "./large-batches.js";
@@ -73,7 +72,7 @@ const progressMsMax = 1_000;
 const createdMsMax = 10_000;
 const pauseAfterBreakMs = 100;
 /** Heap overhead per object, excluding keys and values, measured on Node 20. */
-const objectBytes = { batch: 1_200, event: 20 };
+const objectBytes = { batch: 1_400, event: 25 };
 
 /** The errors with which a member cancels a watch that is no longer permitted. */
 const revocations = [status.PermissionDenied, status.UserEmpty];
@@ -82,6 +81,9 @@ interface IncomingBatch {
   readonly fragments: EncodedEvents[];
   bytes: number;
   reservation?: Reservation;
+  release?: () => void;
+  /** Whether the batch has had to wait for memory. */
+  hasWaited?: boolean;
 }
 
 export class Feed {
@@ -167,8 +169,7 @@ export class Feed {
   end(ending: Ending): void {
     if (this.ending !== undefined) return;
     this.ending = ending;
-    const { reservation } = this.takeIncoming();
-    if (reservation !== undefined) this.host.largeBatches.free(reservation);
+    this.takeIncoming().release?.();
     this.ended.abort();
     this.onProgress?.(false);
     this.wake();
@@ -196,8 +197,8 @@ export class Feed {
         if (signal.aborted) break;
       }
     } catch (error) {
-      // A member resets a stream whose large batch is not read, as while this feed waits for memory.
-      const mayResume = isTransient(error) || (this.incoming.reservation !== undefined && isReset(error));
+      // A member resets a stream that is not read while this feed waits for memory. Without such a wait, the clients get the error.
+      const mayResume = isTransient(error) || (this.incoming.hasWaited === true && isReset(error));
       if (!mayResume) this.end({ kind: "failed", error: toWireError(error) });
       this.wasInterrupted = this.stream !== undefined && !signal.aborted;
     }
@@ -253,19 +254,17 @@ export class Feed {
 
   /** Reserves memory for a message that makes its batch large. */
   private mayReceive(messageBytes: number, resume: () => void): boolean {
-    const { largeBatches } = this.host;
-    const bytes = this.incoming.bytes + messageBytes;
-    if (bytes <= feedBytesMax) return true;
-    this.incoming.reservation ??= new Reservation(largeBatches);
-    return largeBatches.reserve(this.incoming.reservation, bytes, { resume, onTimeout: () => this.cancelBlocked() });
-  }
-
-  /** Reports a compaction, as a member does, because clients then read their keys again. */
-  private cancelBlocked(): void {
-    const cancelReason =
-      "litecd grpc-proxy: timed out waiting for other clients to read their large events; read the keys again, and watch from there";
-    const fields = { header: this.header, canceled: true, compactRevision: BigInt(this.through + 2), cancelReason };
-    this.end({ kind: "compacted", response: WatchResponse.create(fields) });
+    const { incoming, host } = this;
+    const bytes = incoming.bytes + messageBytes;
+    if (bytes <= feedBytesMax || this.ending !== undefined) return true;
+    incoming.reservation ??= new Reservation(host.largeBatches);
+    // A member that sends too slowly loses its turn, as a client does.
+    incoming.release ??= incoming.reservation.hold((unreadMsMax) => {
+      if (unreadMsMax === 0) this.end({ kind: "stopped" });
+    });
+    const isGranted = host.largeBatches.reserve(incoming.reservation, bytes, resume);
+    incoming.hasWaited ||= !isGranted;
+    return isGranted;
   }
 
   private takeIncoming(): IncomingBatch {
@@ -286,7 +285,7 @@ export class Feed {
   private append(header: ResponseHeader | undefined): void {
     if (this.bytes > feedBytesMax) this.trim();
     if (this.bytes > feedBytesMax) return this.end({ kind: "stopped" });
-    const { fragments, reservation } = this.takeIncoming();
+    const { fragments, reservation, release } = this.takeIncoming();
     const batch = createBatch({ header, reservation }, fragments);
     this.batches.push(batch);
     this.through = Math.max(this.through, batch.last);
@@ -294,15 +293,16 @@ export class Feed {
     this.bytes += batch.bytes;
     if (reservation === undefined) this.host.onBufferChange(this, batch.bytes);
     else this.holdUntilTaken(batch, reservation);
+    release?.();
     this.wake();
   }
 
   /** Keeps a large batch until all readers have taken it, or for a limited time if it blocks other batches. */
   private holdUntilTaken(batch: Batch, reservation: Reservation): void {
-    const untilMs = performance.now() + unreadMsMax;
-    const release = reservation.hold((isBlocking) => {
+    const sinceMs = performance.now();
+    const release = reservation.hold((unreadMsMax) => {
       const isTaken = [...this.readers].every(({ next }) => next > batch.last);
-      if (isTaken || (isBlocking && performance.now() >= untilMs)) this.drop(this.batches.indexOf(batch) + 1);
+      if (isTaken || performance.now() - sinceMs >= unreadMsMax) this.drop(this.batches.indexOf(batch) + 1);
     });
     this.releases.set(batch, release);
   }

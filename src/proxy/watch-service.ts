@@ -12,7 +12,7 @@ import { WakeUp } from "../base/wake-up.js";
 import type { Logger } from "../runtime/logger.js";
 import { type CallContext, type Duplex, Encoded } from "../serving/grpc/handler-types.js";
 import type { Counter } from "../serving/metrics/instruments.js";
-import { allWatchersId, unreadMsMax } from "../serving/watch-events.js";
+import { allWatchersId } from "../serving/watch-events.js";
 import { type Caller, getCaller, getForwardableMetadata, unavailable } from "./caller-metadata.js";
 import type { Reservation } from "./large-batches.js";
 import { type Batch, type Shape, toShape } from "./upstream-watch.js";
@@ -331,8 +331,8 @@ class ClientStream {
     const chunks = [...fields];
     for (let at = 0; at < events.length; at += chunkBytesMax) chunks.push(events.subarray(at, at + chunkBytesMax));
     const message = new Encoded(chunks);
-    const release = reservation.hold((isBlocking) => {
-      if (isBlocking && context.resetIfUnread?.(unreadMsMax) === true)
+    const release = reservation.hold((unreadMsMax) => {
+      if (context.resetIfUnread?.(unreadMsMax) === true)
         shared.logger.warn("reset a watch stream whose unread events blocked other watches", {
           remote: context.remote,
         });

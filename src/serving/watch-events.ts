@@ -6,9 +6,6 @@ import { WatchResponse } from "../../proto/gen/etcd/rpc.js";
 /** The watch ID that addresses all watchers of a stream. No watcher may use it. */
 export const allWatchersId = -1n;
 
-/** A stream that blocks other watches is reset if its client has read nothing for this long. */
-export const unreadMsMax = 10_000;
-
 const encodedByEvent = new WeakMap<Event, Uint8Array>();
 const encodedByList = new WeakMap<readonly Event[], Uint8Array>();
 

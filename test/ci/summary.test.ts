@@ -68,7 +68,9 @@ describe("the summary of a test run", () => {
       expect.stringMatching(/^test\/broken.test.ts > the file itself\nit cannot be loaded/),
       expect.stringMatching(/^test\/hangs.test.ts > never ends\nTest timed out in 300ms/),
       expect.stringMatching(/^test\/hook.test.ts > a group\nno ground/),
-      expect.stringMatching(/^test\/long.test.ts > is long\nexpected .*….*\nactual: .*x{99} end.*\n {4}after \d+ ms/s),
+      expect.stringMatching(
+        /^test\/long.test.ts > is long\nexpected .*….*\nactual: .*x{99} end.*\nexpected: .*\n {4}after \d+ ms/s,
+      ),
       expect.stringMatching(/^vitest > outside of the tests, near leaves a promise\nnobody waits/),
     ]);
   });

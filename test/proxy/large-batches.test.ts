@@ -47,7 +47,7 @@ function openProxy() {
   const watch = async (key: string) => {
     const requests = new PassThrough({ objectMode: true });
     requests.write(WatchRequest.create({ requestUnion: { $case: "createRequest", value: { key: bytes(key) } } }));
-    const [resetIfUnread, resume] = [vi.fn(() => false), vi.fn()];
+    const [resetIfUnread, resume] = [vi.fn((_unreadMsMax: number) => false), vi.fn()];
     const context = { metadata: new Map(), signal: new AbortController().signal, remote: key, resetIfUnread };
     const client = serve(requests, context as unknown as CallContext)[Symbol.asyncIterator]();
     await client.next();
@@ -78,9 +78,9 @@ describe("a large batch", () => {
     ]);
     a.send();
     const message = (await a.client.next()).value as Encoded;
-    await vi.advanceTimersByTimeAsync(1000);
+    await vi.advanceTimersByTimeAsync(5000);
     expect(b.resume).not.toHaveBeenCalled();
-    expect(a.resetIfUnread).toHaveBeenCalledWith(10_000);
+    expect(a.resetIfUnread).toHaveBeenLastCalledWith(1000);
     void a.client.next();
     await vi.advanceTimersByTimeAsync(0);
     expect([b.resume.mock.calls.length, d.resume.mock.calls.length, message.chunks]).toEqual([1, 0, []]);
@@ -105,46 +105,69 @@ describe("a large batch", () => {
     a.send();
     await a.client.next();
     await vi.advanceTimersByTimeAsync(120_000);
-    expect([a.resetIfUnread.mock.calls, feeds.bufferedBytes]).toEqual([[], 200 * mebibyte]);
+    expect([Math.min(...a.resetIfUnread.mock.calls.flat()), feeds.bufferedBytes]).toEqual([Infinity, 200 * mebibyte]);
     await a.client.return?.();
     expect(feeds.bufferedBytes).toBe(0);
   });
 
-  it("is dropped after 10 s if it blocks another, and its client has not read the previous message", async () => {
+  it("waits 5 s for the first client that has stopped, and 1 s for each further one", async () => {
+    const { watch } = openProxy();
+    const stopped = [await watch("a"), await watch("b"), await watch("c")];
+    const last = await watch("d");
+    for (const each of stopped) {
+      each.resume.mockImplementation(each.send);
+      if (each.announce(200)) each.send();
+    }
+    last.announce(200);
+    await vi.advanceTimersByTimeAsync(6500);
+    expect(last.resume).not.toHaveBeenCalled();
+    await vi.advanceTimersByTimeAsync(1000);
+    expect(last.resume).toHaveBeenCalled();
+  });
+
+  it("is never cancelled for slow readers, which are reset after turns of growing length", async () => {
+    const { watch } = openProxy();
+    const slow = [await watch("a"), await watch("b"), await watch("c")];
+    const last = await watch("d");
+    for (const each of [...slow, last]) each.announce(200);
+    const seconds: number[] = [];
+    for (const { send, client, resetIfUnread } of slow) {
+      const startMs = performance.now();
+      send();
+      await client.next();
+      while (resetIfUnread.mock.lastCall?.[0] !== 0) await vi.advanceTimersByTimeAsync(250);
+      seconds.push(Math.floor((performance.now() - startMs) / 1000));
+      await client.return?.();
+    }
+    expect(seconds).toEqual([20, 30, 45]);
+    expect(last.resume).toHaveBeenCalled();
+    last.send();
+    expect((await last.client.next()).value).toHaveProperty("chunks");
+  });
+
+  it("gets the memory of a batch that the member does not finish", async () => {
     const { watch } = openProxy();
     const [a, b] = [await watch("a"), await watch("b")];
-    a.announce(200);
-    b.announce(200);
-    a.send();
-    await vi.advanceTimersByTimeAsync(9000);
-    expect(b.resume).not.toHaveBeenCalled();
-    await vi.advanceTimersByTimeAsync(2000);
+    for (const each of [a, b]) each.announce(200);
+    await vi.advanceTimersByTimeAsync(21_000);
     expect(b.resume).toHaveBeenCalled();
   });
 
-  it("cancels its watch as compacted after 60 s behind one batch, but not behind several", async () => {
-    const { watch } = openProxy();
-    const [a, b, c] = [await watch("a"), await watch("b"), await watch("c")];
-    for (const each of [a, b, c]) each.announce(200);
-    const received = vi.fn();
-    void c.client.next().then(({ value }) => received(value));
-    await vi.advanceTimersByTimeAsync(50_000);
-    await a.client.return?.();
-    await vi.advanceTimersByTimeAsync(50_000);
-    expect(received).not.toHaveBeenCalled();
-    await vi.advanceTimersByTimeAsync(20_000);
-    expect(received.mock.calls).toMatchObject([[{ canceled: true, compactRevision: 3n }]]);
-  });
-
-  it("is requested again if the member resets its stream", async () => {
+  it("is requested again after a reset by the member only if it had to wait", async () => {
     const { watch, upstreams, feeds } = openProxy();
-    const a = await watch("a");
-    a.announce(200);
+    const watches = [await watch("a"), await watch("b")];
     const settled = vi.fn();
-    a.client.next().then(settled, settled);
-    a.fail(new TransportError("reset", { grpcStatus: Code.INTERNAL, sent: true }));
+    for (const { announce, client, fail } of watches) {
+      announce(200);
+      client.next().then(settled, settled);
+      fail(new TransportError("reset", { grpcStatus: Code.INTERNAL, sent: true }));
+    }
     await vi.advanceTimersByTimeAsync(500);
-    expect([settled.mock.calls, upstreams.length, feeds.bufferedBytes]).toEqual([[], 2, 0]);
+    expect([settled.mock.calls, upstreams.length, feeds.bufferedBytes]).toMatchObject([
+      [[{ code: Code.INTERNAL }]],
+      3,
+      0,
+    ]);
   });
 });
 
@@ -164,7 +187,7 @@ onClusterTargets("a large delete behind the proxy", (target) => {
     const small = await watching(fixture.client, "small/");
     await fixture.client.put({ key: bytes("small/k") });
     await small.next();
-    // A member delays calls that share a connection with unread batches.
+    // The put has passed the waiting batch. With larger batches, it passes only because it has another connection to the member.
     expect(fixture.link.connectionCount, "probes, calls and watches").toBe(3);
     const { events } = await whole.next(60_000);
     expect(fixture.proxy.log).toContain("reset a watch stream");

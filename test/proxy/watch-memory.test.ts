@@ -1,5 +1,6 @@
 /** The memory that watches actually use in the proxy, measured after garbage collection. */
 import { expect, it } from "vitest";
+import { op } from "../server/state/state-fixture.js";
 import { isStandalone, litecd, Member, residentLitecd } from "../support/member.js";
 import { metricAt, ProxyProcess } from "../support/proxy-process.js";
 import { rawClient } from "../support/raw-client.js";
@@ -45,16 +46,30 @@ it.skipIf(isStandalone)("accounts for about as much memory as watches and their 
     expect(ratio).toBeGreaterThan(0.5);
     expect(ratio).toBeLessThan(1.5);
 
-    const [idleBytes, eventCount, valueBytes] = [await liveBytes(proxy), 12, 1_000_000];
+    const buffered = () => metricAt(`http://${proxy.endpoint}/proxy/metrics`, "litecd_grpc_proxy_kept_event_bytes");
     const stream = client.watch();
     streams.push(stream);
-    for (let at = 0; at < eventCount; at += 1) await create(stream, `large/${at}/`);
-    for (let at = 0; at < eventCount; at += 1) {
-      await client.put({ key: Buffer.from(`large/${at}/k`), value: Buffer.alloc(valueBytes) });
-      await stream.next();
+    const kinds = [
+      { ranges: 12, batches: 1, events: 1, valueBytes: 1_000_000 },
+      { ranges: 40, batches: 20, events: 100, valueBytes: 1 },
+      { ranges: 40, batches: 100, events: 1, valueBytes: 1 },
+    ];
+    for (const [kind, { ranges, batches, events, valueBytes }] of kinds.entries()) {
+      // The ranges are nested, so each has its own copy of every event.
+      for (let at = 0; at < ranges; at += 1) await create(stream, `e${kind}${"/".repeat(at + 1)}`);
+      const success = Array.from({ length: events }, (_, at) =>
+        op.put(`e${kind}${"/".repeat(ranges)}${at}`, "v".repeat(valueBytes)),
+      );
+      const [bufferedBefore, idleBytes] = [await buffered(), await liveBytes(proxy)];
+      for (let batch = 0; batch < batches; batch += 1) {
+        await client.txn({ success });
+        for (let at = 0; at < ranges; at += 1) await stream.next();
+      }
+      const eventRatio = ((await liveBytes(proxy)) - idleBytes) / ((await buffered()) - bufferedBefore);
+      expect(eventRatio, `${events} events of ${valueBytes} bytes`).toSatisfy(
+        (found: number) => found > 0.7 && found < 1.3,
+      );
     }
-    const buffered = await metricAt(`http://${proxy.endpoint}/proxy/metrics`, "litecd_grpc_proxy_kept_event_bytes");
-    expect(((await liveBytes(proxy)) - idleBytes) / buffered).toBeLessThan(1.3);
 
     for (const each of streams) each.cancel();
     await expect.poll(counted).toBe(0);

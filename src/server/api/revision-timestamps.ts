@@ -7,7 +7,7 @@ import { Code, status, WireError } from "../../../proto/status.js";
 import { yieldToEventLoop } from "../../base/cancellation.js";
 import type { CallContext } from "../../serving/grpc/handler-types.js";
 import type { Caller } from "../state/auth-types.js";
-import type { TimestampResult } from "../state/types.js";
+import type { TimestampResult } from "../state/timestamp-types.js";
 import type { GuardedDependencies } from "./dependencies.js";
 import { headerAt, headerNow, type TimesHandlers } from "./types.js";
 

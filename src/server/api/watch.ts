@@ -17,15 +17,15 @@ import { rangeToInterval } from "../../base/keys.js";
 import { WakeUp } from "../../base/wake-up.js";
 import type { Clock } from "../../runtime/clock.js";
 import { type CallContext, Encoded } from "../../serving/grpc/handler-types.js";
-import { allWatchersId, encodeEventsCached, unreadMsMax } from "../../serving/watch-events.js";
+import { allWatchersId, encodeEventsCached } from "../../serving/watch-events.js";
 import type { Replica } from "../replica/types.js";
-import { liveChangesMax } from "../watch/delivery.js";
 import type { WatchHub } from "../watch/hub.js";
 import type { EventsMessage, WatchMessage, WatchStream } from "../watch/stream.js";
 import {
   chunkBytesMax,
   encodeInChunks,
   type NotAdded,
+  ordinaryChangesMax,
   type WatchOptions,
   type WatchPermission,
 } from "../watch/watcher.js";
@@ -65,8 +65,10 @@ async function* watch<Output>(call: WatchCall<Output>, requests: AsyncIterable<W
   const { deps, context, finish } = call;
   const { hub, clock, replica, guard } = deps;
   const feed = new WatchFeed({ hub, clock, signal: context.signal, abortStatus: status.WatchCanceled });
-  feed.stream.onBlocking = () => {
-    if (context.resetIfUnread?.(unreadMsMax) === true)
+  /** Stands for the next message with shared events. */
+  let holder = {};
+  feed.stream.onBlocking = (contention) => {
+    if (!feed.isPerforming && context.resetIfUnread?.(contention.unreadMsMax(holder)) === true)
       deps.logger.warn("reset a watch stream whose unread events blocked other watches", { remote: context.remote });
   };
   // Runs until the request stream or the call ends. `feed.messages()` rethrows any failure.
@@ -75,6 +77,7 @@ async function* watch<Output>(call: WatchCall<Output>, requests: AsyncIterable<W
   );
   try {
     for await (const message of feed.messages()) {
+      const isShared = message.kind === "events" && message.shared !== undefined;
       if (message.kind !== "events" || message.sizeBytes < pacedBytesMin) {
         yield finish(toWatchResponse(replica, message));
       } else if (message.sizeBytes < chunkBytesMax || message.events.length === 1) {
@@ -83,6 +86,7 @@ async function* watch<Output>(call: WatchCall<Output>, requests: AsyncIterable<W
       } else {
         yield* sendLarge(call, feed, message);
       }
+      if (isShared) holder = {};
     }
   } finally {
     feed.close();
@@ -101,7 +105,8 @@ async function* sendLarge<Output>(
   const response = toWatchResponse(replica, message);
   const fragmentBytes = limits.requestBytesMax + fragmentSlackBytes;
   const shouldFragment = message.fragment && message.sizeBytes >= fragmentBytes / 2;
-  const work = message.shared !== undefined && message.events.length > liveChangesMax ? hub.massWork : hub.streamWork;
+  const work =
+    message.shared !== undefined && message.events.length > ordinaryChangesMax ? hub.bulkWork : hub.streamWork;
   const parts = shouldFragment ? await feed.perform(fragments(response, fragmentBytes, work), work) : [response];
   for (const part of parts) {
     const chunks = [...(await feed.perform(encodeInChunks(part.events, work), work))];
@@ -297,6 +302,8 @@ export interface WatchFeedOptions {
 export class WatchFeed {
   readonly stream: WatchStream;
   closed = false;
+  /** True while the stream waits for this member in {@link perform}, and so not for its client. */
+  isPerforming = false;
   private readonly options: WatchFeedOptions;
   private readonly arrived = new WakeUp();
   private readonly taken = new WakeUp();
@@ -354,6 +361,7 @@ export class WatchFeed {
     const { signal, abortStatus } = this.options;
     let job: Work | undefined;
     let stopListening: (() => void) | undefined;
+    this.isPerforming = true;
     try {
       return await new Promise((resolve, reject) => {
         stopListening = onAbort(signal, () => reject(abortErrorOr(signal, abortStatus)));
@@ -361,6 +369,7 @@ export class WatchFeed {
         queue.add(job);
       });
     } finally {
+      this.isPerforming = false;
       stopListening?.();
       if (job !== undefined) queue.remove(job);
     }

@@ -85,7 +85,8 @@ export interface WatchOptions {
 }
 
 /** A member's external dependencies: storage, peer connections, time and randomness. */
-export interface MemberDependencies extends Omit<ReplicaOptions, "onApplied" | "onRestored" | "onPaused"> {
+export interface MemberDependencies
+  extends Omit<ReplicaOptions, "onApplied" | "onRestored" | "onPaused" | "needsHistory"> {
   readonly watch: WatchOptions;
   /** Called with each applied batch, after the watch hub has processed it. */
   readonly onApplied?: AppliedListener;
@@ -127,6 +128,7 @@ export function assembleMember(deps: MemberDependencies): AssembledMember {
       hub.restored();
       deps.onRestored?.();
     },
+    needsHistory: (compactRevision) => hub.needsHistory(compactRevision),
     onPaused: (paused) => hub.suspend(paused),
   });
   let stopTicking: (() => void) | undefined;

@@ -164,6 +164,7 @@ export function createComponents(options: ReplicaOptions, retainedLog: RetainedL
     source,
     upkeep,
     defragmentation,
+    needsHistory: options.needsHistory,
     hashesCompactions: options.autoMaintenance === undefined,
     callbacks,
     linearizableRead,
@@ -290,6 +291,6 @@ export function createComponents(options: ReplicaOptions, retainedLog: RetainedL
     peerDown: new PeerDown({ core, step, clock, random, electionMs }),
     removal: new RemovalNotice({ memberId, core, onRemoved, clock, logger }),
     heartbeatMonitor: new HeartbeatMonitor({ core, heartbeatMs, logger, observer }),
-    slowLeader: new SlowLeader({ core, limits, step, logger, probe }),
+    slowLeader: new SlowLeader({ core, state, limits, step, logger, probe }),
   };
 }

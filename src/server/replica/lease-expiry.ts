@@ -303,7 +303,8 @@ export class LeaseExpiry {
   }
 }
 
-function getRemainingSeconds({ ttlSeconds, remainingSeconds }: Lease): number {
+/** Returns the time that a new leader gives a lease. */
+export function getRemainingSeconds({ ttlSeconds, remainingSeconds }: Lease): number {
   return remainingSeconds > 0 ? remainingSeconds : ttlSeconds;
 }
 

@@ -11,7 +11,7 @@ import type { CommandBody, LeaseChange, StateReader } from "../state/types.js";
 import type { AppliedWait } from "./applied-wait.js";
 import type { LeaderCalls } from "./leader-calls.js";
 import type { LeadershipWaits } from "./leadership-waits.js";
-import { LeaseExpiry } from "./lease-expiry.js";
+import { getRemainingSeconds, LeaseExpiry } from "./lease-expiry.js";
 import type { ReadStage } from "./linearizable-reads.js";
 import type { ReplicaLimits, ReplicaObserver } from "./options.js";
 import { PendingLeaseCommands } from "./pending-lease-commands.js";
@@ -19,7 +19,10 @@ import type { LeaseClock, LeaseTime, WaitOptions } from "./types.js";
 
 export interface ReplicaLeasesOptions {
   readonly memberId: bigint;
-  readonly core: Pick<RaftCore, "term" | "membership" | "appliedIndex" | "commitIndex" | "lastIndex" | "entries">;
+  readonly core: Pick<
+    RaftCore,
+    "role" | "term" | "membership" | "appliedIndex" | "commitIndex" | "lastIndex" | "entries"
+  >;
   readonly clock: Clock;
   readonly logger: Logger;
   readonly limits: Pick<ReplicaLimits, "heartbeatMs" | "electionMs">;
@@ -53,7 +56,9 @@ export class ReplicaLeases implements LeaseClock {
   private readonly options: ReplicaLeasesOptions;
   private readonly active: ActiveClock;
   private readonly expiry: LeaseExpiry;
-  private pending: PendingLeaseCommands;
+  private pendingOfTerm: PendingLeaseCommands | undefined;
+  /** For how many ticks this member has been the leader, but not the primary. */
+  private unpromotedTicks = 0;
   /** The leases for which {@link settle} is running, oldest first. */
   private readonly settling = new Map<bigint, { readonly sinceMs: number; readonly done: Promise<void> }>();
   private idCounter = 0n;
@@ -70,7 +75,6 @@ export class ReplicaLeases implements LeaseClock {
     this.ttlSecondsMin = Math.ceil((Math.floor((3 * electionTicks) / 2) * heartbeatMs) / 1000);
     this.active = new ActiveClock(options.clock, { tickMs: heartbeatMs });
     this.lastTickMs = options.clock.monotonicMs();
-    this.pending = new PendingLeaseCommands(options.core);
     this.expiry = new LeaseExpiry({
       revoke: (id) => this.revokeExpired(id),
       nowMs: () => this.active.nowMs(),
@@ -119,12 +123,13 @@ export class ReplicaLeases implements LeaseClock {
    * non-leader. Waits only briefly for entries to be applied, because a client gives its lease up after one TTL without a response.
    */
   async renewAsLeader(id: bigint): Promise<number> {
+    if (this.awaitsPromotion && this.unpromotedTicks > 1) return this.renewBeforePromotion(id);
     const release = this.expiry.beginRenewal(id);
     try {
       await this.whilePrimary(() => this.options.linearizableRead("confirmed"));
       if (!this.isSettled(id)) await this.whilePrimary(() => this.waitBriefly(id));
       if (!this.expiry.primary) throw new WireError(status.NotPrimaryLessor);
-      return this.renewAsCommitted(id);
+      return this.ttlAsCommitted(id, this.expiry.isOverdue(id) ? 0 : this.expiry.renew(id));
     } finally {
       release();
     }
@@ -164,7 +169,6 @@ export class ReplicaLeases implements LeaseClock {
 
   promote(): void {
     this.leadershipCheck = "none";
-    this.pending = new PendingLeaseCommands(this.options.core);
     this.lastCheckpointMs = this.active.nowMs();
     this.expiry.promote(this.options.state.leases());
   }
@@ -192,6 +196,7 @@ export class ReplicaLeases implements LeaseClock {
   /** Called on every Raft tick. */
   tick(): void {
     const { appliedIndex: index, commitIndex } = this.options.core;
+    this.unpromotedTicks = this.awaitsPromotion ? this.unpromotedTicks + 1 : 0;
     const isWaiting = commitIndex > index && index === this.applying.index;
     this.applying = { index, ticks: isWaiting ? this.applying.ticks + 1 : 0 };
     // Logins wait for the apply, so a client may be unable to renew. That time must not count against a lease.
@@ -228,6 +233,31 @@ export class ReplicaLeases implements LeaseClock {
     }
   }
 
+  private get awaitsPromotion(): boolean {
+    return this.options.core.role === "leader" && !this.expiry.primary;
+  }
+
+  /** Valid only on the leader. */
+  private get pending(): PendingLeaseCommands {
+    const { core } = this.options;
+    if (this.pendingOfTerm?.term !== core.term) this.pendingOfTerm = new PendingLeaseCommands(core);
+    return this.pendingOfTerm;
+  }
+
+  /**
+   * Renews a lease while this leader is still applying the entries of earlier terms. No deadline is running, so there is nothing to
+   * record. Returns the time that the lease will get when this or any later leader is promoted.
+   */
+  private async renewBeforePromotion(id: bigint): Promise<number> {
+    const { core, state, linearizableRead } = this.options;
+    const { term } = core;
+    // A confirmed read also shows that all entries of earlier terms are committed.
+    await this.whileLeader(linearizableRead("confirmed"));
+    if (!this.awaitsPromotion || core.term !== term) throw new WireError(status.NotPrimaryLessor);
+    const lease = state.lease(id);
+    return Math.min(this.ttlAsCommitted(id, lease && getRemainingSeconds(lease)), this.pending.checkpointSeconds(id));
+  }
+
   /** Whether a renewal of the lease depends on no log entry. */
   private isSettled(id: bigint): boolean {
     const { expiry, pending } = this;
@@ -253,31 +283,37 @@ export class ReplicaLeases implements LeaseClock {
    * come from many clients. The timeout counts from the oldest unfinished wait, so that the delays of one stream do not add up.
    */
   private async waitBriefly(id: bigint): Promise<void> {
-    const { clock, limits } = this.options;
+    const { clock, limits, logger } = this.options;
     const nowMs = clock.monotonicMs();
-    const own = this.settling.get(id) ?? { sinceMs: nowMs, done: this.settle(id) };
-    if (!this.settling.has(id)) {
-      this.settling.set(id, own);
+    let own = this.settling.get(id);
+    if (own === undefined) {
       // After a failure, the lease stays unsettled and the next renewal tries again.
-      const forget = (): boolean => this.settling.delete(id);
-      own.done.then(forget, forget);
+      const done = this.settle(id)
+        .catch((error: unknown) => {
+          if (this.expiry.primary || !(error instanceof WireError))
+            logger.warn("failed to update a lease for its renewal", { "lease-id": id, error });
+        })
+        .finally(() => this.settling.delete(id));
+      own = { sinceMs: nowMs, done };
+      this.settling.set(id, own);
     }
     const [oldest = own] = this.settling.values();
     const leftMs = oldest.sinceMs + stallHeartbeats * limits.heartbeatMs - nowMs;
     if (leftMs <= 0) return;
     await new Promise<void>((resolve) => {
       const cancel = clock.after(leftMs, resolve);
-      void own.done.then(resolve, () => resolve()).then(cancel);
+      void own.done.then(resolve).then(cancel);
     });
   }
 
   /**
-   * Renews a lease as if the committed commands were applied. No client can have seen the effect of any other command. An expired lease
-   * gets 0 even before its revocation commits: a client may always give a lease up early.
+   * Returns a lease's TTL as if the committed commands were applied. No client can have seen the effect of any other command.
+   * `appliedSeconds` is undefined for an unknown lease. It is 0 for an expired lease, even before its revocation commits: a client may
+   * always give a lease up early.
    */
-  private renewAsCommitted(id: bigint): number {
+  private ttlAsCommitted(id: bigint, appliedSeconds: number | undefined): number {
     const { core, state } = this.options;
-    let ttlSeconds = this.expiry.isOverdue(id) ? 0 : this.expiry.renew(id);
+    let ttlSeconds = appliedSeconds;
     for (const { body, caller, index } of this.pending.find(id)) {
       // A sole voter applies entries before the Raft core marks them as committed.
       if (index > Math.max(core.commitIndex, state.appliedIndex())) break;

@@ -32,6 +32,8 @@ export interface MaintenanceOptions {
   readonly limits: Pick<ReplicaLimits, "compactionRowsMax" | "compactionSleepMs">;
   /** False with auto-maintenance, where writes may be waiting for a compaction. A hash would delay it by seconds per gigabyte. */
   readonly hashesCompactions: boolean;
+  /** See `WatchHub.needsHistory`. */
+  readonly needsHistory: (compactRevision: number) => boolean;
   readonly callbacks: RunnerCallbacks;
   readonly defragmentation: Pick<Defragmentation, "run" | "hasSpace">;
   readonly observer: ReplicaObserver | undefined;
@@ -50,6 +52,9 @@ const compactionWaitMsMax = 300_000;
 const stepMs = 5;
 const stepRowsMin = 20;
 
+/** How long physical compaction waits for watchers. With auto-maintenance, a write waits 30 s for the space. */
+const watcherWait = { msMax: 20_000, pollMs: 100 } as const;
+
 export class Maintenance implements ReplicaMaintenance {
   private readonly options: MaintenanceOptions;
   private readonly awaitingCompaction = new Set<() => void>();
@@ -60,6 +65,8 @@ export class Maintenance implements ReplicaMaintenance {
   longReads = 0;
   /** Whether another step is needed because a compaction was applied after the last step began. */
   private needsAnotherStep = false;
+  /** For how long the current compaction has waited for watchers. */
+  private waitedMs = 0;
   private readonly hashes: CompactionHashes;
   /** The revision up to which rows may be deleted. */
   private compactRevision: number;
@@ -112,8 +119,9 @@ export class Maintenance implements ReplicaMaintenance {
   }
 
   async defragment(): Promise<void> {
-    const { defragmentation } = this.options;
-    if (this.compacting && !(await defragmentation.hasSpace())) await this.waitForSmallerCopy();
+    const { defragmentation, needsHistory, state } = this.options;
+    const isDelayed = (): boolean => this.waitedMs > 0 || needsHistory(state.reader.compactRevision());
+    if (this.compacting && (isDelayed() || !(await defragmentation.hasSpace()))) await this.waitForSmallerCopy();
     await defragmentation.run();
     // The new file records how far compaction had progressed when the copy was made, so resume compaction from that point.
     this.compact();
@@ -226,6 +234,11 @@ export class Maintenance implements ReplicaMaintenance {
   private deleteStep(): void {
     this.needsAnotherStep = false;
     const { compactRevision } = this;
+    if (this.waitedMs < watcherWait.msMax && this.options.needsHistory(compactRevision)) {
+      this.waitedMs += watcherWait.pollMs;
+      this.options.clock.after(watcherWait.pollMs, () => this.compactStep());
+      return;
+    }
     const startedMs = this.options.clock.monotonicMs();
     const { compactionRowsMax, compactionSleepMs } = this.options.limits;
     const rowsMax = Math.min(this.stepRows, compactionRowsMax);
@@ -240,6 +253,7 @@ export class Maintenance implements ReplicaMaintenance {
         return;
       }
       this.compacting = false;
+      this.waitedMs = 0;
       this.compactedRevision = compactRevision;
       this.reportCompacted();
       for (const done of this.awaitingCompaction) done();

@@ -103,6 +103,8 @@ export interface ReplicaOptions {
   readonly onApplied: AppliedListener;
   /** Called after a snapshot has replaced the state. Watchers continue from their current revision. */
   readonly onRestored: () => void;
+  /** See `WatchHub.needsHistory`. */
+  readonly needsHistory: (compactRevision: number) => boolean;
   /** Called when this member pauses or resumes replication because of disk space. */
   readonly onPaused?: ((paused: boolean) => void) | undefined;
   /** Called at most once, when this member has been removed from the cluster and has to stop. */

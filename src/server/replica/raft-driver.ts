@@ -133,12 +133,13 @@ export class RaftDriver {
     return this.writes[0]?.ticks ?? 0;
   }
 
-  /** Returns what the store thread is waiting for. An apply blocks the writes to the log, so their age then says nothing about the disk. */
+  /** Returns what the store thread is waiting for. The age of a write that waits for an apply says nothing about the disk. */
   pendingWork(): { readonly pendingWriteMs: number; readonly applyingMs: number } {
     const { clock, state } = this.options;
     const [oldest] = this.writes;
     const applyingMs = state.applyingMs?.() ?? 0;
-    const pendingWriteMs = oldest === undefined || applyingMs > 0 ? 0 : clock.monotonicMs() - oldest.startedMs;
+    const waitsForApply = applyingMs > 0 && state.isWritingLog?.() !== true;
+    const pendingWriteMs = oldest === undefined || waitsForApply ? 0 : clock.monotonicMs() - oldest.startedMs;
     return { pendingWriteMs, applyingMs };
   }
 

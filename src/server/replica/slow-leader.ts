@@ -3,13 +3,14 @@
  * election. Without a transfer, requests would time out and leases would expire. Time is counted in ticks, so that a suspended process is
  * not mistaken for a slow disk.
  *
- * An expensive entry stalls every member, and a member that is applying cannot store a vote. A transfer would then leave no leader to renew
- * leases. From halfway through a stall, the leader therefore appends one probe after another. It transfers only once the other members
- * have kept committing them for an election timeout, so not in the gap between two expensive entries.
+ * An expensive entry delays every member, so a transfer would not help. From halfway through a stall, the leader therefore appends one probe
+ * after another. It stays if it can write them in the middle of an apply, because that apply is advancing. Otherwise it transfers once the
+ * other members have kept committing them for an election timeout, which shows that they can store their votes.
  */
 import type { Logger } from "../../runtime/logger.js";
 import type { RaftCore } from "../raft/core.js";
 import type { RaftEvent } from "../raft/types.js";
+import type { StateRunner } from "../workers/runner-interfaces.js";
 import type { ReplicaLimits } from "./options.js";
 
 export interface SlowLeaderOptions {
@@ -18,6 +19,7 @@ export interface SlowLeaderOptions {
     "role" | "transferring" | "transferCandidate" | "commitIndex" | "appliedIndex" | "lastIndex"
   >;
   readonly limits: Pick<ReplicaLimits, "heartbeatMs" | "electionMs">;
+  readonly state: Pick<StateRunner, "applyingMs">;
   readonly logger: Logger;
   readonly step: (event: RaftEvent) => void;
   /** Appends an entry that has no effect, if the log accepts one. */
@@ -48,7 +50,7 @@ export class SlowLeader {
   tick(writeTicks: number): void {
     this.countApplying();
     this.cooldownTicks = Math.max(0, this.cooldownTicks - 1);
-    const { core, probe } = this.options;
+    const { core, state, probe } = this.options;
     const ticks = Math.max(writeTicks, this.applyTicks);
     if (core.role !== "leader" || !this.isStalled(2 * ticks)) {
       this.probing = undefined;
@@ -59,7 +61,8 @@ export class SlowLeader {
     last.ageTicks += 1;
     if (core.commitIndex < last.index) return;
     const healthyTicks = this.isStalled(2 * last.ageTicks) ? 0 : last.healthyTicks + last.ageTicks;
-    if (this.isStalled(ticks) && this.isStalled(2 * healthyTicks))
+    const isAdvancing = (state.applyingMs?.() ?? 0) > 0 && !this.isStalled(2 * writeTicks);
+    if (!isAdvancing && this.isStalled(ticks) && this.isStalled(2 * healthyTicks))
       this.handOver(
         this.isStalled(writeTicks) ? "a disk write is stalled" : "applying committed entries is stalled",
         ticks,

@@ -47,9 +47,14 @@ export class Database {
   readonly #onFailure: ((failure: StorageFailure) => void) | undefined;
   #failed = false;
   #isWriting = false;
-  /** Descriptor of the WAL file. It is opened on first use. */
-  #walDescriptor: number | undefined;
-  /** Number of asynchronous WAL syncs in flight. If the database is closed during a sync, the last sync to finish closes the descriptor. */
+  /** If set, code that reads or writes many rows calls this often. It must not use this connection. */
+  onProgress: (() => void) | undefined;
+  /**
+   * Descriptors of the WAL file, opened on first use. Linux reports a write error once per descriptor. With a shared one, a blocking sync
+   * could succeed because a concurrent background sync has received the error.
+   */
+  #walDescriptors: Readonly<Record<"blocking" | "background", number>> | undefined;
+  /** Number of asynchronous WAL syncs in flight. If the database is closed during a sync, the last sync to finish closes the descriptors. */
   #walSyncs = 0;
 
   constructor(options: DatabaseOptions) {
@@ -191,7 +196,7 @@ export class Database {
     this.#assertUsable();
     if (this.#synchronous === "OFF") return;
     try {
-      syncData(this.#openWal());
+      syncData(this.#openWal().blocking);
     } catch (error) {
       throw this.#syncFailure(error);
     }
@@ -201,17 +206,23 @@ export class Database {
   syncWalAsync(done: (failure?: unknown) => void): void {
     this.#assertUsable();
     if (this.#synchronous === "OFF") return done();
-    const descriptor = this.#openWal();
+    const descriptor = this.#openWal().background;
     this.#walSyncs++;
     syncDataAsync(descriptor, (error) => {
-      if (--this.#walSyncs === 0 && !this.#connection.open) closeSync(descriptor);
+      if (--this.#walSyncs === 0 && !this.#connection.open) this.#closeWal();
       done(error === null ? undefined : this.#syncFailure(error));
     });
   }
 
-  #openWal(): number {
-    this.#walDescriptor ??= openSync(companionPath(this.path, "-wal"), "r+");
-    return this.#walDescriptor;
+  #openWal(): Readonly<Record<"blocking" | "background", number>> {
+    const open = (): number => openSync(companionPath(this.path, "-wal"), "r+");
+    this.#walDescriptors ??= { blocking: open(), background: open() };
+    return this.#walDescriptors;
+  }
+
+  #closeWal(): void {
+    for (const descriptor of Object.values(this.#walDescriptors ?? {})) closeSync(descriptor);
+    this.#walDescriptors = undefined;
   }
 
   /** After a failed sync the contents of the disk are unknown, so the database becomes unusable. */
@@ -346,8 +357,8 @@ export class Database {
     if (frames === 0) return;
     const usedBytes = walHeaderBytes + frames * (frameHeaderBytes + this.pragma("page_size"));
     try {
-      const { size } = fstatSync(this.#openWal());
-      if (size > usedBytes) ftruncateSync(this.#openWal(), Math.max(usedBytes, size - bytes));
+      const { size } = fstatSync(this.#openWal().blocking);
+      if (size > usedBytes) ftruncateSync(this.#openWal().blocking, Math.max(usedBytes, size - bytes));
     } catch (error) {
       if (!isDiskFull(asFailure(error, this.path))) throw this.#syncFailure(error);
     }
@@ -361,8 +372,7 @@ export class Database {
   /** Changes the page size if the disk has space for that (see page-size.ts). Does nothing after a failure or during a sync. */
   changePageSize(bytes: number): void {
     if (this.#failed || !this.#connection.open || this.#walSyncs > 0 || this.pragma("page_size") === bytes) return;
-    if (this.#walDescriptor !== undefined) closeSync(this.#walDescriptor);
-    this.#walDescriptor = undefined;
+    this.#closeWal();
     try {
       rewritePages(this.#connection, this.path, bytes);
     } catch (error) {
@@ -392,7 +402,7 @@ export class Database {
   /** Closes the file. Does nothing after a failure, because closing would checkpoint pages that cannot be trusted. */
   close(): void {
     if (this.#failed || !this.#connection.open) return;
-    if (this.#walDescriptor !== undefined && this.#walSyncs === 0) closeSync(this.#walDescriptor);
+    if (this.#walSyncs === 0) this.#closeWal();
     try {
       // SQLite always runs a checkpoint on close. If the disk is too full for that checkpoint, it would use up the remaining space and then
       // fail. Reserve that space while closing, so that it is still free at the next start.

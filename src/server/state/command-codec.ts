@@ -83,13 +83,13 @@ export function decodeCommand(data: Uint8Array): DecodedCommand {
 
 export interface LeaseCommand {
   readonly caller: Caller;
-  readonly body: Extract<CommandBody, { readonly $case: "leaseGrant" | "leaseRevoke" }>;
+  readonly body: Extract<CommandBody, { readonly $case: "leaseGrant" | "leaseRevoke" | "leaseCheckpoint" }>;
 }
 
-/** The field numbers of `Command.lease_grant` and `Command.lease_revoke`. */
-const leaseFields: ReadonlySet<number> = new Set([14, 15]);
+/** The field numbers of `lease_grant`, `lease_revoke` and `lease_checkpoint` in `Command`. */
+const leaseFields: ReadonlySet<number> = new Set([14, 15, 24]);
 
-/** Decodes a command that grants or revokes a lease. Skips any other command, however large. */
+/** Decodes a command that grants, revokes or checkpoints leases. Skips any other command, however large. */
 export function decodeLeaseCommand(data: Uint8Array): LeaseCommand | undefined {
   for (const reader = new BinaryReader(data); reader.pos < reader.len; ) {
     const [field, wireType] = reader.tag();

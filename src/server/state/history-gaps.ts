@@ -5,7 +5,7 @@
 
 import { committedState } from "./backup-metadata.js";
 import type { MetaTable } from "./small-tables.js";
-import type { HistoryGap } from "./types.js";
+import type { HistoryGap } from "./timestamp-types.js";
 
 /** Maximum number of stored gaps. If there are more, the two oldest gaps are merged. */
 const gapsMax = 16;

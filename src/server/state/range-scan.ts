@@ -255,6 +255,7 @@ export class Scanner {
 
   #storedChanges(scan: Scan, replaced: readonly bigint[], bound: bigint | undefined): readonly StoredRevision[] {
     const { rowsMax, bytesMax } = scan;
+    this.#database.onProgress?.();
     const parameters = [...scanParameters(scan), named(replaced, bound)];
     if (rowsMax >= 0 && rowsMax <= rowsPerPack(bytesMax)) {
       const name = bound === undefined ? "latestPacked" : "pastPacked";
@@ -268,6 +269,7 @@ export class Scanner {
     const found: StoredRevision[] = [];
     let bytes = 0;
     for (const row of bytesMax === undefined ? statement.all(...parameters) : statement.iterate(...parameters)) {
+      this.#database.onProgress?.();
       const change = row[0] === null ? this.#revisions.missing() : this.#revisions.checked(row);
       found.push(change);
       if (bytes >= (bytesMax ?? Number.POSITIVE_INFINITY)) break;
@@ -279,6 +281,7 @@ export class Scanner {
   /** Reports the size of a scan to the scan load, and returns it. */
   #scanned(keys: number): number {
     this.#recent.scanLoad?.scanned(keys);
+    this.#database.onProgress?.();
     return keys;
   }
 

@@ -25,6 +25,7 @@ import { range, rangeChunk } from "./range.js";
 import { ResponseBudget } from "./response-budget.js";
 import type { StateSource } from "./state-tables.js";
 import { lookUpTimestamp, revisionAt } from "./time-queries.js";
+import type { RevisionAtTime, TimestampRequest, TimestampResult } from "./timestamp-types.js";
 import { isReadOnly, readOnlyTxn } from "./txn.js";
 import { assertScansFit } from "./txn-scans.js";
 import type {
@@ -38,16 +39,13 @@ import type {
   RangeOnWorker,
   RangeResult,
   ReadOnWorker,
-  RevisionAtTime,
   RevisionChanges,
   StateMark,
   StateReader,
   StateSize,
-  TimestampRequest,
-  TimestampResult,
   WholeRead,
 } from "./types.js";
-import { changesSince } from "./watch-history.js";
+import { changesSince, previousReader, sweptRevision } from "./watch-history.js";
 
 /** The components that the reader reads from. */
 export interface ReaderParts {
@@ -89,6 +87,10 @@ export class LocalReader implements StateReader {
 
   compactRevision(): number {
     return this.#counters.compactRevision;
+  }
+
+  sweptRevision(): number {
+    return this.#store.read(() => sweptRevision(this.#store, this.#counters.compactRevision));
   }
 
   appliedIndex(): number {
@@ -148,7 +150,17 @@ export class LocalReader implements StateReader {
     page?: ChangePage,
   ): readonly RevisionChanges[] {
     const request = { from, revisionsMax, bytesMax, page };
-    return this.#store.read(() => changesSince(this.#store, this.#counters, this.#previous, request));
+    const store = this.#store;
+    return store.read(() => {
+      if (page?.readsUnswept !== true) return changesSince(store, this.#counters, this.#previous, request);
+      const previous = previousReader(store, () => this.compactRevision(), true);
+      return changesSince(
+        store,
+        { revision: this.revision(), compactRevision: this.sweptRevision() },
+        previous,
+        request,
+      );
+    });
   }
 
   leases(caller: Caller = serverCaller): readonly Lease[] {

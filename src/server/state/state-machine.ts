@@ -137,14 +137,15 @@ export class CommandMachine {
     if (entries.length === 0) return [];
     this.#mayDeferCommit = this.#parts.groupCommit;
     this.#retainedBytes = 0;
-    const applied = store.writer.writeBatch(counters.appliedIndex, () =>
+    const applyAll = (): Applied[] =>
       entries.map((entry) => {
+        probe?.onProgress?.();
         hash.begin(entry.index);
         const done = this.#applyEntry(entry, probe);
         hash.end(store);
         return done;
-      }),
-    );
+      });
+    const applied = store.writer.writeBatch(counters.appliedIndex, applyAll, probe?.onProgress);
     if (!this.#mayDeferCommit || !store.writer.deferCommit(counters)) store.writer.commit();
     return applied;
   }

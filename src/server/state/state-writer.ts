@@ -61,11 +61,13 @@ export class StateWriter {
    * Runs `work`, which applies the entries after `appliedIndex`, and leaves the transaction open. The caller must then call
    * {@link StateWriter.commit}, unless {@link StateWriter.deferCommit} returns true.
    */
-  writeBatch<T>(appliedIndex: number, work: () => T): T {
+  writeBatch<T>(appliedIndex: number, work: () => T, onProgress?: () => void): T {
     return this.#database.write(() => {
+      this.#database.onProgress = onProgress;
       this.#recent.beginBatch(appliedIndex);
       const result = this.tables.storedKeys.write(work);
       this.#recent.endBatch();
+      this.#database.onProgress = undefined;
       return result;
     }, "leave open");
   }
@@ -82,6 +84,7 @@ export class StateWriter {
   /** Adds a change to the history and to the key index. `fields` is the decoded pair. Returns the checksum of the pair. */
   addChange(change: StoredRevision, { key, createRevision, version, lease }: KeyValue): number {
     const { id, previous, deleted, kv } = change;
+    this.#database.onProgress?.();
     const checksum = this.tables.revisions.insert(change);
     this.#recent.inserted(change);
     this.#recent.record({

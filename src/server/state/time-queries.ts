@@ -7,7 +7,7 @@ import { contains, type ReadableRevisions, range, toKeyInterval } from "./range.
 import { revisionId } from "./revision-table.js";
 import type { StateSource } from "./state-tables.js";
 import { type TimeSpan, unpackSpan } from "./timestamp-milliseconds.js";
-import type { RevisionAtTime, RevisionTimestamp, TimestampRequest, TimestampResult } from "./types.js";
+import type { RevisionAtTime, RevisionTimestamp, TimestampRequest, TimestampResult } from "./timestamp-types.js";
 
 /** The time to look up: one millisecond, or a whole second if `milliseconds` is absent. */
 export interface QueryTime {

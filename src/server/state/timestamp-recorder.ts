@@ -18,7 +18,8 @@ import type { ReadableRevisions } from "./range.js";
 import type { StateStore } from "./state-file-connection.js";
 import type { StateSource } from "./state-tables.js";
 import { unpackSpan } from "./timestamp-milliseconds.js";
-import type { Author, CommandBody, RevisionTimestamp } from "./types.js";
+import type { Author, RevisionTimestamp } from "./timestamp-types.js";
+import type { CommandBody } from "./types.js";
 
 /** The first member version that supports time marks. */
 const timeMarksSince = "3.8.0";

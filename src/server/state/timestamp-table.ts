@@ -5,7 +5,7 @@
 
 import { RowCheck, rowChecksum } from "../sqlite/checksum.js";
 import type { Database, Statement } from "../sqlite/database.js";
-import type { RevisionTimestamp } from "./types.js";
+import type { RevisionTimestamp } from "./timestamp-types.js";
 
 /** A timestamp and the first revision that it applies to. */
 export interface StoredTimestamp extends RevisionTimestamp {

@@ -11,6 +11,7 @@ import type { StoredMember } from "../raft-log/types.js";
 import type { CheckStep } from "../sqlite/database.js";
 import type { AccessRequest, AuthChange, AuthView, Caller, KeyRange } from "./auth-types.js";
 import type { BackupTimeline, CommittedState } from "./backup-types.js";
+import type { RevisionAtTime, TimestampRequest, TimestampResult } from "./timestamp-types.js";
 
 export type CommandBody = NonNullable<Command["body"]>;
 
@@ -120,6 +121,8 @@ export interface ChangePage {
   readonly position: number;
   readonly changesMax: number;
   readonly bytesMax: number;
+  /** Whether to read compacted changes and previous values too, back to {@link StateReader.sweptRevision}. */
+  readonly readsUnswept?: boolean | undefined;
 }
 
 /** One put or delete. For a delete, `kv` has only key and mod_revision. */
@@ -250,6 +253,8 @@ export interface StateProbe {
   applied(operation: string | undefined, result: CommandResult): void;
   /** Called with the number of stored changes that a compaction step deleted. */
   deleted(revisions: number): void;
+  /** Called often while a batch is applied, also inside one command. */
+  readonly onProgress?: (() => void) | undefined;
 }
 
 /**
@@ -262,6 +267,8 @@ export interface StateReader {
   revision(): number;
   /** Revision of the last compaction; -1 if there was none. */
   compactRevision(): number;
+  /** The revision that physical compaction has reached on this member. All changes from there on are still stored. */
+  sweptRevision(): number;
   appliedIndex(): number;
   appliedTerm(): number;
   range(request: RangeRequest, caller?: Caller): RangeResult;
@@ -346,59 +353,6 @@ export interface StateReader {
   backupTimeline(): BackupTimeline | undefined;
   size(): StateSize;
 }
-
-/** The author of a revision: a user, a lease expiry, or unknown. */
-export interface Author {
-  /** Empty if the write was not authenticated. */
-  readonly user: string;
-  /** ID of the expired lease, or 0n. */
-  readonly lease: bigint;
-}
-
-/** The timestamp and author of a revision. */
-export interface RevisionTimestamp extends Author {
-  /** Unix time, or 0 if unknown. */
-  readonly seconds: number;
-  /** Whether the time is unreliable, because a clock was wrong or the time is unknown. */
-  readonly isDoubtful: boolean;
-}
-
-/** A period for which a restored cluster has no history, in Unix ms. Both ends are exclusive. */
-export interface HistoryGap {
-  readonly fromMs: number;
-  /** Undefined until the leader of the restored cluster has written its first timestamp to the log. */
-  readonly untilMs?: number;
-}
-
-/** The latest revision at a given time. */
-export interface RevisionAtTime {
-  /** 0 if the revision is unknown or compacted. */
-  readonly revision: number;
-  /**
-   * The latest revision that was certainly written before the queried time. Timestamps have limited precision, so later revisions up to
-   * `revision` may have been written just after that time.
-   */
-  readonly orderedRevision: number;
-  /** Whether the correct revision may be higher than `revision`. This happens if the following revisions have no reliable timestamp. */
-  readonly isDoubtful: boolean;
-  /** The earliest time that can be queried, in Unix seconds, or 0 if no time can be queried. */
-  readonly earliestSeconds: number;
-  readonly earliestMilliseconds: number;
-  /** Set if the queried time falls in a history gap, which is a period that was lost when the cluster was restored from a backup. */
-  readonly gap: HistoryGap | undefined;
-}
-
-export interface TimestampRequest extends KeyRange {
-  readonly revision: number;
-  /** Index of the change at which the search starts: 0, or the `position` from the previous result. */
-  readonly position: number;
-}
-
-export type TimestampResult =
-  | { readonly kind: "found"; readonly timestamp: RevisionTimestamp & { readonly milliseconds: number } }
-  | { readonly kind: "none" }
-  /** The revision is large and the search is unfinished. Let other work run, then continue at `position`. */
-  | { readonly kind: "more"; readonly position: number };
 
 /**
  * One step of a WAL checkpoint. All but `most` run on the connection that writes.

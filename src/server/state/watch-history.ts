@@ -7,18 +7,30 @@ import { follows, positionOf, revisionId, revisionOf, type StoredRevision } from
 import type { StateSource } from "./state-tables.js";
 import type { Change, ChangePage, ChangePosition, RevisionChanges } from "./types.js";
 
-/** Returns a function that looks up the prev_kv of a change: the key's value in the revision before the change. */
-export function previousReader(store: StateSource, compactRevision: () => number): PreviousReader {
+/**
+ * Returns a function that looks up the prev_kv of a change: the key's value in the revision before the change. For `readsUnswept`, see
+ * {@link ChangePage}.
+ */
+export function previousReader(
+  store: StateSource,
+  compactRevision: () => number,
+  readsUnswept = false,
+): PreviousReader {
   return (id) => {
     const revision = revisionOf(id);
     const preceding = store.read(() => {
-      if (revision - 1 < compactRevision()) return undefined;
-      return store.tables.revisions.before(id, revisionId(revision, 0), () =>
-        contiguousHistoryStart(store, compactRevision()),
-      );
+      const compacted = compactRevision();
+      if (revision <= compacted && (!readsUnswept || revision <= sweptRevision(store, compacted))) return undefined;
+      return store.tables.revisions.before(id, revisionId(revision, 0), () => contiguousHistoryStart(store, compacted));
     });
     return preceding === undefined || preceding.deleted ? undefined : decodePair(preceding.kv);
   };
+}
+
+/** See `StateReader.sweptRevision`. */
+export function sweptRevision({ tables: { compactCursor } }: StateSource, compactRevision: number): number {
+  const cursor = compactCursor.get();
+  return cursor === undefined ? compactRevision : Math.min(revisionOf(cursor), compactRevision);
 }
 
 /** The revision of a store before its first write. No change has this revision. */

@@ -11,6 +11,7 @@ import type { RevisionEvents } from "./revision-events.js";
 import {
   EventBatch,
   type NotAdded,
+  ordinaryChangesMax,
   WatchedChange,
   type Watcher,
   type WatchLimits,
@@ -20,7 +21,7 @@ import { type Budget, costs, type Work, type WorkQueue } from "./work-queue.js";
 
 /** The source of missed changes. Do not cache `state`, because a member may switch to another state file. */
 export interface WatchSource {
-  readonly state: Pick<StateReader, "revision" | "compactRevision" | "changesSince">;
+  readonly state: Pick<StateReader, "revision" | "compactRevision" | "sweptRevision" | "changesSince">;
 }
 
 interface BlockChange {
@@ -56,7 +57,7 @@ export interface Block {
 export interface SelectedEvents {
   readonly batch: EventBatch;
   readonly through: number;
-  /** Set if the watcher's events of the revision after `through` do not fit in memory. */
+  /** Set if the watcher's events of the revision after `through` could not be added. */
   readonly nextNotAdded?: NotAdded;
 }
 
@@ -71,26 +72,21 @@ export function serves({ held }: Block, watcher: Watcher): boolean {
 
 type BlockLimits = Pick<WatchLimits, "blockRevisionsMax" | "blockBytesMax" | "sliceCostMax" | "revisionBytesMax">;
 
-/** A queue of catch-up steps. It has its own reader, because a block must be used by one job at a time. */
-export interface CatchUpLane {
-  readonly work: WorkQueue;
-  readonly reader: CatchUpReader;
-}
-
+/** Reads blocks for the jobs of one queue, which use them one at a time. */
 export class CatchUpReader {
   private readonly source: WatchSource;
   private readonly limits: BlockLimits;
-  private readonly budget: Budget;
+  readonly work: WorkQueue;
   /** Returns the watchers of all streams that are behind. */
   private readonly behind: () => Iterable<Watcher>;
   /** Newest first. */
   private blocks: readonly Block[] = [];
 
-  constructor(source: WatchSource, limits: BlockLimits, budget: Budget, behind: () => Iterable<Watcher>) {
+  constructor(source: WatchSource, limits: BlockLimits, work: WorkQueue, behind: () => Iterable<Watcher>) {
     this.behind = behind;
     this.source = source;
     this.limits = limits;
-    this.budget = budget;
+    this.work = work;
   }
 
   /**
@@ -110,7 +106,7 @@ export class CatchUpReader {
     if (from > head) return undefined;
     const content = new BlockContent();
     for (let at: ChangePosition | undefined = { revision: from, position: 0 }; at !== undefined; ) {
-      const page = this.readPage(at, content);
+      const page = this.readPage(at, content, watcher);
       if (page === undefined) return undefined;
       const cost = content.add(page);
       // A block ends only with a revision, which can be as large as the whole store.
@@ -119,7 +115,7 @@ export class CatchUpReader {
         content.held = new HeldChanges(watcher, this.behind(), this.limits.revisionBytesMax);
       }
       at = page.at(-1)?.next;
-      if (this.budget.spend(cost)) yield;
+      if (this.work.spend(cost)) yield;
     }
     const { changes, held, byKey, bytes } = content;
     // A block ends at its last change, because a limit may have cut the read short. An empty block extends to `head`.
@@ -144,18 +140,19 @@ export class CatchUpReader {
   private readPage(
     { revision, position }: ChangePosition,
     content: BlockContent,
+    { isDelayed }: Watcher,
   ): readonly RevisionChanges[] | undefined {
     const { blockRevisionsMax, blockBytesMax } = this.limits;
     const revisionsMax = blockRevisionsMax - content.revisionsBefore(revision);
-    const page = this.pageAt(position);
+    const page = { ...this.pageAt(position), readsUnswept: isDelayed };
     const { state } = this.source;
     return unlessCompacted(() => state.changesSince(revision, revisionsMax, blockBytesMax - content.bytes, page));
   }
 
-  /** Yields the changes of one revision, and holds only one page of them. Throws WireError Compacted. */
+  /** Yields the changes of one revision, and holds only one page of them. Throws WireError Compacted if they were deleted. */
   *changesIn(revision: number): Generator<Change> {
     for (let position: number | undefined = 0; position !== undefined; ) {
-      const page = this.pageAt(position);
+      const page = { ...this.pageAt(position), readsUnswept: true };
       const [found] = this.source.state.changesSince(revision, 1, Number.POSITIVE_INFINITY, page);
       yield* found?.changes ?? [];
       position = found?.next?.position;
@@ -261,6 +258,8 @@ interface Selector {
   readonly events: RevisionEvents;
   readonly work: Budget;
   readonly limits: BlockLimits;
+  /** Whether `work` is the queue for bulk watchers. */
+  readonly isBulk: boolean;
 }
 
 /** Selects a watcher's events from a block. Consecutive watchers that need the same events share the result. */
@@ -288,7 +287,7 @@ function isSameNeed(a: CatchUpNeed, b: CatchUpNeed): boolean {
 function* collectEvents(
   block: Block,
   { options, next, bytesMax }: CatchUpNeed,
-  { events, work }: Selector,
+  { events, work, isBulk }: Selector,
 ): Work<SelectedEvents> {
   const { interval } = options;
   const batch = new EventBatch();
@@ -296,6 +295,7 @@ function* collectEvents(
   let wanted: WatchedChange[] = [];
   for (const [at, { revision, watched }] of candidates.entries()) {
     if (revision >= next && contains(interval, watched.key)) wanted.push(watched);
+    if (!isBulk && wanted.length > ordinaryChangesMax) return { batch, through: revision - 1, nextNotAdded: "bulk" };
     if (work.spend(costs.skipChange)) yield;
     if (wanted.length === 0 || candidates[at + 1]?.revision === revision) continue;
     const nextNotAdded = yield* events.add(batch, wanted, options, work);

@@ -6,7 +6,7 @@
 import type { AppliedChanges } from "../state/types.js";
 import { plainBytes } from "./revision-events.js";
 import type { SharedStreamState } from "./stream.js";
-import { EventBatch, type NotAdded, WatchedChange, type WatchOptions } from "./watcher.js";
+import { EventBatch, type NotAdded, ordinaryChangesMax, WatchedChange, type WatchOptions } from "./watcher.js";
 import type { WatcherGroup } from "./watcher-index.js";
 import { type Budget, costs, type Work } from "./work-queue.js";
 
@@ -14,12 +14,6 @@ type Host = Pick<SharedStreamState, "index" | "events" | "limits">;
 
 /** Memory for one entry in a group's list of changes. */
 const referenceBytes = 8;
-
-/**
- * Watchers with more changes than this in a revision that is read from disk get them by catching up. Building their events takes seconds, and
- * the later revisions of all other watchers would wait for that.
- */
-export const liveChangesMax = 10_000;
 
 /**
  * Delivers a revision, and returns the number of events offered to watchers. A large revision takes several time slices. Watchers may be
@@ -35,14 +29,14 @@ export function* deliver(applied: AppliedChanges, host: Host, budget: Budget): W
   if (matches === undefined) return undefined;
   for (const [group, changes] of matches) {
     const bytesBefore = loadedPreviousBytes(changes);
-    const isExpensive = applied.isOmitted === true && changes.length > liveChangesMax;
+    const isBulk = applied.isOmitted === true && changes.length > ordinaryChangesMax;
     const batches: (EventBatch | NotAdded | undefined)[] = [];
     for (const watcher of group) {
       // Skip a watcher that starts at a later revision, or that has already read this revision while catching up.
       if (revision < watcher.next) continue;
       const { options } = watcher;
-      const batch = (batches[optionsKey(options)] ??= isExpensive
-        ? "blocked"
+      const batch = (batches[optionsKey(options)] ??= isBulk
+        ? "bulk"
         : yield* buildEvents(host, changes, options, budget));
       if (!group.has(watcher)) continue;
       if (typeof batch === "string") watcher.sink.withhold(watcher, revision, batch);

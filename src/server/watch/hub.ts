@@ -5,9 +5,10 @@
  */
 
 import { invariant } from "../../base/invariant.js";
+import { Contention, contentionTickMs } from "../../serving/watch-contention.js";
 import type { Applied, AppliedChanges } from "../state/types.js";
-import { type CatchUpLane, CatchUpReader, isCompacted, type WatchSource } from "./catch-up.js";
-import { deliver, liveChangesMax } from "./delivery.js";
+import { CatchUpReader, isCompacted, type WatchSource } from "./catch-up.js";
+import { deliver } from "./delivery.js";
 import { RevisionEvents } from "./revision-events.js";
 import { type SharedStreamState, type Timers, WatchStream, type WatchTally } from "./stream.js";
 import { type AuthUpdate, defaultWatchLimits, type Watcher, type WatchLimits } from "./watcher.js";
@@ -41,6 +42,8 @@ export class WatchHub {
    * never wait for this work.
    */
   readonly streamWork: WorkQueue;
+  /** Like {@link streamWork}, for watchers with very many events in one revision. All other streams would otherwise wait for them. */
+  readonly bulkWork: WorkQueue;
   /** Queue in which large messages wait for their turn to be sent. Encoding one for thousands of streams at once would delay heartbeats. */
   readonly sends: WorkQueue;
   private readonly deliveries: WorkQueue;
@@ -53,10 +56,9 @@ export class WatchHub {
   /** The revision being delivered. Equals `deliveredRevision` when no delivery is in progress. */
   private startedRevision: number;
   private lastApplied = 0;
-  /** The latest revision with so many changes that reading it takes seconds. */
-  private massRevision = 0;
-  /** Like {@link streamWork}, for the jobs of such revisions. All other streams would otherwise wait for them. */
-  readonly massWork: WorkQueue;
+  /** True from a revision that must be read from the state until the deliveries have caught up. */
+  private isDelayed = false;
+  private isContended = false;
   /** Total size of the queued revisions whose delivery has not started. */
   private backlogBytes = 0;
   private readonly suspensionListeners = new Set<() => void>();
@@ -72,17 +74,15 @@ export class WatchHub {
     this.deliveries = new WorkQueue(slices);
     this.streamWork = new WorkQueue(slices);
     this.sends = new WorkQueue(slices);
-    this.massWork = new WorkQueue(slices);
-    const behind = (): Watcher[] => [...this.streams.keys()].flatMap(({ behindWatchers }) => [...behindWatchers]);
-    const lane = (work: WorkQueue): CatchUpLane => ({
-      work,
-      reader: new CatchUpReader(options.source, limits, work, behind),
-    });
+    this.bulkWork = new WorkQueue(slices);
+    const reader = (work: WorkQueue, isBulk: boolean): CatchUpReader =>
+      new CatchUpReader(options.source, limits, work, () =>
+        this.behindWatchers().filter((one) => (one.isBulk === true) === isBulk),
+      );
     this.host = {
       source: options.source,
       index: new WatcherIndex(),
-      lanes: [lane(this.streamWork), lane(this.massWork)],
-      massRevision: () => this.massRevision,
+      readers: { ordinary: reader(this.streamWork, false), bulk: reader(this.bulkWork, true) },
       events: new RevisionEvents({ limits, schedule: options.schedule, onFreed: () => this.retryBlocked() }),
       clock: options.clock,
       limits,
@@ -91,8 +91,9 @@ export class WatchHub {
       startedRevision: () => this.startedRevision,
       appliedRevision: () => this.lastApplied,
       awaitingProgress: new Set(),
-      notifyBlockers: () => {
-        for (const stream of this.streams.keys()) if (stream.holdsSharedEvents) stream.onBlocking?.();
+      isDelayed: () => this.isDelayed,
+      onBlocked: () => {
+        if (!this.isContended) this.scheduleContentionTick(new Contention());
       },
       closed: (stream) => this.streams.delete(stream),
     };
@@ -133,7 +134,7 @@ export class WatchHub {
 
   /** Call after a snapshot has replaced the state. Every watcher catches up from its own next revision. */
   restored(): void {
-    for (const { reader } of this.host.lanes) reader.clearCache();
+    for (const reader of Object.values(this.host.readers)) reader.clearCache();
     this.checkPermissions("snapshot");
     this.dropBacklog();
   }
@@ -158,8 +159,38 @@ export class WatchHub {
     return { streams: this.streams.size, ...this.host.tally };
   }
 
+  /**
+   * Whether watchers that were up to date before a large revision still need changes that a compaction would delete. Users often compact
+   * right after a large delete, whose delivery takes seconds.
+   */
+  needsHistory(compactRevision: number): boolean {
+    if (this.isDelayed && this.deliveredRevision < compactRevision) return true;
+    if (this.host.tally.slowWatchers === 0) return false;
+    const swept = this.options.source.state.sweptRevision();
+    return this.behindWatchers().some(({ isDelayed, next }) => isDelayed && swept < next && next <= compactRevision);
+  }
+
+  private behindWatchers(): Watcher[] {
+    return [...this.streams.keys()].flatMap(({ behindWatchers }) => [...behindWatchers]);
+  }
+
+  private scheduleContentionTick(contention: Contention): void {
+    this.isContended = true;
+    this.options.clock.after(contentionTickMs, () => {
+      const streams = [...this.streams.keys()];
+      const holders = streams.filter(({ holdsSharedEvents }) => holdsSharedEvents);
+      if (streams.some(({ isBlocked }) => isBlocked)) {
+        contention.tick();
+        for (const stream of holders) stream.onBlocking?.(contention);
+      }
+      this.isContended =
+        holders.length > 0 || this.behindWatchers().some(({ stopWaiting }) => stopWaiting !== undefined);
+      if (this.isContended) this.scheduleContentionTick(contention);
+    });
+  }
+
   private retryBlocked(): void {
-    for (const { reader } of this.host.lanes) reader.forgetSelections();
+    for (const reader of Object.values(this.host.readers)) reader.forgetSelections();
     for (const stream of this.streams.keys()) stream.retryBlocked();
   }
 
@@ -179,7 +210,7 @@ export class WatchHub {
       last: this.lastApplied,
     });
     this.lastApplied = revision;
-    if (changes.isOmitted === true && counts.puts + counts.deletes > liveChangesMax) this.massRevision = revision;
+    this.isDelayed ||= changes.isOmitted === true;
     if (this.deliveries.isIdle && this.host.index.size === 0) return this.delivered(revision);
     if (this.backlogBytes > this.host.limits.backlogBytesMax) return this.dropBacklog();
     if (changes.isOmitted === true) return this.deliveries.add(this.deliveryFromState(changes));
@@ -199,7 +230,7 @@ export class WatchHub {
 
   private *deliveryFromState(omitted: AppliedChanges): Work {
     try {
-      yield* this.delivery({ ...omitted, changes: this.host.lanes[0].reader.changesIn(omitted.revision) }, 0);
+      yield* this.delivery({ ...omitted, changes: this.host.readers.ordinary.changesIn(omitted.revision) }, 0);
     } catch (error) {
       if (!isCompacted(error)) throw error;
       // No event of the revision has been offered yet. The watchers learn of the compaction when they try to catch up.
@@ -210,6 +241,7 @@ export class WatchHub {
   private delivered(revision: number): void {
     this.deliveredRevision = Math.max(this.deliveredRevision, revision);
     this.startedRevision = this.deliveredRevision;
+    this.isDelayed &&= this.deliveredRevision < this.lastApplied;
     for (const stream of this.host.awaitingProgress) stream.sendRequestedProgress();
   }
 

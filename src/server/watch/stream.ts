@@ -6,8 +6,9 @@ import type { Event } from "../../../proto/gen/etcd/kv.js";
 import type { WireError } from "../../../proto/status.js";
 import { invariant } from "../../base/invariant.js";
 import { isEmpty } from "../../base/keys.js";
+import type { Contention } from "../../serving/watch-contention.js";
 import { allWatchersId } from "../../serving/watch-events.js";
-import { type CatchUpLane, selectEvents, serves, type WatchSource } from "./catch-up.js";
+import { type CatchUpReader, selectEvents, serves, type WatchSource } from "./catch-up.js";
 import type { RevisionEvents } from "./revision-events.js";
 import type {
   AuthUpdate,
@@ -66,9 +67,7 @@ export interface Timers {
 export interface SharedStreamState {
   readonly source: WatchSource;
   readonly index: WatcherIndex;
-  /** The second lane serves the streams that have yet to pass `massRevision`. */
-  readonly lanes: readonly [CatchUpLane, CatchUpLane];
-  massRevision(): number;
+  readonly readers: Readonly<Record<"ordinary" | "bulk", CatchUpReader>>;
   readonly events: RevisionEvents;
   readonly clock: Timers;
   readonly limits: WatchLimits;
@@ -81,8 +80,10 @@ export interface SharedStreamState {
   appliedRevision(): number;
   /** Streams with a progress request that waits for `deliveredRevision` to catch up. */
   readonly awaitingProgress: Set<WatchStream>;
-  /** Called when a watcher has been blocked for a while. */
-  notifyBlockers(): void;
+  /** Whether deliveries are late because of a large revision. */
+  isDelayed(): boolean;
+  /** Called when a watcher starts to wait for the unsent events of others. */
+  onBlocked(): void;
   closed(stream: WatchStream): void;
 }
 
@@ -95,14 +96,11 @@ export interface WatchTally {
   pendingEvents: number;
 }
 
-/** The wait of a blocked watcher is divided into this many parts. The streams that block it are notified between them. */
-const blockedChecks = 6;
-
 export class WatchStream implements EventSink {
   private readonly host: SharedStreamState;
   private readonly onReady: () => void;
-  /** Called when this stream's unsent events have blocked another watcher for a while. */
-  onBlocking: (() => void) | undefined;
+  /** Called on each tick of a contention in which this stream's unsent events block another watcher. */
+  onBlocking: ((contention: Contention) => void) | undefined;
   private readonly watchers = new Map<bigint, Watcher>();
   /** Only this stream may change the set. */
   readonly behindWatchers: Set<Watcher> = new Set();
@@ -118,7 +116,8 @@ export class WatchStream implements EventSink {
   /** The shared events of the message that was taken last. */
   private sending: SharedEvents | undefined;
   private nextId = 0n;
-  private catchUpJob: Work | undefined;
+  /** The running catch-up steps: at most one for the ordinary watchers, and one for the bulk watchers. */
+  private readonly catchUpJobs = new Map<CatchUpReader, Work>();
   /** A pending progress request is not served until this revision has been delivered. */
   private progressAfter = 0;
 
@@ -142,14 +141,19 @@ export class WatchStream implements EventSink {
     return this.behindWatchers.size > this.blockedWatchers.size;
   }
 
+  /** Whether a watcher waits for the unsent events of others. */
+  get isBlocked(): boolean {
+    return this.blockedWatchers.size > 0;
+  }
+
   /** Whether an unsent message counts against the limit for all streams. */
   get holdsSharedEvents(): boolean {
     return this.sending !== undefined || this.queue.some((one) => one.kind === "events" && one.shared !== undefined);
   }
 
-  /** Whether a step of {@link catchUp} is still running. `onReady` is called when the step ends. */
+  /** Whether a step of {@link catchUp} is running, and no other can start. `onReady` is called when the step ends. */
   get catchingUp(): boolean {
-    return this.catchUpJob !== undefined;
+    return this.catchUpJobs.size > 0 && this.nextReader() === undefined;
   }
 
   /** Creates a watcher or rejects the request. In both cases, exactly one message is queued, so the responses are in request order. */
@@ -254,8 +258,10 @@ export class WatchStream implements EventSink {
   }
 
   withhold(watcher: Watcher, revision: number, reason: NotAdded): void {
-    if (reason === "oversized") this.cancelOversized(watcher, revision);
-    else this.fallBehind(watcher, revision);
+    if (reason === "oversized") return this.cancelOversized(watcher, revision);
+    watcher.isBulk = reason === "bulk";
+    watcher.isDelayed = true;
+    this.fallBehind(watcher, revision);
   }
 
   /** Lets the blocked watchers try to catch up again. */
@@ -271,11 +277,11 @@ export class WatchStream implements EventSink {
    * this method returns; see {@link catchingUp}.
    */
   catchUp(onError: (error: unknown) => void): void {
-    if (this.catchUpJob !== undefined) return;
-    const isBeforeMass = [...this.behindWatchers].some(({ next }) => next <= this.host.massRevision());
-    const lane = this.host.lanes[isBeforeMass ? 1 : 0];
-    this.catchUpJob = this.runCatchUp(lane, onError);
-    lane.work.add(this.catchUpJob);
+    const reader = this.nextReader();
+    if (reader === undefined) return;
+    const job = this.runCatchUp(reader, onError);
+    this.catchUpJobs.set(reader, job);
+    reader.work.add(job);
   }
 
   /**
@@ -291,29 +297,29 @@ export class WatchStream implements EventSink {
   }
 
   close(): void {
-    if (this.catchUpJob !== undefined) for (const { work } of this.host.lanes) work.remove(this.catchUpJob);
+    for (const [{ work }, job] of this.catchUpJobs) work.remove(job);
     this.host.awaitingProgress.delete(this);
     for (const watcher of this.watchers.values()) this.drop(watcher);
     while (this.take() !== undefined);
     this.host.closed(this);
   }
 
-  private *runCatchUp(lane: CatchUpLane, onError: (error: unknown) => void): Work {
+  private *runCatchUp(reader: CatchUpReader, onError: (error: unknown) => void): Work {
     try {
-      yield* this.readMissed(lane);
+      yield* this.readMissed(reader);
     } catch (error) {
       onError(error);
     }
-    this.catchUpJob = undefined;
+    this.catchUpJobs.delete(reader);
     this.onReady();
   }
 
   /** Queues the missed events of the watchers that are behind. The client may cancel a watcher whenever this generator yields. */
-  private *readMissed({ reader, work }: CatchUpLane): Work {
-    const { limits, events } = this.host;
+  private *readMissed(reader: CatchUpReader): Work {
+    const { limits, events, readers } = this.host;
+    const selector = { limits, events, work: reader.work, isBulk: reader === readers.bulk };
     this.cancelCompacted();
-    const waiting = [...this.behindWatchers]
-      .filter((watcher) => !this.blockedWatchers.has(watcher))
+    const waiting = this.unblocked(selector.isBulk)
       .toSorted((a, b) => a.next - b.next)
       .slice(0, limits.stepWatchersMax);
     const oldest = waiting[0];
@@ -323,11 +329,12 @@ export class WatchStream implements EventSink {
       if (block === undefined || watcher.next > block.through || this.full) break;
       if (!serves(block, watcher)) continue;
       const need = { options: watcher.options, next: watcher.next, bytesMax: limits.catchUpMessageBytesMax };
-      const { batch, through, nextNotAdded } = yield* selectEvents(block, need, { limits, events, work });
+      const { batch, through, nextNotAdded } = yield* selectEvents(block, need, selector);
       // The state can be ahead of the hub, so the block may have changes that follow a revocation which the hub has not seen yet.
       if (!this.behindWatchers.has(watcher) || this.revokeIfDenied(watcher)) continue;
       if (through >= watcher.next) endWait(watcher);
       watcher.next = through + 1;
+      watcher.isBulk = nextNotAdded === "bulk" || (nextNotAdded === "blocked" && selector.isBulk);
       if (batch.events.length > 0) this.pushEvents(watcher, block.head, batch);
       if (nextNotAdded === "oversized") this.cancelOversized(watcher, watcher.next);
       else if (nextNotAdded === "blocked") this.block(watcher);
@@ -335,18 +342,22 @@ export class WatchStream implements EventSink {
     }
   }
 
-  private block(watcher: Watcher): void {
-    this.blockedWatchers.add(watcher);
-    if (watcher.stopWaiting === undefined) this.wait(watcher, blockedChecks);
+  private nextReader(): CatchUpReader | undefined {
+    const { ordinary, bulk } = this.host.readers;
+    return [bulk, ordinary].find((one) => !this.catchUpJobs.has(one) && this.unblocked(one === bulk).length > 0);
   }
 
-  private wait(watcher: Watcher, checksLeft: number): void {
+  private unblocked(isBulk: boolean): Watcher[] {
+    return [...this.behindWatchers].filter((one) => (one.isBulk === true) === isBulk && !this.blockedWatchers.has(one));
+  }
+
+  private block(watcher: Watcher): void {
     const { clock, limits } = this.host;
-    watcher.stopWaiting = clock.after(limits.blockedMsMax / blockedChecks, () => {
-      if (checksLeft === 1) return this.cancelOversized(watcher, watcher.next, "blocked");
-      this.wait(watcher, checksLeft - 1);
-      this.host.notifyBlockers();
-    });
+    this.blockedWatchers.add(watcher);
+    watcher.stopWaiting ??= clock.after(limits.blockedMsMax, () =>
+      this.cancelOversized(watcher, watcher.next, "blocked"),
+    );
+    this.host.onBlocked();
   }
 
   /** The latest revision that a read would see. The state may be ahead of the hub. */
@@ -379,11 +390,14 @@ export class WatchStream implements EventSink {
     }
     this.leaveBehind(watcher);
     watcher.synced = true;
+    watcher.isDelayed = false;
+    watcher.isBulk = false;
     this.host.index.add(watcher);
   }
 
   private fallBehind(watcher: Watcher, next: number): void {
     if (watcher.synced) this.host.index.remove(watcher);
+    watcher.isDelayed ||= watcher.synced && this.host.isDelayed();
     watcher.synced = false;
     watcher.next = next;
     if (this.behindWatchers.has(watcher)) return;
@@ -403,7 +417,7 @@ export class WatchStream implements EventSink {
 
   private leaveBehind(watcher: Watcher): void {
     if (this.behindWatchers.delete(watcher)) this.host.tally.slowWatchers -= 1;
-    if (this.host.tally.slowWatchers === 0) for (const { reader } of this.host.lanes) reader.clearCache();
+    if (this.host.tally.slowWatchers === 0) for (const reader of Object.values(this.host.readers)) reader.clearCache();
   }
 
   /** Returns true if the watcher was cancelled. */
@@ -424,9 +438,11 @@ export class WatchStream implements EventSink {
 
   /** Cancels the watchers that need a compacted revision. */
   private cancelCompacted(): void {
-    const compactRevision = this.host.source.state.compactRevision();
+    const { state } = this.host.source;
+    const compactRevision = state.compactRevision();
     for (const watcher of this.behindWatchers) {
-      if (watcher.next >= compactRevision) continue;
+      if (watcher.next >= compactRevision || (watcher.isDelayed === true && watcher.next >= state.sweptRevision()))
+        continue;
       this.drop(watcher);
       this.compactedIds.add(watcher.id);
       this.push({ kind: "compacted", watchId: watcher.id, compactRevision });

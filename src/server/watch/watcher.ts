@@ -37,7 +37,7 @@ export type WatchPermission = (update?: AuthUpdate) => WireError | undefined;
 export interface EventSink {
   /** Queues all events of one revision for a watcher, or marks the watcher as behind if the queue is full. */
   offer(watcher: Watcher, revision: number, batch: EventBatch): void;
-  /** Cancels a watcher whose events of this revision are oversized, or marks it as behind if they are blocked. */
+  /** Cancels a watcher whose events of this revision are oversized, or marks it as behind for any other reason. */
   withhold(watcher: Watcher, revision: number, reason: NotAdded): void;
 }
 
@@ -51,6 +51,10 @@ export interface Watcher {
   synced: boolean;
   /** Whether the watcher has had no events since the last check for periodic progress notifications. */
   quiet: boolean;
+  /** Whether the watcher's next revision has more than {@link ordinaryChangesMax} of its changes. */
+  isBulk?: boolean;
+  /** Whether the watcher is behind because of a large revision, not because of its client. It may then read compacted changes. */
+  isDelayed?: boolean;
   /** Set from when the watcher's next revision is first blocked until that revision is queued. Stops the timer that limits the wait. */
   stopWaiting?: (() => void) | undefined;
 }
@@ -120,8 +124,14 @@ export interface SharedEvents {
   users: number;
 }
 
-/** "oversized": the events alone exceed the limit. "blocked": they will fit once other watchers' messages are sent. */
-export type NotAdded = "oversized" | "blocked";
+/** Building more events than this can take seconds, so it is done in a queue for which other watchers do not wait. */
+export const ordinaryChangesMax = 10_000;
+
+/**
+ * "oversized": the events alone exceed the limit. "blocked": they will fit once other watchers' messages are sent. "bulk": they are more than
+ * {@link ordinaryChangesMax}.
+ */
+export type NotAdded = "oversized" | "blocked" | "bulk";
 
 /** The events of one message. Several watchers may get the same batch. */
 export class EventBatch {
@@ -203,7 +213,7 @@ export interface WatchLimits {
    * events of one revision exceed the limit. Otherwise the watcher waits until its events fit.
    */
   readonly revisionBytesMax: number;
-  /** Maximum duration of that wait. The watcher is then cancelled. */
+  /** Maximum duration of that wait. The watcher is then cancelled. Streams that block it are reset long before. */
   readonly blockedMsMax: number;
   /** Maximum watchers served by one catch-up step. */
   readonly stepWatchersMax: number;
@@ -223,7 +233,7 @@ export const defaultWatchLimits: WatchLimits = {
   blockBytesMax: 16 * 1024 * 1024,
   catchUpMessageBytesMax: 4 * 1024 * 1024,
   revisionBytesMax: 256 * 1024 * 1024,
-  blockedMsMax: 30_000,
+  blockedMsMax: 600_000,
   stepWatchersMax: 512,
   sliceCostMax: 15_000,
   backlogBytesMax: 64 * 1024 * 1024,

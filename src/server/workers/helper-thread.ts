@@ -18,7 +18,7 @@ import { type CopySignals, CopyThrottle } from "./copy-throttle.js";
 import { unpackEntries } from "./packed-batches.js";
 import type { CopyStep, HashOutcome, StateSummary, TimedCheck } from "./runner-interfaces.js";
 import { CopyUpdater, hashOutcome, summarizeCopy, timedCheck } from "./storage-work.js";
-import { opened, serve } from "./thread-link.js";
+import { opened, serve } from "./thread-server.js";
 
 /** The result of an export. A failure is a plain value, because an error loses its class when it is sent between threads. */
 export type ExportOutcome =

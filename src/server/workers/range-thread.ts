@@ -11,7 +11,8 @@ import { ChunkCursor, encodePairs } from "../state/range-chunks.js";
 import { addNewTables, type RecentMemory } from "../state/recent/memory.js";
 import type { ChunkPosition, ReadOutcome, WholeRead, WorkerRangeResult } from "../state/types.js";
 import { encodeRead } from "./encoded-responses.js";
-import { opened, serve, Transferred } from "./thread-link.js";
+import { Transferred } from "./thread-link.js";
+import { opened, serve } from "./thread-server.js";
 
 /**
  * Maximum duration and response size of one time slice. The duration is limited because other reads are waiting, and the size because the

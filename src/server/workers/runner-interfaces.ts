@@ -13,6 +13,9 @@ import type { ExportFailed } from "../sqlite/storage-errors.js";
 import type { KnownChange, StateFileCheck, StateFileSummary } from "../state/inspect-state-file.js";
 import type { Applied, Compaction, CopyPace, HashResult, StateReader } from "../state/types.js";
 
+/** What the store thread is doing. */
+export const storeActivity = { other: 0, applying: 1, writingLogInApply: 2 } as const;
+
 export interface LogRunner {
   /** Calls `done` once the batch is durable. Batches are written in submission order. */
   append(batch: LogBatch, done: () => void): void;
@@ -47,6 +50,8 @@ export interface StateRunner {
   apply(entries: readonly Entry[], done: (applied: readonly Applied[]) => void): void;
   /** While another thread is executing an `apply`, returns the age of that call. Returns 0 if it is only waiting, as for the log. */
   applyingMs?(): number;
+  /** Whether that `apply` has paused to write the log. */
+  isWritingLog?(): boolean;
   /** Commits the open SQLite transaction. Revision timestamps are readable only after their commit. Does not sync. */
   commit(done: () => void): void;
   /** Merges up to `keysMax` recently changed keys into the key index. */

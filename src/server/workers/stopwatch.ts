@@ -13,6 +13,7 @@ export interface AppliedCommand {
 const noCommand = 255;
 
 export class Stopwatch implements StateProbe {
+  readonly onProgress: (() => void) | undefined;
   private deletedRevisions = 0;
   private readonly startedMs: number;
   private readonly nowMs: () => number;
@@ -22,7 +23,8 @@ export class Stopwatch implements StateProbe {
   private lastMs: number;
   private at = 0;
 
-  constructor(entries: number, nowMs: () => number) {
+  constructor(entries: number, nowMs: () => number, onProgress?: () => void) {
+    this.onProgress = onProgress;
     this.nowMs = nowMs;
     this.durationsMs = new Float64Array(entries);
     this.codes = new Uint8Array(entries);

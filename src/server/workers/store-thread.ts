@@ -4,8 +4,8 @@
  *
  * The log and the state share one thread, because handing work to a second thread would double the time of a small put. As a result,
  * applying an entry may have to wait for the local log's fsync. This is acceptable, because etcd also waits for that fsync.
+ * The log does not wait for a long apply, which pauses regularly to serve it. Elections and commits depend on that.
  */
-import { toError } from "../../base/error-values.js";
 import type { Entry } from "../raft/types.js";
 import { type LogStoreOptions, openLogStore } from "../raft-log/log-store.js";
 import type { InitialState, LogBatch, LogRead, PipelinedLogStore } from "../raft-log/types.js";
@@ -13,11 +13,19 @@ import { openState, type StateOptions } from "../state/open-state.js";
 import type { RecentMemory } from "../state/recent/memory.js";
 import type { CheckpointPart, HeldReadPoint, ReadPointInfo, State } from "../state/types.js";
 import { type PackedApplied, packApplied, packEntries, transferList, unpackEntries } from "./packed-batches.js";
-import type { ApplyTimes, CompactedStep, CompactionStep, MergeProgress, TimedCheck } from "./runner-interfaces.js";
+import {
+  type ApplyTimes,
+  type CompactedStep,
+  type CompactionStep,
+  type MergeProgress,
+  storeActivity,
+  type TimedCheck,
+} from "./runner-interfaces.js";
 import { Stopwatch } from "./stopwatch.js";
 import { compactUpToKnownRevision, timedCheck, timedMerge } from "./storage-work.js";
 import { Pipeline } from "./sync-apply-pipeline.js";
-import { opened, serve, Transferred } from "./thread-link.js";
+import { Deferred, Transferred } from "./thread-link.js";
+import { opened, serve, type ThreadServer } from "./thread-server.js";
 
 /** A log batch or the log's initial state, in the form that is sent between threads. `entries` were packed by `packEntries`. */
 type Packed<T> = Omit<T, "entries"> & { readonly entries: ArrayBuffer };
@@ -36,8 +44,10 @@ let log: PipelinedLogStore | undefined;
 let pipeline: Pipeline | undefined;
 let state: State | undefined;
 let recent: RecentMemory | undefined;
-/** 1 while this thread applies entries. The main thread reads it, because a busy thread cannot respond. */
-let applying: Int32Array | undefined;
+/** Holds a value of {@link storeActivity}. The main thread reads it, because a busy thread cannot respond. */
+let activity: Int32Array | undefined;
+/** When the current run of consecutive applies has to serve the log. */
+let logDueMs: number | undefined;
 const readPoints = new Map<number, HeldReadPoint>();
 
 /** Queues work on the state. Work runs in submission order, and waits until the log is durable up to `index`. */
@@ -45,21 +55,13 @@ function enqueueStateWork<Result>(work: () => Result, index = 0): Promise<Result
   return new Promise((resolve, reject) => {
     opened(pipeline).perform(index, () => {
       try {
-        resolve(stoppingOnFailure(work));
+        resolve(opened(pipeline).run(work));
       } catch (error) {
         reject(error);
       }
+      if (!opened(pipeline).hasRunnableWork()) logDueMs = undefined;
     });
   });
-}
-
-function stoppingOnFailure<Result>(work: () => Result): Result {
-  try {
-    return work();
-  } catch (error) {
-    opened(pipeline).stop();
-    throw error;
-  }
 }
 
 /** The result of work that may have written to the state file. */
@@ -94,30 +96,38 @@ const quickBytesMax = 2048;
 
 type AppliedReply = Transferred<Written<ApplyResponse>>;
 
+/** An election needs about four log writes in a row, which together must take much less than an election timeout. */
+const logWaitMsMax = 50;
+/** These requests use only the log. All work that uses the state's connection is queued, so it cannot start inside an apply. */
+const logRequests = new Set<keyof StoreWork>(["append", "switchStateFile", "readLog", "checkLog", "limitLogWal"]);
+
+function serveLogIfDue(): void {
+  if (logDueMs === undefined || nowMs() < logDueMs) return;
+  Atomics.store(opened(activity), 0, storeActivity.writingLogInApply);
+  server.serveWaiting(logRequests, () => opened(pipeline).syncNow());
+  Atomics.store(opened(activity), 0, storeActivity.applying);
+  logDueMs = nowMs() + logWaitMsMax;
+}
+
 function apply(entries: readonly Entry[]): AppliedReply {
   const startedMs = nowMs();
-  const stopwatch = new Stopwatch(entries.length, nowMs);
-  Atomics.store(opened(applying), 0, 1);
+  const stopwatch = new Stopwatch(entries.length, nowMs, serveLogIfDue);
+  logDueMs ??= startedMs + logWaitMsMax;
+  Atomics.store(opened(activity), 0, storeActivity.applying);
   const results = opened(state).apply(entries, stopwatch);
-  Atomics.store(opened(applying), 0, 0);
+  Atomics.store(opened(activity), 0, storeActivity.other);
+  if (!opened(pipeline).hasRunnableWork()) logDueMs = undefined;
   const durationMs = nowMs() - startedMs;
   const applied = packApplied(results);
   return new Transferred(written({ applied, durationMs, times: stopwatch.times }), transferList(applied));
 }
 
-/** Returns the time until the batch is durable, in ms. The result is a promise only if the sync runs in the background. */
-function append(batch: LogBatch): number | Promise<number> {
+/** Responds with the time until the batch is durable, in ms. */
+function append(batch: LogBatch): Deferred<number> {
   const startedMs = nowMs();
-  let isDurable = false;
-  let settle = (failure?: unknown): void => {
-    if (failure !== undefined) throw toError(failure);
-    isDurable = true;
-  };
-  opened(pipeline).append(batch, (failure) => settle(failure));
-  if (isDurable) return nowMs() - startedMs;
-  return new Promise((resolve, reject) => {
-    settle = (failure) => (failure === undefined ? resolve(nowMs() - startedMs) : reject(failure));
-  });
+  return new Deferred((respond, fail) =>
+    opened(pipeline).append(batch, (failure) => (failure === undefined ? respond(nowMs() - startedMs) : fail(failure))),
+  );
 }
 
 const handlers = {
@@ -128,7 +138,7 @@ const handlers = {
     log.releaseEntries();
     return new Transferred({ ...log.initial, entries, lastIndex: log.durableIndex }, [entries]);
   },
-  append: ({ entries, ...batch }: Packed<LogBatch>): number | Promise<number> =>
+  append: ({ entries, ...batch }: Packed<LogBatch>): Deferred<number> =>
     append({ ...batch, entries: unpackEntries(entries) }),
   switchStateFile: (file: string): void => opened(log).switchStateFile(file),
   readLog: (range: LogRead): Transferred<ArrayBuffer> => {
@@ -137,16 +147,16 @@ const handlers = {
   },
   checkLog: (rowsMax: number): TimedCheck => timedCheck(nowMs, () => opened(log).check(rowsMax)),
   limitLogWal: (bytesMax: number): void => opened(log).limitWal(bytesMax),
-  openState: (options: StateThreadOptions & { readonly applying: Int32Array }): Written<void> => {
+  openState: (options: StateThreadOptions & { readonly activity: Int32Array }): Written<void> => {
     state = openState(options);
-    ({ recent, applying } = options);
+    ({ recent, activity } = options);
     return written(undefined);
   },
   apply: (packed: ArrayBuffer): AppliedReply | Promise<AppliedReply> => {
     const entries = unpackEntries(packed);
     const index = entries.at(-1)?.index ?? 0;
     const isQuick = packed.byteLength <= quickBytesMax && opened(pipeline).canRunAtOnce(index);
-    return isQuick ? stoppingOnFailure(() => apply(entries)) : enqueueStateWork(() => apply(entries), index);
+    return isQuick ? opened(pipeline).run(() => apply(entries)) : enqueueStateWork(() => apply(entries), index);
   },
   commit: (): Promise<Written<void>> => enqueueStateWork(() => written(opened(state).commit())),
   mergeStep: (keysMax: number): Promise<Written<MergeProgress>> =>
@@ -183,4 +193,4 @@ function close(): void {
   state?.close();
 }
 
-serve(handlers, close, "apply");
+const server: ThreadServer = serve(handlers, close, "apply");

@@ -7,7 +7,7 @@
  */
 import type { LogBatch, PipelinedLogStore } from "../raft-log/types.js";
 
-/** The completion callback of a log write. It is called once, and receives the error if the sync failed. */
+/** The completion callback of a log write. It is called on success, and with the error of any sync of that write that fails. */
 type WriteCallback = (failure?: unknown) => void;
 
 interface QueuedWork {
@@ -21,7 +21,9 @@ export class Pipeline {
   /** Work on the state that has not run yet, in submission order. */
   private readonly queuedWork: QueuedWork[] = [];
   private scheduled = false;
-  private syncing = false;
+  private isWorking = false;
+  /** Set during a background sync. Holds the callbacks that wait for it. */
+  private syncing: WriteCallback[] | undefined;
   /**
    * The callbacks of batches that are written but not covered by a sync yet. These batches were written after the last sync began, so they
    * need the next sync.
@@ -58,12 +60,34 @@ export class Pipeline {
 
   /** Whether work that needs the log up to `index` may run right now, without being queued. */
   canRunAtOnce(index: number): boolean {
-    return !this.failed && this.queuedWork.length === 0 && index <= this.log.durableIndex;
+    return !this.failed && !this.isWorking && this.queuedWork.length === 0 && index <= this.log.durableIndex;
   }
 
-  /** Prevents all queued work from running. Call after a failure outside this class. */
-  stop(): void {
-    this.failed = true;
+  /** Runs work on the state, which may call {@link append} and then {@link syncNow}. If the work throws, no queued work runs. */
+  run<Result>(work: () => Result): Result {
+    this.isWorking = true;
+    try {
+      return work();
+    } catch (error) {
+      this.failed = true;
+      throw error;
+    } finally {
+      this.isWorking = false;
+    }
+  }
+
+  /** Completes all writes without the event loop, which long work blocks. If this method throws, the caller must end the process. */
+  syncNow(): void {
+    const callbacks = [...(this.syncing?.splice(0) ?? []), ...this.awaitingSync.splice(0)];
+    if (callbacks.length === 0) return;
+    try {
+      this.log.sync();
+    } catch (error) {
+      this.failed = true;
+      throw error;
+    }
+    for (const done of callbacks) done();
+    this.schedule();
   }
 
   private write(batch: LogBatch, done: WriteCallback): void {
@@ -71,9 +95,9 @@ export class Pipeline {
       this.log.append(batch);
     } else {
       this.log.write(batch);
-      if (this.syncing || this.hasRunnableWork()) {
+      if (this.isWorking || this.syncing !== undefined || this.hasRunnableWork()) {
         this.awaitingSync.push(done);
-        this.sync();
+        if (!this.isWorking) this.sync();
         return;
       }
       // No work on the state could run during this sync, so a blocking sync delays nothing. It is also faster than a sync on Node's thread
@@ -84,9 +108,9 @@ export class Pipeline {
     this.schedule();
   }
 
-  private hasRunnableWork(): boolean {
+  hasRunnableWork(): boolean {
     const [first] = this.queuedWork;
-    const allDurable = !this.syncing && this.awaitingSync.length === 0;
+    const allDurable = this.syncing === undefined && this.awaitingSync.length === 0;
     return first !== undefined && (allDurable || first.index <= this.log.durableIndex);
   }
 
@@ -102,14 +126,16 @@ export class Pipeline {
   }
 
   private sync(): void {
-    if (this.syncing || this.awaitingSync.length === 0) return;
-    this.syncing = true;
+    if (this.syncing !== undefined || this.awaitingSync.length === 0) return;
     const callbacks = this.awaitingSync;
+    this.syncing = [...callbacks];
     this.awaitingSync = [];
     this.log.syncAsync((failure) => {
-      this.syncing = false;
+      // A failure must end the process even if `syncNow` has completed the writes.
+      const waiting = failure === undefined ? (this.syncing ?? []) : callbacks;
+      this.syncing = undefined;
       this.failed ||= failure !== undefined;
-      for (const done of callbacks) done(failure);
+      for (const done of waiting) done(failure);
       if (this.failed) return;
       this.sync();
       this.schedule();

@@ -1,9 +1,8 @@
 /**
- * Both ends of the RPC channel to a worker thread: `ThreadLink` on the main thread and `serve` on the worker. Responses arrive in request
- * order, and only the first failure is reported. Consecutive requests share a message, and so do responses, because each message can wake a
- * sleeping thread.
+ * The main thread's end of the RPC channel to a worker thread, whose end is in thread-server.ts. Only the first failure is reported.
+ * Consecutive requests share a message, and so do responses, because each message can wake a sleeping thread.
  */
-import { parentPort, type Transferable, Worker } from "node:worker_threads";
+import { type Transferable, Worker } from "node:worker_threads";
 import { isError } from "../../base/error-values.js";
 import { InvariantError, invariant } from "../../base/invariant.js";
 import { limitGarbage } from "../../runtime/bun-garbage.js";
@@ -11,10 +10,22 @@ import { ensureWorkingDirectory } from "../../runtime/os-integration.js";
 import { threadLimits } from "../../runtime/v8-new-space.js";
 import { type FailureReason, type RefusalReason, StorageFailure, StorageRefused } from "../sqlite/storage-errors.js";
 
-/** The operations that a thread supports. A handler returns its response, a {@link Transferred} response, or a promise of either. */
-type Handlers = Readonly<Record<string, (request: never) => unknown>>;
+/**
+ * The operations that a thread supports. A handler returns its response, a {@link Transferred} response, a promise of either, or a
+ * {@link Deferred} response.
+ */
+export type Handlers = Readonly<Record<string, (request: never) => unknown>>;
 
-type ResponseIn<Result> = Result extends Transferred<infer Response> ? Response : Result;
+type ResponseIn<Result> = Result extends Transferred<infer Response> | Deferred<infer Response> ? Response : Result;
+
+/** A response that is passed to a callback. Unlike a promise, it can be sent before the thread returns to its event loop. */
+export class Deferred<Response> {
+  readonly start: (respond: (response: Response) => void, fail: (error: unknown) => void) => void;
+
+  constructor(start: Deferred<Response>["start"]) {
+    this.start = start;
+  }
+}
 
 /** A response whose `buffers` are transferred to the main thread instead of being copied. */
 export class Transferred<Response> {
@@ -28,13 +39,15 @@ export class Transferred<Response> {
 }
 
 /** A message to a thread is a list of these. */
-interface Request<Kind extends string = string> {
-  readonly kind: Kind;
+export interface Request {
+  /** Counts the requests from 0. */
+  readonly id: number;
+  readonly kind: string;
   readonly request: unknown;
 }
 
-/** A message from a thread is a list of these. The thread sends one reply per request, in order, and sends nothing after a failure. */
-type Reply = { readonly kind: "response"; readonly response: unknown } | Failed;
+/** A message from a thread is a list of these. The thread sends one reply per request, and sends nothing after a failure. */
+export type Reply = { readonly kind: "response"; readonly id: number; readonly response: unknown } | Failed;
 
 interface Failed {
   readonly kind: "failed";
@@ -75,7 +88,7 @@ interface LinkOptions {
 }
 
 /** Collects the items of the next message. */
-class Outbox<Item> {
+export class Outbox<Item> {
   private items: Item[] = [];
   private buffers: Transferable[] = [];
 
@@ -105,7 +118,8 @@ export class ThreadLink<Work extends Handlers> {
   private readonly latch: FailureLatch;
   private readonly entry: URL;
   private worker: Worker | undefined;
-  private readonly waiting: ResponseCallback[] = [];
+  private readonly waiting = new Map<number, ResponseCallback>();
+  private nextId = 0;
   private readonly outbox = new Outbox<Request>();
   private readonly whenEnded: (() => void)[] = [];
   private onDrained: () => void = () => undefined;
@@ -145,10 +159,11 @@ export class ThreadLink<Work extends Handlers> {
   ): void {
     invariant(!this.closing, "a request must not be sent to a closed thread", { thread: this.name, kind });
     if (this.latch.failed) return;
-    this.waiting.push(done as ResponseCallback);
+    const id = this.nextId++;
+    this.waiting.set(id, done as ResponseCallback);
     const worker = this.start();
     if (this.outbox.isEmpty) queueMicrotask(() => this.guard(() => this.outbox.send(worker)));
-    this.outbox.add({ kind, request }, transfer);
+    this.outbox.add({ id, kind, request }, transfer);
   }
 
   /**
@@ -172,13 +187,13 @@ export class ThreadLink<Work extends Handlers> {
     // After a failure, terminate the thread instead of sending "close". A failed thread ignores messages, and its files must not go through
     // a normal close.
     if (this.latch.failed) void this.worker?.terminate();
-    else if (this.waiting.length === 0 && !this.released) this.release();
+    else if (this.waiting.size === 0 && !this.released) this.release();
   }
 
   private release(): void {
     this.released = true;
     this.guard(this.onDrained);
-    this.worker?.postMessage([{ kind: "close", request: undefined } satisfies Request], []);
+    this.worker?.postMessage([{ id: this.nextId, kind: "close", request: undefined } satisfies Request], []);
   }
 
   private receive(reply: Reply): void {
@@ -191,7 +206,8 @@ export class ThreadLink<Work extends Handlers> {
       this.latch.fail(unpackError(reply.error));
       return;
     }
-    const done = this.waiting.shift();
+    const done = this.waiting.get(reply.id);
+    this.waiting.delete(reply.id);
     this.guard(() => {
       invariant(done !== undefined, "a thread must not send a response when no request is pending", {
         thread: this.name,
@@ -259,66 +275,4 @@ function createError({ kind, message, reason, details }: PackedError): Error {
 
 function serializeDetails({ details }: InvariantError): string {
   return JSON.stringify(details, (_key, value: unknown) => (typeof value === "bigint" ? value.toString() : value));
-}
-
-/**
- * Runs inside a worker thread, and responds to requests in order until the thread is closed or fails. If a handler returns a promise, later
- * requests start without waiting for that promise. The `close` callback releases the thread's resources, and is not called after a failure.
- *
- * A response is sent before the next handler runs, unless that handler is the one named by `quick`, which must never block for long.
- */
-export function serve(handlers: Handlers, close: () => void, quick?: string): void {
-  const port = parentPort;
-  invariant(port !== null, "this module must run in a worker thread");
-  let failed = false;
-  const outbox = new Outbox<Reply>();
-  const fail = (error: unknown): void => {
-    if (!failed) outbox.add({ kind: "failed", error: packError(error) });
-    failed = true;
-    outbox.send(port);
-  };
-  /** Requests whose responses have not been sent yet, in order. A finished response waits here until all earlier responses are ready. */
-  const pending: { served: Transferred<unknown> | undefined }[] = [];
-  const respond = (pendingRequest: (typeof pending)[number], served: unknown): void => {
-    if (failed) return;
-    pendingRequest.served = served instanceof Transferred ? served : new Transferred(served, []);
-    for (let first = pending[0]?.served; first !== undefined; first = pending[0]?.served) {
-      pending.shift();
-      outbox.add({ kind: "response", response: first.response }, first.buffers);
-    }
-  };
-  const handle = ({ kind, request }: Request): void => {
-    if (kind !== quick) outbox.send(port);
-    if (kind === "close") {
-      close();
-      return port.close();
-    }
-    const handler = handlers[kind];
-    invariant(handler !== undefined, "a worker thread must have a handler for each kind of request", { kind });
-    const pendingRequest: (typeof pending)[number] = { served: undefined };
-    pending.push(pendingRequest);
-    const served = handler(request as never);
-    if (!(served instanceof Promise)) return respond(pendingRequest, served);
-    const respondLater = (later: unknown): void => {
-      respond(pendingRequest, later);
-      outbox.send(port);
-    };
-    served.then(respondLater).catch(fail);
-  };
-  port.on("message", (requests: readonly Request[]) => {
-    try {
-      // The outcome of a failed operation is unknown, so no later work may run.
-      for (const request of requests) if (!failed) handle(request);
-      outbox.send(port);
-      limitGarbage();
-    } catch (error) {
-      fail(error);
-    }
-  });
-}
-
-/** Asserts that a resource was opened by an earlier request, and returns it. */
-export function opened<T>(held: T | undefined): T {
-  invariant(held !== undefined, "a worker thread's files must be opened before a request uses them");
-  return held;
 }

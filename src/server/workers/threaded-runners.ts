@@ -35,6 +35,7 @@ import type {
   TimedCheck,
   WorkObserver,
 } from "./runner-interfaces.js";
+import { storeActivity } from "./runner-interfaces.js";
 import { StateFileOwner } from "./state-file-owner.js";
 import type { StateThreadOptions, StoreWork, Written } from "./store-thread.js";
 import { FailureLatch, ThreadLink } from "./thread-link.js";
@@ -88,8 +89,8 @@ function openState(
 ): void {
   const { observer } = options;
   const recent = sharedRecentMemory();
-  const applying = new Int32Array(new SharedArrayBuffer(Int32Array.BYTES_PER_ELEMENT));
-  const stateOptions = { ...options.state(initial), recent, applying, defersCheckpoint: true, keepsReplacedFile: true };
+  const activity = new Int32Array(new SharedArrayBuffer(Int32Array.BYTES_PER_ELEMENT));
+  const stateOptions = { ...options.state(initial), recent, activity, defersCheckpoint: true, keepsReplacedFile: true };
   const { dir, file } = stateOptions;
   const onFailure = (failure: unknown): void => latch.fail(failure);
   store.call("openState", stateOptions, ({ tables, pages = 0 }) => {
@@ -153,7 +154,7 @@ interface ThreadedStateOptions {
   readonly owner: StateFileOwner;
   readonly reader: StateReaderHandle;
   /** The options with which the state was opened. */
-  readonly opened: StateThreadOptions & { readonly recent: RecentMemory; readonly applying: Int32Array };
+  readonly opened: StateThreadOptions & { readonly recent: RecentMemory; readonly activity: Int32Array };
   readonly observer: WorkObserver | undefined;
   /** Called when an operation on the main thread fails. The process must then exit. */
   readonly onFailure: (failure: unknown) => void;
@@ -193,8 +194,12 @@ class ThreadedState implements StateRunner {
 
   applyingMs(): number {
     const [oldestMs] = this.appliesMs;
-    const isApplying = Atomics.load(this.options.opened.applying, 0) === 1;
+    const isApplying = Atomics.load(this.options.opened.activity, 0) !== storeActivity.other;
     return isApplying && oldestMs !== undefined ? performance.now() - oldestMs : 0;
+  }
+
+  isWritingLog(): boolean {
+    return Atomics.load(this.options.opened.activity, 0) === storeActivity.writingLogInApply;
   }
 
   private get closing(): boolean {

@@ -381,6 +381,75 @@ describe("a lease while an expensive entry is applied", () => {
   });
 });
 
+/** Holds back a member's applies, as if one were running for a long time. Its log still works. Returns a function that ends this. */
+function applySlowly({ replica }: MemberInstance): () => void {
+  const { state } = replica["options"];
+  const held = vi.spyOn(state, "apply").mockImplementation(() => undefined);
+  state.applyingMs = () => held.mock.calls.length;
+  return () => {
+    const calls = [...held.mock.calls];
+    held.mockRestore();
+    for (const call of calls) state.apply(...call);
+  };
+}
+
+describe("a lease under a new leader that is still applying", () => {
+  it("is renewed according to the committed commands, and then lasts as promised", async () => {
+    const leader = await startThree();
+    for (const id of [1n, 2n, 3n, 4n]) await grant(leader, id, 60n);
+    const checkpoint = (id: bigint, remainingSeconds: bigint) =>
+      cluster.settle(
+        leader.replica.propose({
+          $case: "leaseCheckpoint",
+          value: { leases: [{ id, remainingSeconds }], onlyInTerm: 0n },
+        }),
+      );
+    await checkpoint(2n, 40n);
+    await cluster.run(200);
+    const others = cluster.running().filter(({ id }) => id !== leader.id);
+    const finish = others.map(applySlowly);
+    await checkpoint(3n, 20n);
+    await cluster.settle(leader.replica.propose({ $case: "leaseRevoke", value: { id: 4n, onlyInTerm: 0n } }));
+    await grant(leader, 5n, 30n);
+    cluster.kill(leader.id);
+    const ids = [1n, 2n, 3n, 4n, 5n, 6n];
+    for (const { replica } of others) {
+      const renewals = Promise.all(ids.map((id) => replica.leases.renew(id, neverAborted())));
+      expect(await cluster.settle(renewals)).toEqual([60, 40, 20, 0, 30, 0]);
+    }
+    await cluster.run(10_000);
+    for (const each of finish) each();
+    const next = await cluster.leader();
+    const left = [];
+    for (const id of ids) left.push(await remaining(next, id));
+    expect(left).toEqual([60, 40, 20, undefined, 30, undefined]);
+  });
+
+  it("is not renewed without a quorum", async () => {
+    const leader = await startThree();
+    await grant(leader, 7n, 60n);
+    cluster.kill(leader.id);
+    cluster.running().forEach(applySlowly);
+    await cluster.run(5000);
+    const next = cluster.running().find(({ core }) => core.role === "leader") as MemberInstance;
+    expect(await renew(next, 7n)).toBe(60);
+    cluster.isolate(next.id);
+    await expect(renew(next, 7n)).rejects.toMatchObject(status.NoLeader);
+  });
+});
+
+it("keeps a leader that writes its log during a long apply, until its disk hangs", async () => {
+  const leader = await startThree();
+  const { term } = leader.core;
+  cluster.running().forEach(applySlowly);
+  leader.replica.propose(putCommand("expensive")).catch(() => undefined);
+  await cluster.run(10_000);
+  expect(leader.core.term).toBe(term);
+  cluster.hangingDisk = leader.id;
+  await cluster.until(() => leader.core.term > term, "a transfer", 3000);
+  cluster.hangingDisk = undefined;
+});
+
 async function voterWithLease(): Promise<MemberInstance> {
   cluster = new InMemoryCluster();
   cluster.bootstrap(1);

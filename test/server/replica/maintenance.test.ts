@@ -77,6 +77,7 @@ function createMaintenance(durable: Durable, more: Partial<Options> = {}): Maint
     linearizableRead: async () => undefined,
     observer: undefined,
     hashesCompactions: true,
+    needsHistory: () => false,
     ...more,
   };
   return new Maintenance({
@@ -404,4 +405,29 @@ describe("maintenance", () => {
     await expect(maintenance.openSnapshot(neverAborted)).rejects.toMatchObject(status.Stopped);
     await expect(maintenance.defragment()).rejects.toMatchObject(status.Stopped);
   });
+});
+
+it("leaves compacted changes readable for delayed watchers for 20 s, and then deletes them before it defragments", async () => {
+  const durable = await start("inline");
+  const { reader } = durable.state;
+  const keys = puts(reader.appliedIndex() + 1, 5);
+  await apply(durable, keys);
+  const readable: number[] = [];
+  const read = () =>
+    reader.changesSince(2, 9, Infinity, { position: 0, changesMax: 9, bytesMax: 999, readsUnswept: true });
+  const after = (ms: number, run: () => void) => {
+    if (ms === 100) readable.push(read().length);
+    return systemClock.after(ms === 100 ? 0 : ms, run);
+  };
+  const maintenance = createMaintenance(durable, {
+    needsHistory: (at) => reader.sweptRevision() < at,
+    clock: { ...systemClock, after },
+  });
+  await apply(durable, [
+    command(reader.appliedIndex() + 1, { $case: "compact", value: { revision: 6n, physical: false } }),
+  ]);
+  maintenance.compactionStarted({ revision: 6, previous: -1 });
+  await maintenance.defragment();
+  expect(readable).toEqual(Array(200).fill(5));
+  expect(read).toThrow(status.Compacted.message);
 });

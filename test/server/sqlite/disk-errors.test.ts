@@ -75,6 +75,16 @@ describe("a WAL sync", () => {
     expect(fs.existsSync(`${database.path}-wal`)).toBe(true);
   });
 
+  it("has its own descriptor in the background, so that it cannot take an error from a blocking one", async () => {
+    const database = open();
+    await new Promise((resolve) => database.syncWalAsync(resolve));
+    database.syncWal();
+    const descriptors = [fs.fdatasync, fs.fdatasyncSync].map((sync) => vi.mocked(sync).mock.lastCall?.[0] ?? -1);
+    expect([...new Set(descriptors)].map((one) => fs.fstatSync(one).ino)).toEqual(
+      Array(2).fill(fs.statSync(`${database.path}-wal`).ino),
+    );
+  });
+
   it("that fails asynchronously prevents further writes", async () => {
     const database = open();
     vi.mocked(fs.fdatasync).mockImplementationOnce((_descriptor, done) => done(systemError("EIO")));

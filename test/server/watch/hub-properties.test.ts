@@ -274,6 +274,7 @@ class Run {
       open.close();
     }
     expect(this.fixture.hub.stats()).toEqual({ streams: 0, watchers: 0, slowWatchers: 0, pendingEvents: 0 });
+    this.fixture.tick();
     expect(this.fixture.timers.size).toBe(0);
   }
 

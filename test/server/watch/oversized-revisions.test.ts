@@ -113,6 +113,7 @@ describe("watchers of different keys that together exceed the limit", () => {
     const two = [40, "20 events", "20 events"];
     expect(rounds).toEqual([two, two, [20, "20 events"]]);
     expect(fixture.hub.stats()).toMatchObject({ watchers: 5, slowWatchers: 0 });
+    fixture.tick();
     expect(fixture.timers.size).toBe(0);
   });
 
@@ -151,7 +152,7 @@ describe("watchers of different keys that together exceed the limit", () => {
     last.requestProgress();
     const notified = new Set<number>();
     for (const [at, stream] of streams.entries()) stream.onBlocking = () => notified.add(at);
-    for (let checks = 0; checks < 5; checks++) fixture.tick(5000);
+    fixture.tick(595_000);
     expect([received(last), [...notified]]).toEqual([[], [0, 1]]);
     fixture.tick(5000);
     expect(received(last)).toEqual(["0 compacted at 4"]);
@@ -236,6 +237,29 @@ it("serves live and new watchers of other keys before it builds the events of a 
   late.create(watching("other", { startRevision: 4 }));
   late.catchUp(() => expect.unreachable());
   expect([large.catchingUp, late.catchingUp]).toEqual([true, false]);
+  large.create(watching("other", { startRevision: 4 }));
+  catchUp(large);
   fixture.settle();
-  expect([small, late, large].map(received)).toEqual([["1 events"], ["1 events"], ["10001 events"]]);
+  expect([small, late, large].map(received)).toEqual([["1 events"], ["1 events"], ["1 events", "10001 events"]]);
+});
+
+it("serves a small watcher that starts before a mass delete ahead of the large ones that arrived earlier", () => {
+  const fixture = new HubFixture({ sliceCostMax: 15_000 });
+  const many = Array.from({ length: 10_010 }, (_, n) => `k${n}`);
+  fixture.write(...many.map((key) => put(key)));
+  fixture.write(...many.map(remove));
+  const watches = [...["k", "k1", "k10"].map((key) => watching(key, withPrevious)), watching("k7")];
+  const streams = watches.map((options) => {
+    const stream = fixture.open();
+    stream.create({ ...options, startRevision: 3 });
+    stream.take();
+    return stream;
+  });
+  const served = new Set<WatchStream>();
+  while (served.size < streams.length) {
+    for (const stream of streams) if (stream.behind) catchUp(stream);
+    fixture.slice();
+    for (const stream of streams) if (stream.queued > 0) served.add(stream);
+  }
+  expect([...served].flatMap(received)).toEqual(["1 events", "10010 events", "10009 events", "10008 events"]);
 });

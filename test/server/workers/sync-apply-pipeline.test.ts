@@ -138,3 +138,33 @@ describe("the log and the state in one thread", () => {
     expect(await takeEvents()).toEqual(["write 1", "sync", "first durable"]);
   });
 });
+
+describe("long work on the state", () => {
+  it.each([
+    [undefined, ["applied 3"]],
+    [new Error("EIO"), ["second failed"]],
+  ])("completes all writes with one sync, and still gets the background sync's failure: %s", async (failure, later) => {
+    append(batch(1), "first");
+    pipeline.perform(1, () =>
+      pipeline.run(() => {
+        events.length = 0;
+        events.push(`may nest: ${pipeline.canRunAtOnce(1)}`);
+        append(batch(3), "third");
+        pipeline.syncNow();
+        events.push("work ends");
+      }),
+    );
+    append(batch(2), "second");
+    expect(await takeEvents()).toEqual([
+      "may nest: false",
+      "write 1",
+      "sync",
+      "second durable",
+      "third durable",
+      "work ends",
+    ]);
+    log.endSync(failure);
+    apply(3);
+    expect(await takeEvents()).toEqual(later);
+  });
+});

@@ -219,6 +219,7 @@ export class RecentWriter {
       }
       this.#parts.stored.put(changes);
       this.#mergedCount += changes.length;
+      this.#parts.database.onProgress?.();
     }
     if (this.#mergeNode !== 0) return;
     this.#indexedRevision = this.#mergeRevision;

@@ -1,0 +1,35 @@
+/**
+ * Decides when to reset a watch stream whose unread events hold memory that other watches are waiting for. A message cannot be withdrawn
+ * in any other way. The client resumes behind the others, and loses nothing.
+ *
+ * The limits grow while the contention lasts. Slow clients would otherwise displace each other forever.
+ */
+
+/** The interval at which the owner calls {@link Contention.tick}. Ticks are counted, so a stall of this process counts against no client. */
+export const contentionTickMs = 250;
+
+/** No stream is reset in a contention shorter than this. */
+const graceMs = 5000;
+const unread = { msMin: 1000, msMax: 10_000, share: 1 / 20 } as const;
+/** The time in which a client must read one large message. */
+const turn = { msMin: 20_000, share: 1 / 2 } as const;
+
+/** One period of contention. It ends when no large events are held. */
+export class Contention {
+  private waitedMs = 0;
+  private readonly turnLeftMs = new WeakMap<object, number>();
+
+  /** Call only while a watch is waiting. */
+  tick(): void {
+    this.waitedMs += contentionTickMs;
+  }
+
+  /** Call after a tick, once for each holder. Returns for how long its client may have read nothing, which is 0 if its turn is over. */
+  unreadMsMax(holder: object): number {
+    const { waitedMs } = this;
+    const leftMs = (this.turnLeftMs.get(holder) ?? turn.msMin + turn.share * waitedMs) - contentionTickMs;
+    this.turnLeftMs.set(holder, leftMs);
+    if (leftMs <= 0) return 0;
+    return waitedMs < graceMs ? Infinity : Math.min(Math.max(unread.share * waitedMs, unread.msMin), unread.msMax);
+  }
+}
