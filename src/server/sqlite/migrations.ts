@@ -115,7 +115,9 @@ const unmergedMark = 1000;
 
 /** Returns the file's schema version. */
 export function storedVersion(connection: BetterSqlite3.Database): number {
-  return userVersion(connection) - (isMarkedUnmerged(connection) ? unmergedMark : 0);
+  // Read only once, because another connection can change the mark at any time.
+  const version = userVersion(connection);
+  return version > unmergedMark ? version - unmergedMark : version;
 }
 
 export function isMarkedUnmerged(connection: BetterSqlite3.Database): boolean {

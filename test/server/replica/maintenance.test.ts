@@ -36,6 +36,7 @@ beforeEach(() => {
 afterEach(async () => {
   for (const durable of open.splice(0)) await close(durable);
   directory.remove();
+  expect(fatal).toEqual([]);
 });
 
 async function start(mode: (typeof modes)[number]): Promise<Durable> {
@@ -242,7 +243,6 @@ describe.each(modes)("maintenance of a state %s", (mode) => {
     const path = join(directory.dir, "saved.db");
     writeFileSync(path, bytes);
     expect(inspectStateFile(path)).toMatchObject({ appliedIndex: 101, revision: 101 });
-    expect(fatal).toEqual([]);
     maintenance.close();
   });
 
@@ -332,7 +332,6 @@ describe.each(modes)("maintenance of a state %s", (mode) => {
     rmSync(join(directory.dir, "state-2.db"));
     await maintenance.defragment();
     expect(durable.state.file).toBe("state-2.db");
-    expect(fatal).toEqual([]);
     maintenance.close();
   });
 });
