@@ -72,7 +72,7 @@ export class LargeBatches {
 
   private review(): void {
     const { contention, granted, waiting } = this;
-    if (waiting.size > 0) contention.tick();
+    if (waiting.size > 0) contention.tick(performance.now());
     for (const reservation of granted) {
       if (waiting.has(reservation)) continue;
       for (const review of reservation.holders) review(waiting.size > 0 ? contention.unreadMsMax(review) : Infinity);

@@ -5,7 +5,7 @@
  * The limits grow while the contention lasts. Slow clients would otherwise displace each other forever.
  */
 
-/** The interval at which the owner calls {@link Contention.tick}. Ticks are counted, so a stall of this process counts against no client. */
+/** The interval at which the owner calls {@link Contention.tick}. */
 export const contentionTickMs = 250;
 
 /** No stream is reset in a contention shorter than this. */
@@ -17,10 +17,15 @@ const turn = { msMin: 20_000, share: 1 / 2 } as const;
 /** One period of contention. It ends when no large events are held. */
 export class Contention {
   private waitedMs = 0;
+  private tickMs = -Infinity;
+  /** After a stall of this process, even a fast client has read nothing. */
+  private isTickLate = false;
   private readonly turnLeftMs = new WeakMap<object, number>();
 
   /** Call only while a watch is waiting. */
-  tick(): void {
+  tick(nowMs: number): void {
+    this.isTickLate = nowMs - this.tickMs > unread.msMin / 2;
+    this.tickMs = nowMs;
     this.waitedMs += contentionTickMs;
   }
 
@@ -30,6 +35,7 @@ export class Contention {
     const leftMs = (this.turnLeftMs.get(holder) ?? turn.msMin + turn.share * waitedMs) - contentionTickMs;
     this.turnLeftMs.set(holder, leftMs);
     if (leftMs <= 0) return 0;
-    return waitedMs < graceMs ? Infinity : Math.min(Math.max(unread.share * waitedMs, unread.msMin), unread.msMax);
+    if (waitedMs < graceMs || this.isTickLate) return Infinity;
+    return Math.min(Math.max(unread.share * waitedMs, unread.msMin), unread.msMax);
   }
 }

@@ -180,7 +180,7 @@ export class WatchHub {
       const streams = [...this.streams.keys()];
       const holders = streams.filter(({ holdsSharedEvents }) => holdsSharedEvents);
       if (streams.some(({ isBlocked }) => isBlocked)) {
-        contention.tick();
+        contention.tick(this.options.clock.monotonicMs());
         for (const stream of holders) stream.onBlocking?.(contention);
       }
       this.isContended =
