@@ -124,14 +124,14 @@ export const mtuAdvice =
 const stalledSecondsMin = 2;
 
 /** Returns for how long a member's disk has stalled, or undefined if it has not. Installing a snapshot is a long write, but no stall. */
-export function stalledSeconds(member: MemberFacts): number | undefined {
+export function stalledSeconds(member: Pick<MemberFacts, "metrics">): number | undefined {
   const seconds = metricOf(member, "litecd_disk_write_pending_seconds") ?? 0;
   const isInstalling = metricOf(member, "etcd_server_snapshot_apply_in_progress_total") === 1;
   return seconds < stalledSecondsMin || isInstalling ? undefined : seconds;
 }
 
 /** Returns for how long a member has been applying the same entries, or undefined if that is not long. */
-export function slowApplySeconds(member: MemberFacts): number | undefined {
+export function slowApplySeconds(member: Pick<MemberFacts, "metrics">): number | undefined {
   const seconds = metricOf(member, "litecd_apply_pending_seconds") ?? 0;
   return seconds < stalledSecondsMin ? undefined : seconds;
 }

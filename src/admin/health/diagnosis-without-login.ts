@@ -8,26 +8,30 @@ import {
   describeLostEntries,
   lostWrites,
   membersWithLostEntries,
+  mtuAdvice,
   rolledBackWithoutQuorumAdvice,
 } from "./check-support.js";
 import { type Finding, unknown } from "./facts-and-findings.js";
 import { peerCertificateCheck, rejectionsAtEndpoint } from "./peer-certificate-check.js";
 import { forceNewClusterAdvice } from "./rules.js";
+import { slowApplyFinding, slowRequests, stalledDiskFinding } from "./write-checks.js";
 
 type NamedFinding = Finding & { readonly name: string };
 
 /**
- * Returns findings for endpoints that have no leader or are paused for lack of disk space. Returns undefined if there are no such
- * endpoints. In that case, the login or member list request failed for another reason, such as a wrong password.
+ * Returns findings for endpoints that have no leader or are paused for lack of disk space, or else for a login that timed out. Returns
+ * undefined if the login or member list request failed for another reason, such as a wrong password.
  */
 export async function findWithoutLogin(
   cluster: ConnectedCluster,
+  hasLoginTimedOut: boolean,
 ): Promise<{ readonly findings: readonly NamedFinding[]; readonly memberCount: number } | undefined> {
   const endpoints = [...new Set(cluster.endpoints)];
   const reports = await Promise.all(endpoints.map((endpoint) => probeEndpoint(cluster, endpoint)));
   const paused = reports.flatMap(pausedFindings);
   const leaderless = reports.filter((report) => hasLeader(report) === false && pausedFindings(report).length === 0);
-  if (paused.length === 0 && leaderless.length === 0) return undefined;
+  const isUnexplained = paused.length === 0 && leaderless.length === 0;
+  if (isUnexplained && !(hasLoginTimedOut && reports.some(hasLeader))) return undefined;
   const lostQuorum = leaderless.length === 0 ? undefined : describeLostQuorum(reports);
   const leaders = lostQuorum === undefined ? leaderless.map(partitionedFinding) : [noQuorum(lostQuorum)];
   const certificates = leaderless
@@ -35,7 +39,7 @@ export async function findWithoutLogin(
     .map((finding) => ({ name: peerCertificateCheck.name, ...finding }));
   return {
     findings: [
-      ...leaders,
+      ...(isUnexplained ? slowLoginFindings(reports) : leaders),
       ...certificates,
       ...rolledBackFindings(reports),
       ...lostWrites(reports, String).map((finding) => ({ name: "writes-lost", ...finding })),
@@ -76,6 +80,24 @@ function partitionedFinding({ endpoint }: EndpointMetrics): NamedFinding {
     meaning: "The member is partitioned from the others. Its clients cannot write or log in.",
     help: "Check this member's log and the network between the members.",
   };
+}
+
+/** A login is a write, so it times out for the same reasons. */
+function slowLoginFindings(reports: readonly EndpointMetrics[]): readonly NamedFinding[] {
+  const causes = Object.entries({ "disk-stalled": stalledDiskFinding, "apply-slow": slowApplyFinding }).flatMap(
+    ([name, find]) =>
+      reports.flatMap((report) => find(report, report.endpoint) ?? []).map((finding) => ({ name, ...finding })),
+  );
+  if (causes.length > 0) return causes;
+  return [
+    {
+      name: "writes-fail",
+      level: "critical",
+      what: "The login timed out, although the cluster has a leader",
+      meaning: "A login is a write. Expensive requests may delay all writes, or the network may drop large packets.",
+      help: `Try a longer --dial-timeout. ${slowRequests} ${mtuAdvice}`,
+    },
+  ];
 }
 
 function rolledBackFindings(reports: readonly EndpointMetrics[]): readonly NamedFinding[] {

@@ -68,7 +68,7 @@ export async function examine(cluster: ConnectedCluster): Promise<Diagnosis> {
 }
 
 /** Returns the error to report for `failure`. A login times out if the members accept connections but wait for a quorum, or if DNS is slow. */
-export async function explainFailure(cluster: ConnectedCluster, failure: unknown): Promise<unknown> {
+async function explainFailure(cluster: ConnectedCluster, failure: unknown): Promise<unknown> {
   if (errorText(failure) !== deadlineText) return failure;
   const lookups = await Promise.all(cluster.endpoints.map((endpoint) => lookUpHost(cluster.web(endpoint).url)));
   const dnsProblems = lookups.flatMap(({ problem, slow }) => problem ?? (slow === undefined ? [] : `the ${slow.text}`));
@@ -83,10 +83,20 @@ export async function explainFailure(cluster: ConnectedCluster, failure: unknown
   }
 }
 
-/** Runs the checks that need no login. Returns undefined if they do not explain why the login failed. */
-export async function examineWithoutLogin(cluster: ConnectedCluster): Promise<Diagnosis | undefined> {
-  const found = await findWithoutLogin(cluster);
-  if (found === undefined) return undefined;
+/** Runs the checks that need no login, after `failure` has prevented the others. Throws if they do not explain it. */
+export async function examineWithoutLogin(
+  cluster: ConnectedCluster,
+  failure: unknown,
+  isLoginFailure: boolean,
+): Promise<Diagnosis> {
+  const hasTimedOut = isLoginFailure && /deadline exceeded|request timed out/.test(errorText(failure));
+  const found = await findWithoutLogin(cluster, hasTimedOut);
+  if (found === undefined) throw await explainFailure(cluster, failure);
+  if (found.findings[0]?.name === "writes-fail") {
+    // This finding names no cause, so prefer one on the client's side.
+    const explained = await explainFailure(cluster, failure);
+    if (explained !== failure) throw explained;
+  }
   const skipped = checks.filter(({ name }) => !found.findings.some((finding) => finding.name === name));
   return { ...found, unseen: skipped.map(({ name }) => ({ name, why: "not logged in" })), isOpen: true };
 }

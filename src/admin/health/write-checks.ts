@@ -14,43 +14,47 @@ import {
 import type { Facts, Finding, MemberFacts, Outcome } from "./facts-and-findings.js";
 
 function diskStalled({ members }: Facts): Outcome {
-  return found(
-    ...members.map((member): Finding | undefined => {
-      const seconds = stalledSeconds(member);
-      if (seconds === undefined) return undefined;
-      const handOver = isLeader(member) ? "Run 'litectl move-leader' with another member. " : "";
-      return {
-        level: "critical",
-        member: memberName(member),
-        what: `The disk of ${memberName(member)} has stalled: a write has been pending for ${Math.round(seconds)} s`,
-        meaning: "The member stores and applies nothing. Writes and linearizable reads of its clients time out.",
-        help:
-          `${handOver}Check the disk on the member's machine with 'dmesg' and 'iostat -x 1'. The member resumes with its disk. ` +
-          "If the disk is broken, stop the member and replace it.",
-      };
-    }),
-  );
+  return found(...members.map((member) => stalledDiskFinding(member, memberName(member), isLeader(member))));
 }
 
-const slowRequests = `Search the members' logs for "apply request took too long", and stop the client that sends those requests.`;
+export function stalledDiskFinding(
+  member: Pick<MemberFacts, "metrics">,
+  name: string,
+  leads = false,
+): Finding | undefined {
+  const seconds = stalledSeconds(member);
+  if (seconds === undefined) return undefined;
+  const handOver = leads ? "Run 'litectl move-leader' with another member. " : "";
+  return {
+    level: "critical",
+    member: name,
+    what: `The disk of ${name} has stalled: a write has been pending for ${Math.round(seconds)} s`,
+    meaning: "The member stores and applies nothing. Writes and linearizable reads of its clients time out.",
+    help:
+      `${handOver}Check the disk on the member's machine with 'dmesg' and 'iostat -x 1'. The member resumes with its disk. ` +
+      "If the disk is broken, stop the member and replace it.",
+  };
+}
+
+export const slowRequests = `Search the members' logs for "apply request took too long", and stop the client that sends those requests.`;
 
 function applySlow({ members }: Facts): Outcome {
-  return found(
-    ...members.map((member): Finding | undefined => {
-      const seconds = slowApplySeconds(member);
-      if (seconds === undefined) return undefined;
-      return {
-        level: "critical",
-        member: memberName(member),
-        what: `${memberName(member)} has been applying one request or batch for ${Math.round(seconds)} s`,
-        meaning:
-          "The request is probably expensive, such as a transaction over many keys. Writes and linearizable reads wait for it.",
-        help:
-          `Wait for it to end, because a restart applies it again. ${slowRequests} ` +
-          "If the member uses no CPU meanwhile, check its disk with 'iostat -x 1'.",
-      };
-    }),
-  );
+  return found(...members.map((member) => slowApplyFinding(member, memberName(member))));
+}
+
+export function slowApplyFinding(member: Pick<MemberFacts, "metrics">, name: string): Finding | undefined {
+  const seconds = slowApplySeconds(member);
+  if (seconds === undefined) return undefined;
+  return {
+    level: "critical",
+    member: name,
+    what: `${name} has been applying one request or batch for ${Math.round(seconds)} s`,
+    meaning:
+      "The request is probably expensive, such as a transaction over many keys. Writes and linearizable reads wait for it.",
+    help:
+      `Wait for it to end, because a restart applies it again. ${slowRequests} ` +
+      "If the member uses no CPU meanwhile, check its disk with 'iostat -x 1'.",
+  };
 }
 
 function isLeader({ id, status }: MemberFacts): boolean {

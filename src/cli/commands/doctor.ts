@@ -48,22 +48,25 @@ and "members" is 0 if the number is unknown. With a continuous backup, there is 
 
   protected async execute({ args }: Call<typeof Doctor>): Promise<void> {
     if (args.length > 0) throw badArguments("'doctor' takes no arguments: select the cluster with --endpoints");
-    const { examine, examineWithoutLogin, explainFailure } = await import("../../admin/health/diagnosis.js");
+    const { examine, examineWithoutLogin } = await import("../../admin/health/diagnosis.js");
     const sessionConfig = await this.sessionConfig("report");
-    let isExamined = false;
+    let stage: "login" | "checks" | "output" = "login";
     try {
       await using session = await this.connect("report", sessionConfig);
+      stage = "checks";
       const diagnosis = await ProgressLine.during(progressText, () => examine(session));
-      isExamined = true;
+      stage = "output";
       await this.show(session, diagnosis);
     } catch (error) {
-      if (isExamined) throw error;
+      if (stage === "output") throw error;
       const { Session: SessionClass } = await import("../session/session.js");
       // The login may have failed for lack of a quorum, so try again without logging in. If authentication is enabled, this second attempt
       // cannot read the member list.
       await using session = await SessionClass.open(withoutLogin(sessionConfig));
-      const diagnosis = await ProgressLine.during(progressText, () => examineWithoutLogin(session));
-      if (diagnosis === undefined) throw await explainFailure(session, error);
+      const isLoginFailure = stage === "login" && sessionConfig.values.user !== "";
+      const diagnosis = await ProgressLine.during(progressText, () =>
+        examineWithoutLogin(session, error, isLoginFailure),
+      );
       await this.show(session, diagnosis);
     }
   }
