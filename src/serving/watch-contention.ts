@@ -11,8 +11,8 @@ export const contentionTickMs = 250;
 /** No stream is reset in a contention shorter than this. */
 const graceMs = 5000;
 const unread = { msMin: 1000, msMax: 10_000, share: 1 / 20 } as const;
-/** The time in which a client must read one large message. */
-const turn = { msMin: 20_000, share: 1 / 2 } as const;
+/** The time in which a client must read one large message. The first turn ends well before a compaction stops waiting for watchers. */
+const turn = { msMin: 10_000, share: 1 / 2 } as const;
 
 /** One period of contention. It ends when no large events are held. */
 export class Contention {

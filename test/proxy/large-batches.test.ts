@@ -139,7 +139,7 @@ describe("a large batch", () => {
       seconds.push(Math.floor((performance.now() - startMs) / 1000));
       await client.return?.();
     }
-    expect(seconds).toEqual([20, 30, 45]);
+    expect(seconds).toEqual([10, 15, 22]);
     expect(last.resume).toHaveBeenCalled();
     last.send();
     expect((await last.client.next()).value).toHaveProperty("chunks");
@@ -149,7 +149,7 @@ describe("a large batch", () => {
     const { watch } = openProxy();
     const [a, b] = [await watch("a"), await watch("b")];
     for (const each of [a, b]) each.announce(200);
-    await vi.advanceTimersByTimeAsync(21_000);
+    await vi.advanceTimersByTimeAsync(11_000);
     expect(b.resume).toHaveBeenCalled();
   });
 

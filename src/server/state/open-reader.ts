@@ -65,7 +65,7 @@ export function openStateReader({ rangeOnWorker, readOnWorker, ...options }: Sta
   const auth = new CachedAuth(store);
   // Check the cache inside the read, because starting the read may clear the cache.
   const list = (): readonly Alarm[] => store.read(() => (cachedAlarms ??= toAlarms(store.tables.alarms.all())));
-  const previous = previousReader(store, () => committed.compactRevision);
+  const previous = previousReader(store, () => committed.compactRevision, true);
   const fresh = new LazyCounters(committed, store);
   const switchFile = (next: string): void => {
     store.switchTo(next);
@@ -79,7 +79,6 @@ export function openStateReader({ rangeOnWorker, readOnWorker, ...options }: Sta
     committed: () => committed,
     alarms: { list },
     auth,
-    previous,
     rangeOnWorker,
     readOnWorker,
   });

@@ -149,7 +149,7 @@ class SqliteState implements State {
     this.#markIntervalEntries = markIntervalEntries;
     this.#alarms = new Alarms(store);
     this.#auth = new Auth(store);
-    const previous = previousReader(store, () => this.#counters.compactRevision);
+    const previous = previousReader(store, () => this.#counters.compactRevision, true);
     this.#hash = new StateHash(markIntervalEntries);
     const [auth, counters, alarms, hash, times] = [this.#auth, this.#counters, this.#alarms, this.#hash, this.#times];
     this.#machine = new CommandMachine({
@@ -169,7 +169,7 @@ class SqliteState implements State {
       this.commit();
       return counters;
     };
-    this.reader = new LocalReader({ store, counters, committed, alarms, auth: source, previous });
+    this.reader = new LocalReader({ store, counters, committed, alarms, auth: source });
     this.#load();
   }
 

@@ -20,7 +20,6 @@ import { hashAll, hashCompaction, hashKv } from "./hash.js";
 import { attachedKeys } from "./key-pages.js";
 import { isLongRead } from "./long-read-estimate.js";
 import { authorizeLeases, authorizeReads, rangeToAuthorize } from "./permissions.js";
-import type { PreviousReader } from "./put-and-delete.js";
 import { range, rangeChunk } from "./range.js";
 import { ResponseBudget } from "./response-budget.js";
 import type { StateSource } from "./state-tables.js";
@@ -55,7 +54,6 @@ export interface ReaderParts {
   readonly committed: () => CounterValues;
   readonly alarms: { list(): readonly Alarm[] };
   readonly auth: AuthSource;
-  readonly previous: PreviousReader;
   readonly rangeOnWorker?: RangeOnWorker | undefined;
   readonly readOnWorker?: ReadOnWorker | undefined;
 }
@@ -68,9 +66,8 @@ export class LocalReader implements StateReader {
   readonly #committed: () => CounterValues;
   readonly #alarms: ReaderParts["alarms"];
   readonly #auth: AuthSource;
-  readonly #previous: PreviousReader;
 
-  constructor({ store, counters, committed, alarms, auth, previous, rangeOnWorker, readOnWorker }: ReaderParts) {
+  constructor({ store, counters, committed, alarms, auth, rangeOnWorker, readOnWorker }: ReaderParts) {
     this.rangeOnWorker = rangeOnWorker;
     this.readOnWorker = readOnWorker;
     this.#store = store;
@@ -78,7 +75,6 @@ export class LocalReader implements StateReader {
     this.#committed = committed;
     this.#alarms = alarms;
     this.#auth = auth;
-    this.#previous = previous;
   }
 
   revision(): number {
@@ -152,14 +148,10 @@ export class LocalReader implements StateReader {
     const request = { from, revisionsMax, bytesMax, page };
     const store = this.#store;
     return store.read(() => {
-      if (page?.readsUnswept !== true) return changesSince(store, this.#counters, this.#previous, request);
-      const previous = previousReader(store, () => this.compactRevision(), true);
-      return changesSince(
-        store,
-        { revision: this.revision(), compactRevision: this.sweptRevision() },
-        previous,
-        request,
-      );
+      const readsUnswept = page?.readsUnswept === true;
+      const previous = previousReader(store, () => this.compactRevision(), readsUnswept);
+      const compactRevision = readsUnswept ? this.sweptRevision() : this.compactRevision();
+      return changesSince(store, { revision: this.revision(), compactRevision }, previous, request);
     });
   }
 

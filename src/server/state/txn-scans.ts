@@ -19,7 +19,7 @@ export interface ScanLimits {
   readonly rewrittenBytesMax: number;
 }
 
-/** Each takes up to about a second to apply. */
+/** Each takes 0.3 to 3 s to apply, measured on Node 20 at 2 GHz. */
 const scanLimits: ScanLimits = { keysMax: 600_000, valueBytesMax: 512 * 2 ** 20, rewrittenBytesMax: 32 * 2 ** 20 };
 
 /** The relative cost of scanning one key. The keys that a read returns cost more, but the response limit bounds their number. */

@@ -9,12 +9,12 @@ import type { Change, ChangePage, ChangePosition, RevisionChanges } from "./type
 
 /**
  * Returns a function that looks up the prev_kv of a change: the key's value in the revision before the change. For `readsUnswept`, see
- * {@link ChangePage}.
+ * {@link ChangePage}. It is set for the changes of applied entries, whose delivery a compaction can overtake.
  */
 export function previousReader(
   store: StateSource,
   compactRevision: () => number,
-  readsUnswept = false,
+  readsUnswept: boolean,
 ): PreviousReader {
   return (id) => {
     const revision = revisionOf(id);

@@ -40,6 +40,8 @@ export interface Block {
   readonly changes: readonly BlockChange[];
   /** Set if the block was too large to hold every change. It is then complete only for some watchers. */
   readonly held: HeldChanges | undefined;
+  /** Whether the changes still find their previous values after a compaction, as a delayed watcher needs. */
+  readonly readsUnswept: boolean;
   readonly byKey: ReadonlyMap<KeyText, readonly BlockChange[]>;
   readonly bytes: number;
   /**
@@ -66,8 +68,8 @@ const blocksMax = 8;
 const changeOverheadBytes = 512;
 
 /** Whether a block has all of a watcher's events. */
-export function serves({ held }: Block, watcher: Watcher): boolean {
-  return held?.complete.has(watcher) ?? true;
+export function serves({ held, readsUnswept }: Block, watcher: Watcher): boolean {
+  return (readsUnswept || watcher.isDelayed !== true) && (held?.complete.has(watcher) ?? true);
 }
 
 type BlockLimits = Pick<WatchLimits, "blockRevisionsMax" | "blockBytesMax" | "sliceCostMax" | "revisionBytesMax">;
@@ -126,6 +128,7 @@ export class CatchUpReader {
       head: Math.max(head, through),
       changes,
       held,
+      readsUnswept: watcher.isDelayed === true,
       byKey,
       bytes,
       sortedKeys: undefined,

@@ -11,7 +11,7 @@ import { CatchUpReader, isCompacted, type WatchSource } from "./catch-up.js";
 import { deliver } from "./delivery.js";
 import { RevisionEvents } from "./revision-events.js";
 import { type SharedStreamState, type Timers, WatchStream, type WatchTally } from "./stream.js";
-import { type AuthUpdate, defaultWatchLimits, type Watcher, type WatchLimits } from "./watcher.js";
+import { type AuthUpdate, defaultWatchLimits, ordinaryChangesMax, type Watcher, type WatchLimits } from "./watcher.js";
 import { WatcherIndex } from "./watcher-index.js";
 import { type Work, WorkQueue } from "./work-queue.js";
 
@@ -56,7 +56,7 @@ export class WatchHub {
   /** The revision being delivered. Equals `deliveredRevision` when no delivery is in progress. */
   private startedRevision: number;
   private lastApplied = 0;
-  /** True from a revision that must be read from the state until the deliveries have caught up. */
+  /** True from a revision that is slow to deliver until the deliveries have caught up. */
   private isDelayed = false;
   private isContended = false;
   /** Total size of the queued revisions whose delivery has not started. */
@@ -164,7 +164,7 @@ export class WatchHub {
    * right after a large delete, whose delivery takes seconds.
    */
   needsHistory(compactRevision: number): boolean {
-    if (this.isDelayed && this.deliveredRevision < compactRevision) return true;
+    if (!this.deliveries.isIdle && this.deliveredRevision < compactRevision) return true;
     if (this.host.tally.slowWatchers === 0) return false;
     const swept = this.options.source.state.sweptRevision();
     return this.behindWatchers().some(({ isDelayed, next }) => isDelayed && swept < next && next <= compactRevision);
@@ -210,7 +210,7 @@ export class WatchHub {
       last: this.lastApplied,
     });
     this.lastApplied = revision;
-    this.isDelayed ||= changes.isOmitted === true;
+    this.isDelayed ||= changes.isOmitted === true || counts.puts + counts.deletes > ordinaryChangesMax;
     if (this.deliveries.isIdle && this.host.index.size === 0) return this.delivered(revision);
     if (this.backlogBytes > this.host.limits.backlogBytesMax) return this.dropBacklog();
     if (changes.isOmitted === true) return this.deliveries.add(this.deliveryFromState(changes));
@@ -224,6 +224,7 @@ export class WatchHub {
     this.startedRevision = Math.max(this.startedRevision, changes.revision);
     const events = yield* deliver(changes, this.host, this.deliveries);
     if (events === undefined) return this.dropBacklog();
+    this.isDelayed ||= this.host.events.hasLoaded(changes.revision);
     if (events > 0) this.options.onEvents?.(events);
     this.delivered(changes.revision);
   }

@@ -58,6 +58,11 @@ export class RevisionEvents {
     return notAdded;
   }
 
+  /** Whether unsent messages have shared events of this revision. */
+  hasLoaded(revision: number): boolean {
+    return this.loaded.size > 0 && this.loaded.has(this.eventsOf(BigInt(revision)));
+  }
+
   /** Keeps the events counted until {@link release} is called. */
   retain(shared: SharedEvents): void {
     shared.users += 1;

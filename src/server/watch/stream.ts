@@ -397,7 +397,7 @@ export class WatchStream implements EventSink {
 
   private fallBehind(watcher: Watcher, next: number): void {
     if (watcher.synced) this.host.index.remove(watcher);
-    watcher.isDelayed ||= watcher.synced && this.host.isDelayed();
+    watcher.isDelayed ||= watcher.synced && (this.host.isDelayed() || this.holdsSharedEvents);
     watcher.synced = false;
     watcher.next = next;
     if (this.behindWatchers.has(watcher)) return;

@@ -165,7 +165,7 @@ describe("the changes for watchers", () => {
     expect(shown(changes === undefined ? [] : [changes])).toEqual([[2, ["put a=2", "delete a="]]]);
   });
 
-  it("have no previous pair once it is compacted, even if its row is still in the file", () => {
+  it("keep a compacted previous pair while its row is in the file, but a read of the history does not get it", () => {
     fixture.put("a", "1"); // 2
     const [change] = fixture.apply({ $case: "put", value: put("a", "2") }).changes?.changes ?? []; // 3
     fixture.put("a", "3"); // 4
@@ -173,7 +173,7 @@ describe("the changes for watchers", () => {
     fixture.compact(2);
     expect(change?.previous()?.modRevision).toBe(2n);
     fixture.compact(3);
-    expect(change?.previous()).toBeUndefined();
+    expect(change?.previous()?.modRevision).toBe(2n);
     expect(shown(fixture.reader.changesSince(3, 100))).toEqual([
       [3, ["put a=2"]],
       [4, ["put a=3 was 2"]],

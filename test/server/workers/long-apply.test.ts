@@ -6,8 +6,9 @@ import { append, apply, batch, close, command, newDirectory, openDurable, puts }
 
 // The two sizes are on either side of the limit for applying a batch without queueing it.
 it.each([1, 5000])("stores votes and entries during a transaction with a value of %i bytes", async (valueBytes) => {
-  const { dir, remove } = newDirectory();
-  onTestFinished(remove);
+  const directory = newDirectory();
+  const { dir } = directory;
+  onTestFinished(() => directory.remove());
   const open = () => openDurable({ mode: "threaded", dir, onFatal: (error) => expect.fail(String(error)) });
   const durable = await open();
   const first = durable.initial.firstIndex;

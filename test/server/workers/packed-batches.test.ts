@@ -141,7 +141,7 @@ describe("applied entries", () => {
     expect(small?.value.buffer.byteLength).toBe(1);
   });
 
-  it("return previous pairs after later writes and a file switch, until those pairs are compacted", () => {
+  it("return previous pairs after later writes and a file switch, until compaction deletes those pairs", () => {
     fixture.put("a", "1");
     const [applied] = roundTrip(fixture.applyBatch([{ $case: "put", value: put("a", "2") }]));
     const previous = (): string | undefined => {
@@ -154,6 +154,8 @@ describe("applied entries", () => {
     expect(previous()).toBe("1");
     handle.switchFile("state-1.db");
     fixture.compact(4);
+    expect(previous()).toBe("1");
+    while (fixture.state.compactStep());
     expect(previous()).toBeUndefined();
   });
 });
