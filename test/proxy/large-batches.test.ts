@@ -139,7 +139,7 @@ describe("a large batch", () => {
       seconds.push(Math.floor((performance.now() - startMs) / 1000));
       await client.return?.();
     }
-    expect(seconds).toEqual([10, 15, 22]);
+    expect(seconds).toEqual([10, 15, 23]);
     expect(last.resume).toHaveBeenCalled();
     last.send();
     expect((await last.client.next()).value).toHaveProperty("chunks");

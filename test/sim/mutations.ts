@@ -52,7 +52,7 @@ export const mutations: readonly Mutation[] = [
     name: "times-of-another-term",
     finds: ["state hash"],
     seeds: 40,
-    finder: 24,
+    finder: 2,
     minutes: 2,
     bug: "a restarted member forgets which revisions are still waiting for a timestamp from their term",
     patches: [
@@ -339,7 +339,7 @@ export const mutations: readonly Mutation[] = [
     name: "learner-counts",
     finds: ["quorum durability"],
     seeds: 20,
-    finder: 3,
+    finder: 5,
     minutes: 3,
     bug: "a learner counts towards the commit quorum",
     patches: [
