@@ -30,7 +30,9 @@ export function previousReader(
 /** See `StateReader.sweptRevision`. */
 export function sweptRevision({ tables: { compactCursor } }: StateSource, compactRevision: number): number {
   const cursor = compactCursor.get();
-  return cursor === undefined ? compactRevision : Math.min(revisionOf(cursor), compactRevision);
+  if (cursor === undefined) return compactRevision;
+  // A revision loses its tombstones as soon as the cursor enters it, unless it is the compact revision.
+  return Math.min(revisionOf(cursor) + (positionOf(cursor) > 0 ? 1 : 0), compactRevision);
 }
 
 /** The revision of a store before its first write. No change has this revision. */

@@ -357,6 +357,6 @@ it("asks the transport to reset a stream whose unsent events block another watch
     canceled: true,
     cancelReason: expect.stringContaining("the unsent events of other watches"),
   });
-  expect(resets.a).toHaveBeenCalled();
+  expect(resets.a).toHaveBeenCalledWith(Infinity);
   expect(resets.b).not.toHaveBeenCalled();
 });

@@ -552,6 +552,18 @@ describe("lease checkpoints", () => {
     expect(await remaining(await cluster.leader(), 7n)).toBeGreaterThanOrEqual(1000);
   });
 
+  it("that cannot be cleared are logged, and limit the TTL until a later renewal succeeds", async () => {
+    const leader = await startThree({ leaseCheckpoint: true });
+    await grant(leader, 7n, 1000n);
+    await cluster.run(fiveMinutes + 1000);
+    const error = new Error("unexpected");
+    using warn = vi.spyOn(leader.replica["options"].logger, "warn");
+    vi.spyOn(leader.replica, "proposeAsLeader").mockRejectedValueOnce(error);
+    expect(await renew(leader, 7n)).toBe(leader.replica.state.lease(7n)?.remainingSeconds);
+    expect(warn).toHaveBeenCalledWith(expect.any(String), { "lease-id": 7n, error });
+    expect(await renew(leader, 7n)).toBe(1000);
+  });
+
   it("are written in entries of at most a thousand leases", async () => {
     const leader = await startThree({ leaseCheckpoint: true });
     const grants = Array.from({ length: 1500 }, (_, n) => {

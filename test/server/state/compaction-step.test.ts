@@ -126,3 +126,28 @@ describe("a compaction", () => {
     expect(changesLeft()).toEqual(["12.0"]);
   });
 });
+
+it.each([1, 2, 5])("has every change from the swept revision on, after each step of %i rows", (rowsMax) => {
+  for (let round = 0; round < 3; round += 1) {
+    for (const key of ["a", "b", "c", "a"]) fixture.put(key, "v");
+    fixture.del("a", "z");
+  }
+  const page = { position: 0, changesMax: 100, bytesMax: Infinity, readsUnswept: true };
+  const read = (from: number) =>
+    fixture.reader
+      .changesSince(from, 100, Infinity, page)
+      .flatMap(({ revision, changes }) =>
+        changes.map((change) => ({ revision, kv: change.kv, previous: change.previous() })),
+      );
+  const all = read(2);
+  for (const target of [6, 14, 16]) {
+    fixture.compact(target);
+    expect(fixture.reader.sweptRevision()).toBeLessThan(target);
+    do {
+      const swept = fixture.reader.sweptRevision();
+      const left = all.filter(({ revision }) => revision >= swept);
+      expect(read(swept)).toEqual(left.map((one) => (one.revision === swept ? { ...one, previous: undefined } : one)));
+      expect(() => read(swept - 1)).toThrow(status.Compacted.message);
+    } while (fixture.state.compactStep(rowsMax));
+  }
+});

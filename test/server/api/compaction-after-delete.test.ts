@@ -35,12 +35,9 @@ it("delivers all previous values of a delete of few, large values", async () => 
   for (let part = 0; part < 40; part += 1)
     await client.txn({ success: Array.from({ length: 100 }, (_, n) => op.put(`k/${part}/${n}`, "v".repeat(10_000))) });
   const watch = await watching(client, "k/", { prevKv: true });
-  await Promise.all([
-    client.deleteRange({ key: bytes("k/"), rangeEnd: bytes("k0") }),
-    client.put({ key: bytes("k/new") }),
-    client.put({ key: bytes("other") }),
-  ]);
-  await client.compact({ revision: 44n });
+  await client.deleteRange({ key: bytes("k/"), rangeEnd: bytes("k0") });
+  await client.put({ key: bytes("k/new") });
+  await client.compact({ revision: 43n });
   expect((await watch.next(60_000)).events.filter(({ prevKv }) => prevKv !== undefined).length).toBe(4000);
   expect((await watch.next()).events).toHaveLength(1);
 });
