@@ -114,6 +114,7 @@ export class Feed {
   private incoming: IncomingBatch = { fragments: [], bytes: 0 };
   /** Releases the reservation of each large batch in the buffer. */
   private readonly releases = new Map<Batch, () => void>();
+  /** The size of the buffer without its large batches, which have their own limit. */
   private bytes = 0;
   private onProgress: ((hasResponded: boolean) => void) | undefined;
   /** Resolves with the member's first response, or with undefined if there was none. */
@@ -284,24 +285,29 @@ export class Feed {
 
   private append(header: ResponseHeader | undefined): void {
     if (this.bytes > feedBytesMax) this.trim();
-    if (this.bytes > feedBytesMax) return this.end({ kind: "stopped" });
+    if (this.bytes > feedBytesMax || (this.incoming.reservation !== undefined && this.hasLostAllReaders()))
+      return this.end({ kind: "stopped" });
     const { fragments, reservation, release } = this.takeIncoming();
     const batch = createBatch({ header, reservation }, fragments);
     this.batches.push(batch);
     this.through = Math.max(this.through, batch.last);
     this.isLive ||= batch.last >= Number(batch.header?.revision ?? 0n);
-    this.bytes += batch.bytes;
-    if (reservation === undefined) this.host.onBufferChange(this, batch.bytes);
+    if (reservation === undefined) this.countBytes(batch.bytes);
     else this.holdUntilTaken(batch, reservation);
     release?.();
     this.wake();
+  }
+
+  /** Whether there are readers, and all of them need events that were dropped. */
+  private hasLostAllReaders(): boolean {
+    return this.readers.size > 0 && [...this.readers].every(({ next }) => next < this.from);
   }
 
   /** Keeps a large batch until all readers have taken it, or for a limited time if it blocks other batches. */
   private holdUntilTaken(batch: Batch, reservation: Reservation): void {
     const sinceMs = performance.now();
     const release = reservation.hold((unreadMsMax) => {
-      const isTaken = [...this.readers].every(({ next }) => next > batch.last);
+      const isTaken = [...this.readers].every(({ next }) => next > batch.last || next < this.from);
       if (isTaken || performance.now() - sinceMs >= unreadMsMax) this.drop(this.batches.indexOf(batch) + 1);
     });
     this.releases.set(batch, release);
@@ -312,10 +318,10 @@ export class Feed {
     let fastestReaderNext = this.readers.size === 0 ? Infinity : 0;
     for (const { next } of this.readers) fastestReaderNext = Math.max(fastestReaderNext, next);
     let [count, left] = [0, this.bytes];
-    for (const { last, bytes } of this.batches) {
+    for (const { last, bytes, reservation } of this.batches) {
       if (last >= fastestReaderNext || left <= feedBytesMax * 0.75) break;
       count += 1;
-      left -= bytes;
+      if (reservation === undefined) left -= bytes;
     }
     this.drop(count);
   }
@@ -323,10 +329,14 @@ export class Feed {
   private drop(count: number): void {
     for (const batch of this.batches.splice(0, count)) {
       this.from = Math.max(this.from, batch.last + 1);
-      this.bytes -= batch.bytes;
       this.releases.get(batch)?.();
-      if (!this.releases.delete(batch)) this.host.onBufferChange(this, -batch.bytes);
+      if (!this.releases.delete(batch)) this.countBytes(-batch.bytes);
     }
+  }
+
+  private countBytes(bytes: number): void {
+    this.bytes += bytes;
+    this.host.onBufferChange(this, bytes);
   }
 
   private wake(reason?: "progress"): void {

@@ -59,6 +59,13 @@ function openProxy() {
       resume,
       announce: (mebibytes: number) => upstream?.mayReceive?.(mebibytes * mebibyte, resume),
       send: () => upstream?.responses.write(wire({ events })),
+      sendValue: (modRevision: bigint, mebibytes: number) => {
+        upstream?.mayReceive?.(mebibytes * mebibyte, resume);
+        upstream?.responses.write(
+          wire({ events: [{ kv: { key: bytes(key), modRevision, value: Buffer.alloc(mebibytes * mebibyte) } }] }),
+        );
+        return vi.advanceTimersByTimeAsync(0);
+      },
       fail: (error: Error) => upstream?.responses.destroy(error),
     };
   };
@@ -143,6 +150,26 @@ describe("a large batch", () => {
     expect(last.resume).toHaveBeenCalled();
     last.send();
     expect((await last.client.next()).value).toHaveProperty("chunks");
+  });
+
+  it("does not end the upstream watch of a client that is still reading the batch before it", async () => {
+    const { watch, upstreams } = openProxy();
+    const a = await watch("a");
+    for (const [at, mebibytes] of [5, 5, 0].entries()) await a.sendValue(BigInt(2 + at), mebibytes);
+    const received = vi.fn();
+    for (let count = 0; count < 3; count += 1) void a.client.next().then(received);
+    await vi.advanceTimersByTimeAsync(500);
+    expect([received.mock.calls.length, upstreams.length]).toEqual([3, 1]);
+  });
+
+  it("is not buffered for a client that has already missed one", async () => {
+    const { watch, feeds } = openProxy();
+    const [a, b] = [await watch("a"), await watch("b")];
+    for (const each of [a, b]) each.announce(200);
+    a.send();
+    await vi.advanceTimersByTimeAsync(6000);
+    await a.sendValue(3n, 5);
+    expect(feeds.bufferedBytes).toBe(200 * mebibyte);
   });
 
   it("gets the memory of a batch that the member does not finish", async () => {
