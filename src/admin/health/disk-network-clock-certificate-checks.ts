@@ -25,6 +25,7 @@ import {
   grouped,
   hasAutoMaintenance,
   highQuotaUsage,
+  isBlocked,
   isResponding,
   listed,
   noFindings,
@@ -45,6 +46,7 @@ import {
   unknown,
 } from "./facts-and-findings.js";
 import { assessQuotaUsage } from "./rules.js";
+import { hasIncreased, slowRequests } from "./write-checks.js";
 
 function spaceLow(facts: Facts): Outcome {
   return checkEachMember(facts, highQuotaUsage, (share, member) => {
@@ -219,8 +221,8 @@ function networkSlow(facts: Facts): Outcome {
     // Ignore a member that cannot serve a linearizable read, because other checks report that failure.
     ({ agreementMs }) => (agreementMs.kind === "known" ? agreementMs : known(0)),
     (ms, member) => {
-      if (ms < agreementMsMax) return undefined;
-      return {
+      if (ms < agreementMsMax || isBlocked(member)) return undefined;
+      const finding: Finding = {
         level: "warning",
         member: memberName(member),
         what: `A linearizable read on ${memberName(member)} takes ${Math.round(ms)} ms longer than a serializable read`,
@@ -230,6 +232,10 @@ function networkSlow(facts: Facts): Outcome {
           "If the members are far apart, set --heartbeat-interval to about the round-trip time and --election-timeout " +
           "to ten times the heartbeat interval.",
       };
+      if (!hasIncreased(member, "etcd_server_slow_apply_total")) return finding;
+      const meaning =
+        "Such reads wait for expensive requests, which this member has just applied. The network may be sound.";
+      return { ...finding, meaning, help: slowRequests };
     },
   );
 }

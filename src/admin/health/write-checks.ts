@@ -50,7 +50,7 @@ export function slowApplyFinding(member: Pick<MemberFacts, "metrics">, name: str
     member: name,
     what: `${name} has been applying one request or batch for ${Math.round(seconds)} s`,
     meaning:
-      "The request is probably expensive, such as a transaction over many keys. Writes and linearizable reads wait for it.",
+      "The request is probably expensive, such as a transaction over many keys. Writes, logins and linearizable reads wait for it.",
     help:
       `Wait for it to end, because a restart applies it again. ${slowRequests} ` +
       "If the member uses no CPU meanwhile, check its disk with 'iostat -x 1'.",
@@ -111,7 +111,7 @@ function isApplyStuck(member: MemberFacts): boolean {
   return committedIndex > (metricOf(member, applied) ?? Infinity) && !hasIncreased(member, applied);
 }
 
-function hasIncreased(member: MemberFacts, name: string): boolean {
+export function hasIncreased(member: MemberFacts, name: string): boolean {
   return (metricOf(member, name) ?? 0) > (metricOf({ metrics: member.earlierMetrics }, name) ?? Infinity);
 }
 

@@ -52,7 +52,10 @@ and "members" is 0 if the number is unknown. With a continuous backup, there is 
     const sessionConfig = await this.sessionConfig("report");
     let stage: "login" | "checks" | "output" = "login";
     try {
-      await using session = await this.connect("report", sessionConfig);
+      // A login is a write, and has not failed until it has had as much time as the test writes.
+      const { values, given } = sessionConfig;
+      const dialTimeout = values.user === "" || given.has("dial-timeout") ? undefined : values["command-timeout"];
+      await using session = await this.connect("report", { ...sessionConfig, dialTimeout });
       stage = "checks";
       const diagnosis = await ProgressLine.during(progressText, () => examine(session));
       stage = "output";

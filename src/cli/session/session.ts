@@ -40,6 +40,8 @@ export interface SessionConfig {
   readonly printer: ResultPrinter;
   /** Whether to raise the default of `--max-request-bytes`, so that the server decides whether a transaction is too large. */
   readonly sendsLargeRequests?: boolean;
+  /** Replaces `--dial-timeout` for a new connection. `litectl shell` still reuses the one that it has. */
+  readonly dialTimeout?: GlobalValues["dial-timeout"] | undefined;
 }
 
 /** The send limit with `sendsLargeRequests`. It exceeds the largest transaction that `revert` attempts. */
@@ -91,7 +93,7 @@ export class Session implements AsyncDisposable, ConnectedCluster {
     const member = String(config.given.get("member") ?? "");
     const open = async (): Promise<Connection> => {
       const connection = await openConnection(
-        config.values,
+        { ...config.values, "dial-timeout": config.dialTimeout ?? config.values["dial-timeout"] },
         config.given,
         createPrompter(config.context?.passwordCommand),
       );

@@ -589,6 +589,18 @@ describe("the report", () => {
     expect(names(`${pending}\netcd_server_snapshot_apply_in_progress_total 1`)).toEqual(["member-lags"]);
   });
 
+  it.each([
+    ["etcd_server_slow_apply_total 1", "--heartbeat-interval"],
+    ["etcd_server_slow_apply_total 2", "stop the client"],
+    ["litecd_apply_pending_seconds 5", "stop the client"],
+  ])("explains slow linearizable reads with the metric %s", (after, advice) => {
+    const earlierMetrics = metrics("etcd_server_slow_apply_total 1");
+    const slow = member(1, { agreementMs: known(900), earlierMetrics, metrics: metrics(after) });
+    expect(diagnose(cluster([slow, member(2), member(3)])).findings).toMatchObject([
+      { help: expect.stringContaining(advice) },
+    ]);
+  });
+
   const [changes, applied] = ["etcd_server_leader_changes_seen_total", "etcd_server_proposals_applied_total"];
   it.each([
     ["timeout", "", "", "ping -M do"],

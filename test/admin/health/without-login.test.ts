@@ -30,7 +30,7 @@ it.skipIf(process.platform !== "linux" || !isInstalled(compiler))(
     await disk.delay(member.pid ?? 0, hourMs, "all");
     // The stall is named once it has lasted 2 s.
     expect(await doctor("--user=root:p", "--dial-timeout=1s")).toMatch(/^1 critical (writes-fail|disk-stalled)/);
-    await expect.poll(() => doctor("--user=root:p")).toMatch(/^1 critical disk-stalled/);
+    expect(await doctor("--user=root:p")).toMatch(/^1 critical disk-stalled\n.* pending for ([5-9]|\d\d+) s/);
     expect(await doctor("--user=root:wrong", "--dial-timeout=20s")).toContain("authentication failed");
   },
 );
