@@ -34,6 +34,7 @@ const flags = "src/serving/flags.ts";
 const urls = "src/serving/listen/urls.ts";
 const handlerTypes = "src/serving/grpc/handler-types.ts";
 const watchEvents = "src/serving/watch-events.ts";
+const watchContention = "src/serving/watch-contention.ts";
 
 function cli(...names: readonly string[]): readonly string[] {
   return names.map((name) => `src/cli/${name}/`);
@@ -148,7 +149,10 @@ const modules: readonly Module[] = [
       "proto/",
     ],
   },
-  { prefix: "src/server/watch/", mayImport: [base, watchEvents, "src/server/state/types.ts", "proto/"] },
+  {
+    prefix: "src/server/watch/",
+    mayImport: [base, watchEvents, watchContention, "src/server/state/types.ts", "proto/"],
+  },
   {
     prefix: "src/server/api/",
     mayImport: [
@@ -184,6 +188,7 @@ const modules: readonly Module[] = [
   { prefix: "src/serving/http/", mayImport: [base, "src/http2/", runtime, metrics] },
   { prefix: metrics, mayImport: [base, runtime] },
   { prefix: watchEvents, mayImport: ["proto/"] },
+  { prefix: watchContention, mayImport: [] },
   {
     prefix: "src/server/json-gateway/",
     mayImport: [base, "src/http2/", "src/grpc/", runtime, "src/serving/grpc/", "src/serving/http/", "proto/"],
