@@ -122,7 +122,18 @@ export function createComponents(options: ReplicaOptions, retainedLog: RetainedL
     logger,
     observer,
   });
-  const sender = new SnapshotSender({ memberId, core, source, peers, step, clock, logger, retryMs: electionMs });
+  const scrubber = new Scrubber({ state, log, clock, logger, observer, scrubIntervalMs: options.scrubIntervalMs });
+  const sender = new SnapshotSender({
+    memberId,
+    core,
+    source,
+    scrubber,
+    peers,
+    step,
+    clock,
+    logger,
+    retryMs: electionMs,
+  });
   const defragmentation = new Defragmentation({
     core,
     state,
@@ -286,7 +297,7 @@ export function createComponents(options: ReplicaOptions, retainedLog: RetainedL
       hashIntervalMs: options.corruptCheckIntervalMs,
       compactHashIntervalMs: options.compactHashCheckIntervalMs ?? 0,
     }),
-    scrubber: new Scrubber({ state, log, clock, logger, observer, scrubIntervalMs: options.scrubIntervalMs ?? 0 }),
+    scrubber,
     links: new PeerLinks({ memberId, state: reader, peers, firstPeers, clock }),
     peerDown: new PeerDown({ core, step, clock, random, electionMs }),
     removal: new RemovalNotice({ memberId, core, onRemoved, clock, logger }),

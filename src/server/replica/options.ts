@@ -94,7 +94,7 @@ export interface ReplicaOptions {
   readonly corruptCheckIntervalMs: number;
   /** Interval between checks for a new compaction. Members are compared at each new compaction revision. Disabled if 0 or undefined. */
   readonly compactHashCheckIntervalMs?: number | undefined;
-  /** Interval between passes of the scrubber, which verifies the stored data in the background. Disabled if 0 or undefined. */
+  /** Interval between passes of the scrubber, which verifies the stored data in the background. See `ScrubberOptions`. */
   readonly scrubIntervalMs?: number | undefined;
   readonly dataDir: string;
   readonly files: SnapshotFiles;

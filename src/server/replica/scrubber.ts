@@ -20,8 +20,8 @@ interface ScrubberOptions {
   readonly log: Pick<LogRunner, "check">;
   readonly clock: Clock;
   readonly logger: Logger;
-  /** Time from the end of one pass to the start of the next. 0 disables the scrubber. */
-  readonly scrubIntervalMs: number;
+  /** Time from the end of one pass to the start of the next. 0 disables the scrubber. If undefined, it runs only on demand. */
+  readonly scrubIntervalMs: number | undefined;
   readonly observer: WorkObserver | undefined;
 }
 
@@ -29,6 +29,7 @@ export class Scrubber {
   private readonly options: ScrubberOptions;
   private cancel: () => void = () => undefined;
   private closed = false;
+  private isScrubbing = false;
   private bytes = 0;
 
   constructor(options: ScrubberOptions) {
@@ -36,8 +37,15 @@ export class Scrubber {
   }
 
   start(): void {
-    const { scrubIntervalMs } = this.options;
+    const { scrubIntervalMs = 0 } = this.options;
     if (scrubIntervalMs > 0) this.after(Math.min(firstDelayMs, scrubIntervalMs), () => this.checkState());
+  }
+
+  /** Starts a pass at once, unless one is running or the scrubber is disabled. */
+  scrubNow(): void {
+    if (this.isScrubbing || this.closed || this.options.scrubIntervalMs === 0) return;
+    this.cancel();
+    this.checkState();
   }
 
   stop(): void {
@@ -53,6 +61,7 @@ export class Scrubber {
   }
 
   private checkState(): void {
+    this.isScrubbing = true;
     this.options.state.check(stepRowsMax, (step) => {
       this.pauseAfterStep(step, () => (step.done ? this.checkLog() : this.checkState()));
     });
@@ -75,6 +84,7 @@ export class Scrubber {
     logger.info("finished scrubbing the stored data; no corruption found", { bytes: this.bytes });
     observer?.scrubFinished();
     this.bytes = 0;
-    this.after(scrubIntervalMs, () => this.checkState());
+    this.isScrubbing = false;
+    if (scrubIntervalMs !== undefined) this.after(scrubIntervalMs, () => this.checkState());
   }
 }

@@ -5,10 +5,13 @@
  */
 
 import { pause } from "../../base/cancellation.js";
+import { errorMessage } from "../../base/error-values.js";
 import type { Clock } from "../../runtime/clock.js";
 import type { Logger } from "../../runtime/logger.js";
 import type { RaftCore } from "../raft/core.js";
 import type { MemberId, RaftEvent } from "../raft/types.js";
+import { describesDamage } from "../state/inspect-state-file.js";
+import type { Scrubber } from "./scrubber.js";
 import { SnapshotCancelled, type SnapshotSource } from "./snapshot-source.js";
 import type { Peers } from "./types.js";
 
@@ -21,6 +24,7 @@ interface SnapshotSenderOptions {
   readonly memberId: MemberId;
   readonly core: Pick<RaftCore, "role" | "term" | "appliedIndex" | "peer">;
   readonly source: Pick<SnapshotSource, "open">;
+  readonly scrubber: Pick<Scrubber, "scrubNow">;
   readonly peers: Pick<Peers, "sendSnapshot">;
   readonly clock: Clock;
   readonly logger: Logger;
@@ -71,7 +75,7 @@ export class SnapshotSender {
   }
 
   private async serve(peer: MemberId): Promise<void> {
-    const { clock, logger, retryMs, step } = this.options;
+    const { clock, logger, retryMs, scrubber, step } = this.options;
     let ok = true;
     try {
       const index = await this.deliver(peer);
@@ -85,6 +89,8 @@ export class SnapshotSender {
       const factor = error instanceof SnapshotCancelled ? backoffFactorMax : (this.backoffFactors.get(peer) ?? 1);
       this.backoffFactors.set(peer, Math.min(2 * factor, backoffFactorMax));
       logger.warn("failed to send a snapshot", { "remote-peer-id": peer, error });
+      // If the damage is in this member's state, every snapshot has it. The scrubber then stops this member, and another leader takes over.
+      if (describesDamage(errorMessage(error))) scrubber.scrubNow();
       await pause(clock, factor * retryMs);
     }
     this.inFlight.delete(peer);

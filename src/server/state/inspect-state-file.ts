@@ -56,7 +56,7 @@ export function findDamage(path: string): string | undefined {
     withFile(path, checkConsistency);
     return undefined;
   } catch (error) {
-    if (error instanceof Inconsistent) return `it is inconsistent: ${error.message}`;
+    if (error instanceof Inconsistent) return `${inconsistentMessage}: ${error.message}`;
     if (isUnusable(error)) return unusableMessage;
     throw error;
   }
@@ -106,6 +106,12 @@ export function migrateStateFile(path: string): boolean {
 
 const unusableMessage = "it is damaged or not a state file";
 const damagedResult: StateFileCheck = { kind: "refused", why: unusableMessage };
+const inconsistentMessage = "it is inconsistent";
+
+/** Whether a message has a result of {@link findDamage}. Peers send no other sign of why they refuse a snapshot. */
+export function describesDamage(message: string): boolean {
+  return message.includes(unusableMessage) || message.includes(inconsistentMessage);
+}
 
 /**
  * Returns a file's summary, or undefined if the file holds no state. The file is not checked, so use this only for a fresh copy of a valid

@@ -22,3 +22,24 @@ it("repeats after an interval that is longer than the longest timer", () => {
   expect(info).toHaveBeenCalledTimes(2);
   scrubber.stop();
 });
+
+it.each([
+  [dayMs, [1, 2]],
+  [undefined, [1, 1]],
+  [0, [0, 0]],
+])("runs one pass on demand unless it is disabled, with the interval %s", (scrubIntervalMs, passes) => {
+  vi.useFakeTimers();
+  const empty = { check: (_: number, done: (step: object) => void) => done({ done: true, bytes: 0, durationMs: 0 }) };
+  const info = vi.fn();
+  const options = { state: empty, log: empty, clock: systemClock, logger: { info }, scrubIntervalMs };
+  const scrubber = new Scrubber(options as unknown as Options);
+  scrubber.start();
+  scrubber.scrubNow();
+  scrubber.scrubNow();
+  const passesAfter = (ms: number) => {
+    vi.advanceTimersByTime(ms);
+    return info.mock.calls.length;
+  };
+  expect([1000, 1.5 * dayMs].map(passesAfter)).toEqual(passes);
+  scrubber.stop();
+});
