@@ -76,3 +76,24 @@ describe("LockValidator", () => {
     expect(locks.findings.map(({ problem }) => problem)).toEqual(["fencing"]);
   });
 });
+
+it.each([
+  [6, []],
+  [9, ["queue", "two holders"]],
+])("judges a lock claim that arrives after the next holder's, if its key is deleted at %i", (deletedAt, problems) => {
+  const [first, second] = [
+    { key: "l/a", createRevision: 2 },
+    { key: "l/b", createRevision: 3 },
+  ];
+  const keysAt = (revision: number) => (revision < deletedAt ? [first, second] : [second]);
+  const validator = new LockValidator(
+    {
+      at: (key, revision) => keysAt(revision).find((one) => one.key === key),
+      alive: (_from, _end, revision) => keysAt(revision),
+    },
+    "l/",
+  );
+  validator.claimed({ ...second, revision: 7 });
+  validator.claimed({ ...first, revision: 5 });
+  expect(validator.findings.map(({ problem }) => problem)).toEqual(problems);
+});

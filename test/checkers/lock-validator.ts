@@ -54,7 +54,8 @@ export class LockValidator {
       if (other.createRevision < createRevision) this.report("queue", `${text} ahead of ${other.key}`);
     }
     this.claims = this.claims.filter((other) => this.keyExists(other, revision) || other.revision > revision);
-    const [other] = this.claims;
+    // A response can arrive after the next holder's. The two claims then conflict only if this key still existed for the later one.
+    const other = this.claims.find((one) => one.revision <= revision || this.keyExists(claim, one.revision));
     if (other !== undefined)
       this.report("two holders", `${text}, but ${other.key} has held it since ${other.revision}`);
     this.claims.push(claim);

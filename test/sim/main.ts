@@ -14,6 +14,10 @@ const now = performance.now.bind(performance);
 const options = readOptions(process.argv.slice(2));
 // Members create thousands of errors under faults, so only a traced run captures deep stack traces.
 Error.stackTraceLimit = options.trace ? 30 : 3;
+// A real process exits at the first failure of a database. A simulated one still runs the microtasks that it had queued by then.
+process.on("unhandledRejection", (error) => {
+  if (!String(error).endsWith("the database cannot be used after a failure")) throw error;
+});
 process.exitCode = await main(options);
 
 async function main(settings: SimOptions): Promise<number> {
