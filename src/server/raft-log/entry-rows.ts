@@ -26,9 +26,10 @@ export function checkedEntries(
   const entries: Entry[] = [];
   let bytes = 0;
   for (const row of rows) {
-    bytes += row.data.length;
+    const entry = checkedEntry(row, entries.at(-1) ?? start, path);
+    bytes += entry.data.length;
     if (bytes > bytesMax && entries.length > 0) break;
-    entries.push(checkedEntry(row, entries.at(-1) ?? start, path));
+    entries.push(entry);
   }
   return entries;
 }
