@@ -81,19 +81,19 @@ it.each([
   [6, []],
   [9, ["queue", "two holders"]],
 ])("judges a lock claim that arrives after the next holder's, if its key is deleted at %i", (deletedAt, problems) => {
-  const [first, second] = [
+  const [older, newer] = [
     { key: "l/a", createRevision: 2 },
     { key: "l/b", createRevision: 3 },
   ];
-  const keysAt = (revision: number) => (revision < deletedAt ? [first, second] : [second]);
-  const validator = new LockValidator(
+  const keysAt = (revision: number) => (revision < deletedAt ? [older, newer] : [newer]);
+  const checker = new LockValidator(
     {
       at: (key, revision) => keysAt(revision).find((one) => one.key === key),
       alive: (_from, _end, revision) => keysAt(revision),
     },
     "l/",
   );
-  validator.claimed({ ...second, revision: 7 });
-  validator.claimed({ ...first, revision: 5 });
-  expect(validator.findings.map(({ problem }) => problem)).toEqual(problems);
+  checker.claimed({ ...newer, revision: 7 });
+  checker.claimed({ ...older, revision: 5 });
+  expect(checker.findings.map(({ problem }) => problem)).toEqual(problems);
 });
