@@ -87,3 +87,16 @@ it.each(["1.1", "1.2"] as const)(
     await fc.assert(property, { numRuns: 1_000 });
   },
 );
+
+it("quotes all text that a YAML 1.1 parser takes for a number or a date, but no plain number", async () => {
+  const parts = ["", "-", "0", "1", "_", ".", "e3", ":5", "0x", "0b"];
+  const pairs = parts.flatMap((a) => parts.map((b) => a + b));
+  const texts = [...new Set(pairs.flatMap((a) => pairs.map((b) => a + b))), "1_0001e3", "2027-1-2", "2027-1-2 3:4:5"];
+  const found = [];
+  for (const text of texts) {
+    const written = await formatConfig("yaml", toEntries([["a", Buffer.from(text)]]));
+    found.push(String((parse(written, { version: "1.1" }) as { a: string | number }).a));
+  }
+  expect(found).toEqual(texts);
+  expect(await formatConfig("yaml", toEntries([["a", Buffer.from("12")]]))).toBe("a: 12\n");
+});

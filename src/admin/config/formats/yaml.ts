@@ -187,13 +187,19 @@ function merge(own: readonly Member[], sources: readonly MapNode[]): Member[] {
 
 export function write(entries: readonly ConfigEntry[]): string {
   const schema = yaml.DUMP_SCHEMA.withTags(yaml.realMapTag);
-  return yaml.dump(toYamlMap(nest(buildTree(entries))), { schema, lineWidth: -1, noRefs: true, transform: quoteNames });
+  return yaml.dump(toYamlMap(nest(buildTree(entries))), { schema, lineWidth: -1, noRefs: true, transform: addQuotes });
 }
 
-/** Quotes the names that the reader would otherwise refuse. */
-function quoteNames(documents: yaml.Document[]): void {
+/** Numbers and dates as lenient parsers of YAML 1.1 read them, such as `1_0e3`. js-yaml quotes only the forms in the specification. */
+const lenientScalar =
+  /^(?:[-+]?(?:0[box][\da-f_]+|(?:\d[\d_:]*)?(?:\.[\d_]*)?(?:e[-+]?\d+)?)|\d{4}-\d\d?-\d\d?(?:[t ][\d :.z+-]+)?)$/i;
+
+/** Quotes the names that the reader would otherwise refuse, and the text that other parsers would convert. */
+function addQuotes(documents: yaml.Document[]): void {
   yaml.visit(documents, (node, { isKey }) => {
-    if (isKey && node.kind === "scalar" && hasInvisibleEdge(node.value)) node.style = SCALAR_STYLE.DOUBLE_QUOTED;
+    if (node.kind !== "scalar") return;
+    if (isKey && hasInvisibleEdge(node.value)) node.style = SCALAR_STYLE.DOUBLE_QUOTED;
+    else if (node.tag.endsWith("str") && lenientScalar.test(node.value)) node.style = SCALAR_STYLE.SINGLE_QUOTED;
   });
 }
 
