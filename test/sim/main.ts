@@ -6,6 +6,7 @@ import { setFlagsFromString } from "node:v8";
 import type { FaultKind } from "./cluster/nemesis.js";
 import { readOptions, type SimOptions } from "./options.js";
 import { type RunOptions, type RunResult, runSeed } from "./run.js";
+import { ignoreFailuresOfDeadProcesses } from "./world/traps.js";
 
 // Most of the code runs too rarely to be optimised. Baseline-compiling it on first call cuts the run time by a quarter.
 setFlagsFromString("--always-sparkplug");
@@ -14,10 +15,7 @@ const now = performance.now.bind(performance);
 const options = readOptions(process.argv.slice(2));
 // Members create thousands of errors under faults, so only a traced run captures deep stack traces.
 Error.stackTraceLimit = options.trace ? 30 : 3;
-// A real process exits at the first failure of a database. A simulated one still runs the microtasks that it had queued by then.
-process.on("unhandledRejection", (error) => {
-  if (!String(error).endsWith("the database cannot be used after a failure")) throw error;
-});
+ignoreFailuresOfDeadProcesses();
 process.exitCode = await main(options);
 
 async function main(settings: SimOptions): Promise<number> {

@@ -13,7 +13,7 @@ import type { ExportFailed } from "../sqlite/storage-errors.js";
 import type { KnownChange, StateFileCheck, StateFileSummary } from "../state/inspect-state-file.js";
 import type { Applied, Compaction, CopyPace, HashResult, StateReader } from "../state/types.js";
 
-/** What the store thread is doing. */
+/** The activities of the store thread. */
 export const storeActivity = { other: 0, applying: 1, writingLogInApply: 2 } as const;
 
 export interface LogRunner {

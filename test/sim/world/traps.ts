@@ -1,4 +1,5 @@
 /** Traps for sources of nondeterminism: the real clock, `Math.random` and real timers. Using one fails the run. */
+import { StorageFailure } from "../../../src/server/sqlite/storage-errors.js";
 import { runningProcess } from "./process.js";
 import { Violation } from "./world.js";
 
@@ -28,6 +29,24 @@ export function setTraps(onTrap: (violation: Violation) => void): Restore {
   return () => {
     for (const restore of restores) restore();
   };
+}
+
+/**
+ * A simulated process that dies still runs the microtasks that it had queued, and those find its databases closed. Node reports their
+ * rejections many events later, so each failure is attributed to its process when it is constructed.
+ */
+export function ignoreFailuresOfDeadProcesses(): void {
+  const ignored = new WeakSet<object>();
+  class AttributedError extends Error {
+    constructor(message: string, options?: ErrorOptions) {
+      super(message, options);
+      if (runningProcess()?.alive === false) ignored.add(this);
+    }
+  }
+  Object.setPrototypeOf(StorageFailure, AttributedError);
+  process.on("unhandledRejection", (error) => {
+    if (!ignored.has(error as object)) throw error;
+  });
 }
 
 function clearSimulated(event: { run?: unknown } | undefined): void {
