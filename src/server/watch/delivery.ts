@@ -29,7 +29,7 @@ export function* deliver(applied: AppliedChanges, host: Host, budget: Budget): W
   if (matches === undefined) return undefined;
   for (const [group, changes] of matches) {
     const bytesBefore = loadedPreviousBytes(changes);
-    const isBulk = applied.isOmitted === true && changes.length > ordinaryChangesMax;
+    const isBulk = changes.length > ordinaryChangesMax;
     const batches: (EventBatch | NotAdded | undefined)[] = [];
     for (const watcher of group) {
       // Skip a watcher that starts at a later revision, or that has already read this revision while catching up.

@@ -220,28 +220,33 @@ it("does not hold the previous values of many watchers until a delivery ends", (
   expect(held.reduce((sum, bytes) => sum + bytes)).toBeLessThanOrEqual(10_000);
 });
 
-it("serves live and new watchers of other keys before it builds the events of a mass delete", () => {
-  const fixture = new HubFixture({ sliceCostMax: 15_000 });
-  const many = Array.from({ length: 10_001 }, (_, n) => `k${n}`);
-  fixture.write(...many.map((key) => put(key)));
-  const [large, small] = [fixture.open(), fixture.open()];
-  large.create(watching("k", withPrevious));
-  small.create(watching("other"));
-  const { changes, ...applied } = fixture.store.apply(...many.map(remove));
-  fixture.hub.onApplied([{ ...applied, changes: changes && { ...changes, changes: [], isOmitted: true } }]);
-  fixture.write(put("other"));
-  fixture.settle();
-  expect(fixture.hub.stats().pendingEvents).toBe(1);
-  large.catchUp(() => expect.unreachable());
-  const late = fixture.open();
-  late.create(watching("other", { startRevision: 4 }));
-  late.catchUp(() => expect.unreachable());
-  expect([large.catchingUp, late.catchingUp]).toEqual([true, false]);
-  large.create(watching("other", { startRevision: 4 }));
-  catchUp(large);
-  fixture.settle();
-  expect([small, late, large].map(received)).toEqual([["1 events"], ["1 events"], ["1 events", "10001 events"]]);
-});
+it.each([false, true])(
+  "serves other watchers before it builds the events of a mass delete (read from the state: %s)",
+  (isOmitted) => {
+    const fixture = new HubFixture({ sliceCostMax: 15_000 });
+    const many = Array.from({ length: 10_001 }, (_, n) => `k${n}`);
+    fixture.write(...many.map((key) => put(key)));
+    const [large, small] = [fixture.open(), fixture.open()];
+    large.create(watching("k", withPrevious));
+    small.create(watching("other"));
+    const { changes, ...applied } = fixture.store.apply(...many.map(remove));
+    fixture.hub.onApplied([
+      { ...applied, changes: changes && isOmitted ? { ...changes, changes: [], isOmitted } : changes },
+    ]);
+    fixture.write(put("other"));
+    fixture.settle();
+    expect(fixture.hub.stats().pendingEvents).toBe(1);
+    large.catchUp(() => expect.unreachable());
+    const late = fixture.open();
+    late.create(watching("other", { startRevision: 4 }));
+    late.catchUp(() => expect.unreachable());
+    expect([large.catchingUp, late.catchingUp]).toEqual([true, false]);
+    large.create(watching("other", { startRevision: 4 }));
+    catchUp(large);
+    fixture.settle();
+    expect([small, late, large].map(received)).toEqual([["1 events"], ["1 events"], ["1 events", "10001 events"]]);
+  },
+);
 
 it("serves a small watcher that starts before a mass delete ahead of the large ones that arrived earlier", () => {
   const fixture = new HubFixture({ sliceCostMax: 15_000 });
