@@ -4,11 +4,13 @@ import type { Caller } from "../state/auth-types.js";
 
 export class CallOptions implements ProposeOptions {
   readonly caller: Caller;
+  readonly cost: number | undefined;
   private readonly context: WaitOptions;
 
-  constructor(context: WaitOptions, caller: Caller) {
+  constructor(context: WaitOptions, caller: Caller, cost?: number) {
     this.context = context;
     this.caller = caller;
+    this.cost = cost;
   }
 
   get signal(): AbortSignal {

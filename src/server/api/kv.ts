@@ -4,8 +4,9 @@ import * as rpc from "../../../proto/gen/etcd/rpc.js";
 import { yieldToEventLoop } from "../../base/cancellation.js";
 import { Mutex } from "../../base/mutex.js";
 import type { CallContext, Encoded } from "../../serving/grpc/handler-types.js";
+import type { Caller } from "../state/auth-types.js";
 import { isReadOnly } from "../state/txn.js";
-import { hasManyScans } from "../state/txn-scans.js";
+import { hasManyScans, mayBeExpensive } from "../state/txn-scans.js";
 import { CallOptions } from "./call-options.js";
 import type { GuardedDependencies } from "./dependencies.js";
 import {
@@ -17,7 +18,7 @@ import {
   validatePut,
   validateTxn,
 } from "./kv-validate.js";
-import { measureRead, runOnWorkerIfLong, type SlicedReadDependencies } from "./local-reads.js";
+import { measureRead, runOnWorker, runOnWorkerIfLong, type SlicedReadDependencies } from "./local-reads.js";
 import { putCostBytes, type Quota, txnCostBytes } from "./quota.js";
 import { RangeResponseCache } from "./range/cache.js";
 import { rangeStream } from "./range/stream.js";
@@ -31,6 +32,7 @@ export function createKv(dependencies: GuardedDependencies, quota: Quota): KvHan
     quota,
     chunkedMutex: new Mutex(),
     workerMutex: new Mutex(),
+    admissionMutex: new Mutex(),
     readSlices: new ReadSlices(dependencies.clock),
     responseCache: new RangeResponseCache(dependencies.replica),
   };
@@ -50,6 +52,8 @@ export function createKv(dependencies: GuardedDependencies, quota: Quota): KvHan
 
 interface KvDependencies extends SlicedReadDependencies {
   readonly quota: Quota;
+  /** Replaces `workerMutex` for measuring writes, so that a write does not wait for a queue of long reads. */
+  readonly admissionMutex: Mutex;
 }
 
 async function put(deps: KvDependencies, request: rpc.PutRequest, context: CallContext): Promise<rpc.PutResponse> {
@@ -62,13 +66,21 @@ async function put(deps: KvDependencies, request: rpc.PutRequest, context: CallC
 }
 
 async function deleteRange(
-  { replica, guard, onCall }: GuardedDependencies,
+  deps: KvDependencies,
   request: rpc.DeleteRangeRequest,
   context: CallContext,
 ): Promise<rpc.DeleteRangeResponse | Encoded> {
+  const { replica, guard, onCall } = deps;
   validateDeleteRange(request);
   const body = { $case: "deleteRange", value: request } as const;
-  const options = new CallOptions(context, await guard.caller(context));
+  const caller = await guard.caller(context);
+  const asTxn: rpc.TxnRequest = {
+    compare: [],
+    success: [{ request: { $case: "requestDeleteRange", value: request } }],
+    failure: [],
+  };
+  const cost = request.rangeEnd.length > 0 ? await measureWrite(deps, asTxn, context, caller) : undefined;
+  const options = new CallOptions(context, caller, cost);
   const { revision, response } = await replica.propose<"deleteRange">(body, options);
   onCall?.("deleteRange");
   const { deleted, previous } = response;
@@ -141,15 +153,35 @@ async function readOnlyTxn(deps: KvDependencies, request: rpc.TxnRequest, contex
 async function writeTxn(deps: KvDependencies, request: rpc.TxnRequest, context: CallContext): Promise<TxnResult> {
   const { replica, guard } = deps;
   const caller = await guard.caller(context);
+  const cost = mayBeExpensive(request) ? await measureWrite(deps, request, context, caller) : undefined;
+  const options = new CallOptions(context, caller, cost);
+  const { revision, response } = await replica.propose<"txn">({ $case: "txn", value: request }, options);
+  return withEncoded(rpc.TxnResponse, { ...response.response, header: headerAt(replica, revision) }, response);
+}
+
+/** Returns the cost of a write, or undefined if the write is cheap. Rejects a transaction that scans too much. */
+async function measureWrite(
+  deps: KvDependencies,
+  request: rpc.TxnRequest,
+  context: CallContext,
+  caller: Caller,
+): Promise<number | undefined> {
+  const { replica, readSlices, clock } = deps;
+  const call = { deps: { ...deps, workerMutex: deps.admissionMutex }, context, caller };
   if (hasManyScans(request)) {
     // A member that lags would measure old data, and check old permissions.
     await replica.linearizableRead(context);
-    const measured = await runOnWorkerIfLong({ deps, context, caller }, { kind: "scans", request });
+    const measured = await runOnWorkerIfLong(call, { kind: "scans", request });
     if (measured === undefined) replica.state.assertScansFit(request, caller);
   }
-  const options = new CallOptions(context, caller);
-  const { revision, response } = await replica.propose<"txn">({ $case: "txn", value: request }, options);
-  return withEncoded(rpc.TxnResponse, { ...response.response, header: headerAt(replica, revision) }, response);
+  if (readSlices.isUsedUp) await readSlices.next(context);
+  const read = { kind: "cost", request } as const;
+  const startedMs = clock.monotonicMs();
+  const isExpensive = replica.state.isLongRead(read);
+  readSlices.count(clock.monotonicMs() - startedMs);
+  if (!isExpensive) return undefined;
+  const measured = replica.state.readOnWorker === undefined ? undefined : await runOnWorker(call, read);
+  return measured?.cost ?? replica.state.estimateCost(request);
 }
 
 async function compact(

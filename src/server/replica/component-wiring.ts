@@ -73,6 +73,7 @@ export function createComponents(options: ReplicaOptions, retainedLog: RetainedL
 
   // Requests that wait for a proposal's result, a read index, the leader's response, or an entry to be applied.
   const proposals = new Proposals({
+    isApplySlow: () => (options.state.applyingMs?.() ?? 0) > limits.heartbeatMs,
     term: () => core.term,
     timeoutMs: requestTimeoutMs,
     heldBytesMax,

@@ -12,14 +12,19 @@
  * Large commands are flow-controlled. A window limits the bytes that are proposed but not yet applied. When the window is full, further
  * large commands wait in a queue. Without the window, a burst would overflow the link to the leader, exceed the leader's own limits, and
  * cause log writes that take seconds.
+ *
+ * Expensive commands, which scan much data, have a window of their own. Such a command stays in the window after its call has timed out,
+ * because it is still applied. Clients that retry could otherwise fill the log with minutes of work.
  */
 import { status, WireError, type WireStatus } from "../../../proto/status.js";
 import { errorIfAborted } from "../../base/cancellation.js";
 import type { Applied } from "../state/types.js";
-import type { Outcome, WaitOptions } from "./types.js";
+import { ProposalWindow, type WeightedCommand } from "./proposal-window.js";
+import type { Outcome, ProposeOptions } from "./types.js";
 
-interface WaitingCall extends Submission {
-  readonly sequence: number;
+interface WaitingCall extends Submission, WeightedCommand {
+  /** Undefined if the command is exempt from flow control. */
+  readonly window: Window | undefined;
   deadlineMs: number;
   /** The request id of the latest attempt. */
   attempt: number;
@@ -29,11 +34,13 @@ interface WaitingCall extends Submission {
   readonly reject: (error: WireError) => void;
 }
 
+type Window = ProposalWindow<WaitingCall>;
+
 export interface Submission {
   /** The encoded command, which contains the call's sequence number. */
   readonly data: Uint8Array;
   readonly startedMs: number;
-  readonly options: Partial<WaitOptions>;
+  readonly options: Partial<ProposeOptions>;
   /**
    * `here` marks a leader-only command. Only this member may append it, and only in its current term as the leader. A leader-only command
    * is never retried.
@@ -60,6 +67,8 @@ export interface ProposalsOptions {
   readonly heldBytesMax: number;
   /** Size of the window. While this many bytes of large commands are in flight, further large commands are queued. */
   readonly windowBytes: number;
+  /** Whether the state machine is busy with a slow command. The windows have not stalled in the meantime. */
+  readonly isApplySlow: () => boolean;
   /** Returns the current term. */
   readonly term: () => number;
   /** Proposes a command to the core. */
@@ -68,13 +77,8 @@ export interface ProposalsOptions {
 
 /** Commands smaller than this bypass the window, so that locks and leases never wait behind a bulk load. */
 const largeBytes = 4 * 1024;
-/** The window is emptied after this many election timeouts without progress. */
+/** A window is emptied after this many election timeouts without progress. */
 const stalledElections = 2;
-
-/** Whether a command is subject to flow control. Leader-only commands are exempt, because leadership could change while they are queued. */
-function usesWindow({ data, where }: Submission): boolean {
-  return data.byteLength >= largeBytes && where === "anywhere";
-}
 
 export class Proposals {
   private readonly options: ProposalsOptions;
@@ -82,22 +86,20 @@ export class Proposals {
   private readonly waiting = new Map<number, WaitingCall>();
   /** Maps the request id of a retry to its call's sequence number. The first attempt uses the sequence number itself. */
   private readonly retries = new Map<number, number>();
-  /** Calls that are not currently proposed. `held` calls wait for a leader, and `queued` calls wait for space in the window. */
+  /** The calls that wait for a leader. */
   private readonly held = new Set<number>();
-  private readonly queued = new Set<WaitingCall>();
   /** Total size of the held and queued commands. */
   private heldBytes = 0;
-  /** Proposed calls that count toward the flow control window. */
-  private readonly inflight = new Set<WaitingCall>();
-  private inflightBytes = 0;
-  /** The time since which no call has left the window, measured at a tick. Used to detect that the window has stalled. */
-  private stalledSinceMs: number | undefined;
+  private readonly large: Window;
+  private readonly expensive: Window;
   private lastTickMs = -Infinity;
   private sequence = 0;
   failedCount = 0;
 
   constructor(options: ProposalsOptions) {
     this.options = options;
+    this.large = new ProposalWindow(options.windowBytes);
+    this.expensive = new ProposalWindow(options.windowBytes);
   }
 
   get pendingCount(): number {
@@ -106,7 +108,7 @@ export class Proposals {
 
   /** Total size of the pending commands that can add much data. Small commands count only while they wait for a leader. */
   get pendingBytes(): number {
-    return this.heldBytes + this.inflightBytes;
+    return this.heldBytes + this.large.bytes + this.expensive.bytes;
   }
 
   /** Returns a new id for a call, a retry or a read. The id is unique until the process restarts. */
@@ -121,8 +123,23 @@ export class Proposals {
       const { data, startedMs, options, where } = submission;
       const deadlineMs = startedMs + this.options.timeoutMs;
       const term = this.options.term();
+      const window = this.chooseWindow(submission);
+      const weight = Math.max(data.byteLength, Math.ceil((options.cost ?? 0) * this.options.windowBytes));
       // Copy field by field, because an object spread would double the time that a put spends here.
-      const call = { data, startedMs, options, where, sequence, deadlineMs, attempt: sequence, term, resolve, reject };
+      const call = {
+        data,
+        startedMs,
+        options,
+        where,
+        sequence,
+        deadlineMs,
+        attempt: sequence,
+        term,
+        window,
+        weight,
+        resolve,
+        reject,
+      };
       this.waiting.set(sequence, call);
       if (leaderKnown) this.proposeOrQueue(call);
       else this.hold(call);
@@ -131,6 +148,7 @@ export class Proposals {
 
   /** Settles the call whose command was applied. Returns false if there is no such call. */
   settle(sequence: number, { result }: Applied): boolean {
+    this.expensive.leave(sequence);
     const call = this.take(sequence);
     if (call === undefined) return false;
     if (result.kind === "failed") call.reject(new WireError(result.status));
@@ -154,10 +172,10 @@ export class Proposals {
    * appended.
    */
   termBegan(term: number): void {
-    for (const call of this.waiting.values()) {
-      const lost = call.term !== undefined && call.term < term && this.wasProposed(call);
-      if (lost) this.notAppended(call.attempt);
-    }
+    const isLost = (call: WaitingCall): boolean => call.term !== undefined && call.term < term;
+    this.expensive.drop(isLost);
+    for (const call of this.waiting.values())
+      if (isLost(call) && this.wasProposed(call)) this.notAppended(call.attempt);
   }
 
   /**
@@ -170,7 +188,9 @@ export class Proposals {
   /** Fails the call whose attempt the core rejected because of backpressure or disk space. */
   refused(requestId: number, wireStatus: WireStatus): void {
     const call = this.findCall(requestId);
-    if (call?.attempt === requestId) this.fail(call.sequence, wireStatus);
+    if (call?.attempt !== requestId) return;
+    call.window?.leave(call.sequence);
+    this.fail(call.sequence, wireStatus);
   }
 
   /** Proposes every held call under a new request id. Called once a leader is known. */
@@ -191,15 +211,20 @@ export class Proposals {
   }
 
   /**
-   * Proposes queued calls in order until the window is full. A call's timeout restarts when it leaves the queue, but its total wait is at
+   * Proposes queued calls in order until the windows are full. A call's timeout restarts when it leaves the queue, but its total wait is at
    * most twice the timeout. Without the restart, a call that left the queue just before its deadline would report a timeout even though its
    * command succeeds.
    */
   proposeQueued(): void {
+    this.fill(this.large);
+    this.fill(this.expensive);
+  }
+
+  private fill(window: Window): void {
     const { timeoutMs } = this.options;
-    for (const call of this.queued) {
-      if (this.inflightBytes >= this.options.windowBytes) return;
-      this.queued.delete(call);
+    for (const call of window.queued) {
+      if (window.isFull) return;
+      window.queued.delete(call);
       this.heldBytes -= call.data.byteLength;
       call.deadlineMs = Math.max(call.deadlineMs, Math.min(this.lastTickMs, call.startedMs + timeoutMs) + timeoutMs);
       this.propose(call);
@@ -216,49 +241,44 @@ export class Proposals {
 
   /** Fails every call that was cancelled or is past its deadline. */
   expire(context: TimeoutContext): void {
+    const elapsedMs = this.options.isApplySlow() ? 0 : context.nowMs - this.lastTickMs;
     this.lastTickMs = context.nowMs;
     for (const call of this.waiting.values()) {
       const abortFailure = errorIfAborted(call.options);
       if (abortFailure !== undefined) this.failWith(call.sequence, abortFailure);
       else if (call.deadlineMs <= context.nowMs) this.fail(call.sequence, this.timeoutStatus(call, context));
     }
-    // Empty the window if it has stalled. This member never applies a command that was lost in transit or arrived inside a snapshot. That
-    // command would otherwise stay in the window and block the queue.
-    this.stalledSinceMs ??= context.nowMs;
-    const isStalled = context.nowMs - this.stalledSinceMs >= stalledElections * context.electionTimeoutMs;
-    if (isStalled) for (const call of this.inflight) this.leaveWindow(call);
-    if (this.inflight.size === 0) this.stalledSinceMs = undefined;
+    for (const window of [this.large, this.expensive])
+      window.tick(elapsedMs, stalledElections * context.electionTimeoutMs);
+  }
+
+  /** Leader-only commands are exempt from flow control, because leadership could change while they are queued. */
+  private chooseWindow({ data, where, options }: Submission): Window | undefined {
+    if (where === "here") return undefined;
+    if (options.cost !== undefined) return this.expensive;
+    return data.byteLength >= largeBytes ? this.large : undefined;
   }
 
   private proposeOrQueue(call: WaitingCall, order: "in order" | "overtake" = "in order"): void {
-    const hasEarlierCalls = order === "in order" && this.queued.size > 0;
-    const mustWait = usesWindow(call) && (hasEarlierCalls || this.inflightBytes >= this.options.windowBytes);
+    const { window } = call;
+    const mustWait = window !== undefined && (window.isFull || (order === "in order" && window.queued.size > 0));
     if (!mustWait) this.propose(call);
-    else if (this.reserve(call)) this.queued.add(call);
+    else if (this.reserve(call)) window.queued.add(call);
   }
 
   private propose(call: WaitingCall): void {
-    if (usesWindow(call)) {
-      this.inflight.add(call);
-      this.inflightBytes += call.data.byteLength;
-    }
+    call.window?.enter(call);
     call.term = this.options.term();
     this.options.propose(call.attempt, call.data);
   }
 
-  private leaveWindow(call: WaitingCall): void {
-    if (!this.inflight.delete(call)) return;
-    this.inflightBytes -= call.data.byteLength;
-    this.stalledSinceMs = undefined;
-  }
-
   private wasProposed(call: WaitingCall): boolean {
-    return !this.held.has(call.sequence) && !this.queued.has(call);
+    return !this.held.has(call.sequence) && !call.window?.queued.has(call);
   }
 
   private timeoutStatus(call: WaitingCall, context: TimeoutContext): WireStatus {
     // The command was definitely not appended, so the client may retry it.
-    if (this.queued.has(call)) return status.TooManyRequests;
+    if (call.window?.queued.has(call)) return status.TooManyRequests;
     const connectionLost = context.connectionLost(call.startedMs);
     if (this.held.has(call.sequence) && !connectionLost) return status.ContextDeadlineExceeded;
     const { leaderElectedMs, electionTimeoutMs } = context;
@@ -272,7 +292,7 @@ export class Proposals {
 
   private hold(call: WaitingCall): void {
     if (!this.wasProposed(call)) return;
-    this.leaveWindow(call);
+    call.window?.leave(call.sequence);
     if (this.reserve(call)) this.held.add(call.sequence);
   }
 
@@ -300,8 +320,8 @@ export class Proposals {
     if (call === undefined) return undefined;
     this.waiting.delete(sequence);
     this.retries.delete(call.attempt);
-    this.leaveWindow(call);
-    if (this.held.delete(sequence) || this.queued.delete(call)) this.heldBytes -= call.data.byteLength;
+    if (call.window === this.large) this.large.leave(sequence);
+    if (this.held.delete(sequence) || call.window?.queued.delete(call)) this.heldBytes -= call.data.byteLength;
     return call;
   }
 }

@@ -17,6 +17,8 @@ export interface WaitOptions {
 export interface ProposeOptions extends WaitOptions {
   /** The user on whose behalf the command runs. Default: a caller without credentials. */
   readonly caller?: Caller;
+  /** The command's share of the window for expensive commands, up to 1. Undefined for a cheap command. */
+  readonly cost?: number | undefined;
 }
 
 /** The result of a successful proposal: the response, and the revision for its header. */

@@ -26,7 +26,7 @@ import type { StateSource } from "./state-tables.js";
 import { lookUpTimestamp, revisionAt } from "./time-queries.js";
 import type { RevisionAtTime, TimestampRequest, TimestampResult } from "./timestamp-types.js";
 import { isReadOnly, readOnlyTxn } from "./txn.js";
-import { assertScansFit } from "./txn-scans.js";
+import { assertScansFit, estimateCost } from "./txn-scans.js";
 import type {
   Alarm,
   ChangePage,
@@ -137,6 +137,10 @@ export class LocalReader implements StateReader {
       authorizeReads({ store: this.#store, auth: this.#auth.current() }, caller, request);
       assertScansFit(this.#store, request);
     });
+  }
+
+  estimateCost(request: TxnRequest): number {
+    return this.#store.read(() => estimateCost(this.#store, request, 1));
   }
 
   changesSince(

@@ -2,8 +2,16 @@
  * Limits the data that a write transaction scans and rewrites. Its operations can cover the same range thousands of times, and
  * no member applies another entry in the meantime. The member that receives the request checks the limit before it proposes. A check during
  * apply would change the outcome of the entries that earlier releases have applied.
+ *
+ * The same member also estimates the cost of a write, for the flow control of expensive commands.
  */
-import { Compare_CompareTarget, type RequestOp, type TxnRequest } from "../../../proto/gen/etcd/rpc.js";
+import {
+  Compare_CompareTarget,
+  type RangeRequest,
+  RangeRequest_SortTarget,
+  type RequestOp,
+  type TxnRequest,
+} from "../../../proto/gen/etcd/rpc.js";
 import { status, WireError } from "../../../proto/status.js";
 import type { KeyRange } from "./auth-types.js";
 import { contains, toKeyInterval } from "./range.js";
@@ -25,6 +33,18 @@ const scanLimits: ScanLimits = { keysMax: 600_000, valueBytesMax: 512 * 2 ** 20,
 /** The relative cost of scanning one key. The keys that a read returns cost more, but the response limit bounds their number. */
 const keyWeights = { compare: 1, valueCompare: 2.5, delete: 1, read: 0.25, pastRead: 1 } as const;
 
+/** The share of {@link scanLimits} that has the cost 1, and so fills the window for expensive commands. */
+const windowShare = 1 / 6;
+
+/** A write below this cost is exempt from flow control, and quick enough to measure on the main thread. */
+export const cheapCostMax = 0.03;
+
+/** The cost of looking up a range, in keys. Bounds the number of ranges that an estimate visits. */
+const seekWeight = 10;
+
+/** This many values are cheap to load, because each is bounded by the request size limit. */
+const cheapValuesMax = 4;
+
 interface WeightedRange {
   readonly range: KeyRange;
   readonly weight: number;
@@ -37,6 +57,8 @@ class Scans {
   readonly reads: WeightedRange[] = [];
   /** The compares that load values. */
   readonly values: KeyRange[] = [];
+  /** The reads that load a single key, or more than a few keys. */
+  readonly loads: KeyRange[] = [];
   /** The keys of the puts that store the current value again. */
   readonly rewrites: Uint8Array[] = [];
 
@@ -56,6 +78,7 @@ class Scans {
   }
 
   #addOperation({ request }: RequestOp): void {
+    if (request?.$case === "requestRange" && loadsWholeRange(request.value)) this.loads.push(request.value);
     if (request?.$case === "requestTxn") this.#addTxn(request.value);
     else if (request?.$case === "requestPut") {
       if (request.value.ignoreValue) this.rewrites.push(request.value.key);
@@ -68,6 +91,47 @@ class Scans {
         });
     }
   }
+}
+
+function loadsWholeRange({ countOnly, limit, rangeEnd, sortTarget }: RangeRequest): boolean {
+  const isLimited = limit > 0n && limit <= cheapValuesMax && sortTarget !== RangeRequest_SortTarget.VALUE;
+  return !countOnly && (rangeEnd.length === 0 || !isLimited);
+}
+
+/** Whether a transaction needs {@link estimateCost}. True if {@link hasManyScans} is. Reads no data. */
+export function mayBeExpensive(request: TxnRequest): boolean {
+  const { compares, deletes, reads, values, loads, rewrites } = new Scans(request);
+  return (
+    compares.length + deletes.length + reads.length > 0 ||
+    values.length + loads.length + rewrites.length > cheapValuesMax
+  );
+}
+
+/** Estimates the work of applying a transaction on the member that builds its response. Stops measuring at `costMax`. */
+export function estimateCost({ tables: { scanner } }: StateSource, request: TxnRequest, costMax: number): number {
+  const { compares, deletes, reads, values, loads, rewrites } = new Scans(request);
+  const perKey = 1 / (windowShare * scanLimits.keysMax);
+  let cost = 0;
+  for (const { range, weight } of [
+    ...loads
+      .filter(({ rangeEnd }) => rangeEnd.length > 0)
+      .map((one) => ({ range: one, weight: keyWeights.valueCompare })),
+    ...compares,
+    ...deletes.map((one) => ({ range: one, weight: keyWeights.delete })),
+    ...reads,
+  ]) {
+    const keys = scanner.countUpTo(toKeyInterval(range), Math.ceil((costMax - cost) / (weight * perKey)));
+    cost += (seekWeight + weight * keys) * perKey;
+    if (cost >= costMax) return costMax;
+  }
+  for (const { interval, bytesMax } of [
+    ...[...values, ...loads].map((one) => ({ interval: toKeyInterval(one), bytesMax: scanLimits.valueBytesMax })),
+    ...rewrites.map((key) => ({ interval: { kind: "one", key } as const, bytesMax: scanLimits.rewrittenBytesMax })),
+  ]) {
+    cost += seekWeight * perKey + scanner.bytes(interval, undefined) / (windowShare * bytesMax);
+    if (cost >= costMax) return costMax;
+  }
+  return cost;
 }
 
 /** Whether a transaction needs {@link assertScansFit}. Reads no data. */

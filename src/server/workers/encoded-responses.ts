@@ -46,7 +46,9 @@ export function encodeRead(reader: StateReader, read: WholeRead, caller: Caller)
     }
     case "scans":
       reader.assertScansFit(read.request, caller);
-      return { revision: reader.revision(), head: noFields, list: new Uint8Array(0), items: 0 };
+      return emptyRead(reader);
+    case "cost":
+      return { ...emptyRead(reader), cost: reader.estimateCost(read.request) };
     case "leaseKeys": {
       const keys = [...reader.leaseKeys(read.id, { caller, accessType: "read" })];
       assertFits(keys.reduce((sum, { length }) => sum + length, 0));
@@ -59,6 +61,10 @@ export function encodeRead(reader: StateReader, read: WholeRead, caller: Caller)
       return { revision: reader.revision(), head: noFields, list, items: leases.length };
     }
   }
+}
+
+function emptyRead(reader: StateReader): EncodedRead {
+  return { revision: reader.revision(), head: noFields, list: new Uint8Array(0), items: 0 };
 }
 
 /** If a result is large, replaces its list of key-value pairs or responses with the encoded form of that list. */

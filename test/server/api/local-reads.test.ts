@@ -200,3 +200,26 @@ it.each([
   expect(rangeChunk.mock.results.map(({ value }) => value.pairs.length)).toEqual([27, 33]);
   expect(readOnWorker.mock.calls.length > 0).toBe(changesBack > 1);
 });
+
+it("proposes an expensive write with the cost that the range thread has measured, even while a long read is running", async () => {
+  const { services, context, replica } = openFixture({ limits: { txnOpsMax: 4000 } });
+  const { kv } = services;
+  await kv.txn(txn({ success: times(4000, (n) => op.put(keyAt(n))) }), context());
+  const readOnWorker = vi.fn<ReadOnWorker>((read, caller, done) => {
+    if (read.kind === "cost") done({ kind: "read", result: encodeRead(replica.state, read, caller) });
+  });
+  Object.assign(replica.state, { readOnWorker });
+  void kv.range(range("k", "l", { sortOrder: 2 }), context());
+  await expect.poll(() => readOnWorker).toHaveBeenCalled();
+  const propose = vi.spyOn(replica, "propose");
+  await kv.txn(txn({ success: [op.put("a"), op.range("k", "l", { limit: 1n })] }), context());
+  await kv.txn(txn({ success: [op.put("a"), op.range("k", "l")] }), context());
+  for (const end of ["k1", "l"]) await kv.deleteRange(del("k", end), context());
+  expect(propose.mock.calls.map(([, options]) => options?.cost?.toFixed(2))).toEqual([
+    undefined,
+    "0.11",
+    undefined,
+    "0.04",
+  ]);
+  expect(readOnWorker).toHaveBeenCalledTimes(3);
+});

@@ -13,13 +13,14 @@ function applied(result: CommandResult): Applied {
 
 function createFixture(heldBytesMax = 1000) {
   const proposed: number[] = [];
-  const core = { term: 2 };
+  const core = { term: 2, isApplySlow: false };
   const give = (requestId: number): void => void proposed.push(requestId);
   const proposals = new Proposals({
     timeoutMs,
     heldBytesMax,
     windowBytes: 20_000,
     term: () => core.term,
+    isApplySlow: () => core.isApplySlow,
     propose: give,
   });
   const submit = (more: Partial<Submission> = {}, leaderKnown = true) => {
@@ -275,5 +276,58 @@ describe("large proposals", () => {
     proposals.termBegan(3);
     proposals.proposeHeld();
     expect(proposed).toEqual([1, 2, 3]);
+  });
+});
+
+function expensiveBurst(...costs: number[]) {
+  const fixture = createFixture();
+  const send = (cost: number, startedMs = 0) =>
+    fixture.submit({ options: { cost }, startedMs }).result.catch((error: unknown) => error);
+  const tick = (nowMs: number): number[] => {
+    fixture.proposals.expire({ nowMs, ...healthy });
+    fixture.proposals.proposeHeld();
+    return [...fixture.given];
+  };
+  return { ...fixture, send, tick, outcomes: costs.map((cost) => send(cost)) };
+}
+
+describe("expensive proposals", () => {
+  it("share a window by their cost, while small and large proposals pass", () => {
+    const { proposals, submit, tick } = expensiveBurst(0.5, 0.5, 1, 0.1);
+    submit();
+    submit(large);
+    expect(tick(0)).toEqual([1, 2, 5, 6]);
+    proposals.settle(1, done);
+    expect(tick(100)).toEqual([1, 2, 5, 6, 3]);
+  });
+
+  it("block retries after a timeout, until they are applied", async () => {
+    const { proposals, core, send, tick, outcomes } = expensiveBurst(1, 1);
+    core.isApplySlow = true;
+    for (const nowMs of [0, timeoutMs]) tick(nowMs);
+    expect(await Promise.all(outcomes)).toMatchObject([status.Timeout, status.TooManyRequests]);
+    void send(1, timeoutMs);
+    expect(tick(timeoutMs + 5000)).toEqual([1]);
+    proposals.settle(1, done);
+    expect(tick(timeoutMs + 5100)).toEqual([1, 3]);
+  });
+
+  it("that were lost stop blocking the queue, even if other commands are slow at times", () => {
+    const { core, tick } = expensiveBurst(1, 1);
+    const proposed = [0, 1000, 2000, 3000, 4000].map((nowMs) => {
+      core.isApplySlow = nowMs % 2000 > 0;
+      return tick(nowMs).length;
+    });
+    expect(proposed).toEqual([1, 1, 1, 1, 2]);
+  });
+
+  it("free the window when the leader refuses them, or a new term shows that they are lost", () => {
+    const { proposals, core, tick } = expensiveBurst(1, 1, 1);
+    proposals.refused(1, status.NoSpace);
+    expect(tick(0)).toEqual([1, 2]);
+    proposals.fail(2, status.Timeout);
+    core.term = 3;
+    proposals.termBegan(3);
+    expect(tick(100)).toEqual([1, 2, 3]);
   });
 });

@@ -12,7 +12,7 @@ import { Scanner } from "../../../src/server/state/range-scan.js";
 import { privateRecentMemory } from "../../../src/server/state/recent/memory.js";
 import { RevisionTable } from "../../../src/server/state/revision-table.js";
 import { StateStore } from "../../../src/server/state/state-file-connection.js";
-import { assertScansFit, hasManyScans } from "../../../src/server/state/txn-scans.js";
+import { assertScansFit, hasManyScans, mayBeExpensive } from "../../../src/server/state/txn-scans.js";
 import type { Applied } from "../../../src/server/state/types.js";
 import { fc } from "../../support/fast-check.js";
 import { command } from "./command-arbitraries.js";
@@ -212,6 +212,20 @@ const isMeasured = (request: Parameters<typeof txn>[0]) => hasManyScans(txn(requ
 it("measures a transaction only if it has many scans or rewrites", () => {
   expect([ranges(4), values(128), reads(4), rewrites(16)].map(isMeasured)).not.toContain(true);
   expect([ranges(5), values(129), reads(5), rewrites(17)].map(isMeasured)).not.toContain(false);
+});
+
+it("estimates the cost of every kind of scan and rewrite", () => {
+  const fixture = open();
+  fill(fixture, 10, 1_000_000);
+  const cost = (request: Parameters<typeof txn>[0]) =>
+    mayBeExpensive(txn(request)) ? fixture.reader.estimateCost(txn(request)) : 0;
+  const gets = (count: number) => repeated(count, op.range(keyAt(1)));
+  expect([values(4), rewrites(4), gets(4)].map(cost)).toEqual([0, 0, 0]);
+  for (const request of [ranges(4), repeated(1, op.range("k/", "k0", { limit: 1n }))])
+    expect(cost(request)).toBeLessThan(0.001);
+  for (const request of [values(10), gets(10), valueRanges(1), reads(1), ranges(550)])
+    expect(cost(request)).toBeCloseTo(0.11, 2);
+  expect([rewrites(6), values(100), ranges(6000)].map(cost)).toEqual([1, 1, 1]);
 });
 
 it("refuses a transaction that scans or rewrites too much", () => {
