@@ -136,9 +136,32 @@ export function slowApplySeconds(member: Pick<MemberFacts, "metrics">): number |
   return seconds < stalledSecondsMin ? undefined : seconds;
 }
 
+/** Returns the number of expensive requests in the last minute, or undefined unless there were several. One large delete is normal. */
+export function repeatedLongApplies(member: Pick<MemberFacts, "metrics">): number | undefined {
+  const count = metricOf(member, "litecd_recent_long_applies") ?? 0;
+  return count < 2 ? undefined : count;
+}
+
+/** The delay of a linearizable read, compared with a serializable read, that counts as slow. */
+export const agreementMsMax = 150;
+
+/** Whether the member's linearizable test reads were slow or failed while it applied a slow request. Also works with etcd's metrics. */
+export function readsWaitedForApply({ isLearner, agreementMs, metrics, earlierMetrics }: MemberFacts): boolean {
+  if (isLearner || metrics.kind === "unknown" || earlierMetrics.kind === "unknown") return false;
+  if (agreementMs.kind === "known" && agreementMs.value < agreementMsMax) return false;
+  return metrics.value.since(earlierMetrics.value, "etcd_server_apply_duration_seconds", 0.1).above > 0;
+}
+
+/** Returns the work that delays a member's requests. Past requests explain nothing once the member has lost its leader. */
+export function findBottleneck(member: Pick<MemberFacts, "metrics">): "disk" | "apply" | undefined {
+  if (stalledSeconds(member) !== undefined) return "disk";
+  const wasBusy = repeatedLongApplies(member) !== undefined && metricOf(member, "etcd_server_has_leader") !== 0;
+  return wasBusy || slowApplySeconds(member) !== undefined ? "apply" : undefined;
+}
+
 /** Whether `disk-stalled` or `apply-slow` reports the member, and so explains its other symptoms. */
 export function isBlocked(member: MemberFacts): boolean {
-  return (stalledSeconds(member) ?? slowApplySeconds(member)) !== undefined;
+  return findBottleneck(member) !== undefined || readsWaitedForApply(member);
 }
 
 /** Returns the hexadecimal IDs of the members that have reported to their peers that they, or the leader, lost log entries. */

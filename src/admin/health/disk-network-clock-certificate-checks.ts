@@ -12,6 +12,7 @@ import { getDiskShortage, isPaused } from "../members/disk-shortage.js";
 import { memberName } from "../members/member-name.js";
 import type { Observations } from "../members/parse-metrics.js";
 import {
+  agreementMsMax,
   type Check,
   checkEachMember,
   compactionCommand,
@@ -46,7 +47,6 @@ import {
   unknown,
 } from "./facts-and-findings.js";
 import { assessQuotaUsage } from "./rules.js";
-import { hasIncreased, slowRequests } from "./write-checks.js";
 
 function spaceLow(facts: Facts): Outcome {
   return checkEachMember(facts, highQuotaUsage, (share, member) => {
@@ -212,8 +212,6 @@ function diskSlow(facts: Facts): Outcome {
   );
 }
 
-const agreementMsMax = 150;
-
 function networkSlow(facts: Facts): Outcome {
   if (facts.members.filter(({ isLearner }) => !isLearner).length < 2) return noFindings;
   return checkEachMember(
@@ -222,7 +220,7 @@ function networkSlow(facts: Facts): Outcome {
     ({ agreementMs }) => (agreementMs.kind === "known" ? agreementMs : known(0)),
     (ms, member) => {
       if (ms < agreementMsMax || isBlocked(member)) return undefined;
-      const finding: Finding = {
+      return {
         level: "warning",
         member: memberName(member),
         what: `A linearizable read on ${memberName(member)} takes ${Math.round(ms)} ms longer than a serializable read`,
@@ -232,10 +230,6 @@ function networkSlow(facts: Facts): Outcome {
           "If the members are far apart, set --heartbeat-interval to about the round-trip time and --election-timeout " +
           "to ten times the heartbeat interval.",
       };
-      if (!hasIncreased(member, "etcd_server_slow_apply_total")) return finding;
-      const meaning =
-        "Such reads wait for expensive requests, which this member has just applied. The network may be sound.";
-      return { ...finding, meaning, help: slowRequests };
     },
   );
 }

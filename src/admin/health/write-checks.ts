@@ -5,9 +5,12 @@ import {
   type Check,
   formatUtc,
   found,
+  isBlocked,
   metricOf,
   mtuAdvice,
   noFindings,
+  readsWaitedForApply,
+  repeatedLongApplies,
   slowApplySeconds,
   stalledSeconds,
 } from "./check-support.js";
@@ -39,12 +42,30 @@ export function stalledDiskFinding(
 export const slowRequests = `Search the members' logs for "apply request took too long", and stop the client that sends those requests.`;
 
 function applySlow({ members }: Facts): Outcome {
-  return found(...members.map((member) => slowApplyFinding(member, memberName(member))));
+  return found(
+    ...members.map((member) => {
+      const name = memberName(member);
+      const delayedReads = readsWaitedForApply(member)
+        ? busyFinding(name, `Linearizable reads on ${name} waited for a slow request`)
+        : undefined;
+      return slowApplyFinding(member, name) ?? delayedReads;
+    }),
+  );
+}
+
+function busyFinding(member: string, what: string): Finding {
+  const meaning =
+    "Writes, logins and linearizable reads wait for each expensive request, such as a transaction over many keys.";
+  return { level: "warning", member, what, meaning, help: slowRequests };
 }
 
 export function slowApplyFinding(member: Pick<MemberFacts, "metrics">, name: string): Finding | undefined {
   const seconds = slowApplySeconds(member);
-  if (seconds === undefined) return undefined;
+  const count = repeatedLongApplies(member);
+  if (seconds === undefined)
+    return count === undefined
+      ? undefined
+      : busyFinding(name, `${name} took more than 0.5 s to apply each of ${count} requests in the last minute`);
   return {
     level: "critical",
     member: name,
@@ -72,7 +93,7 @@ function writesFail(facts: Facts): Outcome {
 function explain({ members }: Facts, why: string): Pick<Finding, "meaning" | "help"> {
   if (members.some((member) => stalledSeconds(member) !== undefined))
     return { meaning: "A member's disk has stalled.", help: 'See the finding "disk-stalled".' };
-  if (members.some((member) => slowApplySeconds(member) !== undefined))
+  if (members.some(isBlocked))
     return { meaning: "A member is busy applying an earlier request.", help: 'See the finding "apply-slow".' };
   if (why === errors.TooManyRequests.message)
     return { meaning: "Writes arrive faster than the cluster commits or applies them.", help: slowRequests };
@@ -111,7 +132,7 @@ function isApplyStuck(member: MemberFacts): boolean {
   return committedIndex > (metricOf(member, applied) ?? Infinity) && !hasIncreased(member, applied);
 }
 
-export function hasIncreased(member: MemberFacts, name: string): boolean {
+function hasIncreased(member: MemberFacts, name: string): boolean {
   return (metricOf(member, name) ?? 0) > (metricOf({ metrics: member.earlierMetrics }, name) ?? Infinity);
 }
 

@@ -1,6 +1,7 @@
 /** Samples the members' metrics and status repeatedly, and reports each member's load since the previous sample. */
 import type { StatusResponse } from "../../../proto/gen/etcd/rpc.js";
 import type { ConnectedCluster } from "../connected-cluster.js";
+import { findBottleneck } from "../health/check-support.js";
 import { type ReportedCertificate, reportedCertificates } from "../health/client-certificates.js";
 import type { PrefixWrites, WriteCounter } from "../keys/write-counter.js";
 import { isPaused } from "./disk-shortage.js";
@@ -29,6 +30,8 @@ export interface MemberLoad {
   readonly problem: string | undefined;
   /** Whether the member is paused for lack of disk space. */
   readonly isPaused: boolean;
+  /** Set while a stalled disk or expensive requests delay the member. */
+  readonly bottleneck?: "disk" | "apply" | undefined;
   readonly version: string | undefined;
   /** The index of the last applied Raft log entry. */
   readonly appliedIndex: bigint | undefined;
@@ -160,6 +163,7 @@ function toMemberLoad(now: MemberSample, before: MemberSample | undefined): Memb
       status,
       metrics: now.metrics ? { kind: "known", value: now.metrics } : { kind: "unknown", why: "" },
     }),
+    bottleneck: now.metrics && findBottleneck({ metrics: { kind: "known", value: now.metrics } }),
     version: known?.version,
     appliedIndex: known?.raftAppliedIndex,
     callsPerSecond: callsPerSecond(now, before),

@@ -76,8 +76,21 @@ export function observeReads(options: ReplicaObserverOptions): (read: ObservedRe
   };
 }
 
+const longApply = { msMin: 500, recentMs: 60_000 } as const;
+
+/** Returns a function that records a long apply. `doctor` samples for too short a time to see such events in a counter. */
+function observeLongApplies({ recentLongApplies }: Metrics): () => void {
+  let timesMs: readonly number[] = [];
+  const recent = (): readonly number[] => timesMs.filter((atMs) => performance.now() - atMs < longApply.recentMs);
+  return () => {
+    timesMs = [...recent(), performance.now()];
+    recentLongApplies.readFrom(() => recent().length);
+  };
+}
+
 function observeCommands(options: ReplicaObserverOptions): (batch: AppliedBatch) => void {
   const { metrics, slowApplyMs, onBatch } = options;
+  const recordLongApply = observeLongApplies(metrics);
   const histograms = new Map<string, Histogram>();
   const getHistogram = ({ operation, succeeded }: AppliedCommand): Histogram => {
     const key = succeeded ? operation : `${operation} failed`;
@@ -94,6 +107,7 @@ function observeCommands(options: ReplicaObserverOptions): (batch: AppliedBatch)
     metrics.diskBackendCommitDurationSeconds.observe(durationMs * secondsPerMs);
     for (const command of commandsIn(times)) {
       getHistogram(command).observe(command.durationMs * secondsPerMs);
+      if (command.durationMs > longApply.msMin) recordLongApply();
       const entry = entries[command.at];
       if (command.durationMs <= slowApplyMs || entry === undefined) continue;
       const response = command.succeeded ? "" : "failed";

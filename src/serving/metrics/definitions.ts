@@ -224,6 +224,10 @@ const definitions = {
     "litecd_disk_write_pending_seconds",
     "Age of the oldest unfinished write to the Raft log; 0 if there is none or entries are being applied. Unlike the fsync histogram, this shows a disk that hangs.",
   ),
+  recentLongApplies: gauge(
+    "litecd_recent_long_applies",
+    "Number of requests in the last minute that took more than 0.5 s to apply.",
+  ),
   applyPendingSeconds: gauge("litecd_apply_pending_seconds", "Age of the entries that are being applied, or 0."),
   diskPaused: gauge(
     "litecd_disk_paused",

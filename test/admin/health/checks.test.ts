@@ -589,16 +589,26 @@ describe("the report", () => {
     expect(names(`${pending}\netcd_server_snapshot_apply_in_progress_total 1`)).toEqual(["member-lags"]);
   });
 
+  const applies = (quick: number, all: number) =>
+    `etcd_server_apply_duration_seconds_bucket{le="0.1024"} ${quick}\netcd_server_apply_duration_seconds_bucket{le="+Inf"} ${all}`;
+  const reads = {
+    quick: {},
+    slow: { agreementMs: known(900) },
+    failed: { read: failed("timeout"), agreementMs: failed("timeout") },
+  };
   it.each([
-    ["etcd_server_slow_apply_total 1", "--heartbeat-interval"],
-    ["etcd_server_slow_apply_total 2", "stop the client"],
-    ["litecd_apply_pending_seconds 5", "stop the client"],
-  ])("explains slow linearizable reads with the metric %s", (after, advice) => {
-    const earlierMetrics = metrics("etcd_server_slow_apply_total 1");
-    const slow = member(1, { agreementMs: known(900), earlierMetrics, metrics: metrics(after) });
-    expect(diagnose(cluster([slow, member(2), member(3)])).findings).toMatchObject([
-      { help: expect.stringContaining(advice) },
-    ]);
+    ["slow", applies(5, 6), ["network-slow"]],
+    ["slow", applies(5, 7), ["apply-slow"]],
+    ["failed", applies(5, 7), ["apply-slow"]],
+    ["quick", applies(5, 7), []],
+    ["slow", "litecd_apply_pending_seconds 5", ["apply-slow"]],
+    ["quick", "litecd_recent_long_applies 1", []],
+    ["quick", "litecd_recent_long_applies 2", ["apply-slow"]],
+    ["failed", "litecd_recent_long_applies 2", ["apply-slow"]],
+    ["failed", "litecd_recent_long_applies 2\netcd_server_has_leader 0", ["no-leader", "apply-slow"]],
+  ] as const)("reports %s reads with the metrics %j as %j", (read, after, names) => {
+    const one = member(1, { ...reads[read], earlierMetrics: metrics(applies(1, 2)), metrics: metrics(after) });
+    expect(diagnose(cluster([one, member(2), member(3)])).findings.map(({ name }) => name)).toEqual(names);
   });
 
   const [changes, applied] = ["etcd_server_leader_changes_seen_total", "etcd_server_proposals_applied_total"];

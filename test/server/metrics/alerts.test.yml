@@ -36,6 +36,31 @@ tests:
       - { series: 'up{job="etcd", instance="e"}', values: "1x20" }
     alert_rule_test:
       - { eval_time: 15m, alertname: LitecdQuorumAtRisk, exp_alerts: [] }
+  - name: stalled disks and expensive requests, but not a snapshot install or a single request
+    interval: 1m
+    input_series:
+      - { series: 'litecd_disk_write_pending_seconds{instance="a"}', values: "0+60x10" }
+      - { series: 'litecd_disk_write_pending_seconds{instance="b"}', values: "0+60x10" }
+      - { series: 'etcd_server_snapshot_apply_in_progress_total{instance="a"}', values: "0x10" }
+      - { series: 'etcd_server_snapshot_apply_in_progress_total{instance="b"}', values: "1x10" }
+      - { series: 'litecd_recent_long_applies{instance="a"}', values: "9x3 0x6" }
+      - { series: 'litecd_apply_pending_seconds{instance="a"}', values: "0x3 60+60x6" }
+      - { series: 'litecd_recent_long_applies{instance="b"}', values: "1x10" }
+    alert_rule_test:
+      - eval_time: 6m
+        alertname: LitecdDiskStalled
+        exp_alerts:
+          - exp_labels: { severity: critical, instance: a }
+            exp_annotations:
+              summary: The disk of a has stalled
+              description: Writes and linearizable reads on this member time out. Check its disk with dmesg and iostat.
+      - eval_time: 6m
+        alertname: LitecdApplySlow
+        exp_alerts:
+          - exp_labels: { severity: warning, instance: a }
+            exp_annotations:
+              summary: Requests take long to apply on a
+              description: Other writes wait for these requests. Search the log for "apply request took too long", and stop the client that sends them.
   - name: leaders, disks, peers, proposals and calls
     interval: 1m
     input_series:

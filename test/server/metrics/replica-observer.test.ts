@@ -1,5 +1,5 @@
 /** Metrics of events that a test cannot trigger reliably in a running cluster. */
-import { expect, it } from "vitest";
+import { expect, it, onTestFinished, vi } from "vitest";
 import { silentLogger } from "../../../src/runtime/logger.js";
 import { observeReplica } from "../../../src/server/metrics/replica.js";
 import { HeartbeatMonitor } from "../../../src/server/replica/heartbeat-monitor.js";
@@ -23,4 +23,27 @@ it("counts a leader's heartbeats that are sent more than two intervals after the
   expect(await lateAfter(2000)).toBe(3);
   core.role = "leader";
   expect(await lateAfter(5000, 5100)).toBe(3);
+});
+
+it("counts long applies for one minute", async () => {
+  const now = vi.spyOn(performance, "now");
+  onTestFinished(() => now.mockRestore());
+  const metrics = createMetrics();
+  const observer = observeReplica({ metrics, logger: silentLogger, slowApplyMs: 9000 });
+  const countAt = async (nowMs: number, ...durationsMs: number[]) => {
+    now.mockReturnValue(nowMs);
+    const times = {
+      durationsMs: Float64Array.from(durationsMs),
+      codes: new Uint8Array(durationsMs.length),
+      operations: ["txn"],
+    };
+    observer.stateApplied({ entries: [], durationMs: 0, times });
+    return parseScrape(await renderMetrics(metrics.all())).value("litecd_recent_long_applies");
+  };
+  expect([
+    await countAt(0, 400),
+    await countAt(0, 600, 700),
+    await countAt(59_000, 600),
+    await countAt(61_000),
+  ]).toEqual([0, 2, 3, 1]);
 });

@@ -59,6 +59,24 @@ groups:
           summary: "p99 Raft log fsync latency on {{ $labels.instance }} is {{ $value | humanizeDuration }}"
           description: Every write waits for this fsync. Put the Raft log on a dedicated disk with --wal-dir.
 
+      - alert: LitecdDiskStalled
+        expr: litecd_disk_write_pending_seconds > 10 unless etcd_server_snapshot_apply_in_progress_total == 1
+        for: 1m
+        labels:
+          severity: critical
+        annotations:
+          summary: "The disk of {{ $labels.instance }} has stalled"
+          description: Writes and linearizable reads on this member time out. Check its disk with dmesg and iostat.
+
+      - alert: LitecdApplySlow
+        expr: litecd_recent_long_applies >= 2 or litecd_apply_pending_seconds >= 2
+        for: 5m
+        labels:
+          severity: warning
+        annotations:
+          summary: "Requests take long to apply on {{ $labels.instance }}"
+          description: Other writes wait for these requests. Search the log for "apply request took too long", and stop the client that sends them.
+
       - alert: LitecdPeerSlow
         expr: histogram_quantile(0.99, rate(etcd_network_peer_round_trip_time_seconds_bucket[5m])) > 0.15
         for: 10m

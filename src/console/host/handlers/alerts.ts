@@ -5,6 +5,7 @@
 import type { ConnectedCluster } from "../../../admin/connected-cluster.js";
 import { listed, percent } from "../../../admin/health/check-support.js";
 import { assessQuorum, assessQuotaUsage, forceNewClusterAdvice, type Quorum } from "../../../admin/health/rules.js";
+import { slowRequests } from "../../../admin/health/write-checks.js";
 import type { Measurement, MemberLoad } from "../../../admin/members/load-sampler.js";
 import { memberName } from "../../../admin/members/member-name.js";
 import { hexId } from "../../../base/format-numbers.js";
@@ -103,13 +104,17 @@ export function buildAlerts(
       isReadable: readMs !== undefined,
     })),
   );
-  if (quorum.state !== "working") return [outageAlert(quorum, members, target)];
+  const bottlenecks = bottleneckAlerts(members, target);
+  // A read that waits for a bottleneck times out although there is a leader.
+  const isOnlySlow = quorum.state === "no-leader" && bottlenecks.length > 0;
+  if (quorum.state !== "working" && !isOnlySlow) return [outageAlert(quorum, members, target)];
   const reclaimCommands = commandsToReclaim(revision);
   const raised = typeof alarms === "string" ? [] : alarms;
   const isMaintained = members.every(({ role, hasAutoMaintenance }) => role === "silent" || hasAutoMaintenance);
   const isFull = raised.some(({ alarm }) => alarm === "NOSPACE");
   return [
     ...alarmAlerts(raised, isMaintained ? undefined : reclaimCommands, target),
+    ...bottlenecks,
     ...unreachableMemberAlerts(quorum, members, target),
     ...(isFull ? [] : quotaAlerts(members, reclaimCommands, target)),
     ...(typeof alarms === "string" ? [unknownAlarmsAlert(alarms, target)] : []),
@@ -145,6 +150,25 @@ function outageAlert(
     remedy: `Restart ${listed(missing.map(memberName))}. If a majority is permanently lost, ${forceNewClusterAdvice}`,
     commands,
   };
+}
+
+const bottleneckTexts = [
+  {
+    kind: "disk",
+    level: "critical",
+    cause: "The disk has stalled",
+    remedy: "Check the disk with 'dmesg' and 'iostat -x 1'.",
+  },
+  { kind: "apply", level: "warning", cause: "Requests take long to apply", remedy: slowRequests },
+] as const;
+
+function bottleneckAlerts(members: readonly MemberLoad[], target: ClusterTarget): readonly Alert[] {
+  return bottleneckTexts.flatMap(({ kind, level, cause, remedy }) => {
+    const names = members.filter(({ bottleneck }) => bottleneck === kind).map(memberName);
+    if (names.length === 0) return [];
+    const what = `${cause} on ${listed(names)}: writes and linearizable reads wait`;
+    return [{ level, what, remedy, commands: commandsFor(target, "doctor") }];
+  });
 }
 
 const deleteKeysRemedy = "Find what uses the space, and delete keys or raise the quota.";
