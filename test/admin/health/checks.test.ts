@@ -540,6 +540,9 @@ describe("an unreachable member", () => {
   });
 });
 
+const applies = (quick: number, all: number) =>
+  `etcd_server_apply_duration_seconds_bucket{le="0.1024"} ${quick}\netcd_server_apply_duration_seconds_bucket{le="+Inf"} ${all}`;
+
 describe("the report", () => {
   const why = unknown("/metrics: no answer");
 
@@ -589,8 +592,6 @@ describe("the report", () => {
     expect(names(`${pending}\netcd_server_snapshot_apply_in_progress_total 1`)).toEqual(["member-lags"]);
   });
 
-  const applies = (quick: number, all: number) =>
-    `etcd_server_apply_duration_seconds_bucket{le="0.1024"} ${quick}\netcd_server_apply_duration_seconds_bucket{le="+Inf"} ${all}`;
   const reads = {
     quick: {},
     slow: { agreementMs: known(900) },

@@ -203,6 +203,7 @@ const repeated = (count: number, operation: RequestOp) => ({
 });
 const reads = (count: number, revision = 0n) =>
   repeated(count, op.range("k/", "k0", { minModRevision: 99n, revision }));
+const gets = (count: number) => repeated(count, op.range(keyAt(1)));
 const rewrites = (count: number) => repeated(count, op.put(keyAt(1), "", { ignoreValue: true }));
 const valueRanges = (count: number) => ({
   compare: numbers(count).map(() => compare("k/", { rangeEnd: bytes("k0"), target: Compare_CompareTarget.VALUE })),
@@ -219,7 +220,6 @@ it("estimates the cost of every kind of scan and rewrite", () => {
   fill(fixture, 10, 1_000_000);
   const cost = (request: Parameters<typeof txn>[0]) =>
     mayBeExpensive(txn(request)) ? fixture.reader.estimateCost(txn(request)) : 0;
-  const gets = (count: number) => repeated(count, op.range(keyAt(1)));
   expect([values(4), rewrites(4), gets(4)].map(cost)).toEqual([0, 0, 0]);
   for (const request of [ranges(4), repeated(1, op.range("k/", "k0", { limit: 1n }))])
     expect(cost(request)).toBeLessThan(0.001);
