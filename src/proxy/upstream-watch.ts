@@ -259,7 +259,7 @@ export class Feed {
     const bytes = incoming.bytes + messageBytes;
     if (bytes <= feedBytesMax || this.ending !== undefined) return true;
     incoming.reservation ??= new Reservation(host.largeBatches);
-    // A member that sends too slowly loses its turn, as a client does.
+    // A member that sends too slowly uses up its time slice, as a client does.
     incoming.release ??= incoming.reservation.hold((unreadMsMax) => {
       if (unreadMsMax === 0) this.end({ kind: "stopped" });
     });

@@ -11,8 +11,8 @@ export const contentionTickMs = 250;
 /** No stream is reset in a contention shorter than this. */
 const graceMs = 5000;
 const unread = { msMin: 1000, msMax: 10_000, share: 1 / 20 } as const;
-/** The time in which a client must read one large message. The first turn ends well before a compaction stops waiting for watchers. */
-const turn = { msMin: 10_000, share: 1 / 2 } as const;
+/** The time in which a client must read one large message. The first slice ends well before a compaction stops waiting for watchers. */
+const timeSlice = { msMin: 10_000, share: 1 / 2 } as const;
 
 /** One period of contention. It ends when no large events are held. */
 export class Contention {
@@ -20,7 +20,7 @@ export class Contention {
   private tickMs = -Infinity;
   /** After a stall of this process, even a fast client has read nothing. */
   private isTickLate = false;
-  private readonly turnLeftMs = new WeakMap<object, number>();
+  private readonly sliceLeftMs = new WeakMap<object, number>();
 
   /** Call only while a watch is waiting. */
   tick(nowMs: number): void {
@@ -29,11 +29,11 @@ export class Contention {
     this.waitedMs += contentionTickMs;
   }
 
-  /** Call after a tick, once for each holder. Returns for how long its client may have read nothing, which is 0 if its turn is over. */
+  /** Call after a tick, once for each holder. Returns for how long its client may have read nothing, which is 0 if its slice is over. */
   unreadMsMax(holder: object): number {
     const { waitedMs } = this;
-    const leftMs = (this.turnLeftMs.get(holder) ?? turn.msMin + turn.share * waitedMs) - contentionTickMs;
-    this.turnLeftMs.set(holder, leftMs);
+    const leftMs = (this.sliceLeftMs.get(holder) ?? timeSlice.msMin + timeSlice.share * waitedMs) - contentionTickMs;
+    this.sliceLeftMs.set(holder, leftMs);
     if (leftMs <= 0) return 0;
     if (waitedMs < graceMs || this.isTickLate) return Infinity;
     return Math.min(Math.max(unread.share * waitedMs, unread.msMin), unread.msMax);

@@ -57,7 +57,7 @@ it("refuses a transaction that compares gigabytes of values, before it is propos
   expect(await client.raw.kv.txn(nested(1))).toMatchObject({ succeeded: true });
 });
 
-it("cancels a watch whose events of one revision are too large, and says why", async () => {
+it("cancels a watch whose events of one revision are too large, and reports why", async () => {
   for (let n = 0; n < 7; n += 1) await client.put(`big/${n}`, "v".repeat(1_000_000));
   const range = { key: Buffer.from("big/"), rangeEnd: Buffer.from("big0") };
   const revision = (await client.raw.kv.deleteRange(range)).header?.revision ?? 0n;

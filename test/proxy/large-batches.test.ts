@@ -132,7 +132,7 @@ describe("a large batch", () => {
     expect(last.resume).toHaveBeenCalled();
   });
 
-  it("is never cancelled for slow readers, which are reset after turns of growing length", async () => {
+  it("is never cancelled for slow readers, which are reset after time slices of growing length", async () => {
     const { watch } = openProxy();
     const slow = [await watch("a"), await watch("b"), await watch("c")];
     const last = await watch("d");

@@ -7,7 +7,7 @@ import type { Finding, MemberFacts } from "./facts-and-findings.js";
 interface Problem {
   readonly name: string;
   readonly reporters: string;
-  /** The peer URLs of the process in question. */
+  /** The peer URLs of the reported process. */
   readonly urls: string;
   /** The advice to store these URLs, as a clause. */
   readonly update: string;

@@ -102,7 +102,7 @@ interface Reply {
 /** Limits the callers that are not known members, and the refused processes. Without certificates, a caller can claim any id. */
 const callersMax = 16;
 const surveyIntervalMs = 1000;
-/** How long a refused process is remembered after its last call. A duplicate exits at once, but must stay visible in the metrics. */
+/** Retention of a refused process after its last call. A duplicate exits at once, but must stay visible in the metrics. */
 const claimMs = { waiting: 10_000, duplicate: 15 * 60_000 };
 /** Another member's report is ignored when it is older than this, plus two election timeouts. */
 const reportAgeMs = 5000;

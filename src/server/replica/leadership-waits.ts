@@ -8,7 +8,7 @@ export class LeadershipWaits {
   private readonly waiting = new Set<() => void>();
 
   /**
-   * Settles like `work`, or rejects with `wireStatus` at the next change. The work itself continues, so a rejection says nothing about the
+   * Settles like `work`, or rejects with `wireStatus` at the next change. The work itself continues, so a rejection implies nothing about the
    * outcome of a proposal.
    */
   during<T>(work: Promise<T>, wireStatus: WireStatus): Promise<T> {

@@ -12,7 +12,7 @@ import type { WaitOptions } from "./types.js";
 
 const retryAfterMs = 500;
 
-/** How far a read waits: until a quorum has confirmed the read index, or until this member has also applied that index. */
+/** The stage that ends a wait: a quorum has confirmed the read index, or this member has also applied that index. */
 export type ReadStage = "confirmed" | "applied";
 
 interface PendingRead {

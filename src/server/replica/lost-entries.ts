@@ -1,6 +1,6 @@
 /**
  * Reports of lost log entries. A member that has lost acknowledged entries, or has entries that the leader lacks, stops, so it cannot show the cause to a client. It reports the
- * loss to its peers first, which export it as a metric. The reports are diagnostics only, and are kept in memory.
+ * loss to its peers first, which export it as a metric. The reports are diagnostics only, and are not persisted.
  */
 import type { ClusterViewQuestion } from "../../../proto/gen/internal/peer.js";
 import { WireError } from "../../../proto/status.js";

@@ -52,7 +52,7 @@ const compactionWaitMsMax = 300_000;
 const stepMs = 5;
 const stepRowsMin = 20;
 
-/** How long physical compaction waits for watchers. With auto-maintenance, a write waits 30 s for the space. */
+/** Maximum wait of physical compaction for watchers. With auto-maintenance, a write waits 30 s for the space. */
 const watcherWait = { msMax: 20_000, pollMs: 100 } as const;
 
 export class Maintenance implements ReplicaMaintenance {
@@ -65,7 +65,7 @@ export class Maintenance implements ReplicaMaintenance {
   longReads = 0;
   /** Whether another step is needed because a compaction was applied after the last step began. */
   private needsAnotherStep = false;
-  /** For how long the current compaction has waited for watchers. */
+  /** The time that the current compaction has waited for watchers. */
   private waitedMs = 0;
   private readonly hashes: CompactionHashes;
   /** The revision up to which rows may be deleted. */

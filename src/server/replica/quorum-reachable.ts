@@ -1,4 +1,4 @@
-/** Tells from a member's peer connections whether it could form a quorum, and whether it has lost one. */
+/** Determines from a member's peer connections whether it could form a quorum, and whether it has lost one. */
 import { majority } from "../raft/membership.js";
 import type { ReplicaOptions } from "./options.js";
 import type { Peers, Replica } from "./types.js";

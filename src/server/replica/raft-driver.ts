@@ -133,7 +133,7 @@ export class RaftDriver {
     return this.writes[0]?.ticks ?? 0;
   }
 
-  /** Returns what the store thread is waiting for. The age of a write that waits for an apply says nothing about the disk. */
+  /** Returns the ages of the store thread's pending work. A write that waits for an apply is no sign of a slow disk. */
   pendingWork(): { readonly pendingWriteMs: number; readonly applyingMs: number } {
     const { clock, state } = this.options;
     const [oldest] = this.writes;

@@ -1,7 +1,7 @@
 /**
  * Owns the state file on behalf of the threads that read it. A reader thread starts on demand, and runs its requests in order. It can
- * therefore get to a request to open a file long after a defragmentation or a snapshot has replaced that file. Only the owner tells a reader
- * which file to open, and only the owner deletes a replaced file.
+ * therefore get to a request to open a file long after a defragmentation or a snapshot has replaced that file. Only the owner chooses the
+ * file that a reader opens, and only the owner deletes a replaced file.
  */
 import { join } from "node:path";
 import { removeDatabase } from "../sqlite/data-directory-files.js";

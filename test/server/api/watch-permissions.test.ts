@@ -28,7 +28,7 @@ const revokeRole: Op = { $case: "userRevokeRole", value: { name: "ada", role: "r
 const enable: Op = { $case: "enable", value: {} };
 const disable: Op = { $case: "disable", value: {} };
 
-/** Creates root, and a user ada who may read the range. Authentication is enabled unless `last` says otherwise. */
+/** Creates root, and a user ada who may read the range. Authentication is enabled unless `last` overrides that. */
 async function setUp(last: readonly Op[] = [enable]) {
   const fixture = openFixture();
   const { replica, services } = fixture;

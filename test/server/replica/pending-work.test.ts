@@ -1,4 +1,4 @@
-/** The ages from which the metrics tell a stalled disk from a long apply. */
+/** The ages from which the metrics distinguish a stalled disk from a long apply. */
 import { expect, it } from "vitest";
 import { RaftDriver } from "../../../src/server/replica/raft-driver.js";
 

@@ -103,19 +103,22 @@ function load(fixture: HubFixture, streams: readonly WatchStream[]): void {
 }
 
 describe("watchers of different keys that together exceed the limit", () => {
-  it.each([false, true])("take turns, and all get their events (read from the state: %s)", (isOmitted) => {
-    const { fixture, streams } = deleted(isOmitted);
-    const rounds = [1, 2, 3].map(() => {
-      load(fixture, streams);
-      const loaded = fixture.hub.stats().pendingEvents;
-      return [loaded, ...streams.filter(({ queued }) => queued > 0).flatMap(received)];
-    });
-    const two = [40, "20 events", "20 events"];
-    expect(rounds).toEqual([two, two, [20, "20 events"]]);
-    expect(fixture.hub.stats()).toMatchObject({ watchers: 5, slowWatchers: 0 });
-    fixture.tick();
-    expect(fixture.timers.size).toBe(0);
-  });
+  it.each([false, true])(
+    "are served one after another, and all get their events (read from the state: %s)",
+    (isOmitted) => {
+      const { fixture, streams } = deleted(isOmitted);
+      const rounds = [1, 2, 3].map(() => {
+        load(fixture, streams);
+        const loaded = fixture.hub.stats().pendingEvents;
+        return [loaded, ...streams.filter(({ queued }) => queued > 0).flatMap(received)];
+      });
+      const two = [40, "20 events", "20 events"];
+      expect(rounds).toEqual([two, two, [20, "20 events"]]);
+      expect(fixture.hub.stats()).toMatchObject({ watchers: 5, slowWatchers: 0 });
+      fixture.tick();
+      expect(fixture.timers.size).toBe(0);
+    },
+  );
 
   it("read no previous value again while they wait", () => {
     const { fixture, streams } = deleted();
