@@ -119,6 +119,11 @@ export class Scanner {
     return this.#scanned(stored + this.#recent.countNewKeys(interval, keysMax - stored));
   }
 
+  /** Counts the changes that a past read has to step over, up to `changesMax`. Omits the recent changes, which are in memory. */
+  countChangesUpTo(interval: Interval, bound: bigint, changesMax: number): number {
+    return this.#count(scanSql.countChangesUpTo(interval), [...intervalParameters(interval), changesMax, { bound }]);
+  }
+
   /** Returns the total size of an interval's key-value pairs without loading their values. */
   bytes(interval: Interval, bound: bigint | undefined): number {
     const scan = wholeScan(interval);

@@ -94,6 +94,11 @@ export const scanSql = {
     `SELECT count(*) FROM cur c WHERE ${intervalSql(interval)} AND c.dead IS NOT 1`,
   countUpTo: (interval: Interval): string =>
     `SELECT count(*) FROM (SELECT 1 FROM cur c WHERE ${intervalSql(interval)} LIMIT +?)`,
+  countChangesUpTo: (interval: Interval): string => `WITH RECURSIVE chain(id) AS (
+      SELECT c.id FROM cur c WHERE ${intervalSql(interval)} AND c.id >= @bound
+      UNION ALL
+      SELECT o.prev FROM chain CROSS JOIN rev o ON o.id = chain.id WHERE o.prev >= @bound LIMIT +?
+    ) SELECT count(*) FROM chain`,
   bytesLatest: (scan: ScanShape): string =>
     `SELECT ${pairBytesSql} FROM cur c CROSS JOIN rev r ON r.id = c.id WHERE ${currentSql(scan)}`,
   bytesPast: (scan: ScanShape): string => `SELECT ${pairBytesSql} FROM ${pastKeysSql} AND ${currentSql(scan)}`,

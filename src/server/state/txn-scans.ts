@@ -15,6 +15,8 @@ import {
 import { status, WireError } from "../../../proto/status.js";
 import type { KeyRange } from "./auth-types.js";
 import { contains, toKeyInterval } from "./range.js";
+import type { Scanner } from "./range-scan.js";
+import { revisionId } from "./revision-table.js";
 import type { StateSource } from "./state-tables.js";
 
 /** A transaction within these numbers is never measured, because its cost is at most a few times that of one command on the same keys. */
@@ -31,7 +33,7 @@ export interface ScanLimits {
 const scanLimits: ScanLimits = { keysMax: 600_000, valueBytesMax: 512 * 2 ** 20, rewrittenBytesMax: 32 * 2 ** 20 };
 
 /** The relative cost of scanning one key. The keys that a read returns cost more, but the response limit bounds their number. */
-const keyWeights = { compare: 1, valueCompare: 2.5, delete: 1, read: 0.25, pastRead: 1 } as const;
+const keyWeights = { compare: 1, valueCompare: 2.5, delete: 1, read: 0.25, pastRead: 1, laterChange: 1 } as const;
 
 /** The share of {@link scanLimits} that has the cost 1, and so fills the window for expensive commands. */
 const windowShare = 1 / 6;
@@ -48,6 +50,8 @@ const cheapValuesMax = 4;
 interface WeightedRange {
   readonly range: KeyRange;
   readonly weight: number;
+  /** If set, the changes to the range after this revision are counted instead of its keys. */
+  readonly after?: bigint;
 }
 
 /** The first three lists hold only operations on more than one key. */
@@ -55,6 +59,8 @@ class Scans {
   readonly compares: WeightedRange[] = [];
   readonly deletes: KeyRange[] = [];
   readonly reads: WeightedRange[] = [];
+  /** The reads that name a revision, and so walk back through the history of each key. */
+  readonly pastReads: WeightedRange[] = [];
   /** The compares that load values. */
   readonly values: KeyRange[] = [];
   /** The reads that load a single key, or more than a few keys. */
@@ -78,19 +84,29 @@ class Scans {
   }
 
   #addOperation({ request }: RequestOp): void {
-    if (request?.$case === "requestRange" && loadsWholeRange(request.value)) this.loads.push(request.value);
     if (request?.$case === "requestTxn") this.#addTxn(request.value);
+    else if (request?.$case === "requestRange") this.#addRead(request.value);
     else if (request?.$case === "requestPut") {
       if (request.value.ignoreValue) this.rewrites.push(request.value.key);
-    } else if (request !== undefined && request.value.rangeEnd.length > 0) {
-      if (request.$case === "requestDeleteRange") this.deletes.push(request.value);
-      else
-        this.reads.push({
-          range: request.value,
-          weight: request.value.revision > 0n ? keyWeights.pastRead : keyWeights.read,
-        });
-    }
+    } else if (request !== undefined && request.value.rangeEnd.length > 0) this.deletes.push(request.value);
   }
+
+  #addRead(range: RangeRequest): void {
+    const isPast = range.revision > 0n;
+    if (range.rangeEnd.length > 0) this.reads.push({ range, weight: isPast ? keyWeights.pastRead : keyWeights.read });
+    if (isPast) this.pastReads.push({ range, weight: keyWeights.laterChange, after: range.revision });
+    if (loadsWholeRange(range)) this.loads.push(range);
+  }
+}
+
+/** Returns the weighted size of a range. Stops counting once the result exceeds `weightMax`. */
+function weigh(scanner: Scanner, { range, weight, after }: WeightedRange, weightMax: number): number {
+  const interval = toKeyInterval(range);
+  const countMax = Math.floor(weightMax / weight) + 1;
+  if (after === undefined) return weight * scanner.countUpTo(interval, countMax);
+  const bound = revisionId(Number(after) + 1, 0);
+  // A revision in the far future has no 64-bit id. The read itself rejects it.
+  return bound >= 2n ** 63n ? 0 : weight * scanner.countChangesUpTo(interval, bound, countMax);
 }
 
 function loadsWholeRange({ countOnly, limit, rangeEnd, sortTarget }: RangeRequest): boolean {
@@ -100,28 +116,28 @@ function loadsWholeRange({ countOnly, limit, rangeEnd, sortTarget }: RangeReques
 
 /** Whether a transaction needs {@link estimateCost}. True if {@link hasManyScans} is. Reads no data. */
 export function mayBeExpensive(request: TxnRequest): boolean {
-  const { compares, deletes, reads, values, loads, rewrites } = new Scans(request);
+  const { compares, deletes, reads, pastReads, values, loads, rewrites } = new Scans(request);
   return (
-    compares.length + deletes.length + reads.length > 0 ||
+    compares.length + deletes.length + reads.length + pastReads.length > 0 ||
     values.length + loads.length + rewrites.length > cheapValuesMax
   );
 }
 
 /** Estimates the work of applying a transaction on the member that builds its response. Stops measuring at `costMax`. */
 export function estimateCost({ tables: { scanner } }: StateSource, request: TxnRequest, costMax: number): number {
-  const { compares, deletes, reads, values, loads, rewrites } = new Scans(request);
+  const { compares, deletes, reads, pastReads, values, loads, rewrites } = new Scans(request);
   const perKey = 1 / (windowShare * scanLimits.keysMax);
   let cost = 0;
-  for (const { range, weight } of [
+  for (const scan of [
     ...loads
       .filter(({ rangeEnd }) => rangeEnd.length > 0)
       .map((one) => ({ range: one, weight: keyWeights.valueCompare })),
     ...compares,
     ...deletes.map((one) => ({ range: one, weight: keyWeights.delete })),
     ...reads,
+    ...pastReads,
   ]) {
-    const keys = scanner.countUpTo(toKeyInterval(range), Math.ceil((costMax - cost) / (weight * perKey)));
-    cost += (seekWeight + weight * keys) * perKey;
+    cost += (seekWeight + weigh(scanner, scan, (costMax - cost) / perKey)) * perKey;
     if (cost >= costMax) return costMax;
   }
   for (const { interval, bytesMax } of [
@@ -136,10 +152,10 @@ export function estimateCost({ tables: { scanner } }: StateSource, request: TxnR
 
 /** Whether a transaction needs {@link assertScansFit}. Reads no data. */
 export function hasManyScans(request: TxnRequest): boolean {
-  const { compares, deletes, reads, values, rewrites } = new Scans(request);
+  const { compares, deletes, reads, pastReads, values, rewrites } = new Scans(request);
   return (
     compares.length + deletes.length > unmeasured.comparesAndDeletes ||
-    reads.length > unmeasured.reads ||
+    Math.max(reads.length, pastReads.length) > unmeasured.reads ||
     values.length > unmeasured.values ||
     rewrites.length > unmeasured.rewrites
   );
@@ -163,11 +179,9 @@ export function assertScansFit(
   request: TxnRequest,
   limits: ScanLimits = scanLimits,
 ): void {
-  const { compares, deletes, reads, values, rewrites } = new Scans(request);
-  assertWithin(
-    limits.keysMax,
-    [...compares, ...repeatedDeletes(deletes), ...reads],
-    ({ range, weight }, left) => weight * scanner.countUpTo(toKeyInterval(range), Math.floor(left / weight) + 1),
+  const { compares, deletes, reads, pastReads, values, rewrites } = new Scans(request);
+  assertWithin(limits.keysMax, [...compares, ...repeatedDeletes(deletes), ...reads, ...pastReads], (scan, left) =>
+    weigh(scanner, scan, left),
   );
   assertWithin(limits.valueBytesMax, values, (range) => scanner.bytes(toKeyInterval(range), undefined));
   assertWithin(limits.rewrittenBytesMax, rewrites, (key) => scanner.bytes({ kind: "one", key }, undefined));

@@ -7,6 +7,7 @@ import {
   type RequestOp,
 } from "../../../proto/gen/etcd/rpc.js";
 import { status } from "../../../proto/status.js";
+import { serverCaller } from "../../../src/server/state/auth-types.js";
 import type { StateOptions } from "../../../src/server/state/open-state.js";
 import { Scanner } from "../../../src/server/state/range-scan.js";
 import { privateRecentMemory } from "../../../src/server/state/recent/memory.js";
@@ -204,6 +205,7 @@ const repeated = (count: number, operation: RequestOp) => ({
 const reads = (count: number, revision = 0n) =>
   repeated(count, op.range("k/", "k0", { minModRevision: 99n, revision }));
 const gets = (count: number) => repeated(count, op.range(keyAt(1)));
+const pastGets = (count: number, revision: bigint) => repeated(count, op.range("hot", "", { revision }));
 const rewrites = (count: number) => repeated(count, op.put(keyAt(1), "", { ignoreValue: true }));
 const valueRanges = (count: number) => ({
   compare: numbers(count).map(() => compare("k/", { rangeEnd: bytes("k0"), target: Compare_CompareTarget.VALUE })),
@@ -228,6 +230,21 @@ it("estimates the cost of every kind of scan and rewrite", () => {
   expect([rewrites(6), values(100), ranges(6000)].map(cost)).toEqual([1, 1, 1]);
 });
 
+it("counts the later changes that a read of an old revision steps over", () => {
+  const fixture = open();
+  for (const n of numbers(1001)) fixture.apply({ $case: "put", value: put("hot", `${n}`) });
+  fixture.merge();
+  const { reader } = fixture;
+  expect([mayBeExpensive(txn(pastGets(1, 2n))), isMeasured(pastGets(4, 2n)), isMeasured(pastGets(5, 2n))]).toEqual([
+    true,
+    false,
+    true,
+  ]);
+  const costs = [2n, 502n, 1002n, 2n ** 63n - 1n].map((revision) => reader.estimateCost(txn(pastGets(10, revision))));
+  expect(costs.map((cost) => cost.toFixed(2))).toEqual(["0.10", "0.05", "0.00", "0.00"]);
+  expect(() => reader.assertScansFit(txn(pastGets(601, 2n)), serverCaller)).toThrow(status.TxnScansTooMuch.message);
+});
+
 it("refuses a transaction that scans or rewrites too much", () => {
   const fixture = open();
   fill(fixture, 10, 1000);
@@ -238,9 +255,9 @@ it("refuses a transaction that scans or rewrites too much", () => {
     (request: Parameters<typeof txn>[0], keysMax = limits.keysMax) =>
     () =>
       store.readSnapshot(() => assertScansFit(store, txn(request), { ...limits, keysMax }));
-  for (const request of [ranges(6), values(190), valueRanges(2), reads(20), reads(5, 2n), rewrites(19)])
+  for (const request of [ranges(6), values(190), valueRanges(2), reads(20), reads(5, 11n), rewrites(19)])
     expect(check(request)).not.toThrow();
-  for (const request of [ranges(7), values(200), valueRanges(3), reads(21), reads(6, 2n), rewrites(20)])
+  for (const request of [ranges(7), values(200), valueRanges(3), reads(21), reads(6, 11n), rewrites(20)])
     expect(check(request)).toThrow(status.TxnScansTooMuch.message);
   const disjoint = { success: numbers(9).map((n) => op.del(keyAt(n), keyAt(n + 1))) };
   expect(check(disjoint, 0)).not.toThrow();

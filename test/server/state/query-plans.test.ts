@@ -95,6 +95,7 @@ describe("reading the newest state", () => {
     ["the ids of a range", scanSql.latestIds(scan(between)), within([byKey])],
     ["count", scanSql.countLatest(between), [byKey]],
     ["count up to a limit", scanSql.countUpTo(from), within([fromKey])],
+    ["count later changes", scanSql.countChangesUpTo(between), chain.with(2, byKey)],
     ["a lookup in the key index", keySql.get, [exactKey]],
   ])("%s seeks", (_what, sql, expected) => {
     expect(plan(sql)).toEqual(expected);
