@@ -145,11 +145,13 @@ export function repeatedLongApplies(member: Pick<MemberFacts, "metrics">): numbe
 /** The delay of a linearizable read, compared with a serializable read, that counts as slow. */
 export const agreementMsMax = 150;
 
-/** Whether the member's linearizable test reads were slow or failed while it applied a slow request. Also works with etcd's metrics. */
+/** Whether the member's linearizable test reads were slow or failed while it applied slow requests. Also works with etcd's metrics. */
 export function readsWaitedForApply({ isLearner, agreementMs, metrics, earlierMetrics }: MemberFacts): boolean {
   if (isLearner || metrics.kind === "unknown" || earlierMetrics.kind === "unknown") return false;
   if (agreementMs.kind === "known" && agreementMs.value < agreementMsMax) return false;
-  return metrics.value.since(earlierMetrics.value, "etcd_server_apply_duration_seconds", 0.1).above > 0;
+  const slowerThan = (seconds: number): number =>
+    metrics.value.since(earlierMetrics.value, "etcd_server_apply_duration_seconds", seconds).above;
+  return slowerThan(0.1) > 0 || slowerThan(0.003) >= 50;
 }
 
 /** Returns the work that delays a member's requests. Past requests explain nothing once the member has lost its leader. */

@@ -39,14 +39,16 @@ export function stalledDiskFinding(
   };
 }
 
-export const slowRequests = `Search the members' logs for "apply request took too long", and stop the client that sends those requests.`;
+export const slowRequests =
+  `Search the members' logs for "apply request took too long", and stop the client that sends those requests. ` +
+  "If the logs have few such lines, 'litectl top' shows which keys are being written.";
 
 function applySlow({ members }: Facts): Outcome {
   return found(
     ...members.map((member) => {
       const name = memberName(member);
       const delayedReads = readsWaitedForApply(member)
-        ? busyFinding(name, `Linearizable reads on ${name} waited for a slow request`)
+        ? busyFinding(name, `Linearizable reads on ${name} waited for slow requests`)
         : undefined;
       return slowApplyFinding(member, name) ?? delayedReads;
     }),

@@ -89,8 +89,8 @@ const staleDataText = "The data shown may be out of date.";
 
 const noQuorum: Alert = {
   level: "warning",
-  what: "Keys and values may be stale, because the console cannot reach a quorum",
-  remedy: "The page reloads the data when the quorum is restored.",
+  what: "Keys and values may be stale, because linearizable reads fail",
+  remedy: "The members have no quorum, or are overloaded. The page reloads the data when they recover.",
   commands: [],
 };
 

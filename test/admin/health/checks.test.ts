@@ -540,8 +540,11 @@ describe("an unreachable member", () => {
   });
 });
 
-const applies = (quick: number, all: number) =>
-  `etcd_server_apply_duration_seconds_bucket{le="0.1024"} ${quick}\netcd_server_apply_duration_seconds_bucket{le="+Inf"} ${all}`;
+/** The cumulative numbers of applies within 3.2 ms, within 102 ms, and in total. */
+const applies = (...counts: number[]) =>
+  ["0.0032", "0.1024", "+Inf"]
+    .map((le, at) => `etcd_server_apply_duration_seconds_bucket{le="${le}"} ${counts[at]}`)
+    .join("\n");
 
 describe("the report", () => {
   const why = unknown("/metrics: no answer");
@@ -598,17 +601,18 @@ describe("the report", () => {
     failed: { read: failed("timeout"), agreementMs: failed("timeout") },
   };
   it.each([
-    ["slow", applies(5, 6), ["network-slow"]],
-    ["slow", applies(5, 7), ["apply-slow"]],
-    ["failed", applies(5, 7), ["apply-slow"]],
-    ["quick", applies(5, 7), []],
+    ["slow", applies(5, 9, 10), ["network-slow"]],
+    ["failed", applies(5, 99, 100), ["apply-slow"]],
+    ["slow", applies(5, 5, 7), ["apply-slow"]],
+    ["failed", applies(5, 5, 7), ["apply-slow"]],
+    ["quick", applies(5, 5, 7), []],
     ["slow", "litecd_apply_pending_seconds 5", ["apply-slow"]],
     ["quick", "litecd_recent_long_applies 1", []],
     ["quick", "litecd_recent_long_applies 2", ["apply-slow"]],
     ["failed", "litecd_recent_long_applies 2", ["apply-slow"]],
     ["failed", "litecd_recent_long_applies 2\netcd_server_has_leader 0", ["no-leader", "apply-slow"]],
   ] as const)("reports %s reads with the metrics %j as %j", (read, after, names) => {
-    const one = member(1, { ...reads[read], earlierMetrics: metrics(applies(1, 2)), metrics: metrics(after) });
+    const one = member(1, { ...reads[read], earlierMetrics: metrics(applies(1, 1, 2)), metrics: metrics(after) });
     expect(diagnose(cluster([one, member(2), member(3)])).findings.map(({ name }) => name)).toEqual(names);
   });
 
