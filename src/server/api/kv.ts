@@ -6,7 +6,7 @@ import { Mutex } from "../../base/mutex.js";
 import type { CallContext, Encoded } from "../../serving/grpc/handler-types.js";
 import type { Caller } from "../state/auth-types.js";
 import { isReadOnly } from "../state/txn.js";
-import { hasManyScans, mayBeExpensive } from "../state/txn-scans.js";
+import { cheapCostMax, hasManyScans, mayBeExpensive } from "../state/txn-scans.js";
 import { CallOptions } from "./call-options.js";
 import type { GuardedDependencies } from "./dependencies.js";
 import {
@@ -18,7 +18,7 @@ import {
   validatePut,
   validateTxn,
 } from "./kv-validate.js";
-import { measureRead, runOnWorker, runOnWorkerIfLong, type SlicedReadDependencies } from "./local-reads.js";
+import { measureRead, runOnWorkerIfLong, type SlicedReadDependencies } from "./local-reads.js";
 import { putCostBytes, type Quota, txnCostBytes } from "./quota.js";
 import { RangeResponseCache } from "./range/cache.js";
 import { rangeStream } from "./range/stream.js";
@@ -59,7 +59,11 @@ interface KvDependencies extends SlicedReadDependencies {
 async function put(deps: KvDependencies, request: rpc.PutRequest, context: CallContext): Promise<rpc.PutResponse> {
   await deps.quota.check(putCostBytes(request), context);
   validatePut(request);
-  const options = new CallOptions(context, await deps.guard.caller(context));
+  const caller = await deps.guard.caller(context);
+  const cost = request.ignoreValue
+    ? await measureWrite(deps, asTxn({ $case: "requestPut", value: request }), context, caller)
+    : undefined;
+  const options = new CallOptions(context, caller, cost);
   const { revision, response } = await deps.replica.propose<"put">({ $case: "put", value: request }, options);
   deps.onCall?.("put");
   return { header: headerAt(deps.replica, revision), prevKv: response.previous };
@@ -74,12 +78,8 @@ async function deleteRange(
   validateDeleteRange(request);
   const body = { $case: "deleteRange", value: request } as const;
   const caller = await guard.caller(context);
-  const asTxn: rpc.TxnRequest = {
-    compare: [],
-    success: [{ request: { $case: "requestDeleteRange", value: request } }],
-    failure: [],
-  };
-  const cost = request.rangeEnd.length > 0 ? await measureWrite(deps, asTxn, context, caller) : undefined;
+  const operation = { $case: "requestDeleteRange", value: request } as const;
+  const cost = request.rangeEnd.length > 0 ? await measureWrite(deps, asTxn(operation), context, caller) : undefined;
   const options = new CallOptions(context, caller, cost);
   const { revision, response } = await replica.propose<"deleteRange">(body, options);
   onCall?.("deleteRange");
@@ -150,22 +150,31 @@ async function readOnlyTxn(deps: KvDependencies, request: rpc.TxnRequest, contex
   return { ...response, header: headerAt(replica, revision) };
 }
 
+/** A member with more unapplied entries than this has a backlog. */
+const backlogEntriesMin = 500;
+
 async function writeTxn(deps: KvDependencies, request: rpc.TxnRequest, context: CallContext): Promise<TxnResult> {
   const { replica, guard } = deps;
   const caller = await guard.caller(context);
-  const cost = mayBeExpensive(request) ? await measureWrite(deps, request, context, caller) : undefined;
+  const { committedIndex, appliedIndex } = replica.status();
+  const hasBacklog = committedIndex - appliedIndex > backlogEntriesMin;
+  const cost = mayBeExpensive(request, hasBacklog) ? await measureWrite(deps, request, context, caller) : undefined;
   const options = new CallOptions(context, caller, cost);
   const { revision, response } = await replica.propose<"txn">({ $case: "txn", value: request }, options);
   return withEncoded(rpc.TxnResponse, { ...response.response, header: headerAt(replica, revision) }, response);
 }
 
-/** Returns the cost of a write, or undefined if the write is cheap. Rejects a transaction that scans too much. */
+function asTxn(request: rpc.RequestOp["request"]): rpc.TxnRequest {
+  return { compare: [], success: [{ request }], failure: [] };
+}
+
+/** Returns the cost of a write. Rejects a transaction that scans too much. */
 async function measureWrite(
   deps: KvDependencies,
   request: rpc.TxnRequest,
   context: CallContext,
   caller: Caller,
-): Promise<number | undefined> {
+): Promise<number> {
   const { replica, readSlices, clock } = deps;
   const call = { deps: { ...deps, workerMutex: deps.admissionMutex }, context, caller };
   if (hasManyScans(request)) {
@@ -175,12 +184,11 @@ async function measureWrite(
     if (measured === undefined) replica.state.assertScansFit(request, caller);
   }
   if (readSlices.isUsedUp) await readSlices.next(context);
-  const read = { kind: "cost", request } as const;
   const startedMs = clock.monotonicMs();
-  const isExpensive = replica.state.isLongRead(read);
+  const cost = replica.state.estimateCost(request, cheapCostMax);
   readSlices.count(clock.monotonicMs() - startedMs);
-  if (!isExpensive) return undefined;
-  const measured = replica.state.readOnWorker === undefined ? undefined : await runOnWorker(call, read);
+  if (cost < cheapCostMax) return cost;
+  const measured = await runOnWorkerIfLong(call, { kind: "cost", request });
   return measured?.cost ?? replica.state.estimateCost(request);
 }
 

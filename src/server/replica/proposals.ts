@@ -13,8 +13,9 @@
  * large commands wait in a queue. Without the window, a burst would overflow the link to the leader, exceed the leader's own limits, and
  * cause log writes that take seconds.
  *
- * Expensive commands, which scan much data, have a window of their own. Such a command stays in the window after its call has timed out,
- * because it is still applied. Clients that retry could otherwise fill the log with minutes of work.
+ * Commands that scan stored data are flow-controlled by their cost. Such a command stays in its window after its call has timed out,
+ * because it is still applied. Clients that retry could otherwise fill the log with minutes of work. Expensive commands have a window of
+ * their own, so that moderate ones, such as those of a busy lock, do not queue behind them.
  */
 import { status, WireError, type WireStatus } from "../../../proto/status.js";
 import { errorIfAborted } from "../../base/cancellation.js";
@@ -77,6 +78,7 @@ export interface ProposalsOptions {
 
 /** Commands smaller than this bypass the window, so that locks and leases never wait behind a bulk load. */
 const largeBytes = 4 * 1024;
+const costMin = { moderate: 0.001, expensive: 0.03 } as const;
 /** A window is emptied after this many election timeouts without progress. */
 const stalledElections = 2;
 
@@ -91,7 +93,9 @@ export class Proposals {
   /** Total size of the held and queued commands. */
   private heldBytes = 0;
   private readonly large: Window;
+  private readonly moderate: Window;
   private readonly expensive: Window;
+  private readonly windows: readonly Window[];
   private lastTickMs = -Infinity;
   private sequence = 0;
   failedCount = 0;
@@ -99,7 +103,9 @@ export class Proposals {
   constructor(options: ProposalsOptions) {
     this.options = options;
     this.large = new ProposalWindow(options.windowBytes);
+    this.moderate = new ProposalWindow(options.windowBytes);
     this.expensive = new ProposalWindow(options.windowBytes);
+    this.windows = [this.large, this.moderate, this.expensive];
   }
 
   get pendingCount(): number {
@@ -108,7 +114,7 @@ export class Proposals {
 
   /** Total size of the pending commands that can add much data. Small commands count only while they wait for a leader. */
   get pendingBytes(): number {
-    return this.heldBytes + this.large.bytes + this.expensive.bytes;
+    return this.windows.reduce((sum, { bytes }) => sum + bytes, this.heldBytes);
   }
 
   /** Returns a new id for a call, a retry or a read. The id is unique until the process restarts. */
@@ -148,7 +154,7 @@ export class Proposals {
 
   /** Settles the call whose command was applied. Returns false if there is no such call. */
   settle(sequence: number, { result }: Applied): boolean {
-    this.expensive.leave(sequence);
+    for (const window of this.windows) window.leave(sequence);
     const call = this.take(sequence);
     if (call === undefined) return false;
     if (result.kind === "failed") call.reject(new WireError(result.status));
@@ -173,7 +179,7 @@ export class Proposals {
    */
   termBegan(term: number): void {
     const isLost = (call: WaitingCall): boolean => call.term !== undefined && call.term < term;
-    this.expensive.drop(isLost);
+    for (const window of this.windows) window.drop(isLost);
     for (const call of this.waiting.values())
       if (isLost(call) && this.wasProposed(call)) this.notAppended(call.attempt);
   }
@@ -216,8 +222,7 @@ export class Proposals {
    * command succeeds.
    */
   proposeQueued(): void {
-    this.fill(this.large);
-    this.fill(this.expensive);
+    for (const window of this.windows) this.fill(window);
   }
 
   private fill(window: Window): void {
@@ -248,14 +253,14 @@ export class Proposals {
       if (abortFailure !== undefined) this.failWith(call.sequence, abortFailure);
       else if (call.deadlineMs <= context.nowMs) this.fail(call.sequence, this.timeoutStatus(call, context));
     }
-    for (const window of [this.large, this.expensive])
-      window.tick(elapsedMs, stalledElections * context.electionTimeoutMs);
+    for (const window of this.windows) window.tick(elapsedMs, stalledElections * context.electionTimeoutMs);
   }
 
   /** Leader-only commands are exempt from flow control, because leadership could change while they are queued. */
-  private chooseWindow({ data, where, options }: Submission): Window | undefined {
+  private chooseWindow({ data, where, options: { cost = 0 } }: Submission): Window | undefined {
     if (where === "here") return undefined;
-    if (options.cost !== undefined) return this.expensive;
+    if (cost >= costMin.expensive) return this.expensive;
+    if (cost >= costMin.moderate) return this.moderate;
     return data.byteLength >= largeBytes ? this.large : undefined;
   }
 

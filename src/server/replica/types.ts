@@ -17,7 +17,7 @@ export interface WaitOptions {
 export interface ProposeOptions extends WaitOptions {
   /** The user on whose behalf the command runs. Default: a caller without credentials. */
   readonly caller?: Caller;
-  /** The command's share of the window for expensive commands, up to 1. Undefined for a cheap command. */
+  /** The work of applying the command, as a share of a flow control window, up to 1. Default: 0. */
   readonly cost?: number | undefined;
 }
 

@@ -13,7 +13,6 @@ import { type ReadableRevisions, toKeyInterval } from "./range.js";
 import type { Interval } from "./range-scan.js";
 import { revisionId } from "./revision-table.js";
 import type { StateSource } from "./state-tables.js";
-import { cheapCostMax, estimateCost } from "./txn-scans.js";
 import type { WholeRead } from "./types.js";
 
 /** Number of keys that SQLite can count, filter or sort in a few milliseconds. */
@@ -56,9 +55,8 @@ export function isLongRead(store: StateSource, readable: ReadableRevisions, read
     case "txn":
       return isLong(store, readable, { ranges: rangeRequests(read.request), compares: read.request.compare });
     case "scans":
-      return true;
     case "cost":
-      return estimateCost(store, read.request, cheapCostMax) >= cheapCostMax;
+      return true;
     case "leaseKeys": {
       const { keys, bytes } = store.tables.keys.measureLease(read.id, pairsMax + 1);
       return keys > pairsMax || bytes > bytesMax;

@@ -139,8 +139,8 @@ export class LocalReader implements StateReader {
     });
   }
 
-  estimateCost(request: TxnRequest): number {
-    return this.#store.read(() => estimateCost(this.#store, request, 1));
+  estimateCost(request: TxnRequest, costMax = 1): number {
+    return this.#store.read(() => estimateCost(this.#store, request, costMax));
   }
 
   changesSince(

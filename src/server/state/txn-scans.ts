@@ -14,6 +14,7 @@ import {
 } from "../../../proto/gen/etcd/rpc.js";
 import { status, WireError } from "../../../proto/status.js";
 import type { KeyRange } from "./auth-types.js";
+import { noBytes } from "./key-value-codec.js";
 import { contains, toKeyInterval } from "./range.js";
 import type { Scanner } from "./range-scan.js";
 import { revisionId } from "./revision-table.js";
@@ -35,10 +36,10 @@ const scanLimits: ScanLimits = { keysMax: 600_000, valueBytesMax: 512 * 2 ** 20,
 /** The relative cost of scanning one key. The keys that a read returns cost more, but the response limit bounds their number. */
 const keyWeights = { compare: 1, valueCompare: 2.5, delete: 1, read: 0.25, pastRead: 1, laterChange: 1 } as const;
 
-/** The share of {@link scanLimits} that has the cost 1, and so fills the window for expensive commands. */
+/** The share of {@link scanLimits} that has the cost 1, and so fills a flow control window. */
 const windowShare = 1 / 6;
 
-/** A write below this cost is exempt from flow control, and quick enough to measure on the main thread. */
+/** A write below this cost is quick enough to measure on the main thread. */
 export const cheapCostMax = 0.03;
 
 /** The cost of looking up a range, in keys. Bounds the number of ranges that an estimate visits. */
@@ -50,6 +51,8 @@ const cheapValuesMax = 4;
 interface WeightedRange {
   readonly range: KeyRange;
   readonly weight: number;
+  /** The most keys to count. */
+  readonly limit?: number;
   /** If set, the changes to the range after this revision are counted instead of its keys. */
   readonly after?: bigint;
 }
@@ -63,8 +66,8 @@ class Scans {
   readonly pastReads: WeightedRange[] = [];
   /** The compares that load values. */
   readonly values: KeyRange[] = [];
-  /** The reads that load a single key, or more than a few keys. */
-  readonly loads: KeyRange[] = [];
+  /** The reads that load key-value pairs. */
+  readonly loads: WeightedRange[] = [];
   /** The keys of the puts that store the current value again. */
   readonly rewrites: Uint8Array[] = [];
 
@@ -95,59 +98,66 @@ class Scans {
     const isPast = range.revision > 0n;
     if (range.rangeEnd.length > 0) this.reads.push({ range, weight: isPast ? keyWeights.pastRead : keyWeights.read });
     if (isPast) this.pastReads.push({ range, weight: keyWeights.laterChange, after: range.revision });
-    if (loadsWholeRange(range)) this.loads.push(range);
+    const isLimited =
+      range.limit > 0n && range.rangeEnd.length > 0 && range.sortTarget !== RangeRequest_SortTarget.VALUE;
+    const limit = isLimited ? Number(range.limit) : Infinity;
+    if (!range.countOnly) this.loads.push({ range, weight: keyWeights.valueCompare, limit });
   }
 }
 
 /** Returns the weighted size of a range. Stops counting once the result exceeds `weightMax`. */
-function weigh(scanner: Scanner, { range, weight, after }: WeightedRange, weightMax: number): number {
+function weigh(scanner: Scanner, { range, weight, after, limit = Infinity }: WeightedRange, weightMax: number): number {
   const interval = toKeyInterval(range);
-  const countMax = Math.floor(weightMax / weight) + 1;
+  const countMax = Math.min(limit, Math.floor(weightMax / weight) + 1);
   if (after === undefined) return weight * scanner.countUpTo(interval, countMax);
   const bound = revisionId(Number(after) + 1, 0);
   // A revision in the far future has no 64-bit id. The read itself rejects it.
   return bound >= 2n ** 63n ? 0 : weight * scanner.countChangesUpTo(interval, bound, countMax);
 }
 
-function loadsWholeRange({ countOnly, limit, rangeEnd, sortTarget }: RangeRequest): boolean {
-  const isLimited = limit > 0n && limit <= cheapValuesMax && sortTarget !== RangeRequest_SortTarget.VALUE;
-  return !countOnly && (rangeEnd.length === 0 || !isLimited);
-}
-
-/** Whether a transaction needs {@link estimateCost}. True if {@link hasManyScans} is. Reads no data. */
-export function mayBeExpensive(request: TxnRequest): boolean {
+/**
+ * Whether a transaction needs {@link estimateCost}. True if {@link hasManyScans} is. Reads no data. Most transactions load a few values,
+ * which is worth measuring only while the member has a backlog.
+ */
+export function mayBeExpensive(request: TxnRequest, hasBacklog: boolean): boolean {
   const { compares, deletes, reads, pastReads, values, loads, rewrites } = new Scans(request);
   return (
-    compares.length + deletes.length + reads.length + pastReads.length > 0 ||
-    values.length + loads.length + rewrites.length > cheapValuesMax
+    compares.length + deletes.length + reads.length + pastReads.length + rewrites.length > 0 ||
+    values.length + loads.length > (hasBacklog ? 0 : cheapValuesMax)
   );
 }
 
 /** Estimates the work of applying a transaction on the member that builds its response. Stops measuring at `costMax`. */
-export function estimateCost({ tables: { scanner } }: StateSource, request: TxnRequest, costMax: number): number {
+export function estimateCost(store: StateSource, request: TxnRequest, costMax: number): number {
   const { compares, deletes, reads, pastReads, values, loads, rewrites } = new Scans(request);
   const perKey = 1 / (windowShare * scanLimits.keysMax);
   let cost = 0;
   for (const scan of [
-    ...loads
-      .filter(({ rangeEnd }) => rangeEnd.length > 0)
-      .map((one) => ({ range: one, weight: keyWeights.valueCompare })),
+    ...loads.filter(({ range }) => range.rangeEnd.length > 0),
     ...compares,
-    ...deletes.map((one) => ({ range: one, weight: keyWeights.delete })),
+    ...deletes.map((range) => ({ range, weight: keyWeights.delete })),
     ...reads,
     ...pastReads,
   ]) {
-    cost += (seekWeight + weigh(scanner, scan, (costMax - cost) / perKey)) * perKey;
+    cost += (seekWeight + weigh(store.tables.scanner, scan, (costMax - cost) / perKey)) * perKey;
     if (cost >= costMax) return costMax;
   }
-  for (const { interval, bytesMax } of [
-    ...[...values, ...loads].map((one) => ({ interval: toKeyInterval(one), bytesMax: scanLimits.valueBytesMax })),
-    ...rewrites.map((key) => ({ interval: { kind: "one", key } as const, bytesMax: scanLimits.rewrittenBytesMax })),
+  for (const load of [
+    ...loads.map((one) => ({ ...one, bytesMax: scanLimits.valueBytesMax })),
+    ...values.map((range) => ({ range, bytesMax: scanLimits.valueBytesMax })),
+    ...rewrites.map((key) => ({ range: { key, rangeEnd: noBytes }, bytesMax: scanLimits.rewrittenBytesMax })),
   ]) {
-    cost += seekWeight * perKey + scanner.bytes(interval, undefined) / (windowShare * bytesMax);
+    cost += seekWeight * perKey + loadedBytes(store, load) / (windowShare * load.bytesMax);
     if (cost >= costMax) return costMax;
   }
   return cost;
+}
+
+/** The first keys of a range stand in for those that a sorted or filtered read returns. */
+function loadedBytes({ tables }: StateSource, { range, limit = Infinity }: Omit<WeightedRange, "weight">): number {
+  const interval = toKeyInterval(range);
+  if (limit > scanLimits.keysMax) return tables.scanner.bytes(interval, undefined);
+  return tables.revisions.pairBytes(tables.scanner.latestRows(interval, limit).map(({ id }) => id));
 }
 
 /** Whether a transaction needs {@link assertScansFit}. Reads no data. */

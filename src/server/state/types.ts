@@ -202,7 +202,7 @@ export type WholeRead =
   | { readonly kind: "txn"; readonly request: TxnRequest; readonly bytesMax?: number | undefined }
   /** {@link StateReader.assertScansFit}. The result is empty. */
   | { readonly kind: "scans"; readonly request: TxnRequest }
-  /** {@link StateReader.estimateCost}. The result has only `cost`. The read is long if the write is expensive. */
+  /** {@link StateReader.estimateCost}. The result has only `cost`. */
   | { readonly kind: "cost"; readonly request: TxnRequest }
   | { readonly kind: "leaseKeys"; readonly id: bigint }
   /** Lists all leases. The leases whose IDs are in `order` come first. */
@@ -302,8 +302,8 @@ export interface StateReader {
   ): { readonly response: TxnResponse; readonly revision: number };
   /** Throws WireError if a write transaction would scan too much data; see txn-scans.ts. */
   assertScansFit(request: TxnRequest, caller: Caller): void;
-  /** Estimates the work of applying a write transaction, from 0 to 1; see txn-scans.ts. */
-  estimateCost(request: TxnRequest): number;
+  /** Estimates the work of applying a write transaction, from 0 to `costMax` (default: 1); see txn-scans.ts. */
+  estimateCost(request: TxnRequest, costMax?: number): number;
   /**
    * Returns the changes of up to `revisionsMax` whole revisions starting at `from`, oldest first. Stops after the revision that brings the
    * total size of the encoded key-value pairs to `bytesMax` (default: no limit). With `page`, returns only one page of that result.

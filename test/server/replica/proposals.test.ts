@@ -301,6 +301,14 @@ describe("expensive proposals", () => {
     expect(tick(100)).toEqual([1, 2, 5, 6, 3]);
   });
 
+  it("do not delay moderate proposals, which also stay in a window after a timeout", () => {
+    const { core, send, tick } = expensiveBurst(1, ...Array<number>(51).fill(0.02));
+    core.isApplySlow = true;
+    expect(tick(timeoutMs)).toHaveLength(51);
+    for (const cost of [0.02, 0.0005]) void send(cost, timeoutMs);
+    expect(tick(timeoutMs).slice(51)).toEqual([54]);
+  });
+
   it("block retries after a timeout, until they are applied", async () => {
     const { proposals, core, send, tick, outcomes } = expensiveBurst(1, 1);
     core.isApplySlow = true;

@@ -221,10 +221,11 @@ it("estimates the cost of every kind of scan and rewrite", () => {
   const fixture = open();
   fill(fixture, 10, 1_000_000);
   const cost = (request: Parameters<typeof txn>[0]) =>
-    mayBeExpensive(txn(request)) ? fixture.reader.estimateCost(txn(request)) : 0;
-  expect([values(4), rewrites(4), gets(4)].map(cost)).toEqual([0, 0, 0]);
-  for (const request of [ranges(4), repeated(1, op.range("k/", "k0", { limit: 1n }))])
-    expect(cost(request)).toBeLessThan(0.001);
+    mayBeExpensive(txn(request), false) ? fixture.reader.estimateCost(txn(request)) : 0;
+  expect([values(4), gets(4)].map(cost)).toEqual([0, 0]);
+  expect(cost(ranges(4))).toBeLessThan(0.001);
+  const pages = [2n, 2n ** 62n].map((limit) => repeated(1, op.range("k/", "k0", { limit })));
+  expect([rewrites(1), ...pages].map((request) => cost(request).toFixed(2))).toEqual(["0.18", "0.02", "0.11"]);
   for (const request of [values(10), gets(10), valueRanges(1), reads(1), ranges(550)])
     expect(cost(request)).toBeCloseTo(0.11, 2);
   expect([rewrites(6), values(100), ranges(6000)].map(cost)).toEqual([1, 1, 1]);
@@ -235,11 +236,11 @@ it("counts the later changes that a read of an old revision steps over", () => {
   for (const n of numbers(1001)) fixture.apply({ $case: "put", value: put("hot", `${n}`) });
   fixture.merge();
   const { reader } = fixture;
-  expect([mayBeExpensive(txn(pastGets(1, 2n))), isMeasured(pastGets(4, 2n)), isMeasured(pastGets(5, 2n))]).toEqual([
-    true,
-    false,
-    true,
-  ]);
+  expect([
+    mayBeExpensive(txn(pastGets(1, 2n)), false),
+    isMeasured(pastGets(4, 2n)),
+    isMeasured(pastGets(5, 2n)),
+  ]).toEqual([true, false, true]);
   const costs = [2n, 502n, 1002n, 2n ** 63n - 1n].map((revision) => reader.estimateCost(txn(pastGets(10, revision))));
   expect(costs.map((cost) => cost.toFixed(2))).toEqual(["0.10", "0.05", "0.00", "0.00"]);
   expect(() => reader.assertScansFit(txn(pastGets(601, 2n)), serverCaller)).toThrow(status.TxnScansTooMuch.message);
