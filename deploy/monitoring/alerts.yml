@@ -69,7 +69,9 @@ groups:
           description: Writes and linearizable reads on this member time out. Check its disk with dmesg and iostat.
 
       - alert: LitecdApplySlow
-        expr: litecd_recent_long_applies >= 2 or litecd_apply_pending_seconds >= 2
+        expr: |
+          litecd_recent_long_applies >= 2 or litecd_apply_pending_seconds >= 2
+          or sum without (op, success, version) (rate(etcd_server_apply_duration_seconds_sum[2m])) > 0.8
         for: 5m
         labels:
           severity: warning

@@ -154,9 +154,9 @@ describe("alerts", () => {
 it.each([
   ["disk", "The disk has stalled on m1"],
   ["apply", "Requests take long to apply on m1"],
-  [undefined, "The cluster has no leader"],
+  [undefined, "although the cluster has a leader"],
 ] as const)("names the bottleneck %s as the cause of reads that time out", (bottleneck, cause) => {
-  const members = [member(1, { bottleneck, readMs: undefined })];
+  const members = [member(1, { bottleneck, role: "leader", readMs: undefined })];
   const alerts = buildAlerts({ members, revision: 1n }, [], { name: "c", endpoints: [] });
   expect(alerts).toMatchObject([{ what: expect.stringContaining(cause) }]);
 });

@@ -43,8 +43,10 @@ tests:
       - { series: 'litecd_disk_write_pending_seconds{instance="b"}', values: "0+60x10" }
       - { series: 'etcd_server_snapshot_apply_in_progress_total{instance="a"}', values: "0x10" }
       - { series: 'etcd_server_snapshot_apply_in_progress_total{instance="b"}', values: "1x10" }
-      - { series: 'litecd_recent_long_applies{instance="a"}', values: "9x3 0x6" }
-      - { series: 'litecd_apply_pending_seconds{instance="a"}', values: "0x3 60+60x6" }
+      - { series: 'litecd_recent_long_applies{instance="a"}', values: "9x1 0x8" }
+      - { series: 'litecd_apply_pending_seconds{instance="a"}', values: "0 0 60 120 0x6" }
+      - { series: 'etcd_server_apply_duration_seconds_sum{instance="a", op="Txn"}', values: "0 0 0+55x8" }
+      - { series: 'etcd_server_apply_duration_seconds_sum{instance="b", op="Txn"}', values: "0+30x10" }
       - { series: 'litecd_recent_long_applies{instance="b"}', values: "1x10" }
     alert_rule_test:
       - eval_time: 6m

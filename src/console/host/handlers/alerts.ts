@@ -139,6 +139,15 @@ function outageAlert(
     };
   }
   if (available === 0) return unreachableAlert(target);
+  if (state === "no-leader" && members.some(({ role }) => role === "leader")) {
+    const remedy = "The members are probably overloaded, or the network between them drops packets.";
+    return {
+      level: "critical",
+      what: "Linearizable reads time out, although the cluster has a leader",
+      remedy,
+      commands,
+    };
+  }
   if (state === "no-leader") {
     const remedy =
       "An election normally takes a few seconds. If this persists, check the members' logs and the network between them.";
