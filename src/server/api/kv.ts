@@ -18,7 +18,12 @@ import {
   validatePut,
   validateTxn,
 } from "./kv-validate.js";
-import { measureRead, runOnWorkerIfLong, type SlicedReadDependencies } from "./local-reads.js";
+import {
+  type LongReadDependencies,
+  measureRead,
+  runOnWorkerIfLong,
+  type SlicedReadDependencies,
+} from "./local-reads.js";
 import { putCostBytes, type Quota, txnCostBytes } from "./quota.js";
 import { RangeResponseCache } from "./range/cache.js";
 import { rangeStream } from "./range/stream.js";
@@ -32,7 +37,7 @@ export function createKv(dependencies: GuardedDependencies, quota: Quota): KvHan
     quota,
     chunkedMutex: new Mutex(),
     workerMutex: new Mutex(),
-    admissionMutex: new Mutex(),
+    admission: { ...dependencies, workerMutex: new Mutex() },
     readSlices: new ReadSlices(dependencies.clock),
     responseCache: new RangeResponseCache(dependencies.replica),
   };
@@ -52,8 +57,8 @@ export function createKv(dependencies: GuardedDependencies, quota: Quota): KvHan
 
 interface KvDependencies extends SlicedReadDependencies {
   readonly quota: Quota;
-  /** Replaces `workerMutex` for measuring writes, so that a write does not wait for a queue of long reads. */
-  readonly admissionMutex: Mutex;
+  /** Measures writes with a mutex of its own, so that a write does not wait for a queue of long reads. */
+  readonly admission: LongReadDependencies;
 }
 
 async function put(deps: KvDependencies, request: rpc.PutRequest, context: CallContext): Promise<rpc.PutResponse> {
@@ -153,12 +158,17 @@ async function readOnlyTxn(deps: KvDependencies, request: rpc.TxnRequest, contex
 /** A member with more unapplied entries than this has a backlog. */
 const backlogEntriesMin = 500;
 
+function hasBacklog({ replica }: KvDependencies): boolean {
+  const { committedIndex, appliedIndex } = replica.status();
+  return committedIndex - appliedIndex > backlogEntriesMin;
+}
+
 async function writeTxn(deps: KvDependencies, request: rpc.TxnRequest, context: CallContext): Promise<TxnResult> {
   const { replica, guard } = deps;
   const caller = await guard.caller(context);
-  const { committedIndex, appliedIndex } = replica.status();
-  const hasBacklog = committedIndex - appliedIndex > backlogEntriesMin;
-  const cost = mayBeExpensive(request, hasBacklog) ? await measureWrite(deps, request, context, caller) : undefined;
+  const cost = mayBeExpensive(request, hasBacklog(deps))
+    ? await measureWrite(deps, request, context, caller)
+    : undefined;
   const options = new CallOptions(context, caller, cost);
   const { revision, response } = await replica.propose<"txn">({ $case: "txn", value: request }, options);
   return withEncoded(rpc.TxnResponse, { ...response.response, header: headerAt(replica, revision) }, response);
@@ -176,7 +186,7 @@ async function measureWrite(
   caller: Caller,
 ): Promise<number> {
   const { replica, readSlices, clock } = deps;
-  const call = { deps: { ...deps, workerMutex: deps.admissionMutex }, context, caller };
+  const call = { deps: deps.admission, context, caller };
   if (hasManyScans(request)) {
     // A member that lags would measure old data, and check old permissions.
     await replica.linearizableRead(context);
@@ -185,7 +195,7 @@ async function measureWrite(
   }
   if (readSlices.isUsedUp) await readSlices.next(context);
   const startedMs = clock.monotonicMs();
-  const cost = replica.state.estimateCost(request, cheapCostMax);
+  const cost = replica.state.estimateCost(request, cheapCostMax, hasBacklog(deps));
   readSlices.count(clock.monotonicMs() - startedMs);
   if (cost < cheapCostMax) return cost;
   const measured = await runOnWorkerIfLong(call, { kind: "cost", request });

@@ -78,6 +78,7 @@ export interface ProposalsOptions {
 
 /** Commands smaller than this bypass the window, so that locks and leases never wait behind a bulk load. */
 const largeBytes = 4 * 1024;
+/** The cost from which a command uses each window. */
 const costMin = { moderate: 0.001, expensive: 0.03 } as const;
 /** A window is emptied after this many election timeouts without progress. */
 const stalledElections = 2;

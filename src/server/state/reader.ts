@@ -139,8 +139,8 @@ export class LocalReader implements StateReader {
     });
   }
 
-  estimateCost(request: TxnRequest, costMax = 1): number {
-    return this.#store.read(() => estimateCost(this.#store, request, costMax));
+  estimateCost(request: TxnRequest, costMax = 1, hasBacklog = true): number {
+    return this.#store.read(() => estimateCost(this.#store, request, costMax, hasBacklog));
   }
 
   changesSince(

@@ -45,6 +45,9 @@ export const cheapCostMax = 0.03;
 /** The cost of looking up a range, in keys. Bounds the number of ranges that an estimate visits. */
 const seekWeight = 10;
 
+/** The cost of a past read's walk through the recent changes, which are in memory and are not counted. */
+const recentHistoryWeight = 200;
+
 /** This many values are cheap to load, because each is bounded by the request size limit. */
 const cheapValuesMax = 4;
 
@@ -53,8 +56,15 @@ interface WeightedRange {
   readonly weight: number;
   /** The most keys to count. */
   readonly limit?: number;
-  /** If set, the changes to the range after this revision are counted instead of its keys. */
-  readonly after?: bigint;
+  /** If set, the changes to the range from this id on are counted instead of its keys. */
+  readonly changesFrom?: bigint;
+}
+
+interface Load {
+  readonly range: KeyRange;
+  readonly limit?: number;
+  /** For a past read, the id of the first change after its revision. */
+  readonly bound?: bigint | undefined;
 }
 
 /** The first three lists hold only operations on more than one key. */
@@ -67,7 +77,7 @@ class Scans {
   /** The compares that load values. */
   readonly values: KeyRange[] = [];
   /** The reads that load key-value pairs. */
-  readonly loads: WeightedRange[] = [];
+  readonly loads: Load[] = [];
   /** The keys of the puts that store the current value again. */
   readonly rewrites: Uint8Array[] = [];
 
@@ -97,66 +107,75 @@ class Scans {
   #addRead(range: RangeRequest): void {
     const isPast = range.revision > 0n;
     if (range.rangeEnd.length > 0) this.reads.push({ range, weight: isPast ? keyWeights.pastRead : keyWeights.read });
-    if (isPast) this.pastReads.push({ range, weight: keyWeights.laterChange, after: range.revision });
-    const isLimited =
-      range.limit > 0n && range.rangeEnd.length > 0 && range.sortTarget !== RangeRequest_SortTarget.VALUE;
-    const limit = isLimited ? Number(range.limit) : Infinity;
-    if (!range.countOnly) this.loads.push({ range, weight: keyWeights.valueCompare, limit });
+    const id = isPast ? revisionId(Number(range.revision) + 1, 0) : undefined;
+    // A revision in the far future has no 64-bit id. The read itself rejects it.
+    const bound = id !== undefined && id < 2n ** 63n ? id : undefined;
+    if (bound !== undefined) this.pastReads.push({ range, weight: keyWeights.laterChange, changesFrom: bound });
+    const isLimited = range.limit > 0n && !isPast && range.sortTarget !== RangeRequest_SortTarget.VALUE;
+    if (!range.countOnly) this.loads.push({ range, bound, limit: isLimited ? Number(range.limit) : Infinity });
+  }
+
+  /** Returns the loads to measure. Most transactions load a few values, which matters only while the member has a backlog. */
+  measuredLoads(hasBacklog: boolean): readonly Load[] {
+    const all: Load[] = [...this.loads, ...this.values.map((range) => ({ range }))];
+    const count = all.reduce((sum, { range, limit = Infinity }) => sum + (range.rangeEnd.length > 0 ? limit : 1), 0);
+    return hasBacklog || count > cheapValuesMax ? all : [];
   }
 }
 
 /** Returns the weighted size of a range. Stops counting once the result exceeds `weightMax`. */
-function weigh(scanner: Scanner, { range, weight, after, limit = Infinity }: WeightedRange, weightMax: number): number {
+function weigh(
+  scanner: Scanner,
+  { range, weight, changesFrom, limit = Infinity }: WeightedRange,
+  weightMax: number,
+): number {
   const interval = toKeyInterval(range);
   const countMax = Math.min(limit, Math.floor(weightMax / weight) + 1);
-  if (after === undefined) return weight * scanner.countUpTo(interval, countMax);
-  const bound = revisionId(Number(after) + 1, 0);
-  // A revision in the far future has no 64-bit id. The read itself rejects it.
-  return bound >= 2n ** 63n ? 0 : weight * scanner.countChangesUpTo(interval, bound, countMax);
+  if (changesFrom === undefined) return weight * scanner.countUpTo(interval, countMax);
+  return weight * scanner.countChangesUpTo(interval, changesFrom, countMax);
 }
 
-/**
- * Whether a transaction needs {@link estimateCost}. True if {@link hasManyScans} is. Reads no data. Most transactions load a few values,
- * which is worth measuring only while the member has a backlog.
- */
+/** Whether a transaction needs {@link estimateCost}. True if {@link hasManyScans} is. Reads no data. */
 export function mayBeExpensive(request: TxnRequest, hasBacklog: boolean): boolean {
-  const { compares, deletes, reads, pastReads, values, loads, rewrites } = new Scans(request);
-  return (
-    compares.length + deletes.length + reads.length + pastReads.length + rewrites.length > 0 ||
-    values.length + loads.length > (hasBacklog ? 0 : cheapValuesMax)
+  const scans = new Scans(request);
+  const { compares, deletes, reads, pastReads, rewrites } = scans;
+  return [compares, deletes, reads, pastReads, rewrites, scans.measuredLoads(hasBacklog)].some(
+    ({ length }) => length > 0,
   );
 }
 
 /** Estimates the work of applying a transaction on the member that builds its response. Stops measuring at `costMax`. */
-export function estimateCost(store: StateSource, request: TxnRequest, costMax: number): number {
-  const { compares, deletes, reads, pastReads, values, loads, rewrites } = new Scans(request);
+export function estimateCost(store: StateSource, request: TxnRequest, costMax: number, hasBacklog: boolean): number {
+  const scans = new Scans(request);
+  const { compares, deletes, reads, pastReads, rewrites } = scans;
+  const loads = scans.measuredLoads(hasBacklog);
+  const returned = loads.length === 0 ? [] : scans.loads.filter(({ range }) => range.rangeEnd.length > 0);
   const perKey = 1 / (windowShare * scanLimits.keysMax);
-  let cost = 0;
+  let cost = pastReads.length * recentHistoryWeight * perKey;
   for (const scan of [
-    ...loads.filter(({ range }) => range.rangeEnd.length > 0),
+    ...returned.map((load) => ({ ...load, weight: keyWeights.valueCompare })),
     ...compares,
     ...deletes.map((range) => ({ range, weight: keyWeights.delete })),
     ...reads,
     ...pastReads,
   ]) {
-    cost += (seekWeight + weigh(store.tables.scanner, scan, (costMax - cost) / perKey)) * perKey;
     if (cost >= costMax) return costMax;
+    cost += (seekWeight + weigh(store.tables.scanner, scan, (costMax - cost) / perKey)) * perKey;
   }
   for (const load of [
     ...loads.map((one) => ({ ...one, bytesMax: scanLimits.valueBytesMax })),
-    ...values.map((range) => ({ range, bytesMax: scanLimits.valueBytesMax })),
     ...rewrites.map((key) => ({ range: { key, rangeEnd: noBytes }, bytesMax: scanLimits.rewrittenBytesMax })),
   ]) {
-    cost += seekWeight * perKey + loadedBytes(store, load) / (windowShare * load.bytesMax);
     if (cost >= costMax) return costMax;
+    cost += seekWeight * perKey + loadedBytes(store, load) / (windowShare * load.bytesMax);
   }
-  return cost;
+  return Math.min(cost, costMax);
 }
 
 /** The first keys of a range stand in for those that a sorted or filtered read returns. */
-function loadedBytes({ tables }: StateSource, { range, limit = Infinity }: Omit<WeightedRange, "weight">): number {
+function loadedBytes({ tables }: StateSource, { range, bound, limit = Infinity }: Load): number {
   const interval = toKeyInterval(range);
-  if (limit > scanLimits.keysMax) return tables.scanner.bytes(interval, undefined);
+  if (limit > scanLimits.keysMax) return tables.scanner.bytes(interval, bound);
   return tables.revisions.pairBytes(tables.scanner.latestRows(interval, limit).map(({ id }) => id));
 }
 

@@ -231,6 +231,16 @@ it("estimates the cost of every kind of scan and rewrite", () => {
   expect([rewrites(6), values(100), ranges(6000)].map(cost)).toEqual([1, 1, 1]);
 });
 
+it("estimates a read of an old revision by the old value", () => {
+  const fixture = open();
+  fixture.apply({ $case: "put", value: put("hot", "v".repeat(1_000_000)) });
+  fixture.apply({ $case: "deleteRange", value: del("hot") });
+  const costs = () => [2n, 3n].map((at) => fixture.reader.estimateCost(txn(pastGets(10, at))).toFixed(2));
+  expect(costs()).toEqual(["0.13", "0.02"]);
+  fixture.merge();
+  expect(costs()).toEqual(["0.13", "0.02"]);
+});
+
 it("counts the later changes that a read of an old revision steps over", () => {
   const fixture = open();
   for (const n of numbers(1001)) fixture.apply({ $case: "put", value: put("hot", `${n}`) });
@@ -242,7 +252,7 @@ it("counts the later changes that a read of an old revision steps over", () => {
     isMeasured(pastGets(5, 2n)),
   ]).toEqual([true, false, true]);
   const costs = [2n, 502n, 1002n, 2n ** 63n - 1n].map((revision) => reader.estimateCost(txn(pastGets(10, revision))));
-  expect(costs.map((cost) => cost.toFixed(2))).toEqual(["0.10", "0.05", "0.00", "0.00"]);
+  expect(costs.map((cost) => cost.toFixed(2))).toEqual(["0.12", "0.07", "0.02", "0.00"]);
   expect(() => reader.assertScansFit(txn(pastGets(601, 2n)), serverCaller)).toThrow(status.TxnScansTooMuch.message);
 });
 
