@@ -129,7 +129,8 @@ class Run {
     this.history = new HistoryChecks(bootstrapIndex, this.leases, () => this.world.nowMs);
     this.locks = new LockValidator(this.history.model, lockPrefix);
     disk.random = this.world.random("disk");
-    disk.copyChance = this.faults.some((kind) => powerKinds.includes(kind)) ? 0.05 : 0;
+    // A rollback copies a disk as of its last durable commit, so it needs the same records as a power loss.
+    disk.copyChance = this.faults.some((kind) => powerKinds.includes(kind) || kind === "rollback") ? 0.05 : 0;
     this.cluster = new SimCluster({
       world: this.world,
       network: new Network(this.world, this.raft),
