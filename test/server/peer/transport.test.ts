@@ -430,14 +430,16 @@ describe("members", () => {
     await waitForDelivery(a, b);
     // Open streams still reach the right member after its URL changes, so they stay open.
     expect(proxy.connectionCount).toBe(2);
+    await expect.poll(() => a.transport.connectedSinceMs(2n), polling).toBeDefined();
+    const proxiedSinceMs = a.transport.connectedSinceMs(2n) ?? Number.NaN;
     proxy.cut();
-    await expect.poll(() => countLogLines(a, "connected to peer"), polling).toBe(2);
+    await expect.poll(() => a.transport.connectedSinceMs(2n), polling).toBeGreaterThan(proxiedSinceMs);
     await waitForDelivery(a, b);
     expect(proxy.connectionCount).toBe(0);
-    const lines = a.lines.length;
+    const directSinceMs = a.transport.connectedSinceMs(2n);
     a.transport.setMembers([{ id: 2n, peerUrls: [b.url] }]);
     await waitForDelivery(a, b);
-    expect(a.lines).toHaveLength(lines);
+    expect(a.transport.connectedSinceMs(2n)).toBe(directSinceMs);
     a.transport.setMembers([]);
     const received = b.listener.received.length;
     a.transport.send([heartbeat(1n, 2n, 5)]);
