@@ -152,11 +152,13 @@ describe("alerts", () => {
 });
 
 it.each([
-  ["disk", "The disk has stalled on m1"],
-  ["apply", "Requests take long to apply on m1"],
-  [undefined, "although the cluster has a leader"],
-] as const)("names the bottleneck %s as the cause of reads that time out", (bottleneck, cause) => {
-  const members = [member(1, { bottleneck, role: "leader", readMs: undefined })];
+  ["disk", "leader", ["although the cluster has a leader", "The disk has stalled on m1"]],
+  ["apply", "leader", ["although the cluster has a leader", "Requests take long to apply on m1"]],
+  ["apply", "follower", ["The cluster has no leader", "Requests take long to apply on m1"]],
+  [undefined, "leader", ["although the cluster has a leader"]],
+] as const)("reports reads that time out as an outage, with the bottleneck %s of a %s", (bottleneck, role, texts) => {
+  const members = [member(1, { bottleneck, role, readMs: undefined })];
   const alerts = buildAlerts({ members, revision: 1n }, [], { name: "c", endpoints: [] });
-  expect(alerts).toMatchObject([{ what: expect.stringContaining(cause) }]);
+  expect(alerts).toMatchObject(texts.map((text) => ({ what: expect.stringContaining(text) })));
+  expect(alerts[0]?.level).toBe("critical");
 });

@@ -148,6 +148,7 @@ export const agreementMsMax = 150;
 /** Whether the member's linearizable test reads were slow or failed while it applied slow requests. Also works with etcd's metrics. */
 export function readsWaitedForApply({ isLearner, agreementMs, metrics, earlierMetrics }: MemberFacts): boolean {
   if (isLearner || metrics.kind === "unknown" || earlierMetrics.kind === "unknown") return false;
+  if (metricOf({ metrics }, "etcd_server_has_leader") === 0) return false;
   if (agreementMs.kind === "known" && agreementMs.value < agreementMsMax) return false;
   const slowerThan = (seconds: number): number =>
     metrics.value.since(earlierMetrics.value, "etcd_server_apply_duration_seconds", seconds).above;

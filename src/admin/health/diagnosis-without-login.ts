@@ -88,7 +88,7 @@ function slowLoginFindings(reports: readonly EndpointMetrics[]): readonly NamedF
     ([name, find]) =>
       reports.flatMap((report) => find(report, report.endpoint) ?? []).map((finding) => ({ name, ...finding })),
   );
-  if (causes.length > 0) return causes;
+  if (causes.some(({ level }) => level === "critical")) return causes;
   return [
     {
       name: "writes-fail",
@@ -97,6 +97,7 @@ function slowLoginFindings(reports: readonly EndpointMetrics[]): readonly NamedF
       meaning: "A login is a write. Expensive requests may delay all writes, or the network may drop large packets.",
       help: `Try a longer --dial-timeout. ${slowRequests} ${mtuAdvice}`,
     },
+    ...causes,
   ];
 }
 

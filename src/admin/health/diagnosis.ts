@@ -97,9 +97,8 @@ export async function examineWithoutLogin(
     const explained = await explainFailure(cluster, failure);
     if (explained !== failure) throw explained;
   }
-  const why = hasTimedOut ? "not logged in, because the login timed out" : "not logged in";
   const skipped = checks.filter(({ name }) => !found.findings.some((finding) => finding.name === name));
-  return { ...found, unseen: skipped.map(({ name }) => ({ name, why })), isOpen: true };
+  return { ...found, unseen: skipped.map(({ name }) => ({ name, why: "not logged in" })), isOpen: true };
 }
 
 const outages: ReadonlySet<string> = new Set([

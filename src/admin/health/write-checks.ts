@@ -50,7 +50,10 @@ function applySlow({ members }: Facts): Outcome {
       const delayedReads = readsWaitedForApply(member)
         ? busyFinding(name, `Linearizable reads on ${name} waited for slow requests`)
         : undefined;
-      return slowApplyFinding(member, name) ?? delayedReads;
+      const finding = slowApplyFinding(member, name) ?? delayedReads;
+      // This finding replaces the critical one for a failed read.
+      const hasFailed = !member.isLearner && member.read.kind === "unknown";
+      return finding && hasFailed ? { ...finding, level: "critical" as const } : finding;
     }),
   );
 }

@@ -605,6 +605,7 @@ describe("the report", () => {
     ["failed", applies(5, 99, 100), ["apply-slow"]],
     ["slow", applies(5, 5, 7), ["apply-slow"]],
     ["failed", applies(5, 5, 7), ["apply-slow"]],
+    ["failed", `${applies(5, 5, 7)}\netcd_server_has_leader 0`, ["no-leader"]],
     ["quick", applies(5, 5, 7), []],
     ["slow", "litecd_apply_pending_seconds 5", ["apply-slow"]],
     ["quick", "litecd_recent_long_applies 1", []],
@@ -613,7 +614,9 @@ describe("the report", () => {
     ["failed", "litecd_recent_long_applies 2\netcd_server_has_leader 0", ["no-leader", "apply-slow"]],
   ] as const)("reports %s reads with the metrics %j as %j", (read, after, names) => {
     const one = member(1, { ...reads[read], earlierMetrics: metrics(applies(1, 1, 2)), metrics: metrics(after) });
-    expect(diagnose(cluster([one, member(2), member(3)])).findings.map(({ name }) => name)).toEqual(names);
+    const { findings } = diagnose(cluster([one, member(2), member(3)]));
+    expect(findings.map(({ name }) => name)).toEqual(names);
+    expect(findings[0]?.level === "critical").toBe(read === "failed" || after.includes("pending"));
   });
 
   const [changes, applied] = ["etcd_server_leader_changes_seen_total", "etcd_server_proposals_applied_total"];

@@ -116,7 +116,7 @@ describe.each(serverTargets)("on $name", ({ program }) => {
     const login = ["--user=root:pw", "--dial-timeout=500ms"];
     const { exitCode, names, unseen } = await doctor(locked.endpoints, ...login);
     expect([exitCode, names.map(([name]) => name)]).toEqual([1, ["no-quorum", "endpoint-silent"]]);
-    expect(unseen).toContainEqual({ name: "alarm", why: expect.stringContaining("not logged in") });
+    expect(unseen).toContainEqual({ name: "alarm", why: "not logged in" });
     const get = await litectl(["get", "k", ...at, ...login]);
     const [error, log = ""] = get.stderr.split("\n");
     expect([get.exitCode, error]).toEqual([2, "Error: context deadline exceeded"]);

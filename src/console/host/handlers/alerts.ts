@@ -105,9 +105,8 @@ export function buildAlerts(
     })),
   );
   const bottlenecks = bottleneckAlerts(members, target);
-  // A read that waits for a bottleneck times out although there is a leader.
-  const isOnlySlow = quorum.state === "no-leader" && bottlenecks.length > 0;
-  if (quorum.state !== "working" && !isOnlySlow) return [outageAlert(quorum, members, target)];
+  if (quorum.state !== "working")
+    return [outageAlert(quorum, members, target), ...(quorum.state === "lost" ? [] : bottlenecks)];
   const reclaimCommands = commandsToReclaim(revision);
   const raised = typeof alarms === "string" ? [] : alarms;
   const isMaintained = members.every(({ role, hasAutoMaintenance }) => role === "silent" || hasAutoMaintenance);
