@@ -1,4 +1,6 @@
 /** A FIFO mutex for asynchronous work within one process. */
+import { onAbort } from "./abort.js";
+import { abortError } from "./cancellation.js";
 
 export class Mutex {
   private taken = false;
@@ -11,21 +13,37 @@ export class Mutex {
     return () => this.release();
   }
 
-  /** Waits for the mutex, and returns the release function. */
-  async take(): Promise<() => void> {
-    if (this.taken) await new Promise<void>((resolve) => this.waiting.push(resolve));
+  /** Waits for the mutex, and returns the release function. If the signal aborts first, leaves the queue and rejects. */
+  async take(signal?: AbortSignal): Promise<() => void> {
+    if (this.taken) await this.wait(signal);
     this.taken = true;
     return () => this.release();
   }
 
   /** Runs `work` while holding the mutex. */
-  async run<T>(work: () => Promise<T>): Promise<T> {
-    const release = await this.take();
+  async run<T>(work: () => Promise<T>, signal?: AbortSignal): Promise<T> {
+    const release = await this.take(signal);
     try {
       return await work();
     } finally {
       release();
     }
+  }
+
+  private wait(signal: AbortSignal | undefined): Promise<void> {
+    return new Promise((resolve, reject) => {
+      const waiter = (): void => {
+        unsubscribe?.();
+        resolve();
+      };
+      this.waiting.push(waiter);
+      const unsubscribe =
+        signal &&
+        onAbort(signal, () => {
+          this.waiting.splice(this.waiting.indexOf(waiter), 1);
+          reject(abortError(signal));
+        });
+    });
   }
 
   /** Passes the mutex directly to the next waiter, so that no other caller can take it in between. */

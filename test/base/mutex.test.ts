@@ -26,3 +26,18 @@ it("passes the mutex to a waiter before another caller can take it", async () =>
   (await waiter)();
   expect(mutex.tryTake()).toBeDefined();
 });
+
+it("removes a cancelled waiter from the queue, and ignores a cancellation after the wait", async () => {
+  const mutex = new Mutex();
+  const release = await mutex.take();
+  const [early, late] = [new AbortController(), new AbortController()];
+  const [first, cancelled, last] = [mutex.take(late.signal), mutex.take(early.signal), mutex.take()];
+  early.abort();
+  await expect(cancelled).rejects.toThrow("canceled");
+  await expect(mutex.take(early.signal)).rejects.toThrow("canceled");
+  release();
+  late.abort();
+  (await first)();
+  (await last)();
+  expect(mutex.tryTake()).toBeDefined();
+});

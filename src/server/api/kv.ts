@@ -4,9 +4,7 @@ import * as rpc from "../../../proto/gen/etcd/rpc.js";
 import { yieldToEventLoop } from "../../base/cancellation.js";
 import { Mutex } from "../../base/mutex.js";
 import type { CallContext, Encoded } from "../../serving/grpc/handler-types.js";
-import type { Caller } from "../state/auth-types.js";
 import { isReadOnly } from "../state/txn.js";
-import { cheapCostMax, hasManyScans, mayBeExpensive } from "../state/txn-scans.js";
 import { CallOptions } from "./call-options.js";
 import type { GuardedDependencies } from "./dependencies.js";
 import {
@@ -18,27 +16,24 @@ import {
   validatePut,
   validateTxn,
 } from "./kv-validate.js";
-import {
-  type LongReadDependencies,
-  measureRead,
-  runOnWorkerIfLong,
-  type SlicedReadDependencies,
-} from "./local-reads.js";
+import { measureRead, runOnWorkerIfLong, type SlicedReadDependencies } from "./local-reads.js";
 import { putCostBytes, type Quota, txnCostBytes } from "./quota.js";
 import { RangeResponseCache } from "./range/cache.js";
 import { rangeStream } from "./range/stream.js";
 import { range } from "./range/unary.js";
 import { ReadSlices } from "./read-slices.js";
 import { decoded, headerAt, type KvHandlers, withEncoded } from "./types.js";
+import { measureWrite, needsMeasuring } from "./write-cost.js";
 
 export function createKv(dependencies: GuardedDependencies, quota: Quota): KvHandlers {
+  const readSlices = new ReadSlices(dependencies.clock);
   const deps = {
     ...dependencies,
     quota,
     chunkedMutex: new Mutex(),
     workerMutex: new Mutex(),
-    admission: { ...dependencies, workerMutex: new Mutex() },
-    readSlices: new ReadSlices(dependencies.clock),
+    admission: { ...dependencies, readSlices, workerMutex: new Mutex() },
+    readSlices,
     responseCache: new RangeResponseCache(dependencies.replica),
   };
   return {
@@ -58,7 +53,7 @@ export function createKv(dependencies: GuardedDependencies, quota: Quota): KvHan
 interface KvDependencies extends SlicedReadDependencies {
   readonly quota: Quota;
   /** Measures writes with a mutex of its own, so that a write does not wait for a queue of long reads. */
-  readonly admission: LongReadDependencies;
+  readonly admission: SlicedReadDependencies;
 }
 
 async function put(deps: KvDependencies, request: rpc.PutRequest, context: CallContext): Promise<rpc.PutResponse> {
@@ -66,7 +61,7 @@ async function put(deps: KvDependencies, request: rpc.PutRequest, context: CallC
   validatePut(request);
   const caller = await deps.guard.caller(context);
   const cost = request.ignoreValue
-    ? await measureWrite(deps, asTxn({ $case: "requestPut", value: request }), context, caller)
+    ? await measureWrite(deps.admission, asTxn({ $case: "requestPut", value: request }), context, caller)
     : undefined;
   const options = new CallOptions(context, caller, cost);
   const { revision, response } = await deps.replica.propose<"put">({ $case: "put", value: request }, options);
@@ -84,7 +79,8 @@ async function deleteRange(
   const body = { $case: "deleteRange", value: request } as const;
   const caller = await guard.caller(context);
   const operation = { $case: "requestDeleteRange", value: request } as const;
-  const cost = request.rangeEnd.length > 0 ? await measureWrite(deps, asTxn(operation), context, caller) : undefined;
+  const cost =
+    request.rangeEnd.length > 0 ? await measureWrite(deps.admission, asTxn(operation), context, caller) : undefined;
   const options = new CallOptions(context, caller, cost);
   const { revision, response } = await replica.propose<"deleteRange">(body, options);
   onCall?.("deleteRange");
@@ -155,20 +151,10 @@ async function readOnlyTxn(deps: KvDependencies, request: rpc.TxnRequest, contex
   return { ...response, header: headerAt(replica, revision) };
 }
 
-/** A member with more unapplied entries than this has a backlog. */
-const backlogEntriesMin = 500;
-
-function hasBacklog({ replica }: KvDependencies): boolean {
-  const { committedIndex, appliedIndex } = replica.status();
-  return committedIndex - appliedIndex > backlogEntriesMin;
-}
-
 async function writeTxn(deps: KvDependencies, request: rpc.TxnRequest, context: CallContext): Promise<TxnResult> {
   const { replica, guard } = deps;
   const caller = await guard.caller(context);
-  const cost = mayBeExpensive(request, hasBacklog(deps))
-    ? await measureWrite(deps, request, context, caller)
-    : undefined;
+  const cost = needsMeasuring(deps, request) ? await measureWrite(deps.admission, request, context, caller) : undefined;
   const options = new CallOptions(context, caller, cost);
   const { revision, response } = await replica.propose<"txn">({ $case: "txn", value: request }, options);
   return withEncoded(rpc.TxnResponse, { ...response.response, header: headerAt(replica, revision) }, response);
@@ -176,30 +162,6 @@ async function writeTxn(deps: KvDependencies, request: rpc.TxnRequest, context: 
 
 function asTxn(request: rpc.RequestOp["request"]): rpc.TxnRequest {
   return { compare: [], success: [{ request }], failure: [] };
-}
-
-/** Returns the cost of a write. Rejects a transaction that scans too much. */
-async function measureWrite(
-  deps: KvDependencies,
-  request: rpc.TxnRequest,
-  context: CallContext,
-  caller: Caller,
-): Promise<number> {
-  const { replica, readSlices, clock } = deps;
-  const call = { deps: deps.admission, context, caller };
-  if (hasManyScans(request)) {
-    // A member that lags would measure old data, and check old permissions.
-    await replica.linearizableRead(context);
-    const measured = await runOnWorkerIfLong(call, { kind: "scans", request });
-    if (measured === undefined) replica.state.assertScansFit(request, caller);
-  }
-  if (readSlices.isUsedUp) await readSlices.next(context);
-  const startedMs = clock.monotonicMs();
-  const cost = replica.state.estimateCost(request, cheapCostMax, hasBacklog(deps));
-  readSlices.count(clock.monotonicMs() - startedMs);
-  if (cost < cheapCostMax) return cost;
-  const measured = await runOnWorkerIfLong(call, { kind: "cost", request });
-  return measured?.cost ?? replica.state.estimateCost(request);
 }
 
 async function compact(

@@ -24,7 +24,7 @@ export interface SlicedReadDependencies extends LongReadDependencies {
 
 export interface ReadCall {
   readonly deps: LongReadDependencies;
-  readonly context: CallContext;
+  readonly context: Pick<CallContext, "signal">;
   readonly caller: Caller;
 }
 
@@ -73,5 +73,5 @@ export function runOnWorker({ deps, context, caller }: ReadCall, read: WholeRead
       onRead?.({ kind: "range", request: read.request, result }, durationMs);
     if (outcome.kind === "refused") throw new WireError(outcome.status);
     return result;
-  });
+  }, context.signal);
 }

@@ -84,6 +84,7 @@ function observeLongApplies({ recentLongApplies }: Metrics): () => void {
   const recent = (): readonly number[] => timesMs.filter((atMs) => performance.now() - atMs < longApply.recentMs);
   return () => {
     timesMs = [...recent(), performance.now()];
+    // A member has two observers. The gauge must read from the one that sees the applies.
     recentLongApplies.readFrom(() => recent().length);
   };
 }

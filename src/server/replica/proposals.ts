@@ -19,6 +19,7 @@
  */
 import { status, WireError, type WireStatus } from "../../../proto/status.js";
 import { errorIfAborted } from "../../base/cancellation.js";
+import { costMin } from "../state/txn-cost.js";
 import type { Applied } from "../state/types.js";
 import { ProposalWindow, type WeightedCommand } from "./proposal-window.js";
 import type { Outcome, ProposeOptions } from "./types.js";
@@ -78,8 +79,6 @@ export interface ProposalsOptions {
 
 /** Commands smaller than this bypass the window, so that locks and leases never wait behind a bulk load. */
 const largeBytes = 4 * 1024;
-/** The cost from which a command uses each window. */
-const costMin = { moderate: 0.001, expensive: 0.03 } as const;
 /** A window is emptied after this many election timeouts without progress. */
 const stalledElections = 2;
 

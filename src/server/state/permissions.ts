@@ -4,7 +4,7 @@
  * - A command carries its caller and is authorized when it is applied, so every member reaches the same result.
  * - A read is authorized against the same SQLite commit that it reads, so the data is never newer than the permissions.
  * - A member-local operation (defragment, snapshot, hash, move-leader) is authorized by the member that receives the request.
- * - A watch is authorized when it is created. As in etcd, the watch continues if the permission or the user is removed later.
+ * - A watch is authorized when it is created, and is cancelled if the permission or the user is removed later.
  */
 
 import {
@@ -14,6 +14,7 @@ import {
   type RequestOp,
   type TxnRequest,
 } from "../../../proto/gen/etcd/rpc.js";
+import { WireError } from "../../../proto/status.js";
 import { keyBytesAfter } from "../../base/keys.js";
 import type { Access, AccessRequest, AccessType, AuthView, Caller, KeyRange } from "./auth-types.js";
 import { noBytes } from "./key-value-codec.js";
@@ -70,6 +71,17 @@ export function authorizeReads({ store, auth }: AuthorizeParts, caller: Caller, 
   if (auth.isEnforcedFor(caller)) new PermissionChecker(store, auth.access(caller)).txn(request);
 }
 
+/** Whether {@link authorizeReads} accepts the transaction. */
+export function isAllowed(parts: AuthorizeParts, caller: Caller, request: TxnRequest): boolean {
+  try {
+    authorizeReads(parts, caller, request);
+    return true;
+  } catch (error) {
+    if (error instanceof WireError) return false;
+    throw error;
+  }
+}
+
 /**
  * Throws WireError unless the caller is a user with permission for every key attached to the leases. As in etcd, the caller's auth revision
  * is checked only if some key is attached and the caller is not an administrator.
@@ -102,6 +114,8 @@ function assertLeaseKeys({ tables: { keys } }: StateSource, access: Access, acce
 class PermissionChecker {
   readonly #store: StateSource;
   readonly #access: Access;
+  /** A transaction can name one lease thousands of times. */
+  #checkedLeases: Set<bigint> | undefined;
 
   constructor(store: StateSource, access: Access) {
     this.#store = store;
@@ -116,7 +130,9 @@ class PermissionChecker {
     const range: KeyRange = { key, rangeEnd: noBytes };
     this.#access.assert("write", range);
     if (prevKv) this.#access.assert("read", range);
-    if (lease !== 0n) assertLeaseKeys(this.#store, this.#access, "write", lease);
+    if (lease === 0n || this.#checkedLeases?.has(lease)) return;
+    assertLeaseKeys(this.#store, this.#access, "write", lease);
+    this.#checkedLeases = (this.#checkedLeases ?? new Set<bigint>()).add(lease);
   }
 
   deleteRange(request: DeleteRangeRequest): void {

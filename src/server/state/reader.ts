@@ -19,14 +19,15 @@ import type { CounterValues } from "./counters.js";
 import { hashAll, hashCompaction, hashKv } from "./hash.js";
 import { attachedKeys } from "./key-pages.js";
 import { isLongRead } from "./long-read-estimate.js";
-import { authorizeLeases, authorizeReads, rangeToAuthorize } from "./permissions.js";
+import { authorizeLeases, authorizeReads, isAllowed, rangeToAuthorize } from "./permissions.js";
 import { range, rangeChunk } from "./range.js";
 import { ResponseBudget } from "./response-budget.js";
 import type { StateSource } from "./state-tables.js";
 import { lookUpTimestamp, revisionAt } from "./time-queries.js";
 import type { RevisionAtTime, TimestampRequest, TimestampResult } from "./timestamp-types.js";
 import { isReadOnly, readOnlyTxn } from "./txn.js";
-import { assertScansFit, estimateCost } from "./txn-scans.js";
+import { estimateCost } from "./txn-cost.js";
+import { assertScansFit } from "./txn-scans.js";
 import type {
   Alarm,
   ChangePage,
@@ -139,8 +140,13 @@ export class LocalReader implements StateReader {
     });
   }
 
-  estimateCost(request: TxnRequest, costMax = 1, hasBacklog = true): number {
-    return this.#store.read(() => estimateCost(this.#store, request, costMax, hasBacklog));
+  estimateCost(request: TxnRequest, caller: Caller = serverCaller, costMax = 1, hasBacklog = true): number {
+    const store = this.#store;
+    return store.read(() =>
+      isAllowed({ store, auth: this.#auth.current() }, caller, request)
+        ? estimateCost(store, request, costMax, hasBacklog)
+        : 0,
+    );
   }
 
   changesSince(

@@ -2,8 +2,6 @@
  * Limits the data that a write transaction scans and rewrites. Its operations can cover the same range thousands of times, and
  * no member applies another entry in the meantime. The member that receives the request checks the limit before it proposes. A check during
  * apply would change the outcome of the entries that earlier releases have applied.
- *
- * The same member also estimates the cost of a write, for the flow control of expensive commands.
  */
 import {
   Compare_CompareTarget,
@@ -14,7 +12,6 @@ import {
 } from "../../../proto/gen/etcd/rpc.js";
 import { status, WireError } from "../../../proto/status.js";
 import type { KeyRange } from "./auth-types.js";
-import { noBytes } from "./key-value-codec.js";
 import { contains, toKeyInterval } from "./range.js";
 import type { Scanner } from "./range-scan.js";
 import { revisionId } from "./revision-table.js";
@@ -31,25 +28,21 @@ export interface ScanLimits {
 }
 
 /** Each takes 0.3 to 3 s to apply, measured on Node 20 at 2 GHz. */
-const scanLimits: ScanLimits = { keysMax: 600_000, valueBytesMax: 512 * 2 ** 20, rewrittenBytesMax: 32 * 2 ** 20 };
+export const scanLimits: ScanLimits = {
+  keysMax: 600_000,
+  valueBytesMax: 512 * 2 ** 20,
+  rewrittenBytesMax: 32 * 2 ** 20,
+};
 
 /** The relative cost of scanning one key. The keys that a read returns cost more, but the response limit bounds their number. */
-const keyWeights = { compare: 1, valueCompare: 2.5, delete: 1, read: 0.25, pastRead: 1, laterChange: 1 } as const;
-
-/** The share of {@link scanLimits} that has the cost 1, and so fills a flow control window. */
-const windowShare = 1 / 6;
-
-/** A write below this cost is quick enough to measure on the main thread. */
-export const cheapCostMax = 0.03;
-
-/** The cost of looking up a range, in keys. Bounds the number of ranges that an estimate visits. */
-const seekWeight = 10;
-
-/** The cost of a past read's walk through the recent changes, which are in memory and are not counted. */
-const recentHistoryWeight = 200;
-
-/** This many values are cheap to load, because each is bounded by the request size limit. */
-const cheapValuesMax = 4;
+export const keyWeights = {
+  compare: 1,
+  valueCompare: 2.5,
+  delete: 1,
+  read: 0.25,
+  pastRead: 1,
+  laterChange: 1,
+} as const;
 
 interface WeightedRange {
   readonly range: KeyRange;
@@ -60,7 +53,7 @@ interface WeightedRange {
   readonly changesFrom?: bigint;
 }
 
-interface Load {
+export interface Load {
   readonly range: KeyRange;
   readonly limit?: number;
   /** For a past read, the id of the first change after its revision. */
@@ -68,7 +61,7 @@ interface Load {
 }
 
 /** The first three lists hold only operations on more than one key. */
-class Scans {
+export class Scans {
   readonly compares: WeightedRange[] = [];
   readonly deletes: KeyRange[] = [];
   readonly reads: WeightedRange[] = [];
@@ -114,17 +107,10 @@ class Scans {
     const isLimited = range.limit > 0n && !isPast && range.sortTarget !== RangeRequest_SortTarget.VALUE;
     if (!range.countOnly) this.loads.push({ range, bound, limit: isLimited ? Number(range.limit) : Infinity });
   }
-
-  /** Returns the loads to measure. Most transactions load a few values, which matters only while the member has a backlog. */
-  measuredLoads(hasBacklog: boolean): readonly Load[] {
-    const all: Load[] = [...this.loads, ...this.values.map((range) => ({ range }))];
-    const count = all.reduce((sum, { range, limit = Infinity }) => sum + (range.rangeEnd.length > 0 ? limit : 1), 0);
-    return hasBacklog || count > cheapValuesMax ? all : [];
-  }
 }
 
 /** Returns the weighted size of a range. Stops counting once the result exceeds `weightMax`. */
-function weigh(
+export function weigh(
   scanner: Scanner,
   { range, weight, changesFrom, limit = Infinity }: WeightedRange,
   weightMax: number,
@@ -133,50 +119,6 @@ function weigh(
   const countMax = Math.min(limit, Math.floor(weightMax / weight) + 1);
   if (changesFrom === undefined) return weight * scanner.countUpTo(interval, countMax);
   return weight * scanner.countChangesUpTo(interval, changesFrom, countMax);
-}
-
-/** Whether a transaction needs {@link estimateCost}. True if {@link hasManyScans} is. Reads no data. */
-export function mayBeExpensive(request: TxnRequest, hasBacklog: boolean): boolean {
-  const scans = new Scans(request);
-  const { compares, deletes, reads, pastReads, rewrites } = scans;
-  return [compares, deletes, reads, pastReads, rewrites, scans.measuredLoads(hasBacklog)].some(
-    ({ length }) => length > 0,
-  );
-}
-
-/** Estimates the work of applying a transaction on the member that builds its response. Stops measuring at `costMax`. */
-export function estimateCost(store: StateSource, request: TxnRequest, costMax: number, hasBacklog: boolean): number {
-  const scans = new Scans(request);
-  const { compares, deletes, reads, pastReads, rewrites } = scans;
-  const loads = scans.measuredLoads(hasBacklog);
-  const returned = loads.length === 0 ? [] : scans.loads.filter(({ range }) => range.rangeEnd.length > 0);
-  const perKey = 1 / (windowShare * scanLimits.keysMax);
-  let cost = pastReads.length * recentHistoryWeight * perKey;
-  for (const scan of [
-    ...returned.map((load) => ({ ...load, weight: keyWeights.valueCompare })),
-    ...compares,
-    ...deletes.map((range) => ({ range, weight: keyWeights.delete })),
-    ...reads,
-    ...pastReads,
-  ]) {
-    if (cost >= costMax) return costMax;
-    cost += (seekWeight + weigh(store.tables.scanner, scan, (costMax - cost) / perKey)) * perKey;
-  }
-  for (const load of [
-    ...loads.map((one) => ({ ...one, bytesMax: scanLimits.valueBytesMax })),
-    ...rewrites.map((key) => ({ range: { key, rangeEnd: noBytes }, bytesMax: scanLimits.rewrittenBytesMax })),
-  ]) {
-    if (cost >= costMax) return costMax;
-    cost += seekWeight * perKey + loadedBytes(store, load) / (windowShare * load.bytesMax);
-  }
-  return Math.min(cost, costMax);
-}
-
-/** The first keys of a range stand in for those that a sorted or filtered read returns. */
-function loadedBytes({ tables }: StateSource, { range, bound, limit = Infinity }: Load): number {
-  const interval = toKeyInterval(range);
-  if (limit > scanLimits.keysMax) return tables.scanner.bytes(interval, bound);
-  return tables.revisions.pairBytes(tables.scanner.latestRows(interval, limit).map(({ id }) => id));
 }
 
 /** Whether a transaction needs {@link assertScansFit}. Reads no data. */

@@ -302,8 +302,8 @@ export interface StateReader {
   ): { readonly response: TxnResponse; readonly revision: number };
   /** Throws WireError if a write transaction would scan too much data; see txn-scans.ts. */
   assertScansFit(request: TxnRequest, caller: Caller): void;
-  /** Estimates the work of applying a write transaction, from 0 to `costMax` (default: 1); see txn-scans.ts. */
-  estimateCost(request: TxnRequest, costMax?: number, hasBacklog?: boolean): number;
+  /** Estimates the work of applying a write transaction, up to `costMax` (default: 1); see txn-cost.ts. A denied write costs 0. */
+  estimateCost(request: TxnRequest, caller?: Caller, costMax?: number, hasBacklog?: boolean): number;
   /**
    * Returns the changes of up to `revisionsMax` whole revisions starting at `from`, oldest first. Stops after the revision that brings the
    * total size of the encoded key-value pairs to `bytesMax` (default: no limit). With `page`, returns only one page of that result.

@@ -48,7 +48,7 @@ export function encodeRead(reader: StateReader, read: WholeRead, caller: Caller)
       reader.assertScansFit(read.request, caller);
       return emptyRead(reader);
     case "cost":
-      return { ...emptyRead(reader), cost: reader.estimateCost(read.request) };
+      return { ...emptyRead(reader), cost: reader.estimateCost(read.request, caller) };
     case "leaseKeys": {
       const keys = [...reader.leaseKeys(read.id, { caller, accessType: "read" })];
       assertFits(keys.reduce((sum, { length }) => sum + length, 0));

@@ -200,38 +200,3 @@ it.each([
   expect(rangeChunk.mock.results.map(({ value }) => value.pairs.length)).toEqual([27, 33]);
   expect(readOnWorker.mock.calls.length > 0).toBe(changesBack > 1);
 });
-
-it("proposes an expensive write with the cost that the range thread has measured, even while a long read is running", async () => {
-  const { services, context, replica } = openFixture({ limits: { txnOpsMax: 4000 } });
-  const { kv } = services;
-  await kv.txn(txn({ success: times(4000, (n) => op.put(keyAt(n))) }), context());
-  const readOnWorker = vi.fn<ReadOnWorker>((read, caller, done) => {
-    if (read.kind === "cost") done({ kind: "read", result: encodeRead(replica.state, read, caller) });
-  });
-  Object.assign(replica.state, { readOnWorker });
-  void kv.range(range("k", "l", { sortOrder: 2 }), context());
-  await expect.poll(() => readOnWorker).toHaveBeenCalled();
-  const propose = vi.spyOn(replica, "propose");
-  await kv.txn(txn({ success: [op.put("a"), op.range("k", "l", { limit: 1n })] }), context());
-  await kv.txn(txn({ success: [op.put("a"), op.range("k", "l")] }), context());
-  for (const end of ["k1", "l"]) await kv.deleteRange(del("k", end), context());
-  expect(propose.mock.calls.map(([, options]) => options?.cost?.toFixed(2))).toEqual(["0.01", "0.11", "0.01", "0.04"]);
-  expect(readOnWorker).toHaveBeenCalledTimes(3);
-});
-
-it("measures a put that rewrites a value, and a transaction that loads one value only during a backlog", async () => {
-  const { services, context, replica } = openFixture();
-  const propose = vi.spyOn(replica, "propose");
-  await services.kv.put(put("a", "v".repeat(1_000_000)), context());
-  await services.kv.put(put("a", "", { ignoreValue: true }), context());
-  for (const committedIndex of [100, 1000]) {
-    replica.statusOverrides = { committedIndex };
-    await services.kv.txn(txn({ success: [op.put("b"), op.range("a")] }), context());
-  }
-  expect(propose.mock.calls.map(([, options]) => options?.cost?.toFixed(2))).toEqual([
-    undefined,
-    "0.18",
-    undefined,
-    "0.01",
-  ]);
-});
