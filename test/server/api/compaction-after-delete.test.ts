@@ -1,16 +1,14 @@
 /** A compaction right after a large delete cancels no watch that was up to date. */
-import { afterEach, expect, it, onTestFinished } from "vitest";
+import { afterEach, expect, it, onTestFinished, vi } from "vitest";
 import type { WatchRequest } from "../../../proto/gen/etcd/rpc.js";
-import { watching } from "../../proxy/fixture.js";
-import { Member, residentLitecd } from "../../support/member.js";
-import { rawClient } from "../../support/raw-client.js";
+import { InMemoryCluster } from "../replica/in-memory-cluster.js";
 import { bytes, op } from "../state/state-fixture.js";
 import { useFixtures } from "./fixture.js";
 import { del, Inbox, next, put, times, txn, watchCreate } from "./wire.js";
 
 const openFixture = useFixtures(afterEach);
 
-it("delivers the delete, its previous values and the next revision, but refuses a new watch of them", async () => {
+function openMember() {
   const { services, context, hub, state } = openFixture({ limits: { txnOpsMax: 10_000 } });
   const { kv } = services;
   const watch = async (name: string, options = {}) => {
@@ -20,6 +18,15 @@ it("delivers the delete, its previous values and the next revision, but refuses 
     await next(responses);
     return () => next(responses);
   };
+  const sweep = async (revision: number) => {
+    while (hub.needsHistory(revision)) await new Promise(setImmediate);
+    while (state.compactStep());
+  };
+  return { kv, context, watch, sweep };
+}
+
+it("delivers the delete, its previous values and the next revision, but refuses a new watch of them", async () => {
+  const { kv, context, watch, sweep } = openMember();
   for (let part = 0; part < 7; part += 1)
     await kv.txn(txn({ success: times(10_000, (n) => op.put(`k/${part >> 1}/${part}${n}`, "v")) }), context());
   const large = await watch("k/0", { prevKv: true });
@@ -27,11 +34,7 @@ it("delivers the delete, its previous values and the next revision, but refuses 
   await kv.deleteRange(del("k/", "k0"), context());
   for (const key of ["k/0/new", "other/k", "last"]) await kv.put(put(key), context());
   await kv.compact({ revision: 12n, physical: false }, context());
-  const sweep = async () => {
-    while (hub.needsHistory(12)) await new Promise(setImmediate);
-    while (state.compactStep());
-  };
-  const swept = sweep();
+  const swept = sweep(12);
 
   const late = await watch("k/0", { startRevision: 9n });
   expect(await late()).toMatchObject({ canceled: true, compactRevision: 12n });
@@ -42,16 +45,29 @@ it("delivers the delete, its previous values and the next revision, but refuses 
 });
 
 it("delivers all previous values of a delete of few, large values", async () => {
-  await using member = await Member.create(residentLitecd);
-  await member.start();
-  const client = rawClient(member.endpoint);
-  onTestFinished(() => client.close());
+  const { kv, context, watch, sweep } = openMember();
   for (let part = 0; part < 40; part += 1)
-    await client.txn({ success: Array.from({ length: 100 }, (_, n) => op.put(`k/${part}/${n}`, "v".repeat(10_000))) });
-  const watch = await watching(client, "k/", { prevKv: true });
-  await client.deleteRange({ key: bytes("k/"), rangeEnd: bytes("k0") });
-  await client.put({ key: bytes("k/new") });
-  await client.compact({ revision: 43n });
-  expect((await watch.next(60_000)).events.filter(({ prevKv }) => prevKv !== undefined).length).toBe(4000);
-  expect((await watch.next()).events).toHaveLength(1);
+    await kv.txn(txn({ success: times(100, (n) => op.put(`k/${part}/${n}`, "v".repeat(10_000))) }), context());
+  const receive = await watch("k", { prevKv: true });
+  await kv.deleteRange(del("k/", "k0"), context());
+  await kv.put(put("k/new"), context());
+  await kv.compact({ revision: 43n, physical: false }, context());
+  const swept = sweep(43);
+  expect((await receive()).events.filter(({ prevKv }) => prevKv !== undefined).length).toBe(4000);
+  expect((await receive()).events).toHaveLength(1);
+  await swept;
+});
+
+it("keeps compacted history in a running member while the watch hub needs it", async () => {
+  const cluster = new InMemoryCluster();
+  onTestFinished(() => cluster.close());
+  cluster.bootstrap(1);
+  const { id, replica, hub } = await cluster.leader();
+  const needsHistory = vi.spyOn(hub, "needsHistory").mockReturnValue(true);
+  for (const value of ["a", "b", "c"]) await cluster.put(id, "k", value);
+  await cluster.settle(replica.propose({ $case: "compact", value: { revision: 4n, physical: false } }));
+  await cluster.run(10_000);
+  expect(replica.state.sweptRevision()).toBeLessThan(4);
+  needsHistory.mockRestore();
+  await cluster.until(() => replica.state.sweptRevision() === 4, "the history is deleted", 1000);
 });

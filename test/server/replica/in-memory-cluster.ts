@@ -5,6 +5,7 @@
 import { mkdtempSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
+import { vi } from "vitest";
 import { PutRequest, RangeRequest } from "../../../proto/gen/etcd/rpc.js";
 import { status, WireError } from "../../../proto/status.js";
 import type { Clock } from "../../../src/runtime/clock.js";
@@ -450,4 +451,16 @@ export function neverAborted(): { readonly signal: AbortSignal } {
 
 function linkName(a: bigint, b: bigint): string {
   return a < b ? `${a}-${b}` : `${b}-${a}`;
+}
+
+/** Holds back a member's applies, as if one were running for a long time. Its log still works. Returns a function that ends this. */
+export function applySlowly({ replica }: MemberInstance): () => void {
+  const { state } = replica["options"];
+  const held = vi.spyOn(state, "apply").mockImplementation(() => undefined);
+  state.applyingMs = () => 1000 * held.mock.calls.length;
+  return () => {
+    const calls = [...held.mock.calls];
+    held.mockRestore();
+    for (const call of calls) state.apply(...call);
+  };
 }

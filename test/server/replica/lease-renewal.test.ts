@@ -5,7 +5,14 @@ import { afterEach, describe, expect, it, vi } from "vitest";
 import { status, WireError } from "../../../proto/status.js";
 import type { Message, RaftEvent } from "../../../src/server/raft/types.js";
 import { decodeCommand } from "../../../src/server/state/command-codec.js";
-import { InMemoryCluster, type MemberInstance, neverAborted, peerUrl, putCommand } from "./in-memory-cluster.js";
+import {
+  applySlowly,
+  InMemoryCluster,
+  type MemberInstance,
+  neverAborted,
+  peerUrl,
+  putCommand,
+} from "./in-memory-cluster.js";
 
 let cluster = new InMemoryCluster();
 
@@ -380,18 +387,6 @@ describe("a lease while an expensive entry is applied", () => {
     expect(await cluster.settle(leader.replica.leases.renew(7n, neverAborted()), 100)).toBe(30);
   });
 });
-
-/** Holds back a member's applies, as if one were running for a long time. Its log still works. Returns a function that ends this. */
-function applySlowly({ replica }: MemberInstance): () => void {
-  const { state } = replica["options"];
-  const held = vi.spyOn(state, "apply").mockImplementation(() => undefined);
-  state.applyingMs = () => held.mock.calls.length;
-  return () => {
-    const calls = [...held.mock.calls];
-    held.mockRestore();
-    for (const call of calls) state.apply(...call);
-  };
-}
 
 describe("a lease under a new leader that is still applying", () => {
   it("is renewed according to the committed commands, and then lasts as promised", async () => {
