@@ -5,7 +5,6 @@ import {
   type Check,
   formatUtc,
   found,
-  isBlocked,
   metricOf,
   mtuAdvice,
   noFindings,
@@ -98,7 +97,7 @@ function writesFail(facts: Facts): Outcome {
 function explain({ members }: Facts, why: string): Pick<Finding, "meaning" | "help"> {
   if (members.some((member) => stalledSeconds(member) !== undefined))
     return { meaning: "A member's disk has stalled.", help: 'See the finding "disk-stalled".' };
-  if (members.some(isBlocked))
+  if (members.some((member) => slowApplySeconds(member) !== undefined || readsWaitedForApply(member)))
     return { meaning: "A member is busy applying an earlier request.", help: 'See the finding "apply-slow".' };
   if (why === errors.TooManyRequests.message)
     return { meaning: "Writes arrive faster than the cluster commits or applies them.", help: slowRequests };
