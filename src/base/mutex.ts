@@ -6,6 +6,10 @@ export class Mutex {
   private taken = false;
   private readonly waiting: (() => void)[] = [];
 
+  get isTaken(): boolean {
+    return this.taken;
+  }
+
   /** Returns the release function, or undefined if the mutex is held. */
   tryTake(): (() => void) | undefined {
     if (this.taken) return undefined;

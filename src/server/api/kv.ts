@@ -23,16 +23,17 @@ import { rangeStream } from "./range/stream.js";
 import { range } from "./range/unary.js";
 import { ReadSlices } from "./read-slices.js";
 import { decoded, headerAt, type KvHandlers, withEncoded } from "./types.js";
-import { measureWrite, needsMeasuring } from "./write-cost.js";
+import { type MeasureDependencies, measureWrite, needsMeasuring } from "./write-cost.js";
 
 export function createKv(dependencies: GuardedDependencies, quota: Quota): KvHandlers {
   const readSlices = new ReadSlices(dependencies.clock);
+  const workerMutex = new Mutex();
   const deps = {
     ...dependencies,
     quota,
     chunkedMutex: new Mutex(),
-    workerMutex: new Mutex(),
-    admission: { ...dependencies, readSlices, workerMutex: new Mutex() },
+    workerMutex,
+    admission: { ...dependencies, readSlices, workerMutex: new Mutex(), longReads: workerMutex },
     readSlices,
     responseCache: new RangeResponseCache(dependencies.replica),
   };
@@ -52,8 +53,7 @@ export function createKv(dependencies: GuardedDependencies, quota: Quota): KvHan
 
 interface KvDependencies extends SlicedReadDependencies {
   readonly quota: Quota;
-  /** Measures writes with a mutex of its own, so that a write does not wait for a queue of long reads. */
-  readonly admission: SlicedReadDependencies;
+  readonly admission: MeasureDependencies;
 }
 
 async function put(deps: KvDependencies, request: rpc.PutRequest, context: CallContext): Promise<rpc.PutResponse> {

@@ -15,7 +15,7 @@
  *
  * Commands that scan stored data are flow-controlled by their cost. Such a command stays in its window after its call has timed out,
  * because it is still applied. Clients that retry could otherwise fill the log with minutes of work. Expensive commands have a window of
- * their own, so that moderate ones, such as those of a busy lock, do not queue behind them.
+ * their own, so that moderate ones do not queue behind them.
  */
 import { status, WireError, type WireStatus } from "../../../proto/status.js";
 import { errorIfAborted } from "../../base/cancellation.js";
@@ -164,7 +164,7 @@ export class Proposals {
 
   /** Buffers a call for a retry after an attempt that was definitely not appended. Returns false if there is no such call. */
   notAppended(requestId: number): boolean {
-    const call = this.findCall(requestId);
+    const call = this.findRejected(requestId);
     if (call === undefined) return false;
     // Ignore the rejection of an old attempt, because a later attempt is in flight.
     if (call.attempt !== requestId) return true;
@@ -193,7 +193,7 @@ export class Proposals {
 
   /** Fails the call whose attempt the core rejected because of backpressure or disk space. */
   refused(requestId: number, wireStatus: WireStatus): void {
-    const call = this.findCall(requestId);
+    const call = this.findRejected(requestId);
     if (call?.attempt !== requestId) return;
     call.window?.leave(call.sequence);
     this.fail(call.sequence, wireStatus);
@@ -309,8 +309,11 @@ export class Proposals {
     return fits;
   }
 
-  private findCall(requestId: number): WaitingCall | undefined {
-    return this.waiting.get(this.retries.get(requestId) ?? requestId);
+  /** Returns the call of a rejected attempt. If the call has already ended, frees the attempt's place in its window. */
+  private findRejected(requestId: number): WaitingCall | undefined {
+    const call = this.waiting.get(this.retries.get(requestId) ?? requestId);
+    if (call === undefined) for (const window of this.windows) window.drop(({ attempt }) => attempt === requestId);
+    return call;
   }
 
   private failWith(sequence: number, error: WireError): void {

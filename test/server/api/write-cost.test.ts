@@ -2,6 +2,7 @@
 import { afterEach, describe, expect, it, vi } from "vitest";
 import type { Auth } from "../../../proto/gen/internal/command.js";
 import { status } from "../../../proto/status.js";
+import { Guard } from "../../../src/server/api/guard.js";
 import { ReadSlices } from "../../../src/server/api/read-slices.js";
 import { KeyIndex } from "../../../src/server/state/key-index.js";
 import type { ReadOnWorker } from "../../../src/server/state/types.js";
@@ -13,22 +14,20 @@ import { bytes, del, op, put, range, times, txn } from "./wire.js";
 const openFixture = useFixtures(afterEach);
 const keyAt = (n: number): string => `k${String(n).padStart(4, "0")}`;
 
-it("proposes an expensive write with the cost that the range thread has measured, even while a long read is running", async () => {
+it("proposes an expensive write with the cost that the range thread has measured", async () => {
   const { services, context, replica } = openFixture({ limits: { txnOpsMax: 4000 } });
   const { kv } = services;
   await kv.txn(txn({ success: times(4000, (n) => op.put(keyAt(n))) }), context());
   const readOnWorker = vi.fn<ReadOnWorker>((read, caller, done) => {
-    if (read.kind === "cost") done({ kind: "read", result: encodeRead(replica.state, read, caller) });
+    done({ kind: "read", result: encodeRead(replica.state, read, caller) });
   });
   Object.assign(replica.state, { readOnWorker });
-  void kv.range(range("k", "l", { sortOrder: 2 }), context());
-  await expect.poll(() => readOnWorker).toHaveBeenCalled();
   const propose = vi.spyOn(replica, "propose");
   await kv.txn(txn({ success: [op.put("a"), op.range("k", "l", { limit: 1n })] }), context());
   await kv.txn(txn({ success: [op.put("a"), op.range("k", "l")] }), context());
   for (const end of ["k1", "l"]) await kv.deleteRange(del("k", end), context());
   expect(propose.mock.calls.map(([, options]) => options?.cost?.toFixed(2))).toEqual(["0.01", "0.11", "0.01", "0.04"]);
-  expect(readOnWorker).toHaveBeenCalledTimes(3);
+  expect(readOnWorker).toHaveBeenCalledTimes(2);
 });
 
 it("measures a put that rewrites a value, and a transaction that loads one value only during a backlog", async () => {
@@ -93,6 +92,20 @@ describe("with authentication", () => {
     expect(lastCost()).toBe("0.04");
   });
 
+  it("catches up first if the token is newer than the member's permissions", async () => {
+    const { kv, as, replica, lastCost } = await openWithUsers();
+    const authRevision = replica.state.auth().revision + 1;
+    using _ = vi.spyOn(Guard.prototype, "caller").mockResolvedValue({ kind: "user", name: "bob", authRevision });
+    vi.spyOn(replica, "linearizableRead").mockImplementationOnce(async () => {
+      await replica.proposeAsLeader({
+        $case: "auth",
+        value: { op: { $case: "userGrantRole", value: { user: "bob", role: "k" } } },
+      });
+    });
+    await kv.deleteRange(del("k", "l"), as());
+    expect(lastCost()).toBe("0.04");
+  });
+
   it("checks each lease of a transaction once", async () => {
     const { kv, lease, as } = await openWithUsers();
     for (const ID of [1n, 2n]) await lease.leaseGrant({ ID, TTL: 60n }, as("root"));
@@ -105,6 +118,22 @@ describe("with authentication", () => {
 });
 
 const reads = (count: number) => txn({ success: [op.put("a"), ...times(count, () => op.range("k", "l"))] });
+
+it("lets writes pass a long read on the range thread, unless they may exceed the scan limits", async () => {
+  const { kv, as, replica, lastCost } = await openWithUsers();
+  const readOnWorker = vi.fn<ReadOnWorker>();
+  Object.assign(replica.state, { readOnWorker });
+  void kv.range(range("k", "l", { sortOrder: 2 }), as("root"));
+  await expect.poll(() => readOnWorker).toHaveBeenCalled();
+  await kv.txn(reads(1), as("root"));
+  expect(lastCost()).toBe("1.00");
+  await kv.txn(txn({ success: times(5, (n) => op.del(`a${n}`, "b")) }), as("root"));
+  expect(lastCost()).toBe("0.00");
+  await kv.txn(txn({ success: [op.put("a"), ...times(5, () => op.range("k", "k1"))] }), as("root"));
+  expect(lastCost()).toBe("0.14");
+  await expect(kv.txn(reads(5), as("bob"))).rejects.toMatchObject(status.PermissionDenied);
+  expect(readOnWorker).toHaveBeenCalledOnce();
+});
 
 describe("a write that is not measured within 5 s", () => {
   it("gets the highest cost, or is refused if it may exceed the scan limits, and leaves the queue", async () => {

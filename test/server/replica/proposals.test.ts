@@ -329,6 +329,14 @@ describe("expensive proposals", () => {
     expect(proposed).toEqual([1, 1, 1, 1, 2]);
   });
 
+  it.each(["refused", "notAppended"] as const)("free the window when they are %s after a cancellation", (reject) => {
+    const { proposals, tick } = expensiveBurst(1, 1);
+    proposals.fail(1, status.Canceled);
+    expect(tick(0)).toEqual([1]);
+    proposals[reject](1, status.NoSpace);
+    expect(tick(100)).toEqual([1, 2]);
+  });
+
   it("free the window when the leader refuses them, or a new term shows that they are lost", () => {
     const { proposals, core, tick } = expensiveBurst(1, 1, 1);
     proposals.refused(1, status.NoSpace);
