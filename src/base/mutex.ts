@@ -1,14 +1,11 @@
-/** A FIFO mutex for asynchronous work within one process. */
+/** A FIFO mutex for asynchronous work within one process. If the waiters name their clients, the clients take turns. */
 import { onAbort } from "./abort.js";
 import { abortError } from "./cancellation.js";
+import { FairQueue, type Queued } from "./fair-queue.js";
 
 export class Mutex {
   private taken = false;
-  private readonly waiting: (() => void)[] = [];
-
-  get isTaken(): boolean {
-    return this.taken;
-  }
+  private readonly waiting = new FairQueue<Queued & { readonly wake: () => void }>();
 
   /** Returns the release function, or undefined if the mutex is held. */
   tryTake(): (() => void) | undefined {
@@ -18,15 +15,15 @@ export class Mutex {
   }
 
   /** Waits for the mutex, and returns the release function. If the signal aborts first, leaves the queue and rejects. */
-  async take(signal?: AbortSignal): Promise<() => void> {
-    if (this.taken) await this.wait(signal);
+  async take(signal?: AbortSignal, client?: string): Promise<() => void> {
+    if (this.taken) await this.wait(signal, client);
     this.taken = true;
     return () => this.release();
   }
 
   /** Runs `work` while holding the mutex. */
-  async run<T>(work: () => Promise<T>, signal?: AbortSignal): Promise<T> {
-    const release = await this.take(signal);
+  async run<T>(work: () => Promise<T>, signal?: AbortSignal, client?: string): Promise<T> {
+    const release = await this.take(signal, client);
     try {
       return await work();
     } finally {
@@ -34,17 +31,19 @@ export class Mutex {
     }
   }
 
-  private wait(signal: AbortSignal | undefined): Promise<void> {
+  private wait(signal: AbortSignal | undefined, client: string | undefined): Promise<void> {
     return new Promise((resolve, reject) => {
-      const waiter = (): void => {
+      const wake = (): void => {
+        this.waiting.delete(waiter);
         unsubscribe?.();
         resolve();
       };
-      this.waiting.push(waiter);
+      const waiter = { client, wake };
+      this.waiting.add(waiter);
       const unsubscribe =
         signal &&
         onAbort(signal, () => {
-          this.waiting.splice(this.waiting.indexOf(waiter), 1);
+          this.waiting.delete(waiter);
           reject(abortError(signal));
         });
     });
@@ -52,8 +51,8 @@ export class Mutex {
 
   /** Passes the mutex directly to the next waiter, so that no other caller can take it in between. */
   private release(): void {
-    const next = this.waiting.shift();
+    const [next] = this.waiting.nextTurn();
     if (next === undefined) this.taken = false;
-    else next();
+    else next.wake();
   }
 }

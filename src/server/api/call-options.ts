@@ -2,15 +2,21 @@
 import type { ProposeOptions, WaitOptions } from "../replica/types.js";
 import type { Caller } from "../state/auth-types.js";
 
+type Context = WaitOptions & Pick<ProposeOptions, "remote">;
+
 export class CallOptions implements ProposeOptions {
   readonly caller: Caller;
   readonly cost: number | undefined;
-  private readonly context: WaitOptions;
+  private readonly context: Context;
 
-  constructor(context: WaitOptions, caller: Caller, cost?: number) {
+  constructor(context: Context, caller: Caller, cost?: number) {
     this.context = context;
     this.caller = caller;
     this.cost = cost;
+  }
+
+  get remote(): string | undefined {
+    return this.context.remote;
   }
 
   get signal(): AbortSignal {

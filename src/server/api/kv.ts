@@ -23,17 +23,16 @@ import { rangeStream } from "./range/stream.js";
 import { range } from "./range/unary.js";
 import { ReadSlices } from "./read-slices.js";
 import { decoded, headerAt, type KvHandlers, withEncoded } from "./types.js";
-import { type MeasureDependencies, measureWrite, needsMeasuring } from "./write-cost.js";
+import { measureWrite, needsMeasuring } from "./write-cost.js";
 
 export function createKv(dependencies: GuardedDependencies, quota: Quota): KvHandlers {
   const readSlices = new ReadSlices(dependencies.clock);
-  const workerMutex = new Mutex();
   const deps = {
     ...dependencies,
     quota,
     chunkedMutex: new Mutex(),
-    workerMutex,
-    admission: { ...dependencies, readSlices, workerMutex: new Mutex(), longReads: workerMutex },
+    workerMutex: new Mutex(),
+    admission: { ...dependencies, readSlices, workerMutex: new Mutex() },
     readSlices,
     responseCache: new RangeResponseCache(dependencies.replica),
   };
@@ -53,7 +52,8 @@ export function createKv(dependencies: GuardedDependencies, quota: Quota): KvHan
 
 interface KvDependencies extends SlicedReadDependencies {
   readonly quota: Quota;
-  readonly admission: MeasureDependencies;
+  /** For measuring writes, which has its own thread and therefore its own `workerMutex`. */
+  readonly admission: SlicedReadDependencies;
 }
 
 async function put(deps: KvDependencies, request: rpc.PutRequest, context: CallContext): Promise<rpc.PutResponse> {

@@ -24,7 +24,7 @@ export interface SlicedReadDependencies extends LongReadDependencies {
 
 export interface ReadCall {
   readonly deps: LongReadDependencies;
-  readonly context: Pick<CallContext, "signal">;
+  readonly context: Pick<CallContext, "signal" | "remote">;
   readonly caller: Caller;
 }
 
@@ -61,7 +61,7 @@ export function runOnWorker({ deps, context, caller }: ReadCall, read: WholeRead
   const { replica, workerMutex, clock, onRead } = deps;
   const { readOnWorker } = replica.state;
   invariant(readOnWorker !== undefined, "a read on the range thread needs a reader that has one");
-  return workerMutex.run(async () => {
+  const work = async (): Promise<EncodedRead | undefined> => {
     if (context.signal.aborted) throw abortError(context.signal);
     const startedMs = clock.monotonicMs();
     const outcome = await new Promise<ReadOutcome | undefined>((resolve) => readOnWorker(read, caller, resolve));
@@ -73,5 +73,6 @@ export function runOnWorker({ deps, context, caller }: ReadCall, read: WholeRead
       onRead?.({ kind: "range", request: read.request, result }, durationMs);
     if (outcome.kind === "refused") throw new WireError(outcome.status);
     return result;
-  }, context.signal);
+  };
+  return workerMutex.run(work, context.signal, context.remote);
 }

@@ -3,7 +3,6 @@ import type { TxnRequest } from "../../../proto/gen/etcd/rpc.js";
 import { status, WireError } from "../../../proto/status.js";
 import { linkSignals } from "../../base/abort.js";
 import { deadline, orAborted } from "../../base/cancellation.js";
-import type { Mutex } from "../../base/mutex.js";
 import type { CallContext } from "../../serving/grpc/handler-types.js";
 import type { Caller } from "../state/auth-types.js";
 import { costMin, mayBeExpensive } from "../state/txn-cost.js";
@@ -14,22 +13,12 @@ import { type ReadCall, runOnWorkerIfLong, type SlicedReadDependencies } from ".
 /** A member with more unapplied entries than this has a backlog. */
 const backlogEntriesMin = 500;
 
-/** The time limit for measuring one write, including the waits for other writes and for the range thread. */
+/** The time limit for measuring one write, including the waits for other writes. */
 const measureMsMax = 5000;
 
-/** During a long read, the main thread checks transactions up to this cost, so that they do not wait for the range thread. */
-const busyInlineCostMax = 0.3;
-
-/** Measurements have a `workerMutex` of their own, so that a write does not wait for a queue of long reads. */
-export interface MeasureDependencies extends SlicedReadDependencies {
-  readonly longReads: Pick<Mutex, "isTaken">;
-}
-
 interface WriteCall extends ReadCall {
-  readonly deps: MeasureDependencies;
+  readonly deps: SlicedReadDependencies;
   readonly request: TxnRequest;
-  /** True until a transaction with many scans has been checked against the scan limits. */
-  needsCheck: boolean;
 }
 
 function hasBacklog({ replica }: ApiDependencies): boolean {
@@ -46,7 +35,7 @@ export function needsMeasuring(deps: ApiDependencies, request: TxnRequest): bool
  * is not measured in time gets the highest cost.
  */
 export async function measureWrite(
-  deps: MeasureDependencies,
+  deps: SlicedReadDependencies,
   request: TxnRequest,
   context: CallContext,
   caller: Caller,
@@ -57,17 +46,17 @@ export async function measureWrite(
   const hasNewerToken = caller.kind === "user" && caller.authRevision > replica.state.auth().revision;
   if (needsCheck || hasNewerToken) await replica.linearizableRead(context);
   const mustWait = readSlices.isUsedUp;
-  const cost = mustWait ? undefined : measureIfCheap({ deps, request, context, caller, needsCheck });
+  const cost = mustWait ? undefined : measureIfCheap({ deps, request, context, caller });
   if (cost !== undefined) return cost;
 
   const timeout = deadline(clock, measureMsMax);
   const linked = linkSignals(context.signal, timeout.signal);
-  const call = { deps, request, context: linked, caller, needsCheck };
+  const call = { deps, request, context: { signal: linked.signal, remote: context.remote }, caller };
   try {
     return await orAborted(mustWait ? measureInNextSlice(call) : measureExpensive(call), linked.signal);
   } catch (error) {
     if (error !== timeout.signal.reason) throw error;
-    if (call.needsCheck) throw new WireError(status.TooManyRequests);
+    if (needsCheck) throw new WireError(status.TooManyRequests);
     return 1;
   } finally {
     timeout.cancel();
@@ -81,16 +70,12 @@ async function measureInNextSlice(call: WriteCall): Promise<number> {
 }
 
 /** Measures on the main thread. Returns undefined as soon as the write is known to be too expensive for that. */
-function measureIfCheap({ deps, request, caller, needsCheck }: WriteCall): number | undefined {
+function measureIfCheap({ deps, request, caller }: WriteCall): number | undefined {
   const { replica, readSlices, clock } = deps;
-  const costMax = needsCheck && deps.longReads.isTaken ? busyInlineCostMax : costMin.expensive;
   const startedMs = clock.monotonicMs();
   try {
-    const cost = replica.state.estimateCost(request, caller, costMax, hasBacklog(deps));
-    if (cost >= costMax) return undefined;
-    // A denied write is cheap too. It must not skip the check, because it could be permitted by the time it is applied.
-    if (needsCheck) replica.state.assertScansFit(request, caller);
-    return cost;
+    const cost = replica.state.measureWrite(request, caller, costMin.expensive, hasBacklog(deps));
+    return cost < costMin.expensive ? cost : undefined;
   } finally {
     readSlices.count(clock.monotonicMs() - startedMs);
   }
@@ -98,13 +83,6 @@ function measureIfCheap({ deps, request, caller, needsCheck }: WriteCall): numbe
 
 async function measureExpensive(call: WriteCall): Promise<number> {
   const { deps, request, caller } = call;
-  if (call.needsCheck) {
-    const checked = await runOnWorkerIfLong(call, { kind: "scans", request });
-    if (checked === undefined) deps.replica.state.assertScansFit(request, caller);
-    call.needsCheck = false;
-  }
-  // The exact cost only lets several writes share a window, which is not worth waiting for another client's read.
-  if (deps.longReads.isTaken) return 1;
   const measured = await runOnWorkerIfLong(call, { kind: "cost", request });
-  return measured?.cost ?? deps.replica.state.estimateCost(request, caller);
+  return measured?.cost ?? deps.replica.state.measureWrite(request, caller);
 }

@@ -1,14 +1,15 @@
 /** A flow control window. It limits the total weight of the commands that this member has proposed but not yet applied. */
+import { FairQueue, type Queued } from "../../base/fair-queue.js";
 
-export interface WeightedCommand {
+export interface WeightedCommand extends Queued {
   readonly sequence: number;
   readonly weight: number;
   readonly data: Uint8Array;
 }
 
 export class ProposalWindow<Command extends WeightedCommand> {
-  /** The commands that wait for space in the window, oldest first. */
-  readonly queued: Set<Command> = new Set();
+  /** The commands that wait for space in the window. */
+  readonly queued: FairQueue<Command> = new FairQueue();
   /** Total size of the commands in the window. */
   bytes = 0;
   private readonly weightMax: number;

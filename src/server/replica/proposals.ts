@@ -143,6 +143,7 @@ export class Proposals {
         term,
         window,
         weight,
+        client: options.remote,
         resolve,
         reject,
       };
@@ -217,17 +218,18 @@ export class Proposals {
   }
 
   /**
-   * Proposes queued calls in order until the windows are full. A call's timeout restarts when it leaves the queue, but its total wait is at
+   * Proposes queued calls until the windows are full. A call's timeout restarts when it leaves the queue, but its total wait is at
    * most twice the timeout. Without the restart, a call that left the queue just before its deadline would report a timeout even though its
    * command succeeds.
    */
   proposeQueued(): void {
-    for (const window of this.windows) this.fill(window);
+    for (const window of this.windows) while (!window.isFull && !window.queued.isEmpty) this.fill(window);
   }
 
+  /** Gives the free space of a window to the client whose turn it is. */
   private fill(window: Window): void {
     const { timeoutMs } = this.options;
-    for (const call of window.queued) {
+    for (const call of window.queued.nextTurn()) {
       if (window.isFull) return;
       window.queued.delete(call);
       this.heldBytes -= call.data.byteLength;
@@ -266,7 +268,7 @@ export class Proposals {
 
   private proposeOrQueue(call: WaitingCall, order: "in order" | "overtake" = "in order"): void {
     const { window } = call;
-    const mustWait = window !== undefined && (window.isFull || (order === "in order" && window.queued.size > 0));
+    const mustWait = window !== undefined && (window.isFull || (order === "in order" && !window.queued.isEmpty));
     if (!mustWait) this.propose(call);
     else if (this.reserve(call)) window.queued.add(call);
   }

@@ -54,7 +54,6 @@ export function isLongRead(store: StateSource, readable: ReadableRevisions, read
       return isFarBack(store, readable, read.request);
     case "txn":
       return isLong(store, readable, { ranges: rangeRequests(read.request), compares: read.request.compare });
-    case "scans":
     case "cost":
       return true;
     case "leaseKeys": {

@@ -27,7 +27,7 @@ import { lookUpTimestamp, revisionAt } from "./time-queries.js";
 import type { RevisionAtTime, TimestampRequest, TimestampResult } from "./timestamp-types.js";
 import { isReadOnly, readOnlyTxn } from "./txn.js";
 import { estimateCost } from "./txn-cost.js";
-import { assertScansFit } from "./txn-scans.js";
+import { assertScansFit, hasManyScans } from "./txn-scans.js";
 import type {
   Alarm,
   ChangePage,
@@ -133,20 +133,19 @@ export class LocalReader implements StateReader {
     return { response, revision: this.#counters.revision };
   }
 
-  assertScansFit(request: TxnRequest, caller: Caller): void {
-    this.#store.read(() => {
-      authorizeReads({ store: this.#store, auth: this.#auth.current() }, caller, request);
-      assertScansFit(this.#store, request);
-    });
-  }
-
-  estimateCost(request: TxnRequest, caller: Caller = serverCaller, costMax = 1, hasBacklog = true): number {
+  measureWrite(request: TxnRequest, caller: Caller = serverCaller, costMax = 1, hasBacklog = true): number {
     const store = this.#store;
-    return store.read(() =>
-      isAllowed({ store, auth: this.#auth.current() }, caller, request)
-        ? estimateCost(store, request, costMax, hasBacklog)
-        : 0,
-    );
+    return store.read(() => {
+      const access = { store, auth: this.#auth.current() };
+      const needsCheck = hasManyScans(request);
+      // A denied write must not skip the check, because it could be permitted by the time it is applied.
+      if (needsCheck) authorizeReads(access, caller, request);
+      else if (!isAllowed(access, caller, request)) return 0;
+      const cost = estimateCost(store, request, costMax, hasBacklog);
+      // A window is a fraction of the scan limits, so a write that costs less is within them.
+      if (needsCheck && cost >= 1) assertScansFit(store, request);
+      return cost;
+    });
   }
 
   changesSince(

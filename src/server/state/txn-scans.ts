@@ -86,7 +86,10 @@ export class Scans {
       if (range.rangeEnd.length > 0)
         this.compares.push({ range, weight: loadsValues ? keyWeights.valueCompare : keyWeights.compare });
     }
-    for (const operation of [...success, ...failure]) this.#addOperation(operation);
+    for (const operation of success) this.#addOperation(operation);
+    // Only one branch runs, so a read that both have in common counts once. Every lock request has one.
+    for (const [at, operation] of failure.entries())
+      if (!isSameRead(operation, success[at])) this.#addOperation(operation);
   }
 
   #addOperation({ request }: RequestOp): void {
@@ -107,6 +110,14 @@ export class Scans {
     const isLimited = range.limit > 0n && !isPast && range.sortTarget !== RangeRequest_SortTarget.VALUE;
     if (!range.countOnly) this.loads.push({ range, bound, limit: isLimited ? Number(range.limit) : Infinity });
   }
+}
+
+function isSameRead({ request }: RequestOp, other: RequestOp | undefined): boolean {
+  if (request?.$case !== "requestRange" || other?.request?.$case !== "requestRange") return false;
+  const [a, b] = [request.value, other.request.value];
+  return (Object.keys(a) as (keyof RangeRequest)[]).every((field) =>
+    field === "key" || field === "rangeEnd" ? Buffer.compare(a[field], b[field]) === 0 : a[field] === b[field],
+  );
 }
 
 /** Returns the weighted size of a range. Stops counting once the result exceeds `weightMax`. */

@@ -200,9 +200,7 @@ export type WholeRead =
   /** One chunk of a range, as in {@link StateReader.rangeChunk}. */
   | { readonly kind: "chunk"; readonly request: RangeRequest; readonly bytesMax?: number | undefined }
   | { readonly kind: "txn"; readonly request: TxnRequest; readonly bytesMax?: number | undefined }
-  /** {@link StateReader.assertScansFit}. The result is empty. */
-  | { readonly kind: "scans"; readonly request: TxnRequest }
-  /** {@link StateReader.estimateCost}. The result has only `cost`. */
+  /** {@link StateReader.measureWrite}. The result has only `cost`. */
   | { readonly kind: "cost"; readonly request: TxnRequest }
   | { readonly kind: "leaseKeys"; readonly id: bigint }
   /** Lists all leases. The leases whose IDs are in `order` come first. */
@@ -300,10 +298,11 @@ export interface StateReader {
     caller?: Caller,
     bytesMax?: number,
   ): { readonly response: TxnResponse; readonly revision: number };
-  /** Throws WireError if a write transaction would scan too much data; see txn-scans.ts. */
-  assertScansFit(request: TxnRequest, caller: Caller): void;
-  /** Estimates the work of applying a write transaction, up to `costMax` (default: 1); see txn-cost.ts. A denied write costs 0. */
-  estimateCost(request: TxnRequest, caller?: Caller, costMax?: number, hasBacklog?: boolean): number;
+  /**
+   * Estimates the work of applying a write transaction, up to `costMax` (default: 1); see txn-cost.ts. A denied write costs 0. For a write
+   * with many scans, throws WireError instead if it is denied, or if it reaches the cost 1 and exceeds the limits of txn-scans.ts.
+   */
+  measureWrite(request: TxnRequest, caller?: Caller, costMax?: number, hasBacklog?: boolean): number;
   /**
    * Returns the changes of up to `revisionsMax` whole revisions starting at `from`, oldest first. Stops after the revision that brings the
    * total size of the encoded key-value pairs to `bytesMax` (default: no limit). With `page`, returns only one page of that result.

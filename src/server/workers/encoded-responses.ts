@@ -44,11 +44,10 @@ export function encodeRead(reader: StateReader, read: WholeRead, caller: Caller)
       const head = encode(rpc.TxnResponse, { succeeded });
       return { revision, head, list: encode(rpc.TxnResponse, { responses }), items: responses.length };
     }
-    case "scans":
-      reader.assertScansFit(read.request, caller);
-      return emptyRead(reader);
-    case "cost":
-      return { ...emptyRead(reader), cost: reader.estimateCost(read.request, caller) };
+    case "cost": {
+      const cost = reader.measureWrite(read.request, caller);
+      return { revision: reader.revision(), head: noFields, list: new Uint8Array(0), items: 0, cost };
+    }
     case "leaseKeys": {
       const keys = [...reader.leaseKeys(read.id, { caller, accessType: "read" })];
       assertFits(keys.reduce((sum, { length }) => sum + length, 0));
@@ -61,10 +60,6 @@ export function encodeRead(reader: StateReader, read: WholeRead, caller: Caller)
       return { revision: reader.revision(), head: noFields, list, items: leases.length };
     }
   }
-}
-
-function emptyRead(reader: StateReader): EncodedRead {
-  return { revision: reader.revision(), head: noFields, list: new Uint8Array(0), items: 0 };
 }
 
 /** If a result is large, replaces its list of key-value pairs or responses with the encoded form of that list. */

@@ -1,7 +1,7 @@
 /**
  * Runs a member's log and state on worker threads. The store thread owns the files, writes the log and applies entries. The helper thread
- * does slow work on the state file, and the range thread serves long reads. The main thread reads the state through its own connection,
- * which never waits for a writer.
+ * does slow work on the state file, the range thread serves long reads, and the cost thread measures expensive writes. The main thread reads
+ * the state through its own connection, which never waits for a writer.
  */
 
 import { join } from "node:path";
@@ -82,7 +82,7 @@ export function openThreads(threads: SpawnedThreads, options: ThreadsOptions): P
 }
 
 function openState(
-  { store, helper, ranges, latch }: SpawnedThreads,
+  { store, helper, ranges, costs, latch }: SpawnedThreads,
   options: ThreadsOptions,
   initial: InitialState,
   done: (state: StateRunner) => void,
@@ -96,7 +96,9 @@ function openState(
   store.call("openState", stateOptions, ({ tables, pages = 0 }) => {
     addNewTables(recent, tables ?? []);
     const owner = new StateFileOwner({ dir, file, recent });
-    const rangeWorker = new RangeThreadClient({ thread: ranges, owner, onRead: () => reader.invalidate("no auth") });
+    const onRead = (): void => reader.invalidate("no auth");
+    const rangeWorker = new RangeThreadClient({ thread: ranges, owner, onRead });
+    const costWorker = new RangeThreadClient({ thread: costs, owner, onRead });
     const reader = openStateReader({
       dir,
       file,
@@ -104,12 +106,13 @@ function openState(
       onFailure,
       afterIteration: setImmediate,
       rangeOnWorker: (...range) => rangeWorker.read(...range),
-      readOnWorker: (...range) => rangeWorker.readWhole(...range),
+      readOnWorker: (read, ...rest) => (read.kind === "cost" ? costWorker : rangeWorker).readWhole(read, ...rest),
     });
     const state = new ThreadedState({
       store,
       helper,
       rangeWorker,
+      costWorker,
       owner,
       reader,
       opened: stateOptions,
@@ -130,20 +133,23 @@ export class SpawnedThreads {
   readonly store: ThreadLink<StoreWork>;
   readonly helper: ThreadLink<HelperWork>;
   readonly ranges: ThreadLink<RangeWork>;
+  /** A second range thread that only measures writes, so that they never wait for a client's long read. */
+  readonly costs: ThreadLink<RangeWork>;
 
   /** `entries` is the directory of the compiled thread files. Defaults to this file's directory. */
   constructor(entries: URL = new URL("./", import.meta.url)) {
     const { latch } = this;
     this.store = new ThreadLink({ name: "store", entry: new URL("./store-thread.js", entries), latch });
-    // The helper and range threads start on their first request, so that they do not slow down the store thread's startup.
+    // The other threads start on their first request, so that they do not slow down the store thread's startup.
     this.helper = new ThreadLink({ name: "helper", entry: new URL("./helper-thread.js", entries), latch });
     this.ranges = new ThreadLink({ name: "ranges", entry: new URL("./range-thread.js", entries), latch });
+    this.costs = new ThreadLink({ name: "costs", entry: new URL("./range-thread.js", entries), latch });
     this.store.start();
   }
 
   /** Stops the threads without opening anything, then calls `done`. */
   close(done: () => void): void {
-    this.ranges.close(() => this.helper.close(() => this.store.close(done)));
+    this.costs.close(() => this.ranges.close(() => this.helper.close(() => this.store.close(done))));
   }
 }
 
@@ -151,6 +157,7 @@ interface ThreadedStateOptions {
   readonly store: ThreadLink<StoreWork>;
   readonly helper: ThreadLink<HelperWork>;
   readonly rangeWorker: RangeThreadClient;
+  readonly costWorker: RangeThreadClient;
   readonly owner: StateFileOwner;
   readonly reader: StateReaderHandle;
   /** The options with which the state was opened. */
@@ -357,7 +364,7 @@ class ThreadedState implements StateRunner {
 
   /** Closes all SQLite connections. The writing connection is closed last, because otherwise SQLite would not checkpoint the entire WAL. */
   close(done: () => void): void {
-    const { helper, rangeWorker, owner } = this.options;
+    const { helper, rangeWorker, costWorker, owner } = this.options;
     this.stopping.abort();
     owner.detachAll();
     this.copyPolicy.stop();
@@ -365,7 +372,8 @@ class ThreadedState implements StateRunner {
     const readsEnded = this.readPoints.stop();
     // Stop the background syncs here. They normally stop when the helper thread responds, but no response arrives after a failure.
     for (const writeBack of this.writeBacks) void writeBack.stop().catch(this.options.onFailure);
-    rangeWorker.close(() => helper.close(() => void this.closeState(readsEnded, done)));
+    const closed = [rangeWorker, costWorker].map((worker) => new Promise<void>((resolve) => worker.close(resolve)));
+    void Promise.all(closed).then(() => helper.close(() => void this.closeState(readsEnded, done)));
   }
 
   private async closeState(readsEnded: Promise<void>, done: () => void): Promise<void> {

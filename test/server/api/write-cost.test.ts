@@ -14,7 +14,7 @@ import { bytes, del, op, put, range, times, txn } from "./wire.js";
 const openFixture = useFixtures(afterEach);
 const keyAt = (n: number): string => `k${String(n).padStart(4, "0")}`;
 
-it("proposes an expensive write with the cost that the range thread has measured", async () => {
+it("proposes an expensive write with the cost that the cost thread has measured", async () => {
   const { services, context, replica } = openFixture({ limits: { txnOpsMax: 4000 } });
   const { kv } = services;
   await kv.txn(txn({ success: times(4000, (n) => op.put(keyAt(n))) }), context());
@@ -119,20 +119,43 @@ describe("with authentication", () => {
 
 const reads = (count: number) => txn({ success: [op.put("a"), ...times(count, () => op.range("k", "l"))] });
 
-it("lets writes pass a long read on the range thread, unless they may exceed the scan limits", async () => {
+it("measures writes while a long read is running", async () => {
   const { kv, as, replica, lastCost } = await openWithUsers();
-  const readOnWorker = vi.fn<ReadOnWorker>();
+  const readOnWorker = vi.fn<ReadOnWorker>((read, caller, done) => {
+    if (read.kind === "cost") done({ kind: "read", result: encodeRead(replica.state, read, caller) });
+  });
   Object.assign(replica.state, { readOnWorker });
   void kv.range(range("k", "l", { sortOrder: 2 }), as("root"));
   await expect.poll(() => readOnWorker).toHaveBeenCalled();
-  await kv.txn(reads(1), as("root"));
-  expect(lastCost()).toBe("1.00");
-  await kv.txn(txn({ success: times(5, (n) => op.del(`a${n}`, "b")) }), as("root"));
-  expect(lastCost()).toBe("0.00");
-  await kv.txn(txn({ success: [op.put("a"), ...times(5, () => op.range("k", "k1"))] }), as("root"));
-  expect(lastCost()).toBe("0.14");
+  await kv.txn(reads(5), as("root"));
+  expect(lastCost()).toBe("0.56");
+});
+
+it("does not propose a denied write that may exceed the scan limits", async () => {
+  const { kv, as, propose } = await openWithUsers();
+  propose.mockClear();
   await expect(kv.txn(reads(5), as("bob"))).rejects.toMatchObject(status.PermissionDenied);
-  expect(readOnWorker).toHaveBeenCalledOnce();
+  expect(propose).not.toHaveBeenCalled();
+});
+
+it("measures the writes of several connections in turns, and proposes each for its connection", async () => {
+  const { kv, context, replica, propose } = await openFilled();
+  const readOnWorker: ReadOnWorker = (_read, _caller, done) => void setImmediate(done, undefined);
+  Object.assign(replica.state, { readOnWorker });
+  await Promise.all([..."aaaabb"].map((remote) => kv.txn(reads(1), { ...context(), remote })));
+  expect(propose.mock.calls.map(([, options]) => options?.remote).join("")).toBe("aababa");
+});
+
+it("counts a read once if both branches have it, as in a lock request", async () => {
+  const { kv, context, lastCost } = await openFilled();
+  for (const [read, cost] of [
+    [op.range("k", "l"), "0.11"],
+    [op.range("k", "m"), "0.22"],
+    [op.range("k", "l", { countOnly: true }), "0.12"],
+  ] as const) {
+    await kv.txn({ ...reads(1), failure: [op.range("a"), read] }, context());
+    expect(lastCost()).toBe(cost);
+  }
 });
 
 describe("a write that is not measured within 5 s", () => {

@@ -301,6 +301,20 @@ describe("expensive proposals", () => {
     expect(tick(100)).toEqual([1, 2, 5, 6, 3]);
   });
 
+  it("of another connection get the next free window, ahead of a backlog", () => {
+    const { proposals, submit, tick } = expensiveBurst();
+    const finish = (...sequences: number[]): number[] => {
+      for (const sequence of sequences) proposals.settle(sequence, done);
+      return tick(0);
+    };
+    for (const cost of [1, 1, 1, 1]) submit({ options: { cost, remote: "a" } });
+    expect(finish(1)).toEqual([1, 2]);
+    for (const cost of [0.5, 0.5, 0.5]) submit({ options: { cost, remote: "b" } });
+    expect(finish(2)).toEqual([1, 2, 5, 6]);
+    expect(finish(5, 6)).toEqual([1, 2, 5, 6, 3]);
+    expect(finish(3)).toEqual([1, 2, 5, 6, 3, 7, 4]);
+  });
+
   it("do not delay moderate proposals, which also stay in a window after a timeout", () => {
     const { core, send, tick } = expensiveBurst(1, ...Array<number>(51).fill(0.02));
     core.isApplySlow = true;

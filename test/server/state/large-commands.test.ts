@@ -222,7 +222,7 @@ it("estimates the cost of every kind of scan and rewrite", () => {
   const fixture = open();
   fill(fixture, 10, 1_000_000);
   const cost = (request: Parameters<typeof txn>[0]) =>
-    mayBeExpensive(txn(request), false) ? fixture.reader.estimateCost(txn(request)) : 0;
+    mayBeExpensive(txn(request), false) ? fixture.reader.measureWrite(txn(request)) : 0;
   expect([values(4), gets(4)].map(cost)).toEqual([0, 0]);
   expect(cost(ranges(4))).toBeLessThan(0.001);
   const pages = [2n, 2n ** 62n].map((limit) => repeated(1, op.range("k/", "k0", { limit })));
@@ -236,7 +236,7 @@ it("estimates a read of an old revision by the old value", () => {
   const fixture = open();
   fixture.apply({ $case: "put", value: put("hot", "v".repeat(1_000_000)) });
   fixture.apply({ $case: "deleteRange", value: del("hot") });
-  const costs = () => [2n, 3n].map((at) => fixture.reader.estimateCost(txn(pastGets(10, at))).toFixed(2));
+  const costs = () => [2n, 3n].map((at) => fixture.reader.measureWrite(txn(pastGets(10, at))).toFixed(2));
   expect(costs()).toEqual(["0.13", "0.02"]);
   fixture.merge();
   expect(costs()).toEqual(["0.13", "0.02"]);
@@ -252,9 +252,9 @@ it("counts the later changes that a read of an old revision steps over", () => {
     isMeasured(pastGets(4, 2n)),
     isMeasured(pastGets(5, 2n)),
   ]).toEqual([true, false, true]);
-  const costs = [2n, 502n, 1002n, 2n ** 63n - 1n].map((revision) => reader.estimateCost(txn(pastGets(10, revision))));
+  const costs = [2n, 502n, 1002n, 2n ** 63n - 1n].map((revision) => reader.measureWrite(txn(pastGets(10, revision))));
   expect(costs.map((cost) => cost.toFixed(2))).toEqual(["0.12", "0.07", "0.02", "0.00"]);
-  expect(() => reader.assertScansFit(txn(pastGets(601, 2n)), serverCaller)).toThrow(status.TxnScansTooMuch.message);
+  expect(() => reader.measureWrite(txn(pastGets(601, 2n)), serverCaller)).toThrow(status.TxnScansTooMuch.message);
 });
 
 it("refuses a transaction that scans or rewrites too much", () => {

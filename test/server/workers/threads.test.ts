@@ -1,8 +1,9 @@
 /** Tests of the log and state runners. Inline and threaded runners must have the same ordering, results and failures. */
+
 import { existsSync, mkdirSync, readdirSync, rmSync, statSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { pathToFileURL } from "node:url";
-import { afterEach, beforeEach, describe, expect, it } from "vitest";
+import { afterEach, beforeEach, describe, expect, it, vi } from "vitest";
 import type { KeyValue } from "../../../proto/gen/etcd/kv.js";
 import { RangeResponse } from "../../../proto/gen/etcd/rpc.js";
 import { status } from "../../../proto/status.js";
@@ -14,6 +15,7 @@ import type { StateFileCheck } from "../../../src/server/state/inspect-state-fil
 import { StateStore } from "../../../src/server/state/state-file-connection.js";
 import type { Applied, ChunkPosition, ReadOutcome, WorkerRangeResult } from "../../../src/server/state/types.js";
 import type { AppliedBatch, HashOutcome, StateSummary } from "../../../src/server/workers/runner-interfaces.js";
+import { ThreadLink } from "../../../src/server/workers/thread-link.js";
 import type { Durable } from "../../../src/server/workers/threaded-runners.js";
 import { fc } from "../../support/fast-check.js";
 import { command as anyCommand } from "../state/command-arbitraries.js";
@@ -547,6 +549,24 @@ describe("threads", () => {
     await apply(durable, [command(52, { $case: "compact", value: { revision: 30n, physical: false } })]);
     expect(await readWhole({ countOnly: true, revision: 11n })).toEqual({ kind: "refused", status: status.Compacted });
     expect(fatal).toEqual([]);
+  });
+
+  it("measure a write while the thread of a long read does not respond, also in a new state file", async () => {
+    const durable = await start({ mode: "threaded" });
+    const { reader } = durable.state;
+    const read = { kind: "cost", request: txn({ success: [op.del("k", "l")] }) } as const;
+    const expectMeasured = async (): Promise<void> => {
+      const outcome = await report((done) => reader.readOnWorker?.(read, anonymousCaller, done));
+      expect(outcome).toMatchObject({ result: { cost: reader.measureWrite(read.request) } });
+    };
+    await expectMeasured();
+    await report((done) => durable.state.exportTo(join(directory.dir, "state-2.db"), done));
+    await report<void>((done) => durable.state.open("state-2.db", done));
+    await apply(durable, puts(2, 50));
+    using call = vi.spyOn(ThreadLink.prototype, "call");
+    reader.readOnWorker?.({ kind: "range", request: range("k", "l") }, anonymousCaller, () => undefined);
+    Object.assign(call.mock.contexts[0] as object, { call: () => undefined });
+    await expectMeasured();
   });
 
   it("check the permissions for a long read against the commit that it reads", async () => {
