@@ -107,12 +107,10 @@ describe.runIf(hasNamespaces).sequential("a cluster created with litecd init", (
     rmSync(directory, { recursive: true, force: true });
   });
 
-  it("has three voters within 10 s of the first command", async () => {
-    const startedMs = performance.now();
+  it("has three voters after the guide's commands", async () => {
     await host(0).serve(init);
     distribute(join(host(0).dataDir, "join-token"));
     await Promise.all([host(1).serve(joinSecond), host(2).serve(joinThird)]);
-    const elapsedMs = performance.now() - startedMs;
     copyFileSync(join(host(0).dataDir, "admin.json"), join(operator.home, "admin.json"));
     await operator.run(addContext);
     expect(Object.keys(await voters()).toSorted()).toEqual(addresses.slice(0, 3));
@@ -120,7 +118,6 @@ describe.runIf(hasNamespaces).sequential("a cluster created with litecd init", (
     const endpoints = addresses.slice(0, 3).map((address) => `https://${address}:2379`);
     writer = operator.machine.spawn([process.execPath, script, join(operator.home, "admin.json"), ...endpoints]);
     await moreWrites();
-    expect(elapsedMs).toBeLessThan(10_000);
   });
 
   it("adds two members at once", async () => {

@@ -12,7 +12,7 @@ export const diskMutations: readonly Mutation[] = [
   {
     name: "empty-disk-begins",
     finds: ["empty disk"],
-    seeds: 5,
+    seeds: 10,
     finder: 2,
     minutes: 2,
     bug: "a member that lost its data bootstraps again under its old ID and forgets its votes",
@@ -38,7 +38,7 @@ export const diskMutations: readonly Mutation[] = [
   {
     name: "name-not-synced",
     finds: ["failure"],
-    seeds: 15,
+    seeds: 60,
     finder: 12,
     minutes: 2,
     bug: "the state file pointer refers to a file whose directory entry was never synced",
@@ -55,7 +55,7 @@ export const diskMutations: readonly Mutation[] = [
   {
     name: "copy-not-synced",
     finds: ["failure", "state machine", "invariant"],
-    seeds: 15,
+    seeds: 60,
     finder: 12,
     minutes: 2,
     bug: "the state file pointer refers to a file whose contents were never synced",
@@ -72,7 +72,7 @@ export const diskMutations: readonly Mutation[] = [
   {
     name: "change-commit-not-stored",
     finds: ["changes"],
-    seeds: 40,
+    seeds: 55,
     finder: 11,
     minutes: 2,
     bug: "a write of entries omits the commit index although a membership change was committed since the index was stored",

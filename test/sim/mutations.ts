@@ -21,7 +21,7 @@ export interface Mutation {
   readonly bug: string;
   /** The checks that may detect the bug. A run that fails in any other way does not count. */
   readonly finds: readonly string[];
-  /** The bug must be found in seeds 1 to `seeds`, each simulating `minutes` minutes. */
+  /** The bug must be found in seeds 1 to `seeds`, each simulating `minutes` minutes. Leave room: any change can move the finder. */
   readonly seeds: number;
   /** A seed that currently finds the bug, which is tried first. Defaults to 1. */
   readonly finder?: number;
@@ -80,7 +80,7 @@ export const mutations: readonly Mutation[] = [
   {
     name: "read-answer-for-another",
     finds: ["stale read"],
-    seeds: 40,
+    seeds: 200,
     finder: 40,
     minutes: 3,
     bug: "the response to an earlier ReadIndex request is used for a later one (etcd 20418)",
@@ -113,7 +113,7 @@ export const mutations: readonly Mutation[] = [
   {
     name: "read-before-first-commit",
     finds: ["stale read"],
-    seeds: 10,
+    seeds: 20,
     finder: 4,
     minutes: 3,
     bug: "a new leader serves reads before it has committed an entry in its term (etcd 14258)",
@@ -155,7 +155,7 @@ export const mutations: readonly Mutation[] = [
   {
     name: "watch-after-snapshot",
     finds: ["watch reliable", "watch resumable"],
-    seeds: 30,
+    seeds: 45,
     finder: 9,
     minutes: 3,
     bug: "a watcher does not resume from its own revision after a snapshot is installed (etcd 15271)",
@@ -287,7 +287,7 @@ export const mutations: readonly Mutation[] = [
   {
     name: "commit-older-term",
     finds: ["commit rule"],
-    seeds: 10,
+    seeds: 20,
     finder: 4,
     minutes: 3,
     bug: "a leader commits entries of earlier terms by counting replicas (thesis 3.6.2)",
@@ -339,7 +339,7 @@ export const mutations: readonly Mutation[] = [
   {
     name: "learner-counts",
     finds: ["quorum durability"],
-    seeds: 20,
+    seeds: 60,
     finder: 12,
     minutes: 3,
     bug: "a learner counts towards the commit quorum",
@@ -354,7 +354,7 @@ export const mutations: readonly Mutation[] = [
   {
     name: "two-changes",
     finds: ["changes", "invariant", "quorum durability", "state machine"],
-    seeds: 60,
+    seeds: 185,
     finder: 37,
     minutes: 3,
     bug: "a membership change is proposed while another one is pending (Ongaro 2015)",
@@ -389,7 +389,7 @@ export const mutations: readonly Mutation[] = [
   {
     name: "forwarded-twice",
     finds: ["exactly once"],
-    seeds: 15,
+    seeds: 60,
     finder: 12,
     minutes: 3,
     bug: "a forwarded proposal that arrives twice is appended twice",
@@ -404,7 +404,7 @@ export const mutations: readonly Mutation[] = [
   {
     name: "decided-alone",
     finds: ["state machine safety"],
-    seeds: 5,
+    seeds: 10,
     finder: 2,
     minutes: 3,
     bug: "a leader applies entries that only it has stored, although there are other voters",
@@ -455,7 +455,7 @@ export const mutations: readonly Mutation[] = [
   {
     name: "rot-unnoticed",
     finds: ["read", "state hash", "state machine", "write answer", "watch reliable", "crash"],
-    seeds: 15,
+    seeds: 20,
     finder: 4,
     minutes: 3,
     bug: "a revision with a wrong checksum is served",

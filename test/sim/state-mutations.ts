@@ -99,7 +99,7 @@ export const stateMutations: readonly Mutation[] = [
   {
     name: "overflow-unmerged",
     finds: ["key index", "state machine", "failure"],
-    seeds: 10,
+    seeds: 15,
     finder: 3,
     minutes: 1,
     bug: "a change that does not fit in the memtable goes to the key index, where the memtable's older change hides it",

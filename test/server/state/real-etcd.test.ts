@@ -5,6 +5,7 @@ import type { ServiceError } from "@grpc/grpc-js";
 import { afterAll, beforeAll, describe, expect, it } from "vitest";
 import type { RequestOp, TxnRequest, TxnResponse } from "../../../proto/gen/etcd/rpc.js";
 import { status, WireError } from "../../../proto/status.js";
+import { validateTxn } from "../../../src/server/api/kv-validate.js";
 import type { CommandBody } from "../../../src/server/state/types.js";
 import { fc } from "../../support/fast-check.js";
 import { type RawClient, rawClient } from "../../support/raw-client.js";
@@ -32,7 +33,18 @@ async function call<T>(response: Promise<T>): Promise<CallResult<T>> {
 
 /** Excludes transactions with ignore_value or ignore_lease, which crash etcd 3.5.30 permanently if the same transaction deletes the key. */
 function isComparable(body: CommandBody): boolean {
-  return body.$case !== "txn" || branchOps(body.value).every(isComparableStep);
+  return body.$case !== "txn" || (branchOps(body.value).every(isComparableStep) && !writesKeyTwice(body.value));
+}
+
+/** litecd never proposes such a transaction. etcd accepts a put after an open-ended delete, and its hash then treats the key as deleted. */
+function writesKeyTwice(request: TxnRequest): boolean {
+  try {
+    validateTxn(request, Infinity);
+    return false;
+  } catch (error) {
+    if (error instanceof WireError) return error.message === status.DuplicateKey.message;
+    throw error;
+  }
 }
 
 function isComparableStep({ request }: RequestOp): boolean {
