@@ -1,9 +1,16 @@
 /** Remote address and TLS status of an accepted connection. */
 import type { Socket } from "node:net";
 
-/** Formats the remote address for logs and handlers: `address:port`, or `unix` for a Unix socket. */
-export function formatRemoteAddress({ remoteAddress, remotePort }: Socket): string {
-  if (remoteAddress === undefined) return "unix";
+const unixNumbers = new WeakMap<Socket, number>();
+let lastUnixNumber = 0;
+
+/** Returns `host:port`, which identifies the connection. A Unix socket has neither, so it gets `unix` and a serial number. */
+export function formatRemoteAddress(socket: Socket): string {
+  const { remoteAddress, remotePort } = socket;
+  if (remoteAddress === undefined) {
+    if (!unixNumbers.has(socket)) unixNumbers.set(socket, ++lastUnixNumber);
+    return `unix:${unixNumbers.get(socket)}`;
+  }
   const address = plainAddress(remoteAddress);
   return address.includes(":") ? `[${address}]:${remotePort}` : `${address}:${remotePort}`;
 }

@@ -19,7 +19,7 @@ import { EtcdError } from "../client/errors.js";
 import { prefixMappingFor } from "../client/namespace.js";
 import type { Method as MemberMethod } from "../client/transport/transport.js";
 import { type Codec, decodeMessage, verbatim } from "../grpc/frames.js";
-import { type CallContext, Encoded } from "../serving/grpc/handler-types.js";
+import { type CallContext, clientId, Encoded, proxyClientKey } from "../serving/grpc/handler-types.js";
 import { decodeRequest } from "../serving/grpc/handlers.js";
 import { duplex, type Method, serverStream, unary } from "../serving/grpc/types.js";
 import { getCaller, toWireError } from "./caller-metadata.js";
@@ -109,6 +109,12 @@ const largeStreamMethods = new Set([kv.rangeStream.path, maintenance.snapshot.pa
 const invalidatesWholeCache =
   /\/(LeaseRevoke|Lock|Unlock|Campaign|Proclaim|Resign|Auth(Enable|Disable)|(User|Role)(Delete|ChangePassword|Revoke\w+))$/;
 
+/** A get of one key or a small put rarely queues at a member. Without their client's id, these calls share cached headers. */
+function isSmallCall({ path }: Route, request: Uint8Array): boolean {
+  if (path === kv.put.path) return request.length < 2048;
+  return path === kv.range.path && decodeRequest(rpc.RangeRequest, request).rangeEnd.length === 0;
+}
+
 class Forwarder {
   private readonly parts: ProxyParts;
   /** The highest revision of any KV response. Tracked only if `keepsOrder` is set. */
@@ -155,8 +161,9 @@ class Forwarder {
 
   private async forward(route: Route, request: Uint8Array, context: CallContext): Promise<EncodedResponse> {
     const { members, keepsOrder } = this.parts;
+    const metadata = forwardedMetadata(context);
     const bytes = await members.unary(route.member, request, {
-      metadata: forwardedMetadata(context),
+      metadata: isSmallCall(route, request) ? metadata : { ...metadata, [proxyClientKey]: clientId(context) },
       signal: context.signal,
     });
     const revision = route.path.startsWith("/etcdserverpb.KV/") ? readRevision(bytes) : 0;
@@ -188,7 +195,7 @@ class Forwarder {
     try {
       const slots = largeStreamMethods.has(route.path) ? callsMax / 8 : 1;
       const stream = await this.parts.members.duplex(route.member, {
-        metadata: forwardedMetadata(context),
+        metadata: { ...forwardedMetadata(context), [proxyClientKey]: clientId(context) },
         signal,
         slots,
       });

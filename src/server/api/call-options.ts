@@ -1,22 +1,21 @@
 /** Proposal options for an API call. The abort signal is created lazily, so it is read from the call's context only when needed. */
-import type { ProposeOptions, WaitOptions } from "../replica/types.js";
+import { type CallContext, clientId } from "../../serving/grpc/handler-types.js";
+import type { ProposeOptions } from "../replica/types.js";
 import type { Caller } from "../state/auth-types.js";
-
-type Context = WaitOptions & Pick<ProposeOptions, "remote">;
 
 export class CallOptions implements ProposeOptions {
   readonly caller: Caller;
   readonly cost: number | undefined;
-  private readonly context: Context;
+  private readonly context: CallContext;
 
-  constructor(context: Context, caller: Caller, cost?: number) {
+  constructor(context: CallContext, caller: Caller, cost?: number) {
     this.context = context;
     this.caller = caller;
     this.cost = cost;
   }
 
-  get remote(): string | undefined {
-    return this.context.remote;
+  get client(): string {
+    return clientId(this.context);
   }
 
   get signal(): AbortSignal {

@@ -1,13 +1,13 @@
 /**
- * Runs one read of the local state, either inline (on the main thread) or on the range thread, and reports its duration for metrics and
- * tracing. Used by ranges, read-only transactions and lease queries.
+ * Runs one read of the local state, either inline (on the main thread) or on a worker thread, and reports its duration for metrics and
+ * tracing. Used by ranges, read-only transactions, lease queries and the measuring of writes.
  */
 
 import { WireError } from "../../../proto/status.js";
 import { abortError } from "../../base/cancellation.js";
 import { invariant } from "../../base/invariant.js";
 import type { Mutex } from "../../base/mutex.js";
-import type { CallContext } from "../../serving/grpc/handler-types.js";
+import { type CallContext, clientId } from "../../serving/grpc/handler-types.js";
 import type { Caller } from "../state/auth-types.js";
 import type { EncodedRead, ReadOutcome, StateReader, WholeRead } from "../state/types.js";
 import type { GuardedDependencies, ObservedRead } from "./dependencies.js";
@@ -24,7 +24,7 @@ export interface SlicedReadDependencies extends LongReadDependencies {
 
 export interface ReadCall {
   readonly deps: LongReadDependencies;
-  readonly context: Pick<CallContext, "signal" | "remote">;
+  readonly context: Pick<CallContext, "signal" | "remote" | "metadata">;
   readonly caller: Caller;
 }
 
@@ -56,7 +56,7 @@ export function runOnWorkerIfLong(call: ReadCall, read: WholeRead): Promise<Enco
   return needsWorker(call.deps.replica.state, read) ? runOnWorker(call, read) : undefined;
 }
 
-/** Runs the read on the range thread. Resolves with undefined if the thread is closed; the caller must then read inline. */
+/** Runs the read on a worker thread. Resolves with undefined if the thread is closed; the caller must then read inline. */
 export function runOnWorker({ deps, context, caller }: ReadCall, read: WholeRead): Promise<EncodedRead | undefined> {
   const { replica, workerMutex, clock, onRead } = deps;
   const { readOnWorker } = replica.state;
@@ -74,5 +74,5 @@ export function runOnWorker({ deps, context, caller }: ReadCall, read: WholeRead
     if (outcome.kind === "refused") throw new WireError(outcome.status);
     return result;
   };
-  return workerMutex.run(work, context.signal, context.remote);
+  return workerMutex.run(work, context.signal, clientId(context));
 }

@@ -17,6 +17,7 @@ export class ReadSlices {
   /** The waiting calls of {@link continueRead}, oldest first. Each adds one turn, which may go to another chunk. */
   private readonly chunks: { readonly keysRead: number; readonly read: () => void }[] = [];
   private readonly chunkTurns = new Mutex();
+  private readonly writeTurns = new Mutex();
   private oldestCreditMs = 0;
   private spentMs = 0;
   private sliceEnd: Promise<void> | undefined;
@@ -40,16 +41,22 @@ export class ReadSlices {
     });
   }
 
-  /** Resolves in a slice that has time left, in order of arrival. Rejects if the call was cancelled meanwhile. */
-  async next(context: Pick<CallContext, "signal">): Promise<void> {
-    await this.timeLeft();
+  /**
+   * Resolves in a slice that has time left. Rejects if the call was cancelled meanwhile. Reads go in order of arrival. A write that is to
+   * be measured names its `client`. These clients take turns, and together get at most every other turn while reads wait.
+   */
+  async next(context: Pick<CallContext, "signal">, client?: string): Promise<void> {
+    await (client === undefined
+      ? this.timeLeft()
+      : this.writeTurns.run(() => this.timeLeft("writes"), undefined, client));
     if (context.signal.aborted) throw abortError(context.signal);
   }
 
-  private timeLeft(): Promise<void> {
-    return this.queue.run(async () => {
+  private timeLeft(kind: "reads" | "writes" = "reads"): Promise<void> {
+    const wait = async (): Promise<void> => {
       if (this.isUsedUp) await this.sliceEnd;
-    });
+    };
+    return this.queue.run(wait, undefined, kind);
   }
 
   /**

@@ -1,9 +1,10 @@
 /** Measures how much stored data a write processes, before the write is proposed. */
+
 import type { TxnRequest } from "../../../proto/gen/etcd/rpc.js";
 import { status, WireError } from "../../../proto/status.js";
 import { linkSignals } from "../../base/abort.js";
 import { deadline, orAborted } from "../../base/cancellation.js";
-import type { CallContext } from "../../serving/grpc/handler-types.js";
+import { type CallContext, clientId } from "../../serving/grpc/handler-types.js";
 import type { Caller } from "../state/auth-types.js";
 import { costMin, mayBeExpensive } from "../state/txn-cost.js";
 import { hasManyScans } from "../state/txn-scans.js";
@@ -51,7 +52,12 @@ export async function measureWrite(
 
   const timeout = deadline(clock, measureMsMax);
   const linked = linkSignals(context.signal, timeout.signal);
-  const call = { deps, request, context: { signal: linked.signal, remote: context.remote }, caller };
+  const call = {
+    deps,
+    request,
+    context: { signal: linked.signal, remote: context.remote, metadata: context.metadata },
+    caller,
+  };
   try {
     return await orAborted(mustWait ? measureInNextSlice(call) : measureExpensive(call), linked.signal);
   } catch (error) {
@@ -65,7 +71,7 @@ export async function measureWrite(
 }
 
 async function measureInNextSlice(call: WriteCall): Promise<number> {
-  await call.deps.readSlices.next(call.context);
+  await call.deps.readSlices.next(call.context, clientId(call.context));
   return measureIfCheap(call) ?? measureExpensive(call);
 }
 

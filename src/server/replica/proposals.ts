@@ -21,12 +21,15 @@ import { status, WireError, type WireStatus } from "../../../proto/status.js";
 import { errorIfAborted } from "../../base/cancellation.js";
 import { costMin } from "../state/txn-cost.js";
 import type { Applied } from "../state/types.js";
+import { ProposalBuffer } from "./proposal-buffer.js";
 import { ProposalWindow, type WeightedCommand } from "./proposal-window.js";
 import type { Outcome, ProposeOptions } from "./types.js";
 
 interface WaitingCall extends Submission, WeightedCommand {
   /** Undefined if the command is exempt from flow control. */
   readonly window: Window | undefined;
+  /** Set only when the call is buffered, because identifying the client parses the call's metadata. */
+  client: string | undefined;
   deadlineMs: number;
   /** The request id of the latest attempt. */
   attempt: number;
@@ -65,7 +68,7 @@ export interface TimeoutContext {
 
 export interface ProposalsOptions {
   readonly timeoutMs: number;
-  /** Maximum size of the commands buffered while there is no leader or the window is full. Further commands are rejected. */
+  /** Maximum size of the commands buffered while there is no leader or the window is full. */
   readonly heldBytesMax: number;
   /** Size of the window. While this many bytes of large commands are in flight, further large commands are queued. */
   readonly windowBytes: number;
@@ -77,7 +80,7 @@ export interface ProposalsOptions {
   readonly propose: (requestId: number, data: Uint8Array) => void;
 }
 
-/** Commands smaller than this bypass the window, so that locks and leases never wait behind a bulk load. */
+/** Commands smaller than this bypass the window for large commands, so that locks and leases do not queue behind a bulk load. */
 const largeBytes = 4 * 1024;
 /** A window is emptied after this many election timeouts without progress. */
 const stalledElections = 2;
@@ -90,8 +93,8 @@ export class Proposals {
   private readonly retries = new Map<number, number>();
   /** The calls that wait for a leader. */
   private readonly held = new Set<number>();
-  /** Total size of the held and queued commands. */
-  private heldBytes = 0;
+  /** The held and queued calls. */
+  private readonly buffer: ProposalBuffer<WaitingCall>;
   private readonly large: Window;
   private readonly moderate: Window;
   private readonly expensive: Window;
@@ -102,6 +105,7 @@ export class Proposals {
 
   constructor(options: ProposalsOptions) {
     this.options = options;
+    this.buffer = new ProposalBuffer(options.heldBytesMax);
     this.large = new ProposalWindow(options.windowBytes);
     this.moderate = new ProposalWindow(options.windowBytes);
     this.expensive = new ProposalWindow(options.windowBytes);
@@ -114,7 +118,7 @@ export class Proposals {
 
   /** Total size of the pending commands that can add much data. Small commands count only while they wait for a leader. */
   get pendingBytes(): number {
-    return this.windows.reduce((sum, { bytes }) => sum + bytes, this.heldBytes);
+    return this.windows.reduce((sum, { bytes }) => sum + bytes, this.buffer.bytes);
   }
 
   /** Returns a new id for a call, a retry or a read. The id is unique until the process restarts. */
@@ -143,7 +147,7 @@ export class Proposals {
         term,
         window,
         weight,
-        client: options.remote,
+        client: undefined,
         resolve,
         reject,
       };
@@ -207,7 +211,7 @@ export class Proposals {
     for (const sequence of sequences) {
       const call = this.waiting.get(sequence);
       if (call === undefined) continue;
-      this.heldBytes -= call.data.byteLength;
+      this.buffer.delete(call);
       this.retries.delete(call.attempt);
       call.attempt = this.nextSequence();
       this.retries.set(call.attempt, sequence);
@@ -232,7 +236,7 @@ export class Proposals {
     for (const call of window.queued.nextTurn()) {
       if (window.isFull) return;
       window.queued.delete(call);
-      this.heldBytes -= call.data.byteLength;
+      this.buffer.delete(call);
       call.deadlineMs = Math.max(call.deadlineMs, Math.min(this.lastTickMs, call.startedMs + timeoutMs) + timeoutMs);
       this.propose(call);
     }
@@ -303,12 +307,12 @@ export class Proposals {
     if (this.reserve(call)) this.held.add(call.sequence);
   }
 
-  /** Reserves buffer space for a command. If the buffer is full, fails the call and returns false. */
+  /** Reserves buffer space for a command. Fails the calls that no longer fit, and returns false if this is one of them. */
   private reserve(call: WaitingCall): boolean {
-    const fits = this.heldBytes + call.data.byteLength <= this.options.heldBytesMax;
-    if (fits) this.heldBytes += call.data.byteLength;
-    else this.fail(call.sequence, status.TooManyRequests);
-    return fits;
+    call.client = call.options.client;
+    const evicted = this.buffer.add(call);
+    for (const { sequence } of evicted) this.fail(sequence, status.TooManyRequests);
+    return !evicted.includes(call);
   }
 
   /** Returns the call of a rejected attempt. If the call has already ended, frees the attempt's place in its window. */
@@ -331,7 +335,7 @@ export class Proposals {
     this.waiting.delete(sequence);
     this.retries.delete(call.attempt);
     if (call.window === this.large) this.large.leave(sequence);
-    if (this.held.delete(sequence) || call.window?.queued.delete(call)) this.heldBytes -= call.data.byteLength;
+    if (this.held.delete(sequence) || call.window?.queued.delete(call)) this.buffer.delete(call);
     return call;
   }
 }

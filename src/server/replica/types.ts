@@ -19,8 +19,8 @@ export interface ProposeOptions extends WaitOptions {
   readonly caller?: Caller;
   /** The work of applying the command, as a share of a flow control window, up to 1. Default: 0. */
   readonly cost?: number | undefined;
-  /** The address of the client connection. Connections take turns in the queue of a window. */
-  readonly remote?: string | undefined;
+  /** Identifies the sender. Clients take turns in the queue of a window. */
+  readonly client?: string | undefined;
 }
 
 /** The result of a successful proposal: the response, and the revision for its header. */

@@ -15,6 +15,15 @@ export interface CallContext {
   resetIfUnread?(idleMs: number): boolean;
 }
 
+/** The gRPC proxy names its own client in this header, because its clients share its connections. */
+export const proxyClientKey = "litecd-proxy-client";
+
+/** Tells clients apart, so that they can share a member's queues fairly. A client can choose part of its id, so the id grants no access. */
+export function clientId({ remote, metadata }: Pick<CallContext, "remote" | "metadata">): string {
+  const proxied = metadata.get(proxyClientKey)?.[0];
+  return proxied !== undefined && /^[!-~]{1,200}$/.test(proxied) ? `${remote},${proxied}` : remote;
+}
+
 /**
  * A unary handler. It reports errors by rejecting with a WireError (proto/status.ts). Any other rejection is a bug and is sent as UNKNOWN.
  */

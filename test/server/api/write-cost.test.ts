@@ -7,6 +7,7 @@ import { ReadSlices } from "../../../src/server/api/read-slices.js";
 import { KeyIndex } from "../../../src/server/state/key-index.js";
 import type { ReadOnWorker } from "../../../src/server/state/types.js";
 import { encodeRead } from "../../../src/server/workers/encoded-responses.js";
+import { proxyClientKey } from "../../../src/serving/grpc/handler-types.js";
 import { ManualClock } from "../../serving/grpc/harness.js";
 import { useFixtures } from "./fixture.js";
 import { bytes, del, op, put, range, times, txn } from "./wire.js";
@@ -142,11 +143,44 @@ it("measures the writes of several connections in turns, and proposes each for i
   const { kv, context, replica, propose } = await openFilled();
   const readOnWorker: ReadOnWorker = (_read, _caller, done) => void setImmediate(done, undefined);
   Object.assign(replica.state, { readOnWorker });
-  await Promise.all([..."aaaabb"].map((remote) => kv.txn(reads(1), { ...context(), remote })));
-  expect(propose.mock.calls.map(([, options]) => options?.remote).join("")).toBe("aababa");
+  await Promise.all("aaaabb".split("").map((remote) => kv.txn(reads(1), { ...context(), remote })));
+  expect(propose.mock.calls.map(([, options]) => options?.client).join("")).toBe("aababa");
 });
 
-it("counts a read once if both branches have it, as in a lock request", async () => {
+it("gives connections turns in the next time slice", async () => {
+  const { kv, context, propose } = await openFilled();
+  using _ = vi.spyOn(ReadSlices.prototype, "isUsedUp", "get").mockReturnValue(true);
+  await Promise.all("aaaabb".split("").map((remote) => kv.deleteRange(del("a", "b"), { ...context(), remote })));
+  expect(propose.mock.calls.map(([, options]) => options?.client).join("")).toBe("aababa");
+});
+
+it("lets neither the reads nor the writes of many clients take all turns in a time slice", async () => {
+  const slices = new ReadSlices(new ManualClock());
+  let order = "";
+  const wait = (client?: string) =>
+    slices.next(new AbortController(), client).then(() => (order += client ? "w" : "r"));
+  await Promise.all(Array.from({ length: 40 }, (_, n) => wait(n < 20 ? undefined : `${n}`)));
+  expect(order.slice(0, 20)).toMatch(/^(r{1,4}w)+r{0,4}$/);
+});
+
+it("gives each client of a proxy its own turns", async () => {
+  const { kv, context, replica, propose } = await openFilled();
+  const readOnWorker: ReadOnWorker = (_read, _caller, done) => void setImmediate(done, undefined);
+  Object.assign(replica.state, { readOnWorker });
+  const from = (id: string) => ({ ...context(), remote: "p", metadata: new Map([[proxyClientKey, [id]]]) });
+  await Promise.all("aaabé".split("").map((id) => kv.txn(reads(1), from(id))));
+  expect(propose.mock.calls.map(([, options]) => options?.client)).toEqual(["p,a", "p,a", "p,b", "p", "p,a"]);
+});
+
+it("counts the past holders of a lock once", async () => {
+  const { kv, lock, context, replica, lastCost } = await openFilled();
+  await replica.propose({ $case: "txn", value: txn({ success: times(4000, (n) => op.put(`lock/${n}`)) }) });
+  await kv.deleteRange(del("lock/", "lock0"), context());
+  await lock.lock({ name: bytes("lock"), lease: 0n }, context());
+  expect(lastCost()).toBe("0.01");
+});
+
+it("counts a read once if both branches have it", async () => {
   const { kv, context, lastCost } = await openFilled();
   for (const [read, cost] of [
     [op.range("k", "l"), "0.11"],

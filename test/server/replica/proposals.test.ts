@@ -307,13 +307,42 @@ describe("expensive proposals", () => {
       for (const sequence of sequences) proposals.settle(sequence, done);
       return tick(0);
     };
-    for (const cost of [1, 1, 1, 1]) submit({ options: { cost, remote: "a" } });
+    for (const cost of [1, 1, 1, 1]) submit({ options: { cost, client: "a" } });
     expect(finish(1)).toEqual([1, 2]);
-    for (const cost of [0.5, 0.5, 0.5]) submit({ options: { cost, remote: "b" } });
+    for (const cost of [0.5, 0.5, 0.5]) submit({ options: { cost, client: "b" } });
     expect(finish(2)).toEqual([1, 2, 5, 6]);
     expect(finish(5, 6)).toEqual([1, 2, 5, 6, 3]);
     expect(finish(3)).toEqual([1, 2, 5, 6, 3, 7, 4]);
   });
+
+  it.each([true, false])(
+    "displace the calls of the client that fills the buffer (leader known: %s)",
+    async (leaderKnown) => {
+      const { proposals, submit, tick } = expensiveBurst(1);
+      const refused: unknown[] = [];
+      for (const [client, length] of [
+        ["a", 200],
+        ["a", 200],
+        ["a", 600],
+        ["a", 100],
+        ["b", 300],
+        ["b", 400],
+      ] as const) {
+        const options = { cost: leaderKnown ? 0.1 : 0, client };
+        const { sequence, result } = submit({ options, data: new Uint8Array(length) }, leaderKnown);
+        result.catch(({ message }: Error) => refused.push([sequence, message]));
+      }
+      expect(proposals.pendingBytes).toBe(100 + 600 + 300);
+      proposals.settle(1, done);
+      // Held calls are proposed under new ids.
+      expect(tick(0)).toEqual(leaderKnown ? [1, 4, 6] : [1, 8, 9]);
+      for (const sequence of [4, 6]) expect(proposals.settle(sequence, done)).toBe(true);
+      expect(proposals.pendingBytes).toBe(0);
+      await expect
+        .poll(() => refused)
+        .toEqual([5, 2, 3, 7].map((sequence) => [sequence, status.TooManyRequests.message]));
+    },
+  );
 
   it("do not delay moderate proposals, which also stay in a window after a timeout", () => {
     const { core, send, tick } = expensiveBurst(1, ...Array<number>(51).fill(0.02));

@@ -230,6 +230,8 @@ it("estimates the cost of every kind of scan and rewrite", () => {
   for (const request of [values(10), gets(10), valueRanges(1), reads(1), ranges(550)])
     expect(cost(request)).toBeCloseTo(0.11, 2);
   expect([rewrites(6), values(100), ranges(6000)].map(cost)).toEqual([1, 1, 1]);
+  for (const request of [rewrites(34), values(540)])
+    expect(() => cost(request)).toThrow(status.TxnScansTooMuch.message);
 });
 
 it("estimates a read of an old revision by the old value", () => {
