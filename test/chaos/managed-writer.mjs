@@ -1,6 +1,7 @@
 /**
- * Writes numbered keys until its standard input closes, and then checks that every acknowledged write is stored. Each line of input names a
- * bundle to switch to. Prints `ok N` or `failed N` for each write, and finally `lost N`. Arguments: the first bundle, then the endpoints.
+ * Writes numbered keys until its standard input closes, and then checks that every acknowledged write is stored. Each line of input is a
+ * JSON object that changes `bundle` or `pauseMs`. Prints `ok N` or `failed N` for each write, and finally `lost N`. Arguments: the first
+ * bundle, then the endpoints.
  */
 import { readFileSync } from "node:fs";
 import { createInterface } from "node:readline";
@@ -8,9 +9,9 @@ import { setTimeout as sleep } from "node:timers/promises";
 import { createClient } from "../../dist/lib/index.js";
 
 const [firstBundle, ...endpoints] = process.argv.slice(2);
-const state = { bundle: firstBundle, isWriting: true };
+const state = { bundle: firstBundle, pauseMs: 50, isWriting: true };
 createInterface(process.stdin)
-  .on("line", (line) => (state.bundle = line))
+  .on("line", (line) => Object.assign(state, JSON.parse(line)))
   .on("close", () => (state.isWriting = false));
 
 function connect(bundle) {
@@ -33,7 +34,7 @@ for (let number = 0; state.isWriting; number++) {
   } catch (error) {
     console.log(`failed ${number}: ${error.message}`);
   }
-  await sleep(5);
+  await sleep(state.pauseMs);
 }
 const { kvs } = await current.client.raw.kv.range({ key: Buffer.from("writer/"), rangeEnd: Buffer.from("writer0") });
 const stored = new Set(kvs.map(({ key }) => Buffer.from(key).toString()));

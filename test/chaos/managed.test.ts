@@ -3,7 +3,7 @@ import { copyFileSync, mkdirSync, mkdtempSync, readFileSync, rmSync, writeFileSy
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { fileURLToPath } from "node:url";
-import { afterAll, beforeAll, describe, expect, it, vi } from "vitest";
+import { afterAll, beforeAll, describe, expect, it, onTestFinished, vi } from "vitest";
 import { litecd, litectl } from "../support/member.js";
 import { hasNamespaces, type Machine, type MachineProcess, Network } from "../support/namespaces.js";
 import { realEtcdDirectory } from "../support/real-etcd.js";
@@ -88,6 +88,12 @@ describe.runIf(hasNamespaces).sequential("a cluster created with litecd init", (
     const before = written("ok").length;
     await expect.poll(() => written("ok").length).toBeGreaterThan(before + 10);
   }
+  const tellWriter = (change: object) => writer.child.stdin.write(`${JSON.stringify(change)}\n`);
+  /** Until the test ends, writes often enough to notice a brief outage. That keeps two cores busy. */
+  function writeQuickly() {
+    tellWriter({ pauseMs: 5 });
+    onTestFinished(() => void tellWriter({ pauseMs: 50 }));
+  }
   /** Returns the voters' ids by name. */
   async function voters() {
     const rows = (await operator.run("litectl member list"))
@@ -126,12 +132,13 @@ describe.runIf(hasNamespaces).sequential("a cluster created with litecd init", (
   });
 
   it("rotates its CAs without a failed write", async () => {
+    writeQuickly();
     const failed = written("failed");
     await operator.run("litectl cert rotate-ca --yes");
     await operator.run("litectl cert issue root --bundle new.json");
     await operator.run("litectl context set prod --from new.json");
     await moreWrites();
-    writer.child.stdin.write(`${join(operator.home, "new.json")}\n`);
+    tellWriter({ bundle: join(operator.home, "new.json") });
     await expect.poll(() => writer.output()).toContain("switched");
     await operator.run("litectl cert rotate-ca --finish --yes");
     await moreWrites();
@@ -174,6 +181,7 @@ describe.runIf(hasNamespaces).sequential("a cluster created with litecd init", (
   });
 
   it("renews its certificates without a failed write", async () => {
+    writeQuickly();
     const failed = written("failed");
     await Promise.all(
       hosts.map(async (each) => {
