@@ -87,7 +87,7 @@ export class Scans {
         this.compares.push({ range, weight: loadsValues ? keyWeights.valueCompare : keyWeights.compare });
     }
     for (const operation of success) this.#addOperation(operation);
-    // Only one branch runs, so a read that both have in common counts once. Every lock request has one.
+    // Only one branch runs, so a read that both have in common counts once, as in the Lock service.
     for (const [at, operation] of failure.entries())
       if (!isSameRead(operation, success[at])) this.#addOperation(operation);
   }

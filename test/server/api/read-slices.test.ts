@@ -182,3 +182,16 @@ it("a get that is cancelled while it waits is not read", async () => {
   await expect(waiting).rejects.toThrow();
   expect(slices).toEqual([1, 0]);
 });
+
+it("a client's long list overtakes another client's backlog of them", async () => {
+  const { services, context } = (await openMember(6)).fixture;
+  for (let from = 0; from < 400; from += 50) {
+    const success = Array.from({ length: 50 }, (_, n) => op.put(keyOf(from + n), "v".repeat(40_000)));
+    await services.kv.txn(txn({ success }), context());
+  }
+  let order = "";
+  const list = (remote: string, n: number) =>
+    services.kv.range(range("l", `m${n}`), { ...context(), remote }).then(() => (order += remote));
+  await Promise.all("aaaab".split("").map(list));
+  expect(order).toBe("aabaa");
+});

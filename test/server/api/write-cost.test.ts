@@ -118,6 +118,7 @@ describe("with authentication", () => {
   });
 });
 
+const respondLater: ReadOnWorker = (_read, _caller, done) => void setImmediate(done, undefined);
 const reads = (count: number) => txn({ success: [op.put("a"), ...times(count, () => op.range("k", "l"))] });
 
 it("measures writes while a long read is running", async () => {
@@ -141,8 +142,7 @@ it("does not propose a denied write that may exceed the scan limits", async () =
 
 it("measures the writes of several connections in turns, and proposes each for its connection", async () => {
   const { kv, context, replica, propose } = await openFilled();
-  const readOnWorker: ReadOnWorker = (_read, _caller, done) => void setImmediate(done, undefined);
-  Object.assign(replica.state, { readOnWorker });
+  Object.assign(replica.state, { readOnWorker: respondLater });
   await Promise.all("aaaabb".split("").map((remote) => kv.txn(reads(1), { ...context(), remote })));
   expect(propose.mock.calls.map(([, options]) => options?.client).join("")).toBe("aababa");
 });
@@ -165,8 +165,7 @@ it("lets neither the reads nor the writes of many clients take all turns in a ti
 
 it("gives each client of a proxy its own turns", async () => {
   const { kv, context, replica, propose } = await openFilled();
-  const readOnWorker: ReadOnWorker = (_read, _caller, done) => void setImmediate(done, undefined);
-  Object.assign(replica.state, { readOnWorker });
+  Object.assign(replica.state, { readOnWorker: respondLater });
   const from = (id: string) => ({ ...context(), remote: "p", metadata: new Map([[proxyClientKey, [id]]]) });
   await Promise.all("aaabé".split("").map((id) => kv.txn(reads(1), from(id))));
   expect(propose.mock.calls.map(([, options]) => options?.client)).toEqual(["p,a", "p,a", "p,b", "p", "p,a"]);

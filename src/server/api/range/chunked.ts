@@ -6,7 +6,7 @@ import { encoded } from "../../../../proto/encoded.js";
 import { RangeResponse } from "../../../../proto/gen/etcd/rpc.js";
 import { status, WireError } from "../../../../proto/status.js";
 import { abortError, yieldToEventLoop } from "../../../base/cancellation.js";
-import { Encoded } from "../../../serving/grpc/handler-types.js";
+import { clientId, Encoded } from "../../../serving/grpc/handler-types.js";
 import { ChunkCursor, encodePairs, firstChunkRequest, splitPairs } from "../../state/range-chunks.js";
 import type { RangeChunk, WholeRead, WorkerRangeResult } from "../../state/types.js";
 import { measureRead, needsWorker, runOnWorkerIfLong } from "../local-reads.js";
@@ -109,10 +109,11 @@ async function readOtherChunks(call: RangeCall, first: RangeChunk, offload: bool
     await append();
   }
   if (!cursor.isDone) {
-    await deps.chunkedMutex.run(async () => {
+    const readRest = async (): Promise<void> => {
       // The yield's timer runs during the read, so that the thread does not idle.
       while (!cursor.isDone) await Promise.all([yieldBetweenChunks(call), append()]);
-    });
+    };
+    await deps.chunkedMutex.run(readRest, undefined, clientId(call.context));
   }
   return { pairs, rest, taken: cursor.taken, more: cursor.more, revision: cursor.position.revision };
 }
