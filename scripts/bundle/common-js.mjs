@@ -22,7 +22,8 @@ export async function bundleCommonJs(sources, options) {
     supported: { "dynamic-import": false },
     external: options.external.filter((name) => !withoutCommonJs.includes(name)),
     minifyWhitespace: true,
-    lineLimit: 200,
+    // Node prints the source line of an uncaught error. Shorter lines compress less well.
+    lineLimit: 500,
     // Worker threads run the ES modules, so paths are resolved relative to dist/lib.
     define: { "import.meta.url": "libraryUrl" },
     banner: {

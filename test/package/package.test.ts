@@ -164,8 +164,8 @@ describe("the tarball", () => {
     expect(imported.filter((file) => !declarations.includes(file))).toEqual([]);
   });
 
-  it("is smaller than 3.6 MB", async () => {
-    expect((await stat(project.tarball)).size).toBeLessThan(3_600_000);
+  it("is smaller than 3.5 MB", async () => {
+    expect((await stat(project.tarball)).size).toBeLessThan(3_500_000);
   });
 });
 

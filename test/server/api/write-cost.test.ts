@@ -131,6 +131,11 @@ it("measures writes while a long read is running", async () => {
   await expect.poll(() => readOnWorker).toHaveBeenCalled();
   await kv.txn(reads(5), as("root"));
   expect(lastCost()).toBe("0.56");
+  // A cheap or denied write needs no thread, however many ranges it has.
+  await kv.txn(txn({ success: times(5, (n) => op.del(`a${n}`, "b")) }), as("root"));
+  expect(lastCost()).toBe("0.00");
+  await expect(kv.txn(reads(5), as("bob"))).rejects.toMatchObject(status.PermissionDenied);
+  expect(readOnWorker.mock.calls.map(([{ kind }]) => kind)).toEqual(["range", "cost"]);
 });
 
 it("does not propose a denied write that may exceed the scan limits", async () => {
