@@ -4,6 +4,7 @@
  * argument `tools`, also installs the packages of test/package.json, which `npm ci` omits.
  */
 import { spawnSync } from "node:child_process";
+import { createHash } from "node:crypto";
 import { existsSync, lstatSync, mkdirSync, readdirSync, readFileSync, statSync, writeFileSync } from "node:fs";
 
 const withTools = process.argv.includes("tools");
@@ -41,17 +42,12 @@ function canLoadSqlite() {
   return spawnSync(process.execPath, ["-e", 'new (require("better-sqlite3"))(":memory:")']).status === 0;
 }
 
-/**
- * Builds dist/ if it is out of date. The stamp file records the newest source ctime and the built files. Directories count as sources,
- * because deleting a file changes its directory's ctime.
- */
+/** Builds dist/ if it is out of date. The stamp file records a hash of the sources, and the built files. */
 function build() {
   const stamp = "dist/.built";
-  const folders = ["src", "proto", "scripts"];
-  const inputs = [...folders, ...folders.flatMap(pathsIn), "package.json", "package-lock.json", "tsconfig.json"];
-  const newest = String(Math.max(...inputs.map((path) => statSync(path).ctimeMs)));
+  const sources = hashSources();
   const [builtFrom, ...files] = existsSync(stamp) ? readFileSync(stamp, "utf8").split("\n") : [];
-  if (builtFrom === newest && files.every((path) => existsSync(path))) return;
+  if (builtFrom === sources && files.every((path) => existsSync(path))) return;
   console.error("Building");
   mkdirSync("dist", { recursive: true });
   writeFileSync(stamp, "");
@@ -59,7 +55,18 @@ function build() {
   npm("run", "--silent", "build");
   // Other scripts keep their output in dist/ too.
   const built = pathsIn("dist").filter((path) => lstatSync(path).ctimeMs >= began);
-  writeFileSync(stamp, [newest, ...built].join("\n"));
+  writeFileSync(stamp, [sources, ...built].join("\n"));
+}
+
+function hashSources() {
+  const paths = [...["src", "proto", "scripts"].flatMap(pathsIn), "package.json", "package-lock.json", "tsconfig.json"];
+  const hash = createHash("sha256");
+  // An editor's lock file can be a dangling link.
+  for (const path of paths.filter((each) => statSync(each, { throwIfNoEntry: false })?.isFile()).toSorted()) {
+    const content = readFileSync(path);
+    hash.update(`${path}\0${content.length}\0`).update(content);
+  }
+  return hash.digest("hex");
 }
 
 function pathsIn(folder) {

@@ -13,7 +13,7 @@ export interface Suite {
 }
 
 /** Workers per stage, for two cores. Tests that mostly wait get more workers, and cluster tests with real timeouts get fewer. */
-export const stages = { quick: 3, busy: 3, waiting: 5, clusters: 3, alone: 1, simulator: 2 } as const;
+export const stages = { quick: 3, busy: 4, waiting: 5, clusters: 3, alone: 1, simulator: 2 } as const;
 
 const unassigned = new Set(
   readdirSync(fileURLToPath(new URL(".", import.meta.url)), { recursive: true, encoding: "utf8" })
@@ -115,6 +115,7 @@ export const suites: readonly Suite[] = [
     env: { LITECD_TEST_SERVER: "etcd" },
   },
   { name: "server", stage: "busy", files: take("server serving runtime base certificates checkers backup") },
+  { name: "terminal", stage: "busy", files: take("prompts signals type-ahead", "test/cli/terminal") },
   { name: "cli", stage: "busy", files: take("cli admin"), env: onBinary },
   { name: "interop", stage: "busy", files: take("conformance interop network-faults") },
   { name: "browser", stage: "busy", files: take("console"), env: onBinary },

@@ -21,6 +21,7 @@ jobs:
           - quick
           - quick-on-etcd
           - server
+          - terminal
           - cli
           - interop
           - browser

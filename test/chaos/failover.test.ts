@@ -5,11 +5,12 @@
 import { describe, expect, it } from "vitest";
 import { loseLeaders } from "../../bench/failover/leader-loss.js";
 import { restartAll } from "../../bench/failover/rolling-restart.js";
-import { etcdIn, litecd } from "../support/member.js";
+import { cheapest, etcdIn } from "../support/member.js";
 import { realEtcdDirectory } from "../support/real-etcd.js";
 import { onlyServer } from "../support/settings.js";
 
-const program = onlyServer === "etcd" ? etcdIn(realEtcdDirectory) : litecd;
+// chaos.test.ts kills and partitions members that run on Node.
+const program = onlyServer === "etcd" ? etcdIn(realEtcdDirectory) : cheapest("litecd");
 
 const cluster = { program: program, size: 3 };
 

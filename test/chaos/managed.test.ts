@@ -4,7 +4,7 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { fileURLToPath } from "node:url";
 import { afterAll, beforeAll, describe, expect, it, onTestFinished, vi } from "vitest";
-import { litecd, litectl } from "../support/member.js";
+import { cheapest, litecd } from "../support/member.js";
 import { hasNamespaces, type Machine, type MachineProcess, Network } from "../support/namespaces.js";
 import { realEtcdDirectory } from "../support/real-etcd.js";
 
@@ -43,7 +43,9 @@ class Host {
   spawn(line: string): MachineProcess {
     const [name, ...words] = line.replace(/#.*/, "").replace("/var/lib/litecd", this.dataDir).trim().split(/ +/);
     const etcdctl = { command: join(realEtcdDirectory, "etcdctl"), args: [] };
-    const { command, args } = name === "litecd" ? litecd : name === "litectl" ? litectl : etcdctl;
+    // Two members are enough to test Node's TLS on both sides of a peer connection.
+    const server = addresses.slice(0, 2).includes(this.machine.address) ? litecd : cheapest("litecd");
+    const { command, args } = name === "litecd" ? server : name === "litectl" ? cheapest("litectl") : etcdctl;
     return this.machine.spawn([command, ...args, ...words], { cwd: this.home, env: { HOME: this.home } });
   }
 

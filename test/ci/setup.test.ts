@@ -1,7 +1,17 @@
 /** Tests scripts/setup.mjs in a minimal clone, with a fake npm that records its calls. */
 import { spawn, spawnSync } from "node:child_process";
 import { once } from "node:events";
-import { cpSync, existsSync, mkdirSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from "node:fs";
+import {
+  cpSync,
+  existsSync,
+  mkdirSync,
+  mkdtempSync,
+  readFileSync,
+  renameSync,
+  rmSync,
+  symlinkSync,
+  writeFileSync,
+} from "node:fs";
 import { tmpdir } from "node:os";
 import { dirname, join } from "node:path";
 import { afterEach, beforeEach, expect, it } from "vitest";
@@ -52,6 +62,10 @@ afterEach(() => rmSync(clone, { recursive: true }));
 it.each([
   { change: "nothing", act: () => undefined, calls: [] },
   { change: "a source file", act: () => write("src/main.ts", "changed"), calls: ["run build"] },
+  { change: "a source file saved unchanged", act: () => write("src/main.ts", "{}"), calls: [] },
+  { change: "a renamed source file", act: () => renameSync(at("src/main.ts"), at("src/b.ts")), calls: ["run build"] },
+  { change: "a deleted source file", act: () => rmSync(at("src/main.ts")), calls: ["run build"] },
+  { change: "a dangling link", act: () => symlinkSync("nowhere", at("src/.#main.ts")), calls: [] },
   { change: "a deleted built file", act: () => rmSync(at("dist/server/main.js")), calls: ["run build"] },
   { change: "uncompiled SQLite", act: () => rmSync(at(`${sqlite}/index.js`)), calls: ["rebuild better-sqlite3"] },
 ])("runs $calls for $change", ({ act, calls }) => {

@@ -1,6 +1,7 @@
 /** Runs a program on a pseudo-terminal, types input, and reports the terminal's final state. Uses Python, because Node has no PTY API. */
 import { execFile } from "node:child_process";
 import { promisify } from "node:util";
+import { python } from "../support/programs.js";
 import { writeStdin } from "../support/write-stdin.js";
 
 const run = promisify(execFile);
@@ -91,7 +92,7 @@ export async function onTerminal(
   argv: readonly string[],
   { env = {}, typings = [], timeoutMs = 60_000 }: TerminalOptions = {},
 ): Promise<TerminalRun> {
-  const running = run("python3", ["-c", script], { timeout: timeoutMs + 30_000 });
+  const running = run(python(), ["-S", "-c", script], { timeout: timeoutMs + 30_000 });
   const all = { PATH: process.env["PATH"], TERM: "xterm", LANG: "C.UTF-8", ...env };
   writeStdin(running.child, JSON.stringify({ argv, env: all, typings, timeoutMs }));
   const { timeout, ...ended } = JSON.parse((await running).stdout) as TerminalRun & { timeout: Timeout | null };

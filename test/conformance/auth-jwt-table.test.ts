@@ -64,10 +64,14 @@ authTable({
     await populate(client);
     const rootToken = await signed({ username: "root", revision: 1 });
     const current = async (): Promise<number> => Number((await client.authStatus({}, rootToken)).authRevision);
-    const now =
-      (username: string, options: Signature = {}) =>
-      async () =>
-        signed({ username, revision: await current() }, options);
+    const now = (username: string, options: Signature = {}) => {
+      let last: { revision: number; token: CallExtras } | undefined;
+      return async () => {
+        const revision = await current();
+        if (last?.revision !== revision) last = { revision, token: await signed({ username, revision }, options) };
+        return last.token;
+      };
+    };
     const alice = { username: "alice", revision: await current() };
     const unsigned = new UnsecuredJWT({ ...alice }).setExpirationTime("10m").encode();
     return {

@@ -4,7 +4,7 @@
  */
 import { expect, it, vi } from "vitest";
 import { Cluster } from "../support/cluster.js";
-import { litecd, type Member } from "../support/member.js";
+import { cheapest, litecd, type Member } from "../support/member.js";
 import { type RawClient, rawClient } from "../support/raw-client.js";
 import { isNightly, seedOfRun } from "../support/settings.js";
 import { readStoredState } from "../support/state-file.js";
@@ -158,7 +158,8 @@ it.each([1, 3])(
   "a cluster of %i loses no acknowledged write when it is killed during a merge and with an uncommitted batch",
   { timeout: 120_000 + killsMax * 30_000 },
   async (size) => {
-    await using cluster = await Cluster.start({ program: litecd, size, flags: slowCompaction });
+    const program = size === 1 ? litecd : cheapest("litecd");
+    await using cluster = await Cluster.start({ program, size, flags: slowCompaction });
     const { members } = cluster;
     const crashes = new MergeCrashes(members, seedOfRun(size === 1 ? 0 : 1));
     let hits = 0;

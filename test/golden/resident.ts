@@ -3,14 +3,14 @@
  * runs the short commands that litectl_stub.py forwards, one at a time. For other commands, litectl_stub.py executes litectl itself. The members started
  * through litecd_stub.py share one process.
  */
-import { execFile } from "node:child_process";
 import { mkdtemp, rm } from "node:fs/promises";
 import { createServer, type Socket } from "node:net";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { fileURLToPath } from "node:url";
-import { inspect, promisify } from "node:util";
+import { inspect } from "node:util";
 import { litectlBytes } from "../cli/captured.js";
+import { python } from "../support/programs.js";
 import { startResident } from "../support/resident-litecd.js";
 
 export interface Resident extends AsyncDisposable {
@@ -44,7 +44,7 @@ async function listenForStub(
   const server = createServer({ allowHalfOpen: true }, onConnection);
   await new Promise<void>((resolve) => server.listen(path, resolve));
   return {
-    command: `${await python()} -I -S ${fileURLToPath(new URL(script, import.meta.url))} ${path} ${extraArgs}`,
+    command: `${python()} -I -S ${fileURLToPath(new URL(script, import.meta.url))} ${path} ${extraArgs}`,
     async [Symbol.asyncDispose]() {
       await new Promise((resolve) => server.close(resolve));
       await rm(directory, { recursive: true, force: true });
@@ -89,10 +89,4 @@ function readRequest(socket: Socket): Promise<string> {
     socket.once("end", () => resolve(Buffer.concat(chunks).toString()));
     socket.once("error", reject);
   });
-}
-
-/** Returns the interpreter's path, because `python3` can be a shim that searches for it on every start. */
-async function python(): Promise<string> {
-  const { stdout } = await promisify(execFile)("python3", ["-c", "import sys; print(sys.executable)"]);
-  return stdout.trim();
 }

@@ -2,10 +2,12 @@
  * The CommonJS build, for loaders that cannot require an ES module (here Node with that feature disabled). It must work alongside the copy
  * that `import` loads in the same process.
  */
+import { readdirSync, readFileSync } from "node:fs";
+import { join } from "node:path";
 import { generateX25519Identity, identityToRecipient } from "age-encryption";
 import { afterAll, beforeAll, describe, expect, it } from "vitest";
 import { startTestServer, type TestServer } from "../../src/server/testing/index.js";
-import { linkedProject, type Project } from "./installed.js";
+import { linkedProject, type Project, root } from "./installed.js";
 import { entries } from "./typed-programs.js";
 
 let project: Project;
@@ -160,4 +162,12 @@ describe("two copies of the package in one process", () => {
     `;
     expect(await printed("leases.cjs", code)).toMatch(/^Lease\w+\ntrue\n$/);
   });
+});
+
+it("the library uses isError, because instanceof Error is false for Node's errors in Jest", () => {
+  // The ES modules have the same code as the CommonJS copy, without other packages.
+  const folder = join(root, "dist/lib");
+  const modules = readdirSync(folder).filter((name) => name.endsWith(".js"));
+  const code = modules.map((name) => readFileSync(join(folder, name), "utf8")).join("\n");
+  expect(code.match(/\S+ instanceof Error\b/g)).toEqual(["value instanceof Error"]);
 });

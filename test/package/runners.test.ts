@@ -118,9 +118,3 @@ it("the library recognizes Node's errors in Jest, where they are no instances of
   const { stderr } = await project.command(process.execPath, [jest, "realm.test.js"], { NODE_ENV: "", NO_COLOR: "1" });
   expect(stderr).toMatch(/Tests: +1 passed/);
 });
-
-it("the library uses isError instead of instanceof Error", () => {
-  const library = readFileSync(join(root, "dist/common/library.cjs"), "utf8");
-  const ours = library.matchAll(/\w+\s+instanceof\s+Error\b/g);
-  expect(Array.from(ours, String)).toEqual(["value instanceof Error"]);
-});

@@ -2,7 +2,7 @@
 import type { WatchCreateRequest, WatchResponse } from "../../proto/gen/etcd/rpc.js";
 import { startTcpProxy } from "../../src/server/testing/proxy.js";
 import type { ClusterTarget } from "../support/cluster-targets.js";
-import { Member } from "../support/member.js";
+import { cheapest, litecd, Member } from "../support/member.js";
 import { metricAt, ProxyProcess } from "../support/proxy-process.js";
 import { type RawClient, rawClient, type WatchStream } from "../support/raw-client.js";
 
@@ -18,7 +18,7 @@ export async function startProxyFixture(
 ) {
   const progress = `--${isEtcd35 ? "experimental-" : ""}watch-progress-notify-interval=300ms`;
   const quick = ["--heartbeat-interval=10", "--election-timeout=100", "--bcrypt-cost=4"];
-  const member = await Member.create(program, [...flags, ...quick, progress]);
+  const member = await Member.create(program === litecd ? cheapest("litecd") : program, [...flags, ...quick, progress]);
   await member.start();
   const link = await startTcpProxy(`http://${member.endpoint}`);
   const proxy = await ProxyProcess.start("grpc-proxy", [`--endpoints=${link.endpoint}`, ...proxyFlags]);

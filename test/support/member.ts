@@ -10,7 +10,7 @@ import { join } from "node:path";
 import { fileURLToPath } from "node:url";
 import { freePorts } from "./free-ports.js";
 import { type ServerProcess, startResident } from "./resident-litecd.js";
-import { isProxied, programsDirectory } from "./settings.js";
+import { binaryDirectory, isProxied, programsDirectory } from "./settings.js";
 
 /** A program to run: its command and the arguments that precede the flags. */
 export interface Program {
@@ -24,8 +24,8 @@ export interface Program {
 /** Whether the tests run the standalone binary, which is built with Bun. docs/reference/cluster.md lists the differences. */
 export const isStandalone: boolean = programsDirectory !== undefined;
 
-function litecdProgram(name: "litecd" | "litectl"): Program {
-  if (programsDirectory !== undefined) return { name, command: join(programsDirectory, name), args: [] };
+function litecdProgram(name: "litecd" | "litectl", directory = programsDirectory): Program {
+  if (directory !== undefined) return { name, command: join(directory, name), args: [] };
   return onNode(name);
 }
 
@@ -41,6 +41,11 @@ export function onNode(name: "litecd" | "litectl"): Program {
  */
 export const litecd: Program = litecdProgram("litecd");
 export const litectl: Program = litecdProgram("litectl");
+
+/** The standalone binary if one was built, even in a suite that runs on Node. For frequent starts whose runtime is not under test. */
+export function cheapest(name: "litecd" | "litectl"): Program {
+  return litecdProgram(name, programsDirectory ?? binaryDirectory);
+}
 
 /** Puts the program behind a gRPC proxy if LITECD_TEST_PROXY is set. */
 export function withProxyIfEnabled(program: Program): Program {

@@ -95,6 +95,8 @@ export function repeatCommand(file: string): string {
     "TEST_PROXY",
     "TEST_GRPC_JS",
     "TEST_PROGRAMS",
+    "TEST_BINARY",
+    "GOLDEN",
   ].map((name) => `LITECD_${name}`);
   const settings = names.filter((name) => env[name]).map((name) => `${name}=${env[name]}`);
   return [...settings, "npm run test:all --", file].join(" ");

@@ -6,6 +6,7 @@ import { promisify } from "node:util";
 import { afterAll, beforeAll, describe, expect, it } from "vitest";
 import { createClient } from "../../../src/client/index.js";
 import { startTestServer, type TestServer } from "../../../src/server/testing/index.js";
+import { onNode } from "../../support/member.js";
 import { realEtcdDirectory } from "../../support/real-etcd.js";
 import { onTerminal, type Typing } from "../on-terminal.js";
 import { terminalSetup } from "./setup.js";
@@ -188,7 +189,8 @@ describe("a terminal with TERM=dumb", () => {
 
 describe("a closed stdout", () => {
   it("ends the command silently", async () => {
-    const child = spawn(bundled.litectl, ["get", "large", "--endpoints", server.endpoint], {
+    const { command, args } = onNode("litectl");
+    const child = spawn(command, [...args, "get", "large", "--endpoints", server.endpoint], {
       stdio: ["ignore", "pipe", "pipe"],
     });
     const stderr: Buffer[] = [];

@@ -4,14 +4,13 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { afterAll } from "vitest";
 import { startTestServer } from "../../../src/server/testing/index.js";
-import { onNode } from "../../support/member.js";
 import { bundledLitectl } from "../bundled.js";
 import { onTerminal, type Typing } from "../on-terminal.js";
 
 /** Starts a server and cleans up after the test file. `folder` is TMPDIR, where `edit` keeps unwritten drafts. */
 export async function terminalSetup(defaults: Record<string, string> = {}) {
   const folder = mkdtempSync(join(tmpdir(), "litectl-terminal-"));
-  const [bundled, server] = await Promise.all([bundledLitectl(onNode("litectl")), startTestServer()]);
+  const [bundled, server] = await Promise.all([bundledLitectl(), startTestServer()]);
   afterAll(async () => {
     await server.close();
     await bundled[Symbol.asyncDispose]();
