@@ -97,7 +97,7 @@ const bareMachine = isProxied ? {} : { LITECD_TEST_ETCD: "none", PATH: "none" };
 
 /**
  * For suites that start many short-lived programs. The standalone binary starts in a fraction of Node's CPU time, so they use it if one was
- * built. The other suites test the programs on Node, and the nightly run tests everything there.
+ * built. The nightly `node-*` parts run these suites on Node.
  */
 const onBinary = binaryDirectory === undefined ? {} : { LITECD_TEST_PROGRAMS: binaryDirectory };
 
@@ -115,7 +115,12 @@ export const suites: readonly Suite[] = [
     env: { LITECD_TEST_SERVER: "etcd" },
   },
   { name: "server", stage: "busy", files: take("server serving runtime base certificates checkers backup") },
-  { name: "terminal", stage: "busy", files: take("prompts signals type-ahead", "test/cli/terminal") },
+  // Terminals, signals and TLS alerts depend on the runtime.
+  {
+    name: "cli-on-node",
+    stage: "busy",
+    files: take("terminal/prompts terminal/signals terminal/type-ahead session/tls", "test/cli"),
+  },
   { name: "cli", stage: "busy", files: take("cli admin"), env: onBinary },
   { name: "interop", stage: "busy", files: take("conformance interop network-faults") },
   { name: "browser", stage: "busy", files: take("console"), env: onBinary },

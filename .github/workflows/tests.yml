@@ -21,7 +21,7 @@ jobs:
           - quick
           - quick-on-etcd
           - server
-          - terminal
+          - cli-on-node
           - cli
           - interop
           - browser

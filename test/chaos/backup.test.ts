@@ -18,6 +18,7 @@ import { settled } from "../support/leader.js";
 import { litecd } from "../support/member.js";
 import { startProxiedS3 } from "../support/proxied-s3.js";
 import { hasS3Server } from "../support/s3-server.js";
+import { seedOfRun } from "../support/settings.js";
 
 const polling = { timeout: 60_000, interval: 50 };
 const lossMsMax = 5000;
@@ -155,7 +156,7 @@ it.skipIf(!hasS3Server())(
     await load.more(200);
     // A hash depends on the compact revision, so the points before the compaction are sampled before it.
     await load.stop();
-    const points = await samplePoints(patient, load.acknowledged.slice(0, -20), 1);
+    const points = await samplePoints(patient, load.acknowledged.slice(0, -20), seedOfRun(0));
     await patient.compact(BigInt(load.acknowledged.at(-100)!.revision));
     const compacted = Number((await patient.put("compacted", "")).header.revision);
     load.start();
@@ -178,7 +179,7 @@ it.skipIf(!hasS3Server())(
     const sampled = load.acknowledged.filter(({ revision }) => revision > compacted);
     const recoveredMs = Date.now();
     await loseLeader("SIGKILL");
-    points.push(...(await samplePoints(patient, sampled, 2)));
+    points.push(...(await samplePoints(patient, sampled, seedOfRun(1))));
     await vi.waitFor(
       () => expect(load.acknowledged.at(-1)!.atMs).toBeGreaterThan(recoveredMs + lossMsMax + 1000),
       polling,

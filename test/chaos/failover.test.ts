@@ -5,21 +5,20 @@
 import { describe, expect, it } from "vitest";
 import { loseLeaders } from "../../bench/failover/leader-loss.js";
 import { restartAll } from "../../bench/failover/rolling-restart.js";
-import { cheapest, etcdIn } from "../support/member.js";
+import { cheapest, etcdIn, litecd } from "../support/member.js";
 import { realEtcdDirectory } from "../support/real-etcd.js";
 import { onlyServer } from "../support/settings.js";
 
-// chaos.test.ts kills and partitions members that run on Node.
-const program = onlyServer === "etcd" ? etcdIn(realEtcdDirectory) : cheapest("litecd");
-
-const cluster = { program: program, size: 3 };
+const etcd = onlyServer === "etcd" ? etcdIn(realEtcdDirectory) : undefined;
 
 describe("a cluster of three under load", () => {
   it.each([
     { what: "killed", how: "kill", times: 5 },
     { what: "partitioned", how: "blackHole", times: 2 },
   ] as const)("elects a new leader and loses no write when the leader is $what", async ({ how, times }) => {
-    const { outagesMs, acknowledged, lost } = await loseLeaders({ ...cluster, times, how });
+    // chaos.test.ts kills and partitions members that run on Node.
+    const program = etcd ?? cheapest("litecd");
+    const { outagesMs, acknowledged, lost } = await loseLeaders({ program, size: 3, times, how });
     // An outage ends when another member acknowledges a write.
     expect(outagesMs).toHaveLength(times);
     expect(acknowledged).toBeGreaterThan(0);
@@ -27,7 +26,7 @@ describe("a cluster of three under load", () => {
   });
 
   it("loses no write during a rolling restart", async () => {
-    const { acknowledged, lost } = await restartAll({ ...cluster, rounds: 1 });
+    const { acknowledged, lost } = await restartAll({ program: etcd ?? litecd, size: 3, rounds: 1 });
     expect(acknowledged).toBeGreaterThan(0);
     expect(lost).toBe(0);
   });

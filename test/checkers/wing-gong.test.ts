@@ -1,6 +1,7 @@
 /** Tests that the linearizability checker accepts correct histories in reasonable time and detects every injected fault. */
 import { describe, expect, it } from "vitest";
 import { SeededRandom } from "../crash/plan.js";
+import { seeds } from "../support/settings.js";
 import { randomHistory } from "./random-history.js";
 import { checkLinearizable, checkRevisions } from "./wing-gong.js";
 import { settle } from "./wing-gong-history.js";
@@ -91,15 +92,12 @@ describe("the checker accepts", () => {
     expect(checkLinearizable([a2, failed]).kind).toBe("violation");
   });
 
-  it.each([1, 2, 3, 4, 5, 6, 7, 8])(
-    "random correct histories with txns, lists and unknown outcomes, seed %i",
-    (seed) => {
-      const { operations, history } = randomHistory({ seed, operations: 400, keys: 6, clients: 6, unknownPercent: 5 });
-      const settled = settle(operations, history);
-      expect(settled.wrong).toEqual([]);
-      expect(checkLinearizable(settled.operations)).toEqual({ kind: "linearizable" });
-    },
-  );
+  it.each(seeds(16))("random correct histories with txns, lists and unknown outcomes, seed %i", (seed) => {
+    const { operations, history } = randomHistory({ seed, operations: 400, keys: 6, clients: 6, unknownPercent: 5 });
+    const settled = settle(operations, history);
+    expect(settled.wrong).toEqual([]);
+    expect(checkLinearizable(settled.operations)).toEqual({ kind: "linearizable" });
+  });
 });
 
 describe("the checker rejects", () => {
@@ -158,7 +156,7 @@ describe("the checker rejects", () => {
     expect(checkLinearizable([a2, a3, unknown, read]).kind).toBe("violation");
   });
 
-  it.each([11, 12, 13, 14, 15, 16, 17, 18])("one falsified response in a random history, seed %i", (seed) => {
+  it.each(seeds(16))("one falsified response in a random history, seed %i", (seed) => {
     const { operations, history } = randomHistory({ seed, operations: 400, keys: 4, clients: 6, unknownPercent: 3 });
     const settled = settle(operations, history).operations;
     const falsified = withStaleResponse(settled, new SeededRandom(seed));

@@ -5,6 +5,7 @@ import { createClient, type EtcdClient, isEtcdError, type KeyValue, op } from ".
 import { startTcpProxy } from "../../src/server/testing/proxy.js";
 import type { TcpProxy } from "../../src/server/testing/types.js";
 import type { RealEtcd } from "../support/real-etcd.js";
+import { seeds } from "../support/settings.js";
 import { onTargets } from "./on-targets.js";
 
 const rounds = 40;
@@ -133,7 +134,7 @@ onTargets("cache model", (target) => {
     await server.stop();
   });
 
-  it.each([1, 2])(
+  it.each(seeds(3))(
     "matches the store at the reported revision, and linearizable reads are up to date (seed %i)",
     async (seed) => {
       const below = random(seed);
@@ -163,6 +164,8 @@ onTargets("cache model", (target) => {
       await cache.close();
       await replaying;
       expect(replay.sorted()).toEqual(kvs.toSorted((a, b) => (a.key < b.key ? -1 : 1)));
+      // A fresh seed can miss these cases by chance.
+      if (seed > 2) return;
       expect(checked).toBeGreaterThan(rounds / 4);
       expect(replay.resyncs).toBeGreaterThan(0);
     },

@@ -1,4 +1,4 @@
-/** Runs the fuzz targets as tests: all seeds, all regression inputs, and mutations up to 1000 runs per target. */
+/** Runs the fuzz targets as tests: all seeds, all regression inputs, and 1000 mutations per target. */
 import { existsSync, readdirSync, readFileSync } from "node:fs";
 import { describe, expect, it } from "vitest";
 import { halves } from "../support/settings.js";
@@ -18,8 +18,9 @@ const withoutCoverage = { seed: 1, onRunStart: () => undefined, coverage: undefi
 describe("fuzz targets", () => {
   it.each(targetNames)("%s", async (name) => {
     const target = await loadTarget(name);
-    for (const { seed, count: runsMin } of halves(1000)) {
+    for (const { seed, count: mutations } of halves(1000)) {
       const known = regressionInputs(name);
+      const runsMin = 1 + target.seeds.length + known.length + mutations;
       const shouldContinue = (count: number): boolean => count < runsMin;
       const { runs, finding } = await search({ ...withoutCoverage, seed, target, known, shouldContinue });
       expect(finding).toBeUndefined();

@@ -3,7 +3,7 @@
  * etcdctl against etcd.
  */
 import { describe, expect, it } from "vitest";
-import { cheapest, etcdIn, Member, type Program, residentLitecd } from "../support/member.js";
+import { etcdIn, litectl, Member, type Program, residentLitecd } from "../support/member.js";
 import { realEtcdDirectory } from "../support/real-etcd.js";
 import { type Scenario, scenarios } from "./scenarios.js";
 import { type Exchange, etcdctlIn, Session } from "./session.js";
@@ -45,7 +45,7 @@ function asEtcdctl35({ stdout, ...rest }: Exchange): Exchange {
 
 const otherPairs = [
   { name: "etcdctl against litecd", tool: etcdctl, server: residentLitecd, as35: (output: Exchange) => output },
-  { name: "litectl against etcd", tool: cheapest("litectl"), server: etcd, as35: asEtcdctl35 },
+  { name: "litectl against etcd", tool: litectl, server: etcd, as35: asEtcdctl35 },
 ];
 
 describe.each(scenarios)("interop: $name", (scenario) => {

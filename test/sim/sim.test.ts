@@ -1,6 +1,6 @@
 /** Runs many simulator seeds, which together must trigger every rare event. */
 import { expect, it } from "vitest";
-import { isNightly, seeds } from "../support/settings.js";
+import { fixedHalf, isNightly, seeds } from "../support/settings.js";
 import { hourMs } from "../support/timing.js";
 import { buildSimulator } from "./build.js";
 import { expectNoViolation } from "./simulate.js";
@@ -15,7 +15,8 @@ it(`the simulator finds no violation in ${chosen.length} seeds`, {
   timeout: 2 * hourMs,
 }, async () => {
   const outcomes = await expectNoViolation(await buildSimulator(undefined), chosen);
-  const tally = (what: string): number => outcomes.reduce((sum, { tallies }) => sum + (tallies[what] ?? 0), 0);
+  const tally = (what: string): number =>
+    fixedHalf(outcomes).reduce((sum, { tallies }) => sum + (tallies[what] ?? 0), 0);
   const rare = [
     "elections",
     "installs",

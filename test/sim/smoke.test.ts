@@ -11,7 +11,9 @@ describe("the simulator", { timeout: 5 * 60_000 }, () => {
   });
 
   it("finds no violation in four seeds", async () => {
-    await expectNoViolation(bundle, seeds(4));
+    // The offset avoids the seeds of sim.test.ts.
+    const chosen = seeds(4).map((seed) => seed + 1000);
+    await expectNoViolation(bundle, chosen);
   });
 
   it("produces the same trace for the same seed", async () => {

@@ -74,6 +74,11 @@ export function seeds(count: number, pinned: readonly number[] = []): number[] {
   });
 }
 
+/** Returns the results of the fixed half of {@link seeds}. Check rare events on these, because fresh seeds can miss them by chance. */
+export function fixedHalf<T>(results: readonly T[]): readonly T[] {
+  return chosenSeed === undefined ? results.slice(0, Math.ceil(results.length / 2)) : results;
+}
+
 /** Restricts tests that run against both litecd and etcd to one of them. Undefined means both. */
 export const onlyServer: string | undefined = env["LITECD_TEST_SERVER"] || undefined;
 if (onlyServer !== undefined && onlyServer !== "litecd" && onlyServer !== "etcd") {

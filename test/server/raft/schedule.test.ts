@@ -60,9 +60,9 @@ function expectWorkWasDone(outcomes: readonly Outcome[]): void {
   }
 }
 
-/** Expects more than one occurrence per two schedules. Skipped when a single seed is rerun. */
+/** Expects more than one occurrence per two schedules. */
 function expectMore(outcomes: readonly Outcome[], pick: (outcome: Outcome) => number): void {
-  if (outcomes.length > 1) expect(sum(outcomes, pick)).toBeGreaterThan(outcomes.length / 2);
+  expect(sum(outcomes, pick)).toBeGreaterThan(outcomes.length / 2);
 }
 
 function sum(outcomes: readonly Outcome[], pick: (outcome: Outcome) => number): number {

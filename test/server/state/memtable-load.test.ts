@@ -4,6 +4,7 @@ import { randomNumbers } from "../../../bench/keyspace.js";
 import { type KeyChange, Memtable } from "../../../src/server/state/recent/memtable.js";
 import { PackedKey } from "../../../src/server/state/recent/skip-list.js";
 import { revisionId } from "../../../src/server/state/revision-table.js";
+import { seeds } from "../../support/settings.js";
 
 const leases = [0n, 1n, 2n, -5n];
 
@@ -38,32 +39,31 @@ function emptyTable(): Memtable {
 
 const hex = (key: Uint8Array): string => Buffer.from(key).toString("hex");
 
-it.each([
-  [1, 0],
-  [2, 3],
-  [3, 300],
-])("seed %i, with a common prefix of %i bytes", (seed, prefixBytes) => {
-  const colliding = collidingChanges(30);
-  const changes = [...colliding, ...colliding, ...randomChanges(seed, "p".repeat(prefixBytes), 4000)];
-  const [loaded, added] = [emptyTable(), emptyTable()];
-  expect(changes.slice(0, 3000).every((change) => loaded.load(change))).toBe(true);
-  loaded.finishLoading();
-  expect(changes.slice(3000).every((change) => loaded.add(change))).toBe(true);
-  expect(changes.every((change) => added.add(change))).toBe(true);
+it.each(seeds(2).flatMap((seed) => [0, 3, 300].map((prefixBytes) => [seed, prefixBytes] as const)))(
+  "seed %i, with a common prefix of %i bytes",
+  (seed, prefixBytes) => {
+    const colliding = collidingChanges(30);
+    const changes = [...colliding, ...colliding, ...randomChanges(seed, "p".repeat(prefixBytes), 4000)];
+    const [loaded, added] = [emptyTable(), emptyTable()];
+    expect(changes.slice(0, 3000).every((change) => loaded.load(change))).toBe(true);
+    loaded.finishLoading();
+    expect(changes.slice(3000).every((change) => loaded.add(change))).toBe(true);
+    expect(changes.every((change) => added.add(change))).toBe(true);
 
-  const newest = new Map(changes.map(({ key, row }) => [hex(key), row.id]));
-  const listed: [string, bigint][] = [];
-  for (let node = loaded.keys.first(); node !== 0; node = loaded.keys.next(node)) {
-    const key = loaded.keys.key(node);
-    expect(loaded.keys.seek(new PackedKey().set(key))).toBe(node);
-    listed.push([hex(key), loaded.id(loaded.find(new PackedKey().set(key), Number.POSITIVE_INFINITY))]);
-  }
-  expect(listed).toEqual([...newest].toSorted(([a], [b]) => (a < b ? -1 : 1)));
-  for (const lease of leases.slice(1)) {
-    const keys = new Set(changes.filter(({ row }) => row.lease === lease).map(({ key }) => hex(key)));
-    expect([...loaded.keysOfLease(lease, Buffer.alloc(0))].map(hex)).toEqual([...keys].toSorted());
-  }
-  // The same changes must fit again after a crash.
-  const limits = { changesMax: 1e9, pairBytesMax: 1e9, tableBytes: 0, pendingBytes: 0 };
-  expect(loaded.fullness(limits)).toBe(added.fullness(limits));
-});
+    const newest = new Map(changes.map(({ key, row }) => [hex(key), row.id]));
+    const listed: [string, bigint][] = [];
+    for (let node = loaded.keys.first(); node !== 0; node = loaded.keys.next(node)) {
+      const key = loaded.keys.key(node);
+      expect(loaded.keys.seek(new PackedKey().set(key))).toBe(node);
+      listed.push([hex(key), loaded.id(loaded.find(new PackedKey().set(key), Number.POSITIVE_INFINITY))]);
+    }
+    expect(listed).toEqual([...newest].toSorted(([a], [b]) => (a < b ? -1 : 1)));
+    for (const lease of leases.slice(1)) {
+      const keys = new Set(changes.filter(({ row }) => row.lease === lease).map(({ key }) => hex(key)));
+      expect([...loaded.keysOfLease(lease, Buffer.alloc(0))].map(hex)).toEqual([...keys].toSorted());
+    }
+    // The same changes must fit again after a crash.
+    const limits = { changesMax: 1e9, pairBytesMax: 1e9, tableBytes: 0, pendingBytes: 0 };
+    expect(loaded.fullness(limits)).toBe(added.fullness(limits));
+  },
+);
