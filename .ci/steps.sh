@@ -26,7 +26,7 @@ finish() {
   failed=$((failed + steps_failed))
   [ "$code" -eq 0 ] || [ "$failed" -gt 0 ] || failed=1
   rm -rf "$scratch" "${memory:-}"
-  echo "This took $SECONDS s, and $(($(cpu_seconds) - cpu_at_start)) CPU s."
+  echo "This took $SECONDS s, and $(($(cpu_seconds) - cpu_at_start)) CPU s. This figure and those of the steps count the whole machine."
   echo "$((passed + steps_passed)) passed, $failed failed"
   exit $((failed > 0))
 }

@@ -9,14 +9,17 @@ const slowestMax = 10;
 
 const [folder, timesPath] = process.argv.slice(2);
 const files = readdirSync(folder).flatMap((name) => JSON.parse(readFileSync(`${folder}/${name}`, "utf8")));
-const failures = files.flatMap(({ file, repeatCommand, earlierFiles, failed }) =>
-  failed.map((failure) => ({ file, repeatCommand, earlierFiles, ...failure })),
+const failures = files.flatMap(({ file, repeat, repeatInOrder, failed }) =>
+  failed.map((failure) => ({ file, repeat, repeatInOrder, ...failure })),
 );
 console.log(
   files.reduce((sum, { passed }) => sum + passed, 0),
   failures.length,
 );
-const timed = files.filter(({ suite }) => suite !== undefined).toSorted((a, b) => b.cpuSeconds - a.cpuSeconds);
+// A file that ended early has no measurement.
+const timed = files
+  .filter(({ cpuSeconds }) => cpuSeconds !== undefined)
+  .toSorted((a, b) => b.cpuSeconds - a.cpuSeconds);
 for (const name of new Set(timed.map(({ suite }) => suite).toSorted())) {
   const own = timed.filter(({ suite }) => suite === name);
   console.log(
@@ -31,9 +34,10 @@ if (timesPath !== undefined && timed.length > 0) {
   console.log(`The times of all files are in ${timesPath}.`);
 }
 for (const { file, retried } of files) for (const name of retried) console.log(`FLAKY ${file} > ${name}`);
-for (const { file, name, why, tookMs, repeatCommand, earlierFiles = [] } of failures) {
+for (const { file, name, why, tookMs, repeat, repeatInOrder } of failures) {
   console.log(`FAILED ${file} > ${name}\n${why}`);
   if (tookMs !== undefined) console.log(`    after ${Math.round(tookMs)} ms`);
-  if (repeatCommand !== undefined) console.log(`    repeat: ${repeatCommand}`);
-  if (earlierFiles.length > 0) console.log(`    its process had run: ${earlierFiles.join(" ")}`);
+  if (repeat !== undefined) console.log(`    repeat: ${repeat}`);
+  if (repeatInOrder !== undefined)
+    console.log(`    if that passes, add the files that shared its process: ${repeatInOrder}`);
 }

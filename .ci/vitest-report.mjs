@@ -1,5 +1,6 @@
 /** A vitest reporter that writes the outcome of each test file to the path in CI_REPORT, for .ci/summary.mjs. */
 import { writeFileSync } from "node:fs";
+import { repeatCommand } from "../test/support/settings.ts";
 
 const linesMax = 15;
 const valueLengthMax = 1000;
@@ -7,9 +8,11 @@ const valueLengthMax = 1000;
 export default class Report {
   onTestRunEnd(modules, errors) {
     // Errors outside any test, such as an unhandled rejection. Vitest can only guess which test caused them.
-    const failed = errors.map((error) =>
-      failure(`outside of the tests, near ${error.VITEST_TEST_NAME ?? "none"}`, [error]),
-    );
+    const failed = errors.map((error) => {
+      const near = modules.find(({ moduleId }) => moduleId === error.VITEST_TEST_PATH);
+      const name = `outside of the tests, near ${error.VITEST_TEST_NAME ?? "none"}`;
+      return { ...failure(name, [error]), ...(near && repeatCommands(near)) };
+    });
     const outside = { file: "vitest", seconds: 0, passed: 0, retried: [], failed };
     writeFileSync(process.env.CI_REPORT, JSON.stringify([...modules.map(outcome), outside]));
   }
@@ -27,9 +30,8 @@ function outcome(module) {
   return {
     suite: module.project.name,
     file: module.relativeModuleId,
-    repeatCommand: module.meta().repeatCommand,
-    earlierFiles: module.meta().earlierFiles,
-    cpuSeconds: module.meta().cpuSeconds ?? 0,
+    ...repeatCommands(module),
+    cpuSeconds: module.meta().cpuSeconds,
     seconds: Math.round(module.diagnostic().duration / 1000),
     passed: results.filter(({ state }) => state === "passed").length,
     retried: tests
@@ -42,6 +44,16 @@ function outcome(module) {
       })),
       ...suites.map((suite) => failure(suite.fullName ?? "the file itself", suite.errors())),
     ],
+  };
+}
+
+/** The commands that run the file alone, and after the files that ran before it in its process. */
+function repeatCommands(module) {
+  const { earlierFiles = [] } = module.meta();
+  const command = (...args) => repeatCommand("--project", module.project.name, ...args, module.relativeModuleId);
+  return {
+    repeat: command(),
+    repeatInOrder: earlierFiles.length === 0 ? undefined : command("--no-file-parallelism", ...earlierFiles),
   };
 }
 

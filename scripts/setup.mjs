@@ -54,7 +54,8 @@ function build() {
   const began = statSync(stamp).ctimeMs;
   npm("run", "--silent", "build");
   // Other scripts keep their output in dist/ too.
-  const built = pathsIn("dist").filter((path) => lstatSync(path).ctimeMs >= began);
+  const outputs = [...pathsIn("dist"), "oclif.manifest.json"];
+  const built = outputs.filter((path) => lstatSync(path, { throwIfNoEntry: false })?.ctimeMs >= began);
   writeFileSync(stamp, [sources, ...built].join("\n"));
 }
 

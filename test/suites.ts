@@ -1,7 +1,7 @@
 /** The test suites. Each is a vitest project: `npm run test:all -- --project clusters` runs one. */
 import { readdirSync } from "node:fs";
 import { fileURLToPath } from "node:url";
-import { binaryDirectory, isProxied, onlyServer } from "./support/settings.js";
+import { isProxied, onlyServer, ownBinaryDirectory, prefersBinary, programsDirectory } from "./support/settings.js";
 
 export interface Suite {
   readonly name: string;
@@ -95,11 +95,14 @@ export const nightlyOnly: readonly Suite[] = [
  */
 const bareMachine = isProxied ? {} : { LITECD_TEST_ETCD: "none", PATH: "none" };
 
+/** For suites that run on Node, except for the programs that a test gets from `cheapest`. */
+const partlyOnBinary = prefersBinary ? { LITECD_TEST_BINARY: "1" } : {};
+
 /**
- * For suites that start many short-lived programs. The standalone binary starts in a fraction of Node's CPU time, so they use it if one was
- * built. The nightly `node-*` parts run these suites on Node.
+ * For suites that start many short-lived programs. The standalone binary starts in a fraction of Node's CPU time. The nightly `node-*` parts
+ * run these suites on Node.
  */
-const onBinary = binaryDirectory === undefined ? {} : { LITECD_TEST_PROGRAMS: binaryDirectory };
+const onBinary = prefersBinary ? { LITECD_TEST_PROGRAMS: programsDirectory ?? ownBinaryDirectory } : {};
 
 export const suites: readonly Suite[] = [
   {
@@ -131,12 +134,12 @@ export const suites: readonly Suite[] = [
     files: isProxied ? [] : sdkOnGrpcJs,
     env: { ...onBinary, LITECD_TEST_GRPC_JS: "1", LITECD_TEST_SERVER: onlyServer ?? "litecd" },
   },
-  { name: "proxy", stage: "waiting", files: take("proxy") },
+  { name: "proxy", stage: "waiting", files: take("proxy"), env: partlyOnBinary },
   { name: "docs", stage: "waiting", files: take("docs examples"), env: onBinary },
   { name: "packaging", stage: "waiting", files: take("package release deploy ci bench"), env: onBinary },
-  { name: "crashes", stage: "waiting", files: take("crash") },
+  { name: "crashes", stage: "waiting", files: take("crash"), env: partlyOnBinary },
   { name: "clusters", stage: "clusters", files: take("cluster"), env: onBinary },
-  { name: "chaos", stage: "alone", files: take("chaos") },
+  { name: "chaos", stage: "alone", files: take("chaos"), env: partlyOnBinary },
   { name: "transcripts", stage: "alone", files: take("golden"), env: onBinary },
   { name: "simulator", stage: "simulator", files: take("sim fuzz") },
 ];

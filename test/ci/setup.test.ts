@@ -30,7 +30,7 @@ case "$*" in
     fi
     mkdir -p ${sqlite} ;;
   *better-sqlite3) [ ! -e no-compiler ] && echo 'module.exports = class {}' >${sqlite}/index.js ;;
-  run*) mkdir -p dist/server; touch dist/server/main.js ;;
+  run*) mkdir -p dist/server; touch dist/server/main.js oclif.manifest.json ;;
 esac
 `;
 
@@ -67,6 +67,7 @@ it.each([
   { change: "a deleted source file", act: () => rmSync(at("src/main.ts")), calls: ["run build"] },
   { change: "a dangling link", act: () => symlinkSync("nowhere", at("src/.#main.ts")), calls: [] },
   { change: "a deleted built file", act: () => rmSync(at("dist/server/main.js")), calls: ["run build"] },
+  { change: "a deleted manifest", act: () => rmSync(at("oclif.manifest.json")), calls: ["run build"] },
   { change: "uncompiled SQLite", act: () => rmSync(at(`${sqlite}/index.js`)), calls: ["rebuild better-sqlite3"] },
 ])("runs $calls for $change", ({ act, calls }) => {
   act();

@@ -14,6 +14,14 @@ const leftovers = {
     vi.stubEnv("LEFT_OVER", "1");
     return async () => void vi.unstubAllEnvs();
   },
+  "a global variable": () => {
+    Reflect.set(globalThis, "leftOver", 1);
+    return async () => Reflect.deleteProperty(globalThis, "leftOver");
+  },
+  "a replaced clock": () => {
+    const now = vi.spyOn(Date, "now");
+    return async () => now.mockRestore();
+  },
   "a listening socket": () => {
     const server = createServer().listen(0);
     return () => once(server.close(), "close");

@@ -17,7 +17,12 @@ const fixtures: Readonly<Record<string, string>> = {
   "test/hangs.test.ts": `it("never ends", () => new Promise(() => {}), 300);`,
   "test/rejects.test.ts": `it("leaves a promise", async () => {
     void Promise.reject(new Error("nobody waits")); await new Promise((resolve) => setTimeout(resolve, 20)); });`,
-  "vitest.config.mjs": `export default { test: { name: process.env.SUITE } };`,
+  "vitest.config.mjs": `export default { test: { name: process.env.SUITE, include: ["test/*.test.ts"] } };`,
+  "shared/leaks.test.ts": `it("leaks", () => { JSON.leak = 1; });`,
+  "shared/victim.test.ts": `if (JSON.leak) throw new Error("found a leak"); it("passes alone", () => {});`,
+  "shared.config.mjs": `import { OwnProcessesFirst, sharedProcesses } from ${JSON.stringify(join(root, "test/support/shared-processes.ts"))};
+    export default { test: { name: "shared", isolate: false, pool: sharedProcesses, sequence: { sequencer: OwnProcessesFirst },
+      setupFiles: [${JSON.stringify(join(root, "test/support/before-each-file.ts"))}] } };`,
 };
 
 interface ProcessResult {
@@ -56,6 +61,8 @@ describe("the summary of a test run", () => {
   it("counts every kind of failure with its reason, and lists retried tests", async () => {
     const [counts, ...lines] = await summarize("server");
     expect(counts).toBe("4 6");
+    const repeated = lines.flatMap((line) => /repeat: .*--project server test\/(\w+)/.exec(line)?.[1] ?? []);
+    expect(repeated.toSorted()).toEqual(["bad", "broken", "hangs", "hook", "long", "rejects"]);
     expect(lines.filter((line) => line.startsWith("FLAKY"))).toEqual(["FLAKY test/moody.test.ts > fails once"]);
     expect(
       lines
@@ -75,9 +82,25 @@ describe("the summary of a test run", () => {
     ]);
   });
 
+  it("prints a command that repeats a failure caused by an earlier file", async () => {
+    const config = "--config=shared.config.mjs";
+    const lines = await summarize(
+      "first",
+      config,
+      "--no-file-parallelism",
+      "shared/leaks.test.ts",
+      "shared/victim.test.ts",
+    );
+    expect(lines).toContain("found a leak");
+    const args = lines.at(-1)?.split(" -- ")[1]?.split(" ") ?? [];
+    expect(args).toContain("shared/leaks.test.ts");
+    // By default, vitest would now start with the file that failed.
+    expect(await summarize("second", config, ...args)).toContain("found a leak");
+  });
+
   it("counts a skipped test of the quick suite as failed", async () => {
     const lines = await summarize("quick", "test/good.test.ts");
     expect(lines[0]).toBe("1 1");
-    expect(lines.slice(-2)).toEqual(["FAILED test/good.test.ts > is left out", "the quick suite may skip nothing"]);
+    expect(lines.slice(-3, -1)).toEqual(["FAILED test/good.test.ts > is left out", "the quick suite may skip nothing"]);
   });
 });

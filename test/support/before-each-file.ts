@@ -3,12 +3,12 @@ import { randomUUID } from "node:crypto";
 import { rmSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join, relative } from "node:path";
-import { afterAll, beforeAll, expect, vi } from "vitest";
+import { afterAll, beforeAll, expect, TestRunner, vi } from "vitest";
 import { allowRetries, quarantine } from "../quarantine.js";
 import { takeCpuSeconds } from "./cpu-time.js";
 import { isolate } from "./isolation.js";
 import { filesInProcess, rememberState } from "./process-state.js";
-import { isNightly, repeatCommand, usesGrpcJs } from "./settings.js";
+import { isNightly, usesGrpcJs } from "./settings.js";
 import { killIfBlocked } from "./watchdog.js";
 
 // The nightly property tests compute for many minutes without yielding.
@@ -18,6 +18,8 @@ const userFiles = join(tmpdir(), `litecd-user-${randomUUID()}`);
 isolate(process.env, userFiles);
 const earlierFiles = [...filesInProcess];
 filesInProcess.push(relative(".", expect.getState().testPath ?? ""));
+// Set now, because no hook runs if the file fails to load or its process dies.
+Object.assign(TestRunner.getCurrentSuite().file.meta, { earlierFiles });
 const isUnchanged = rememberState();
 
 // The hook that is registered first runs last. .ci/vitest-report.mjs and shared-processes.ts read the result.
@@ -25,12 +27,7 @@ const isUnchanged = rememberState();
 afterAll(async ({}, file) => {
   vi.useRealTimers().unstubAllEnvs().unstubAllGlobals().restoreAllMocks();
   rmSync(userFiles, { recursive: true, force: true });
-  Object.assign(file.meta, {
-    isClean: await isUnchanged(),
-    cpuSeconds: takeCpuSeconds(),
-    repeatCommand: repeatCommand(file.name),
-    earlierFiles,
-  });
+  Object.assign(file.meta, { isClean: await isUnchanged(), cpuSeconds: takeCpuSeconds() });
 });
 
 if (usesGrpcJs) {

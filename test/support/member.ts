@@ -10,7 +10,7 @@ import { join } from "node:path";
 import { fileURLToPath } from "node:url";
 import { freePorts } from "./free-ports.js";
 import { type ServerProcess, startResident } from "./resident-litecd.js";
-import { binaryDirectory, isProxied, programsDirectory } from "./settings.js";
+import { isProxied, ownBinaryDirectory, prefersBinary, programsDirectory } from "./settings.js";
 
 /** A program to run: its command and the arguments that precede the flags. */
 export interface Program {
@@ -42,9 +42,9 @@ export function onNode(name: "litecd" | "litectl"): Program {
 export const litecd: Program = litecdProgram("litecd");
 export const litectl: Program = litecdProgram("litectl");
 
-/** The standalone binary if one was built, even in a suite that runs on Node. For frequent starts whose runtime is not under test. */
+/** The standalone binary, in a suite that test/suites.ts marks `partlyOnBinary`. For frequent starts whose runtime is not under test. */
 export function cheapest(name: "litecd" | "litectl"): Program {
-  return litecdProgram(name, programsDirectory ?? binaryDirectory);
+  return litecdProgram(name, programsDirectory ?? (prefersBinary ? ownBinaryDirectory : undefined));
 }
 
 /** Puts the program behind a gRPC proxy if LITECD_TEST_PROXY is set. */

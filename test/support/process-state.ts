@@ -7,12 +7,18 @@ export const filesInProcess: string[] = [];
 /** A large process starts other programs slowly. */
 const residentBytesMax = 1 << 30;
 
+/** Libraries set these once per process. */
+const libraryGlobals = /^(?:__|oclif$)/;
+
 function describeState(): string {
   // vitest has timers and pipes of its own.
   const handles = process.getActiveResourcesInfo().filter((kind) => /^(?:TCP|UDP|Process|Message|Worker)/.test(kind));
   const streams = [process.stdout, process.stderr].map(({ isTTY, columns }) => [isTTY, columns]);
   const env = Object.entries(process.env).map(String).toSorted();
-  return JSON.stringify([handles, streams, process.cwd(), process.exitCode ?? 0, env]);
+  const globals = Object.keys(globalThis).filter((name) => !libraryGlobals.test(name));
+  // oxlint-disable-next-line typescript/unbound-method -- only their text is compared
+  const builtins = [Date, Date.now, Math.random, performance.now, setTimeout, fetch].map(String);
+  return JSON.stringify([globals, builtins, handles, streams, process.cwd(), process.exitCode ?? 0, env]);
 }
 
 /** Returns a function that resolves to whether the process is in the same state as now. */

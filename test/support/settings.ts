@@ -20,8 +20,11 @@ export const usesGrpcJs: boolean = isOn("LITECD_TEST_GRPC_JS");
 /** The folder of a standalone binary to test instead of the package's programs. */
 export const programsDirectory: string | undefined = directoryWith("LITECD_TEST_PROGRAMS", "litecd");
 
-/** The folder of a standalone binary for the suites that start many processes. See test/suites.ts. */
-export const binaryDirectory: string | undefined = directoryWith("LITECD_TEST_BINARY", "litecd");
+/** Whether the tests that start many programs use the standalone binary. See test/suites.ts. */
+export const prefersBinary: boolean = isOn("LITECD_TEST_BINARY");
+
+/** Where `npm run standalone` puts the binary for this machine. */
+export const ownBinaryDirectory: string = resolve("dist/single", `${process.platform}-${process.arch}`);
 
 /** The folder of etcdctl's recorded transcripts. */
 export const transcriptsDirectory: string | undefined = directoryWith("LITECD_GOLDEN", "replay.py");
@@ -90,8 +93,8 @@ export function underTest<T extends { readonly name: string }>(servers: readonly
   return servers.filter(({ name }) => onlyServer === undefined || name === onlyServer);
 }
 
-/** The command that runs a test file again with the settings of this run. */
-export function repeatCommand(file: string): string {
+/** The command that runs tests again with the settings of this run. */
+export function repeatCommand(...args: readonly string[]): string {
   const names = [
     "NIGHTLY",
     "TEST_SEED",
@@ -101,8 +104,9 @@ export function repeatCommand(file: string): string {
     "TEST_GRPC_JS",
     "TEST_PROGRAMS",
     "TEST_BINARY",
+    "TEST_ETCD",
     "GOLDEN",
   ].map((name) => `LITECD_${name}`);
   const settings = names.filter((name) => env[name]).map((name) => `${name}=${env[name]}`);
-  return [...settings, "npm run test:all --", file].join(" ");
+  return [...settings, "npm run test:all --", ...args].join(" ");
 }

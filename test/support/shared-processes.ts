@@ -3,6 +3,7 @@
  * than most files' tests. A process is reused only if its last file left it clean (see process-state.ts).
  */
 import { readFileSync } from "node:fs";
+import { relative } from "node:path";
 import {
   BaseSequencer,
   ForksPoolWorker,
@@ -50,9 +51,17 @@ export const sharedProcesses: PoolRunnerInitializer = {
   createPoolWorker: (options) => new SharedProcess(options),
 };
 
-/** Runs the files that need their own process first, so that they do not end the shared processes. */
+function position({ moduleId }: TestSpecification): number {
+  return process.argv.indexOf(relative(".", moduleId));
+}
+
+/**
+ * Runs the files that need their own process first, so that they do not end the shared processes. If the command line names all files, it
+ * gives the order.
+ */
 export class OwnProcessesFirst extends BaseSequencer {
   override async sort(files: TestSpecification[]): Promise<TestSpecification[]> {
+    if (files.every((file) => position(file) >= 0)) return files.toSorted((a, b) => position(a) - position(b));
     // oxlint-disable-next-line unicorn/no-array-sort -- not the method of arrays
     const sorted = await super.sort(files);
     const own = new Set(sorted.filter(({ moduleId }) => needsOwnProcess(moduleId)));
