@@ -1,9 +1,11 @@
 /** Runs blocks of SDK tests against each target server, and provides server, client and proxy fixtures. */
+
 import { afterAll, beforeAll, beforeEach, describe } from "vitest";
 import { type ClientOptions, createClient, type EtcdClient } from "../../src/client/index.js";
 import { startTcpProxy } from "../../src/server/testing/proxy.js";
 import type { TcpProxy } from "../../src/server/testing/types.js";
 import type { RealEtcd } from "../support/real-etcd.js";
+import { generousMs } from "../support/timing.js";
 import { type SdkTarget, type TargetOptions, targets } from "./targets.js";
 
 export interface Block {
@@ -28,7 +30,7 @@ export function withServer(
   let client: EtcdClient | undefined;
   beforeAll(async () => {
     server = await target.start(options);
-    client = createClient({ endpoints: server.endpoint });
+    client = createClient({ endpoints: server.endpoint, timeoutMs: generousMs });
     onStarted({ server, client });
   });
   afterAll(async () => {
