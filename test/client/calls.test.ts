@@ -143,9 +143,12 @@ onTargets("calls", (target) => {
 
   it("moves calls and watches to another endpoint when their endpoint fails", async () => {
     await using second = await startTcpProxy(server.endpoint);
-    await using both = createClient({ endpoints: [proxy.endpoint, second.endpoint], routing: "pinned" });
+    await using both = createClient({ endpoints: proxy.endpoint, routing: "pinned" });
     await using watch = both.watch({ prefix: "move/" });
-    await watch.started;
+    await Promise.all([watch.started, both.get("warm")]);
+    // Added only now, because the client also dials the next endpoint if the first one connects slowly.
+    both.setEndpoints([proxy.endpoint, second.endpoint]);
+    await both.get("warm");
     expect(second.connectionCount).toBe(0);
     proxy.admit("refuse");
     proxy.cut();
@@ -160,10 +163,10 @@ onTargets("calls", (target) => {
 
   it("detects a black-holed connection with keepalive pings and fails over", async () => {
     await using second = await startTcpProxy(server.endpoint);
-    const endpoints = [proxy.endpoint, second.endpoint];
     const keepAlive = { timeMs: 1_000, timeoutMs: 500 };
-    await using both = createClient({ endpoints, routing: "pinned", keepAlive });
+    await using both = createClient({ endpoints: proxy.endpoint, routing: "pinned", keepAlive });
     await both.get("warm");
+    both.setEndpoints([proxy.endpoint, second.endpoint]);
     proxy.flow({ requests: "swallow", replies: "swallow" });
     expect(await both.get("black-hole", { timeoutMs: 10_000 })).toBeUndefined();
     expect(second.connectionCount).toBe(1);

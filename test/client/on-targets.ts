@@ -1,5 +1,4 @@
 /** Runs blocks of SDK tests against each target server, and provides server, client and proxy fixtures. */
-
 import { afterAll, beforeAll, beforeEach, describe } from "vitest";
 import { type ClientOptions, createClient, type EtcdClient } from "../../src/client/index.js";
 import { startTcpProxy } from "../../src/server/testing/proxy.js";
