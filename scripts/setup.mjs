@@ -47,7 +47,7 @@ function build() {
   const stamp = "dist/.built";
   const sources = hashSources();
   const [builtFrom, ...files] = existsSync(stamp) ? readFileSync(stamp, "utf8").split("\n") : [];
-  if (builtFrom === sources && files.every((path) => existsSync(path))) return;
+  if (builtFrom === sources && files.every((path) => isUntouchedSince(path, stamp))) return;
   console.error("Building");
   mkdirSync("dist", { recursive: true });
   writeFileSync(stamp, "");
@@ -57,6 +57,12 @@ function build() {
   const outputs = [...pathsIn("dist"), "oclif.manifest.json"];
   const built = outputs.filter((path) => lstatSync(path, { throwIfNoEntry: false })?.ctimeMs >= began);
   writeFileSync(stamp, [sources, ...built].join("\n"));
+}
+
+/** False if the file is missing, or if `npm run build` has replaced it, possibly from other sources. */
+function isUntouchedSince(path, stamp) {
+  const stats = statSync(path, { throwIfNoEntry: false });
+  return stats !== undefined && (stats.isDirectory() || stats.mtimeMs <= statSync(stamp).mtimeMs);
 }
 
 function hashSources() {

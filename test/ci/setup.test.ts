@@ -10,6 +10,7 @@ import {
   renameSync,
   rmSync,
   symlinkSync,
+  utimesSync,
   writeFileSync,
 } from "node:fs";
 import { tmpdir } from "node:os";
@@ -67,6 +68,7 @@ it.each([
   { change: "a deleted source file", act: () => rmSync(at("src/main.ts")), calls: ["run build"] },
   { change: "a dangling link", act: () => symlinkSync("nowhere", at("src/.#main.ts")), calls: [] },
   { change: "a deleted built file", act: () => rmSync(at("dist/server/main.js")), calls: ["run build"] },
+  { change: "files from a later build", act: () => utimesSync(at("dist/.built"), 1, 1), calls: ["run build"] },
   { change: "a deleted manifest", act: () => rmSync(at("oclif.manifest.json")), calls: ["run build"] },
   { change: "uncompiled SQLite", act: () => rmSync(at(`${sqlite}/index.js`)), calls: ["rebuild better-sqlite3"] },
 ])("runs $calls for $change", ({ act, calls }) => {

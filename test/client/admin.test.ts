@@ -2,7 +2,7 @@
 import { describe, expect, it } from "vitest";
 import { createClient, type EtcdClient, op, type Transport, UnsupportedError } from "../../src/client/index.js";
 import { TransportError } from "../../src/client/transport/transport.js";
-import { generousMs } from "../support/timing.js";
+import { hourMs } from "../support/timing.js";
 import { onTargets, withServer } from "./on-targets.js";
 
 const peer = (port: number): string[] => [`http://127.0.0.1:${port}`];
@@ -58,7 +58,7 @@ onTargets("admin", (target) => {
   it("never reports a write that exceeds the quota as not applied", async () => {
     const overfill = async (): Promise<{ readonly stored: number; readonly written: number }> => {
       await using full = await target.start({ flags: ["--quota-backend-bytes=2097152"] });
-      await using localClient = createClient({ endpoints: full.endpoint, timeoutMs: generousMs });
+      await using localClient = createClient({ endpoints: full.endpoint, timeoutMs: hourMs });
       const value = "x".repeat(200_000);
       // Sent concurrently, so etcd accepts them before the quota is exceeded and applies some of them afterwards.
       const writes = Array.from({ length: 150 }, (_, index) => {

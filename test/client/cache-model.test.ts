@@ -5,10 +5,11 @@ import { createClient, type EtcdClient, isEtcdError, type KeyValue, op } from ".
 import { startTcpProxy } from "../../src/server/testing/proxy.js";
 import type { TcpProxy } from "../../src/server/testing/types.js";
 import type { RealEtcd } from "../support/real-etcd.js";
-import { seeds } from "../support/settings.js";
+import { seedOfRun } from "../support/settings.js";
 import { onTargets } from "./on-targets.js";
 
 const rounds = 40;
+const fixedSeeds = [1, 2];
 
 /** Returns a seeded PRNG (mulberry32) that generates integers below a bound. */
 function random(seed: number): (below: number) => number {
@@ -134,7 +135,7 @@ onTargets("cache model", (target) => {
     await server.stop();
   });
 
-  it.each(seeds(3))(
+  it.each([...fixedSeeds, seedOfRun(1)])(
     "matches the store at the reported revision, and linearizable reads are up to date (seed %i)",
     async (seed) => {
       const below = random(seed);
@@ -165,7 +166,7 @@ onTargets("cache model", (target) => {
       await replaying;
       expect(replay.sorted()).toEqual(kvs.toSorted((a, b) => (a.key < b.key ? -1 : 1)));
       // A fresh seed can miss these cases by chance.
-      if (seed > 2) return;
+      if (!fixedSeeds.includes(seed)) return;
       expect(checked).toBeGreaterThan(rounds / 4);
       expect(replay.resyncs).toBeGreaterThan(0);
     },

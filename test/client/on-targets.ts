@@ -4,7 +4,6 @@ import { type ClientOptions, createClient, type EtcdClient } from "../../src/cli
 import { startTcpProxy } from "../../src/server/testing/proxy.js";
 import type { TcpProxy } from "../../src/server/testing/types.js";
 import type { RealEtcd } from "../support/real-etcd.js";
-import { generousMs } from "../support/timing.js";
 import { type SdkTarget, type TargetOptions, targets } from "./targets.js";
 
 export interface Block {
@@ -29,7 +28,7 @@ export function withServer(
   let client: EtcdClient | undefined;
   beforeAll(async () => {
     server = await target.start(options);
-    client = createClient({ endpoints: server.endpoint, timeoutMs: generousMs });
+    client = createClient({ endpoints: server.endpoint });
     onStarted({ server, client });
   });
   afterAll(async () => {

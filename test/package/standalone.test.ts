@@ -19,14 +19,14 @@ import { afterAll, beforeAll, describe, expect, it, onTestFinished } from "vites
 import { createClient } from "../../src/client/index.js";
 import { litectl as captured } from "../cli/captured.js";
 import { onTerminal } from "../cli/on-terminal.js";
+import { setup as buildBinary } from "../support/build-binary.js";
 import { startCredentialService } from "../support/credential-service.js";
 import { freePorts } from "../support/free-ports.js";
 import { hasS3Server, startS3Server } from "../support/s3-server.js";
-import { programsDirectory } from "../support/settings.js";
+import { ownBinaryDirectory, programsDirectory } from "../support/settings.js";
 
 const run = promisify(execFile);
 const root = fileURLToPath(new URL("../..", import.meta.url));
-const system = `${process.platform}-${process.arch}`;
 const skipReason = process.getuid?.() === 0 && process.platform === "linux" ? undefined : "requires root on Linux";
 
 /** PATH is needed only to find chroot. */
@@ -36,13 +36,8 @@ const running = new Set<ChildProcessByStdio<null, Readable, Readable>>();
 
 beforeAll(async () => {
   if (skipReason !== undefined) return;
-  const folder = programsDirectory ?? join(root, "dist/single", system);
-  if (programsDirectory === undefined)
-    await run(process.execPath, [join(root, "scripts/standalone.mjs")], {
-      cwd: root,
-      // Optimizing SQLite takes a minute of CPU time.
-      env: { ...process.env, CFLAGS: "-O0" },
-    });
+  const folder = programsDirectory ?? ownBinaryDirectory;
+  if (programsDirectory === undefined) buildBinary();
   chrootDir = await mkdtemp(join(tmpdir(), "litecd-bare-"));
   for (const name of ["bin", "tmp", "data"]) await mkdir(join(chrootDir, name));
   await copyFile(join(folder, "litecd"), join(chrootDir, "bin/litecd"));

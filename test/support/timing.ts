@@ -32,6 +32,3 @@ export function useStallFreeClock(): Disposable {
 
 /** A timeout that a test lets expire. It is long enough for earlier events, such as a refused connection, on a busy machine. */
 export const waitedOutMs = 3_000;
-
-/** The call timeout of clients whose timeouts are not under test. On a busy machine, a large call can exceed the SDK's default. */
-export const generousMs = 120_000;

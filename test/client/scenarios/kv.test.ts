@@ -16,6 +16,7 @@ import {
   op,
 } from "../../../src/client/index.js";
 import type { RealEtcd } from "../../support/real-etcd.js";
+import { hourMs } from "../../support/timing.js";
 import { onTargets, withServer } from "../on-targets.js";
 
 onTargets("keys and values", (target) => {
@@ -86,7 +87,8 @@ onTargets("keys and values", (target) => {
     const scan = client.scan({ prefix: "4/" }, { revision: pinned + 6n, pageSize: 20 }).pages();
     const reading = scan[Symbol.asyncIterator]();
     expect((await reading.next()).value).toMatchObject({ revision: pinned + 6n });
-    await client.compact(second, { physical: true });
+    // This also compacts the history of the 20,000 keys above.
+    await client.compact(second, { physical: true, timeoutMs: hourMs });
     expect((await client.get("4", { revision: second }))?.value).toBe("two");
     const failure: unknown = await client.get("4", { revision: first }).catch((error: unknown) => error);
     expect(failure).toBeInstanceOf(CompactedError);
