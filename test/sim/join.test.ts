@@ -5,7 +5,9 @@ import { hourMs } from "../support/timing.js";
 import { buildSimulator } from "./build.js";
 import { expectNoViolation } from "./simulate.js";
 
-const chosen = seeds(isNightly ? 300 : 6);
+/** Add every seed that finds a bug. */
+const bugFinders = [45_016_553];
+const chosen = seeds(isNightly ? 300 : 7, bugFinders);
 
 it(`automatic membership has no violation in ${chosen.length} seeds`, { timeout: hourMs }, async () => {
   const outcomes = await expectNoViolation(await buildSimulator(undefined), chosen, ["--join", "--ops", "5"]);

@@ -56,6 +56,8 @@ export class RaftChecks {
   /** Every entry that was ever durable anywhere, by index and term. */
   private readonly known: Map<number, KnownEntry>[] = [];
   private membership: Membership;
+  /** The latest committed change, and the membership that it replaced. */
+  private lastChange: { readonly index: number; readonly previous: Membership } | undefined;
   private readonly tally: (what: string) => void;
 
   /** `bootstrapIndex` is the index after which the logs of the initial members start. */
@@ -239,7 +241,7 @@ export class RaftChecks {
       );
     }
     // Entries committed together with a membership change may use the previous quorum, since the two majorities overlap.
-    const before = this.membership;
+    const before = this.membershipKnownTo(id);
     for (let index = this.committedIndex + 1; index <= commit; index += 1) {
       const term = view.termAt(index);
       if (term === undefined)
@@ -250,6 +252,15 @@ export class RaftChecks {
       this.committedIndex = index;
       this.followChange(index, term);
     }
+  }
+
+  /**
+   * Returns the membership as of a member's commit index before its latest event. A new leader may not know that the last change is
+   * committed, even if it committed that change itself before a crash. It then commits the change again, together with its no-op entry.
+   */
+  private membershipKnownTo(id: MemberId): Membership {
+    const commit = Math.max(this.seen.get(id)?.commit ?? 0, this.durable.get(id)?.commit ?? 0);
+    return this.lastChange !== undefined && commit < this.lastChange.index ? this.lastChange.previous : this.membership;
   }
 
   private onQuorum({ voters }: Membership, index: number, term: number): boolean {
@@ -277,6 +288,7 @@ export class RaftChecks {
     if (entry?.kind !== "change") return;
     const { op, member } = decodeChange(entry.data).change;
     this.tally(op);
+    this.lastChange = { index, previous: this.membership };
     const { voters, learners } = this.membership;
     const without = (ids: readonly MemberId[]): MemberId[] => ids.filter((one) => one !== member);
     switch (op) {
