@@ -41,9 +41,10 @@ const leaseCountThreshold = 1_000;
 /** Collects the facts. Each request is limited to `--command-timeout`. Throws OperationError if no endpoint returns the member list. */
 export async function gather(cluster: ConnectedCluster): Promise<Facts> {
   const probe = { cluster, timeoutMs: cluster.deadline().timeoutMs };
+  const surveying = surveyMembers(probe);
   const [survey, separateStores] = await Promise.all([
-    surveyMembers(probe),
-    findSeparateStores(cluster, cluster.endpoints),
+    surveying,
+    findSeparateStores(cluster, cluster.endpoints, surveying),
   ]);
   const first = separateStores[0]?.endpoints[0];
   await using client = first === undefined ? undefined : cluster.loginAt?.(first);

@@ -21,10 +21,14 @@ interface ReachedEndpoint {
   readonly calls: StoreCalls;
 }
 
-/** Compares every pair of responding endpoints. Pairs with different cluster IDs are not reported. */
+/**
+ * Compares every pair of responding endpoints. Pairs with different cluster IDs are not reported. The comparison waits for `otherCalls`,
+ * because their logins append log entries, which can hide a difference between the Raft indexes.
+ */
 export async function findSeparateStores(
   cluster: ConnectedCluster,
   endpoints: readonly string[],
+  otherCalls?: Promise<unknown>,
 ): Promise<readonly SeparateStores[]> {
   const distinct = [...new Set(endpoints)];
   if (distinct.length < 2) return [];
@@ -32,6 +36,7 @@ export async function findSeparateStores(
   const clients = distinct.map((endpoint) => cluster.loginAt?.(endpoint));
   try {
     const reached = await Promise.all(distinct.map((endpoint, at) => reach(cluster, endpoint, clients[at])));
+    await otherCalls;
     const responding = reached.filter((one) => one !== undefined);
     const proofs = responding.flatMap((one, at) => responding.slice(at + 1).map((other) => compare(one, other)));
     return (await Promise.all(proofs)).filter((proof) => proof !== undefined);
