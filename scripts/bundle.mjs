@@ -39,7 +39,7 @@ const cli = {
 // used, and resolving them takes longer than reading them.
 const { dependencies, optionalDependencies, peerDependencies } = JSON.parse(readFileSync("package.json", "utf8"));
 const library = {
-  inject: ["src/base/real-timers.ts"],
+  inject: ["src/base/async/real-timers.ts"],
   // Keep names and line breaks for readable stack traces. Minifying only the syntax still reduces the download.
   minifySyntax: true,
   external: Object.keys({ ...dependencies, ...optionalDependencies, ...peerDependencies }).filter(

@@ -1,7 +1,7 @@
 /** Validates age recipients and reads identity files, without loading the encryption library. Errors never contain a secret key. */
 import { createReadStream } from "node:fs";
-import { systemErrorMessage } from "../base/system-errors.js";
-import { decodeText } from "../base/text-encoding.js";
+import { systemErrorMessage } from "../base/go/system-errors.js";
+import { decodeText } from "../base/text/text-encoding.js";
 
 /** The length of the key in bytes, by Bech32 prefix: X25519 and post-quantum hybrid keys. */
 const recipientBytes: ReadonlyMap<string, number> = new Map([

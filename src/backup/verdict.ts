@@ -1,6 +1,6 @@
 /** Decides whether a continuous backup is healthy. `backup status`, `doctor`, the console and the members' metric all use this verdict. */
 import { BackupCause, type BackupProblem, type BackupState } from "../../proto/gen/litecd/backup.js";
-import { formatDuration } from "../base/go-formats.js";
+import { formatDuration } from "../base/go/go-formats.js";
 
 /** A reason why the backup is not healthy. */
 export interface BackupFault {

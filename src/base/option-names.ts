@@ -4,9 +4,9 @@
  * causes one warning, because applications often pass whole configuration objects. A strict validator refuses those names too.
  */
 
-import { editDistance } from "./did-you-mean.js";
 import { adviceForOption, refuseStrayArguments, type WriteAdvice } from "./foreign-write-options.js";
-import { refuseRangeOption } from "./key-range.js";
+import { refuseRangeOption } from "./keys/key-range.js";
+import { editDistance } from "./text/did-you-mean.js";
 
 /** The client's `log` callback. */
 type WarningLog = (entry: { readonly level: "warn"; readonly message: string }) => void;

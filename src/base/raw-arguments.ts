@@ -4,7 +4,7 @@
  * arbitrary bytes (see go-formats.ts).
  */
 import { readFileSync } from "node:fs";
-import { byteText } from "./go-formats.js";
+import { byteText } from "./go/go-formats.js";
 
 /** Returns the original arguments as byte text, or `words` unchanged if the OS does not expose the bytes. */
 export function exactArguments(words: readonly string[], source = "/proc/self/cmdline"): readonly string[] {

@@ -1,6 +1,6 @@
 /** The client bundle: one JSON file with everything that a client needs to connect, such as the admin.json that `litecd init` writes. */
 import { createPrivateKey, X509Certificate } from "node:crypto";
-import { decodeText } from "../base/text-encoding.js";
+import { decodeText } from "../base/text/text-encoding.js";
 
 export interface Bundle {
   /** Client URLs. */

@@ -3,7 +3,7 @@ import { createPrivateKey, X509Certificate } from "node:crypto";
 import { readFileSync } from "node:fs";
 import { join } from "node:path";
 import { errorMessage } from "../base/error-values.js";
-import { decodeText } from "../base/text-encoding.js";
+import { decodeText } from "../base/text/text-encoding.js";
 import type { KeyPair } from "./issue.js";
 
 /** One value for the CA of the peer port, and one for the CA of the client port. */

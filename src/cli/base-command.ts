@@ -8,7 +8,7 @@ import { loadHelpClass } from "@oclif/core/help";
 import type { LoadOptions } from "@oclif/core/interfaces";
 import { areAnyProtected } from "../admin/connection/private-files.js";
 import { virtualProcess } from "../base/command-process.js";
-import { formatDuration, InputError } from "../base/go-formats.js";
+import { formatDuration, InputError } from "../base/go/go-formats.js";
 import { type CommandLine, parseCommandLine } from "./command-line/etcdctl-grammar.js";
 import {
   contextFlags,

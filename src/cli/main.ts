@@ -1,6 +1,6 @@
 /** Entry point of `litectl`. */
 
-import { systemErrorMessage } from "../base/system-errors.js";
+import { systemErrorMessage } from "../base/go/system-errors.js";
 import { ExitCode } from "./failure.js";
 import { versionText } from "./version.js";
 

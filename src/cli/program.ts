@@ -6,7 +6,7 @@ import { Config } from "@oclif/core/config";
 import { loadHelpClass } from "@oclif/core/help";
 import type { Logger, PJSON } from "@oclif/core/interfaces";
 import { settings } from "@oclif/core/settings";
-import { InputError } from "../base/go-formats.js";
+import { InputError } from "../base/go/go-formats.js";
 import { packageFolder } from "../base/package-folder.js";
 import { exactArguments } from "../base/raw-arguments.js";
 import { parseCommandLine, programName, resolveCommand, topicFlags } from "./command-line/etcdctl-grammar.js";

@@ -1,6 +1,6 @@
 /** Implements `client.auth`: users, roles and permissions. */
 import { Permission_Type, type Permission as WirePermission } from "../../proto/gen/etcd/auth.js";
-import { refuseRangeOptions } from "../base/key-range.js";
+import { refuseRangeOptions } from "../base/keys/key-range.js";
 import type { AuthAdmin, AuthStatus, Permission, Role, RoleAdmin, User, UserAdmin, UserLogin } from "./admin-types.js";
 import { type Bytes, type Key, sameBytes } from "./bytes.js";
 import type { CallOptions } from "./calls/options.js";

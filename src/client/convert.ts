@@ -2,7 +2,7 @@
 
 import type * as wire from "../../proto/gen/etcd/kv.js";
 import * as rpc from "../../proto/gen/etcd/rpc.js";
-import { hexId } from "../base/format-numbers.js";
+import { hexId } from "../base/text/format-numbers.js";
 import { type Bytes, describeType, type Key, keyBytes, valueBytes } from "./bytes.js";
 import { type Codec, utf8 } from "./codecs.js";
 import { DecodeError } from "./errors.js";

@@ -1,5 +1,5 @@
 /** Client options from the environment variables that etcdctl reads. */
-import { goBoolean } from "../base/go-boolean.js";
+import { goBoolean } from "../base/go/go-boolean.js";
 import { type ClientOptions, endpointDefault, type PasswordAuth, type TokenAuth } from "./options.js";
 import { splitEndpoints } from "./transport/endpoint-urls.js";
 import type { TlsOptions } from "./transport/transport.js";
@@ -107,7 +107,7 @@ const unitsMs: ReadonlyMap<string, number> = new Map([
 ]);
 
 /**
- * Parses a Go duration such as "1m30s" into milliseconds. Returns undefined if it is invalid or negative. The full parser in `base/go-formats.ts`
+ * Parses a Go duration such as "1m30s" into milliseconds. Returns undefined if it is invalid or negative. The full parser in `base/go/go-formats.ts`
  * is not used, because every import of this package would then have to load it.
  */
 function parseDurationMs(text: string | undefined): number | undefined {

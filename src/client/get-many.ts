@@ -4,7 +4,7 @@
  */
 import type * as rpc from "../../proto/gen/etcd/rpc.js";
 import { isError } from "../base/error-values.js";
-import { keyText } from "../base/keys.js";
+import { keyText } from "../base/keys/keys.js";
 import { type Bytes, describeType, type Key, keyBytes } from "./bytes.js";
 import { sharedDeadline } from "./calls/call-deadline.js";
 import { txnAs } from "./calls/rpc-table.js";

@@ -4,7 +4,7 @@
  *
  * Each caller keeps its own timeout and signal. A caller that stops waiting leaves its batch without affecting the other callers.
  */
-import { keyText } from "../base/keys.js";
+import { keyText } from "../base/keys/keys.js";
 import { type Bytes, describeType, type Key, keyBytes } from "./bytes.js";
 import { CallScope } from "./calls/call-deadline.js";
 import type { Calls } from "./calls/send-rpc.js";

@@ -1,7 +1,7 @@
 /** Implements `Kv`: reads and writes keys, converting values with a codec. */
 import type * as rpc from "../../proto/gen/etcd/rpc.js";
 import { type ViewInternals, viewInternals } from "../base/client-internals.js";
-import { refuseNarrowedDelete } from "../base/key-range.js";
+import { refuseNarrowedDelete } from "../base/keys/key-range.js";
 import { logCallback } from "../base/option-names.js";
 import type { Key } from "./bytes.js";
 import type { CallOptions } from "./calls/options.js";

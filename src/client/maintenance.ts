@@ -3,7 +3,7 @@
 import type { ReadableStream } from "node:stream/web";
 import * as rpc from "../../proto/gen/etcd/rpc.js";
 import { Code } from "../../proto/status.js";
-import { writeAtomically } from "../base/atomic-write.js";
+import { writeAtomically } from "../base/files/atomic-write.js";
 import { nodeCrypto, nodeWebStreams } from "../base/lazy-builtins.js";
 import type {
   Alarm,

@@ -1,6 +1,6 @@
 /** Key ranges and their wire form: a start key and a range end, where a single zero byte means no upper bound. */
-import { rangeObjectInterval } from "../base/key-range.js";
-import { type Interval, isEmpty, type KeyText, keyBytesAfter, prefixEnd } from "../base/keys.js";
+import { rangeObjectInterval } from "../base/keys/key-range.js";
+import { type Interval, isEmpty, type KeyText, keyBytesAfter, prefixEnd } from "../base/keys/keys.js";
 import { type Bytes, describeType, isBytes, type Key, keyBytes } from "./bytes.js";
 
 /**

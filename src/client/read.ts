@@ -2,9 +2,9 @@
 import type * as wire from "../../proto/gen/etcd/kv.js";
 import * as rpc from "../../proto/gen/etcd/rpc.js";
 import { Code, status } from "../../proto/status.js";
-import { linkSignals } from "../base/abort.js";
-import { keyBytesAfter, prefixEnd } from "../base/keys.js";
-import { after } from "../base/timers.js";
+import { linkSignals } from "../base/async/abort.js";
+import { after } from "../base/async/timers.js";
+import { keyBytesAfter, prefixEnd } from "../base/keys/keys.js";
 import type { Bytes } from "./bytes.js";
 import type { ClientContext } from "./calls/client-context.js";
 import type { CallOptions } from "./calls/options.js";

@@ -1,6 +1,6 @@
 /** Looks up revision timestamps and authors, which litecd records and etcd does not. */
 import type * as times from "../../proto/gen/litecd/times.js";
-import { findRevision } from "../base/revision-at.js";
+import { findRevision } from "../base/revisions/revision-at.js";
 import type { CallOptions } from "./calls/options.js";
 import { timesMethods } from "./calls/rpc-table.js";
 import type { Calls } from "./calls/send-rpc.js";

@@ -1,6 +1,6 @@
 /** The client's status events and the connection state derived from them. */
-import { onAbort } from "../base/abort.js";
-import { AsyncQueue } from "../base/async-queue.js";
+import { onAbort } from "../base/async/abort.js";
+import { AsyncQueue } from "../base/async/async-queue.js";
 import type { Endpoint, EndpointsListener } from "./transport/endpoint-balancer.js";
 import { type ConnectionEvent, type LogEntry, TransportError } from "./transport/transport.js";
 

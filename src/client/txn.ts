@@ -1,6 +1,6 @@
 /** The `op` and `cmp` builders, and the conversion of transactions to and from etcd messages. */
 import * as rpc from "../../proto/gen/etcd/rpc.js";
-import { refuseNarrowedDelete, refuseRangeOptions } from "../base/key-range.js";
+import { refuseNarrowedDelete, refuseRangeOptions } from "../base/keys/key-range.js";
 import { describeType, type Key, valueBytes } from "./bytes.js";
 import type { Codec } from "./codecs.js";
 import {

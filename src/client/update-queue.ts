@@ -4,7 +4,7 @@
  * compare-and-swap. It is therefore safe for an update to skip the queue to avoid a deadlock.
  */
 import { Code } from "../../proto/status.js";
-import { after } from "../base/timers.js";
+import { after } from "../base/async/timers.js";
 import { CallScope } from "./calls/call-deadline.js";
 import type { ClientContext } from "./calls/client-context.js";
 import { EtcdError, type EtcdErrorFacts, type Outcome } from "./errors.js";

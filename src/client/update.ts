@@ -1,9 +1,9 @@
 /** The read-modify-write loop behind `update` and `increment`. */
 import type * as rpc from "../../proto/gen/etcd/rpc.js";
-import { linkSignals, sleep } from "../base/abort.js";
-import { formatCount } from "../base/format-numbers.js";
-import { keyText } from "../base/keys.js";
-import { conflictBackoffMs } from "../base/timers.js";
+import { linkSignals, sleep } from "../base/async/abort.js";
+import { conflictBackoffMs } from "../base/async/timers.js";
+import { keyText } from "../base/keys/keys.js";
+import { formatCount } from "../base/text/format-numbers.js";
 import { type Bytes, type Key, keyBytes } from "./bytes.js";
 import type { AttemptOptions } from "./calls/failover.js";
 import type { Codec } from "./codecs.js";

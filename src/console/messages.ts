@@ -1,10 +1,10 @@
 /**
  * The JSON API between the console's page and its host process (`litectl console`).
  *
- * Keys are sent as "byte text" (see src/base/go-formats.ts): a string in which each byte that is not valid UTF-8 is encoded as a lone
+ * Keys are sent as "byte text" (see src/base/go/go-formats.ts): a string in which each byte that is not valid UTF-8 is encoded as a lone
  * surrogate. IDs are hex strings, as litectl prints them. Revisions are numbers.
  */
-import type { KeyPart } from "../base/key-parts.js";
+import type { KeyPart } from "../base/keys/key-parts.js";
 import type { ClusterResponse, Health } from "./cluster-messages.js";
 
 /** The API methods by name, each with its request and response types. */

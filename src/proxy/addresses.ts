@@ -1,9 +1,9 @@
 /** Parses a proxy's listen address, and resolves the member endpoints from flags or DNS SRV records. */
 import { readFileSync } from "node:fs";
 import { checkServerIdentity, connect } from "node:tls";
-import { goQuote } from "../base/go-formats.js";
-import { srvRecords } from "../base/srv-records.js";
-import { isSystemError, openFailure, systemErrorMessage } from "../base/system-errors.js";
+import { goQuote } from "../base/go/go-formats.js";
+import { isSystemError, openFailure, systemErrorMessage } from "../base/go/system-errors.js";
+import { srvRecords } from "../base/net/srv-records.js";
 import {
   discover,
   parseEndpoint,

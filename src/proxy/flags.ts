@@ -1,6 +1,6 @@
 /** Flags and help of `litecd gateway start` and `litecd grpc-proxy start`. The flags match etcd's. */
-import { parseBoolean, parseDuration, parseInteger } from "../base/go-formats.js";
-import { parseList } from "../base/pflag.js";
+import { parseBoolean, parseDuration, parseInteger } from "../base/go/go-formats.js";
+import { parseList } from "../base/go/pflag.js";
 import { type Flag, type FlagTable, formatFlags, helpEntry, text, type ValuesOf } from "../serving/flags.js";
 
 /** Returns the constructor of a flag type. The parsers below throw InputError with pflag's messages. */

@@ -1,7 +1,7 @@
 /** `litecd grpc-proxy`: creates and connects the proxy's components, and opens its ports. */
 import type { RequestListener } from "node:http";
 import type { Socket } from "node:net";
-import { goQuote, milliseconds } from "../base/go-formats.js";
+import { goQuote, milliseconds } from "../base/go/go-formats.js";
 import { prefixWatch } from "../client/namespace.js";
 import { withoutSecrets } from "../client/transport/endpoint-urls.js";
 import { type SharedTlsOptions, sharedIdentity, TlsIdentity } from "../client/transport/tls.js";

@@ -5,7 +5,7 @@
  * Large batches share a pool. One more batch, of any size, can use the overflow slot. All others wait at the member, held back by HTTP/2
  * flow control. The batch in the slot never waits, so batches that arrive in fragments cannot deadlock.
  */
-import { after, type Timer } from "../base/timers.js";
+import { after, type Timer } from "../base/async/timers.js";
 import { Contention, contentionTickMs } from "../serving/watch-contention.js";
 
 const poolBytesMax = 64 << 20;

@@ -4,9 +4,9 @@
  * TTL.
  */
 import type { LeaseKeepAliveRequest, LeaseKeepAliveResponse } from "../../proto/gen/etcd/rpc.js";
-import { orAborted } from "../base/cancellation.js";
-import { after, type Timer } from "../base/timers.js";
-import { WakeUp } from "../base/wake-up.js";
+import { orAborted } from "../base/async/cancellation.js";
+import { after, type Timer } from "../base/async/timers.js";
+import { WakeUp } from "../base/async/wake-up.js";
 import { streamMethods } from "../client/calls/rpc-table.js";
 import type { Duplex } from "../client/transport/transport.js";
 import type { CallContext } from "../serving/grpc/handler-types.js";

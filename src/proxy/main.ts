@@ -1,6 +1,6 @@
 /** Entry point of `litecd gateway` and `litecd grpc-proxy`: parses the command line, and prints help or runs until a shutdown signal. */
-import { InputError } from "../base/go-formats.js";
-import { type FlagSyntax, type ParsedWords, parsePflags } from "../base/pflag.js";
+import { InputError } from "../base/go/go-formats.js";
+import { type FlagSyntax, type ParsedWords, parsePflags } from "../base/go/pflag.js";
 import { aborted } from "../base/signals.js";
 import { litecdVersion } from "../base/versions.js";
 import { createLogger } from "../runtime/logger.js";

@@ -1,6 +1,6 @@
 /** One member behind a proxy: its state, its probe connection and its pool of connections for calls. */
 import type { MemberListResponse } from "../../proto/gen/etcd/rpc.js";
-import type { StoreCalls } from "../base/separate-stores.js";
+import type { StoreCalls } from "../base/revisions/separate-stores.js";
 import { clusterMethods, maintenanceMethods } from "../client/calls/rpc-table.js";
 import { connectGrpc } from "../client/transport/grpc.js";
 import type { Connection, ConnectionSettings } from "../client/transport/transport.js";

@@ -10,9 +10,9 @@ import {
   type WatchRequest,
 } from "../../proto/gen/etcd/rpc.js";
 import { Code, status, WireError } from "../../proto/status.js";
-import { linkSignals, onAbort, sleep } from "../base/abort.js";
-import { abortError } from "../base/cancellation.js";
-import { proveSeparate, separateStoresMessage } from "../base/separate-stores.js";
+import { linkSignals, onAbort, sleep } from "../base/async/abort.js";
+import { abortError } from "../base/async/cancellation.js";
+import { proveSeparate, separateStoresMessage } from "../base/revisions/separate-stores.js";
 import { authMethods, kvMethods, maintenanceMethods, streamMethods } from "../client/calls/rpc-table.js";
 import { withoutSecrets } from "../client/transport/endpoint-urls.js";
 import {

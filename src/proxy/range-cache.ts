@@ -3,8 +3,8 @@
  * invalidates the entry before the write returns, so that clients read their own writes.
  */
 import type { RangeRequest, TxnRequest } from "../../proto/gen/etcd/rpc.js";
-import { type Interval, intersectIntervals, isEmpty, rangeToInterval } from "../base/keys.js";
-import { after, type Timer } from "../base/timers.js";
+import { after, type Timer } from "../base/async/timers.js";
+import { type Interval, intersectIntervals, isEmpty, rangeToInterval } from "../base/keys/keys.js";
 import type { Caller } from "./caller-metadata.js";
 import { toShape } from "./upstream-watch.js";
 import { type Feeds, Subscription } from "./watch-coalescing.js";

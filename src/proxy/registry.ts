@@ -5,7 +5,7 @@
 
 import { hostname } from "node:os";
 import { Member } from "../../proto/gen/etcd/rpc.js";
-import { sleep } from "../base/abort.js";
+import { sleep } from "../base/async/abort.js";
 import { errorMessage } from "../base/error-values.js";
 import { endpoints, register, type ServiceEndpoint, type ServiceRegistration } from "../client/discovery/index.js";
 import { type ClientOptions, createClient, type EtcdClient } from "../client/index.js";

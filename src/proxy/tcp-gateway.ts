@@ -4,7 +4,7 @@ import { lookup } from "node:dns/promises";
 import { once } from "node:events";
 import { type AddressInfo, connect, createServer, type Socket } from "node:net";
 import { networkInterfaces } from "node:os";
-import { formatDuration, goQuote, milliseconds } from "../base/go-formats.js";
+import { formatDuration, goQuote, milliseconds } from "../base/go/go-formats.js";
 import { parseEndpoint, withoutSecrets } from "../client/transport/endpoint-urls.js";
 import type { Logger } from "../runtime/logger.js";
 import { isWildcard, listenAt } from "../serving/listen/multiplexed-port.js";

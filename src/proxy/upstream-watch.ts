@@ -10,8 +10,8 @@ import {
   type WatchResponse,
 } from "../../proto/gen/etcd/rpc.js";
 import { Code, status } from "../../proto/status.js";
-import { sleep } from "../base/abort.js";
-import { after } from "../base/timers.js";
+import { sleep } from "../base/async/abort.js";
+import { after } from "../base/async/timers.js";
 import { type Duplex, TransportError } from "../client/transport/transport.js";
 import { type Caller, isTransient, toWireError, unavailable } from "./caller-metadata.js";
 import { type EncodedEvents, type UpstreamResponse, withoutNamespace } from "./encoded-events.js";

@@ -11,7 +11,7 @@
  */
 import { RangeRequest, type ResponseHeader, type WatchResponse } from "../../proto/gen/etcd/rpc.js";
 import { WireError } from "../../proto/status.js";
-import { linkSignals, sleep } from "../base/abort.js";
+import { linkSignals, sleep } from "../base/async/abort.js";
 import { kvMethods } from "../client/calls/rpc-table.js";
 import { type Caller, isTransient, unavailable } from "./caller-metadata.js";
 import { sliceEvents } from "./encoded-events.js";

@@ -5,10 +5,10 @@
 import { encoded } from "../../proto/encoded.js";
 import { ResponseHeader, type WatchCreateRequest, type WatchRequest, WatchResponse } from "../../proto/gen/etcd/rpc.js";
 import { status, watchCancelReason } from "../../proto/status.js";
-import { onAbort } from "../base/abort.js";
-import { abortErrorOr } from "../base/cancellation.js";
-import { after } from "../base/timers.js";
-import { WakeUp } from "../base/wake-up.js";
+import { onAbort } from "../base/async/abort.js";
+import { abortErrorOr } from "../base/async/cancellation.js";
+import { after } from "../base/async/timers.js";
+import { WakeUp } from "../base/async/wake-up.js";
 import type { Logger } from "../runtime/logger.js";
 import { type CallContext, type Duplex, Encoded } from "../serving/grpc/handler-types.js";
 import type { Counter } from "../serving/metrics/instruments.js";

@@ -1,6 +1,6 @@
 /** Time and randomness as interfaces, so that the simulator can control them. */
 import { randomBytes, randomInt } from "node:crypto";
-import { after } from "../base/timers.js";
+import { after } from "../base/async/timers.js";
 
 export interface Clock {
   /** Wall-clock time in ms since the Unix epoch. Use it only for ids, log lines and revision timestamps, never for deadlines. */

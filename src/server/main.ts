@@ -2,7 +2,7 @@
 import { readFileSync } from "node:fs";
 import { InvariantError } from "../base/invariant.js";
 import { aborted } from "../base/signals.js";
-import { decodeText } from "../base/text-encoding.js";
+import { decodeText } from "../base/text/text-encoding.js";
 import { litecdVersion } from "../base/versions.js";
 import { createLogger, type Logger } from "../runtime/logger.js";
 import { defaultHost, memoryLimitBytes, notifySystemd } from "../runtime/os-integration.js";

@@ -2,7 +2,7 @@
  * Flag tables of the server, the gateway and the gRPC proxy, and their help text. The programs differ only in how they split a command
  * line: like etcd, the server follows Go's flag package, and the proxies follow pflag.
  */
-import { wrapLine } from "../base/word-wrap.js";
+import { wrapLine } from "../base/text/word-wrap.js";
 
 export interface Flag<Value = unknown> {
   /** The value's type as shown in the help; undefined for boolean flags, which take no argument. */

@@ -4,7 +4,7 @@ import { mkdtempSync, rmSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { afterAll, describe, expect, it } from "vitest";
-import { byteTextToBytes } from "../../src/base/go-formats.js";
+import { byteTextToBytes } from "../../src/base/go/go-formats.js";
 import { exactArguments } from "../../src/base/raw-arguments.js";
 
 const directory = mkdtempSync(join(tmpdir(), "litecd-arguments-"));

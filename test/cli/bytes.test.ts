@@ -6,7 +6,7 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { promisify } from "node:util";
 import { afterAll, beforeAll, beforeEach, describe, expect, it, onTestFinished } from "vitest";
-import { byteText, byteTextToBytes } from "../../src/base/go-formats.js";
+import { byteText, byteTextToBytes } from "../../src/base/go/go-formats.js";
 import { exactEnvironment } from "../../src/base/raw-arguments.js";
 import { createClient, type EtcdClient } from "../../src/client/index.js";
 import { startTestServer, type TestServer } from "../../src/server/testing/index.js";

@@ -6,7 +6,7 @@ import { readFileSync } from "node:fs";
 import { dirname, join } from "node:path";
 import { fileURLToPath } from "node:url";
 import { describe, expect, it } from "vitest";
-import { formatDuration } from "../../src/base/go-formats.js";
+import { formatDuration } from "../../src/base/go/go-formats.js";
 import {
   contextFlags,
   defaultValue,

@@ -1,5 +1,5 @@
 /** Converts the byte arrays in a message to strings, so that assertions do not depend on the array class. */
-import { byteText } from "../../src/base/go-formats.js";
+import { byteText } from "../../src/base/go/go-formats.js";
 
 /** Returns a deep copy of `value` with every byte array replaced by its `byteText`. */
 export function readable(value: unknown): unknown {

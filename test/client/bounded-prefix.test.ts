@@ -3,7 +3,7 @@
 
 import { beforeEach, describe, expect, it } from "vitest";
 import { keyRangeToInterval } from "../../src/admin/keys/ranges.js";
-import { contains, keyText, rangeToInterval } from "../../src/base/keys.js";
+import { contains, keyText, rangeToInterval } from "../../src/base/keys/keys.js";
 import { createCache } from "../../src/client/cache/index.js";
 import { stm } from "../../src/client/concurrency/index.js";
 import { cmp, createClient, type EtcdClient, type KeyRange, op } from "../../src/client/index.js";

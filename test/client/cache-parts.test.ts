@@ -1,8 +1,8 @@
 /** Unit tests of the cache's key ordering, key ranges and sorted map. */
 
 import { describe, expect, it } from "vitest";
-import { rangeInterval } from "../../src/base/key-range.js";
-import { contains } from "../../src/base/keys.js";
+import { rangeInterval } from "../../src/base/keys/key-range.js";
+import { contains } from "../../src/base/keys/keys.js";
 import { covers, firstKey, SortedMap, toKeyText, validateRange } from "../../src/client/cache/content.js";
 import type { KeyRange } from "../../src/client/index.js";
 import { keyBytes } from "../../src/client/index.js";

@@ -1,7 +1,7 @@
 /** DNS resolution: members that change their address, and SRV lookups through search domains. */
 import { promises as dns } from "node:dns";
 import { afterAll, afterEach, describe, expect, it, vi } from "vitest";
-import { candidateNames, parseResolvConf } from "../../src/base/srv-records.js";
+import { candidateNames, parseResolvConf } from "../../src/base/net/srv-records.js";
 import { startDnsStub } from "../support/dns-stub.js";
 import { startGrpcStub } from "../support/grpc-stub.js";
 import { hourMs } from "../support/timing.js";
@@ -14,7 +14,7 @@ afterEach(() => void vi.restoreAllMocks());
 // Test files share the module cache. A module that is already loaded would not see the mock, and the next test file must not see it.
 vi.resetModules();
 const { createClient, discover } = await import("../../src/client/index.js");
-const { systemNameService } = await import("../../src/base/dns-lookup.js");
+const { systemNameService } = await import("../../src/base/net/dns-lookup.js");
 afterAll(() => void vi.resetModules());
 
 it("reconnects to a member at a new address as soon as DNS returns that address", async () => {

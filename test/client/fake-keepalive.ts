@@ -8,7 +8,7 @@ import {
   StatusResponse,
 } from "../../proto/gen/etcd/rpc.js";
 import { Code } from "../../proto/status.js";
-import { onAbort } from "../../src/base/abort.js";
+import { onAbort } from "../../src/base/async/abort.js";
 import type { Connection, Duplex, Method, Transport, WireCall } from "../../src/client/index.js";
 import { TransportError } from "../../src/client/transport/transport.js";
 

@@ -5,7 +5,7 @@
 import { createHash } from "node:crypto";
 import { describe, expect, it } from "vitest";
 import { SnapshotResponse } from "../../proto/gen/etcd/rpc.js";
-import { onAbort } from "../../src/base/abort.js";
+import { onAbort } from "../../src/base/async/abort.js";
 import { LeaderTracker } from "../../src/client/calls/topology.js";
 import { toRevision, toSafeNumber } from "../../src/client/convert.js";
 import { bytes, CompactedError, EtcdError, formatId, isEtcdError, json, utf8 } from "../../src/client/index.js";

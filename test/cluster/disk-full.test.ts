@@ -6,7 +6,7 @@ import { promisify } from "node:util";
 import { afterEach, describe, expect, it, onTestFailed } from "vitest";
 import { AlarmRequest_AlarmAction as Action, AlarmType } from "../../proto/gen/etcd/rpc.js";
 import { Code, status } from "../../proto/status.js";
-import { type DiskShortage, findShortage } from "../../src/base/disk-shortage.js";
+import { type DiskShortage, findShortage } from "../../src/base/files/disk-shortage.js";
 import { diagnosePausedEndpoints, findFullDisks, parseFailedLine } from "../../src/cli/advice/failure-diagnostics.js";
 import { createClient } from "../../src/client/index.js";
 import { config } from "../cli/oclif-config.js";

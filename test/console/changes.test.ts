@@ -1,6 +1,6 @@
 /** The Changes view, and the last change and TTL of the keys in a list. */
 import { describe, expect, it } from "vitest";
-import { mapConcurrently } from "../../src/base/map-concurrently.js";
+import { mapConcurrently } from "../../src/base/async/map-concurrently.js";
 import { residentLitecd } from "../support/member.js";
 import { putAll, startConsole } from "./console.js";
 import { ConsoleFixture, hasBrowser, servers } from "./fixture.js";

@@ -6,7 +6,7 @@ import { mkdtemp, rm } from "node:fs/promises";
 import { tmpdir } from "node:os";
 import { delimiter, join } from "node:path";
 import { type Browser, chromium } from "playwright-core";
-import { mapConcurrently } from "../../src/base/map-concurrently.js";
+import { mapConcurrently } from "../../src/base/async/map-concurrently.js";
 import { createClient, op, type PutOptions } from "../../src/client/index.js";
 import { litectl, type Program } from "../support/member.js";
 

@@ -1,7 +1,7 @@
 /** The change history and the console's health behind `etcd grpc-proxy`, which ignores progress requests and hides the members. */
 import { describe, expect, it } from "vitest";
 import { isEtcdProxy } from "../../src/admin/changes/replay-through-proxy.js";
-import { mapConcurrently } from "../../src/base/map-concurrently.js";
+import { mapConcurrently } from "../../src/base/async/map-concurrently.js";
 import { createClient } from "../../src/client/index.js";
 import { litectl } from "../cli/captured.js";
 import { etcdIn, litecd, Member, type Program, residentLitecd } from "../support/member.js";

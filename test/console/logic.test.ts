@@ -2,7 +2,7 @@
 
 import { describe, expect, it } from "vitest";
 import type { MemberLoad } from "../../src/admin/members/load-sampler.js";
-import { byteText } from "../../src/base/go-formats.js";
+import { byteText } from "../../src/base/go/go-formats.js";
 import { buildAlerts } from "../../src/console/host/handlers/alerts.js";
 import type { KeyEvent } from "../../src/console/messages.js";
 import { duration, nameText } from "../../src/console/page/format.js";

@@ -1,6 +1,6 @@
 /** Revoking a lease in the console. */
 import { describe, expect, it } from "vitest";
-import { leaseId } from "../../src/base/format-numbers.js";
+import { leaseId } from "../../src/base/text/format-numbers.js";
 import { putAll, startConsole } from "./console.js";
 import { ConsoleFixture, hasBrowser, servers } from "./fixture.js";
 

@@ -45,7 +45,7 @@ const session = cli("terminal", "command-line", "output", "session");
 const modules: readonly Module[] = [
   { prefix: "proto/", mayImport: [] },
   { prefix: base, mayImport: [] },
-  { prefix: "src/base/cancellation.ts", mayImport: [base, "proto/status.ts"] },
+  { prefix: "src/base/async/cancellation.ts", mayImport: [base, "proto/status.ts"] },
   { prefix: "src/http2/", mayImport: [] },
   { prefix: "src/certificates/", mayImport: [base] },
   // Object stores, encryption and the backup format, shared by the server and litectl.
@@ -114,8 +114,8 @@ const modules: readonly Module[] = [
     prefix: "src/console/page/",
     // The page edits and merges values with the same code as litectl.
     mayImport: [
-      "src/base/format-numbers.ts",
-      "src/base/key-parts.ts",
+      "src/base/text/format-numbers.ts",
+      "src/base/keys/key-parts.ts",
       ...consoleMessages,
       "src/admin/values/merge.ts",
       "src/admin/values/one-line-json.ts",

@@ -6,7 +6,7 @@ import { join } from "node:path";
 import { text } from "node:stream/consumers";
 import { createServer as createTlsServer } from "node:tls";
 import { describe, expect, it, onTestFinished } from "vitest";
-import { formatDuration, parseDuration } from "../../src/base/go-formats.js";
+import { formatDuration, parseDuration } from "../../src/base/go/go-formats.js";
 import { createClient } from "../../src/client/index.js";
 import { Coalescer } from "../../src/proxy/request-coalescer.js";
 import { pick } from "../../src/proxy/tcp-gateway.js";

@@ -50,7 +50,8 @@ function simulationPlugin(mutation: Mutation | undefined, applied: Set<string>):
     setup: (setup) => {
       setup.onResolve({ filter: /^node:fs(\/promises)?$/ }, ({ importer }) => {
         const from = relative(root, importer);
-        const isSimulated = from.startsWith("src/server/") || /^src\/base\/(directories|disk-sync)\.ts$/.test(from);
+        const isSimulated =
+          from.startsWith("src/server/") || /^src\/base\/files\/(directories|disk-sync)\.ts$/.test(from);
         return isSimulated ? { path: join(root, "test/sim/disk/virtual-fs.ts") } : undefined;
       });
       setup.onLoad({ filter: /\.ts$/ }, async ({ path }) => {

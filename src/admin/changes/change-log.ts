@@ -2,7 +2,7 @@
  * The change log: the puts and deletes in a set of key intervals, read forwards for `litectl history`, and backwards in pages for the web
  * console. Both directions return the same changes.
  */
-import { keyBytes } from "../../base/keys.js";
+import { keyBytes } from "../../base/keys/keys.js";
 import { CompactedError } from "../../client/index.js";
 import {
   type ChangeSource,

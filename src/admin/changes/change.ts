@@ -1,5 +1,5 @@
 /** The types of the change log: a change of one key, its position in the log, and the keys and positions to read. */
-import { type Interval, type KeyText, keyText } from "../../base/keys.js";
+import { type Interval, type KeyText, keyText } from "../../base/keys/keys.js";
 import type { CallOptions, EtcdClient, WatchEvent } from "../../client/index.js";
 import { type ChangeKind, summarizeEvent } from "../keys/key-history.js";
 

@@ -1,6 +1,7 @@
 /** Reads the values of changes whose positions are known. */
-import { keyBytes } from "../../base/keys.js";
-import { mapConcurrently } from "../../base/map-concurrently.js";
+
+import { mapConcurrently } from "../../base/async/map-concurrently.js";
+import { keyBytes } from "../../base/keys/keys.js";
 import { bytes } from "../../client/index.js";
 import type { ChangeSource, KeyChange, Position } from "./change.js";
 

@@ -1,5 +1,5 @@
 /** Looks up the time and author of changes. litecd records them, and etcd does not. */
-import { contains, type Interval } from "../../base/keys.js";
+import { contains, type Interval } from "../../base/keys/keys.js";
 import { type CallOptions, type EtcdClient, isEtcdError, type Moment } from "../../client/index.js";
 import { intervalToKeyRange } from "../keys/ranges.js";
 import type { Position } from "./change.js";

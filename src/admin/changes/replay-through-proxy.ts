@@ -4,8 +4,8 @@
  */
 
 import { randomBytes } from "node:crypto";
-import { contains, keyBytes } from "../../base/keys.js";
-import { after } from "../../base/timers.js";
+import { after } from "../../base/async/timers.js";
+import { contains, keyBytes } from "../../base/keys/keys.js";
 import { bytes, isEtcdError } from "../../client/index.js";
 import { OperationError } from "../operation-error.js";
 import {

@@ -1,5 +1,5 @@
 /** Replays past changes with one watch for each key interval, and merges the watches' events in revision order. */
-import { closeWatchAt } from "../../base/close-watch-at.js";
+import { closeWatchAt } from "../../base/revisions/close-watch-at.js";
 import { bytes, type CallOptions, isEtcdError, type Watch } from "../../client/index.js";
 import { intervalToKeyRange } from "../keys/ranges.js";
 import { OperationError } from "../operation-error.js";

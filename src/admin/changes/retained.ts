@@ -2,7 +2,7 @@
  * Finds the changes that a compaction has retained: the last put of each key that existed at the compact revision. A watch cannot deliver
  * these changes, so they are read with a scan.
  */
-import { keyText } from "../../base/keys.js";
+import { keyText } from "../../base/keys/keys.js";
 import { borrowed, intervalToKeyRange } from "../keys/ranges.js";
 import { type ChangeSource, comparePositions, isInSpan, type Position, type Span } from "./change.js";
 

@@ -1,5 +1,5 @@
 /** The whole history of one key, from any server or proxy. */
-import { keyAfter, keyText } from "../../base/keys.js";
+import { keyAfter, keyText } from "../../base/keys/keys.js";
 import type { CallOptions, EtcdClient, Moment } from "../../client/index.js";
 import { type HistoryEntry, readHistory } from "../keys/key-history.js";
 import { type KeyChange, startOfRevision } from "./change.js";

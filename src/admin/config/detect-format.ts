@@ -1,5 +1,5 @@
 /** The input formats of `apply` and `import`, and how a file's name and content select one. */
-import { utf8Chunks } from "../../base/text-encoding.js";
+import { utf8Chunks } from "../../base/text/text-encoding.js";
 import { isDocument } from "../transfer/json-documents.js";
 
 /** "jsonl" stands for every export: litectl's own, etcd's JSON output and Consul's. The others are configuration formats. */

@@ -2,7 +2,7 @@
  * The mapping from YAML, JSON and TOML to keys. Nested maps become path segments, a list is stored as JSON, and a scalar is stored as
  * written.
  */
-import type { KeyText } from "../../base/keys.js";
+import type { KeyText } from "../../base/keys/keys.js";
 import { isBase64 } from "../transfer/export-format.js";
 import {
   ConfigError,

@@ -1,6 +1,6 @@
 /** The keys and values of a configuration file, their limits, and the error that the file's readers throw. */
-import { goQuote } from "../../base/go-formats.js";
-import { type KeyText, keyBytes } from "../../base/keys.js";
+import { goQuote } from "../../base/go/go-formats.js";
+import { type KeyText, keyBytes } from "../../base/keys/keys.js";
 
 /** A file is parsed in memory, so these limits bound the time and memory that any input can take. */
 export const limits = {

@@ -1,5 +1,5 @@
 /** Reads the keys below a prefix for an export in a configuration format, and formats them as text. */
-import { keyText } from "../../base/keys.js";
+import { keyText } from "../../base/keys/keys.js";
 import { bytes, type CallOptions } from "../../client/index.js";
 import { type KeyReader, scanRange } from "../keys/ranges.js";
 import type { ExportFormat } from "./detect-format.js";

@@ -1,6 +1,6 @@
 /** Decodes a configuration file, and checks its size before a parser sees it. */
 import { isUtf8 } from "node:buffer";
-import { utf8Chunks } from "../../base/text-encoding.js";
+import { utf8Chunks } from "../../base/text/text-encoding.js";
 import type { TextFormat } from "./detect-format.js";
 import { ConfigError, formatMebibytes, limits } from "./entries.js";
 

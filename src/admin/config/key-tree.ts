@@ -1,5 +1,5 @@
 /** Arranges keys by their path segments, for the export formats that nest. The inverse of the mapping in document.ts. */
-import { type KeyText } from "../../base/keys.js";
+import { type KeyText } from "../../base/keys/keys.js";
 import { readableText } from "../values/report-json.js";
 import { base64Name } from "./document.js";
 import { type ConfigEntry, ConfigError, limits, quoteName } from "./entries.js";

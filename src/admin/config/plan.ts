@@ -1,5 +1,5 @@
 /** Compares a configuration with the cluster at one revision, and finds the changes that `apply` must write. */
-import { keyBytes, keyText } from "../../base/keys.js";
+import { keyBytes, keyText } from "../../base/keys/keys.js";
 import { bytes, isEtcdError, type KeyValue } from "../../client/index.js";
 import type { ClusterCalls } from "../connected-cluster.js";
 import type { KeyChange } from "../keys/compare-and-swap.js";

@@ -1,7 +1,8 @@
 /** Reads the keys of a configuration file, a folder or an export into memory. */
-import { formatCount } from "../../base/format-numbers.js";
-import { type KeyText, keyText } from "../../base/keys.js";
-import { isSystemError, openFailure } from "../../base/system-errors.js";
+
+import { isSystemError, openFailure } from "../../base/go/system-errors.js";
+import { type KeyText, keyText } from "../../base/keys/keys.js";
+import { formatCount } from "../../base/text/format-numbers.js";
 import { OperationError } from "../operation-error.js";
 import { type Findings, readExport } from "../transfer/import-reader.js";
 import type { InputFormat, TextFormat } from "./detect-format.js";

@@ -4,10 +4,10 @@
 
 import type { KeyObject, X509Certificate } from "node:crypto";
 import { readFileSync } from "node:fs";
-import { fileName } from "../../base/file-names.js";
+import { fileName } from "../../base/files/file-names.js";
+import { openFailure, systemErrorMessage } from "../../base/go/system-errors.js";
 import { nodeCrypto } from "../../base/lazy-builtins.js";
-import { openFailure, systemErrorMessage } from "../../base/system-errors.js";
-import { decodeText } from "../../base/text-encoding.js";
+import { decodeText } from "../../base/text/text-encoding.js";
 import { OperationError } from "../operation-error.js";
 import type { ConnectionFlags } from "./endpoints.js";
 

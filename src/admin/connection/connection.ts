@@ -1,7 +1,7 @@
 /** Turns the connection flags (endpoints, TLS, credentials) into client options, and logs in. */
 
 import { configureTextEncoding } from "@bufbuild/protobuf/wire";
-import { byteText, byteTextToBytes, milliseconds } from "../../base/go-formats.js";
+import { byteText, byteTextToBytes, milliseconds } from "../../base/go/go-formats.js";
 import { tokenPasswords } from "../../base/token-passwords.js";
 import { type ClientOptions, createClient, type EtcdClient, isEtcdError } from "../../client/index.js";
 import { errorText, markDialError } from "../error-text.js";

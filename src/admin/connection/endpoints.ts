@@ -1,6 +1,6 @@
 /** Resolves a cluster's endpoints from flags or DNS SRV records, and decides whether to use TLS. */
 
-import { LookupFailed, systemNameService } from "../../base/dns-lookup.js";
+import { LookupFailed, systemNameService } from "../../base/net/dns-lookup.js";
 import { EndpointError, parseEndpoint, splitEndpoints } from "../../client/transport/endpoint-urls.js";
 import { OperationError } from "../operation-error.js";
 

@@ -8,8 +8,8 @@
 import { randomUUID } from "node:crypto";
 import { readFileSync, rmSync, writeFileSync } from "node:fs";
 import { setTimeout as delay } from "node:timers/promises";
+import { isSystemError } from "../../base/go/system-errors.js";
 import { onFatalSignal } from "../../base/signals.js";
-import { isSystemError } from "../../base/system-errors.js";
 import { OperationError } from "../operation-error.js";
 
 const retryMs = 20;

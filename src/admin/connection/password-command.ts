@@ -1,9 +1,9 @@
 /** Gets a password from a user-supplied command, such as a password manager. The command is run without a shell. */
 import { type ChildProcess, spawn } from "node:child_process";
 import { setTimeout as delay } from "node:timers/promises";
-import { byteText } from "../../base/go-formats.js";
+import { byteText } from "../../base/go/go-formats.js";
+import { systemErrorMessage } from "../../base/go/system-errors.js";
 import { onFatalSignal } from "../../base/signals.js";
-import { systemErrorMessage } from "../../base/system-errors.js";
 import { OperationError } from "../operation-error.js";
 
 /** Timeout for the password command. It is long enough for the user to unlock a password manager. */

@@ -4,8 +4,8 @@
  */
 import { closeSync, existsSync, fstatSync, mkdirSync, openSync, readFileSync, type Stats, statSync } from "node:fs";
 import { dirname, isAbsolute, join } from "node:path";
-import { shellQuote } from "../../base/shell-quote.js";
-import { isSystemError, systemErrorMessage } from "../../base/system-errors.js";
+import { isSystemError, systemErrorMessage } from "../../base/go/system-errors.js";
+import { shellQuote } from "../../base/text/shell-quote.js";
 import { OperationError } from "../operation-error.js";
 
 type Environment = Readonly<Record<string, string | undefined>>;
@@ -80,7 +80,7 @@ async function replace(path: string, work: (write: Write) => Promise<void>): Pro
   try {
     mkdirSync(dirname(path), { recursive: true, mode: 0o700 });
     assertPrivate(dirname(path), statSync(dirname(path)), "folder");
-    const { writeAtomically } = await import("../../base/atomic-write.js"); // imported lazily: most commands never write
+    const { writeAtomically } = await import("../../base/files/atomic-write.js"); // imported lazily: most commands never write
     await work((text, check) => {
       return writeAtomically(path, `.${process.pid}.part`, async ({ write, sync }) => {
         await write(text);

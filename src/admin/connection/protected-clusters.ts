@@ -4,7 +4,7 @@
  *
  * The records are not stored in the contexts file, because older litectl versions reject unknown fields there.
  */
-import { hexId } from "../../base/format-numbers.js";
+import { hexId } from "../../base/text/format-numbers.js";
 import type { CallOptions, EtcdClient } from "../../client/index.js";
 import { OperationError } from "../operation-error.js";
 import type { Context, Contexts } from "./contexts.js";

@@ -2,10 +2,10 @@
 
 import { readdirSync, readFileSync } from "node:fs";
 import { delimiter, join } from "node:path";
-import { fileName } from "../../base/file-names.js";
-import { milliseconds } from "../../base/go-formats.js";
+import { fileName } from "../../base/files/file-names.js";
+import { milliseconds } from "../../base/go/go-formats.js";
 import { nodeCrypto } from "../../base/lazy-builtins.js";
-import { type RejectionTimeout, rejectionTimeoutMs } from "../../base/rejection-timeout.js";
+import { type RejectionTimeout, rejectionTimeoutMs } from "../../base/net/rejection-timeout.js";
 import type { Pem, TlsOptions } from "../../client/index.js";
 import { type ConnectionFlags, serverName } from "./endpoints.js";
 

@@ -2,9 +2,9 @@
 import { X509Certificate } from "node:crypto";
 import { readFileSync } from "node:fs";
 import { errorMessage } from "../../base/error-values.js";
-import { fileName } from "../../base/file-names.js";
-import { openFailure } from "../../base/system-errors.js";
-import { decodeText } from "../../base/text-encoding.js";
+import { fileName } from "../../base/files/file-names.js";
+import { openFailure } from "../../base/go/system-errors.js";
+import { decodeText } from "../../base/text/text-encoding.js";
 import { type Bundle, parseBundle, parseCertificates } from "../../certificates/bundle.js";
 import { OperationError } from "../operation-error.js";
 

@@ -6,8 +6,8 @@ import { createPrivateKey, X509Certificate } from "node:crypto";
 import { existsSync, readdirSync } from "node:fs";
 import { isIP, isIPv6, SocketAddress } from "node:net";
 import { join } from "node:path";
-import { fileName } from "../../base/file-names.js";
-import { decodeText } from "../../base/text-encoding.js";
+import { fileName } from "../../base/files/file-names.js";
+import { decodeText } from "../../base/text/text-encoding.js";
 import { formatBundle } from "../../certificates/bundle.js";
 import type { PerCa } from "../../certificates/ca-file.js";
 import {

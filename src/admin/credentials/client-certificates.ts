@@ -2,8 +2,8 @@
 import { X509Certificate } from "node:crypto";
 import { join } from "node:path";
 import { errorCode, errorMessage } from "../../base/error-values.js";
-import { utf8Path } from "../../base/file-names.js";
-import { isSystemError, openFailure } from "../../base/system-errors.js";
+import { utf8Path } from "../../base/files/file-names.js";
+import { isSystemError, openFailure } from "../../base/go/system-errors.js";
 import { type Bundle, formatBundle, parseCertificates } from "../../certificates/bundle.js";
 import { caFilePath, currentCa, readCaFile } from "../../certificates/ca-file.js";
 import { createClientPair, createKey, type KeyPair, publicKeyOf, validFor } from "../../certificates/issue.js";

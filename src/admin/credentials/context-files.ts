@@ -4,8 +4,8 @@
  */
 import { mkdirSync, mkdtempSync, readdirSync, rmSync, statSync } from "node:fs";
 import { basename, dirname, join, resolve } from "node:path";
+import { isSystemError, systemErrorMessage } from "../../base/go/system-errors.js";
 import { onFatalSignal } from "../../base/signals.js";
-import { isSystemError, systemErrorMessage } from "../../base/system-errors.js";
 import type { Bundle } from "../../certificates/bundle.js";
 import { type Context, type Contexts, changeContexts, contextsFile, readContexts } from "../connection/contexts.js";
 import { writePrivateFile } from "../connection/private-files.js";

@@ -3,8 +3,8 @@ import { randomBytes } from "node:crypto";
 import { linkSync, lstatSync, mkdirSync, renameSync, rmSync, writeFileSync } from "node:fs";
 import { dirname, join } from "node:path";
 import { errorCode } from "../../base/error-values.js";
-import { fileName } from "../../base/file-names.js";
-import { systemErrorMessage } from "../../base/system-errors.js";
+import { fileName } from "../../base/files/file-names.js";
+import { systemErrorMessage } from "../../base/go/system-errors.js";
 import { OperationError } from "../operation-error.js";
 
 export interface OutputFile {

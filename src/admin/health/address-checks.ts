@@ -1,5 +1,5 @@
 /** The `doctor` checks for members that have moved, copies of a data directory, and slow DNS lookups between members. */
-import { shellQuote } from "../../base/shell-quote.js";
+import { shellQuote } from "../../base/text/shell-quote.js";
 import { memberName } from "../members/member-name.js";
 import { type Check, found, listed, metricOf } from "./check-support.js";
 import type { Finding, MemberFacts } from "./facts-and-findings.js";

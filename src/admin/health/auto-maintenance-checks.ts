@@ -1,5 +1,5 @@
 /** The `doctor` checks of clusters that run with `--auto-maintenance`. */
-import { humanSize } from "../../base/format-numbers.js";
+import { humanSize } from "../../base/text/format-numbers.js";
 import { memberName } from "../members/member-name.js";
 import { type Check, found, hasAutoMaintenance, listed, metricOf, noFindings, statuses } from "./check-support.js";
 import type { Facts, Finding, Outcome } from "./facts-and-findings.js";

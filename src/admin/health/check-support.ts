@@ -1,8 +1,8 @@
 /** The `Check` type, and the functions that checks use to iterate over members and format findings. */
 
 import type { StatusResponse } from "../../../proto/gen/etcd/rpc.js";
-import { humanSize } from "../../base/format-numbers.js";
-import { shellQuote } from "../../base/shell-quote.js";
+import { humanSize } from "../../base/text/format-numbers.js";
+import { shellQuote } from "../../base/text/shell-quote.js";
 import { memberName } from "../members/member-name.js";
 import {
   type Facts,

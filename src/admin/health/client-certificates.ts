@@ -1,6 +1,6 @@
 /** Lists the client certificates that are in use, for `doctor` and the console. No I/O. */
 import type { TrustStatusResponse } from "../../../proto/gen/litecd/trust.js";
-import { shellQuote } from "../../base/shell-quote.js";
+import { shellQuote } from "../../base/text/shell-quote.js";
 import {
   assessExpiry,
   type IssuedCertificate,

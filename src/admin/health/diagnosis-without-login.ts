@@ -1,5 +1,5 @@
 /** Diagnoses a cluster when the login or the member list request fails. Uses only the metrics of the configured endpoints. */
-import { describeShortage } from "../../base/disk-shortage.js";
+import { describeShortage } from "../../base/files/disk-shortage.js";
 import type { ConnectedCluster } from "../connected-cluster.js";
 import { getDiskShortage, isPaused } from "../members/disk-shortage.js";
 import { diagnoseConnection } from "../members/endpoint-probe.js";

@@ -3,9 +3,9 @@
  * clock skew and certificate expiry.
  */
 
-import { describeShortage } from "../../base/disk-shortage.js";
-import { humanSize } from "../../base/format-numbers.js";
-import { shellQuote } from "../../base/shell-quote.js";
+import { describeShortage } from "../../base/files/disk-shortage.js";
+import { humanSize } from "../../base/text/format-numbers.js";
+import { shellQuote } from "../../base/text/shell-quote.js";
 import { assessExpiry } from "../../certificates/lifetime.js";
 import type { Certificate } from "../members/certificates.js";
 import { getDiskShortage, isPaused } from "../members/disk-shortage.js";

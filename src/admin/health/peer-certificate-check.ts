@@ -2,7 +2,7 @@
  * The `doctor` check that names the wrong certificate when members cannot connect. A rejection involves two members, and either can be at
  * fault: the member that presents the certificate, or the member whose CA file, revocation list or clock rejects it.
  */
-import type { RejectionReason } from "../../base/certificate-rejections.js";
+import type { RejectionReason } from "../../base/net/certificate-rejections.js";
 import { commonName } from "../members/certificates.js";
 import { memberName } from "../members/member-name.js";
 import type { Metrics } from "../members/parse-metrics.js";

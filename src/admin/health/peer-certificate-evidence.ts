@@ -9,7 +9,7 @@ import {
   type RejectionReason,
   rejectionReasons,
   rejectionsMetric,
-} from "../../base/certificate-rejections.js";
+} from "../../base/net/certificate-rejections.js";
 import { type CertificateFields, DerError, parseCertificateFields } from "../../certificates/der-parser.js";
 import { allowsPurpose } from "../../certificates/key-usage-check.js";
 import { commonName } from "../members/certificates.js";

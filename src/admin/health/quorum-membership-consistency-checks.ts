@@ -1,7 +1,7 @@
 /** The `doctor` checks of quorum, leadership, membership, alarms, data consistency, replication lag and versions. */
 
-import { hexId } from "../../base/format-numbers.js";
-import { shellQuote } from "../../base/shell-quote.js";
+import { hexId } from "../../base/text/format-numbers.js";
+import { shellQuote } from "../../base/text/shell-quote.js";
 import { isPaused } from "../members/disk-shortage.js";
 import { silentMessage } from "../members/endpoint-probe.js";
 import { memberName } from "../members/member-name.js";

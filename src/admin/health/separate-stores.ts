@@ -1,5 +1,5 @@
 /** Detects endpoints that report the same cluster ID but are separate stores, meaning that they do not replicate to each other. */
-import { proveSeparate, type StoreCalls, separateStoresMessage } from "../../base/separate-stores.js";
+import { proveSeparate, type StoreCalls, separateStoresMessage } from "../../base/revisions/separate-stores.js";
 import type { EtcdClient } from "../../client/index.js";
 import type { ConnectedCluster } from "../connected-cluster.js";
 import { withLookupTime } from "../members/host-lookup.js";

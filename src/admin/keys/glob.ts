@@ -1,5 +1,5 @@
 /** Shell-style glob patterns for keys. `*` and `?` match within one path segment, and `**` matches across segments. */
-import { InputError } from "../../base/go-formats.js";
+import { InputError } from "../../base/go/go-formats.js";
 
 export interface Glob {
   /** The literal prefix of all matching keys, as byte text (a string that can also hold invalid UTF-8; see `byteText`). */

@@ -3,8 +3,8 @@
  * and value size.
  */
 import { performance } from "node:perf_hooks";
-import { byteText } from "../../base/go-formats.js";
-import { topLevelPrefix } from "../../base/keys.js";
+import { byteText } from "../../base/go/go-formats.js";
+import { topLevelPrefix } from "../../base/keys/keys.js";
 import { CompactedError, type EtcdClient, type KeyRange, type KeyValue, type ReadOptions } from "../../client/index.js";
 import { borrowed, type KeyReader } from "./ranges.js";
 

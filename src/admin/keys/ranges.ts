@@ -1,6 +1,6 @@
 /** Key ranges and a zero-copy codec for paginated scans. */
-import { rangeObjectInterval } from "../../base/key-range.js";
-import { type Interval, keyBytes, rangeToInterval } from "../../base/keys.js";
+import { rangeObjectInterval } from "../../base/keys/key-range.js";
+import { type Interval, keyBytes, rangeToInterval } from "../../base/keys/keys.js";
 import type { Codec, EtcdClient, KeyRange, Kv, RangeResult } from "../../client/index.js";
 
 /**

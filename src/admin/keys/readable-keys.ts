@@ -1,6 +1,7 @@
 /** Determines which keys a user can read and write when authentication is enabled, and provides a reader that is limited to those keys. */
 
-import { byteText } from "../../base/go-formats.js";
+import { mapConcurrently } from "../../base/async/map-concurrently.js";
+import { byteText } from "../../base/go/go-formats.js";
 import {
   type Interval,
   intersectIntervals,
@@ -10,8 +11,7 @@ import {
   keyBytes,
   prefixInterval,
   rangeToInterval,
-} from "../../base/keys.js";
-import { mapConcurrently } from "../../base/map-concurrently.js";
+} from "../../base/keys/keys.js";
 import {
   type CallOptions,
   type Codec,

@@ -1,5 +1,5 @@
 /** Decides which keys a revert must skip because of their leases. */
-import { mapConcurrently } from "../../base/map-concurrently.js";
+import { mapConcurrently } from "../../base/async/map-concurrently.js";
 import { type CallOptions, type EtcdClient, formatId } from "../../client/index.js";
 import type { KeyChange } from "./compare-and-swap.js";
 

@@ -3,8 +3,8 @@
  * large. Keys that are modified concurrently are never overwritten.
  */
 import { Code } from "../../../proto/status.js";
-import { formatCount } from "../../base/format-numbers.js";
-import { goQuote } from "../../base/go-formats.js";
+import { goQuote } from "../../base/go/go-formats.js";
+import { formatCount } from "../../base/text/format-numbers.js";
 import {
   bytes,
   type CallOptions,

@@ -1,7 +1,7 @@
 /** Searches keys by name and by value, page by page at a single revision. */
 import { createContext, Script } from "node:vm";
-import { byteText, byteTextToBytes, goQuote } from "../../base/go-formats.js";
-import { drainPendingEvents } from "../../base/timers.js";
+import { drainPendingEvents } from "../../base/async/timers.js";
+import { byteText, byteTextToBytes, goQuote } from "../../base/go/go-formats.js";
 import type { KeyRange, ReadOptions } from "../../client/index.js";
 import { OperationError } from "../operation-error.js";
 import type { Glob } from "./glob.js";

@@ -9,8 +9,15 @@
  * Small branches are read in full, because skipping them would cost more. It would take one count request per branch, and each restart
  * makes the server count all keys up to the end of the range.
  */
-import { type KeyPart, keyPartAt } from "../../base/key-parts.js";
-import { type Interval, intersectIntervals, type KeyText, keyAfter, keyText, prefixInterval } from "../../base/keys.js";
+import { type KeyPart, keyPartAt } from "../../base/keys/key-parts.js";
+import {
+  type Interval,
+  intersectIntervals,
+  type KeyText,
+  keyAfter,
+  keyText,
+  prefixInterval,
+} from "../../base/keys/keys.js";
 import type { KeyRange, ReadOptions, ScanPage } from "../../client/index.js";
 import { estimateHistoryBytes } from "./history-size.js";
 import { borrowed, intervalToKeyRange, type KeyReader } from "./ranges.js";

@@ -1,7 +1,7 @@
 /** Finds the most frequently written key prefixes by watching all keys and counting the events. */
 
-import { byteText, byteTextToBytes } from "../../base/go-formats.js";
-import { topLevelPrefix } from "../../base/keys.js";
+import { byteText, byteTextToBytes } from "../../base/go/go-formats.js";
+import { topLevelPrefix } from "../../base/keys/keys.js";
 import { isHistoryGone, type RawWatch } from "../../client/index.js";
 import type { ConnectedCluster } from "../connected-cluster.js";
 import { errorText } from "../error-text.js";

@@ -3,7 +3,7 @@
  * the Raft log. etcd members and older litecd members do not report disk space.
  */
 import type { StatusResponse } from "../../../proto/gen/etcd/rpc.js";
-import { type DiskShortage, describeShortage, findShortage } from "../../base/disk-shortage.js";
+import { type DiskShortage, describeShortage, findShortage } from "../../base/files/disk-shortage.js";
 import type { Fetched } from "../health/facts-and-findings.js";
 import { type HttpTarget, readPage } from "./http-pages.js";
 import { Metrics } from "./parse-metrics.js";

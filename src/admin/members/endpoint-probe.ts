@@ -2,9 +2,9 @@
 
 import { get as httpGet, type RequestOptions } from "node:http";
 import { connect, type LookupFunction, type NetConnectOpts, type Socket } from "node:net";
+import { after } from "../../base/async/timers.js";
 import { errorCode } from "../../base/error-values.js";
-import { type PlaintextResponse, probePlaintext } from "../../base/plaintext-probe.js";
-import { after } from "../../base/timers.js";
+import { type PlaintextResponse, probePlaintext } from "../../base/net/plaintext-probe.js";
 import { EndpointError, type EndpointUrl, parseEndpoint } from "../../client/transport/endpoint-urls.js";
 import { lookUpHost } from "./host-lookup.js";
 

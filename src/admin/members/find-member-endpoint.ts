@@ -1,5 +1,5 @@
 /** Finds the endpoint of a member by its name or ID. */
-import { hexId } from "../../base/format-numbers.js";
+import { hexId } from "../../base/text/format-numbers.js";
 import { createClient } from "../../client/index.js";
 import type { Connection } from "../connection/connection.js";
 import { OperationError } from "../operation-error.js";

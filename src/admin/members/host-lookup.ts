@@ -1,8 +1,8 @@
 /** Resolves host names before a probe starts its timeout, so that a slow name server does not make a member look unresponsive. */
 import { isIP, type LookupFunction } from "node:net";
+import { after } from "../../base/async/timers.js";
 import { errorCode } from "../../base/error-values.js";
-import { type HostAddresses, lookupStartedMs, sharedLookup, toLookupOption } from "../../base/shared-lookup.js";
-import { after } from "../../base/timers.js";
+import { type HostAddresses, lookupStartedMs, sharedLookup, toLookupOption } from "../../base/net/shared-lookup.js";
 
 export interface HostLookup {
   /** Socket options that connect without another lookup. After a failed lookup, connecting fails with `problem`. */

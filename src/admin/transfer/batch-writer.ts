@@ -1,7 +1,7 @@
 /** Writes keys in batches. Each batch is a transaction that compares every key with its last observed state. */
 import type { KeyValue } from "../../../proto/gen/etcd/kv.js";
 import * as rpc from "../../../proto/gen/etcd/rpc.js";
-import { goQuote } from "../../base/go-formats.js";
+import { goQuote } from "../../base/go/go-formats.js";
 import type { ClusterCalls } from "../connected-cluster.js";
 import { isRequestTooLarge } from "../keys/revert.js";
 import { OperationError } from "../operation-error.js";

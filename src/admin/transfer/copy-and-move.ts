@@ -1,7 +1,7 @@
 /** Copies or moves keys to new names in batched transactions. A copy can also go to another cluster. */
 
-import { formatCount } from "../../base/format-numbers.js";
-import { goQuote } from "../../base/go-formats.js";
+import { goQuote } from "../../base/go/go-formats.js";
+import { formatCount } from "../../base/text/format-numbers.js";
 import { bytes, cmp, type KeyValue, op } from "../../client/index.js";
 import type { ClusterCalls } from "../connected-cluster.js";
 import { scanRange } from "../keys/ranges.js";

@@ -1,6 +1,6 @@
 /** Recognizes keys in the JSON output of etcd and Consul, and handles fields that `import` does not support. */
 import { isUtf8 } from "node:buffer";
-import { InputError } from "../../base/go-formats.js";
+import { InputError } from "../../base/go/go-formats.js";
 import { type ExportRecord, fieldName, isBase64, type JsonFields, type KeyRecord } from "./export-format.js";
 
 /** Where an object was found: on its own line, in a top-level array, or in `kvs` of an etcd response. */

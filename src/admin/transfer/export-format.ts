@@ -4,8 +4,8 @@
  * describe the export, so that a reader can detect truncation and edits.
  */
 import type { Permission } from "../../../proto/gen/etcd/auth.js";
-import { leaseId } from "../../base/format-numbers.js";
-import { goQuote, InputError, parseInteger } from "../../base/go-formats.js";
+import { goQuote, InputError, parseInteger } from "../../base/go/go-formats.js";
+import { leaseId } from "../../base/text/format-numbers.js";
 import { bytesMember } from "../values/report-json.js";
 
 /**

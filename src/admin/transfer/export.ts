@@ -1,6 +1,6 @@
 /** Exports the keys of a cluster at one revision. Holds only one scan page and the IDs of the exported leases in memory. */
 import { createHash } from "node:crypto";
-import { formatUtc } from "../../base/format-numbers.js";
+import { formatUtc } from "../../base/text/format-numbers.js";
 import { isEtcdError, type KeyValue, type Moment } from "../../client/index.js";
 import type { ClusterCalls } from "../connected-cluster.js";
 import { borrowed, type KeyReader, scanRange } from "../keys/ranges.js";

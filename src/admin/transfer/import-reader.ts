@@ -1,9 +1,9 @@
 /** Reads the input of an import, and rejects it if it is incomplete or could be misinterpreted. */
 import { isUtf8 } from "node:buffer";
 import { createHash } from "node:crypto";
-import { formatCount } from "../../base/format-numbers.js";
-import { InputError } from "../../base/go-formats.js";
-import { utf8Chunks } from "../../base/text-encoding.js";
+import { InputError } from "../../base/go/go-formats.js";
+import { formatCount } from "../../base/text/format-numbers.js";
+import { utf8Chunks } from "../../base/text/text-encoding.js";
 import { OperationError } from "../operation-error.js";
 import {
   type Container,

@@ -1,6 +1,6 @@
 /** Writes the records of an export to a cluster, or computes the outcome in a dry run. */
 import { createHash } from "node:crypto";
-import { goQuote } from "../../base/go-formats.js";
+import { goQuote } from "../../base/go/go-formats.js";
 import type { ClusterCalls } from "../connected-cluster.js";
 import { OperationError } from "../operation-error.js";
 import { BatchWriter, type Entry, type Existing, type WriteOutcome } from "./batch-writer.js";

@@ -4,8 +4,8 @@
  * key.
  */
 
-import { formatCount } from "../../base/format-numbers.js";
-import { InputError } from "../../base/go-formats.js";
+import { InputError } from "../../base/go/go-formats.js";
+import { formatCount } from "../../base/text/format-numbers.js";
 import type { Container } from "./etcd-and-consul-json.js";
 import { fieldName } from "./export-format.js";
 

@@ -2,8 +2,8 @@
 import { isUtf8 } from "node:buffer";
 import { gunzipSync } from "node:zlib";
 import { errorMessage } from "../../base/error-values.js";
-import { humanSize } from "../../base/format-numbers.js";
-import { goQuote } from "../../base/go-formats.js";
+import { goQuote } from "../../base/go/go-formats.js";
+import { humanSize } from "../../base/text/format-numbers.js";
 import { OperationError } from "../operation-error.js";
 import { kubernetesObject, objectData, parseProtobufFields } from "./kubernetes.js";
 import { indentedJson } from "./one-line-json.js";

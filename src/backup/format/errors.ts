@@ -1,5 +1,5 @@
 /** The errors of reading a backup, and the restore points that their messages name. */
-import { formatCount } from "../../base/format-numbers.js";
+import { formatCount } from "../../base/text/format-numbers.js";
 
 /** A state of the cluster that can be restored. */
 export interface RestorePoint {

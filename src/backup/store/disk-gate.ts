@@ -2,9 +2,9 @@
  * Limits the file system calls of a store. A call on a hung mount blocks a thread of libuv's pool and cannot be cancelled, and the Raft log
  * needs the same pool of four threads for its syncs. A call therefore holds its slot until it really returns, even if its caller has left.
  */
-import { onAbort } from "../../base/abort.js";
+import { onAbort } from "../../base/async/abort.js";
 import { errorCode } from "../../base/error-values.js";
-import { isSystemError, systemErrorMessage } from "../../base/system-errors.js";
+import { isSystemError, systemErrorMessage } from "../../base/go/system-errors.js";
 import { AttemptError } from "./retry.js";
 
 const slots = 2;

@@ -5,9 +5,9 @@
 import * as http from "node:http";
 import * as https from "node:https";
 import { type ConnectionOptions, connect } from "node:tls";
-import { onAbort } from "../../base/abort.js";
+import { onAbort } from "../../base/async/abort.js";
 import { errorCode, errorMessage } from "../../base/error-values.js";
-import { sharedLookup, toLookupOption } from "../../base/shared-lookup.js";
+import { sharedLookup, toLookupOption } from "../../base/net/shared-lookup.js";
 import { openTunnel, requestProxy } from "./http-proxy.js";
 import { AttemptError } from "./retry.js";
 

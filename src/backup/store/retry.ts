@@ -1,5 +1,5 @@
 /** Retries the temporary failures of a store with exponential backoff and jitter. */
-import { sleep } from "../../base/abort.js";
+import { sleep } from "../../base/async/abort.js";
 import { StoreError, type StoreFailure, type StoreOptions } from "./types.js";
 
 export const defaultStallMs = 30_000;

@@ -1,8 +1,8 @@
 /** Works out a bucket's address, region and trusted CAs from the URL's options and the `AWS_*` variables. The URL takes precedence. */
 import { readFile } from "node:fs/promises";
 import { isIP } from "node:net";
-import { systemErrorMessage } from "../../base/system-errors.js";
-import { decodeText } from "../../base/text-encoding.js";
+import { systemErrorMessage } from "../../base/go/system-errors.js";
+import { decodeText } from "../../base/text/text-encoding.js";
 import type { StoreOptions } from "./types.js";
 import { assertRegion, parseEndpoint, type S3Location } from "./url.js";
 import { firstVariable, readVariable } from "./variables.js";

@@ -1,6 +1,6 @@
 /** Uploads a stream to S3: with one PUT if it fits in a part, otherwise as a multipart upload. At most two parts are in memory. */
 import { createHash, randomUUID } from "node:crypto";
-import { linkSignals } from "../../base/abort.js";
+import { linkSignals } from "../../base/async/abort.js";
 import { errorCode } from "../../base/error-values.js";
 import { ByteReader } from "../byte-reader.js";
 import { AttemptError, type Operation, Retries } from "./retry.js";

@@ -1,8 +1,8 @@
 /** Hints for known errors, looked up by error message. Hints that need to query the servers are in `explain-failure.ts`. */
 import { status } from "../../../proto/status.js";
 import { compileGlob } from "../../admin/keys/glob.js";
-import { closestMatch } from "../../base/did-you-mean.js";
-import { shellQuote } from "../../base/shell-quote.js";
+import { closestMatch } from "../../base/text/did-you-mean.js";
+import { shellQuote } from "../../base/text/shell-quote.js";
 import { formats } from "../output/formats.js";
 
 /** Details of the failed command line that hints can use. */

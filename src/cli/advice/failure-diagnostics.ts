@@ -14,7 +14,7 @@ import { describeLostQuorum, metricsAt } from "../../admin/members/leader-from-m
 import { memberName } from "../../admin/members/member-name.js";
 import { tryFetch } from "../../admin/members/member-reachability.js";
 import { Metrics } from "../../admin/members/parse-metrics.js";
-import { describeShortage } from "../../base/disk-shortage.js";
+import { describeShortage } from "../../base/files/disk-shortage.js";
 import { createClient, type RawClient } from "../../client/index.js";
 import { acceptedFlags, type CommandLine, parseCommandLine, resolveCommand } from "../command-line/etcdctl-grammar.js";
 import { type FlagTable, type FlagValue, flagValues, type GlobalValues, globalFlags } from "../command-line/flags.js";

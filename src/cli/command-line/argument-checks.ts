@@ -1,8 +1,8 @@
 /** Validation of arguments and flag values that several commands share: keys and ranges, IDs, peer URLs and versions. */
 
 import * as Flags from "@oclif/core/flags";
-import { byteTextToBytes, goQuote, InputError, parseInteger } from "../../base/go-formats.js";
-import { prefixEnd } from "../../base/keys.js";
+import { byteTextToBytes, goQuote, InputError, parseInteger } from "../../base/go/go-formats.js";
+import { prefixEnd } from "../../base/keys/keys.js";
 import { badArguments, ExitCode, Failure } from "../failure.js";
 import type { FlagValues } from "./flags.js";
 

@@ -1,5 +1,5 @@
 /** Reads flags from ETCDCTL_* variables. Unlike oclif, etcdctl does not let a flag override its variable, and skips invalid values. */
-import { InputError } from "../../base/go-formats.js";
+import { InputError } from "../../base/go/go-formats.js";
 import { parseValue } from "./etcdctl-grammar.js";
 import type { FlagTable, FlagValue } from "./flags.js";
 

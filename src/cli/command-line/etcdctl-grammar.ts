@@ -10,8 +10,8 @@
  * No I/O.
  */
 import type { Config } from "@oclif/core/interfaces";
-import { InputError, parseBoolean } from "../../base/go-formats.js";
-import { invalidFlagValue, type ParsedWords, parsePflags } from "../../base/pflag.js";
+import { InputError, parseBoolean } from "../../base/go/go-formats.js";
+import { invalidFlagValue, type ParsedWords, parsePflags } from "../../base/go/pflag.js";
 import { contextFlags, endpointFlags, type Flag, type FlagTable, type FlagValue, globalFlags } from "./flags.js";
 import { subcommands } from "./subcommands.js";
 

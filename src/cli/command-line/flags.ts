@@ -1,8 +1,8 @@
 /** Custom oclif flags with Go's value syntax, and the flags that many commands share. */
 import * as Flags from "@oclif/core/flags";
 import type { InferredFlags, Flag as OclifFlag } from "@oclif/core/interfaces";
-import { formatDuration, InputError, parseDuration, parseInteger } from "../../base/go-formats.js";
-import { parseList } from "../../base/pflag.js";
+import { formatDuration, InputError, parseDuration, parseInteger } from "../../base/go/go-formats.js";
+import { parseList } from "../../base/go/pflag.js";
 
 export type FlagValue = boolean | bigint | string | readonly string[];
 // oxlint-disable-next-line typescript/no-explicit-any -- flags of different value types have no other common type

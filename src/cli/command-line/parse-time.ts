@@ -5,8 +5,8 @@
  * they cannot parse, such as the time zone in git's format.
  */
 
-import { goQuote } from "../../base/go-formats.js";
-import type { PastTime } from "../../base/revision-at.js";
+import { goQuote } from "../../base/go/go-formats.js";
+import type { PastTime } from "../../base/revisions/revision-at.js";
 import { badArguments } from "../failure.js";
 import { systemZoneAt } from "./system-time-zone.js";
 

@@ -1,6 +1,6 @@
 /** Splits an input line of `txn` or `watch -i` into words, with etcdctl's quoting rules instead of a shell's. No I/O. */
 
-import { unquote } from "../../base/go-formats.js";
+import { unquote } from "../../base/go/go-formats.js";
 import { ExitCode, Failure } from "../failure.js";
 
 /** Matches a "…" literal, a '…' string, or anything up to the next whitespace. An unclosed quote character is dropped. */

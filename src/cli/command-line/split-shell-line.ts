@@ -3,7 +3,7 @@
  * shell syntax, such as pipes and variables, is rejected. Any line that is accepted therefore has the same meaning here as in a shell. No
  * I/O.
  */
-import { InputError } from "../../base/go-formats.js";
+import { InputError } from "../../base/go/go-formats.js";
 
 /** The quote or escape that is still open at the end of the line. */
 type OpenQuote = "'" | '"' | "\\" | undefined;

@@ -2,7 +2,7 @@
 
 import * as Flags from "@oclif/core/flags";
 import { inputFormats } from "../../admin/config/detect-format.js";
-import { byteTextToBytes } from "../../base/go-formats.js";
+import { byteTextToBytes } from "../../base/go/go-formats.js";
 import { BaseCommand, type Call, toErrorExitCode } from "../base-command.js";
 import { badArguments, ExitCode, quietFailure } from "../failure.js";
 import { canPrompt } from "../terminal/prompts.js";

@@ -2,7 +2,7 @@
 
 import * as Args from "@oclif/core/args";
 import * as Flags from "@oclif/core/flags";
-import { InputError, parseInteger } from "../../base/go-formats.js";
+import { InputError, parseInteger } from "../../base/go/go-formats.js";
 import { BaseCommand, type Call } from "../base-command.js";
 import { badArguments, ExitCode, Failure } from "../failure.js";
 import { writeOut } from "../terminal/streams.js";

@@ -3,8 +3,8 @@
 import * as Args from "@oclif/core/args";
 import * as Flags from "@oclif/core/flags";
 import type { NamedContext } from "../../admin/connection/contexts.js";
+import { isSystemError } from "../../base/go/system-errors.js";
 import { aborted, abortOnInterrupt } from "../../base/signals.js";
-import { isSystemError } from "../../base/system-errors.js";
 import type { Clusters, ClustersOptions } from "../../console/host/cluster-connections.js";
 import type { Console, ServeOptions } from "../../console/host/http-server.js";
 import { BaseCommand, type Call } from "../base-command.js";

@@ -3,7 +3,7 @@
 import * as Args from "@oclif/core/args";
 import * as Flags from "@oclif/core/flags";
 import type { Relocation } from "../../admin/transfer/copy-and-move.js";
-import { byteTextToBytes, goQuote } from "../../base/go-formats.js";
+import { byteTextToBytes, goQuote } from "../../base/go/go-formats.js";
 import { BaseCommand, type Call } from "../base-command.js";
 import type { FlagValues } from "../command-line/flags.js";
 import { badArguments } from "../failure.js";

@@ -1,7 +1,7 @@
 /** `defrag`: releases the unused disk space in each member's database. */
 
 import * as Flags from "@oclif/core/flags";
-import { formatDuration } from "../../base/go-formats.js";
+import { formatDuration } from "../../base/go/go-formats.js";
 import { BaseCommand, type Call } from "../base-command.js";
 import { ExitCode, quietFailure } from "../failure.js";
 import { chosenEndpoints, elapsedNs, reportTlsFailure } from "../session/each-endpoint.js";

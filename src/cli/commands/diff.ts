@@ -3,7 +3,7 @@
 import * as Args from "@oclif/core/args";
 import * as Flags from "@oclif/core/flags";
 import type { Comparison, ComparisonState, KeyDifference } from "../../admin/keys/compare-keys.js";
-import { formatCount } from "../../base/format-numbers.js";
+import { formatCount } from "../../base/text/format-numbers.js";
 import { BaseCommand, type Call, toErrorExitCode } from "../base-command.js";
 import { atFlag, integer } from "../command-line/flags.js";
 import { badArguments, ExitCode, quietFailure } from "../failure.js";

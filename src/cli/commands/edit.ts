@@ -7,7 +7,7 @@ import type { Merged } from "../../admin/values/merge.js";
 import { type EditedForm, editedForm } from "../../admin/values/one-line-json.js";
 import { readableText } from "../../admin/values/report-json.js";
 import type { Syntax } from "../../admin/values/syntax.js";
-import { byteText, byteTextToBytes, goQuote } from "../../base/go-formats.js";
+import { byteText, byteTextToBytes, goQuote } from "../../base/go/go-formats.js";
 import type { ConflictError } from "../../client/index.js";
 import { BaseCommand, type Call } from "../base-command.js";
 import { badArguments, badFeature, ExitCode, Failure } from "../failure.js";

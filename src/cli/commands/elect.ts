@@ -2,7 +2,7 @@
 
 import * as Args from "@oclif/core/args";
 import * as Flags from "@oclif/core/flags";
-import { byteText, byteTextToBytes } from "../../base/go-formats.js";
+import { byteText, byteTextToBytes } from "../../base/go/go-formats.js";
 import { aborted, abortOnInterrupt } from "../../base/signals.js";
 import type { Codec } from "../../client/index.js";
 import { BaseCommand, type Call } from "../base-command.js";

@@ -3,8 +3,8 @@
 import * as Args from "@oclif/core/args";
 import * as Flags from "@oclif/core/flags";
 import type { FindPlan, Found, Search } from "../../admin/keys/search.js";
-import { byteTextToBytes, InputError } from "../../base/go-formats.js";
-import { shellQuote } from "../../base/shell-quote.js";
+import { byteTextToBytes, InputError } from "../../base/go/go-formats.js";
+import { shellQuote } from "../../base/text/shell-quote.js";
 import { BaseCommand, type Call, toErrorExitCode } from "../base-command.js";
 import { atFlag, type FlagValues, integer } from "../command-line/flags.js";
 import { badArguments, ExitCode, quietFailure } from "../failure.js";

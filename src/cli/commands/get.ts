@@ -3,7 +3,7 @@
 import * as Args from "@oclif/core/args";
 import * as Flags from "@oclif/core/flags";
 import type { RangeRequest } from "../../../proto/gen/etcd/rpc.js";
-import { goQuote } from "../../base/go-formats.js";
+import { goQuote } from "../../base/go/go-formats.js";
 import { BaseCommand, type Call } from "../base-command.js";
 import { keyRange } from "../command-line/argument-checks.js";
 import { atFlag, type FlagValues, integer } from "../command-line/flags.js";

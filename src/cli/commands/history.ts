@@ -3,7 +3,7 @@
 import * as Args from "@oclif/core/args";
 import * as Flags from "@oclif/core/flags";
 import type { HistoryEntry } from "../../admin/keys/key-history.js";
-import { byteTextToBytes } from "../../base/go-formats.js";
+import { byteTextToBytes } from "../../base/go/go-formats.js";
 import { BaseCommand, type Call } from "../base-command.js";
 import { integer } from "../command-line/flags.js";
 import { badArguments, badFeature } from "../failure.js";
@@ -52,7 +52,7 @@ export default class History extends BaseCommand<typeof History> {
     if (flags.diff && session.printer.format !== "simple") throw badFeature("--diff is only for `--write-out=simple`");
     const { historyReport, prefixHistoryReport } = await import("../output/change-lines.js");
     const { printNote } = await import("../output/report.js");
-    const { keyAfter, keyText, prefixInterval } = await import("../../base/keys.js");
+    const { keyAfter, keyText, prefixInterval } = await import("../../base/keys/keys.js");
     const { valueTextFor, withFailuresDescribed } = await import("../output/value-diff.js");
     const { printChanges } = await import("../tasks/change-history.js");
     const key = byteTextToBytes(name);

@@ -1,7 +1,7 @@
 /** `lock`: holds a named lock until interrupted, or while a command runs. */
 import * as Args from "@oclif/core/args";
 import { status } from "../../../proto/status.js";
-import { byteText, byteTextToBytes } from "../../base/go-formats.js";
+import { byteText, byteTextToBytes } from "../../base/go/go-formats.js";
 import { exactEnvironment } from "../../base/raw-arguments.js";
 import { aborted, abortOnInterrupt, withSignalsIgnored } from "../../base/signals.js";
 import type { Claim } from "../../client/concurrency/claim.js";

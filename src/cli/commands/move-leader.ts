@@ -1,7 +1,7 @@
 /** `move-leader`: transfers leadership to another member. */
 
 import * as Args from "@oclif/core/args";
-import { hexId } from "../../base/format-numbers.js";
+import { hexId } from "../../base/text/format-numbers.js";
 import { BaseCommand, type Call } from "../base-command.js";
 import { transfereeArgument } from "../command-line/argument-checks.js";
 import { badArguments } from "../failure.js";

@@ -6,8 +6,8 @@
 import * as Args from "@oclif/core/args";
 import * as Flags from "@oclif/core/flags";
 import type { PutRequest } from "../../../proto/gen/etcd/rpc.js";
-import { leaseId } from "../../base/format-numbers.js";
-import { byteTextToBytes, InputError, parseInteger } from "../../base/go-formats.js";
+import { byteTextToBytes, InputError, parseInteger } from "../../base/go/go-formats.js";
+import { leaseId } from "../../base/text/format-numbers.js";
 import { BaseCommand, type Call } from "../base-command.js";
 import { duration, type FlagValues } from "../command-line/flags.js";
 import { badArguments } from "../failure.js";

@@ -3,7 +3,7 @@
 import * as Args from "@oclif/core/args";
 import * as Flags from "@oclif/core/flags";
 import type { State } from "../../admin/keys/compare-and-swap.js";
-import { byteTextToBytes, goQuote } from "../../base/go-formats.js";
+import { byteTextToBytes, goQuote } from "../../base/go/go-formats.js";
 import { BaseCommand, type Call } from "../base-command.js";
 import { backupSourceFlags, tempDirFlag } from "../command-line/backup-flags.js";
 import { atFlag, integer } from "../command-line/flags.js";

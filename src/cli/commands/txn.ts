@@ -3,7 +3,7 @@
 import { setTimeout as sleep } from "node:timers/promises";
 import * as Flags from "@oclif/core/flags";
 import type { Compare, RequestOp } from "../../../proto/gen/etcd/rpc.js";
-import { byteTextToBytes, goQuote, InputError, leadingLiteral, parseInteger } from "../../base/go-formats.js";
+import { byteTextToBytes, goQuote, InputError, leadingLiteral, parseInteger } from "../../base/go/go-formats.js";
 import { BaseCommand, type Call } from "../base-command.js";
 import { type CommandLine, indexOfName, parseCommandLine } from "../command-line/etcdctl-grammar.js";
 import { type FlagTable, flagValues } from "../command-line/flags.js";

@@ -2,8 +2,8 @@
 
 import * as Args from "@oclif/core/args";
 import * as Flags from "@oclif/core/flags";
-import { byteTextToBytes, formatDuration, goQuote, milliseconds } from "../../base/go-formats.js";
-import { after, timerMsMax } from "../../base/timers.js";
+import { after, timerMsMax } from "../../base/async/timers.js";
+import { byteTextToBytes, formatDuration, goQuote, milliseconds } from "../../base/go/go-formats.js";
 import type { Delta, KeyValue, Snapshot } from "../../client/index.js";
 import { BaseCommand, type Call } from "../base-command.js";
 import { duration } from "../command-line/flags.js";

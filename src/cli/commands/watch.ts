@@ -6,7 +6,7 @@ import type { KeyValue } from "../../../proto/gen/etcd/kv.js";
 import type { WatchCreateRequest, WatchResponse } from "../../../proto/gen/etcd/rpc.js";
 import { status } from "../../../proto/status.js";
 import type { Decoding } from "../../admin/values/decode-for-display.js";
-import { byteText, goQuote, InputError } from "../../base/go-formats.js";
+import { byteText, goQuote, InputError } from "../../base/go/go-formats.js";
 import { exactEnvironment } from "../../base/raw-arguments.js";
 import type { RawWatch } from "../../client/index.js";
 import { BaseCommand, type Call } from "../base-command.js";

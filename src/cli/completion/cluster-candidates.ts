@@ -10,8 +10,8 @@ import { type Connection, openConnection } from "../../admin/connection/connecti
 import { needsTerminal } from "../../admin/connection/endpoints.js";
 import { trustService } from "../../admin/credentials/trust-calls.js";
 import { deadlineText, errorText } from "../../admin/error-text.js";
-import { hexId, leaseId } from "../../base/format-numbers.js";
-import { byteText, byteTextToBytes } from "../../base/go-formats.js";
+import { byteText, byteTextToBytes } from "../../base/go/go-formats.js";
+import { hexId, leaseId } from "../../base/text/format-numbers.js";
 import { createClient, type EtcdClient, type RawClient } from "../../client/index.js";
 import { keyRange } from "../command-line/argument-checks.js";
 import type { FlagValue, GlobalValues } from "../command-line/flags.js";

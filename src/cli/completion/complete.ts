@@ -4,7 +4,7 @@
  */
 
 import type { Config } from "@oclif/core/config";
-import { parseDuration } from "../../base/go-formats.js";
+import { parseDuration } from "../../base/go/go-formats.js";
 import { acceptedFlags, parseCommandLine, programName, resolveCommand } from "../command-line/etcdctl-grammar.js";
 import { type FlagTable, flagValues, globalFlags } from "../command-line/flags.js";
 import { subcommands } from "../command-line/subcommands.js";

@@ -1,7 +1,7 @@
 /** oclif's `command_not_found` hook: reports an unknown subcommand and suggests similar ones. */
 import type { Config, Hook } from "@oclif/core/interfaces";
-import { suggestions } from "../../base/did-you-mean.js";
-import { goQuote } from "../../base/go-formats.js";
+import { goQuote } from "../../base/go/go-formats.js";
+import { suggestions } from "../../base/text/did-you-mean.js";
 import { isPrimary, programName } from "../command-line/etcdctl-grammar.js";
 import { subcommands } from "../command-line/subcommands.js";
 import { isStderrInteractive, writeError } from "../terminal/streams.js";

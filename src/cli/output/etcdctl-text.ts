@@ -1,9 +1,9 @@
 /** etcdctl's formatting of IDs, sizes, bytes, permissions and table rows, shared by several formats and commands. */
 import type { Permission } from "../../../proto/gen/etcd/auth.js";
 import type { AlarmType, Member } from "../../../proto/gen/etcd/rpc.js";
-import { hexId, humanSize } from "../../base/format-numbers.js";
-import { byteText, formatDuration } from "../../base/go-formats.js";
-import { prefixEnd } from "../../base/keys.js";
+import { byteText, formatDuration } from "../../base/go/go-formats.js";
+import { prefixEnd } from "../../base/keys/keys.js";
+import { hexId, humanSize } from "../../base/text/format-numbers.js";
 import type { EndpointHash, EndpointHealth, EndpointStatus, FileHash, SnapshotSummary } from "./results.js";
 
 /** Formats the message for a membership change. Both IDs are padded to 16 columns. */

@@ -1,8 +1,8 @@
 /** The `fields` output format: one `"Name" : value` line per field. Strings are quoted as with Go's `%q`. */
 import type { KeyValue } from "../../../proto/gen/etcd/kv.js";
 import type * as rpc from "../../../proto/gen/etcd/rpc.js";
-import { hexId, leaseId } from "../../base/format-numbers.js";
-import { formatDuration, goQuote } from "../../base/go-formats.js";
+import { formatDuration, goQuote } from "../../base/go/go-formats.js";
+import { hexId, leaseId } from "../../base/text/format-numbers.js";
 import { alarmName } from "./etcdctl-text.js";
 import {
   type EndpointHash,

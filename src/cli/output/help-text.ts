@@ -1,7 +1,7 @@
 /** Formats usage lines, flags and paragraphs for help, man pages and the reference. */
 import type { Command } from "@oclif/core/command";
-import { formatDuration } from "../../base/go-formats.js";
-import { wrapLine } from "../../base/word-wrap.js";
+import { formatDuration } from "../../base/go/go-formats.js";
+import { wrapLine } from "../../base/text/word-wrap.js";
 import { defaultValue, type Flag, type FlagTable, valueType } from "../command-line/flags.js";
 
 /** Returns a command's usage lines, without the program name. Unless the command sets `usage`, they follow from its flags and arguments. */

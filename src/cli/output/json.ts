@@ -5,7 +5,6 @@
 import type { KeyValue } from "../../../proto/gen/etcd/kv.js";
 import type * as rpc from "../../../proto/gen/etcd/rpc.js";
 import { readableText, reportText } from "../../admin/values/report-json.js";
-import { hexId } from "../../base/format-numbers.js";
 import {
   formatDuration,
   type JsonMember,
@@ -14,7 +13,8 @@ import {
   jsonObject,
   jsonString,
   optional,
-} from "../../base/go-formats.js";
+} from "../../base/go/go-formats.js";
+import { hexId } from "../../base/text/format-numbers.js";
 import {
   type EndpointHash,
   type EndpointHealth,

@@ -4,7 +4,7 @@
  */
 
 import type { ReportData } from "../../admin/values/report-json.js";
-import { byteText, byteTextToBytes } from "../../base/go-formats.js";
+import { byteText, byteTextToBytes } from "../../base/go/go-formats.js";
 import { styled } from "../terminal/colours.js";
 import { escapeControls, escapeLineFeeds } from "../terminal/control-characters.js";
 import { oneLineOnTerminal, writeOut, writeStyled } from "../terminal/streams.js";

@@ -1,8 +1,8 @@
 /** The `simple` output format: plain text for users and for shell `read` loops. A pipe gets keys and values as raw bytes. */
 import type { KeyValue } from "../../../proto/gen/etcd/kv.js";
 import type * as rpc from "../../../proto/gen/etcd/rpc.js";
-import { leaseId } from "../../base/format-numbers.js";
-import { byteTextToBytes, formatDuration, goQuote } from "../../base/go-formats.js";
+import { byteTextToBytes, formatDuration, goQuote } from "../../base/go/go-formats.js";
+import { leaseId } from "../../base/text/format-numbers.js";
 import { keyOnTerminal, oneLineOnTerminal } from "../terminal/streams.js";
 import {
   alarmName,

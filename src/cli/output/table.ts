@@ -1,6 +1,6 @@
 /** The `table` and `wide` output formats. Tables are drawn with box characters, with centred headings and right-aligned cells. */
 import Table from "cli-table3";
-import { byteTextToBytes } from "../../base/go-formats.js";
+import { byteTextToBytes } from "../../base/go/go-formats.js";
 import { escapeToOneLine } from "../terminal/control-characters.js";
 import { cellWidth, cutToWidth } from "../terminal/display-width.js";
 import { isAtTerminal } from "../terminal/streams.js";

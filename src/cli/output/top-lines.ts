@@ -4,7 +4,7 @@ import type { PrefixWrites } from "../../admin/keys/write-counter.js";
 import type { Measurement, MemberLoad } from "../../admin/members/load-sampler.js";
 import { memberName } from "../../admin/members/member-name.js";
 import type { ReportData } from "../../admin/values/report-json.js";
-import { formatCount, humanSize } from "../../base/format-numbers.js";
+import { formatCount, humanSize } from "../../base/text/format-numbers.js";
 import { escapeToOneLine } from "../terminal/control-characters.js";
 import { cellWidth } from "../terminal/display-width.js";
 import { oneLineOnTerminal } from "../terminal/streams.js";

@@ -1,7 +1,7 @@
 /** The `--debug` log: prints connections, logins and calls to stderr as they happen. */
 
 import { errorText } from "../../admin/error-text.js";
-import { formatDuration } from "../../base/go-formats.js";
+import { formatDuration } from "../../base/go/go-formats.js";
 import { observe } from "../../client/index.js";
 import { writeLog } from "../terminal/streams.js";
 

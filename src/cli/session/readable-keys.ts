@@ -5,7 +5,7 @@
 
 import type { KeyReader } from "../../admin/keys/ranges.js";
 import { everything, isEverything, ReadablePart, rangeText, readableBy } from "../../admin/keys/readable-keys.js";
-import { type Interval, intersectIntervals, isEmpty, keyText, prefixInterval } from "../../base/keys.js";
+import { type Interval, intersectIntervals, isEmpty, keyText, prefixInterval } from "../../base/keys/keys.js";
 import { isEtcdError } from "../../client/index.js";
 import { isStderrInteractive, writeError, writeLog } from "../terminal/streams.js";
 import type { Session } from "./session.js";

@@ -1,5 +1,5 @@
 /** Formats the `revert` command that undoes a change, for the user to paste into a shell. */
-import { shellQuote } from "../../base/shell-quote.js";
+import { shellQuote } from "../../base/text/shell-quote.js";
 import { environmentName } from "../command-line/flags.js";
 import type { Session } from "./session.js";
 

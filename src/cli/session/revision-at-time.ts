@@ -1,6 +1,6 @@
 /** Resolves the times of `--at` and `--since` to revisions. */
 
-import { type FoundRevision, findRevision, type PastTime } from "../../base/revision-at.js";
+import { type FoundRevision, findRevision, type PastTime } from "../../base/revisions/revision-at.js";
 import { parseTime } from "../command-line/parse-time.js";
 import { badArguments, ExitCode, Failure } from "../failure.js";
 import { exactTimeText, timeText } from "../output/format-time.js";

@@ -5,7 +5,7 @@ import { type Connection, openConnection } from "../../admin/connection/connecti
 import type { NamedContext } from "../../admin/connection/contexts.js";
 import { deadlineText, errorText, markDialError } from "../../admin/error-text.js";
 import type { HttpTarget } from "../../admin/members/http-pages.js";
-import { milliseconds } from "../../base/go-formats.js";
+import { milliseconds } from "../../base/go/go-formats.js";
 import { loginForToken } from "../../base/token-passwords.js";
 import {
   bytes,

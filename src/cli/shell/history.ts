@@ -6,7 +6,7 @@ import { appendFileSync, chmodSync } from "node:fs";
 import type { Config } from "@oclif/core/config";
 import { privateFilePath, readPrivateFile, writePrivateFile } from "../../admin/connection/private-files.js";
 import { OperationError } from "../../admin/operation-error.js";
-import { systemErrorMessage } from "../../base/system-errors.js";
+import { systemErrorMessage } from "../../base/go/system-errors.js";
 import { resolveCommand } from "../command-line/etcdctl-grammar.js";
 import { splitShellWords } from "../command-line/split-shell-line.js";
 import { writeError } from "../terminal/streams.js";

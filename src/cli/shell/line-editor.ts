@@ -5,8 +5,8 @@
 import { createInterface, type Interface } from "node:readline";
 import { Readable } from "node:stream";
 import { callbackify } from "node:util";
-import { byteTextToBytes } from "../../base/go-formats.js";
-import { drainPendingEvents } from "../../base/timers.js";
+import { drainPendingEvents } from "../../base/async/timers.js";
+import { byteTextToBytes } from "../../base/go/go-formats.js";
 import { escapeControls } from "../terminal/control-characters.js";
 import { onHangUp } from "../terminal/streams.js";
 

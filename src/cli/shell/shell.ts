@@ -4,7 +4,7 @@ import { AsyncResource } from "node:async_hooks";
 import type { Config } from "@oclif/core/config";
 import { OperationError } from "../../admin/operation-error.js";
 import { virtualProcess } from "../../base/command-process.js";
-import { InputError } from "../../base/go-formats.js";
+import { InputError } from "../../base/go/go-formats.js";
 import { exitWithSignal, terminationSignals } from "../../base/signals.js";
 import { type FlagValue, flagValues, globalFlags } from "../command-line/flags.js";
 import { escapeWord, splitLine, splitShellWords } from "../command-line/split-shell-line.js";

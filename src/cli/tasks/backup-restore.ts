@@ -1,9 +1,9 @@
 /** Runs `backup restore`, and builds its report. */
 import { describePoint } from "../../backup/format/errors.js";
 import type { ObjectStore } from "../../backup/store/types.js";
-import { hexId } from "../../base/format-numbers.js";
-import { mapConcurrently } from "../../base/map-concurrently.js";
-import { shellQuote } from "../../base/shell-quote.js";
+import { mapConcurrently } from "../../base/async/map-concurrently.js";
+import { hexId } from "../../base/text/format-numbers.js";
+import { shellQuote } from "../../base/text/shell-quote.js";
 import type { NewMember, ReachedPoint, Restored, RestoredBackup } from "../../server/offline/index.js";
 import { joinLines, pointData, type Report, timeData } from "./backup-report.js";
 import { type BackupSource, printWarnings, withBackupProgress, withBackupSource } from "./backup-source.js";

@@ -11,7 +11,7 @@ import type { Target } from "../../backup/format/plan.js";
 import { openStore } from "../../backup/store/open.js";
 import { type ObjectStore, StoreError } from "../../backup/store/types.js";
 import { errorMessage } from "../../base/error-values.js";
-import { parseList } from "../../base/pflag.js";
+import { parseList } from "../../base/go/pflag.js";
 import { reraiseSignal, signalSource, terminationSignals } from "../../base/signals.js";
 import type { BackupProgress, BackupRequest, ReachedPoint, StateReader } from "../../server/offline/index.js";
 import { identityVariable } from "../command-line/backup-flags.js";

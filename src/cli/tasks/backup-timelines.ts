@@ -5,8 +5,8 @@ import { BackupRefused, DamagedObject, describePoint } from "../../backup/format
 import { describeTarget, planRestore, type Target } from "../../backup/format/plan.js";
 import { readManifest, type Writer } from "../../backup/format/snapshot.js";
 import { type ObjectStore, StoreError } from "../../backup/store/types.js";
-import { goQuote } from "../../base/go-formats.js";
-import { mapConcurrently } from "../../base/map-concurrently.js";
+import { mapConcurrently } from "../../base/async/map-concurrently.js";
+import { goQuote } from "../../base/go/go-formats.js";
 import { badArguments, ExitCode, Failure } from "../failure.js";
 import { escapeToOneLine } from "../terminal/control-characters.js";
 import { canPrompt, promptForLine } from "../terminal/prompts.js";

@@ -6,9 +6,9 @@ import type { Finding, Span } from "../../backup/format/chains.js";
 import { describePoint } from "../../backup/format/errors.js";
 import { describeTarget, startingSnapshot, type Target } from "../../backup/format/plan.js";
 import type { ObjectStore } from "../../backup/store/types.js";
-import { formatCount } from "../../base/format-numbers.js";
-import { goQuote } from "../../base/go-formats.js";
-import { mapConcurrently } from "../../base/map-concurrently.js";
+import { mapConcurrently } from "../../base/async/map-concurrently.js";
+import { goQuote } from "../../base/go/go-formats.js";
+import { formatCount } from "../../base/text/format-numbers.js";
 import type { BackupRequest, Verification } from "../../server/offline/index.js";
 import { badArguments, ExitCode, Failure } from "../failure.js";
 import {

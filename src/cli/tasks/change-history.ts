@@ -4,7 +4,7 @@ import { currentRevision, readChanges } from "../../admin/changes/change-log.js"
 import { MomentReader } from "../../admin/changes/moment-reader.js";
 import { toEntry } from "../../admin/changes/whole-history.js";
 import type { HistoryEntry } from "../../admin/keys/key-history.js";
-import { type Interval, intersectIntervals, isEmpty, keyBytes } from "../../base/keys.js";
+import { type Interval, intersectIntervals, isEmpty, keyBytes } from "../../base/keys/keys.js";
 import { ExitCode, Failure } from "../failure.js";
 import { printReport, type ReportItem } from "../output/report.js";
 import { readableIntervals } from "../session/readable-keys.js";

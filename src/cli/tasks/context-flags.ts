@@ -6,7 +6,7 @@
 import { resolve } from "node:path";
 import * as Flags from "@oclif/core/flags";
 import type { Context } from "../../admin/connection/contexts.js";
-import { InputError } from "../../base/go-formats.js";
+import { InputError } from "../../base/go/go-formats.js";
 import { type FlagValue, flagValues, globalFlags } from "../command-line/flags.js";
 import { badArguments } from "../failure.js";
 

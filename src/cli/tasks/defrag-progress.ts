@@ -1,7 +1,7 @@
 /** Shows the progress of `defrag` on a terminal. */
 
-import { humanSize } from "../../base/format-numbers.js";
-import { milliseconds } from "../../base/go-formats.js";
+import { milliseconds } from "../../base/go/go-formats.js";
+import { humanSize } from "../../base/text/format-numbers.js";
 import type { Session } from "../session/session.js";
 import { humanSeconds, ProgressLine } from "../terminal/progress-line.js";
 import { isStderrInteractive } from "../terminal/streams.js";

@@ -9,9 +9,9 @@ import type {
 } from "../../../proto/gen/etcd/rpc.js";
 import { status } from "../../../proto/status.js";
 import type { ReportData } from "../../admin/values/report-json.js";
-import { formatCount, leaseId } from "../../base/format-numbers.js";
-import { byteText } from "../../base/go-formats.js";
-import { contains, keyText, rangeToInterval } from "../../base/keys.js";
+import { byteText } from "../../base/go/go-formats.js";
+import { contains, keyText, rangeToInterval } from "../../base/keys/keys.js";
+import { formatCount, leaseId } from "../../base/text/format-numbers.js";
 import { ExitCode, Failure } from "../failure.js";
 import { noDeadline } from "../session/each-endpoint.js";
 import type { Session } from "../session/session.js";

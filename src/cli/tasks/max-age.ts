@@ -1,5 +1,5 @@
 /** The `--max-age` check of `snapshot verify` and `backup verify`. */
-import { formatDuration } from "../../base/go-formats.js";
+import { formatDuration } from "../../base/go/go-formats.js";
 
 /** The writer's clock may be ahead by this much, or by `--max-age` if that is longer. */
 const skewMsMax = 5 * 60_000;

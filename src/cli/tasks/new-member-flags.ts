@@ -1,6 +1,6 @@
 /** The flags that describe the member which `snapshot restore` and `backup restore` create. */
 import * as Flags from "@oclif/core/flags";
-import { goQuote } from "../../base/go-formats.js";
+import { goQuote } from "../../base/go/go-formats.js";
 import type { NewMember } from "../../server/offline/index.js";
 import { peerUrlProblem } from "../command-line/argument-checks.js";
 import type { FlagValues } from "../command-line/flags.js";

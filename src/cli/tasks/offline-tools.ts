@@ -1,7 +1,7 @@
 /** Loads the offline tools for data directories and snapshots, and converts their errors to CLI failures. */
 
-import { utf8Path } from "../../base/file-names.js";
-import { systemErrorMessage } from "../../base/system-errors.js";
+import { utf8Path } from "../../base/files/file-names.js";
+import { systemErrorMessage } from "../../base/go/system-errors.js";
 import { ExitCode, Failure } from "../failure.js";
 import { writeLog } from "../terminal/streams.js";
 

@@ -4,7 +4,7 @@
  */
 import { randomBytes } from "node:crypto";
 import { readPage } from "../../admin/members/http-pages.js";
-import { byteTextToBytes, goQuote } from "../../base/go-formats.js";
+import { byteTextToBytes, goQuote } from "../../base/go/go-formats.js";
 import { abortOnInterrupt, reraiseSignal } from "../../base/signals.js";
 import { keyRange } from "../command-line/argument-checks.js";
 import { ExitCode, Failure } from "../failure.js";

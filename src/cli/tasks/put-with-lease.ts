@@ -2,8 +2,8 @@
 import { randomBytes } from "node:crypto";
 import type { PutRequest, PutResponse } from "../../../proto/gen/etcd/rpc.js";
 import { errorText } from "../../admin/error-text.js";
-import { leaseId } from "../../base/format-numbers.js";
 import { abortOnInterrupt, reraiseSignal } from "../../base/signals.js";
+import { leaseId } from "../../base/text/format-numbers.js";
 import { isEtcdError } from "../../client/index.js";
 import type { Session } from "../session/session.js";
 import { writeLog } from "../terminal/streams.js";

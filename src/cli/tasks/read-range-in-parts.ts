@@ -8,7 +8,7 @@
 import type { RangeRequest, RangeResponse, ResponseHeader } from "../../../proto/gen/etcd/rpc.js";
 import { deadlineText } from "../../admin/error-text.js";
 import { borrowed } from "../../admin/keys/ranges.js";
-import { after } from "../../base/timers.js";
+import { after } from "../../base/async/timers.js";
 import { isEtcdError } from "../../client/index.js";
 import { ExitCode, Failure } from "../failure.js";
 import type { RangePart } from "../output/results.js";

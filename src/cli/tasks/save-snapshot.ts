@@ -1,10 +1,10 @@
 /** Saves a member's snapshot to a pipe, or to a file that is renamed into place only when complete. */
 import { createHash } from "node:crypto";
 import type { StatusResponse } from "../../../proto/gen/etcd/rpc.js";
-import { type PendingFile, writeAtomically } from "../../base/atomic-write.js";
-import { fileName } from "../../base/file-names.js";
-import { byteText } from "../../base/go-formats.js";
-import { isSystemError, openFailure, systemErrorMessage } from "../../base/system-errors.js";
+import { type PendingFile, writeAtomically } from "../../base/files/atomic-write.js";
+import { fileName } from "../../base/files/file-names.js";
+import { byteText } from "../../base/go/go-formats.js";
+import { isSystemError, openFailure, systemErrorMessage } from "../../base/go/system-errors.js";
 import type { CallOptions } from "../../client/index.js";
 import { ExitCode, Failure } from "../failure.js";
 import type { Session } from "../session/session.js";

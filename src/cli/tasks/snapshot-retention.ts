@@ -1,8 +1,8 @@
 /** Manages the snapshot directory of `snapshot agent` and applies the retention policy. */
 import { mkdir, open, readdir, rm, stat } from "node:fs/promises";
 import { join } from "node:path";
-import { syncHandle } from "../../base/disk-sync.js";
-import { fileName, utf8Path } from "../../base/file-names.js";
+import { syncHandle } from "../../base/files/disk-sync.js";
+import { fileName, utf8Path } from "../../base/files/file-names.js";
 
 export interface SnapshotFile {
   readonly name: string;

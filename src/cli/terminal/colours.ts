@@ -1,6 +1,6 @@
 /** Terminal colours and text styles. `NO_COLOR` disables them. */
 import { styleText } from "node:util";
-import { byteTextToBytes } from "../../base/go-formats.js";
+import { byteTextToBytes } from "../../base/go/go-formats.js";
 import { escapeControls } from "./control-characters.js";
 import { isAtTerminal } from "./streams.js";
 

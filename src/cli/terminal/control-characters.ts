@@ -1,5 +1,5 @@
 /** Escapes control characters in untrusted text before it is written to a terminal. */
-import { utf8Characters } from "../../base/go-formats.js";
+import { utf8Characters } from "../../base/go/go-formats.js";
 
 /** Unicode's bidirectional embeddings, overrides and isolates, which can reorder the rest of a line. */
 const bidiControls = /[\u202a-\u202e\u2066-\u2069]/g;

@@ -3,9 +3,9 @@ import { existsSync } from "node:fs";
 import { mkdtemp, readFile, rm, writeFile } from "node:fs/promises";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
+import { openFailure } from "../../base/go/system-errors.js";
 import { exactEnvironment } from "../../base/raw-arguments.js";
 import { withSignalsIgnored } from "../../base/signals.js";
-import { openFailure } from "../../base/system-errors.js";
 import { ExitCode, Failure } from "../failure.js";
 import { runCommand } from "./run-command.js";
 

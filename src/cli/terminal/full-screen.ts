@@ -1,7 +1,7 @@
 /**
  * A full-screen view on the terminal's alternate screen, redrawn in place until the user quits. The previous contents are restored on exit.
  */
-import { byteTextToBytes } from "../../base/go-formats.js";
+import { byteTextToBytes } from "../../base/go/go-formats.js";
 import { onFatalSignal } from "../../base/signals.js";
 import { escapeToOneLine } from "./control-characters.js";
 import { cutToWidth } from "./display-width.js";

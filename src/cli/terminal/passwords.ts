@@ -5,7 +5,7 @@
  * cannot do that. It prints the prompt again after every key, and silently replaces bytes that are not valid UTF-8.
  */
 
-import { byteText } from "../../base/go-formats.js";
+import { byteText } from "../../base/go/go-formats.js";
 import { signalSource, terminationSignals } from "../../base/signals.js";
 import { badArguments, quietFailure } from "../failure.js";
 import { throwIfCommandEnded } from "./prompts.js";

@@ -1,6 +1,7 @@
 /** A progress line on stderr for long operations, redrawn every second. Shown only on terminals. */
-import { humanSize } from "../../base/format-numbers.js";
+
 import { onFatalSignal } from "../../base/signals.js";
+import { humanSize } from "../../base/text/format-numbers.js";
 import { escapeControls } from "./control-characters.js";
 import { beforeTerminalWrite, isStderrInteractive } from "./streams.js";
 

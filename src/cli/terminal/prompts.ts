@@ -2,7 +2,7 @@
 
 import { closeSync, constants, openSync, readSync } from "node:fs";
 import { virtualProcess } from "../../base/command-process.js";
-import { byteText, byteTextToBytes } from "../../base/go-formats.js";
+import { byteText, byteTextToBytes } from "../../base/go/go-formats.js";
 import { aborted, exitWithSignal, onFatalSignal } from "../../base/signals.js";
 import { ExitCode, Failure, quietFailure } from "../failure.js";
 import { escapeControls } from "./control-characters.js";

@@ -1,7 +1,7 @@
 /** Runs a user-supplied program, such as an editor or the command passed to `watch` or `lock`. */
 import { spawn } from "node:child_process";
-import { byteTextToBytes } from "../../base/go-formats.js";
-import { systemErrorMessage } from "../../base/system-errors.js";
+import { byteTextToBytes } from "../../base/go/go-formats.js";
+import { systemErrorMessage } from "../../base/go/system-errors.js";
 
 /**
  * How a command ended. `text` is the error text that Go would print. `exitCode` lets the caller exit with the same status as the command.

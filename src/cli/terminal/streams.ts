@@ -7,9 +7,9 @@ import { closeSync, constants, fstatSync, openSync } from "node:fs";
 import { isatty, ReadStream } from "node:tty";
 import { type CommandInput, virtualProcess } from "../../base/command-process.js";
 import { errorCode } from "../../base/error-values.js";
-import { byteText, byteTextToBytes, jsonObject, jsonString } from "../../base/go-formats.js";
+import { byteText, byteTextToBytes, jsonObject, jsonString } from "../../base/go/go-formats.js";
 import { killProcess } from "../../base/signals.js";
-import { utf8Chunks } from "../../base/text-encoding.js";
+import { utf8Chunks } from "../../base/text/text-encoding.js";
 import { escapeControls, escapeLineFeeds } from "./control-characters.js";
 
 const [lineFeed, carriageReturn] = [0x0a, 0x0d];

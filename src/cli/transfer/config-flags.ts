@@ -1,7 +1,7 @@
 /** The flags that `apply`, `import` and `export` share for configuration files. */
 import * as Flags from "@oclif/core/flags";
-import { byteText, goQuote } from "../../base/go-formats.js";
-import { shellQuote } from "../../base/shell-quote.js";
+import { byteText, goQuote } from "../../base/go/go-formats.js";
+import { shellQuote } from "../../base/text/shell-quote.js";
 import { badArguments, badFeature } from "../failure.js";
 import { endsInName } from "./destination.js";
 

@@ -1,9 +1,9 @@
 /** Runs `copy` and `move` and prints the summary. */
 
 import { type ClusterPair, needsPrecheck, type Relocation, RelocationRun } from "../../admin/transfer/copy-and-move.js";
-import { formatCount } from "../../base/format-numbers.js";
-import { goQuote } from "../../base/go-formats.js";
+import { goQuote } from "../../base/go/go-formats.js";
 import { onFatalSignal } from "../../base/signals.js";
+import { formatCount } from "../../base/text/format-numbers.js";
 import { ExitCode, Failure } from "../failure.js";
 import type { Session } from "../session/session.js";
 import { ProgressLine, ProgressMeter } from "../terminal/progress-line.js";

@@ -8,7 +8,7 @@ import { areAnyProtected } from "../../admin/connection/private-files.js";
 import type { Comparison } from "../../admin/keys/compare-keys.js";
 import type { KeyReader } from "../../admin/keys/ranges.js";
 import { destinationKey, type PrefixMapping } from "../../admin/transfer/prefix-mapping.js";
-import { byteText, byteTextToBytes, goQuote } from "../../base/go-formats.js";
+import { byteText, byteTextToBytes, goQuote } from "../../base/go/go-formats.js";
 import type { FlagValue, FlagValues, GlobalValues } from "../command-line/flags.js";
 import { badArguments } from "../failure.js";
 import type { Session, SessionConfig } from "../session/session.js";

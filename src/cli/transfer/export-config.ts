@@ -2,8 +2,8 @@
 import type { ExportFormat } from "../../admin/config/detect-format.js";
 import { type ConfigEntry, ConfigError } from "../../admin/config/entries.js";
 import { ConfigSnapshot, formatConfig } from "../../admin/config/export-config.js";
-import { formatCount } from "../../base/format-numbers.js";
 import { abortOnInterrupt, reraiseSignal } from "../../base/signals.js";
+import { formatCount } from "../../base/text/format-numbers.js";
 import { ExitCode, Failure } from "../failure.js";
 import { readerForPrefix } from "../session/readable-keys.js";
 import type { Session } from "../session/session.js";

@@ -1,10 +1,10 @@
 /** Writes the output of `export` to a file or a pipe. */
 
 import type { Sink } from "../../admin/transfer/export.js";
-import { writeAtomically } from "../../base/atomic-write.js";
-import { fileName } from "../../base/file-names.js";
+import { writeAtomically } from "../../base/files/atomic-write.js";
+import { fileName } from "../../base/files/file-names.js";
+import { isSystemError, systemErrorMessage } from "../../base/go/system-errors.js";
 import { aborted, abortOnInterrupt, reraiseSignal } from "../../base/signals.js";
-import { isSystemError, systemErrorMessage } from "../../base/system-errors.js";
 import { ExitCode, Failure, quietFailure } from "../failure.js";
 
 /**

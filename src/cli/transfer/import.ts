@@ -13,9 +13,9 @@ import {
   rejectConflictingDuplicates,
 } from "../../admin/transfer/import.js";
 import { type Findings, type ReadOptions, readExport } from "../../admin/transfer/import-reader.js";
-import { formatCount } from "../../base/format-numbers.js";
-import { byteText } from "../../base/go-formats.js";
-import { keyBytes } from "../../base/keys.js";
+import { byteText } from "../../base/go/go-formats.js";
+import { keyBytes } from "../../base/keys/keys.js";
+import { formatCount } from "../../base/text/format-numbers.js";
 import { keyRange } from "../command-line/argument-checks.js";
 import type { Session } from "../session/session.js";
 import { ProgressLine, ProgressMeter } from "../terminal/progress-line.js";

@@ -1,6 +1,6 @@
 /** `make-mirror --leases`: grants the source's leases at the destination, and renews them for as long as the source has them. */
 
-import { hexId } from "../../base/format-numbers.js";
+import { hexId } from "../../base/text/format-numbers.js";
 import { type EtcdClient, isEtcdError, type Lease } from "../../client/index.js";
 import { ExitCode, Failure } from "../failure.js";
 import { noDeadline } from "../session/each-endpoint.js";

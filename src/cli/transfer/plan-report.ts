@@ -1,7 +1,7 @@
 /** Formats the plan of `apply`. Control characters are escaped even in a pipe, because a plan is usually read in the log of a CI job. */
 import type { PlanCounts } from "../../admin/config/plan.js";
 import type { KeyChange } from "../../admin/keys/compare-and-swap.js";
-import { formatCount } from "../../base/format-numbers.js";
+import { formatCount } from "../../base/text/format-numbers.js";
 import type { OutputSettings, ReportItem, TextFormatter } from "../output/report.js";
 import { diffValues, indentedDiff, shownLines, type ValueText } from "../output/value-diff.js";
 import { escapeToOneLine } from "../terminal/control-characters.js";

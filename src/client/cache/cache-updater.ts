@@ -6,7 +6,7 @@
  * collide. Second, the cache must send progress requests on its watch.
  */
 import { setTimeout as delay } from "node:timers/promises";
-import { onAbort } from "../../base/abort.js";
+import { onAbort } from "../../base/async/abort.js";
 import { isEtcdError, isHistoryGone, type KeyRange, type Kv, type Watch } from "../index.js";
 import { CacheContent } from "./content.js";
 import type { CacheBatch, CacheOptions, CacheState } from "./types.js";

@@ -1,12 +1,12 @@
 /** An in-memory cache of a key range. Serves reads locally, at the consistency level that the caller chooses. */
-import { onAbort } from "../../base/abort.js";
-import { AsyncQueue } from "../../base/async-queue.js";
+import { onAbort } from "../../base/async/abort.js";
+import { AsyncQueue } from "../../base/async/async-queue.js";
+import { after } from "../../base/async/timers.js";
 import { toError } from "../../base/error-values.js";
-import { rangeInterval, refuseRangeOptions } from "../../base/key-range.js";
-import { contains, type Interval, isEmpty, type KeyText } from "../../base/keys.js";
+import { rangeInterval, refuseRangeOptions } from "../../base/keys/key-range.js";
+import { contains, type Interval, isEmpty, type KeyText } from "../../base/keys/keys.js";
 import { optionNames } from "../../base/option-names.js";
 import { withCurrentStack } from "../../base/stack-traces.js";
-import { after } from "../../base/timers.js";
 import {
   EtcdError,
   type Key,

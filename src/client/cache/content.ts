@@ -3,8 +3,8 @@
  * limits.
  */
 import { isDeepStrictEqual } from "node:util";
-import { rangeInterval } from "../../base/key-range.js";
-import { type Interval, isEmpty, type KeyText, keyText, lowerBound } from "../../base/keys.js";
+import { rangeInterval } from "../../base/keys/key-range.js";
+import { type Interval, isEmpty, type KeyText, keyText, lowerBound } from "../../base/keys/keys.js";
 import {
   EtcdError,
   isEtcdError,

@@ -1,6 +1,6 @@
 /** Tracks the deadline and the abort signals of one call. The deadline uses a monotonic clock. */
-import { type LinkedSignal, linkSignals, onAbort, sleep } from "../../base/abort.js";
-import { timerMsMax } from "../../base/timers.js";
+import { type LinkedSignal, linkSignals, onAbort, sleep } from "../../base/async/abort.js";
+import { timerMsMax } from "../../base/async/timers.js";
 import type { MonotonicClock } from "../options.js";
 
 /** The time limit of a call. If `endless` is true, the call may make any number of attempts and may wait indefinitely for a leader. */

@@ -6,7 +6,7 @@
  */
 import type { ResponseHeader } from "../../../proto/gen/etcd/rpc.js";
 import { Code } from "../../../proto/status.js";
-import { sleep } from "../../base/abort.js";
+import { sleep } from "../../base/async/abort.js";
 import type { Settings } from "../options.js";
 import type { ClientState, ConnectionTracker, StatusPublisher } from "../status-events.js";
 import type { Credentials } from "../transport/auth-tokens.js";

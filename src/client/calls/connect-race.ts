@@ -3,7 +3,7 @@
  * short intervals. The call uses the first connection that is ready. The request itself is sent to only one endpoint.
  */
 import { Code } from "../../../proto/status.js";
-import { linkSignals, sleep } from "../../base/abort.js";
+import { linkSignals, sleep } from "../../base/async/abort.js";
 import type { Channel, Endpoint } from "../transport/endpoint-balancer.js";
 import { TransportError } from "../transport/transport.js";
 

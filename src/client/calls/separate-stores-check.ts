@@ -1,11 +1,11 @@
 /**
  * Detects endpoints that are separate stores with the same cluster ID. When ordinary responses look inconsistent, the client sends extra
- * requests to compare two endpoints (see base/separate-stores.ts). If the comparison proves that the stores are separate, the client cannot
+ * requests to compare two endpoints (see base/revisions/separate-stores.ts). If the comparison proves that the stores are separate, the client cannot
  * tell which store is the intended one. It then rejects every call that does not target a specific endpoint.
  */
 import type { ResponseHeader, StatusResponse } from "../../../proto/gen/etcd/rpc.js";
 import { Code } from "../../../proto/status.js";
-import { proveSeparate, separateStoresMessage } from "../../base/separate-stores.js";
+import { proveSeparate, separateStoresMessage } from "../../base/revisions/separate-stores.js";
 import { EtcdError } from "../errors.js";
 import type { Endpoint, Endpoints } from "../transport/endpoint-balancer.js";
 import type { MethodFacts } from "../transport/transport.js";

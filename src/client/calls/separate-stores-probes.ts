@@ -3,7 +3,7 @@
  */
 import { setTimeout as sleep } from "node:timers/promises";
 import { Code } from "../../../proto/status.js";
-import type { StoreCalls } from "../../base/separate-stores.js";
+import type { StoreCalls } from "../../base/revisions/separate-stores.js";
 import { loginForToken } from "../../base/token-passwords.js";
 import type { PasswordAuth, Settings } from "../options.js";
 import type { Credentials } from "../transport/auth-tokens.js";

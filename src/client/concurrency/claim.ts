@@ -3,7 +3,7 @@
  * the key marks its position in the wait queue. Afterwards, the key proves ownership. The claim watches its key, so that the holder is
  * notified if another client deletes the key.
  */
-import { onAbort } from "../../base/abort.js";
+import { onAbort } from "../../base/async/abort.js";
 import {
   type Bytes,
   type CallOptions,

@@ -3,7 +3,7 @@
  * the candidate's value. Candidates that use `etcdctl elect` or the server's Election service take part in the same election.
  */
 // oxlint-disable unicorn/no-thenable -- `then` is the name of a transaction's branch
-import { eventRevision } from "../../base/event-revision.js";
+import { eventRevision } from "../../base/revisions/event-revision.js";
 import { throwIfAborted } from "../../base/stack-traces.js";
 import {
   type Bytes,

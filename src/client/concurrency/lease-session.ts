@@ -2,12 +2,12 @@
  * A session is the lease under which locks, semaphore permits and leadership are held. This file opens sessions. It also provides an
  * in-process mutex, which makes lock holders with the same lease run one at a time.
  */
-import { onAbort } from "../../base/abort.js";
+import { onAbort } from "../../base/async/abort.js";
+import { conflictBackoffMs } from "../../base/async/timers.js";
 import { getViewInternals } from "../../base/client-internals.js";
 import { globalSingleton } from "../../base/global-singleton.js";
 import { logCallback, optionNames } from "../../base/option-names.js";
 import { throwIfAborted } from "../../base/stack-traces.js";
-import { conflictBackoffMs } from "../../base/timers.js";
 import { isEtcdError, type Key, type Kv, keyBytes, type Lease, type Leases, type LogEntry } from "../index.js";
 import type { LockOptions } from "./types.js";
 import { keyIdentity, type WaitScope } from "./wait-scope.js";

@@ -5,9 +5,9 @@
  * A lock lasts only as long as its lease, and a process cannot reliably tell from its own clock whether the lease has expired. Use
  * `guard()` to make a write conditional on the lock.
  */
-import { onAbort } from "../../base/abort.js";
+import { onAbort } from "../../base/async/abort.js";
+import { after, type Timer } from "../../base/async/timers.js";
 import { withCurrentStack } from "../../base/stack-traces.js";
-import { after, type Timer } from "../../base/timers.js";
 import { cmp, formatId, isEtcdError, type Kv, type Lease, op } from "../index.js";
 import { acquire, Claim, type ClaimSpec, LockLostError, withdrawOnFailure } from "./claim.js";
 import { openSession, tryLockLocal, type UnlockLocal } from "./lease-session.js";

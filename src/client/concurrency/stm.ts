@@ -4,11 +4,11 @@
  */
 // oxlint-disable unicorn/no-thenable -- `then` is the name of a transaction's branch
 
-import { rangeInterval, refuseRangeOptions } from "../../base/key-range.js";
-import { contains, keyText } from "../../base/keys.js";
+import { conflictBackoffMs } from "../../base/async/timers.js";
+import { rangeInterval, refuseRangeOptions } from "../../base/keys/key-range.js";
+import { contains, keyText } from "../../base/keys/keys.js";
 import { optionNames } from "../../base/option-names.js";
 import { throwIfAborted } from "../../base/stack-traces.js";
-import { conflictBackoffMs } from "../../base/timers.js";
 import {
   type Bytes,
   bytes,

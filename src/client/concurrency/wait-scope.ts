@@ -3,10 +3,10 @@
  * the wait share one signal, and fail with that signal's abort reason. This file also has the option checks and key helpers used by locks,
  * elections, barriers and STM.
  */
-import { onAbort, sleep } from "../../base/abort.js";
+import { onAbort, sleep } from "../../base/async/abort.js";
+import { timerMsMax } from "../../base/async/timers.js";
 import { optionNames } from "../../base/option-names.js";
 import { throwIfAborted } from "../../base/stack-traces.js";
-import { timerMsMax } from "../../base/timers.js";
 import { EtcdError, isEtcdError, type Key, type KeyRange, type Kv, keyBytes, utf8 } from "../index.js";
 import type { LockOptions, Name } from "./types.js";
 

@@ -2,10 +2,10 @@
 
 import type { LeaseKeepAliveResponse } from "../../../proto/gen/etcd/rpc.js";
 import { Code } from "../../../proto/status.js";
-import { linkSignals, onAbort } from "../../base/abort.js";
-import { AsyncQueue } from "../../base/async-queue.js";
+import { linkSignals, onAbort } from "../../base/async/abort.js";
+import { AsyncQueue } from "../../base/async/async-queue.js";
+import { timerMsMax } from "../../base/async/timers.js";
 import { registerLease } from "../../base/local-leases.js";
-import { timerMsMax } from "../../base/timers.js";
 import { abortedByCaller } from "../calls/call-errors.js";
 import type { CallOptions } from "../calls/options.js";
 import type { Calls } from "../calls/send-rpc.js";

@@ -3,7 +3,7 @@
  * single task performs all writes, so an old value never overwrites a newer one.
  */
 
-import { onAbort, sleep } from "../../base/abort.js";
+import { onAbort, sleep } from "../../base/async/abort.js";
 import { getViewInternals } from "../../base/client-internals.js";
 import { optionNames } from "../../base/option-names.js";
 import { type Bytes, type Key, keyBytes, valueBytes } from "../bytes.js";

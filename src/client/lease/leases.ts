@@ -11,10 +11,10 @@
  *   suspect lease reports no remaining time until a later renewal is acknowledged.
  */
 import { status } from "../../../proto/status.js";
-import { onAbort } from "../../base/abort.js";
+import { onAbort } from "../../base/async/abort.js";
+import { timerMsMax } from "../../base/async/timers.js";
 import { registerLease } from "../../base/local-leases.js";
 import { throwIfAborted } from "../../base/stack-traces.js";
-import { timerMsMax } from "../../base/timers.js";
 import type { CallOptions } from "../calls/options.js";
 import { leaseMethods } from "../calls/rpc-table.js";
 import type { Calls } from "../calls/send-rpc.js";

@@ -8,7 +8,7 @@
  */
 import type { LeaseKeepAliveRequest, LeaseKeepAliveResponse } from "../../../proto/gen/etcd/rpc.js";
 import { Code } from "../../../proto/status.js";
-import { timerMsMax } from "../../base/timers.js";
+import { timerMsMax } from "../../base/async/timers.js";
 import { CallScope } from "../calls/call-deadline.js";
 import { Attempts } from "../calls/failover.js";
 import { streamMethods } from "../calls/rpc-table.js";

@@ -5,8 +5,8 @@
  */
 
 import { createHash, randomUUID } from "node:crypto";
-import { sleep } from "../../base/abort.js";
-import { prefixEnd } from "../../base/keys.js";
+import { sleep } from "../../base/async/abort.js";
+import { prefixEnd } from "../../base/keys/keys.js";
 import {
   type Bytes,
   ConflictError,

@@ -1,6 +1,7 @@
 /** Replicates a key range to a destination: performs an initial copy and then applies each later revision in order. */
-import { eventRevision } from "../../base/event-revision.js";
+
 import { optionNames } from "../../base/option-names.js";
+import { eventRevision } from "../../base/revisions/event-revision.js";
 import {
   type Bytes,
   bytes,

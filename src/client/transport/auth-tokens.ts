@@ -3,7 +3,7 @@
  * token gets no response (see `renew`).
  */
 import { Code } from "../../../proto/status.js";
-import { linkSignals, sleep } from "../../base/abort.js";
+import { linkSignals, sleep } from "../../base/async/abort.js";
 import { publishToken } from "../diagnostics.js";
 import { EtcdError, isEtcdError } from "../errors.js";
 import type { PasswordAuth, Provider, TokenAuth } from "../options.js";

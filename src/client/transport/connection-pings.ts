@@ -4,7 +4,7 @@
  * any traffic counts as a sign of life.
  */
 import type { Socket } from "node:net";
-import { timerMsMax } from "../../base/timers.js";
+import { timerMsMax } from "../../base/async/timers.js";
 import type { ClientConnection } from "../../http2/client.js";
 import type { Stream } from "../../http2/stream.js";
 import type { DialResult } from "./dial.js";

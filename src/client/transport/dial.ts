@@ -6,10 +6,10 @@
 import { once } from "node:events";
 import { connect, isIP, type Socket } from "node:net";
 import { Code } from "../../../proto/status.js";
-import { linkSignals, onAbort, sleep } from "../../base/abort.js";
+import { linkSignals, onAbort, sleep } from "../../base/async/abort.js";
 import { errorMessage } from "../../base/error-values.js";
-import { tlsAlertRecordType } from "../../base/plaintext-probe.js";
-import { sharedLookup } from "../../base/shared-lookup.js";
+import { tlsAlertRecordType } from "../../base/net/plaintext-probe.js";
+import { sharedLookup } from "../../base/net/shared-lookup.js";
 import { ClientConnection } from "../../http2/client.js";
 import type { EndpointUrl } from "./endpoint-urls.js";
 import type { SocketConnector } from "./socket-connector.js";

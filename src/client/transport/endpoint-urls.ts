@@ -4,9 +4,9 @@
  */
 
 import { errorMessage } from "../../base/error-values.js";
-import { decodeUrlHost } from "../../base/ipv6-zones.js";
+import { decodeUrlHost } from "../../base/net/ipv6-zones.js";
+import { socketPathProblem } from "../../base/net/socket-path.js";
 import { optionNames } from "../../base/option-names.js";
-import { socketPathProblem } from "../../base/socket-path.js";
 
 export interface EndpointUrl {
   /** The gRPC channel target: `host:port` or `unix:path`. */
@@ -193,6 +193,6 @@ function recordUrl({ name, port }: SrvRecord, scheme = "http"): string {
 
 /** Loads the resolver lazily, because most clients do not use SRV records. */
 async function nodeResolver(name: string): Promise<readonly SrvRecord[]> {
-  const { srvRecords } = await import("../../base/srv-records.js");
+  const { srvRecords } = await import("../../base/net/srv-records.js");
   return srvRecords(name);
 }

@@ -1,7 +1,7 @@
 /** Client-side gRPC calls on an HTTP/2 stream: unary and streaming. */
 import { Code, WireError, type WireStatus } from "../../../proto/status.js";
-import { onAbort } from "../../base/abort.js";
-import { after, type Timer } from "../../base/timers.js";
+import { onAbort } from "../../base/async/abort.js";
+import { after, type Timer } from "../../base/async/timers.js";
 import { encodingProblem, isGrpcContentType, MessageReader, parseStatus } from "../../grpc/frames.js";
 import type { FieldMap, ParsedHeaders } from "../../http2/headers.js";
 import { errorCode } from "../../http2/protocol.js";

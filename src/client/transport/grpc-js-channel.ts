@@ -4,7 +4,7 @@
  */
 import type { Socket } from "node:net";
 import { CallCredentials, ChannelCredentials, type ChannelInterface, type ChannelOptions, status } from "@grpc/grpc-js";
-import { timerMsMax } from "../../base/timers.js";
+import { timerMsMax } from "../../base/async/timers.js";
 import { isGrpcContentType } from "../../grpc/frames.js";
 import { onSilence } from "./connection-pings.js";
 import type { EndpointUrl } from "./endpoint-urls.js";

@@ -12,9 +12,9 @@ import {
   status,
 } from "@grpc/grpc-js";
 import { Code } from "../../../proto/status.js";
-import { onAbort } from "../../base/abort.js";
+import { onAbort } from "../../base/async/abort.js";
+import { timerMsMax } from "../../base/async/timers.js";
 import { isError } from "../../base/error-values.js";
-import { timerMsMax } from "../../base/timers.js";
 import { publishConnection } from "../diagnostics.js";
 import { type EndpointUrl, parseEndpoint } from "./endpoint-urls.js";
 import { channelOptions, rejectNonGrpcResponses, SocketCredentials } from "./grpc-js-channel.js";

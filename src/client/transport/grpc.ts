@@ -3,9 +3,9 @@
  * Connection serves one endpoint, and dials on first use.
  */
 import { Code } from "../../../proto/status.js";
-import { onAbort } from "../../base/abort.js";
+import { onAbort } from "../../base/async/abort.js";
+import { timerMsMax } from "../../base/async/timers.js";
 import { isError } from "../../base/error-values.js";
-import { timerMsMax } from "../../base/timers.js";
 import { litecdVersion } from "../../base/versions.js";
 import { frameHeaderBytes, writeFrameHeader } from "../../grpc/frames.js";
 import type { ClientConnection } from "../../http2/client.js";

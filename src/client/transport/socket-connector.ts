@@ -7,10 +7,10 @@ import type { X509Certificate } from "node:crypto";
 import type { Socket } from "node:net";
 import { Code } from "../../../proto/status.js";
 import { errorCode, errorMessage, toError } from "../../base/error-values.js";
-import { withoutZone } from "../../base/ipv6-zones.js";
 import { nodeTls } from "../../base/lazy-builtins.js";
-import { probePlaintext } from "../../base/plaintext-probe.js";
-import { type RejectionTimeout, rejectionTimeoutMs } from "../../base/rejection-timeout.js";
+import { withoutZone } from "../../base/net/ipv6-zones.js";
+import { probePlaintext } from "../../base/net/plaintext-probe.js";
+import { type RejectionTimeout, rejectionTimeoutMs } from "../../base/net/rejection-timeout.js";
 import { silent } from "../options.js";
 import type { EndpointUrl } from "./endpoint-urls.js";
 import {

@@ -10,7 +10,7 @@ import { isIP, type Socket } from "node:net";
 import type { ConnectionOptions, DetailedPeerCertificate, SecureContext, TLSSocket } from "node:tls";
 import { errorCode, errorMessage } from "../../base/error-values.js";
 import { nodeCrypto, nodeTls } from "../../base/lazy-builtins.js";
-import { decodeText } from "../../base/text-encoding.js";
+import { decodeText } from "../../base/text/text-encoding.js";
 import { manualVerification, verifyServer } from "../../certificates/verification.js";
 import type { LogEntry, Pem, TlsOptions } from "./transport.js";
 

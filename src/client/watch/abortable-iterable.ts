@@ -2,7 +2,7 @@
  * Async iterables that the consumer can stop while `next()` is pending. A plain async generator would delay `return()` until the pending
  * `next()` has settled.
  */
-import { linkSignals } from "../../base/abort.js";
+import { linkSignals } from "../../base/async/abort.js";
 
 type Steps<T> = AsyncGenerator<T, void, undefined>;
 

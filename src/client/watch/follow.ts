@@ -1,5 +1,5 @@
 /** Implements `follow`: a snapshot of a range, followed by the changes after the snapshot's revision. */
-import { sleep } from "../../base/abort.js";
+import { sleep } from "../../base/async/abort.js";
 import type { Kv } from "../client-types.js";
 import { isEtcdError, isHistoryGone } from "../errors.js";
 import { withJson } from "../json-form.js";

@@ -1,7 +1,7 @@
 /** Implements `history`: the changes of one key, read with a watch that starts in the past and ends at the current revision. */
 
-import { closeWatchAt } from "../../base/close-watch-at.js";
-import { eventRevision } from "../../base/event-revision.js";
+import { closeWatchAt } from "../../base/revisions/close-watch-at.js";
+import { eventRevision } from "../../base/revisions/event-revision.js";
 import type { Key } from "../bytes.js";
 import type { Kv } from "../client-types.js";
 import { CompactedError, isEtcdError } from "../errors.js";

@@ -13,7 +13,7 @@ import {
   readableBy,
   writableBy,
 } from "../../admin/keys/readable-keys.js";
-import type { Interval } from "../../base/keys.js";
+import type { Interval } from "../../base/keys/keys.js";
 import { isEtcdError } from "../../client/index.js";
 import type { ApiMethod, ApiRequest, ApiResponse, ConsoleInfo } from "../messages.js";
 import { find, getPreviews, listLevel, measureSizes, search } from "./handlers/browse.js";

@@ -6,7 +6,7 @@
 import type { ConnectedCluster } from "../../admin/connected-cluster.js";
 import { type NamedContext, readContexts } from "../../admin/connection/contexts.js";
 import { privateFilePath } from "../../admin/connection/private-files.js";
-import { InputError } from "../../base/go-formats.js";
+import { InputError } from "../../base/go/go-formats.js";
 import type { ConsoleInfo } from "../messages.js";
 import { clusterLabel, createHandlers, type Handlers } from "./api-routes.js";
 import { Downloads } from "./handlers/downloads.js";

@@ -6,7 +6,7 @@ import { describeBinary, gunzip, isGzip, isText, shownValue } from "../../admin/
 import { kubernetesObject } from "../../admin/values/kubernetes.js";
 import { looksLikeSecret } from "../../admin/values/secrets.js";
 import { detectSyntax, syntaxProblem } from "../../admin/values/syntax.js";
-import { humanSize } from "../../base/format-numbers.js";
+import { humanSize } from "../../base/text/format-numbers.js";
 import type { ChangeSummary, DisplayValue, ValuePreview } from "../messages.js";
 
 /** Maximum number of bytes in the hex dump of a binary value. */

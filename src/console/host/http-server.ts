@@ -11,7 +11,7 @@ import { createServer, type IncomingMessage, type Server, type ServerResponse } 
 import type { AddressInfo } from "node:net";
 import { extname, join } from "node:path";
 import { pipeline } from "node:stream/promises";
-import { InputError } from "../../base/go-formats.js";
+import { InputError } from "../../base/go/go-formats.js";
 import { packageFolder } from "../../base/package-folder.js";
 import type { Clusters } from "./cluster-connections.js";
 import type { Download } from "./handlers/downloads.js";

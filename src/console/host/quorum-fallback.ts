@@ -6,7 +6,7 @@
 
 import type { ConnectedCluster } from "../../admin/connected-cluster.js";
 import { OperationError } from "../../admin/operation-error.js";
-import { linkSignals } from "../../base/abort.js";
+import { linkSignals } from "../../base/async/abort.js";
 import { isEtcdError } from "../../client/index.js";
 import type { Staleness } from "../messages.js";
 import { isOutage, type RequestContext } from "./request-context.js";

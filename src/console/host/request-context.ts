@@ -4,8 +4,8 @@ import type { MomentReader } from "../../admin/changes/moment-reader.js";
 import type { ConnectedCluster } from "../../admin/connected-cluster.js";
 import { deadlineText, errorText } from "../../admin/error-text.js";
 import { OperationError } from "../../admin/operation-error.js";
-import { byteText, byteTextToBytes } from "../../base/go-formats.js";
-import type { KeyPart } from "../../base/key-parts.js";
+import { byteText, byteTextToBytes } from "../../base/go/go-formats.js";
+import type { KeyPart } from "../../base/keys/key-parts.js";
 import {
   type Interval,
   intersectIntervals,
@@ -15,7 +15,7 @@ import {
   keyBytes,
   keyText,
   prefixInterval,
-} from "../../base/keys.js";
+} from "../../base/keys/keys.js";
 import { type CallOptions, type EtcdClient, isEtcdError, type ReadOptions } from "../../client/index.js";
 
 export interface Scope {

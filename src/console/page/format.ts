@@ -1,5 +1,5 @@
 /** Formats keys, sizes, numbers and times for display. */
-import { formatCount, humanSize } from "../../base/format-numbers.js";
+import { formatCount, humanSize } from "../../base/text/format-numbers.js";
 
 // Control characters, bytes that are not valid UTF-8, and bidirectional text controls.
 // oxlint-disable-next-line no-control-regex -- control characters are what is looked for

@@ -2,7 +2,7 @@
  * One level of the key tree: the direct children of a prefix. Each child, called a branch, is a key or a longer prefix. A `Level` holds the
  * loaded branches in key order, and updates them from change events. It does no I/O.
  */
-import type { KeyPart } from "../../base/key-parts.js";
+import type { KeyPart } from "../../base/keys/key-parts.js";
 import type { Level as Answered, Branch, KeyEvent } from "../messages.js";
 
 /** A placeholder for branches that are not loaded, either because loading is in progress or because the level is too large. */

@@ -2,7 +2,7 @@
  * The model of the key tree. A level is the list of direct children of a prefix. Each child is a branch: either a key or a longer prefix.
  * Levels are loaded on demand and kept up to date by change events.
  */
-import { type KeyPart, keyPartAt } from "../../base/key-parts.js";
+import { type KeyPart, keyPartAt } from "../../base/keys/key-parts.js";
 import type { KeyEvent } from "../messages.js";
 import { callApi, errorMessage, isTransient } from "./api-client.js";
 import { pathTo } from "./controls/names.js";

@@ -1,7 +1,7 @@
 /**
  * Routing. A route identifies a view and the key, prefix or lease selected in that view. The current route is stored in the URL fragment.
  */
-import type { KeyPart } from "../../base/key-parts.js";
+import type { KeyPart } from "../../base/keys/key-parts.js";
 
 const views = ["keys", "changes", "cluster", "leases", "access"] as const;
 

@@ -6,7 +6,7 @@ import type * as election from "../../../proto/gen/etcd/election.js";
 import { Event_EventType } from "../../../proto/gen/etcd/kv.js";
 import { RangeRequest, type RequestOp } from "../../../proto/gen/etcd/rpc.js";
 import { status, WireError } from "../../../proto/status.js";
-import { prefixEnd } from "../../base/keys.js";
+import { prefixEnd } from "../../base/keys/keys.js";
 import type { CallContext } from "../../serving/grpc/handler-types.js";
 import {
   enqueue,

@@ -12,8 +12,8 @@ import type {
   TxnRequest,
 } from "../../../proto/gen/etcd/rpc.js";
 import { status, WireError, type WireStatus } from "../../../proto/status.js";
-import { IntervalTree } from "../../base/interval-tree.js";
-import { type Interval, isEmpty, type KeyText, keyText, rangeToInterval } from "../../base/keys.js";
+import { IntervalTree } from "../../base/keys/interval-tree.js";
+import { type Interval, isEmpty, type KeyText, keyText, rangeToInterval } from "../../base/keys/keys.js";
 
 /** Highest value of each API enum. All of them start at 0 and have no gaps. */
 const enumMax = { sortOrder: 2, sortTarget: 4, compareResult: 3, compareTarget: 4 } as const;

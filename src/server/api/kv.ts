@@ -1,8 +1,8 @@
 /** The KV service. Each handler validates the request, reads the state (after ReadIndex) or proposes a write, and adds the header. */
 
 import * as rpc from "../../../proto/gen/etcd/rpc.js";
-import { yieldToEventLoop } from "../../base/cancellation.js";
-import { Mutex } from "../../base/mutex.js";
+import { yieldToEventLoop } from "../../base/async/cancellation.js";
+import { Mutex } from "../../base/async/mutex.js";
 import type { CallContext, Encoded } from "../../serving/grpc/handler-types.js";
 import { isReadOnly } from "../state/txn.js";
 import { CallOptions } from "./call-options.js";

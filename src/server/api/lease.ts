@@ -1,7 +1,7 @@
 /** The Lease service. Grants and revocations go through the Raft log. Renewals and TTL queries use the leader's lease timers. */
 
 import * as rpc from "../../../proto/gen/etcd/rpc.js";
-import { Mutex } from "../../base/mutex.js";
+import { Mutex } from "../../base/async/mutex.js";
 import type { CallContext, Encoded } from "../../serving/grpc/handler-types.js";
 import { orderLeases } from "../state/long-read-estimate.js";
 import { CallOptions } from "./call-options.js";

@@ -4,9 +4,9 @@
  */
 
 import { WireError } from "../../../proto/status.js";
-import { abortError } from "../../base/cancellation.js";
+import { abortError } from "../../base/async/cancellation.js";
+import type { Mutex } from "../../base/async/mutex.js";
 import { invariant } from "../../base/invariant.js";
-import type { Mutex } from "../../base/mutex.js";
 import { type CallContext, clientId } from "../../serving/grpc/handler-types.js";
 import type { Caller } from "../state/auth-types.js";
 import type { EncodedRead, ReadOutcome, StateReader, WholeRead } from "../state/types.js";

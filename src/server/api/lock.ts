@@ -16,9 +16,9 @@ import {
   type TxnResponse,
 } from "../../../proto/gen/etcd/rpc.js";
 import { Code, status, WireError } from "../../../proto/status.js";
-import { abortError } from "../../base/cancellation.js";
+import { abortError } from "../../base/async/cancellation.js";
 import { invariant } from "../../base/invariant.js";
-import { prefixEnd, rangeToInterval } from "../../base/keys.js";
+import { prefixEnd, rangeToInterval } from "../../base/keys/keys.js";
 import type { CallContext } from "../../serving/grpc/handler-types.js";
 import type { GuardedDependencies } from "./dependencies.js";
 import type { KvHandlers, LeaseHandlers, LockHandlers } from "./types.js";

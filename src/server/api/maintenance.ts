@@ -7,9 +7,10 @@ import {
 } from "../../../proto/gen/etcd/health.js";
 import * as rpc from "../../../proto/gen/etcd/rpc.js";
 import { status, WireError } from "../../../proto/status.js";
-import { onAbort } from "../../base/abort.js";
-import { abortError } from "../../base/cancellation.js";
-import { formatShortage } from "../../base/disk-shortage.js";
+import { onAbort } from "../../base/async/abort.js";
+import { abortError } from "../../base/async/cancellation.js";
+import { WakeUp } from "../../base/async/wake-up.js";
+import { formatShortage } from "../../base/files/disk-shortage.js";
 import { invariant } from "../../base/invariant.js";
 import {
   fullVersion,
@@ -21,7 +22,6 @@ import {
   versionForClients,
   versionFromClient,
 } from "../../base/versions.js";
-import { WakeUp } from "../../base/wake-up.js";
 import type { CallContext } from "../../serving/grpc/handler-types.js";
 import type { SnapshotStream } from "../replica/types.js";
 import { quotaBytes } from "../state/quota-size.js";

@@ -2,8 +2,8 @@
  * Divides reads on the main thread into time slices. One read index releases all waiting reads at once, and a thousand gets of large values
  * would then block the event loop for seconds.
  */
-import { abortError, yieldToEventLoop } from "../../base/cancellation.js";
-import { Mutex } from "../../base/mutex.js";
+import { abortError, yieldToEventLoop } from "../../base/async/cancellation.js";
+import { Mutex } from "../../base/async/mutex.js";
 import type { Clock } from "../../runtime/clock.js";
 import type { CallContext } from "../../serving/grpc/handler-types.js";
 

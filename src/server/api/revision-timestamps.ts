@@ -4,7 +4,7 @@
  */
 import type * as times from "../../../proto/gen/litecd/times.js";
 import { Code, status, WireError } from "../../../proto/status.js";
-import { yieldToEventLoop } from "../../base/cancellation.js";
+import { yieldToEventLoop } from "../../base/async/cancellation.js";
 import type { CallContext } from "../../serving/grpc/handler-types.js";
 import type { Caller } from "../state/auth-types.js";
 import type { TimestampResult } from "../state/timestamp-types.js";

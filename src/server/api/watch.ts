@@ -11,10 +11,10 @@ import {
   WatchResponse,
 } from "../../../proto/gen/etcd/rpc.js";
 import { Code, status, WireError, type WireStatus, watchCancelReason } from "../../../proto/status.js";
-import { onAbort } from "../../base/abort.js";
-import { abortErrorOr, yieldToEventLoop } from "../../base/cancellation.js";
-import { rangeToInterval } from "../../base/keys.js";
-import { WakeUp } from "../../base/wake-up.js";
+import { onAbort } from "../../base/async/abort.js";
+import { abortErrorOr, yieldToEventLoop } from "../../base/async/cancellation.js";
+import { WakeUp } from "../../base/async/wake-up.js";
+import { rangeToInterval } from "../../base/keys/keys.js";
 import type { Clock } from "../../runtime/clock.js";
 import { type CallContext, Encoded } from "../../serving/grpc/handler-types.js";
 import { allWatchersId, encodeEventsCached } from "../../serving/watch-events.js";

@@ -2,8 +2,8 @@
 
 import type { TxnRequest } from "../../../proto/gen/etcd/rpc.js";
 import { status, WireError } from "../../../proto/status.js";
-import { linkSignals } from "../../base/abort.js";
-import { deadline, orAborted } from "../../base/cancellation.js";
+import { linkSignals } from "../../base/async/abort.js";
+import { deadline, orAborted } from "../../base/async/cancellation.js";
 import { type CallContext, clientId } from "../../serving/grpc/handler-types.js";
 import type { Caller } from "../state/auth-types.js";
 import { costMin, mayBeExpensive } from "../state/txn-cost.js";

@@ -13,7 +13,7 @@ import { type DamagedObject, describePoint, describeRetrieved, type RestorePoint
 import { logFolder, parseSegmentName, type Segment, type Snapshot, segmentsFrom } from "../../backup/format/names.js";
 import { markStart } from "../../backup/format/retention.js";
 import { explainShortenedChain, findManifest, type Manifest } from "../../backup/format/snapshot.js";
-import { shellQuote } from "../../base/shell-quote.js";
+import { shellQuote } from "../../base/text/shell-quote.js";
 import type { OpenChain } from "./open-chain.js";
 import type { ShipperOptions } from "./types.js";
 

@@ -1,6 +1,6 @@
 /** Builds the next segment from the member's log, and reads the time marks that identify a stored one. */
 import { encodeEntries, type SegmentDraft } from "../../backup/format/segment.js";
-import { yieldToEventLoop } from "../../base/cancellation.js";
+import { yieldToEventLoop } from "../../base/async/cancellation.js";
 import type { Clock } from "../../runtime/clock.js";
 import type { Entry } from "../raft/types.js";
 import type { BackupAccess } from "../replica/backup-access.js";

@@ -1,6 +1,6 @@
 /** Stores the segment that follows the tail of a chain. */
 import { writeSegment } from "../../backup/format/segment.js";
-import { orAborted, pause } from "../../base/cancellation.js";
+import { orAborted, pause } from "../../base/async/cancellation.js";
 import { draftSegment } from "./log-segments.js";
 import type { OpenChain } from "./open-chain.js";
 import type { ShipperOptions } from "./types.js";

@@ -13,7 +13,7 @@
 import { BackupCause, type BackupState } from "../../../proto/gen/litecd/backup.js";
 import { WireError } from "../../../proto/status.js";
 import { snapshotFolder } from "../../backup/format/names.js";
-import { pause } from "../../base/cancellation.js";
+import { pause } from "../../base/async/cancellation.js";
 import { Auditor, auditPause, auditWaitMs } from "./auditor.js";
 import { cleanUp } from "./clean-up.js";
 import { Inspector } from "./inspector.js";

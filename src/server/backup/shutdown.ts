@@ -4,7 +4,7 @@
  * uploads them itself if no leader is left.
  */
 import { readTimeline } from "../../backup/format/catalog.js";
-import { pause } from "../../base/cancellation.js";
+import { pause } from "../../base/async/cancellation.js";
 import { quorumReachable } from "../replica/quorum-reachable.js";
 import type { Peers } from "../replica/types.js";
 import { OpenChain } from "./open-chain.js";

@@ -1,7 +1,7 @@
 /** Streams a snapshot of the leader's live state to the store. */
 import { createHash } from "node:crypto";
 import { readManifest, writeSnapshot } from "../../backup/format/snapshot.js";
-import { pause } from "../../base/cancellation.js";
+import { pause } from "../../base/async/cancellation.js";
 import type { SnapshotStream } from "../replica/types.js";
 import { lastMarkMs } from "./log-segments.js";
 import type { OpenChain } from "./open-chain.js";

@@ -1,7 +1,7 @@
 /** The BackupStatus call. Every member serves it, with or without --backup-url, by asking the leader. */
 import type { BackupState } from "../../../proto/gen/litecd/backup.js";
 import { status, WireError } from "../../../proto/status.js";
-import { orAborted } from "../../base/cancellation.js";
+import { orAborted } from "../../base/async/cancellation.js";
 import type { WaitOptions } from "../replica/types.js";
 import { type AskingMember, askMember, MemberSettings } from "./member-settings.js";
 

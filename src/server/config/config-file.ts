@@ -1,9 +1,9 @@
 /** Reads the config file (YAML or JSON) the way etcd does. */
 
 import type { Document, Scalar } from "yaml";
-import { closestMatch } from "../../base/did-you-mean.js";
 import { errorMessage } from "../../base/error-values.js";
 import { requirePackage } from "../../base/lazy-packages.js";
+import { closestMatch } from "../../base/text/did-you-mean.js";
 import type { ConfigWarning } from "./config.js";
 import { formatAsWritten, formatQuoted, legacyStringValue, NeedsQuotes, Unquoted } from "./flag-types.js";
 import { type FlagName, flags } from "./flags.js";

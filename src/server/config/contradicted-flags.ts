@@ -4,7 +4,7 @@
  * outdated after a membership change.
  */
 
-import { shellQuote } from "../../base/shell-quote.js";
+import { shellQuote } from "../../base/text/shell-quote.js";
 import { computeClusterId, computeMemberId } from "./bootstrap-checks.js";
 import type { ConfigWarning, InitialMember, ServerConfig } from "./config.js";
 import { flags } from "./flags.js";

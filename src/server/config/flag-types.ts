@@ -1,5 +1,5 @@
 /** The server's flag types, and their parsers for strings (command line and environment) and for config file values. */
-import { InputError, parseBoolean, parseDuration } from "../../base/go-formats.js";
+import { InputError, parseBoolean, parseDuration } from "../../base/go/go-formats.js";
 import type { Flag } from "../../serving/flags.js";
 
 /** A flag of the server. Its parsers throw {@link BadValue}. */

@@ -1,6 +1,7 @@
 /** Parses the command line, the environment and the config file into a server config, help or version text, or an error. */
-import { closestMatch } from "../../base/did-you-mean.js";
+
 import { errorMessage } from "../../base/error-values.js";
+import { closestMatch } from "../../base/text/did-you-mean.js";
 import { TlsRefused } from "../../serving/tls/config-and-pem-parsing.js";
 import { buildConfig, configWarnings } from "./build-and-validate.js";
 import type { ConfigWarning, DevConfig, ServerConfig } from "./config.js";

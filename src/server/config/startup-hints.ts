@@ -1,6 +1,6 @@
 /** Hints printed at startup: commands to try next, and how to fix a failed start. */
 import { join, resolve } from "node:path";
-import { shellQuote } from "../../base/shell-quote.js";
+import { shellQuote } from "../../base/text/shell-quote.js";
 import type { ServerConfig } from "./config.js";
 
 /** Matches litectl's default endpoint. */

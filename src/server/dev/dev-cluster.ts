@@ -5,7 +5,7 @@
 import { type ChildProcess, spawn } from "node:child_process";
 import { rmSync } from "node:fs";
 import { setTimeout as sleep } from "node:timers/promises";
-import { shellQuote } from "../../base/shell-quote.js";
+import { shellQuote } from "../../base/text/shell-quote.js";
 import type { DevConfig } from "../config/config.js";
 import { createLayout, type DevLayout, type DevMember, DevRefused } from "./directories-and-ports.js";
 

@@ -3,7 +3,7 @@ import { existsSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from "no
 import { createServer, type Server } from "node:net";
 import { tmpdir } from "node:os";
 import { join, resolve } from "node:path";
-import { makeDirectories } from "../../base/directories.js";
+import { makeDirectories } from "../../base/files/directories.js";
 import type { DevConfig } from "../config/config.js";
 
 export interface DevMember {

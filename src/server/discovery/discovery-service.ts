@@ -7,7 +7,7 @@
  * - `/_etcd/registry/<token>/_config/size` holds the number of members.
  * - `/_etcd/registry/<token>/members/<member id>` holds `name=url,name=url`.
  */
-import { pause } from "../../base/cancellation.js";
+import { pause } from "../../base/async/cancellation.js";
 import {
   type ClientOptions,
   createClient,

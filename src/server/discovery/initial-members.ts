@@ -3,7 +3,7 @@
  * use the wording of etcd and of Go's resolver.
  */
 
-import { type HostPort, LookupFailed, type NameService, systemNameService } from "../../base/dns-lookup.js";
+import { type HostPort, LookupFailed, type NameService, systemNameService } from "../../base/net/dns-lookup.js";
 import type { Logger } from "../../runtime/logger.js";
 import { parseHost } from "../../serving/listen/urls.js";
 import { computeMemberId } from "../config/bootstrap-checks.js";

@@ -9,7 +9,7 @@ import type { WebSocket } from "ws";
 import { type JsonMethod, methods } from "../../../proto/gen/etcd/json-fields.js";
 import { Code, type WireStatus } from "../../../proto/status.js";
 import { invariant } from "../../base/invariant.js";
-import { formatRemoteAddress } from "../../base/sockets.js";
+import { formatRemoteAddress } from "../../base/net/sockets.js";
 import { parseTimeoutMs } from "../../grpc/frames.js";
 import type { VirtualConnection } from "../../serving/grpc/connection.js";
 import type { RpcServer } from "../../serving/grpc/server.js";

@@ -1,5 +1,5 @@
 /** Splits the command line of `litecd init` or `litecd join` into addresses, the command's own flags, and the server's ordinary flags. */
-import { closestMatch } from "../../base/did-you-mean.js";
+import { closestMatch } from "../../base/text/did-you-mean.js";
 import { type FlagTable, withDefaults } from "../../serving/flags.js";
 import { flags } from "../config/flags.js";
 import { commonFlags, initFlags, joinFlags, type ManagedValues, managedFlags } from "../config/managed-flags.js";

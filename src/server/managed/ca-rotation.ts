@@ -8,7 +8,7 @@
  * 4. On request, after the clients have new certificates, stop trusting the previous client CA.
  */
 import { Code, WireError } from "../../../proto/status.js";
-import { pause } from "../../base/cancellation.js";
+import { pause } from "../../base/async/cancellation.js";
 import { type Authorities, currentCa, type PerCa, type PreviousCa } from "../../certificates/ca-file.js";
 import { caValidityMs, createCa, crossSign, type KeyPair } from "../../certificates/issue.js";
 import type { Clock } from "../../runtime/clock.js";

@@ -4,7 +4,7 @@
  */
 import type { Answer, CaAnswer, CaQuestion } from "../../../proto/gen/internal/peer.js";
 import { Code, WireError } from "../../../proto/status.js";
-import { isSystemError } from "../../base/system-errors.js";
+import { isSystemError } from "../../base/go/system-errors.js";
 import { type Authorities, findKey } from "../../certificates/ca-file.js";
 import type { Logger } from "../../runtime/logger.js";
 import type { Peers, Replica } from "../replica/types.js";

@@ -2,9 +2,9 @@
 import { createHash, createPrivateKey } from "node:crypto";
 import { existsSync, readFileSync, realpathSync, rmSync } from "node:fs";
 import { dirname, join } from "node:path";
-import { writeAtomically } from "../../base/atomic-write.js";
 import { errorMessage } from "../../base/error-values.js";
-import { isSystemError } from "../../base/system-errors.js";
+import { writeAtomically } from "../../base/files/atomic-write.js";
+import { isSystemError } from "../../base/go/system-errors.js";
 import { type CaFile, caFilePath, formatCaFile, readCaFile } from "../../certificates/ca-file.js";
 import { BootstrapRefused, type FirstPeer } from "../member/bootstrap.js";
 import { logFile } from "../raft-log/log-store.js";

@@ -1,8 +1,8 @@
 /** The member's side of the join protocol: checks the token, probes the newcomer, and passes the request to the leader's admission logic. */
 import { connect, type Socket } from "node:net";
 import { WireError } from "../../../proto/status.js";
-import { deadline } from "../../base/cancellation.js";
-import { formatRemoteAddress } from "../../base/sockets.js";
+import { deadline } from "../../base/async/cancellation.js";
+import { formatRemoteAddress } from "../../base/net/sockets.js";
 import { parseMinor, versionCompatibility } from "../../base/versions.js";
 import type { Clock } from "../../runtime/clock.js";
 import type { Logger } from "../../runtime/logger.js";

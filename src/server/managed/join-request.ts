@@ -2,7 +2,7 @@
 import { X509Certificate } from "node:crypto";
 import { connect as connectTcp, isIP } from "node:net";
 import { connect, type TLSSocket } from "node:tls";
-import { onAbort, unlessAborted } from "../../base/abort.js";
+import { onAbort, unlessAborted } from "../../base/async/abort.js";
 import { keyDigest } from "../../certificates/issue.js";
 import { manualVerification } from "../../certificates/verification.js";
 import { parsePeerUrl } from "../peer/client-connection.js";

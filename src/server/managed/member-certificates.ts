@@ -4,7 +4,7 @@
  * space either.
  */
 import { X509Certificate } from "node:crypto";
-import { Mutex } from "../../base/mutex.js";
+import { Mutex } from "../../base/async/mutex.js";
 import { type CaFile, caFilePath, currentCa, type PerCa } from "../../certificates/ca-file.js";
 import { issueCertificate, publicKeyOf } from "../../certificates/issue.js";
 import type { Clock } from "../../runtime/clock.js";

@@ -2,8 +2,8 @@
 import { randomBytes } from "node:crypto";
 import { readFileSync } from "node:fs";
 import { setTimeout as sleep } from "node:timers/promises";
-import { isSystemError, systemErrorMessage } from "../../base/system-errors.js";
-import { decodeText } from "../../base/text-encoding.js";
+import { isSystemError, systemErrorMessage } from "../../base/go/system-errors.js";
+import { decodeText } from "../../base/text/text-encoding.js";
 import { memberVersion } from "../../base/versions.js";
 import { createKey, publicKeyOf } from "../../certificates/issue.js";
 import type { Logger } from "../../runtime/logger.js";

@@ -1,7 +1,7 @@
 /** Tracks the TLS connections of a port, so that a certificate that is no longer accepted also loses the connections that it has opened. */
 import type { X509Certificate } from "node:crypto";
 import type { Socket } from "node:net";
-import { formatRemoteAddress, plainAddress } from "../../base/sockets.js";
+import { formatRemoteAddress, plainAddress } from "../../base/net/sockets.js";
 import type { Logger } from "../../runtime/logger.js";
 
 interface CertificateHosts {

@@ -1,6 +1,6 @@
 /** The commands `litecd init` and `litecd join`. */
 import { join } from "node:path";
-import { shellQuote } from "../../base/shell-quote.js";
+import { shellQuote } from "../../base/text/shell-quote.js";
 import type { ServerConfig } from "../config/config.js";
 import type { RunningServer } from "../server.js";
 import { adminFile, initCluster, tokenFile } from "./init.js";

@@ -1,5 +1,5 @@
 /** The background work of a managed member: admitting newcomers, renewing certificates, following the trust document, and storing its address. */
-import { orAborted, pause } from "../../base/cancellation.js";
+import { orAborted, pause } from "../../base/async/cancellation.js";
 import type { Logger } from "../../runtime/logger.js";
 import type { ServerConfig } from "../config/config.js";
 import type { Member } from "../member/member.js";

@@ -1,6 +1,6 @@
 /** Starts a managed member: a member of a cluster that was created with `litecd init`. A member without data joins first. */
 import { renameSync } from "node:fs";
-import { pause } from "../../base/cancellation.js";
+import { pause } from "../../base/async/cancellation.js";
 import { certificateLibrary, keyDigest, publicKeyOf } from "../../certificates/issue.js";
 import { systemClock } from "../../runtime/clock.js";
 import { type BootstrapPlan, BootstrapRefused, hasData } from "../member/bootstrap.js";

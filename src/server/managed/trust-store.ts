@@ -1,8 +1,8 @@
 /** Reads the trust document from the replicated state, and changes it through the Raft log. */
 import { Code, status, WireError } from "../../../proto/status.js";
-import { errorIfAborted } from "../../base/cancellation.js";
+import { errorIfAborted } from "../../base/async/cancellation.js";
+import { Mutex } from "../../base/async/mutex.js";
 import { invariant } from "../../base/invariant.js";
-import { Mutex } from "../../base/mutex.js";
 import type { Replica, WaitOptions } from "../replica/types.js";
 import type { TrustDocument } from "./trust-document.js";
 

@@ -4,9 +4,9 @@
  */
 import { existsSync, readdirSync } from "node:fs";
 import type { Answer, Question } from "../../../proto/gen/internal/peer.js";
-import { onAbort } from "../../base/abort.js";
-import type { NameService } from "../../base/dns-lookup.js";
+import { onAbort } from "../../base/async/abort.js";
 import { isError } from "../../base/error-values.js";
+import type { NameService } from "../../base/net/dns-lookup.js";
 import { memberVersion } from "../../base/versions.js";
 import type { Clock } from "../../runtime/clock.js";
 import type { Logger } from "../../runtime/logger.js";

@@ -1,7 +1,7 @@
 /** Tracks the certificates that a member's clients use, for the expiry metrics. */
 import type { X509Certificate } from "node:crypto";
 import type { Socket } from "node:net";
-import { formatRemoteAddress } from "../../base/sockets.js";
+import { formatRemoteAddress } from "../../base/net/sockets.js";
 import {
   assessExpiry,
   getLifetime,

@@ -7,7 +7,7 @@
  * clients.
  */
 import { DowngradeRequest_DowngradeAction as Action } from "../../../proto/gen/etcd/rpc.js";
-import { onAbort } from "../../base/abort.js";
+import { onAbort } from "../../base/async/abort.js";
 import { InvariantError } from "../../base/invariant.js";
 import {
   compareMinors,

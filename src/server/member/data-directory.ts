@@ -5,7 +5,7 @@
 
 import { statfsSync, statSync } from "node:fs";
 import { join } from "node:path";
-import { freeBytesIn } from "../../base/free-space.js";
+import { freeBytesIn } from "../../base/files/free-space.js";
 import type { Clock } from "../../runtime/clock.js";
 import type { DurableMode } from "../../runtime/os-integration.js";
 import { openLogStore } from "../raft-log/log-store.js";

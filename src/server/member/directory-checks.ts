@@ -1,7 +1,7 @@
 /** Checks the data and WAL directories before anything is opened, so that a problem is reported as one clear error. */
 import { accessSync, constants, existsSync, readdirSync, realpathSync } from "node:fs";
 import { join, relative, resolve } from "node:path";
-import { isSystemError } from "../../base/system-errors.js";
+import { isSystemError } from "../../base/go/system-errors.js";
 import { assertBackupUsable } from "../config/backup.js";
 import type { ServerConfig } from "../config/config.js";
 import { assertDataLocationUsable } from "../offline/data-directory-check.js";

@@ -6,8 +6,8 @@
 import { statSync } from "node:fs";
 import { dirname } from "node:path";
 import { WireError } from "../../../proto/status.js";
-import type { DiskShortage } from "../../base/disk-shortage.js";
-import { isSystemError } from "../../base/system-errors.js";
+import type { DiskShortage } from "../../base/files/disk-shortage.js";
+import { isSystemError } from "../../base/go/system-errors.js";
 import type { Clock } from "../../runtime/clock.js";
 import type { Logger } from "../../runtime/logger.js";
 import { isSpaceAlarmRaised, raiseSpaceAlarm } from "../api/quota.js";

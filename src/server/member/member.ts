@@ -4,7 +4,7 @@
  */
 import { statfsSync } from "node:fs";
 import { join } from "node:path";
-import { pause } from "../../base/cancellation.js";
+import { pause } from "../../base/async/cancellation.js";
 import { memberVersion } from "../../base/versions.js";
 import { type Clock, systemClock, systemRandom } from "../../runtime/clock.js";
 import type { FileReserve } from "../../runtime/file-descriptor-reserve.js";

@@ -1,7 +1,7 @@
 /** Stores the peer URLs of a member that has moved, as `litectl member update` would. */
 import type { Answer } from "../../../proto/gen/internal/peer.js";
 import { status, WireError } from "../../../proto/status.js";
-import { deadline } from "../../base/cancellation.js";
+import { deadline } from "../../base/async/cancellation.js";
 import type { Clock } from "../../runtime/clock.js";
 import type { Logger } from "../../runtime/logger.js";
 import type { Peers, Replica } from "../replica/types.js";

@@ -4,9 +4,9 @@
  */
 import { readFileSync } from "node:fs";
 import { join } from "node:path";
-import { writeAtomically } from "../../base/atomic-write.js";
+import { Mutex } from "../../base/async/mutex.js";
 import { errorCode } from "../../base/error-values.js";
-import { Mutex } from "../../base/mutex.js";
+import { writeAtomically } from "../../base/files/atomic-write.js";
 import type { Logger } from "../../runtime/logger.js";
 import type { Move, MoveStore } from "../peer/address-book.js";
 

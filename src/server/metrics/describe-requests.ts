@@ -15,7 +15,7 @@ import {
   type TxnRequest,
 } from "../../../proto/gen/etcd/rpc.js";
 import type { Auth } from "../../../proto/gen/internal/command.js";
-import { hexId } from "../../base/format-numbers.js";
+import { hexId } from "../../base/text/format-numbers.js";
 import { decodeCommand } from "../state/command-codec.js";
 import type { CommandBody } from "../state/types.js";
 

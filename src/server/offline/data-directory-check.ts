@@ -5,7 +5,7 @@
 
 import { existsSync, readdirSync, type Stats, statSync } from "node:fs";
 import { basename, dirname, join, resolve } from "node:path";
-import { shellQuote } from "../../base/shell-quote.js";
+import { shellQuote } from "../../base/text/shell-quote.js";
 import type { ServerConfig } from "../config/config.js";
 import { logFile } from "../raft-log/log-store.js";
 import { stateFilePattern } from "../sqlite/data-directory-files.js";

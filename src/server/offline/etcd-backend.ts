@@ -8,7 +8,7 @@ import { setImmediate as nextTurn } from "node:timers/promises";
 import { Permission_Type, Role, User } from "../../../proto/gen/etcd/auth.js";
 import { KeyValue } from "../../../proto/gen/etcd/kv.js";
 import { Lease as LeaseMessage } from "../../../proto/gen/etcd/lease.js";
-import { keyText } from "../../base/keys.js";
+import { keyText } from "../../base/keys/keys.js";
 import { createScratchDirectory, firstStateFile } from "../sqlite/data-directory-files.js";
 import { permissionTypes } from "../state/auth-store.js";
 import { crc32c } from "../state/crc32c.js";

@@ -4,7 +4,7 @@
  */
 import { existsSync, readdirSync, rmdirSync, rmSync } from "node:fs";
 import { dirname, join } from "node:path";
-import { isSystemError } from "../../base/system-errors.js";
+import { isSystemError } from "../../base/go/system-errors.js";
 import { logFile, openLogDatabase, openLogStore, sentinelFile } from "../raft-log/log-store.js";
 import type { Bootstrap } from "../raft-log/types.js";
 import { linkLog } from "../raft-log/wal-directory.js";

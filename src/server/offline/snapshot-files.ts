@@ -5,7 +5,7 @@ import { createHash, timingSafeEqual } from "node:crypto";
 import { closeSync, existsSync, fstatSync, openSync, readSync, statSync } from "node:fs";
 import { type FileHandle, open } from "node:fs/promises";
 import { basename, join } from "node:path";
-import { syncHandle } from "../../base/disk-sync.js";
+import { syncHandle } from "../../base/files/disk-sync.js";
 import { logFile } from "../raft-log/log-store.js";
 import { followLink } from "../sqlite/data-directory-files.js";
 import { applicationId } from "../sqlite/migrations.js";

@@ -4,7 +4,7 @@
  */
 import { isIP, type LookupFunction } from "node:net";
 import { errorCode } from "../../base/error-values.js";
-import { type HostAddresses, sharedLookup, toLookupOption } from "../../base/shared-lookup.js";
+import { type HostAddresses, sharedLookup, toLookupOption } from "../../base/net/shared-lookup.js";
 import { type Clock, systemClock } from "../../runtime/clock.js";
 
 /** Maximum wait for a lookup if an earlier result is available. */

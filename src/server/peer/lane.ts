@@ -7,7 +7,7 @@
  */
 import { connect } from "node:net";
 import { Receipt } from "../../../proto/gen/internal/raft.js";
-import { onAbort, unlessAborted } from "../../base/abort.js";
+import { onAbort, unlessAborted } from "../../base/async/abort.js";
 import { frameHeaderBytes, writeFrameHeader } from "../../grpc/frames.js";
 import type { FieldMap } from "../../http2/headers.js";
 import type { Clock, Random } from "../../runtime/clock.js";

@@ -5,7 +5,7 @@
 import { createHash } from "node:crypto";
 import { type SnapshotEnd, SnapshotPart, type SnapshotStart } from "../../../proto/gen/internal/raft.js";
 import { Code } from "../../../proto/status.js";
-import { linkSignals, onAbort } from "../../base/abort.js";
+import { linkSignals, onAbort } from "../../base/async/abort.js";
 import { invariant } from "../../base/invariant.js";
 import { encodeFrame, frameHeaderBytes, writeFrameHeader } from "../../grpc/frames.js";
 import { framePayloadBytes } from "../../http2/protocol.js";

@@ -7,7 +7,7 @@ import { randomFillSync } from "node:crypto";
 import { rmSync, statSync } from "node:fs";
 import { open, statfs } from "node:fs/promises";
 import { join } from "node:path";
-import { freeBytesIn } from "../../base/free-space.js";
+import { freeBytesIn } from "../../base/files/free-space.js";
 
 export interface DiskSpace {
   /** Bytes available to this process. */

@@ -1,6 +1,6 @@
 /** Creates the components of a replica, in dependency order. Each component receives exactly the dependencies that are named here. */
 
-import { Mutex } from "../../base/mutex.js";
+import { Mutex } from "../../base/async/mutex.js";
 import type { MembershipChange, RaftEvent } from "../raft/types.js";
 import { serverCaller } from "../state/auth-types.js";
 import { encodeCommand } from "../state/command-codec.js";

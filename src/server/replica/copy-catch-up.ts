@@ -1,6 +1,6 @@
 /** Brings the copy of a defragmentation up to date, by replaying the log entries that the member has applied since the copy began. */
 import { Code, status, WireError } from "../../../proto/status.js";
-import { pause } from "../../base/cancellation.js";
+import { pause } from "../../base/async/cancellation.js";
 import type { Clock } from "../../runtime/clock.js";
 import type { RaftCore } from "../raft/core.js";
 import type { Entry } from "../raft/types.js";

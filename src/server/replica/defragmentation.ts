@@ -10,8 +10,8 @@
 
 import { join } from "node:path";
 import { Code, status, WireError } from "../../../proto/status.js";
-import { pause } from "../../base/cancellation.js";
-import type { Mutex } from "../../base/mutex.js";
+import { pause } from "../../base/async/cancellation.js";
+import type { Mutex } from "../../base/async/mutex.js";
 import type { Logger } from "../../runtime/logger.js";
 import { nextStateFile } from "../sqlite/data-directory-files.js";
 import { ExportFailed } from "../sqlite/storage-errors.js";

@@ -5,7 +5,7 @@
  */
 import type { Answer, Question } from "../../../proto/gen/internal/peer.js";
 import { Code, status, WireError } from "../../../proto/status.js";
-import { orAborted, pause } from "../../base/cancellation.js";
+import { orAborted, pause } from "../../base/async/cancellation.js";
 import type { Clock } from "../../runtime/clock.js";
 import type { RaftCore } from "../raft/core.js";
 import type { MemberId } from "../raft/types.js";

@@ -1,6 +1,6 @@
 /** Transfers leadership to the voter that an operator chose (MoveLeader), or to the best voter before this member stops. */
 import { status, WireError } from "../../../proto/status.js";
-import { orAborted } from "../../base/cancellation.js";
+import { orAborted } from "../../base/async/cancellation.js";
 import type { Clock } from "../../runtime/clock.js";
 import type { RaftCore } from "../raft/core.js";
 import type { MemberId, RaftEvent } from "../raft/types.js";

@@ -7,7 +7,7 @@
  * confirm a later round.
  */
 import { status, WireError, type WireStatus } from "../../../proto/status.js";
-import { errorIfAborted } from "../../base/cancellation.js";
+import { errorIfAborted } from "../../base/async/cancellation.js";
 import type { WaitOptions } from "./types.js";
 
 const retryAfterMs = 500;

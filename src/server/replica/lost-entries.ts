@@ -4,7 +4,7 @@
  */
 import type { ClusterViewQuestion } from "../../../proto/gen/internal/peer.js";
 import { WireError } from "../../../proto/status.js";
-import { pause } from "../../base/cancellation.js";
+import { pause } from "../../base/async/cancellation.js";
 import type { Clock } from "../../runtime/clock.js";
 import type { Logger } from "../../runtime/logger.js";
 import type { RaftCore } from "../raft/core.js";

@@ -3,7 +3,7 @@
  * that has paused replication fails the requests that it cannot complete. Pausing, resuming and refusing writes are logged.
  */
 import { status } from "../../../proto/status.js";
-import type { DiskShortage } from "../../base/disk-shortage.js";
+import type { DiskShortage } from "../../base/files/disk-shortage.js";
 import type { RaftEvent } from "../raft/types.js";
 import type { AppliedWait } from "./applied-wait.js";
 import type { LinearizableReads } from "./linearizable-reads.js";

@@ -7,7 +7,7 @@
  */
 
 import { status, WireError } from "../../../proto/status.js";
-import { deadline, orAborted } from "../../base/cancellation.js";
+import { deadline, orAborted } from "../../base/async/cancellation.js";
 import type { Clock } from "../../runtime/clock.js";
 import type { Logger } from "../../runtime/logger.js";
 import type { RaftCore } from "../raft/core.js";

@@ -9,7 +9,7 @@
 
 import type { Answer, Question } from "../../../proto/gen/internal/peer.js";
 import { status, WireError } from "../../../proto/status.js";
-import { abortError, deadline, orAborted, pause } from "../../base/cancellation.js";
+import { abortError, deadline, orAborted, pause } from "../../base/async/cancellation.js";
 import type { Clock } from "../../runtime/clock.js";
 import type { PeerStatus, RaftCore } from "../raft/core.js";
 import type { Membership, MembershipChange, RejectReason } from "../raft/types.js";

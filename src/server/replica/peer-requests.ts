@@ -1,7 +1,7 @@
 /** Handles unary RPCs from peers. An expected failure is returned as a response with etcd's code and message. */
 import type { Answer, MemberRecord, Question, SpaceAnswer } from "../../../proto/gen/internal/peer.js";
 import { Code, status, WireError } from "../../../proto/status.js";
-import { deadline } from "../../base/cancellation.js";
+import { deadline } from "../../base/async/cancellation.js";
 import { errorMessage } from "../../base/error-values.js";
 import { memberVersion } from "../../base/versions.js";
 import type { Clock } from "../../runtime/clock.js";

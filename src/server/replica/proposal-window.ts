@@ -1,5 +1,5 @@
 /** A flow control window. It limits the total weight of the commands that this member has proposed but not yet applied. */
-import { FairQueue, type Queued } from "../../base/fair-queue.js";
+import { FairQueue, type Queued } from "../../base/async/fair-queue.js";
 
 export interface WeightedCommand extends Queued {
   readonly sequence: number;

@@ -18,7 +18,7 @@
  * their own, so that moderate ones do not queue behind them.
  */
 import { status, WireError, type WireStatus } from "../../../proto/status.js";
-import { errorIfAborted } from "../../base/cancellation.js";
+import { errorIfAborted } from "../../base/async/cancellation.js";
 import { costMin } from "../state/txn-cost.js";
 import type { Applied } from "../state/types.js";
 import { ProposalBuffer } from "./proposal-buffer.js";

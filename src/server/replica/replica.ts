@@ -5,7 +5,7 @@
 
 import { join } from "node:path";
 import { status, WireError } from "../../../proto/status.js";
-import type { DiskShortage } from "../../base/disk-shortage.js";
+import type { DiskShortage } from "../../base/files/disk-shortage.js";
 import { type Effects, EntriesLost, type MembershipChange, type RoleChange, type SnapshotMeta } from "../raft/types.js";
 import { type Caller, serverCaller } from "../state/auth-types.js";
 import { encodeCommand } from "../state/command-codec.js";

@@ -2,7 +2,7 @@
  * Verifies this member's stored data in the background. Any corruption is fatal to the member. The scrubber works in small steps. The pause
  * after a step is proportional to the step's duration, so the scrubber slows down when the machine is busy.
  */
-import { timerMsMax } from "../../base/timers.js";
+import { timerMsMax } from "../../base/async/timers.js";
 import type { Clock } from "../../runtime/clock.js";
 import type { Logger } from "../../runtime/logger.js";
 import type { LogRunner, StateRunner, TimedCheck, WorkObserver } from "../workers/runner-interfaces.js";

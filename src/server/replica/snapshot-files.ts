@@ -2,8 +2,8 @@
 import { lstatSync, readdirSync, renameSync } from "node:fs";
 import { type FileHandle, open, rm } from "node:fs/promises";
 import { join } from "node:path";
-import { syncHandle } from "../../base/disk-sync.js";
-import { freeInSteps, freeStepBytes } from "../../base/free-in-steps.js";
+import { syncHandle } from "../../base/files/disk-sync.js";
+import { freeInSteps, freeStepBytes } from "../../base/files/free-in-steps.js";
 import type { Logger } from "../../runtime/logger.js";
 import { removeDatabase } from "../sqlite/data-directory-files.js";
 import type { FileReader, FileWriter, SnapshotFiles } from "./types.js";

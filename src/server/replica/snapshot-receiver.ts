@@ -5,9 +5,9 @@
 
 import { join } from "node:path";
 import { WireError } from "../../../proto/status.js";
-import type { DiskShortage } from "../../base/disk-shortage.js";
+import type { Mutex } from "../../base/async/mutex.js";
 import { isError } from "../../base/error-values.js";
-import type { Mutex } from "../../base/mutex.js";
+import type { DiskShortage } from "../../base/files/disk-shortage.js";
 import type { Clock } from "../../runtime/clock.js";
 import type { Logger } from "../../runtime/logger.js";
 import type { RaftCore } from "../raft/core.js";

@@ -4,7 +4,7 @@
  * peer/snapshot-chunk-transfer.ts.
  */
 
-import { pause } from "../../base/cancellation.js";
+import { pause } from "../../base/async/cancellation.js";
 import { errorMessage } from "../../base/error-values.js";
 import type { Clock } from "../../runtime/clock.js";
 import type { Logger } from "../../runtime/logger.js";

@@ -8,7 +8,7 @@
  */
 import { join } from "node:path";
 import { Code, status, WireError } from "../../../proto/status.js";
-import { errorIfAborted, pause } from "../../base/cancellation.js";
+import { errorIfAborted, pause } from "../../base/async/cancellation.js";
 import type { Clock } from "../../runtime/clock.js";
 import type { Logger } from "../../runtime/logger.js";
 import type { RaftCore } from "../raft/core.js";

@@ -2,7 +2,7 @@
  * Schedules the deferred writes to the state file: group commits, and the merges of the key index that applying entries does not do itself.
  * Durability does not depend on either of them, because the Raft log holds every entry until the state file has been synced.
  */
-import { pause } from "../../base/cancellation.js";
+import { pause } from "../../base/async/cancellation.js";
 import type { Clock } from "../../runtime/clock.js";
 import type { Applied, StateReader } from "../state/types.js";
 import type { MergeProgress, StateRunner } from "../workers/runner-interfaces.js";

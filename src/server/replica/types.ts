@@ -1,6 +1,6 @@
 /** The replica's interface to the API layer (proposals, linearizable reads, local state), and its interface to the peer transport. */
 import type { Answer, Question } from "../../../proto/gen/internal/peer.js";
-import type { DiskShortage } from "../../base/disk-shortage.js";
+import type { DiskShortage } from "../../base/files/disk-shortage.js";
 import type { MemberId, Message, Role } from "../raft/types.js";
 import type { Caller } from "../state/auth-types.js";
 import type { Applied, CommandBody, CommandResponse, HashResult, Member, StateReader } from "../state/types.js";

@@ -1,8 +1,8 @@
 /** Copies a database like `VACUUM INTO`, which cannot be slowed down because it never returns to its caller before it is done. */
 import { closeSync, fstatSync, openSync } from "node:fs";
 import type BetterSqlite3 from "better-sqlite3";
-import { syncData } from "../../base/disk-sync.js";
 import { errorCode, errorMessage } from "../../base/error-values.js";
+import { syncData } from "../../base/files/disk-sync.js";
 import { StorageFailure } from "./storage-errors.js";
 
 /** Slows down long work on a worker thread. */

@@ -14,10 +14,10 @@ import {
 } from "node:fs";
 import { tmpdir } from "node:os";
 import { dirname, join } from "node:path";
-import { makeDirectories } from "../../base/directories.js";
-import { syncDescriptor } from "../../base/disk-sync.js";
+import { makeDirectories } from "../../base/files/directories.js";
+import { syncDescriptor } from "../../base/files/disk-sync.js";
+import { isSystemError } from "../../base/go/system-errors.js";
 import { invariant } from "../../base/invariant.js";
-import { isSystemError } from "../../base/system-errors.js";
 import { asFailure, isDiskFull, StorageRefused } from "./storage-errors.js";
 import { describeSystemError } from "./system-errors.js";
 

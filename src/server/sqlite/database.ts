@@ -2,8 +2,8 @@
 import { closeSync, fstatSync, ftruncateSync, openSync, statfsSync, statSync } from "node:fs";
 import { dirname } from "node:path";
 import type BetterSqlite3 from "better-sqlite3";
-import { syncData, syncDataAsync } from "../../base/disk-sync.js";
-import { freeBytesIn } from "../../base/free-space.js";
+import { syncData, syncDataAsync } from "../../base/files/disk-sync.js";
+import { freeBytesIn } from "../../base/files/free-space.js";
 import { invariant } from "../../base/invariant.js";
 import { copyRows, type Throttle } from "./copy-rows.js";
 import { companionPath, followLink, reserveFreeSpace } from "./data-directory-files.js";

@@ -5,7 +5,7 @@
  */
 import { existsSync, statfsSync } from "node:fs";
 import type BetterSqlite3 from "better-sqlite3";
-import { freeBytesIn } from "../../base/free-space.js";
+import { freeBytesIn } from "../../base/files/free-space.js";
 import { invariant } from "../../base/invariant.js";
 import { asFailure, isDiskFull } from "./storage-errors.js";
 

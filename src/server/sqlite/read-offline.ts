@@ -16,7 +16,7 @@ import {
   writeFileSync,
 } from "node:fs";
 import { basename, dirname, join } from "node:path";
-import { isSystemError } from "../../base/system-errors.js";
+import { isSystemError } from "../../base/go/system-errors.js";
 import { companionPath, createScratchDirectory } from "./data-directory-files.js";
 import { isInWalMode } from "./journal-mode.js";
 import { upgradeFile } from "./migrate-file.js";

@@ -2,7 +2,7 @@
 import { existsSync, type Stats, statSync } from "node:fs";
 import { dirname } from "node:path";
 import { getSystemErrorMap } from "node:util";
-import { isSystemError } from "../../base/system-errors.js";
+import { isSystemError } from "../../base/go/system-errors.js";
 
 /** Returns the path if it exists, otherwise its nearest existing ancestor. */
 export function nearestExisting(path: string): string {

@@ -1,5 +1,5 @@
 /** The key index, which maps each key to its latest change. It combines the table `cur` with the recent changes that `cur` lacks. */
-import { keyBytesAfter } from "../../base/keys.js";
+import { keyBytesAfter } from "../../base/keys/keys.js";
 import type { KeyRow } from "../sqlite/checksum.js";
 import type { KeyRef, KeyTable } from "./key-table.js";
 import { noBytes } from "./key-value-codec.js";

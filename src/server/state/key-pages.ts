@@ -3,7 +3,7 @@
  * revocations of the log, so their memory must not grow with the data. The caller may delete the keys that it has received.
  */
 import type { KeyValue } from "../../../proto/gen/etcd/kv.js";
-import { keyBytesAfter } from "../../base/keys.js";
+import { keyBytesAfter } from "../../base/keys/keys.js";
 import type { KeyRef } from "./key-table.js";
 import { decodePair, noBytes } from "./key-value-codec.js";
 import { nextChunkKeys } from "./range-chunks.js";

@@ -2,7 +2,7 @@
  * The table `cur`, which maps each key to its latest merged change and holds no values. It lags behind the history; key-index.ts adds the
  * recent changes.
  */
-import { keyText } from "../../base/keys.js";
+import { keyText } from "../../base/keys/keys.js";
 import { BulkInsert, type Value } from "../sqlite/bulk-insert.js";
 import { type KeyRow, keyChecksum, RowCheck } from "../sqlite/checksum.js";
 import type { Database, Statement } from "../sqlite/database.js";

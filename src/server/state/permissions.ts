@@ -15,7 +15,7 @@ import {
   type TxnRequest,
 } from "../../../proto/gen/etcd/rpc.js";
 import { WireError } from "../../../proto/status.js";
-import { keyBytesAfter } from "../../base/keys.js";
+import { keyBytesAfter } from "../../base/keys/keys.js";
 import type { Access, AccessRequest, AccessType, AuthView, Caller, KeyRange } from "./auth-types.js";
 import { noBytes } from "./key-value-codec.js";
 import type { StateSource } from "./state-tables.js";

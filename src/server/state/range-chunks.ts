@@ -2,7 +2,7 @@
 
 import { type RangeRequest, RangeRequest_SortOrder, RangeRequest_SortTarget } from "../../../proto/gen/etcd/rpc.js";
 import { noBytes } from "../../../proto/no-bytes.js";
-import { keyAfter, keyBytes, keyText } from "../../base/keys.js";
+import { keyAfter, keyBytes, keyText } from "../../base/keys/keys.js";
 import { varintBytes } from "../../base/varint.js";
 import { decodeKey, keyFieldBytes } from "./key-value-codec.js";
 import type { ChunkPosition, RangeChunk } from "./types.js";

@@ -2,7 +2,7 @@
  * Splits a scan with a limit into windows, which are consecutive intervals with a bounded number of recent keys. Otherwise the scan would
  * have to read both the key index and the recent changes until each alone has enough live keys, however far past the result that is.
  */
-import { keyBytesAfter } from "../../base/keys.js";
+import { keyBytesAfter } from "../../base/keys/keys.js";
 import type { Interval, OverlayEnd } from "./recent/view.js";
 import type { Scan } from "./scan-sql.js";
 

@@ -18,7 +18,7 @@ import {
   type TxnResponse,
 } from "../../../proto/gen/etcd/rpc.js";
 import { status, WireError } from "../../../proto/status.js";
-import { keyText } from "../../base/keys.js";
+import { keyText } from "../../base/keys/keys.js";
 import { liveKeys, livePairs } from "./key-pages.js";
 import { noBytes } from "./key-value-codec.js";
 import {

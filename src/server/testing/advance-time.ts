@@ -3,9 +3,9 @@
  * following real time, so an advance cannot cause an election or a timeout. Expired leases are revoked through the log, as usual.
  */
 import { WireError } from "../../../proto/status.js";
-import { sleep } from "../../base/abort.js";
+import { sleep } from "../../base/async/abort.js";
+import { Mutex } from "../../base/async/mutex.js";
 import { type LocalLease, localLeases } from "../../base/local-leases.js";
-import { Mutex } from "../../base/mutex.js";
 import type { LeaseControl } from "../replica/lease-control.js";
 
 /** Maximum wait for a leader with a quorum, or for the next revocation. */

@@ -4,8 +4,9 @@
  *
  * @module litecd/testing
  */
+
+import { useRealTimers } from "../../base/async/real-timers.js";
 import { optionNames } from "../../base/option-names.js";
-import { useRealTimers } from "../../base/real-timers.js";
 import { type ClientOptions, createClient, type EtcdClient } from "../../client/index.js";
 import { type LocalServer, startLocalServer, wipe, wipePrefix } from "./local-server.js";
 import { noFaults, ProxyFaults } from "./proxy.js";

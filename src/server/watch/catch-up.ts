@@ -4,7 +4,7 @@
  * behind at the same time share one read and one message.
  */
 import { status, WireError } from "../../../proto/status.js";
-import { contains, type Interval, isSingleKey, type KeyText, lowerBound } from "../../base/keys.js";
+import { contains, type Interval, isSingleKey, type KeyText, lowerBound } from "../../base/keys/keys.js";
 import type { Change, ChangePage, ChangePosition, RevisionChanges, StateReader } from "../state/types.js";
 import { HeldChanges } from "./held-changes.js";
 import type { RevisionEvents } from "./revision-events.js";

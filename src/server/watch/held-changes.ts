@@ -2,7 +2,7 @@
  * Decides which changes a catch-up block holds once it has grown too large to hold them all. The block is always complete for the watcher
  * that asked for it. It is also complete for other watchers, as long as their changes fit in half the size limit.
  */
-import { contains } from "../../base/keys.js";
+import { contains } from "../../base/keys/keys.js";
 import { plainBytes } from "./revision-events.js";
 import type { WatchedChange, Watcher } from "./watcher.js";
 import { WatcherIndex } from "./watcher-index.js";

@@ -5,7 +5,7 @@
 import type { Event } from "../../../proto/gen/etcd/kv.js";
 import type { WireError } from "../../../proto/status.js";
 import { invariant } from "../../base/invariant.js";
-import { isEmpty } from "../../base/keys.js";
+import { isEmpty } from "../../base/keys/keys.js";
 import type { Contention } from "../../serving/watch-contention.js";
 import { allWatchersId } from "../../serving/watch-events.js";
 import { type CatchUpReader, selectEvents, serves, type WatchSource } from "./catch-up.js";

@@ -2,8 +2,8 @@
  * Index of synced watchers by key: a map for single keys and an interval tree for ranges. Watchers of the same interval share one entry. A
  * put costs one lookup plus the work for the matching watchers, regardless of the total number of watchers.
  */
-import { IntervalTree } from "../../base/interval-tree.js";
-import { isSingleKey, type KeyText } from "../../base/keys.js";
+import { IntervalTree } from "../../base/keys/interval-tree.js";
+import { isSingleKey, type KeyText } from "../../base/keys/keys.js";
 import type { Watcher } from "./watcher.js";
 
 /** The synced watchers of one interval. */

@@ -1,7 +1,7 @@
 /** A single watcher: its options and position, the conversion of changes to events, and event encoding. */
 import { type Event, Event_EventType } from "../../../proto/gen/etcd/kv.js";
 import type { WireError } from "../../../proto/status.js";
-import { type Interval, type KeyText, keyText } from "../../base/keys.js";
+import { type Interval, type KeyText, keyText } from "../../base/keys/keys.js";
 import { encodeEventsCached, eventBytes, pairBytes } from "../../serving/watch-events.js";
 import type { Change } from "../state/types.js";
 import { type Budget, costs, type Work } from "./work-queue.js";

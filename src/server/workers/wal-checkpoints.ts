@@ -3,8 +3,8 @@
  * the machine, including the Raft log's fsync.
  */
 import { close, fstatSync, openSync } from "node:fs";
-import { syncDataAsync } from "../../base/disk-sync.js";
-import { freeInSteps, isLockedElsewhere } from "../../base/free-in-steps.js";
+import { syncDataAsync } from "../../base/files/disk-sync.js";
+import { freeInSteps, isLockedElsewhere } from "../../base/files/free-in-steps.js";
 import { asFailure } from "../sqlite/storage-errors.js";
 import type { CheckpointPart } from "../state/types.js";
 import type { DatabaseFiles } from "./page-reader.js";

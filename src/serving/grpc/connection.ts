@@ -2,8 +2,8 @@
 
 import type { Socket } from "node:net";
 import { status } from "../../../proto/status.js";
-import { formatRemoteAddress } from "../../base/sockets.js";
-import { timerMsMax } from "../../base/timers.js";
+import { timerMsMax } from "../../base/async/timers.js";
+import { formatRemoteAddress } from "../../base/net/sockets.js";
 import type { ParsedHeaders } from "../../http2/headers.js";
 import type { OutputBudget } from "../../http2/output-budget.js";
 import { errorCode } from "../../http2/protocol.js";

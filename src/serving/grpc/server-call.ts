@@ -1,9 +1,9 @@
 /** A gRPC call on one HTTP/2 stream: the handler's context, incoming and outgoing messages, the deadline and the final status. */
 
 import { Code, status, WireError, type WireStatus } from "../../../proto/status.js";
+import { timerMsMax } from "../../base/async/timers.js";
 import { errorMessage, isError } from "../../base/error-values.js";
 import { InvariantError } from "../../base/invariant.js";
-import { timerMsMax } from "../../base/timers.js";
 import {
   type Codec,
   encodeFrame,

@@ -6,8 +6,8 @@
 
 import type { Socket } from "node:net";
 import { Code, status, WireError, type WireStatus } from "../../../proto/status.js";
-import { goQuote } from "../../base/go-formats.js";
-import { isEncrypted } from "../../base/sockets.js";
+import { goQuote } from "../../base/go/go-formats.js";
+import { isEncrypted } from "../../base/net/sockets.js";
 import {
   encodingProblem,
   isGrpcContentType,

@@ -1,7 +1,7 @@
 /** The plain HTTP endpoints (/version, /health, /livez, /readyz, /metrics, /debug/) and their host and CORS checks. */
 
 import type { IncomingMessage, RequestListener, ServerResponse } from "node:http";
-import { isEncrypted } from "../../base/sockets.js";
+import { isEncrypted } from "../../base/net/sockets.js";
 import { litecdVersion } from "../../base/versions.js";
 import type { Logger } from "../../runtime/logger.js";
 import { openFilesMax } from "../../runtime/os-integration.js";

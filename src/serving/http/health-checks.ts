@@ -1,7 +1,7 @@
 /** The checks behind /health, /livez and /readyz. They are the same as etcd's, plus litecd's own checks for low disk space. */
 
-import { type DiskShortage, describeShortage } from "../../base/disk-shortage.js";
 import { errorMessage } from "../../base/error-values.js";
+import { type DiskShortage, describeShortage } from "../../base/files/disk-shortage.js";
 import type { Metrics } from "../metrics/definitions.js";
 
 /** The member state that the checks use. */

@@ -3,7 +3,7 @@
  * watchers. This module is loaded on the first profile request.
  */
 import { Session } from "node:inspector/promises";
-import { sleep } from "../../base/abort.js";
+import { sleep } from "../../base/async/abort.js";
 import { errorReply, type Reply, textReply } from "./reply.js";
 
 export interface ProfileRequest {

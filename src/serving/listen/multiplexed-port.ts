@@ -6,8 +6,8 @@ import { once } from "node:events";
 import { lstatSync, unlinkSync } from "node:fs";
 import { connect, createServer, isIPv6, type ListenOptions, type Server, type Socket } from "node:net";
 import type { TLSSocket } from "node:tls";
-import { socketPathProblem } from "../../base/socket-path.js";
-import { formatRemoteAddress } from "../../base/sockets.js";
+import { socketPathProblem } from "../../base/net/socket-path.js";
+import { formatRemoteAddress } from "../../base/net/sockets.js";
 import { parseHostAndPort } from "./urls.js";
 
 /** The client's identity as established by TLS. */

@@ -1,5 +1,5 @@
 /** Inspects listen URLs and advertised URLs. */
-import { decodeUrlHost } from "../../base/ipv6-zones.js";
+import { decodeUrlHost } from "../../base/net/ipv6-zones.js";
 
 /** Returns the host of a URL, without IPv6 brackets. Returns undefined for Unix sockets. */
 export function parseHost(url: string): string | undefined {

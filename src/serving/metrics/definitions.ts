@@ -1,5 +1,5 @@
 /** Definitions of a member's metrics: the etcd metrics that apply to litecd, under the same names, plus a few specific to litecd. */
-import { rejectionsMetric } from "../../base/certificate-rejections.js";
+import { rejectionsMetric } from "../../base/net/certificate-rejections.js";
 import { type Collectable, Counter, exponentialBounds, Family, Gauge, Histogram } from "./instruments.js";
 
 export interface Definition<Instrument extends Collectable> {

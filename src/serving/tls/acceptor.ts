@@ -5,7 +5,7 @@
 import type { X509Certificate } from "node:crypto";
 import type { Socket } from "node:net";
 import { TLSSocket } from "node:tls";
-import { formatRemoteAddress } from "../../base/sockets.js";
+import { formatRemoteAddress } from "../../base/net/sockets.js";
 import { verifyChain } from "../../certificates/verification.js";
 import type { Logger } from "../../runtime/logger.js";
 import { AddressCheck, type NameService } from "./address-check.js";

@@ -1,7 +1,7 @@
 /** Checks that a peer's certificate lists the address that the peer connects from, either as an IP address or as a DNS name. */
 import type { X509Certificate } from "node:crypto";
 import { lookup, reverse } from "node:dns/promises";
-import { plainAddress } from "../../base/sockets.js";
+import { plainAddress } from "../../base/net/sockets.js";
 import { type Clock, systemClock } from "../../runtime/clock.js";
 import { getAlternativeNames, isValidForHost } from "./certificate-names.js";
 

@@ -7,7 +7,7 @@
  */
 import { constants, type X509Certificate } from "node:crypto";
 import { createSecureContext, type SecureContext, type SecureContextOptions } from "node:tls";
-import { decodeText } from "../../base/text-encoding.js";
+import { decodeText } from "../../base/text/text-encoding.js";
 import type { Logger } from "../../runtime/logger.js";
 import {
   checkPair,

@@ -4,8 +4,8 @@
  */
 import type { X509Certificate } from "node:crypto";
 import type { TLSSocket } from "node:tls";
-import type { RejectionDirection, RejectionReason } from "../../base/certificate-rejections.js";
 import { errorCode } from "../../base/error-values.js";
+import type { RejectionDirection, RejectionReason } from "../../base/net/certificate-rejections.js";
 
 export interface Rejection {
   readonly direction: RejectionDirection;

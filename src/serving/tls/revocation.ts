@@ -4,7 +4,7 @@
  * operator's responsibility. If the file becomes unreadable, the previous list stays in effect, whereas etcd rejects every connection.
  */
 import type { X509Certificate } from "node:crypto";
-import { decodeText } from "../../base/text-encoding.js";
+import { decodeText } from "../../base/text/text-encoding.js";
 import {
   DerError,
   type DerValue,

@@ -1,6 +1,6 @@
 /** Turns the TLS settings of a member or a gRPC proxy into a policy for accepting clients and a dialer for connecting to peers. */
 import { join } from "node:path";
-import { withoutZone } from "../../base/ipv6-zones.js";
+import { withoutZone } from "../../base/net/ipv6-zones.js";
 import type { Logger } from "../../runtime/logger.js";
 import type { ListenOptions } from "../listen/listen.js";
 import type { Secure } from "../listen/multiplexed-port.js";

@@ -12,8 +12,8 @@ import {
   readChanges,
   readLatestChanges,
 } from "../../../src/admin/changes/change-log.js";
-import { prefixInterval } from "../../../src/base/keys.js";
-import { mapConcurrently } from "../../../src/base/map-concurrently.js";
+import { mapConcurrently } from "../../../src/base/async/map-concurrently.js";
+import { prefixInterval } from "../../../src/base/keys/keys.js";
 import { createClient, type EtcdClient, op } from "../../../src/client/index.js";
 import { serverTargets } from "../../cli/servers.js";
 import { Member } from "../../support/member.js";

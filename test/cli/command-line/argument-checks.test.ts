@@ -1,6 +1,6 @@
 /** Tests argument and flag validation for get, put, del, and the commands that take IDs, URLs and permissions. */
 import { describe, expect, it } from "vitest";
-import { prefixEnd } from "../../../src/base/keys.js";
+import { prefixEnd } from "../../../src/base/keys/keys.js";
 import {
   downgradeTarget,
   leaseIdArgument,

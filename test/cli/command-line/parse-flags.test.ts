@@ -1,7 +1,7 @@
 /** Tests the flag parser against etcdctl's flag syntax. */
 import * as Flags from "@oclif/core/flags";
 import { describe, expect, it } from "vitest";
-import { parseList } from "../../../src/base/pflag.js";
+import { parseList } from "../../../src/base/go/pflag.js";
 import { parseCommandLine } from "../../../src/cli/command-line/etcdctl-grammar.js";
 import { duration, flagValues, globalFlags, integer, list, seconds } from "../../../src/cli/command-line/flags.js";
 

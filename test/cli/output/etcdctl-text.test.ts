@@ -2,8 +2,8 @@
 
 import { describe, expect, it } from "vitest";
 import { deadlineCause, errorText } from "../../../src/admin/error-text.js";
-import { hexId, humanSize, leaseId } from "../../../src/base/format-numbers.js";
-import { jsonBytes, jsonObject, jsonString } from "../../../src/base/go-formats.js";
+import { jsonBytes, jsonObject, jsonString } from "../../../src/base/go/go-formats.js";
+import { hexId, humanSize, leaseId } from "../../../src/base/text/format-numbers.js";
 import { globalFlags } from "../../../src/cli/command-line/flags.js";
 import { hexBytes, memberLine, percentNotInUse, revokedText, roleLines } from "../../../src/cli/output/etcdctl-text.js";
 import { flagLines } from "../../../src/cli/output/help-text.js";

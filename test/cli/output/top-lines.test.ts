@@ -2,7 +2,7 @@
 import { describe, expect, it } from "vitest";
 import type { Measurement, MemberLoad } from "../../../src/admin/members/load-sampler.js";
 import { reportText } from "../../../src/admin/values/report-json.js";
-import { topLevelPrefix } from "../../../src/base/keys.js";
+import { topLevelPrefix } from "../../../src/base/keys/keys.js";
 import { measurementLines, measurementReport } from "../../../src/cli/output/top-lines.js";
 
 const unknownLoad = {

@@ -1,6 +1,6 @@
 /** Tests the escaping of terminal output, and how litectl reports the exit of a child command. */
 import { describe, expect, it } from "vitest";
-import { openFailure } from "../../../src/base/system-errors.js";
+import { openFailure } from "../../../src/base/go/system-errors.js";
 import { escapeControls } from "../../../src/cli/terminal/control-characters.js";
 import { runCommand } from "../../../src/cli/terminal/run-command.js";
 

@@ -14,7 +14,7 @@ import {
   type ReadOptions,
   readExport,
 } from "../../../src/admin/transfer/import-reader.js";
-import { InputError } from "../../../src/base/go-formats.js";
+import { InputError } from "../../../src/base/go/go-formats.js";
 import { assertSameResult, expandRepeats, type ParseResult, splitIntoChunks } from "../chunks.js";
 import { must, mustBePrintable, type Target, tryParsePrintable } from "../target.js";
 

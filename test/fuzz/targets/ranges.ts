@@ -1,8 +1,8 @@
 /** Fuzzes key range arithmetic: permissions, watches, reads and the CLI must agree on which keys a range contains. */
 
-import { byteText } from "../../../src/base/go-formats.js";
-import { IntervalTree } from "../../../src/base/interval-tree.js";
-import * as watch from "../../../src/base/keys.js";
+import { byteText } from "../../../src/base/go/go-formats.js";
+import { IntervalTree } from "../../../src/base/keys/interval-tree.js";
+import * as watch from "../../../src/base/keys/keys.js";
 import { keyRange } from "../../../src/cli/command-line/argument-checks.js";
 import type { KeyRange } from "../../../src/server/state/auth-types.js";
 import { KeySet } from "../../../src/server/state/permissions.js";

@@ -1,8 +1,14 @@
 /** Fuzzes litectl's line parsers: the txn syntax, interactive watch, word splitting, flags and durations. */
 
 import { Compare, RequestOp } from "../../../proto/gen/etcd/rpc.js";
-import { byteText, byteTextToBytes, formatDuration, InputError, parseDuration } from "../../../src/base/go-formats.js";
-import { parseList } from "../../../src/base/pflag.js";
+import {
+  byteText,
+  byteTextToBytes,
+  formatDuration,
+  InputError,
+  parseDuration,
+} from "../../../src/base/go/go-formats.js";
+import { parseList } from "../../../src/base/go/pflag.js";
 import { parseCommandLine } from "../../../src/cli/command-line/etcdctl-grammar.js";
 import { flagValues } from "../../../src/cli/command-line/flags.js";
 import { splitWords } from "../../../src/cli/command-line/split-etcdctl-words.js";

@@ -2,7 +2,7 @@
 import { afterEach, describe, expect, it, vi } from "vitest";
 import { HealthCheckResponse_ServingStatus as Serving } from "../../../proto/gen/etcd/health.js";
 import { status } from "../../../proto/status.js";
-import { WakeUp } from "../../../src/base/wake-up.js";
+import { WakeUp } from "../../../src/base/async/wake-up.js";
 import { clusterId, memberId, useFixtures } from "./fixture.js";
 import { bytes, like, next, open } from "./wire.js";
 

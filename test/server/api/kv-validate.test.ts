@@ -14,7 +14,7 @@ import { bytes, compare, type Fields, like, op, open, put, range, times, txn } f
 
 /** Counts the comparisons of a key with an interval. */
 const comparisons = vi.hoisted(() => ({ count: 0 }));
-vi.mock(import("../../../src/base/keys.js"), async (importOriginal) => {
+vi.mock(import("../../../src/base/keys/keys.js"), async (importOriginal) => {
   const keys = await importOriginal();
   const contains: typeof keys.contains = (interval, key) => {
     comparisons.count += 1;

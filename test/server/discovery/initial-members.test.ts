@@ -1,6 +1,6 @@
 /** Discovery of the initial members through SRV records. The error messages are those of etcd 3.5.30 for the same records. */
 import { describe, expect, it } from "vitest";
-import { type HostPort, LookupFailed, type NameService, systemNameService } from "../../../src/base/dns-lookup.js";
+import { type HostPort, LookupFailed, type NameService, systemNameService } from "../../../src/base/net/dns-lookup.js";
 import { systemClock } from "../../../src/runtime/clock.js";
 import { silentLogger } from "../../../src/runtime/logger.js";
 import type { ServerConfig } from "../../../src/server/config/config.js";

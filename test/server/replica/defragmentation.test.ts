@@ -4,7 +4,7 @@ import { readdirSync } from "node:fs";
 import { join } from "node:path";
 import { afterEach, beforeEach, describe, expect, it, vi } from "vitest";
 import { Code, status } from "../../../proto/status.js";
-import { Mutex } from "../../../src/base/mutex.js";
+import { Mutex } from "../../../src/base/async/mutex.js";
 import { systemClock } from "../../../src/runtime/clock.js";
 import { silentLogger } from "../../../src/runtime/logger.js";
 import type { Entry } from "../../../src/server/raft/types.js";

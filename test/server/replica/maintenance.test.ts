@@ -5,7 +5,7 @@ import { join } from "node:path";
 import BetterSqlite3 from "better-sqlite3";
 import { afterEach, beforeEach, describe, expect, it, vi } from "vitest";
 import { Code, status, WireError } from "../../../proto/status.js";
-import { Mutex } from "../../../src/base/mutex.js";
+import { Mutex } from "../../../src/base/async/mutex.js";
 import { systemClock } from "../../../src/runtime/clock.js";
 import { silentLogger } from "../../../src/runtime/logger.js";
 import { openLogStore } from "../../../src/server/raft-log/log-store.js";

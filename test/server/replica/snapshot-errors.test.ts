@@ -5,7 +5,7 @@ import { join } from "node:path";
 import { setImmediate } from "node:timers/promises";
 import { describe, expect, it, onTestFinished, vi } from "vitest";
 import { status } from "../../../proto/status.js";
-import { Mutex } from "../../../src/base/mutex.js";
+import { Mutex } from "../../../src/base/async/mutex.js";
 import { silentLogger } from "../../../src/runtime/logger.js";
 import { workBytes } from "../../../src/server/replica/ballast.js";
 import { RunnerCallbacks } from "../../../src/server/replica/runner-callbacks.js";

@@ -1,6 +1,6 @@
 /** Test fixture: a watch hub over the naive store with a manual clock, and compact formatting of stream messages. */
 
-import { rangeToInterval } from "../../../src/base/keys.js";
+import { rangeToInterval } from "../../../src/base/keys/keys.js";
 import { WatchHub } from "../../../src/server/watch/hub.js";
 import type { WatchMessage, WatchStream } from "../../../src/server/watch/stream.js";
 import type { WatchLimits, WatchOptions } from "../../../src/server/watch/watcher.js";

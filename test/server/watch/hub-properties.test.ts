@@ -5,7 +5,7 @@
 
 import { describe, expect, it } from "vitest";
 import type { Event } from "../../../proto/gen/etcd/kv.js";
-import { contains, isEmpty } from "../../../src/base/keys.js";
+import { contains, isEmpty } from "../../../src/base/keys/keys.js";
 import type { Applied } from "../../../src/server/state/types.js";
 import type { WatchMessage, WatchStream } from "../../../src/server/watch/stream.js";
 import type { WatchOptions } from "../../../src/server/watch/watcher.js";

@@ -4,7 +4,7 @@ import { type AddressInfo, connect, createServer, type ListenOptions, type Serve
 import { networkInterfaces } from "node:os";
 import { text } from "node:stream/consumers";
 import { describe, expect, it, onTestFinished, vi } from "vitest";
-import { formatRemoteAddress } from "../../../src/base/sockets.js";
+import { formatRemoteAddress } from "../../../src/base/net/sockets.js";
 import { openListeners } from "../../../src/serving/listen/listen.js";
 import { listenAt } from "../../../src/serving/listen/multiplexed-port.js";
 import { onClusterTargets } from "../../support/cluster-targets.js";

@@ -4,7 +4,7 @@ import { mkdtempSync, readFileSync, rmSync, statSync, writeFileSync } from "node
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { afterEach, beforeEach, describe, expect, it, vi } from "vitest";
-import * as diskSync from "../../../src/base/disk-sync.js";
+import * as diskSync from "../../../src/base/files/disk-sync.js";
 import { type SelfSignedOptions, selfSignedPair } from "../../../src/serving/tls/self-signed.js";
 import { TestCa } from "../../support/certificates.js";
 import { logTo } from "./tls-fixtures.js";

@@ -1,6 +1,6 @@
 /** Reads CSV with a header row that names a key column and a value column. The header determines the delimiter. */
 import { CsvError, parse } from "csv-parse/sync";
-import { goQuote } from "../../../base/go-formats.js";
+import { goQuote } from "../../../base/go/go-formats.js";
 import { ConfigError, type EntryList, hasInvisibleEdge, invisibleEdgeError, toName } from "../entries.js";
 
 const delimiters = /[,;\t|]/;

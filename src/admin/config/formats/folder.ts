@@ -9,8 +9,8 @@ import { randomBytes } from "node:crypto";
 import * as fs from "node:fs";
 import { setImmediate as nextTick } from "node:timers/promises";
 import { errorCode } from "../../../base/error-values.js";
-import { byteText, byteTextToBytes, goQuote } from "../../../base/go-formats.js";
-import { type KeyText, keyBytes, keyText } from "../../../base/keys.js";
+import { byteText, byteTextToBytes, goQuote } from "../../../base/go/go-formats.js";
+import { type KeyText, keyBytes, keyText } from "../../../base/keys/keys.js";
 import { type ConfigEntry, ConfigError, type EntryList, limits, nameText, tooDeep } from "../entries.js";
 import { type Branch, buildTree, cannotHold } from "../key-tree.js";
 

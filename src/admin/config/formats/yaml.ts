@@ -3,7 +3,7 @@
  * large files about six times as fast as the yaml package.
  */
 import * as yaml from "js-yaml";
-import { keyBytes, keyText } from "../../../base/keys.js";
+import { keyBytes, keyText } from "../../../base/keys/keys.js";
 import { addDocument, checkMap, type DocumentNode, decodeBase64, type MapNode, type Member } from "../document.js";
 import {
   type ConfigEntry,

@@ -1,5 +1,5 @@
 /** Caches the temporary credentials of a role, and renews them on use once half of their lifetime has passed. */
-import { unlessAborted } from "../../../base/abort.js";
+import { unlessAborted } from "../../../base/async/abort.js";
 import { errorMessage } from "../../../base/error-values.js";
 import { AttemptError, CredentialsError } from "../retry.js";
 import type { StoreOptions } from "../types.js";

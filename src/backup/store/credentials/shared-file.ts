@@ -2,8 +2,8 @@
 import { readFile } from "node:fs/promises";
 import { join } from "node:path";
 import { errorCode, errorMessage } from "../../../base/error-values.js";
-import { systemErrorMessage } from "../../../base/system-errors.js";
-import { decodeText } from "../../../base/text-encoding.js";
+import { systemErrorMessage } from "../../../base/go/system-errors.js";
+import { decodeText } from "../../../base/text/text-encoding.js";
 import type { StoreOptions } from "../types.js";
 import { readVariable } from "../variables.js";
 import { type CredentialSource, type Credentials, collectKeys, noCredentials } from "./keys.js";

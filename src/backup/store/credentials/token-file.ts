@@ -1,6 +1,6 @@
 /** Reads the token with which a process proves its identity to a credential service. */
 import { readFile, stat } from "node:fs/promises";
-import { decodeText } from "../../../base/text-encoding.js";
+import { decodeText } from "../../../base/text/text-encoding.js";
 import { DiskGate } from "../disk-gate.js";
 import { AttemptError } from "../retry.js";
 import { isHeaderValue } from "./keys.js";

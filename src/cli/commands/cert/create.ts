@@ -3,7 +3,7 @@ import { join } from "node:path";
 import * as Args from "@oclif/core/args";
 import * as Flags from "@oclif/core/flags";
 import type { CreatedCertificates } from "../../../admin/credentials/classic-certificates.js";
-import { shellQuote } from "../../../base/shell-quote.js";
+import { shellQuote } from "../../../base/text/shell-quote.js";
 import { BaseCommand, type Call } from "../../base-command.js";
 import { duration, integer, list, seconds } from "../../command-line/flags.js";
 import { badArguments } from "../../failure.js";

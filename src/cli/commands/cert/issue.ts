@@ -3,7 +3,7 @@ import { join } from "node:path";
 import * as Args from "@oclif/core/args";
 import * as Flags from "@oclif/core/flags";
 import type { Credentials, IssueRequest } from "../../../admin/credentials/client-certificates.js";
-import { isStandardOutput } from "../../../base/file-names.js";
+import { isStandardOutput } from "../../../base/files/file-names.js";
 import { BaseCommand, type Call } from "../../base-command.js";
 import { duration, type FlagValues, flagValues, globalFlags, seconds } from "../../command-line/flags.js";
 import { badArguments } from "../../failure.js";

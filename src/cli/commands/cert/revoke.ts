@@ -2,7 +2,7 @@
 import { existsSync } from "node:fs";
 import * as Args from "@oclif/core/args";
 import * as Flags from "@oclif/core/flags";
-import { fileName } from "../../../base/file-names.js";
+import { fileName } from "../../../base/files/file-names.js";
 import { BaseCommand, type Call } from "../../base-command.js";
 import { badArguments } from "../../failure.js";
 import { readFileOrStdin } from "../../tasks/trust-commands.js";

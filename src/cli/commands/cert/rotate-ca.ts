@@ -1,6 +1,6 @@
 /** `cert rotate-ca`: replaces the CAs of a cluster in two steps. etcdctl has no such command. */
 import * as Flags from "@oclif/core/flags";
-import { shellQuote } from "../../../base/shell-quote.js";
+import { shellQuote } from "../../../base/text/shell-quote.js";
 import { BaseCommand, type Call } from "../../base-command.js";
 import { badArguments } from "../../failure.js";
 import type { Session } from "../../session/session.js";

@@ -1,7 +1,7 @@
 /** `lease grant`: creates a lease. */
 
 import * as Args from "@oclif/core/args";
-import { InputError, parseInteger } from "../../../base/go-formats.js";
+import { InputError, parseInteger } from "../../../base/go/go-formats.js";
 import { BaseCommand, type Call } from "../../base-command.js";
 import { badArguments, ExitCode } from "../../failure.js";
 

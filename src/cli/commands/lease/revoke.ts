@@ -2,7 +2,7 @@
 
 import * as Args from "@oclif/core/args";
 import * as Flags from "@oclif/core/flags";
-import { leaseId } from "../../../base/format-numbers.js";
+import { leaseId } from "../../../base/text/format-numbers.js";
 import { BaseCommand, type Call } from "../../base-command.js";
 import { leaseIdArgument } from "../../command-line/argument-checks.js";
 import { badArguments, ExitCode } from "../../failure.js";

@@ -2,7 +2,7 @@
 
 import * as Args from "@oclif/core/args";
 import * as Flags from "@oclif/core/flags";
-import { milliseconds } from "../../../base/go-formats.js";
+import { milliseconds } from "../../../base/go/go-formats.js";
 import { BaseCommand, type Call } from "../../base-command.js";
 import { duration, integer, list, seconds } from "../../command-line/flags.js";
 import { badArguments } from "../../failure.js";

@@ -1,7 +1,7 @@
 /** `snapshot save`: saves the data of one member to a file. */
 
 import * as Args from "@oclif/core/args";
-import { isStandardOutput } from "../../../base/file-names.js";
+import { isStandardOutput } from "../../../base/files/file-names.js";
 import { BaseCommand, type Call } from "../../base-command.js";
 import { badArguments } from "../../failure.js";
 import { noDeadline } from "../../session/each-endpoint.js";

@@ -4,7 +4,7 @@ import { existsSync } from "node:fs";
 import { stat } from "node:fs/promises";
 import { join } from "node:path";
 import * as Args from "@oclif/core/args";
-import { utf8Path } from "../../../base/file-names.js";
+import { utf8Path } from "../../../base/files/file-names.js";
 import { BaseCommand, type Call } from "../../base-command.js";
 import { duration, type FlagTable } from "../../command-line/flags.js";
 import { badArguments, ExitCode, Failure } from "../../failure.js";

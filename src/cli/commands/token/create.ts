@@ -1,6 +1,6 @@
 /** `token create`: creates a token with which members can join. etcdctl has no such command. */
 import * as Flags from "@oclif/core/flags";
-import { isStandardOutput } from "../../../base/file-names.js";
+import { isStandardOutput } from "../../../base/files/file-names.js";
 import { BaseCommand, type Call } from "../../base-command.js";
 import { duration } from "../../command-line/flags.js";
 import { badArguments } from "../../failure.js";

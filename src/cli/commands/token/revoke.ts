@@ -1,6 +1,6 @@
 /** `token revoke`: revokes a join token. etcdctl has no such command. */
 import * as Args from "@oclif/core/args";
-import { decodeText } from "../../../base/text-encoding.js";
+import { decodeText } from "../../../base/text/text-encoding.js";
 import { BaseCommand, type Call } from "../../base-command.js";
 import { badArguments } from "../../failure.js";
 import { standardInput } from "../../terminal/streams.js";

@@ -1,6 +1,6 @@
 /** `utl hashkv`: prints a hash of the key history in a file or in a stopped member's data directory. */
 import * as Args from "@oclif/core/args";
-import { utf8Path } from "../../../base/file-names.js";
+import { utf8Path } from "../../../base/files/file-names.js";
 import type { Call } from "../../base-command.js";
 import { integer } from "../../command-line/flags.js";
 import { warnIfIncomplete, withOfflineTools } from "../../tasks/offline-tools.js";

@@ -1,8 +1,8 @@
 /** Runs the `--after-save` command of `snapshot agent`. */
 import { spawn } from "node:child_process";
 import { once } from "node:events";
-import { isSystemError, systemErrorMessage } from "../../../base/system-errors.js";
-import { after } from "../../../base/timers.js";
+import { after } from "../../../base/async/timers.js";
+import { isSystemError, systemErrorMessage } from "../../../base/go/system-errors.js";
 import { snapshotFailure } from "../save-snapshot.js";
 
 /** The command to run for each new snapshot, such as an upload. It is killed on timeout or when the agent stops. */

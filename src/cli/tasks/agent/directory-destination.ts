@@ -2,7 +2,7 @@
 import { existsSync } from "node:fs";
 import { basename } from "node:path";
 import { setTimeout as delay } from "node:timers/promises";
-import { systemErrorMessage } from "../../../base/system-errors.js";
+import { systemErrorMessage } from "../../../base/go/system-errors.js";
 import { ExitCode, Failure } from "../../failure.js";
 import type { Session } from "../../session/session.js";
 import { type Retention, SnapshotDirectory, selectExpired } from "../snapshot-retention.js";

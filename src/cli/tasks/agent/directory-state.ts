@@ -1,8 +1,8 @@
 /** The record with which `snapshot agent` recognizes a fallen revision or another cluster in a directory. File names hold neither. */
 import { readFile } from "node:fs/promises";
 import { join } from "node:path";
-import { writeAtomically } from "../../../base/atomic-write.js";
 import { errorCode } from "../../../base/error-values.js";
+import { writeAtomically } from "../../../base/files/atomic-write.js";
 import { withOfflineTools } from "../offline-tools.js";
 
 export interface DirectoryState {

@@ -2,8 +2,8 @@
 import { lstatSync, mkdtempSync, readdirSync, rmSync } from "node:fs";
 import { join } from "node:path";
 import { errorCode } from "../../../base/error-values.js";
+import { systemErrorMessage } from "../../../base/go/system-errors.js";
 import { signalSource, terminationSignals } from "../../../base/signals.js";
-import { systemErrorMessage } from "../../../base/system-errors.js";
 import { ExitCode, Failure } from "../../failure.js";
 
 const namePattern = /^litectl-agent-(\d{1,9})-\w{6}$/;

@@ -7,9 +7,9 @@
 import type * as rpc from "../../../../proto/gen/etcd/rpc.js";
 import type { WatchResponse } from "../../../../proto/gen/etcd/rpc.js";
 import { Code, type StatusName, status } from "../../../../proto/status.js";
-import { onAbort } from "../../../base/abort.js";
+import { onAbort } from "../../../base/async/abort.js";
+import { after, type Timer } from "../../../base/async/timers.js";
 import { errorMessage } from "../../../base/error-values.js";
-import { after, type Timer } from "../../../base/timers.js";
 import { abortedByCaller } from "../../calls/call-errors.js";
 import type { CallOptions } from "../../calls/options.js";
 import type { Calls } from "../../calls/send-rpc.js";

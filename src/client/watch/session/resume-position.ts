@@ -1,6 +1,6 @@
 /** Exactly-once delivery for a watch: the revision to resume from, and deduplication of events. */
 import type { ResponseHeader, WatchResponse } from "../../../../proto/gen/etcd/rpc.js";
-import { rawEventRevision } from "../../../base/event-revision.js";
+import { rawEventRevision } from "../../../base/revisions/event-revision.js";
 import { SlowConsumerError } from "../../errors.js";
 import { broadcastId, type Coverage } from "../stream/responses.js";
 

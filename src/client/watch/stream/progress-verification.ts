@@ -26,8 +26,8 @@ import {
   type WatchResponse,
 } from "../../../../proto/gen/etcd/rpc.js";
 import { Code, type StatusName, status } from "../../../../proto/status.js";
+import { after, type Timer } from "../../../base/async/timers.js";
 import { isError } from "../../../base/error-values.js";
-import { after, type Timer } from "../../../base/timers.js";
 import { statusName } from "../../errors.js";
 import { type Duplex, TransportError } from "../../transport/transport.js";
 import { broadcastId } from "./responses.js";

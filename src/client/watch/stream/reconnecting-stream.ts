@@ -4,7 +4,7 @@
  */
 import type { ResponseHeader, StatusResponse, WatchRequest, WatchResponse } from "../../../../proto/gen/etcd/rpc.js";
 import { Code } from "../../../../proto/status.js";
-import { linkSignals } from "../../../base/abort.js";
+import { linkSignals } from "../../../base/async/abort.js";
 import { CallScope } from "../../calls/call-deadline.js";
 import { Attempts } from "../../calls/failover.js";
 import { maintenanceMethods, streamMethods } from "../../calls/rpc-table.js";

@@ -1,6 +1,6 @@
 /** Interprets the responses on a watch stream: which watchers a progress response covers, and how fragments form whole revisions. */
 import type { WatchResponse } from "../../../../proto/gen/etcd/rpc.js";
-import { rawEventRevision } from "../../../base/event-revision.js";
+import { rawEventRevision } from "../../../base/revisions/event-revision.js";
 
 /**
  * Whether a progress response applies to a watcher. A response covers the watchers that were on the stream when the server created the

@@ -3,7 +3,7 @@
  * if the watcher would block other watchers on a shared stream.
  */
 import type { ResponseHeader } from "../../../../proto/gen/etcd/rpc.js";
-import { onAbort } from "../../../base/abort.js";
+import { onAbort } from "../../../base/async/abort.js";
 import type { ClientContext } from "../../calls/client-context.js";
 import { kvMethods } from "../../calls/rpc-table.js";
 import { Calls } from "../../calls/send-rpc.js";

@@ -8,8 +8,8 @@ import { assessQuorum, assessQuotaUsage, forceNewClusterAdvice, type Quorum } fr
 import { slowRequests } from "../../../admin/health/write-checks.js";
 import type { Measurement, MemberLoad } from "../../../admin/members/load-sampler.js";
 import { memberName } from "../../../admin/members/member-name.js";
-import { hexId } from "../../../base/format-numbers.js";
-import { shellQuote } from "../../../base/shell-quote.js";
+import { hexId } from "../../../base/text/format-numbers.js";
+import { shellQuote } from "../../../base/text/shell-quote.js";
 import type { Alert, BackupView, CertificateView } from "../../cluster-messages.js";
 
 /** The active alarms, or the error message if they could not be listed. */

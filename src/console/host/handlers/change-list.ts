@@ -2,8 +2,8 @@
 import { type KeyChange, type Position, startOfRevision } from "../../../admin/changes/change.js";
 import { currentRevision, readLatestChanges } from "../../../admin/changes/change-log.js";
 import { rangeText } from "../../../admin/keys/readable-keys.js";
-import { InputError } from "../../../base/go-formats.js";
-import { prefixInterval } from "../../../base/keys.js";
+import { InputError } from "../../../base/go/go-formats.js";
+import { prefixInterval } from "../../../base/keys/keys.js";
 import type { ApiRequest, ChangeOrigin, ChangePage, PastChange } from "../../messages.js";
 import { previewValue, summarizeChange } from "../format-values.js";
 import { asByteText, asKeyText, type RequestContext, readableBelow } from "../request-context.js";

@@ -9,7 +9,7 @@ import { describeLostQuorum, metricsAt } from "../../../admin/members/leader-fro
 import { LoadSampler, type Measurement, type MemberLoad } from "../../../admin/members/load-sampler.js";
 import { memberName } from "../../../admin/members/member-name.js";
 import { ProxyEndpointError } from "../../../admin/members/member-reachability.js";
-import { hexId } from "../../../base/format-numbers.js";
+import { hexId } from "../../../base/text/format-numbers.js";
 import type {
   Alert,
   BackupView,

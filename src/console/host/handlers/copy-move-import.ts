@@ -3,7 +3,7 @@ import { Readable } from "node:stream";
 import { needsPrecheck, type Relocation, RelocationRun } from "../../../admin/transfer/copy-and-move.js";
 import { checkRecords, Import, type ImportPlan, rejectConflictingDuplicates } from "../../../admin/transfer/import.js";
 import { type Findings, readExport } from "../../../admin/transfer/import-reader.js";
-import { byteText, byteTextToBytes } from "../../../base/go-formats.js";
+import { byteText, byteTextToBytes } from "../../../base/go/go-formats.js";
 import type { ApiRequest, ApiResponse, TransferResult } from "../../messages.js";
 import { describeError, type RequestContext } from "../request-context.js";
 

@@ -4,7 +4,7 @@
  */
 
 import { privateFilePath, readPrivateFile, updatePrivateFile } from "../../../admin/connection/private-files.js";
-import type { KeyPart } from "../../../base/key-parts.js";
+import type { KeyPart } from "../../../base/keys/key-parts.js";
 import type { ApiRequest, PartList } from "../../messages.js";
 import type { RequestContext } from "../request-context.js";
 

@@ -2,9 +2,9 @@
 
 import { Comparison, type Difference } from "../../../admin/keys/compare-keys.js";
 import { intervalToKeyRange } from "../../../admin/keys/ranges.js";
-import { leaseId } from "../../../base/format-numbers.js";
-import { byteText } from "../../../base/go-formats.js";
-import { findRevision } from "../../../base/revision-at.js";
+import { byteText } from "../../../base/go/go-formats.js";
+import { findRevision } from "../../../base/revisions/revision-at.js";
+import { leaseId } from "../../../base/text/format-numbers.js";
 import { type CallOptions, isEtcdError, type Moment } from "../../../client/index.js";
 import type {
   ApiRequest,

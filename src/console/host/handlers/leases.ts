@@ -1,10 +1,10 @@
 /** Lists and revokes leases. Also lists the wait queues of locks and elections, which are derived from the leased keys. */
 
 import { createHash } from "node:crypto";
-import { leaseId } from "../../../base/format-numbers.js";
-import { byteText, byteTextToBytes, InputError, parseInteger } from "../../../base/go-formats.js";
-import { contains, keyText, prefixInterval } from "../../../base/keys.js";
-import { mapConcurrently } from "../../../base/map-concurrently.js";
+import { mapConcurrently } from "../../../base/async/map-concurrently.js";
+import { byteText, byteTextToBytes, InputError, parseInteger } from "../../../base/go/go-formats.js";
+import { contains, keyText, prefixInterval } from "../../../base/keys/keys.js";
+import { leaseId } from "../../../base/text/format-numbers.js";
 import { bytes, isEtcdError } from "../../../client/index.js";
 import type { ApiRequest, ApiResponse, LeasesResponse, LeaseView, RevokeResponse, WaitQueue } from "../../messages.js";
 import { previewValue } from "../format-values.js";

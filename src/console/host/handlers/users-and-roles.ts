@@ -1,9 +1,9 @@
 /** Lists users and roles, with a description of their permissions. */
 import type { Permission } from "../../../../proto/gen/etcd/auth.js";
 import { effectiveUser, rangeText } from "../../../admin/keys/readable-keys.js";
-import type { KeyPart } from "../../../base/key-parts.js";
-import { intersectIntervals, isEmpty, rangeToInterval } from "../../../base/keys.js";
-import { mapConcurrently } from "../../../base/map-concurrently.js";
+import { mapConcurrently } from "../../../base/async/map-concurrently.js";
+import type { KeyPart } from "../../../base/keys/key-parts.js";
+import { intersectIntervals, isEmpty, rangeToInterval } from "../../../base/keys/keys.js";
 import type { Access, Grant, WritePermission } from "../../messages.js";
 import { describeError, intervalOfPart, type RequestContext } from "../request-context.js";
 

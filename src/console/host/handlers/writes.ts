@@ -6,9 +6,9 @@ import { describePartialRevert, type RevertPlan, revertKeys } from "../../../adm
 import { OperationError } from "../../../admin/operation-error.js";
 import { splitIfTooLarge } from "../../../admin/transfer/batch-writer.js";
 import { syntaxProblem } from "../../../admin/values/syntax.js";
-import { byteText, byteTextToBytes, InputError } from "../../../base/go-formats.js";
-import type { KeyPart } from "../../../base/key-parts.js";
-import { mapConcurrently } from "../../../base/map-concurrently.js";
+import { mapConcurrently } from "../../../base/async/map-concurrently.js";
+import { byteText, byteTextToBytes, InputError } from "../../../base/go/go-formats.js";
+import type { KeyPart } from "../../../base/keys/key-parts.js";
 import { bytes, ConflictError, cmp, isEtcdError, type KeyRange, op, type PutOptions } from "../../../client/index.js";
 import type {
   ApiRequest,

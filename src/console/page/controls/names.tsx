@@ -1,6 +1,6 @@
 /** Renders key names: as text with invisible characters escaped, as links, and as a breadcrumb heading. */
 import type { JSX } from "preact";
-import { type KeyPart, keyPartAt } from "../../../base/key-parts.js";
+import { type KeyPart, keyPartAt } from "../../../base/keys/key-parts.js";
 import { nameText } from "../format.js";
 import { useAbout } from "../hooks.js";
 import { keyRoute, partRoute, routeHash } from "../route.js";

@@ -1,7 +1,7 @@
 /** The action menus for a key, for a prefix, and for several selected rows. */
 import type { JSX } from "preact";
 import { useState } from "preact/hooks";
-import type { KeyPart } from "../../../base/key-parts.js";
+import type { KeyPart } from "../../../base/keys/key-parts.js";
 import type { PartList, WritePermission } from "../../messages.js";
 import { callApi, download } from "../api-client.js";
 import { Icon } from "../controls/icon.js";

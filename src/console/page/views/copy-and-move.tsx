@@ -1,7 +1,7 @@
 /** The dialog for copying or renaming a key, or all keys under a prefix. */
 import type { JSX } from "preact";
 import { useState } from "preact/hooks";
-import type { KeyPart } from "../../../base/key-parts.js";
+import type { KeyPart } from "../../../base/keys/key-parts.js";
 import type { TransferResult } from "../../messages.js";
 import { callApi } from "../api-client.js";
 import { Checkbox, ConfirmDialog, NameField, useWork } from "../controls/dialog.js";

@@ -1,7 +1,7 @@
 /** The user's favourite keys and prefixes: the star button and the list of shortcuts. */
 import { createContext, type JSX } from "preact";
 import { useContext, useMemo, useState } from "preact/hooks";
-import type { KeyPart } from "../../../base/key-parts.js";
+import type { KeyPart } from "../../../base/keys/key-parts.js";
 import type { ApiRequest, PartList } from "../../messages.js";
 import { callApi } from "../api-client.js";
 import { ErrorMessage } from "../controls/dialog.js";

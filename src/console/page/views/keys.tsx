@@ -1,7 +1,7 @@
 /** The Keys view: the tree or search results on one side, and the selected key or prefix on the other. Small screens show one pane. */
 import type { JSX } from "preact";
 import { useEffect, useLayoutEffect, useMemo, useRef, useState } from "preact/hooks";
-import type { KeyPart } from "../../../base/key-parts.js";
+import type { KeyPart } from "../../../base/keys/key-parts.js";
 import { Icon } from "../controls/icon.js";
 import { Name } from "../controls/names.js";
 import { drafts } from "../drafts.js";

@@ -1,7 +1,7 @@
 /** A sortable table of the direct children of a prefix, with sizes, value previews, last changes, TTLs and multiple selection. */
 import type { JSX } from "preact";
 import { useLayoutEffect, useMemo, useState } from "preact/hooks";
-import type { KeyPart } from "../../../base/key-parts.js";
+import type { KeyPart } from "../../../base/keys/key-parts.js";
 import type { Branch, Preview } from "../../messages.js";
 import { ErrorMessage } from "../controls/dialog.js";
 import { GzipBadge } from "../controls/gzip-badge.js";

@@ -1,7 +1,7 @@
 /** The key tree component, with keyboard navigation. */
 import type { JSX } from "preact";
 import { useLayoutEffect, useMemo } from "preact/hooks";
-import type { KeyPart } from "../../../base/key-parts.js";
+import type { KeyPart } from "../../../base/keys/key-parts.js";
 import { ErrorMessage } from "../controls/dialog.js";
 import { Icon } from "../controls/icon.js";
 import { Name } from "../controls/names.js";

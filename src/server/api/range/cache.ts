@@ -1,7 +1,7 @@
 /** The cached strategy: identical requests share a response until the next write. Only reads of the latest revision are cached. */
 
 import type { RangeRequest } from "../../../../proto/gen/etcd/rpc.js";
-import { keyText } from "../../../base/keys.js";
+import { keyText } from "../../../base/keys/keys.js";
 import type { Encoded } from "../../../serving/grpc/handler-types.js";
 import type { Replica } from "../../replica/types.js";
 import type { Caller } from "../../state/auth-types.js";

@@ -10,7 +10,7 @@
  * | worker   | the same, but reading the keys would block the event loop          | `readOnWorker`, whole.ts   |
  */
 import { type RangeRequest, RangeRequest_SortOrder, RangeRequest_SortTarget } from "../../../../proto/gen/etcd/rpc.js";
-import type { Mutex } from "../../../base/mutex.js";
+import type { Mutex } from "../../../base/async/mutex.js";
 import type { Encoded } from "../../../serving/grpc/handler-types.js";
 import { needsWorker, type ReadCall, type SlicedReadDependencies } from "../local-reads.js";
 import { type RangeResponseCache, readCached } from "./cache.js";

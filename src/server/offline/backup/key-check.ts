@@ -5,7 +5,7 @@ import { describeTime } from "../../../backup/format/errors.js";
 import type { Segment, Snapshot } from "../../../backup/format/names.js";
 import { type Chunks, fromChunks, type ReadOptions, readObject } from "../../../backup/format/payload.js";
 import type { Manifest } from "../../../backup/format/snapshot.js";
-import { formatCount } from "../../../base/format-numbers.js";
+import { formatCount } from "../../../base/text/format-numbers.js";
 
 /** Check an object only after its checksum has matched, because a damaged header looks like a wrong key. */
 export class KeyCheck {

@@ -8,7 +8,7 @@ import { BackupRefused, DamagedObject, DivergedHistory } from "../../../backup/f
 import type { Segment, Snapshot } from "../../../backup/format/names.js";
 import type { Checkpoint, LogEntry } from "../../../backup/format/segment.js";
 import { errorMessage } from "../../../base/error-values.js";
-import { freeBytesIn } from "../../../base/free-space.js";
+import { freeBytesIn } from "../../../base/files/free-space.js";
 import { limitGarbage } from "../../../runtime/bun-garbage.js";
 import { firstStateFile } from "../../sqlite/data-directory-files.js";
 import { StorageFailure } from "../../sqlite/storage-errors.js";

@@ -4,7 +4,7 @@
  */
 import type { SpaceAnswer } from "../../../../proto/gen/internal/peer.js";
 import { status, WireError } from "../../../../proto/status.js";
-import { isSystemError } from "../../../base/system-errors.js";
+import { isSystemError } from "../../../base/go/system-errors.js";
 import { usedBytes } from "../../state/quota-size.js";
 import type { Applied, CommandBody, StateReader } from "../../state/types.js";
 import type { DiskSpace } from "../ballast.js";

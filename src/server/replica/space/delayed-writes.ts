@@ -3,7 +3,7 @@
  * refused only if it still does not fit then. No I/O and no timers: the caller passes the state of the store at every tick.
  */
 import { status, WireError, type WireStatus } from "../../../../proto/status.js";
-import { errorIfAborted } from "../../../base/cancellation.js";
+import { errorIfAborted } from "../../../base/async/cancellation.js";
 import type { WaitOptions } from "../types.js";
 import type { StoreUsage } from "./pressure-compaction.js";
 

@@ -1,8 +1,8 @@
 /** Finds the key prefixes that hold the most live data, for the log of a member whose store is full. */
 import { RangeRequest } from "../../../../proto/gen/etcd/rpc.js";
-import { pause } from "../../../base/cancellation.js";
-import { goQuote } from "../../../base/go-formats.js";
-import { keyBytes, keyBytesAfter, keyText, topLevelPrefix } from "../../../base/keys.js";
+import { pause } from "../../../base/async/cancellation.js";
+import { goQuote } from "../../../base/go/go-formats.js";
+import { keyBytes, keyBytesAfter, keyText, topLevelPrefix } from "../../../base/keys/keys.js";
 import type { Clock } from "../../../runtime/clock.js";
 import { decodeKey } from "../../state/key-value-codec.js";
 import type { StateReader } from "../../state/types.js";

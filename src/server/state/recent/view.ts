@@ -2,7 +2,7 @@
  * One connection's view of the recent changes, which are the changes that the key index does not include yet. They are in up to two
  * memtables. The `active` memtable receives new changes, while the `merging` one is being written to the index in key order.
  */
-import { keyBytesAfter } from "../../../base/keys.js";
+import { keyBytesAfter } from "../../../base/keys/keys.js";
 import type { KeyRow } from "../../sqlite/checksum.js";
 import { noBytes } from "../key-value-codec.js";
 import type { IdUpdate, UncommittedRows } from "../revision-table.js";

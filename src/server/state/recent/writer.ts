@@ -10,7 +10,7 @@
  * - A slot is reused only after the commit that made it obsolete.
  */
 import { invariant } from "../../../base/invariant.js";
-import { keyBytesAfter } from "../../../base/keys.js";
+import { keyBytesAfter } from "../../../base/keys/keys.js";
 import type { KeyTable } from "../key-table.js";
 import { noBytes } from "../key-value-codec.js";
 import { revisionId, revisionOf, type StoredRevision } from "../revision-table.js";

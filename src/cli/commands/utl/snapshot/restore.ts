@@ -2,9 +2,9 @@
 
 import * as Args from "@oclif/core/args";
 import * as Flags from "@oclif/core/flags";
-import { utf8Path } from "../../../../base/file-names.js";
-import { hexId } from "../../../../base/format-numbers.js";
+import { utf8Path } from "../../../../base/files/file-names.js";
 import { abortOnInterrupt, reraiseSignal } from "../../../../base/signals.js";
+import { hexId } from "../../../../base/text/format-numbers.js";
 import type { Call } from "../../../base-command.js";
 import { integer } from "../../../command-line/flags.js";
 import { badArguments } from "../../../failure.js";

@@ -1,7 +1,7 @@
 /** `utl snapshot status`: prints the hash, revision, size and version of a snapshot. */
 
 import * as Args from "@oclif/core/args";
-import { utf8Path } from "../../../../base/file-names.js";
+import { utf8Path } from "../../../../base/files/file-names.js";
 import type { Call } from "../../../base-command.js";
 import { badArguments } from "../../../failure.js";
 import { warnIfIncomplete, withOfflineTools } from "../../../tasks/offline-tools.js";

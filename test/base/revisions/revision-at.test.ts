@@ -1,0 +1,34 @@
+/** Warnings when a revision is looked up by time. */
+import { expect, it, vi } from "vitest";
+import { findRevision } from "../../../src/base/revisions/revision-at.js";
+import type { Calls } from "../../../src/client/calls/send-rpc.js";
+import { silent } from "../../../src/client/options.js";
+import { revisionAt } from "../../../src/client/revision-times.js";
+
+const past = { time: new Date(100_250), isWholeSecond: false };
+const format = (time: Date): string => `${time.getTime()}`;
+const response = { revision: 7n, uncertain: false, earliestSeconds: 1n };
+const olderServer = async ({ seconds }: { seconds: bigint }) => ({ ...response, revision: seconds < 100n ? 4n : 7n });
+const restoredServer = async () => ({ ...response, orderedRevision: 7n, uncertain: true, backupEndMs: 50_000n });
+
+it("warns about all writes of the second if the server records whole seconds", async () => {
+  expect((await findRevision(olderServer, past, format)).unordered).toBe(
+    "revisions 5 to 7 are included, but may be later than 100250: written within the same second",
+  );
+});
+
+it("reports where the history of a restored backup ends", async () => {
+  expect(await findRevision(restoredServer, past, format)).toMatchObject({
+    unordered: undefined,
+    missing: expect.stringMatching(/restored from a backup whose history ends at 50000$/) as string,
+  });
+});
+
+it("emits one process warning about missing history if the client has no logger", async () => {
+  using emitWarning = vi.spyOn(process, "emitWarning").mockReturnValue();
+  const calls = { unary: restoredServer, context: { settings: { log: silent } } } as unknown as Calls;
+  for (let count = 0; count < 2; count++) expect(await revisionAt(calls, past.time, {})).toBe(7n);
+  expect(emitWarning.mock.calls).toEqual([
+    [expect.stringContaining("restored from a backup"), { code: "LITECD_HISTORY_INCOMPLETE" }],
+  ]);
+});
