@@ -51,11 +51,11 @@ const quickOnLitecd = [
   take("calls parts slow-readers", "test/serving/grpc"),
   take("raft raft-log sqlite watch peer/codec peer/peer-server peer/send-queue", "test/server"),
   take(
-    "auth-store compaction-step consistency durability hash key-value-codec lease state-machine membership-commands power-loss range restore-and-import txn put-and-delete",
+    "auth/auth-store kv/compaction-step checks/consistency file/durability checks/hash kv/key-value-codec lease state-machine membership-commands file/power-loss kv/range file/restore-and-import kv/txn kv/put-and-delete",
     "test/server/state",
   ),
   take(
-    "cluster linearizable-reads membership-changes power-loss proposals replica snapshot-transfer",
+    "cluster linearizable-reads membership/membership-changes power-loss proposals replica snapshots/snapshot-transfer",
     "test/server/replica",
   ),
   take("codec values namespace retry routing lease-renewals watch-resume-position", "test/client"),

@@ -41,7 +41,7 @@ import { storeOwnAddress } from "./member/own-address.js";
 import { openSecurity, type Security } from "./member/tls-setup.js";
 import { observeCalls } from "./metrics/call-latency.js";
 import { observeReads } from "./metrics/replica.js";
-import type { LeaseControl } from "./replica/lease-control.js";
+import type { LeaseControl } from "./replica/leases/lease-control.js";
 import { quotaBytes } from "./state/quota-size.js";
 import { openTracing } from "./tracing/lazy-tracing.js";
 import type { Tracing } from "./tracing/tracing.js";

@@ -6,7 +6,7 @@ import { afterEach, describe, expect, it } from "vitest";
 import { Code } from "../../proto/status.js";
 import { createClient, type EtcdClient } from "../../src/client/index.js";
 import { verifySnapshot } from "../../src/server/offline/index.js";
-import { StateStore } from "../../src/server/state/state-file-connection.js";
+import { StateStore } from "../../src/server/state/file/state-file-connection.js";
 import { Cluster } from "../support/cluster.js";
 import { litecd, type Member } from "../support/member.js";
 import { noSmallDisk, SmallDisk } from "../support/small-disk.js";

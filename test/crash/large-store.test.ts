@@ -3,7 +3,7 @@
  * and no key that was never written.
  */
 import { expect, it } from "vitest";
-import { defaultLimits } from "../../src/server/state/recent/memory.js";
+import { defaultLimits } from "../../src/server/state/index/memory.js";
 import { litecd, Member } from "../support/member.js";
 import { type RawClient, rawClient } from "../support/raw-client.js";
 import { readStoredState } from "../support/state-file.js";

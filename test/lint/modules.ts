@@ -28,6 +28,8 @@ const failure = "src/cli/failure.ts";
 const below = [base, sdk, admin, "proto/", failure];
 const consoleMessages = ["src/console/messages.ts", "src/console/cluster-messages.ts"];
 const raftTypes = "src/server/raft/types.ts";
+/** The replica and its larger components form one layer. */
+const replica = ["replica", "maintenance", "space"].map((name) => `src/server/${name}/`);
 const sqlite = "src/server/sqlite/";
 const metrics = "src/serving/metrics/";
 const flags = "src/serving/flags.ts";
@@ -135,11 +137,12 @@ const modules: readonly Module[] = [
     prefix: "src/server/workers/",
     mayImport: [base, runtime, raftTypes, sqlite, "src/server/raft-log/", "src/server/state/", "proto/"],
   },
-  {
-    prefix: "src/server/replica/",
+  ...replica.map((prefix) => ({
+    prefix,
     mayImport: [
       base,
       runtime,
+      ...replica,
       // The replica uses the Raft core and the storage only through their interfaces.
       ...["core", "membership", "types"].map((file) => `src/server/raft/${file}.ts`),
       ...["data-directory-files", "storage-errors"].map((file) => `${sqlite}${file}.ts`),
@@ -148,7 +151,7 @@ const modules: readonly Module[] = [
       "src/server/workers/runner-interfaces.ts",
       "proto/",
     ],
-  },
+  })),
   {
     prefix: "src/server/watch/",
     mayImport: [base, watchEvents, watchContention, "src/server/state/types.ts", "proto/"],
@@ -261,7 +264,7 @@ const modules: readonly Module[] = [
       metrics,
       raftTypes,
       "src/server/config/config.ts",
-      "src/server/replica/",
+      ...replica,
       "src/server/state/",
       "proto/",
     ],
@@ -344,8 +347,8 @@ export const pureModules: readonly string[] = ["src/server/raft/", "src/server/s
 
 /** Files of pure modules that may import `node:fs`, because they manage the state files. */
 export const mayUseFs: readonly string[] = [
-  "src/server/state/inspect-state-file.ts",
-  "src/server/state/state-file-connection.ts",
+  "src/server/state/file/inspect-state-file.ts",
+  "src/server/state/file/state-file-connection.ts",
 ];
 
 /** Modules that never yield to the event loop, so no other code runs in the middle of their functions. */

@@ -114,7 +114,7 @@ describe("layering", () => {
   it.each([
     ["src/server/raft/core.ts", 'import { invariant } from "../../base/invariant.js";'],
     ["src/server/raft-log/log-store.ts", 'import type { Entry } from "../raft/types.js";'],
-    ["src/server/state/put-and-delete.ts", 'import { statuses } from "../../../proto/status.js";'],
+    ["src/server/state/kv/put-and-delete.ts", 'import { statuses } from "../../../proto/status.js";'],
     ["src/admin/connection/connection.ts", 'import { connect } from "../client/index.js";'],
     ["src/server/server.ts", 'import { Hub } from "./watch/hub.js";'],
     ["src/server/api/kv.ts", '// import { serve } from "../grpc/server.js";'],
@@ -125,7 +125,7 @@ describe("layering", () => {
 
   it("assigns a file to the module with the longest prefix", () => {
     expect(findModule("src/server/server.ts")?.prefix).toBe("src/server/server.ts");
-    expect(findModule("src/server/state/range.ts")?.prefix).toBe("src/server/state/");
+    expect(findModule("src/server/state/kv/range.ts")?.prefix).toBe("src/server/state/");
   });
 });
 
@@ -164,7 +164,7 @@ describe("purity", () => {
     ["src/server/state/state-machine.ts", "const started = new Date();"],
     ["src/server/state/lease.ts", "const id = crypto.randomUUID();"],
     ["src/server/state/lease.ts", 'console.log("granted");'],
-    ["src/server/state/range.ts", "keys.sort((a, b) => a.localeCompare(b));"],
+    ["src/server/state/kv/range.ts", "keys.sort((a, b) => a.localeCompare(b));"],
     ["src/server/raft/in-memory-log.ts", 'import { readFileSync } from "node:fs";'],
     ["src/server/state/state-machine.ts", 'import { randomBytes } from "node:crypto";'],
     ["src/server/state/state-machine.ts", "const text = `at ${Date.now()}`;"],
@@ -179,11 +179,11 @@ describe("purity", () => {
 
   it.each([
     ["src/server/state/state-machine.ts", 'import { crc32 } from "node:zlib";'],
-    ["src/server/state/state-file-connection.ts", 'import { statSync } from "node:fs";'],
+    ["src/server/state/file/state-file-connection.ts", 'import { statSync } from "node:fs";'],
     ["src/server/raft/core.ts", "// Not a Date, not a process: the tick comes in as an event."],
     ["src/server/raft/core.ts", 'invariant(ok, "process the Date of performance");'],
     ["src/server/raft/core.ts", "this.process(event); const row = { process: 1 };"],
-    ["src/server/state/range.ts", "interface Source { fetch(order: Order, rowsMax: number): Row[] }"],
+    ["src/server/state/kv/range.ts", "interface Source { fetch(order: Order, rowsMax: number): Row[] }"],
     ["src/server/replica/replica.ts", "const now = Date.now();"],
   ])("accepts in %s: %s", (path, text) => {
     expect(broken(path, text)).toEqual([]);
@@ -197,7 +197,7 @@ describe("synchronous modules", () => {
     ["src/server/state/state-machine.ts", "const apply = async () => {};"],
     ["src/server/watch/hub.ts", "await flush();"],
     ["src/server/watch/hub.ts", "flush().then(() => undefined);"],
-    ["src/server/state/state-file-connection.ts", "setImmediate(() => checkpoint());"],
+    ["src/server/state/file/state-file-connection.ts", "setImmediate(() => checkpoint());"],
     ["src/server/watch/hub.ts", "class Hub { async flush() {} }"],
     ["src/server/watch/hub.ts", "for await (const event of events) send(event);"],
     ["src/server/watch/hub.ts", "await using stream = open();"],

@@ -11,7 +11,7 @@ import { createClient, type EtcdClient } from "../../src/client/index.js";
 import type { Logger } from "../../src/runtime/logger.js";
 import { parseConfig } from "../../src/server/config/parse.js";
 import { createLayout } from "../../src/server/dev/directories-and-ports.js";
-import { snapshotFilesIn } from "../../src/server/replica/snapshot-files.js";
+import { snapshotFilesIn } from "../../src/server/replica/snapshots/snapshot-files.js";
 import { type RunningServer, startServerWith } from "../../src/server/server.js";
 import { makeCertificates } from "../../src/server/testing/local-server.js";
 import { litectl } from "../cli/captured.js";

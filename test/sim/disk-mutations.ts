@@ -45,7 +45,7 @@ export const diskMutations: readonly Mutation[] = [
     only: ["defrag", "power", "cutWrite"],
     patches: [
       {
-        file: "src/server/state/state-file-connection.ts",
+        file: "src/server/state/file/state-file-connection.ts",
         find: "this.#database.writeCopy(() => syncDirectory(dirname(path)));",
         replace: "dirname(path);",
       },
@@ -62,7 +62,7 @@ export const diskMutations: readonly Mutation[] = [
     only: ["defrag", "power", "cutWrite"],
     patches: [
       {
-        file: "src/server/state/state-file-connection.ts",
+        file: "src/server/state/file/state-file-connection.ts",
         find: "this.#database.writeCopy(() => syncFile(path));",
         replace: "",
       },

@@ -1,8 +1,8 @@
 /** Mutations of the rules for automatic membership, which the `--join` scenario must find. */
 import type { Mutation } from "./mutations.js";
 
-const rules = "src/server/replica/admission-rules.ts";
-const admissions = "src/server/replica/admissions.ts";
+const rules = "src/server/replica/membership/admission-rules.ts";
+const admissions = "src/server/replica/membership/admissions.ts";
 const scenario = { join: true, seeds: 40, minutes: 1 } as const;
 
 export const joinMutations: readonly Mutation[] = [

@@ -57,7 +57,7 @@ export const mutations: readonly Mutation[] = [
     bug: "a restarted member forgets which revisions are still waiting for a timestamp from their term",
     patches: [
       {
-        file: "src/server/state/timestamp-recorder.ts",
+        file: "src/server/state/time/timestamp-recorder.ts",
         find: 'if (waitingFrom !== this.#waitingFrom) meta.putNumber("time_waiting", waitingFrom);',
         replace: "",
       },
@@ -225,7 +225,7 @@ export const mutations: readonly Mutation[] = [
     only: ["compact"],
     patches: [
       {
-        file: "src/server/state/compaction-step.ts",
+        file: "src/server/state/kv/compaction-step.ts",
         find: "smaller(last + 1n, revisionId(compactRevision, 0))",
         replace: "last + 1n",
       },
@@ -248,7 +248,7 @@ export const mutations: readonly Mutation[] = [
     only: ["defrag"],
     patches: [
       {
-        file: "src/server/replica/copy-catch-up.ts",
+        file: "src/server/maintenance/copy-catch-up.ts",
         find: "const resume = await pauseApplying();",
         replace: "const resume = () => undefined;",
       },
@@ -278,7 +278,7 @@ export const mutations: readonly Mutation[] = [
     only: ["defrag", "crash"],
     patches: [
       {
-        file: "src/server/replica/defragmentation.ts",
+        file: "src/server/maintenance/defragmentation.ts",
         find: "return copied.appliedIndex;",
         replace: "return this.options.core.appliedIndex;",
       },
@@ -426,12 +426,12 @@ export const mutations: readonly Mutation[] = [
     bug: "a lease is renewed while its revocation is in flight (etcd 20615)",
     patches: [
       {
-        file: "src/server/replica/lease-expiry.ts",
+        file: "src/server/replica/leases/lease-expiry.ts",
         find: "return lease !== undefined && this.isExpired(lease);",
         replace: "return lease !== undefined && lease.ttlSeconds < 0;",
       },
       {
-        file: "src/server/replica/lease-expiry.ts",
+        file: "src/server/replica/leases/lease-expiry.ts",
         find: "if (lease === undefined || this.isExpired(lease)) return undefined;",
         replace: "if (lease === undefined) return undefined;",
       },
@@ -462,7 +462,7 @@ export const mutations: readonly Mutation[] = [
     only: ["stateRot", "pause", "crash"],
     patches: [
       {
-        file: "src/server/state/revision-table.ts",
+        file: "src/server/state/kv/revision-table.ts",
         find: "if (crc !== revisionChecksum(id, previous, deleted, pairChecksum(kv)))",
         replace: "if (crc < 0)",
       },

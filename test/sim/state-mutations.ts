@@ -1,8 +1,8 @@
 /** Mutations that plant bugs in the lagging key index and in the group commit of the state. See mutations.ts. */
 import type { Mutation } from "./mutations.js";
 
-const writer = "src/server/state/recent/writer.ts";
-const connection = "src/server/state/state-file-connection.ts";
+const writer = "src/server/state/index/writer.ts";
+const connection = "src/server/state/file/state-file-connection.ts";
 
 export const stateMutations: readonly Mutation[] = [
   {
@@ -29,7 +29,7 @@ export const stateMutations: readonly Mutation[] = [
     only: [],
     patches: [
       {
-        file: "src/server/state/key-table.ts",
+        file: "src/server/state/index/key-table.ts",
         find: "this.#gaps.fill(keyText(first.key), keyText(last.key));",
         replace: "",
       },
@@ -60,7 +60,7 @@ export const stateMutations: readonly Mutation[] = [
     only: ["crash"],
     patches: [
       {
-        file: "src/server/state/recent/index-lag.ts",
+        file: "src/server/state/index/index-lag.ts",
         find: 'meta.putOrRemove("merge_key", lag?.merge?.key);',
         replace: 'meta.putOrRemove("merge_key", undefined);',
       },
@@ -75,7 +75,7 @@ export const stateMutations: readonly Mutation[] = [
     only: ["compact"],
     patches: [
       {
-        file: "src/server/state/compaction-step.ts",
+        file: "src/server/state/kv/compaction-step.ts",
         find: "store.writer.indexedRevision < compactRevision",
         replace: "store.writer.indexedRevision < 0",
       },
@@ -117,7 +117,7 @@ export const stateMutations: readonly Mutation[] = [
     only: [],
     patches: [
       {
-        file: "src/server/state/open-state.ts",
+        file: "src/server/state/file/open-state.ts",
         find: "this.#store.writeDurably(() => this.#store.tables.meta.putNumber(",
         replace:
           "if (this.walFrames() !== undefined) this.#store.writeDurably(() => this.#store.tables.meta.putNumber(",

@@ -12,8 +12,8 @@ import { type SnapshotUpload, writeSnapshot } from "../../src/backup/format/snap
 import { openStore } from "../../src/backup/store/open.js";
 import type { Entry } from "../../src/server/raft/types.js";
 import { encodeCommand, encodeTimeMark } from "../../src/server/state/command-codec.js";
-import { openState } from "../../src/server/state/open-state.js";
-import { packSpan } from "../../src/server/state/timestamp-milliseconds.js";
+import { openState } from "../../src/server/state/file/open-state.js";
+import { packSpan } from "../../src/server/state/time/timestamp-milliseconds.js";
 import type { CommandBody, State } from "../../src/server/state/types.js";
 
 /** 2026-12-10T00:00:00Z. The state machine ignores times before December 2026. */

@@ -12,7 +12,7 @@ import type { Clock } from "../../runtime/clock.js";
 import type { LogFields, Logger } from "../../runtime/logger.js";
 import type { CallContext } from "../../serving/grpc/handler-types.js";
 import type { Replica } from "../replica/types.js";
-import type { Caller } from "../state/auth-types.js";
+import type { Caller } from "../state/auth/auth-types.js";
 
 /** Log message and fields for an administrative change. */
 export interface Change {

@@ -14,7 +14,7 @@ import type {
 } from "../../../proto/gen/etcd/rpc.js";
 import { status, WireError } from "../../../proto/status.js";
 import type { CallContext } from "../../serving/grpc/handler-types.js";
-import type { AuthView, Caller, Permission, Role } from "../state/auth-types.js";
+import type { AuthView, Caller, Permission, Role } from "../state/auth/auth-types.js";
 import { type AuthChange, describeAuthChange } from "./audit-log.js";
 import { CallOptions } from "./call-options.js";
 import type { GuardedDependencies } from "./dependencies.js";

@@ -1,7 +1,7 @@
 /** Proposal options for an API call. The abort signal is created lazily, so it is read from the call's context only when needed. */
 import { type CallContext, clientId } from "../../serving/grpc/handler-types.js";
 import type { ProposeOptions } from "../replica/types.js";
-import type { Caller } from "../state/auth-types.js";
+import type { Caller } from "../state/auth/auth-types.js";
 
 export class CallOptions implements ProposeOptions {
   readonly caller: Caller;

@@ -10,7 +10,7 @@
 import { status, WireError } from "../../../proto/status.js";
 import type { CallContext } from "../../serving/grpc/handler-types.js";
 import type { Replica } from "../replica/types.js";
-import { anonymousCaller, type Caller, type KeyRange } from "../state/auth-types.js";
+import { anonymousCaller, type Caller, type KeyRange } from "../state/auth/auth-types.js";
 import type { WatchPermission } from "../watch/watcher.js";
 import type { TokenProvider } from "./tokens.js";
 

@@ -4,7 +4,7 @@ import * as rpc from "../../../proto/gen/etcd/rpc.js";
 import { yieldToEventLoop } from "../../base/async/cancellation.js";
 import { Mutex } from "../../base/async/mutex.js";
 import type { CallContext, Encoded } from "../../serving/grpc/handler-types.js";
-import { isReadOnly } from "../state/txn.js";
+import { isReadOnly } from "../state/kv/txn.js";
 import { CallOptions } from "./call-options.js";
 import type { GuardedDependencies } from "./dependencies.js";
 import {

@@ -3,7 +3,7 @@
 import * as rpc from "../../../proto/gen/etcd/rpc.js";
 import { Mutex } from "../../base/async/mutex.js";
 import type { CallContext, Encoded } from "../../serving/grpc/handler-types.js";
-import { orderLeases } from "../state/long-read-estimate.js";
+import { orderLeases } from "../state/kv/long-read-estimate.js";
 import { CallOptions } from "./call-options.js";
 import type { GuardedDependencies } from "./dependencies.js";
 import { type LongReadDependencies, runOnWorkerIfLong } from "./local-reads.js";

@@ -8,7 +8,7 @@ import { abortError } from "../../base/async/cancellation.js";
 import type { Mutex } from "../../base/async/mutex.js";
 import { invariant } from "../../base/invariant.js";
 import { type CallContext, clientId } from "../../serving/grpc/handler-types.js";
-import type { Caller } from "../state/auth-types.js";
+import type { Caller } from "../state/auth/auth-types.js";
 import type { EncodedRead, ReadOutcome, StateReader, WholeRead } from "../state/types.js";
 import type { GuardedDependencies, ObservedRead } from "./dependencies.js";
 import type { ReadSlices } from "./read-slices.js";

@@ -12,7 +12,7 @@ import {
 import { status, WireError } from "../../../proto/status.js";
 import type { CallContext } from "../../serving/grpc/handler-types.js";
 import type { Replica } from "../replica/types.js";
-import { serverCaller } from "../state/auth-types.js";
+import { serverCaller } from "../state/auth/auth-types.js";
 import { countedBytes, quotaBytes } from "../state/quota-size.js";
 import type { GuardedDependencies } from "./dependencies.js";
 

@@ -6,8 +6,8 @@ import type * as times from "../../../proto/gen/litecd/times.js";
 import { Code, status, WireError } from "../../../proto/status.js";
 import { yieldToEventLoop } from "../../base/async/cancellation.js";
 import type { CallContext } from "../../serving/grpc/handler-types.js";
-import type { Caller } from "../state/auth-types.js";
-import type { TimestampResult } from "../state/timestamp-types.js";
+import type { Caller } from "../state/auth/auth-types.js";
+import type { TimestampResult } from "../state/time/timestamp-types.js";
 import type { GuardedDependencies } from "./dependencies.js";
 import { headerAt, headerNow, type TimesHandlers } from "./types.js";
 

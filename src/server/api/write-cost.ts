@@ -5,9 +5,9 @@ import { status, WireError } from "../../../proto/status.js";
 import { linkSignals } from "../../base/async/abort.js";
 import { deadline, orAborted } from "../../base/async/cancellation.js";
 import { type CallContext, clientId } from "../../serving/grpc/handler-types.js";
-import type { Caller } from "../state/auth-types.js";
-import { costMin, mayBeExpensive } from "../state/txn-cost.js";
-import { hasManyScans } from "../state/txn-scans.js";
+import type { Caller } from "../state/auth/auth-types.js";
+import { costMin, mayBeExpensive } from "../state/kv/txn-cost.js";
+import { hasManyScans } from "../state/kv/txn-scans.js";
 import type { ApiDependencies } from "./dependencies.js";
 import { type ReadCall, runOnWorkerIfLong, type SlicedReadDependencies } from "./local-reads.js";
 

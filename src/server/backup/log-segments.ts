@@ -6,8 +6,8 @@ import type { Entry } from "../raft/types.js";
 import type { BackupAccess } from "../replica/backup-access.js";
 import type { CommittedState } from "../state/backup-types.js";
 import { decodeCommand } from "../state/command-codec.js";
-import { unpackSpan } from "../state/timestamp-milliseconds.js";
-import { secondsMin } from "../state/timestamp-recorder.js";
+import { unpackSpan } from "../state/time/timestamp-milliseconds.js";
+import { secondsMin } from "../state/time/timestamp-recorder.js";
 
 export interface LogPosition {
   readonly index: number;

@@ -6,7 +6,7 @@ import { BackupCause, type BackupProblem, BackupState } from "../../../proto/gen
 import { status, WireError } from "../../../proto/status.js";
 import { formatSpan } from "../../backup/verdict.js";
 import type { BackupAccess } from "../replica/backup-access.js";
-import { failureToError } from "../replica/leader-calls.js";
+import { failureToError } from "../replica/leadership/leader-calls.js";
 import type { Peers, Replica } from "../replica/types.js";
 import { describeRecipients } from "./recipients.js";
 

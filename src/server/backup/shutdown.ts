@@ -5,7 +5,7 @@
  */
 import { readTimeline } from "../../backup/format/catalog.js";
 import { pause } from "../../base/async/cancellation.js";
-import { quorumReachable } from "../replica/quorum-reachable.js";
+import { quorumReachable } from "../replica/leadership/quorum-reachable.js";
 import type { Peers } from "../replica/types.js";
 import { OpenChain } from "./open-chain.js";
 import { hasRecordedRecipients, WrongRecipients } from "./recipients.js";

@@ -10,7 +10,7 @@ import { parseHostAndPort } from "../../serving/listen/urls.js";
 import { RefusalLog } from "../../serving/tls/acceptor.js";
 import { parsePeerUrl } from "../peer/client-connection.js";
 import { hostNames } from "../peer/host-names.js";
-import type { Admissions } from "../replica/admissions.js";
+import type { Admissions } from "../replica/membership/admissions.js";
 import type { Replica, WaitOptions } from "../replica/types.js";
 import { toJsonPeer } from "./files.js";
 import { GuessLimit } from "./guess-limit.js";

@@ -4,7 +4,7 @@ import type { Logger } from "../../runtime/logger.js";
 import type { ServerConfig } from "../config/config.js";
 import type { Member } from "../member/member.js";
 import { storeOwnAddress } from "../member/own-address.js";
-import { Admissions } from "../replica/admissions.js";
+import { Admissions } from "../replica/membership/admissions.js";
 import type { RunningExtension } from "../server.js";
 import { CaRotation } from "./ca-rotation.js";
 import { CaSync } from "./ca-sync.js";

@@ -8,7 +8,7 @@ import type { CallContext } from "../../serving/grpc/handler-types.js";
 import { truncateForLog } from "../api/audit-log.js";
 import type { GuardedDependencies } from "../api/dependencies.js";
 import { headerNow, type TrustHandlers } from "../api/types.js";
-import type { Caller } from "../state/auth-types.js";
+import type { Caller } from "../state/auth/auth-types.js";
 import { type CaRotation, precondition } from "./ca-rotation.js";
 import { isDeletedUser, issuedBy } from "./client-check.js";
 import { describeObstacles } from "./finish-check.js";

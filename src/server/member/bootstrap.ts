@@ -25,7 +25,7 @@ import { resolveInitialCluster } from "../discovery/initial-members.js";
 import { PeerIsEtcd } from "../peer/client-connection.js";
 import { isValidOrigin } from "../raft-log/origin.js";
 import type { Bootstrap } from "../raft-log/types.js";
-import { peerAddressesIn } from "../state/offline-raft-log-rewrite.js";
+import { peerAddressesIn } from "../state/file/offline-raft-log-rewrite.js";
 import type { Member } from "../state/types.js";
 import type { Durable } from "../workers/threaded-runners.js";
 

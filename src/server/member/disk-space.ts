@@ -11,6 +11,9 @@ import { isSystemError } from "../../base/go/system-errors.js";
 import type { Clock } from "../../runtime/clock.js";
 import type { Logger } from "../../runtime/logger.js";
 import { isSpaceAlarmRaised, raiseSpaceAlarm } from "../api/quota.js";
+import type { ExpectedFile } from "../maintenance/defragmentation.js";
+import type { LocalReplica } from "../replica/replica.js";
+import type { Replica } from "../replica/types.js";
 import {
   type DiskSpace,
   diskSpace,
@@ -21,10 +24,7 @@ import {
   reserveBytes,
   resumeBytes,
   writeBallast,
-} from "../replica/ballast.js";
-import type { ExpectedFile } from "../replica/defragmentation.js";
-import type { LocalReplica } from "../replica/replica.js";
-import type { Replica } from "../replica/types.js";
+} from "../space/ballast.js";
 import { countedBytes } from "../state/quota-size.js";
 import type { Applied } from "../state/types.js";
 

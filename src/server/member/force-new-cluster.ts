@@ -1,6 +1,6 @@
 /**
  * Implements `--force-new-cluster` and its safety checks. The flag is ignored if the previous start also used it, and is refused while the
- * other members have a quorum. The Raft log is rewritten in state/offline-raft-log-rewrite.ts.
+ * other members have a quorum. The Raft log is rewritten in state/file/offline-raft-log-rewrite.ts.
  */
 import type { ClusterViewAnswer, MemberRecord, Question } from "../../../proto/gen/internal/peer.js";
 import { systemRandom } from "../../runtime/clock.js";
@@ -14,7 +14,7 @@ import {
   writeOriginRecord,
 } from "../raft-log/origin.js";
 import type { Identity } from "../raft-log/types.js";
-import { forceNewCluster, forciblyRemovedMembers, peerAddressesIn } from "../state/offline-raft-log-rewrite.js";
+import { forceNewCluster, forciblyRemovedMembers, peerAddressesIn } from "../state/file/offline-raft-log-rewrite.js";
 import type { Durable } from "../workers/threaded-runners.js";
 import { type BootstrapOptions, orUndefined } from "./bootstrap.js";
 import { type DurableOptions, openStores } from "./data-directory.js";

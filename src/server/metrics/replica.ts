@@ -5,7 +5,7 @@ import type { Metrics } from "../../serving/metrics/definitions.js";
 import type { Histogram } from "../../serving/metrics/instruments.js";
 import type { ObservedRead } from "../api/dependencies.js";
 import type { ReplicaObserver } from "../replica/options.js";
-import { decodePair } from "../state/key-value-codec.js";
+import { decodePair } from "../state/kv/key-value-codec.js";
 import type { RangeChunk, RangeResult } from "../state/types.js";
 import type { AppliedBatch } from "../workers/runner-interfaces.js";
 import { type AppliedCommand, commandsIn } from "../workers/stopwatch.js";

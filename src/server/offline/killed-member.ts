@@ -6,7 +6,7 @@ import { readSentinel } from "../raft-log/sentinel.js";
 import { followLink, stateFilePattern } from "../sqlite/data-directory-files.js";
 import { hasWal, readOffline } from "../sqlite/read-offline.js";
 import { StorageFailure } from "../sqlite/storage-errors.js";
-import { readStateSummary } from "../state/inspect-state-file.js";
+import { readStateSummary } from "../state/file/inspect-state-file.js";
 import { stateSchema } from "../state/schema.js";
 import { lockContainingDirectory, ReadLock } from "./directory-lock.js";
 import { containsMember } from "./snapshot-files.js";

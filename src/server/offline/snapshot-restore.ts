@@ -9,8 +9,8 @@ import { backupOrigin, restoredOrigin, writeOriginRecord } from "../raft-log/ori
 import type { Bootstrap } from "../raft-log/types.js";
 import { firstStateFile, syncDirectory } from "../sqlite/data-directory-files.js";
 import { copyWal } from "../sqlite/read-offline.js";
-import { findDamage, migrateStateFile } from "../state/inspect-state-file.js";
-import { type RestoreStateOptions, RevisionLimit, restoreState } from "../state/restore-and-import.js";
+import { findDamage, migrateStateFile } from "../state/file/inspect-state-file.js";
+import { type RestoreStateOptions, RevisionLimit, restoreState } from "../state/file/restore-and-import.js";
 import type { Member } from "../state/types.js";
 import { lockContainingDirectory } from "./directory-lock.js";
 import { type ConvertOptions, convertBackend, type EtcdBackend, withBackend } from "./etcd-backend.js";

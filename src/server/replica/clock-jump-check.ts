@@ -8,7 +8,7 @@
  * The clock is trusted again in three cases: it catches up with the latest trusted time, the jump only undoes an earlier forward jump, or
  * five minutes have passed.
  */
-import { driftSecondsMax } from "../state/timestamp-recorder.js";
+import { driftSecondsMax } from "../state/time/timestamp-recorder.js";
 
 /** Maximum time for which the clock is suspect, in ms. After this long, a backward jump is accepted as a correction. */
 const suspectMsMax = 5 * 60_000;

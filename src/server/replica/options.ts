@@ -8,10 +8,10 @@ import type { Logger } from "../../runtime/logger.js";
 import type { RaftCore } from "../raft/core.js";
 import type { EntriesLost } from "../raft/types.js";
 import type { Identity } from "../raft-log/types.js";
+import type { DiskSpace } from "../space/ballast.js";
+import type { RevisionHistory } from "../space/revision-history.js";
 import type { LogRunner, StateRunner, WorkObserver } from "../workers/runner-interfaces.js";
-import type { DiskSpace } from "./ballast.js";
 import type { LossReport } from "./lost-entries.js";
-import type { RevisionHistory } from "./revision-history.js";
 import type { AppliedListener, PeerAddress, Peers, SnapshotFiles } from "./types.js";
 
 export interface ReplicaLimits {

@@ -8,10 +8,10 @@ import type { Clock } from "../../runtime/clock.js";
 import type { Logger } from "../../runtime/logger.js";
 import type { HashResult, Member, StateReader } from "../state/types.js";
 import type { BackupAccess } from "./backup-access.js";
-import type { ReplicaLeases } from "./lease-renewal.js";
+import type { ReplicaLeases } from "./leases/lease-renewal.js";
 import type { LostEntries } from "./lost-entries.js";
-import type { MembershipChanges } from "./membership-changes.js";
-import type { ChangeRequest } from "./membership-checks.js";
+import type { MembershipChanges } from "./membership/membership-changes.js";
+import type { ChangeRequest } from "./membership/membership-checks.js";
 
 type ResponseKind = NonNullable<Answer["kind"]>;
 

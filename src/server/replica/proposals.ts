@@ -19,7 +19,7 @@
  */
 import { status, WireError, type WireStatus } from "../../../proto/status.js";
 import { errorIfAborted } from "../../base/async/cancellation.js";
-import { costMin } from "../state/txn-cost.js";
+import { costMin } from "../state/kv/txn-cost.js";
 import type { Applied } from "../state/types.js";
 import { ProposalBuffer } from "./proposal-buffer.js";
 import { ProposalWindow, type WeightedCommand } from "./proposal-window.js";

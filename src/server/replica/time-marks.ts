@@ -10,8 +10,8 @@
  */
 import type { RaftEvent } from "../raft/types.js";
 import { encodeTimeMark } from "../state/command-codec.js";
-import { extendSpan, packSpan, type TimeSpan } from "../state/timestamp-milliseconds.js";
-import { supportsTimeMarks } from "../state/timestamp-recorder.js";
+import { extendSpan, packSpan, type TimeSpan } from "../state/time/timestamp-milliseconds.js";
+import { supportsTimeMarks } from "../state/time/timestamp-recorder.js";
 import { ClockJumpCheck } from "./clock-jump-check.js";
 import type { ReplicaOptions } from "./options.js";
 

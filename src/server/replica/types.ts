@@ -2,7 +2,7 @@
 import type { Answer, Question } from "../../../proto/gen/internal/peer.js";
 import type { DiskShortage } from "../../base/files/disk-shortage.js";
 import type { MemberId, Message, Role } from "../raft/types.js";
-import type { Caller } from "../state/auth-types.js";
+import type { Caller } from "../state/auth/auth-types.js";
 import type { Applied, CommandBody, CommandResponse, HashResult, Member, StateReader } from "../state/types.js";
 
 export interface WaitOptions {

@@ -7,9 +7,9 @@ import {
   type TxnRequest,
 } from "../../../proto/gen/etcd/rpc.js";
 import { status, WireError, type WireStatus } from "../../../proto/status.js";
-import type { StateHash } from "./hash.js";
-import type { StoredAlarm } from "./small-tables.js";
-import type { StateStore } from "./state-file-connection.js";
+import type { StateHash } from "./checks/hash.js";
+import type { StoredAlarm } from "./file/small-tables.js";
+import type { StateStore } from "./file/state-file-connection.js";
 import type { Alarm, CommandBody } from "./types.js";
 
 /** The alarms of all members. They are cached in memory, because every command is checked against them. */

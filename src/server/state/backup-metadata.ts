@@ -6,8 +6,8 @@
  */
 import type { MemberPublish } from "../../../proto/gen/internal/command.js";
 import type { BackupTimeline, CommittedState } from "./backup-types.js";
-import type { MetaTable } from "./small-tables.js";
-import { unpackSpan } from "./timestamp-milliseconds.js";
+import type { MetaTable } from "./file/small-tables.js";
+import { unpackSpan } from "./time/timestamp-milliseconds.js";
 
 const timelineKey = "backup_timeline";
 

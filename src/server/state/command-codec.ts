@@ -6,7 +6,7 @@ import { BinaryReader } from "@bufbuild/protobuf/wire";
 import { encoded } from "../../../proto/encoded.js";
 import { Command } from "../../../proto/gen/internal/command.js";
 import { invariant } from "../../base/invariant.js";
-import { anonymousCaller, type Caller, serverCaller } from "./auth-types.js";
+import { anonymousCaller, type Caller, serverCaller } from "./auth/auth-types.js";
 import type { CommandBody, RequestId } from "./types.js";
 
 /** A decoded log entry. Bytes inside `body` are views into the entry's data. */

@@ -3,9 +3,9 @@
  * commit.
  */
 import { invariant } from "../../base/invariant.js";
-import type { ReadableRevisions } from "./range.js";
-import type { StateStore } from "./state-file-connection.js";
-import type { StateSource } from "./state-tables.js";
+import type { StateStore } from "./file/state-file-connection.js";
+import type { StateSource } from "./file/state-tables.js";
+import type { ReadableRevisions } from "./kv/range.js";
 
 /** Revision of a store before its first write. */
 const firstRevision = 1;

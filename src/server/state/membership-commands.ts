@@ -5,8 +5,8 @@ import { Code, status, WireError } from "../../../proto/status.js";
 import { invariant } from "../../base/invariant.js";
 import type { MembershipChange } from "../raft/types.js";
 import { isTimelineCommand, setTimeline } from "./backup-metadata.js";
-import type { StateHash } from "./hash.js";
-import type { StateStore } from "./state-file-connection.js";
+import type { StateHash } from "./checks/hash.js";
+import type { StateStore } from "./file/state-file-connection.js";
 import type { CommandBody, Member } from "./types.js";
 
 /** The state that these commands modify. */

@@ -12,22 +12,23 @@ import {
   type Caller,
   type KeyRange,
   serverCaller,
-} from "./auth-types.js";
+} from "./auth/auth-types.js";
+import { authorizeLeases, authorizeReads, isAllowed, rangeToAuthorize } from "./auth/permissions.js";
 import { backupTimeline, committedState } from "./backup-metadata.js";
 import type { BackupTimeline, CommittedState } from "./backup-types.js";
+import { hashAll, hashCompaction, hashKv } from "./checks/hash.js";
 import type { CounterValues } from "./counters.js";
-import { hashAll, hashCompaction, hashKv } from "./hash.js";
-import { attachedKeys } from "./key-pages.js";
-import { isLongRead } from "./long-read-estimate.js";
-import { authorizeLeases, authorizeReads, isAllowed, rangeToAuthorize } from "./permissions.js";
-import { range, rangeChunk } from "./range.js";
-import { ResponseBudget } from "./response-budget.js";
-import type { StateSource } from "./state-tables.js";
-import { lookUpTimestamp, revisionAt } from "./time-queries.js";
-import type { RevisionAtTime, TimestampRequest, TimestampResult } from "./timestamp-types.js";
-import { isReadOnly, readOnlyTxn } from "./txn.js";
-import { estimateCost } from "./txn-cost.js";
-import { assertScansFit, hasManyScans } from "./txn-scans.js";
+import type { StateSource } from "./file/state-tables.js";
+import { attachedKeys } from "./kv/key-pages.js";
+import { isLongRead } from "./kv/long-read-estimate.js";
+import { range, rangeChunk } from "./kv/range.js";
+import { ResponseBudget } from "./kv/response-budget.js";
+import { isReadOnly, readOnlyTxn } from "./kv/txn.js";
+import { estimateCost } from "./kv/txn-cost.js";
+import { assertScansFit, hasManyScans } from "./kv/txn-scans.js";
+import { changesSince, previousReader, sweptRevision } from "./kv/watch-history.js";
+import { lookUpTimestamp, revisionAt } from "./time/time-queries.js";
+import type { RevisionAtTime, TimestampRequest, TimestampResult } from "./time/timestamp-types.js";
 import type {
   Alarm,
   ChangePage,
@@ -45,7 +46,6 @@ import type {
   StateSize,
   WholeRead,
 } from "./types.js";
-import { changesSince, previousReader, sweptRevision } from "./watch-history.js";
 
 /** The components that the reader reads from. */
 export interface ReaderParts {

@@ -20,7 +20,7 @@
  *   row holds the encoded KeyValue and the id of the key's previous change. Rows are never updated, and only compaction deletes them.
  * - `cur` (the key index): one row per key, with the id of the key's latest change. A get needs one lookup in the key index and one in
  *   `rev`, regardless of the number of versions. A historical read follows the chain of previous changes. The index lags behind `rev`, and
- *   the changes that it lacks are indexed in memory; see recent/writer.ts.
+ *   the changes that it lacks are indexed in memory; see index/writer.ts.
  * - `moment`: the timestamp and author of each revision. The leader records its clock in the log; see timestamp-recorder.ts.
  * - Small tables: `meta` (revision and indexes), leases, members, alarms, users, roles and permissions.
  *
@@ -38,16 +38,16 @@ import { invariant } from "../../base/invariant.js";
 import { decodeChange } from "../raft/membership.js";
 import type { Entry } from "../raft/types.js";
 import type { Alarms } from "./alarms.js";
-import { applyAuth } from "./auth-commands.js";
-import type { Auth } from "./auth-store.js";
-import type { AuthChange } from "./auth-types.js";
+import { applyAuth } from "./auth/auth-commands.js";
+import type { Auth } from "./auth/auth-store.js";
+import type { AuthChange } from "./auth/auth-types.js";
+import { authorize } from "./auth/permissions.js";
+import type { StateHash } from "./checks/hash.js";
 import { type DecodedCommand, decodeCommand } from "./command-codec.js";
-import { compact } from "./compaction-step.js";
 import type { Counters } from "./counters.js";
-import type { StateHash } from "./hash.js";
-import { attachedKeys } from "./key-pages.js";
-import { changeMembers, downgrade, publishMember, setClusterVersion, setTrust } from "./membership-commands.js";
-import { authorize } from "./permissions.js";
+import type { StateStore } from "./file/state-file-connection.js";
+import { compact } from "./kv/compaction-step.js";
+import { attachedKeys } from "./kv/key-pages.js";
 import {
   assertChangesFit,
   assertExists,
@@ -59,12 +59,12 @@ import {
   put,
   RevisionWriter,
   reusesExisting,
-} from "./put-and-delete.js";
-import { type Responder, ResponseBudget } from "./response-budget.js";
-import { revisionChangesMax } from "./revision-table.js";
-import type { StateStore } from "./state-file-connection.js";
-import { commandAuthor, type TimestampRecorder } from "./timestamp-recorder.js";
-import { txn } from "./txn.js";
+} from "./kv/put-and-delete.js";
+import { type Responder, ResponseBudget } from "./kv/response-budget.js";
+import { revisionChangesMax } from "./kv/revision-table.js";
+import { txn } from "./kv/txn.js";
+import { changeMembers, downgrade, publishMember, setClusterVersion, setTrust } from "./membership-commands.js";
+import { commandAuthor, type TimestampRecorder } from "./time/timestamp-recorder.js";
 import type {
   Applied,
   CommandBody,

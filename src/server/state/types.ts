@@ -9,9 +9,9 @@ import type { WireStatus } from "../../../proto/status.js";
 import type { Entry, MembershipChange } from "../raft/types.js";
 import type { StoredMember } from "../raft-log/types.js";
 import type { CheckStep } from "../sqlite/database.js";
-import type { AccessRequest, AuthChange, AuthView, Caller, KeyRange } from "./auth-types.js";
+import type { AccessRequest, AuthChange, AuthView, Caller, KeyRange } from "./auth/auth-types.js";
 import type { BackupTimeline, CommittedState } from "./backup-types.js";
-import type { RevisionAtTime, TimestampRequest, TimestampResult } from "./timestamp-types.js";
+import type { RevisionAtTime, TimestampRequest, TimestampResult } from "./time/timestamp-types.js";
 
 export type CommandBody = NonNullable<Command["body"]>;
 

@@ -6,7 +6,7 @@ import { WireError } from "../../../proto/status.js";
 import { sleep } from "../../base/async/abort.js";
 import { Mutex } from "../../base/async/mutex.js";
 import { type LocalLease, localLeases } from "../../base/local-leases.js";
-import type { LeaseControl } from "../replica/lease-control.js";
+import type { LeaseControl } from "../replica/leases/lease-control.js";
 
 /** Maximum wait for a leader with a quorum, or for the next revocation. */
 const progressMsMax = 10_000;

@@ -18,7 +18,7 @@ import type { KeyPairFiles } from "../../serving/tls/config-and-pem-parsing.js";
 import type { InitialMember, ServerConfig } from "../config/config.js";
 import { defaultConfig } from "../config/parse.js";
 import { choosePorts } from "../dev/directories-and-ports.js";
-import type { LeaseControl } from "../replica/lease-control.js";
+import type { LeaseControl } from "../replica/leases/lease-control.js";
 import { type RunningServer, startServerWith } from "../server.js";
 import { LeaseTime, type TimedMember } from "./advance-time.js";
 import { type MemberProxy, ProxyFaults } from "./proxy.js";

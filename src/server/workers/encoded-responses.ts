@@ -6,9 +6,9 @@ import { encoded } from "../../../proto/encoded.js";
 import type { KeyValue } from "../../../proto/gen/etcd/kv.js";
 import * as rpc from "../../../proto/gen/etcd/rpc.js";
 import { Code, WireError } from "../../../proto/status.js";
-import type { Caller } from "../state/auth-types.js";
-import { orderLeases } from "../state/long-read-estimate.js";
-import { encodePairs } from "../state/range-chunks.js";
+import type { Caller } from "../state/auth/auth-types.js";
+import { orderLeases } from "../state/kv/long-read-estimate.js";
+import { encodePairs } from "../state/kv/range-chunks.js";
 import type { CommandResult, EncodedList, EncodedRead, StateReader, WholeRead } from "../state/types.js";
 
 /**

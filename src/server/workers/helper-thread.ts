@@ -4,15 +4,15 @@
  */
 import type { CheckStep } from "../sqlite/database.js";
 import { ExportFailed } from "../sqlite/storage-errors.js";
+import { hashAll, hashCompaction, hashKv } from "../state/checks/hash.js";
+import { SelfCheck } from "../state/checks/self-check.js";
 import { Counters } from "../state/counters.js";
-import { hashAll, hashCompaction, hashKv } from "../state/hash.js";
-import { receiveStateFile, type StateFileCheck } from "../state/inspect-state-file.js";
-import { type CopyOptions, openCopy } from "../state/open-state.js";
-import type { ReadableRevisions } from "../state/range.js";
-import { addNewTables } from "../state/recent/memory.js";
-import { SelfCheck } from "../state/self-check.js";
-import { StateStore, type StateStoreOptions } from "../state/state-file-connection.js";
-import { type StateSource } from "../state/state-tables.js";
+import { receiveStateFile, type StateFileCheck } from "../state/file/inspect-state-file.js";
+import { type CopyOptions, openCopy } from "../state/file/open-state.js";
+import { StateStore, type StateStoreOptions } from "../state/file/state-file-connection.js";
+import { type StateSource } from "../state/file/state-tables.js";
+import { addNewTables } from "../state/index/memory.js";
+import type { ReadableRevisions } from "../state/kv/range.js";
 import type { Compaction, CopyPace, HashResult } from "../state/types.js";
 import { type CopySignals, CopyThrottle } from "./copy-throttle.js";
 import { unpackEntries } from "./packed-batches.js";

@@ -10,7 +10,7 @@ import type { Entry } from "../raft/types.js";
 import type { LogStore } from "../raft-log/types.js";
 import { walFileBytes } from "../sqlite/data-directory-files.js";
 import { ExportFailed } from "../sqlite/storage-errors.js";
-import { receiveStateFile } from "../state/inspect-state-file.js";
+import { receiveStateFile } from "../state/file/inspect-state-file.js";
 import type { Applied, CheckpointPart, State } from "../state/types.js";
 import type {
   CompactionProgress,

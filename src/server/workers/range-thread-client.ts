@@ -1,7 +1,7 @@
 /** The main thread's client for the range thread, the worker thread that runs long reads. */
 import { availableParallelism } from "node:os";
 import type { RangeRequest } from "../../../proto/gen/etcd/rpc.js";
-import type { Caller } from "../state/auth-types.js";
+import type { Caller } from "../state/auth/auth-types.js";
 import type { ChunkPosition, ReadOutcome, WholeRead, WorkerRangeResult } from "../state/types.js";
 import type { RangeWork } from "./range-thread.js";
 import type { StateFileOwner } from "./state-file-owner.js";

@@ -5,10 +5,10 @@
 
 import type { RangeRequest } from "../../../proto/gen/etcd/rpc.js";
 import { WireError } from "../../../proto/status.js";
-import type { Caller } from "../state/auth-types.js";
-import { openStateReader, type StateReaderHandle, type StateReaderOptions } from "../state/open-reader.js";
-import { ChunkCursor, encodePairs } from "../state/range-chunks.js";
-import { addNewTables, type RecentMemory } from "../state/recent/memory.js";
+import type { Caller } from "../state/auth/auth-types.js";
+import { openStateReader, type StateReaderHandle, type StateReaderOptions } from "../state/file/open-reader.js";
+import { addNewTables, type RecentMemory } from "../state/index/memory.js";
+import { ChunkCursor, encodePairs } from "../state/kv/range-chunks.js";
 import type { ChunkPosition, ReadOutcome, WholeRead, WorkerRangeResult } from "../state/types.js";
 import { encodeRead } from "./encoded-responses.js";
 import { Transferred } from "./thread-link.js";

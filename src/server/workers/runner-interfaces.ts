@@ -10,7 +10,7 @@ import type { Entry } from "../raft/types.js";
 import type { LogBatch, LogRead } from "../raft-log/types.js";
 import type { CheckStep } from "../sqlite/database.js";
 import type { ExportFailed } from "../sqlite/storage-errors.js";
-import type { KnownChange, StateFileCheck, StateFileSummary } from "../state/inspect-state-file.js";
+import type { KnownChange, StateFileCheck, StateFileSummary } from "../state/file/inspect-state-file.js";
 import type { Applied, Compaction, CopyPace, HashResult, StateReader } from "../state/types.js";
 
 /** The activities of the store thread. */

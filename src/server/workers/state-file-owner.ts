@@ -5,7 +5,7 @@
  */
 import { join } from "node:path";
 import { removeDatabase } from "../sqlite/data-directory-files.js";
-import type { RecentMemory } from "../state/recent/memory.js";
+import type { RecentMemory } from "../state/index/memory.js";
 import type { ThreadLink } from "./thread-link.js";
 
 interface FileLocation {

@@ -4,7 +4,7 @@ import { invariant } from "../../base/invariant.js";
 import type { LogBatch } from "../raft-log/types.js";
 import type { CheckStep } from "../sqlite/database.js";
 import { ExportFailed } from "../sqlite/storage-errors.js";
-import { readStateSummary } from "../state/inspect-state-file.js";
+import { readStateSummary } from "../state/file/inspect-state-file.js";
 import type { CopyPace, HashResult, State, StateCopy, StateProbe } from "../state/types.js";
 import type {
   CompactionStep,

@@ -9,8 +9,8 @@
 import type { Entry } from "../raft/types.js";
 import { type LogStoreOptions, openLogStore } from "../raft-log/log-store.js";
 import type { InitialState, LogBatch, LogRead, PipelinedLogStore } from "../raft-log/types.js";
-import { openState, type StateOptions } from "../state/open-state.js";
-import type { RecentMemory } from "../state/recent/memory.js";
+import { openState, type StateOptions } from "../state/file/open-state.js";
+import type { RecentMemory } from "../state/index/memory.js";
 import type { CheckpointPart, HeldReadPoint, ReadPointInfo, State } from "../state/types.js";
 import { type PackedApplied, packApplied, packEntries, transferList, unpackEntries } from "./packed-batches.js";
 import {

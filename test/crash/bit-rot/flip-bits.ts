@@ -13,8 +13,8 @@ import {
 import { join } from "node:path";
 import BetterSqlite3 from "better-sqlite3";
 import { StorageFailure, StorageRefused } from "../../../src/server/sqlite/storage-errors.js";
-import { SelfCheck } from "../../../src/server/state/self-check.js";
-import { StateStore } from "../../../src/server/state/state-file-connection.js";
+import { SelfCheck } from "../../../src/server/state/checks/self-check.js";
+import { StateStore } from "../../../src/server/state/file/state-file-connection.js";
 import { SeededRandom } from "../plan.js";
 import { RotMember } from "./member.js";
 import {

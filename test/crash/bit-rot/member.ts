@@ -6,11 +6,11 @@ import { createCore } from "../../../src/server/member/assemble.js";
 import type { Entry } from "../../../src/server/raft/types.js";
 import { openLogStore } from "../../../src/server/raft-log/log-store.js";
 import type { Bootstrap, LogStore } from "../../../src/server/raft-log/types.js";
-import { serverCaller } from "../../../src/server/state/auth-types.js";
+import { serverCaller } from "../../../src/server/state/auth/auth-types.js";
 import { encodeCommand } from "../../../src/server/state/command-codec.js";
-import { openStateReader, type StateReaderHandle } from "../../../src/server/state/open-reader.js";
-import { openState, stateBootstrapFromLog } from "../../../src/server/state/open-state.js";
-import { sharedRecentMemory } from "../../../src/server/state/recent/memory.js";
+import { openStateReader, type StateReaderHandle } from "../../../src/server/state/file/open-reader.js";
+import { openState, stateBootstrapFromLog } from "../../../src/server/state/file/open-state.js";
+import { sharedRecentMemory } from "../../../src/server/state/index/memory.js";
 import type { Applied, CommandBody, State } from "../../../src/server/state/types.js";
 
 export const memberId = 0x8e9e05c52164694dn;

@@ -4,9 +4,9 @@ import { byteText } from "../../../src/base/go/go-formats.js";
 import { IntervalTree } from "../../../src/base/keys/interval-tree.js";
 import * as watch from "../../../src/base/keys/keys.js";
 import { keyRange } from "../../../src/cli/command-line/argument-checks.js";
-import type { KeyRange } from "../../../src/server/state/auth-types.js";
-import { KeySet } from "../../../src/server/state/permissions.js";
-import { contains as readContains, toKeyInterval as readInterval } from "../../../src/server/state/range.js";
+import type { KeyRange } from "../../../src/server/state/auth/auth-types.js";
+import { KeySet } from "../../../src/server/state/auth/permissions.js";
+import { contains as readContains, toKeyInterval as readInterval } from "../../../src/server/state/kv/range.js";
 import { must, type Target } from "../target.js";
 
 /** Every key is checked against every range, so more keys only slow the run down. */

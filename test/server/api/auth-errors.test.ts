@@ -12,7 +12,7 @@ import { systemClock } from "../../../src/runtime/clock.js";
 import { JwtTokens } from "../../../src/server/api/jwt-tokens.js";
 import { PasswordThreads } from "../../../src/server/api/passwords.js";
 import { throwing } from "../../support/system-error.js";
-import { root } from "../state/auth-fixture.js";
+import { root } from "../state/auth/auth-fixture.js";
 import { useFixtures } from "./fixture.js";
 
 vi.mock("node:module", { spy: true });

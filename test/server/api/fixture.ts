@@ -21,9 +21,9 @@ import type {
   ReplicaMaintenance,
   ReplicaStatus,
 } from "../../../src/server/replica/types.js";
-import { serverCaller } from "../../../src/server/state/auth-types.js";
+import { serverCaller } from "../../../src/server/state/auth/auth-types.js";
 import { encodeCommand } from "../../../src/server/state/command-codec.js";
-import { openState } from "../../../src/server/state/open-state.js";
+import { openState } from "../../../src/server/state/file/open-state.js";
 import type { CommandBody, CommandResponse, Member, State } from "../../../src/server/state/types.js";
 import { WatchHub } from "../../../src/server/watch/hub.js";
 import type { WatchLimits } from "../../../src/server/watch/watcher.js";

@@ -9,7 +9,7 @@ import {
   validateRange,
   validateTxn,
 } from "../../../src/server/api/kv-validate.js";
-import { isReadOnly } from "../../../src/server/state/txn.js";
+import { isReadOnly } from "../../../src/server/state/kv/txn.js";
 import { bytes, compare, type Fields, like, op, open, put, range, times, txn } from "./wire.js";
 
 /** Counts the comparisons of a key with an interval. */

@@ -3,7 +3,7 @@ import { afterEach, describe, expect, it, vi } from "vitest";
 import { Compare_CompareTarget } from "../../../proto/gen/etcd/rpc.js";
 import { systemClock } from "../../../src/runtime/clock.js";
 import type { Services } from "../../../src/server/api/types.js";
-import { changesBackMax } from "../../../src/server/state/long-read-estimate.js";
+import { changesBackMax } from "../../../src/server/state/kv/long-read-estimate.js";
 import type { ReadOnWorker } from "../../../src/server/state/types.js";
 import { encodeRead } from "../../../src/server/workers/encoded-responses.js";
 import type { CallContext } from "../../../src/serving/grpc/handler-types.js";

@@ -1,7 +1,7 @@
 /** The revision timestamp service: request validation and responses. */
 import { afterEach, describe, expect, it } from "vitest";
 import { status } from "../../../proto/status.js";
-import { serverCaller } from "../../../src/server/state/auth-types.js";
+import { serverCaller } from "../../../src/server/state/auth/auth-types.js";
 import { useFixtures } from "./fixture.js";
 import { bytes, like, put } from "./wire.js";
 

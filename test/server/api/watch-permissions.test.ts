@@ -4,7 +4,7 @@ import { WatchCreateRequest, type WatchRequest } from "../../../proto/gen/etcd/r
 import type { Auth } from "../../../proto/gen/internal/command.js";
 import { status } from "../../../proto/status.js";
 import { SimpleTokens } from "../../../src/server/api/tokens.js";
-import { serverCaller } from "../../../src/server/state/auth-types.js";
+import { serverCaller } from "../../../src/server/state/auth/auth-types.js";
 import type { Applied } from "../../../src/server/state/types.js";
 import type { CallContext } from "../../../src/serving/grpc/handler-types.js";
 import { neverAborted, putCommand } from "../replica/in-memory-cluster.js";

@@ -4,7 +4,7 @@ import type { Auth } from "../../../proto/gen/internal/command.js";
 import { status } from "../../../proto/status.js";
 import { Guard } from "../../../src/server/api/guard.js";
 import { ReadSlices } from "../../../src/server/api/read-slices.js";
-import { KeyIndex } from "../../../src/server/state/key-index.js";
+import { KeyIndex } from "../../../src/server/state/index/key-index.js";
 import type { ReadOnWorker } from "../../../src/server/state/types.js";
 import { encodeRead } from "../../../src/server/workers/encoded-responses.js";
 import { proxyClientKey } from "../../../src/serving/grpc/handler-types.js";

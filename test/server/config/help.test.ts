@@ -3,7 +3,7 @@ import { expect, it } from "vitest";
 import { litecdDescription } from "../../../scripts/man/texts.js";
 import { helpText } from "../../../src/server/config/help.js";
 import { logFile, sentinelFile } from "../../../src/server/raft-log/log-store.js";
-import { ballastFile } from "../../../src/server/replica/ballast.js";
+import { ballastFile } from "../../../src/server/space/ballast.js";
 
 it.each([logFile, sentinelFile, ballastFile])("lists the file %s", (file) => {
   expect(helpText()).toContain(`member/${file}\n`);

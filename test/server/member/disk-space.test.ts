@@ -5,8 +5,8 @@ import { join } from "node:path";
 import { afterEach, beforeEach, describe, expect, it } from "vitest";
 import { silentLogger } from "../../../src/runtime/logger.js";
 import { SpaceMonitor } from "../../../src/server/member/disk-space.js";
-import { ballastFile, type DiskSpace, dropBallast, freeBytesMin } from "../../../src/server/replica/ballast.js";
 import type { LocalReplica } from "../../../src/server/replica/replica.js";
+import { ballastFile, type DiskSpace, dropBallast, freeBytesMin } from "../../../src/server/space/ballast.js";
 import { emptyTablesBytes } from "../../../src/server/state/quota-size.js";
 import type { Alarm, Applied } from "../../../src/server/state/types.js";
 

@@ -11,7 +11,7 @@ import { openSecurity } from "../../../src/server/member/tls-setup.js";
 import { encodeChange } from "../../../src/server/raft/membership.js";
 import type { Entry } from "../../../src/server/raft/types.js";
 import { encodeCommand } from "../../../src/server/state/command-codec.js";
-import { StateStore } from "../../../src/server/state/state-file-connection.js";
+import { StateStore } from "../../../src/server/state/file/state-file-connection.js";
 import { createMetrics } from "../../../src/serving/metrics/definitions.js";
 import { renderMetrics } from "../../../src/serving/metrics/prometheus-text.js";
 import { memberVersionAt } from "../../support/versions.js";

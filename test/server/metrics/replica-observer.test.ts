@@ -2,7 +2,7 @@
 import { expect, it, onTestFinished, vi } from "vitest";
 import { silentLogger } from "../../../src/runtime/logger.js";
 import { observeReplica } from "../../../src/server/metrics/replica.js";
-import { HeartbeatMonitor } from "../../../src/server/replica/heartbeat-monitor.js";
+import { HeartbeatMonitor } from "../../../src/server/replica/leadership/heartbeat-monitor.js";
 import { createMetrics } from "../../../src/serving/metrics/definitions.js";
 import { renderMetrics } from "../../../src/serving/metrics/prometheus-text.js";
 import { parseScrape } from "./scrape.js";

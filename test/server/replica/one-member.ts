@@ -12,9 +12,9 @@ import {
 import { openLogStore } from "../../../src/server/raft-log/log-store.js";
 import type { Bootstrap, InitialState, LogStore } from "../../../src/server/raft-log/types.js";
 import type { ReplicaLimits } from "../../../src/server/replica/options.js";
-import { snapshotFilesIn } from "../../../src/server/replica/snapshot-files.js";
+import { snapshotFilesIn } from "../../../src/server/replica/snapshots/snapshot-files.js";
 import type { Peers } from "../../../src/server/replica/types.js";
-import { openState, stateBootstrapFromLog } from "../../../src/server/state/open-state.js";
+import { openState, stateBootstrapFromLog } from "../../../src/server/state/file/open-state.js";
 import type { State } from "../../../src/server/state/types.js";
 import { inlineLog, inlineState, SerialWork } from "../../../src/server/workers/inline-runners.js";
 

@@ -3,7 +3,7 @@ import { beforeEach, describe, expect, it } from "vitest";
 import type { RaftEvent } from "../../../src/server/raft/types.js";
 import { TimeMarks, type TimeMarksOptions } from "../../../src/server/replica/time-marks.js";
 import { decodeCommand } from "../../../src/server/state/command-codec.js";
-import { type TimeSpan, unpackSpan } from "../../../src/server/state/timestamp-milliseconds.js";
+import { type TimeSpan, unpackSpan } from "../../../src/server/state/time/timestamp-milliseconds.js";
 
 let nowMs: number;
 /** Offset of the wall clock from the true time. */

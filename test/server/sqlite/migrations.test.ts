@@ -11,8 +11,8 @@ import { logSchema } from "../../../src/server/raft-log/schema.js";
 import { Database } from "../../../src/server/sqlite/database.js";
 import { downgradeFile, upgradeFile } from "../../../src/server/sqlite/migrate-file.js";
 import { latestSchemaVersion, type MigrationConnection, type Schema } from "../../../src/server/sqlite/migrations.js";
-import { receiveStateFile } from "../../../src/server/state/inspect-state-file.js";
-import { openState, stateBootstrapFromLog } from "../../../src/server/state/open-state.js";
+import { receiveStateFile } from "../../../src/server/state/file/inspect-state-file.js";
+import { openState, stateBootstrapFromLog } from "../../../src/server/state/file/open-state.js";
 import { stateSchema } from "../../../src/server/state/schema.js";
 import { inspectStateFile, StateFixture, stageKeys } from "../state/state-fixture.js";
 

@@ -2,10 +2,10 @@
 import { once } from "node:events";
 import { setImmediate } from "node:timers/promises";
 import { expect, it, onTestFinished } from "vitest";
-import { openStateReader } from "../../../src/server/state/open-reader.js";
-import { sharedRecentMemory } from "../../../src/server/state/recent/memory.js";
-import { SelfCheck } from "../../../src/server/state/self-check.js";
-import { StateStore } from "../../../src/server/state/state-file-connection.js";
+import { SelfCheck } from "../../../src/server/state/checks/self-check.js";
+import { openStateReader } from "../../../src/server/state/file/open-reader.js";
+import { StateStore } from "../../../src/server/state/file/state-file-connection.js";
+import { sharedRecentMemory } from "../../../src/server/state/index/memory.js";
 import type { StateReader } from "../../../src/server/state/types.js";
 import { isNightly } from "../../support/settings.js";
 import { startThread } from "./bundled-thread.js";

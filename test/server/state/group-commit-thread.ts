@@ -5,8 +5,8 @@
 import { parentPort, workerData } from "node:worker_threads";
 import { DeleteRangeRequest, PutRequest, type RequestOp } from "../../../proto/gen/etcd/rpc.js";
 import { encodeCommand } from "../../../src/server/state/command-codec.js";
-import { openState } from "../../../src/server/state/open-state.js";
-import type { RecentMemory } from "../../../src/server/state/recent/memory.js";
+import { openState } from "../../../src/server/state/file/open-state.js";
+import type { RecentMemory } from "../../../src/server/state/index/memory.js";
 import type { CommandBody } from "../../../src/server/state/types.js";
 
 /** The thread's `workerData`. The thread writes until `stop` is 1. */

@@ -1,18 +1,18 @@
 /** Group commit as other connections see it: when a batch is committed, and what happens at the limits of the shared memory. */
 import { join } from "node:path";
 import { describe, expect, it, onTestFinished, vi } from "vitest";
-import { checkStateFile } from "../../../src/server/state/inspect-state-file.js";
-import { decodeKey } from "../../../src/server/state/key-value-codec.js";
-import { openStateReader, type StateReaderHandle } from "../../../src/server/state/open-reader.js";
-import { ChunkCursor } from "../../../src/server/state/range-chunks.js";
+import { checkStateFile } from "../../../src/server/state/file/inspect-state-file.js";
+import { openStateReader, type StateReaderHandle } from "../../../src/server/state/file/open-reader.js";
+import { restoreState } from "../../../src/server/state/file/restore-and-import.js";
 import {
   addNewTables,
   defaultLimits,
   type RecentLimits,
   sharedRecentMemory,
-} from "../../../src/server/state/recent/memory.js";
-import { restoreState } from "../../../src/server/state/restore-and-import.js";
-import { RevisionTable } from "../../../src/server/state/revision-table.js";
+} from "../../../src/server/state/index/memory.js";
+import { decodeKey } from "../../../src/server/state/kv/key-value-codec.js";
+import { ChunkCursor } from "../../../src/server/state/kv/range-chunks.js";
+import { RevisionTable } from "../../../src/server/state/kv/revision-table.js";
 import type { CommandBody, StateReader } from "../../../src/server/state/types.js";
 import { clusterId, memberId, op, put, range, StateFixture, text, tinyLimits, toEnd } from "./state-fixture.js";
 

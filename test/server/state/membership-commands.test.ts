@@ -7,8 +7,8 @@ import { encodeChange } from "../../../src/server/raft/membership.js";
 import type { MembershipChange } from "../../../src/server/raft/types.js";
 import { openLogStore } from "../../../src/server/raft-log/log-store.js";
 import type { InitialState } from "../../../src/server/raft-log/types.js";
-import { openState, stateBootstrapFromLog } from "../../../src/server/state/open-state.js";
-import { toMembership } from "../../../src/server/state/small-tables.js";
+import { openState, stateBootstrapFromLog } from "../../../src/server/state/file/open-state.js";
+import { toMembership } from "../../../src/server/state/file/small-tables.js";
 import type { Applied, CommandBody } from "../../../src/server/state/types.js";
 import { clusterId, failure, memberId, StateFixture } from "./state-fixture.js";
 

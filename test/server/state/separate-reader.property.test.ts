@@ -8,15 +8,15 @@ import type { RangeRequest, TxnRequest } from "../../../proto/gen/etcd/rpc.js";
 import type { Entry } from "../../../src/server/raft/types.js";
 import { nextStateFile } from "../../../src/server/sqlite/data-directory-files.js";
 import { Database } from "../../../src/server/sqlite/database.js";
-import { checkStateFile } from "../../../src/server/state/inspect-state-file.js";
-import { decodePair } from "../../../src/server/state/key-value-codec.js";
-import { openStateReader, type StateReaderHandle } from "../../../src/server/state/open-reader.js";
+import { checkStateFile } from "../../../src/server/state/file/inspect-state-file.js";
+import { openStateReader, type StateReaderHandle } from "../../../src/server/state/file/open-reader.js";
 import {
   type RecentLimits,
   type RecentMemory,
   Slot,
   sharedRecentMemory,
-} from "../../../src/server/state/recent/memory.js";
+} from "../../../src/server/state/index/memory.js";
+import { decodePair } from "../../../src/server/state/kv/key-value-codec.js";
 import type { CommandBody, HashResult, StateReader } from "../../../src/server/state/types.js";
 import { fc } from "../../support/fast-check.js";
 import { isNightly } from "../../support/settings.js";

@@ -16,9 +16,9 @@ import { WireError } from "../../../proto/status.js";
 import { encodeChange } from "../../../src/server/raft/membership.js";
 import type { Entry, MembershipChange } from "../../../src/server/raft/types.js";
 import { encodeCommand } from "../../../src/server/state/command-codec.js";
-import { checkStateFile, type StateFileSummary } from "../../../src/server/state/inspect-state-file.js";
-import { openState, type StateOptions } from "../../../src/server/state/open-state.js";
-import type { RecentLimits } from "../../../src/server/state/recent/memory.js";
+import { checkStateFile, type StateFileSummary } from "../../../src/server/state/file/inspect-state-file.js";
+import { openState, type StateOptions } from "../../../src/server/state/file/open-state.js";
+import type { RecentLimits } from "../../../src/server/state/index/memory.js";
 import type { Applied, CommandBody, CommandResponse, State, StateReader } from "../../../src/server/state/types.js";
 
 export const clusterId = 0xcdf818194e3a8c32n;

@@ -7,8 +7,8 @@ import { PutRequest } from "../../../proto/gen/etcd/rpc.js";
 import type { Entry } from "../../../src/server/raft/types.js";
 import { Database } from "../../../src/server/sqlite/database.js";
 import { encodeCommand } from "../../../src/server/state/command-codec.js";
-import { openState } from "../../../src/server/state/open-state.js";
-import type { RecentMemory } from "../../../src/server/state/recent/memory.js";
+import { openState } from "../../../src/server/state/file/open-state.js";
+import type { RecentMemory } from "../../../src/server/state/index/memory.js";
 import { stateSchema } from "../../../src/server/state/schema.js";
 import type { CommandBody } from "../../../src/server/state/types.js";
 

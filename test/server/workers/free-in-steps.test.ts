@@ -5,7 +5,7 @@ import * as fs from "node:fs";
 import { join } from "node:path";
 import { afterEach, beforeEach, expect, it, onTestFinished, vi } from "vitest";
 import { silentLogger } from "../../../src/runtime/logger.js";
-import { snapshotFilesIn } from "../../../src/server/replica/snapshot-files.js";
+import { snapshotFilesIn } from "../../../src/server/replica/snapshots/snapshot-files.js";
 import type { StateImage } from "../../../src/server/workers/runner-interfaces.js";
 import { apply, close, newDirectory, openDurable, puts, report } from "./runner-fixture.js";
 

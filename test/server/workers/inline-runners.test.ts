@@ -5,7 +5,7 @@ import { systemClock } from "../../../src/runtime/clock.js";
 import { openLogStore } from "../../../src/server/raft-log/log-store.js";
 import type { LogStore } from "../../../src/server/raft-log/types.js";
 import { StorageFailure } from "../../../src/server/sqlite/storage-errors.js";
-import { openState, stateBootstrapFromLog } from "../../../src/server/state/open-state.js";
+import { openState, stateBootstrapFromLog } from "../../../src/server/state/file/open-state.js";
 import type { State } from "../../../src/server/state/types.js";
 import { immediately, inlineLog, inlineState, SerialWork } from "../../../src/server/workers/inline-runners.js";
 import type { LogRunner, StateRunner } from "../../../src/server/workers/runner-interfaces.js";

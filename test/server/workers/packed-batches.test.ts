@@ -3,7 +3,7 @@ import { join } from "node:path";
 import { MessageChannel, receiveMessageOnPort } from "node:worker_threads";
 import { afterEach, beforeEach, describe, expect, it } from "vitest";
 import { DeleteRangeResponse, TxnResponse } from "../../../proto/gen/etcd/rpc.js";
-import { openStateReader, type StateReaderHandle } from "../../../src/server/state/open-reader.js";
+import { openStateReader, type StateReaderHandle } from "../../../src/server/state/file/open-reader.js";
 import type { Applied } from "../../../src/server/state/types.js";
 import { getEncodedList } from "../../../src/server/workers/encoded-responses.js";
 import {

@@ -10,7 +10,7 @@ import type { Entry } from "../../../src/server/raft/types.js";
 import { openLogStore } from "../../../src/server/raft-log/log-store.js";
 import type { Bootstrap, LogBatch } from "../../../src/server/raft-log/types.js";
 import { encodeCommand } from "../../../src/server/state/command-codec.js";
-import { openState, stateBootstrapFromLog } from "../../../src/server/state/open-state.js";
+import { openState, stateBootstrapFromLog } from "../../../src/server/state/file/open-state.js";
 import type { Applied, CommandBody } from "../../../src/server/state/types.js";
 import { inlineLog, inlineState, SerialWork } from "../../../src/server/workers/inline-runners.js";
 import type { WorkObserver } from "../../../src/server/workers/runner-interfaces.js";

@@ -5,7 +5,7 @@ import BetterSqlite3 from "better-sqlite3";
 import { describe, expect, it, onTestFinished, vi } from "vitest";
 import { memberVersion } from "../../../src/base/versions.js";
 import type { ExportFailed } from "../../../src/server/sqlite/storage-errors.js";
-import { serverCaller } from "../../../src/server/state/auth-types.js";
+import { serverCaller } from "../../../src/server/state/auth/auth-types.js";
 import type { CommandBody, ReadOutcome } from "../../../src/server/state/types.js";
 import type { HashOutcome, StateImage, StateSummary } from "../../../src/server/workers/runner-interfaces.js";
 import { bytes, none, put, range, StateFixture, text, toEnd } from "../state/state-fixture.js";

@@ -4,7 +4,7 @@
  */
 import { majority } from "../../../src/server/raft/membership.js";
 import type { MemberId, MembershipChange, Message } from "../../../src/server/raft/types.js";
-import type { Newcomer } from "../../../src/server/replica/admissions.js";
+import type { Newcomer } from "../../../src/server/replica/membership/admissions.js";
 import type { Running } from "../cluster/assemble.js";
 import type { SimCluster } from "../cluster/cluster.js";
 import { Violation } from "../world/world.js";

@@ -1,6 +1,6 @@
 /** Checks of one member's state file, whose key index lags behind the history and whose last transaction may be open. */
 import { join } from "node:path";
-import { decodePair } from "../../../src/server/state/key-value-codec.js";
+import { decodePair } from "../../../src/server/state/kv/key-value-codec.js";
 import type { State } from "../../../src/server/state/types.js";
 import { describeRange } from "../../checkers/sequential-model.js";
 import { rangeRequest } from "../clients/requests.js";

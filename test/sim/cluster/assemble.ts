@@ -7,11 +7,11 @@ import { assertNoLostEntries, recordLostEntries } from "../../../src/server/memb
 import type { RaftCore } from "../../../src/server/raft/core.js";
 import { openLogStore } from "../../../src/server/raft-log/log-store.js";
 import type { Bootstrap, LogStore } from "../../../src/server/raft-log/types.js";
-import { snapshotFilesIn } from "../../../src/server/replica/snapshot-files.js";
+import { snapshotFilesIn } from "../../../src/server/replica/snapshots/snapshot-files.js";
 import { removeStrayStateFiles } from "../../../src/server/sqlite/data-directory-files.js";
 import { StorageFailure } from "../../../src/server/sqlite/storage-errors.js";
-import { openState, stateBootstrapFromLog } from "../../../src/server/state/open-state.js";
-import { sharedRecentMemory } from "../../../src/server/state/recent/memory.js";
+import { openState, stateBootstrapFromLog } from "../../../src/server/state/file/open-state.js";
+import { sharedRecentMemory } from "../../../src/server/state/index/memory.js";
 import type { State } from "../../../src/server/state/types.js";
 import { inlineLog, inlineState, SerialWork } from "../../../src/server/workers/inline-runners.js";
 import type { StateRunner } from "../../../src/server/workers/runner-interfaces.js";

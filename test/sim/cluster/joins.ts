@@ -4,7 +4,7 @@
  * configured with another machine's name.
  */
 import type { MemberId } from "../../../src/server/raft/types.js";
-import { type AdmissionResult, Admissions, type Newcomer } from "../../../src/server/replica/admissions.js";
+import { type AdmissionResult, Admissions, type Newcomer } from "../../../src/server/replica/membership/admissions.js";
 import { AdmissionChecks, type JoinRecord } from "../checks/admission-checks.js";
 import { name } from "../checks/raft-checks.js";
 import type { RandomStream } from "../world/random.js";

@@ -4,7 +4,7 @@
  */
 import type { RaftLimits } from "../../../src/server/raft/types.js";
 import type { ReplicaLimits } from "../../../src/server/replica/options.js";
-import type { RecentLimits } from "../../../src/server/state/recent/memory.js";
+import type { RecentLimits } from "../../../src/server/state/index/memory.js";
 import type { WatchLimits } from "../../../src/server/watch/watcher.js";
 import type { RandomStream } from "../world/random.js";
 

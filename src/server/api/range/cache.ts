@@ -4,7 +4,7 @@ import type { RangeRequest } from "../../../../proto/gen/etcd/rpc.js";
 import { keyText } from "../../../base/keys/keys.js";
 import type { Encoded } from "../../../serving/grpc/handler-types.js";
 import type { Replica } from "../../replica/types.js";
-import type { Caller } from "../../state/auth-types.js";
+import type { Caller } from "../../state/auth/auth-types.js";
 import type { ApiDependencies } from "../dependencies.js";
 
 /** Size limits of the whole cache and of a single response. */

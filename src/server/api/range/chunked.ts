@@ -7,7 +7,7 @@ import { RangeResponse } from "../../../../proto/gen/etcd/rpc.js";
 import { status, WireError } from "../../../../proto/status.js";
 import { abortError, yieldToEventLoop } from "../../../base/async/cancellation.js";
 import { clientId, Encoded } from "../../../serving/grpc/handler-types.js";
-import { ChunkCursor, encodePairs, firstChunkRequest, splitPairs } from "../../state/range-chunks.js";
+import { ChunkCursor, encodePairs, firstChunkRequest, splitPairs } from "../../state/kv/range-chunks.js";
 import type { RangeChunk, WholeRead, WorkerRangeResult } from "../../state/types.js";
 import { measureRead, needsWorker, runOnWorkerIfLong } from "../local-reads.js";
 import { headerAt } from "../types.js";

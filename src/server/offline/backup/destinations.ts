@@ -11,8 +11,8 @@ import { createScratchDirectory, firstStateFile, syncDirectory, syncFile } from 
 import { leaveWalMode } from "../../sqlite/journal-mode.js";
 import { hasWal } from "../../sqlite/read-offline.js";
 import { isDiskFull, StorageFailure } from "../../sqlite/storage-errors.js";
-import { openStateReader } from "../../state/open-reader.js";
-import { RevisionLimit, raiseRevision } from "../../state/restore-and-import.js";
+import { openStateReader } from "../../state/file/open-reader.js";
+import { RevisionLimit, raiseRevision } from "../../state/file/restore-and-import.js";
 import type { StateReader } from "../../state/types.js";
 import { NewDirectory } from "../restore-directory.js";
 import { OfflineRefused } from "../snapshot-files.js";

@@ -12,8 +12,8 @@ import { firstStateFile, removeDatabase } from "../../sqlite/data-directory-file
 import { StorageRefused } from "../../sqlite/storage-errors.js";
 import { committedState } from "../../state/backup-metadata.js";
 import type { CommittedState } from "../../state/backup-types.js";
-import { findDamage, migrateStateFile } from "../../state/inspect-state-file.js";
-import { StateStore } from "../../state/state-file-connection.js";
+import { findDamage, migrateStateFile } from "../../state/file/inspect-state-file.js";
+import { StateStore } from "../../state/file/state-file-connection.js";
 import { withBackend } from "../etcd-backend.js";
 import { digestBytes, isBboltFile, isLitecdFile, OfflineRefused } from "../snapshot-files.js";
 import { convertSnapshot, throwIfInterrupted } from "../snapshot-restore.js";

@@ -3,15 +3,15 @@
  *
  * A time mark dates the entries that follow it, up to the next mark or the next leader's first entry. The entries between that first entry
  * and the leader's first mark get the time of that mark, and the entries after a mark with an unusable time get none. The restore therefore
- * ends with the entries of the last mark that is not too late. See state/timestamp-recorder.ts.
+ * ends with the entries of the last mark that is not too late. See state/time/timestamp-recorder.ts.
  */
 import { clockDriftMsMax } from "../../../backup/format/chains.js";
 import type { Segment } from "../../../backup/format/names.js";
 import { ambiguousTime, type Plan, type Target } from "../../../backup/format/plan.js";
 import type { LogEntry } from "../../../backup/format/segment.js";
 import { decodeCommand } from "../../state/command-codec.js";
-import { unpackSpan } from "../../state/timestamp-milliseconds.js";
-import { secondsMin } from "../../state/timestamp-recorder.js";
+import { unpackSpan } from "../../state/time/timestamp-milliseconds.js";
+import { secondsMin } from "../../state/time/timestamp-recorder.js";
 import type { SegmentReader } from "./segment-reader.js";
 
 type TimeTarget = Extract<Target, { kind: "time" }>;

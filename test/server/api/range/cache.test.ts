@@ -5,7 +5,7 @@ import { status, WireError } from "../../../../proto/status.js";
 import { systemClock } from "../../../../src/runtime/clock.js";
 import type { ObservedRead } from "../../../../src/server/api/dependencies.js";
 import { RangeResponseCache, readCached } from "../../../../src/server/api/range/cache.js";
-import { anonymousCaller, serverCaller } from "../../../../src/server/state/auth-types.js";
+import { anonymousCaller, serverCaller } from "../../../../src/server/state/auth/auth-types.js";
 import { Encoded } from "../../../../src/serving/grpc/handler-types.js";
 import { useFixtures } from "../fixture.js";
 import { like, put, range } from "../wire.js";

@@ -4,7 +4,7 @@ import { afterEach, describe, expect, it } from "vitest";
 import { RangeResponse } from "../../../../proto/gen/etcd/rpc.js";
 import { status, WireError } from "../../../../proto/status.js";
 import { systemClock } from "../../../../src/runtime/clock.js";
-import { ChunkCursor, encodePairs, nextChunkKeys } from "../../../../src/server/state/range-chunks.js";
+import { ChunkCursor, encodePairs, nextChunkKeys } from "../../../../src/server/state/kv/range-chunks.js";
 import type { RangeOnWorker } from "../../../../src/server/state/types.js";
 import { Encoded } from "../../../../src/serving/grpc/handler-types.js";
 import { clusterId, type FixtureOptions, memberId, useFixtures } from "../fixture.js";

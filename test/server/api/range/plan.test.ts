@@ -3,7 +3,7 @@ import { afterEach, describe, expect, it } from "vitest";
 import type { RangeRequest } from "../../../../proto/gen/etcd/rpc.js";
 import { RangeResponseCache } from "../../../../src/server/api/range/cache.js";
 import { planRange, type RangeDependencies } from "../../../../src/server/api/range/plan.js";
-import { serverCaller as caller } from "../../../../src/server/state/auth-types.js";
+import { serverCaller as caller } from "../../../../src/server/state/auth/auth-types.js";
 import { Encoded } from "../../../../src/serving/grpc/handler-types.js";
 import { useFixtures } from "../fixture.js";
 import { op, put, range, times, txn } from "../wire.js";

@@ -2,7 +2,7 @@
 import { afterEach, describe, expect, it } from "vitest";
 import { RangeResponse, type RangeStreamResponse } from "../../../../proto/gen/etcd/rpc.js";
 import { status } from "../../../../proto/status.js";
-import type { Caller } from "../../../../src/server/state/auth-types.js";
+import type { Caller } from "../../../../src/server/state/auth/auth-types.js";
 import type { ReadOutcome, WholeRead } from "../../../../src/server/state/types.js";
 import { encodeRead } from "../../../../src/server/workers/encoded-responses.js";
 import { Encoded } from "../../../../src/serving/grpc/handler-types.js";

@@ -10,7 +10,7 @@ import {
   restoreBackupToDirectory,
   restoreBackupToFile,
 } from "../../../../src/server/offline/index.js";
-import { checkStateFile } from "../../../../src/server/state/inspect-state-file.js";
+import { checkStateFile } from "../../../../src/server/state/file/inspect-state-file.js";
 import { startMs } from "../../../support/backup-writer.js";
 import { noSmallDisk, SmallDisk } from "../../../support/small-disk.js";
 import { atMs, atRevision, BackupFixture, describeState, latest, writeChain } from "./backup-fixture.js";

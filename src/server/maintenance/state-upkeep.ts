@@ -1,0 +1,131 @@
+/**
+ * Schedules the deferred writes to the state file: group commits, and the merges of the key index that applying entries does not do itself.
+ * Durability does not depend on either of them, because the Raft log holds every entry until the state file has been synced.
+ */
+import { pause } from "../../base/async/cancellation.js";
+import type { Clock } from "../../runtime/clock.js";
+import type { RunnerCallbacks } from "../replica/runner-callbacks.js";
+import type { Applied, StateReader } from "../state/types.js";
+import type { MergeProgress, StateRunner } from "../workers/runner-interfaces.js";
+
+interface StateUpkeepOptions {
+  readonly state: Pick<StateRunner, "commit" | "mergeStep"> & { readonly reader: Pick<StateReader, "isScanLoadHigh"> };
+  readonly callbacks: RunnerCallbacks;
+  readonly clock: Pick<Clock, "after">;
+}
+
+/** Minimum time between two commits. It is a little below the default tick interval, so that every tick commits. */
+const commitMs = 90;
+/** The key index is merged after this time without a change. Reads are then faster, and so are a shutdown and a restart. */
+const idleMs = 5000;
+/** Target duration of a merge step, during which no entries are applied. The number of keys per step is adjusted to meet it. */
+const stepMs = 5;
+/**
+ * The pause after each step of {@link StateUpkeep.mergeMost} under a light load. In a large store a step writes a page per key, and steps
+ * without pauses would saturate the disk.
+ */
+const stepPauseMs = 3 * stepMs;
+const stepKeysMin = 128;
+const stepKeysMax = 8192;
+
+export class StateUpkeep {
+  private readonly options: StateUpkeepOptions;
+  private hasUncommitted = false;
+  private isCommitting = false;
+  private committedMs = Number.NEGATIVE_INFINITY;
+  /** Initially true, because the index may lag after a crash. */
+  private mayLag = true;
+  /** The first tick after the last change. Undefined until that tick. */
+  private quietSinceMs: number | undefined;
+  private isMerging = false;
+  private stepKeys = stepKeysMin;
+  /** Number of key changes that have been applied. */
+  private changeCount = 0;
+  /** If true, the index is merged at every tick, so that no large write is left for a time when the disk may be full. */
+  isDiskTight = false;
+
+  constructor(options: StateUpkeepOptions) {
+    this.options = options;
+  }
+
+  applied(batch: readonly Applied[]): void {
+    this.hasUncommitted = true;
+    const before = this.changeCount;
+    for (const { changes } of batch)
+      if (changes !== undefined) this.changeCount += changes.counts.puts + changes.counts.deletes;
+    if (this.changeCount === before) return;
+    this.mayLag = true;
+    this.quietSinceMs = undefined;
+  }
+
+  tick(nowMs: number): void {
+    if (this.hasUncommitted && !this.isCommitting && nowMs - this.committedMs >= commitMs) {
+      this.hasUncommitted = false;
+      this.isCommitting = true;
+      this.committedMs = nowMs;
+      this.options.state.commit(() => (this.isCommitting = false));
+    }
+    this.quietSinceMs ??= nowMs;
+    if (this.isMerging) return;
+    if (this.mayLag && (this.isDiskTight || nowMs - this.quietSinceMs >= idleMs)) this.mergeWhileIdle();
+    else if (this.options.state.reader.isScanLoadHigh()) this.mergeForScans();
+  }
+
+  /** Resolves when every applied batch is committed. Rejects with Stopped. */
+  commit(): Promise<void> {
+    return this.options.callbacks.wait((done) => this.options.state.commit(() => done()));
+  }
+
+  /**
+   * Merges the key index in steps, until the rest fits in about one step. Gives up if new changes keep arriving faster than they are merged.
+   * Rejects with Stopped.
+   */
+  async mergeMost(): Promise<void> {
+    const { callbacks, clock } = this.options;
+    let counted = this.changeCount;
+    for (let budget: number | undefined; budget === undefined || budget > 0; budget -= this.stepKeys) {
+      const { keysLeft } = await callbacks.wait<MergeProgress>((done) => this.step(done));
+      if (keysLeft <= this.stepKeys) return;
+      budget ??= 4 * keysLeft;
+      const arrived = this.changeCount - counted;
+      counted = this.changeCount;
+      // Without writes a pause helps nobody, and under a heavy load the merge would not catch up.
+      if (arrived > 0 && arrived <= this.stepKeys / 4) await pause(clock, stepPauseMs);
+    }
+  }
+
+  private mergeWhileIdle(): void {
+    this.isMerging = true;
+    this.mayLag = false;
+    this.step(({ keysLeft }) => {
+      this.isMerging = false;
+      const isInterrupted = this.mayLag && !this.isDiskTight;
+      if (keysLeft > 0 && !isInterrupted && !this.options.callbacks.closed) this.mergeWhileIdle();
+    });
+  }
+
+  /** Merges until the scan load is reset, which happens when a memtable is completely merged. Writes do not interrupt it. */
+  private mergeForScans(): void {
+    const { callbacks, clock, state } = this.options;
+    const counted = this.changeCount;
+    this.isMerging = true;
+    const next = (): void => {
+      this.isMerging = false;
+      if (!callbacks.closed && state.reader.isScanLoadHigh()) this.mergeForScans();
+    };
+    this.step(({ keysLeft }) => {
+      if (keysLeft === 0) this.isMerging = false;
+      else if (this.changeCount === counted) next();
+      else clock.after(stepMs, next);
+    });
+  }
+
+  private step(done: (progress: MergeProgress) => void): void {
+    const keys = this.stepKeys;
+    this.options.state.mergeStep(keys, (progress) => {
+      const fitting = Math.round(keys * Math.min(2, stepMs / progress.durationMs));
+      if (progress.keysLeft > 0) this.stepKeys = Math.min(Math.max(fitting, stepKeysMin), stepKeysMax);
+      done(progress);
+    });
+  }
+}

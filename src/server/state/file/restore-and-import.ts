@@ -1,0 +1,220 @@
+/** Builds the state file of a new cluster, either from a litecd snapshot or by importing another store's history. */
+import { invariant } from "../../../base/invariant.js";
+import { crc32 } from "../../sqlite/checksum.js";
+import type { StoredPermission } from "../auth/auth-tables.js";
+import type { User } from "../auth/auth-types.js";
+import { removeTimeline } from "../backup-metadata.js";
+import { hashAll, hashMetadata } from "../checks/hash.js";
+import { compact } from "../kv/compaction-step.js";
+import { encodePair, type Pair, toKeyValue, tombstonePair } from "../kv/key-value-codec.js";
+import { revisionChangesMax, revisionId } from "../kv/revision-table.js";
+import { openGap } from "../time/history-gaps.js";
+import type { Lease, Member } from "../types.js";
+import { StateStore } from "./state-file-connection.js";
+
+/** The maximum revision. A row id has 63 bits, and 20 of them hold a change's position within its revision, which leaves 43 bits. */
+export const revisionMax = 2 ** 43 - 1;
+
+/** Thrown if a revision bump would exceed the maximum revision. */
+export class RevisionLimit extends Error {
+  override readonly name = "RevisionLimit";
+}
+
+export interface RestoreStateOptions {
+  readonly dir: string;
+  /** File name in `dir`; no other connection has it open. */
+  readonly file: string;
+  readonly clusterId: bigint;
+  readonly members: readonly Member[];
+  /**
+   * Amount to add to the revision. All history up to the new revision is then marked as compacted. As a result, a watcher that is ahead of
+   * the snapshot gets a compaction error instead of silently resuming. With 0, the revision is unchanged and nothing is compacted.
+   */
+  readonly bumpRevision: bigint;
+  /**
+   * The timeline, if the state comes from a continuous backup. A timeline has one initial state, and the rolling hash covers every later
+   * change, so the digest then does not need to read the keys.
+   */
+  readonly timeline?: string | undefined;
+}
+
+/**
+ * Identifies the content of a restored state. The digest does not depend on the file's layout or on the progress of physical compaction.
+ */
+export interface RestoredDigest {
+  readonly revision: number;
+  readonly hash: number;
+}
+
+/**
+ * Durably rewrites a snapshot's state for a new cluster. The result has the same keys, leases and users, but new members. Its applied index
+ * and term are both 1, like those of an initial member. Alarms are dropped, because they refer to the old members. Throws RevisionLimit,
+ * StorageRefused or StorageFailure.
+ */
+export function restoreState(options: RestoreStateOptions): RestoredDigest {
+  return withStore(options, (store) => {
+    assertBumpFits(store, options.bumpRevision);
+    store.writeDurably(() => rewrite(store, options));
+    return store.read(() => digest(store, options.timeline));
+  });
+}
+
+/** Bumps the revision as {@link restoreState} does, and changes nothing else. Throws the same errors. */
+export function raiseRevision(options: Pick<RestoreStateOptions, "dir" | "file" | "bumpRevision">): void {
+  withStore(options, (store) => {
+    assertBumpFits(store, options.bumpRevision);
+    store.write(() => bump(store, Number(options.bumpRevision)));
+  });
+}
+
+function withStore<T>({ dir, file }: Pick<RestoreStateOptions, "dir" | "file">, work: (store: StateStore) => T): T {
+  const store = new StateStore({ dir, file, mode: "existing" });
+  try {
+    const result = work(store);
+    store.close();
+    return result;
+  } finally {
+    // After a failure, only this closes the file, so that deleting it frees its space.
+    store.abandon();
+  }
+}
+
+function assertBumpFits(store: StateStore, by: bigint): void {
+  const revision = store.read(() => store.tables.meta.number("revision") ?? 1);
+  if (BigInt(revision) + by <= BigInt(revisionMax)) return;
+  throw new RevisionLimit(`cannot raise revision ${revision} by ${by}: the maximum revision is ${revisionMax}`);
+}
+
+/**
+ * Computes the digest of a restored state. The result for a given snapshot must never change, because the members of one cluster may be
+ * restored by different versions of litectl.
+ */
+function digest(store: StateStore, timeline: string | undefined): RestoredDigest {
+  const { meta } = store.tables;
+  const revision = meta.number("revision") ?? 1;
+  const readable = { revision, compactRevision: meta.number("compact_revision") ?? -1 };
+  const hash = timeline === undefined ? hashAll(store, readable) : hashMetadata(store, readable, crc32(timeline));
+  return { revision, hash };
+}
+
+function rewrite(store: StateStore, { clusterId, members, bumpRevision }: RestoreStateOptions): void {
+  const { tables } = store;
+  tables.meta.putClusterId(clusterId);
+  tables.meta.putNumber("applied_index", 1);
+  tables.meta.putNumber("applied_term", 1);
+  tables.meta.putNumber("durable_index", 1);
+  // The new members negotiate their own cluster version.
+  tables.meta.removeText("cluster_version");
+  tables.meta.removeText("downgrade_target");
+  // The new cluster must not continue the old cluster's backup.
+  removeTimeline(tables.meta);
+  // Drop the stored values of the rolling hash, because they refer to indexes in the old log.
+  tables.marks.clear();
+  for (const { id } of tables.members.all()) tables.members.remove(id);
+  tables.removed.clear();
+  for (const alarm of tables.alarms.all()) tables.alarms.remove(alarm);
+  for (const member of members) tables.members.put(member);
+  openGap(tables.meta);
+  if (bumpRevision > 0n) bump(store, Number(bumpRevision));
+}
+
+function bump(store: StateStore, by: number): void {
+  const { meta } = store.tables;
+  const revision = (meta.number("revision") ?? 1) + by;
+  meta.putNumber("revision", revision);
+  compact(store, { revision, compactRevision: meta.number("compact_revision") ?? -1 }, BigInt(revision));
+}
+
+/** A change to import. `position` is its index within its revision. */
+export interface LoadedChange {
+  readonly kind: "put" | "delete";
+  readonly position: number;
+  /** For a deletion, only the key and mod revision are used. */
+  readonly pair: Pair;
+}
+
+/** All imported state other than the history. */
+export interface LoadedMetadata {
+  /** The latest revision, which may be greater than that of the last change. */
+  readonly revision: number;
+  /** -1 if the store was never compacted. If compacted changes remain in the file, the member deletes them after it starts. */
+  readonly compactRevision: number;
+  readonly leases: Iterable<Lease>;
+  readonly auth: LoadedAuth;
+}
+
+export interface LoadedAuth {
+  readonly enabled: boolean;
+  readonly revision: number;
+  readonly users: readonly User[];
+  readonly roles: readonly string[];
+  readonly permissions: readonly StoredPermission[];
+}
+
+/** Whether a change can be stored. litecd uses fewer bits than etcd for revisions and positions. */
+export function fitsInRowId(revision: number, position: number): boolean {
+  return revision <= revisionMax && position < revisionChangesMax;
+}
+
+/**
+ * Imports another store's history into a new state file, preserving revisions, versions and leases. The loader owns the file, and the file
+ * is unusable until {@link StateLoader.finish} returns.
+ */
+export class StateLoader {
+  readonly #store: StateStore;
+
+  /** The file must not exist. The constructor and all methods may throw StorageRefused or StorageFailure. */
+  constructor(file: { readonly dir: string; readonly file: string }) {
+    this.#store = new StateStore({ ...file, mode: "create" });
+  }
+
+  /** Appends changes, oldest first, in one transaction. */
+  add(changes: readonly LoadedChange[]): void {
+    this.#store.write(() => {
+      for (const change of changes) this.#insert(change);
+    });
+  }
+
+  /** Writes the remaining state. The whole file is durable on return. */
+  finish({ revision, compactRevision, leases, auth }: LoadedMetadata): void {
+    this.#store.writeDurably(() => {
+      const { tables } = this.#store;
+      tables.meta.putNumber("revision", revision);
+      tables.meta.putNumber("gaps_until", revision);
+      if (compactRevision > 0) compact(this.#store, { revision, compactRevision: -1 }, BigInt(compactRevision));
+      for (const lease of leases) tables.leases.insert(lease);
+      tables.meta.putNumber("auth_enabled", auth.enabled ? 1 : 0);
+      tables.meta.putNumber("auth_revision", auth.revision);
+      tables.meta.putNumber("auth_version", 1);
+      for (const user of auth.users) tables.users.put(user);
+      for (const role of auth.roles) tables.roles.insert(role);
+      for (const permission of auth.permissions) tables.permissions.put(permission);
+    });
+  }
+
+  close(): void {
+    this.#store.close();
+  }
+
+  #insert({ kind, position, pair }: LoadedChange): void {
+    const { keys } = this.#store.tables;
+    const { key, modRevision } = pair;
+    invariant(
+      fitsInRowId(modRevision, position),
+      "the revision and position of an imported change must fit in a row id",
+      {
+        modRevision,
+        position,
+      },
+    );
+    const id = revisionId(modRevision, position);
+    const current = keys.get(key);
+    invariant(current === undefined || current.id < id, "changes must be imported oldest first", { id });
+    const deleted = kind === "delete";
+    const stored = deleted ? tombstonePair(key, modRevision) : pair;
+    this.#store.writer.addChange(
+      { id, previous: current?.id ?? 0n, deleted, kv: encodePair(stored) },
+      toKeyValue(stored),
+    );
+  }
+}

@@ -1,0 +1,79 @@
+/**
+ * MVCC compaction in the state file. `compact` makes old revisions unreadable at once, and each `compactStep` physically deletes a few of
+ * them. The size and pace of the steps are set in maintenance/maintenance.ts.
+ */
+import { status, WireError } from "../../../../proto/status.js";
+import type { StateStore } from "../file/state-file-connection.js";
+import { decodePair } from "./key-value-codec.js";
+import type { ReadableRevisions } from "./range.js";
+import { revisionId, revisionOf } from "./revision-table.js";
+
+/**
+ * Makes all revisions before `target` unreadable, and returns the new compact revision. Must be called inside a SQLite write transaction.
+ * Throws WireError FutureRev or Compacted.
+ */
+export function compact(store: StateStore, { revision, compactRevision }: ReadableRevisions, target: bigint): number {
+  if (target > BigInt(revision)) throw new WireError(status.FutureRev);
+  if (target <= BigInt(compactRevision)) throw new WireError(status.Compacted);
+  const { meta, compactCursor } = store.tables;
+  meta.putNumber("compact_revision", Number(target));
+  // Start deleting at the previous compact revision. The previous compaction retained that revision's tombstones, which can now be deleted.
+  const first = revisionId(Math.max(compactRevision, 0), 0);
+  const pending = compactCursor.get();
+  if (pending === undefined || pending > first) compactCursor.put(first);
+  return Number(target);
+}
+
+export interface CompactedStep {
+  /** Number of stored changes that were deleted. */
+  readonly deleted: number;
+  /** False if nothing is left to do. */
+  readonly more: boolean;
+}
+
+const nothingLeft: CompactedStep = { deleted: 0, more: false };
+
+/**
+ * Runs one step of physical compaction. The step examines the next `rowsMax` changes up to the compact revision, and deletes the changes
+ * that are obsolete. Steps are not replicated, so members progress independently. Clients cannot observe this, because compacted revisions
+ * are already unreadable.
+ */
+export function compactStep(store: StateStore, compactRevision: number, rowsMax: number): CompactedStep {
+  const { compactCursor, revisions, timestamps, spans } = store.tables;
+  if (store.read(() => compactCursor.get()) === undefined) return nothingLeft;
+  // Compaction must not pass the watermark of the key index. The index would point to deleted changes, and the changes that it lacks could
+  // not be recovered.
+  if (store.writer.indexedRevision < compactRevision) {
+    store.writer.mergeStep(rowsMax);
+    return { deleted: 0, more: true };
+  }
+  return store.write(() => {
+    const first = compactCursor.get() ?? 0n;
+    const end = revisionId(compactRevision + 1, 0);
+    const last = revisions.stepEnd(first, end, rowsMax);
+    if (last === undefined) {
+      compactCursor.remove();
+      return nothingLeft;
+    }
+    const touched = timestamps.touched(first, last);
+    const previous = revisions.dropPrevious(first, last);
+    const tombstones = dropTombstones(store, first, smaller(last + 1n, revisionId(compactRevision, 0)));
+    for (const timestamp of touched) timestamps.removeEmpty(timestamp, compactRevision);
+    spans.removeBefore(revisionOf(last), rowsMax);
+    compactCursor.put(last + 1n);
+    return { deleted: previous + tombstones, more: true };
+  });
+}
+
+/**
+ * Deletes the tombstones in [first, end). The caller excludes the compact revision, because a watcher that starts there needs its
+ * tombstones.
+ */
+function dropTombstones({ tables: { revisions, storedKeys } }: StateStore, first: bigint, end: bigint): number {
+  for (const { id, kv } of revisions.tombstones(first, end)) storedKeys.removeDeleted(decodePair(kv).key, id);
+  return revisions.dropTombstones(first, end);
+}
+
+function smaller(a: bigint, b: bigint): bigint {
+  return a < b ? a : b;
+}
