@@ -42,7 +42,10 @@ const quickOnBoth = [
     "watch-create watch-events watch-progress lease compaction lock election auth-bypass cluster hash",
     "test/conformance",
   ),
-  take("kv txn watch history auth cache mirror concurrency/election", "test/client"),
+  take(
+    "kv/kv kv/txn watch/watch watch/history admin/auth cache/cache mirror/mirror concurrency/election",
+    "test/client",
+  ),
   take("put find tree history revert", "test/cli/commands"),
 ].flat();
 
@@ -58,7 +61,10 @@ const quickOnLitecd = [
     "cluster linearizable-reads membership/membership-changes power-loss proposals replica snapshots/snapshot-transfer",
     "test/server/replica",
   ),
-  take("codec values namespace retry routing lease-renewals watch-resume-position", "test/client"),
+  take(
+    "codec values kv/namespace calls/retry calls/routing lease/lease-renewals watch/watch-resume-position",
+    "test/client",
+  ),
   take(
     "commands/txn commands/watch command-line/parse-flags command-line/environment output/formats output/table output/help",
     "test/cli",
@@ -69,7 +75,7 @@ const sdk = take("client");
 
 /** The SDK tests that run again on the grpc-js transport: all scenarios, and the other tests that depend most on the transport. */
 const sdkOnGrpcJs = [...quickOnBoth, ...sdk].filter((path) =>
-  /^test\/client\/(?:scenarios\/.+|kv|txn|watch|auth|lease|raw|calls|close|close-races|connecting|snapshot|tls|security)\.test/.test(
+  /^test\/client\/(?:scenarios\/.+|(?:\w+\/)?(?:kv|txn|watch|auth|lease|raw|calls|close|close-races|connecting|snapshot|tls|security))\.test/.test(
     path,
   ),
 );

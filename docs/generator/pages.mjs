@@ -10,7 +10,7 @@ const subjects = [
   subject("client", "Client", "Create a client, inspect its connections and close it.", {
     first: ["createClient", "EtcdClient"],
     rules: [
-      [/client\/(?:client|cluster|env|status-events)\.ts$/],
+      [/client\/(?:client|admin\/cluster|env|status-events)\.ts$/],
       [/client\/transport\/endpoint-urls\.ts$/],
       [/client\/client-types\.ts$/, isClient],
     ],
@@ -22,12 +22,12 @@ const subjects = [
   subject("keys", "Keys and values", "Reading and writing keys, and encoding values.", {
     first: ["Kv"],
     rules: [
-      [/client\/(?:bytes|codecs|convert|json-form|key-value|ranges|read-write-types)\.ts$/],
+      [/client\/(?:bytes|codecs|ranges|json\/json-form|kv\/(?:convert|key-value|read-write-types))\.ts$/],
       [/client\/client-types\.ts$/, (name) => !isClient.test(name)],
     ],
   }),
   subject("transactions", "Transactions", "Atomic compares and operations: `client.txn`.", {
-    rules: [[/client\/txn(?:-types)?\.ts$/]],
+    rules: [[/client\/kv\/txn(?:-types)?\.ts$/]],
   }),
   subject("watches", "Watches", "Streams of key changes: `client.watch`, `client.follow`, `client.history`.", {
     first: ["Watch"],
@@ -42,11 +42,11 @@ const subjects = [
   }),
   subject("auth", "Users and roles", "Authentication and permissions: `client.auth`.", {
     first: ["AuthAdmin"],
-    rules: [[/client\/admin-types\.ts$/, isAuth]],
+    rules: [[/client\/admin\/admin-types\.ts$/, isAuth]],
   }),
   subject("cluster", "Members and maintenance", "Cluster administration: `client.cluster` and `client.maintenance`.", {
     first: ["Cluster", "Maintenance"],
-    rules: [[/client\/admin-types\.ts$/, (name) => !isAuth.test(name)]],
+    rules: [[/client\/admin\/admin-types\.ts$/, (name) => !isAuth.test(name)]],
   }),
   subject("diagnostics", "Diagnostics", "Client events published through `node:diagnostics_channel`.", {
     rules: [[/client\/diagnostics\.ts$/]],
@@ -55,7 +55,7 @@ const subjects = [
     "raw",
     "Raw client",
     "Direct access to etcd's gRPC API: `client.raw`. The message types are in `litecd/proto`.",
-    { first: ["RawClient"], rules: [[/client\/raw-types\.ts$/]] },
+    { first: ["RawClient"], rules: [[/client\/raw\/raw-types\.ts$/]] },
   ),
   subject("transport", "Transports", "Interfaces for implementing a custom transport.", {
     first: ["Transport"],

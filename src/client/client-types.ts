@@ -1,13 +1,10 @@
 /** The main client interfaces: `EtcdClient` for a cluster and `Kv` for its keys. */
-import type { AuthAdmin, Cluster, Maintenance } from "./admin-types.js";
+import type { AuthAdmin, Cluster, Maintenance } from "./admin/admin-types.js";
+import type { ClusterInfo } from "./admin/cluster.js";
 import type { Key } from "./bytes.js";
 import type { CallOptions } from "./calls/options.js";
-import type { ClusterInfo } from "./cluster.js";
 import type { Codec } from "./codecs.js";
-import type { Header, KeyValue, RevisionInput } from "./key-value.js";
-import type { Binding, Leases } from "./lease/types.js";
-import type { KeyRange } from "./ranges.js";
-import type { RawClient } from "./raw-types.js";
+import type { Header, KeyValue, RevisionInput } from "./kv/key-value.js";
 import type {
   BindOptions,
   DeleteOptions,
@@ -25,9 +22,12 @@ import type {
   TryPutOptions,
   TryPutResult,
   UpdateOptions,
-} from "./read-write-types.js";
+} from "./kv/read-write-types.js";
+import type { Op, TxnResult, TxnSpec } from "./kv/txn-types.js";
+import type { Binding, Leases } from "./lease/types.js";
+import type { KeyRange } from "./ranges.js";
+import type { RawClient } from "./raw/raw-types.js";
 import type { ClientState, StatusEvent } from "./status-events.js";
-import type { Op, TxnResult, TxnSpec } from "./txn-types.js";
 import type {
   Change,
   Delta,

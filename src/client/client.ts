@@ -1,8 +1,10 @@
 /** Contains `createClient`, which assembles a client from its components, and the code that closes a client. */
 import type * as rpc from "../../proto/gen/etcd/rpc.js";
 import { logCallback } from "../base/option-names.js";
-import type { AuthAdmin, Cluster, Maintenance } from "./admin-types.js";
-import { AuthCalls } from "./auth.js";
+import type { AuthAdmin, Cluster, Maintenance } from "./admin/admin-types.js";
+import { AuthCalls } from "./admin/auth.js";
+import { ClusterCalls, type ClusterInfo, MemberSync } from "./admin/cluster.js";
+import { MaintenanceCalls } from "./admin/maintenance.js";
 import { describeType } from "./bytes.js";
 import { ClientContext } from "./calls/client-context.js";
 import type { CallOptions } from "./calls/options.js";
@@ -10,19 +12,18 @@ import { authMethods, kvMethods } from "./calls/rpc-table.js";
 import { Calls, type TimedResponse } from "./calls/send-rpc.js";
 import { LeaderTracker } from "./calls/topology.js";
 import type { EtcdClient } from "./client-types.js";
-import { ClusterCalls, type ClusterInfo, MemberSync } from "./cluster.js";
 import { utf8 } from "./codecs.js";
-import { toHeader, toRevision } from "./convert.js";
-import { Increments } from "./increment.js";
-import { withJson } from "./json-form.js";
-import type { Header, RevisionInput } from "./key-value.js";
-import { KvView } from "./kv.js";
+import { withJson } from "./json/json-form.js";
+import { toHeader, toRevision } from "./kv/convert.js";
+import { Increments } from "./kv/increment.js";
+import type { Header, RevisionInput } from "./kv/key-value.js";
+import { KvView } from "./kv/kv.js";
+import { NamespacedCalls } from "./kv/namespace.js";
+import { UpdateQueues } from "./kv/update-queue.js";
 import { ClientLeases } from "./lease/leases.js";
 import { Renewals } from "./lease/renewals.js";
 import { SpareLeases } from "./lease/spare-leases.js";
 import type { Leases } from "./lease/types.js";
-import { MaintenanceCalls } from "./maintenance.js";
-import { NamespacedCalls } from "./namespace.js";
 import { knownClientOptions, knownPlainCallOptions } from "./option-names.js";
 import {
   type ClientOptions,
@@ -32,14 +33,13 @@ import {
   silent,
   type TokenAuth,
 } from "./options.js";
-import { rawClient } from "./raw.js";
-import type { RawClient } from "./raw-types.js";
+import { rawClient } from "./raw/raw.js";
+import type { RawClient } from "./raw/raw-types.js";
 import { type ClientState, ConnectionTracker, type StatusEvent, StatusPublisher } from "./status-events.js";
 import { Credentials } from "./transport/auth-tokens.js";
 import { Endpoints } from "./transport/endpoint-balancer.js";
 import { grpcJsTransport, grpcTransport } from "./transport/lazy-grpc.js";
 import type { Method, Transport } from "./transport/transport.js";
-import { UpdateQueues } from "./update-queue.js";
 
 /** Creates a client for the local server at `http://127.0.0.1:2379`, the same default as etcdctl. */
 export function createClient(): EtcdClient;

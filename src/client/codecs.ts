@@ -3,8 +3,8 @@ import { types } from "node:util";
 import { optionNames } from "../base/option-names.js";
 import { type Bytes, describeType, valueBytes } from "./bytes.js";
 import { codecError } from "./errors.js";
-import type { Validate } from "./json-reads.js";
-import { JsonTransaction } from "./json-transaction.js";
+import type { Validate } from "./json/json-reads.js";
+import { JsonTransaction } from "./json/json-transaction.js";
 
 /**
  * Converts values to and from bytes. Both methods must be synchronous. Errors that they throw are passed on to the caller (see

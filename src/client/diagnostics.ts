@@ -6,7 +6,7 @@ import { channel, subscribe, unsubscribe } from "node:diagnostics_channel";
 import { toError } from "../base/error-values.js";
 import type { CallOptions } from "./calls/options.js";
 import { type EtcdError, isEtcdError, type LeaseLostReason, type Outcome } from "./errors.js";
-import { withJson } from "./json-form.js";
+import { withJson } from "./json/json-form.js";
 import type { MethodFacts } from "./transport/transport.js";
 
 /** Identifies one call, including all its attempts. Every message about the call carries the same object. */

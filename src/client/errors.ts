@@ -5,8 +5,8 @@
 import { Code, type StatusName, status } from "../../proto/status.js";
 import { isError } from "../base/error-values.js";
 import { errorBrand, raiseStackTraceLimit } from "../base/stack-traces.js";
-import { jsonFields } from "./json-form.js";
-import type { KeyValue } from "./key-value.js";
+import { jsonFields } from "./json/json-form.js";
+import type { KeyValue } from "./kv/key-value.js";
 
 /** Whether a write took effect: definitely not, possibly, or definitely. */
 export type Outcome = "not-applied" | "unknown" | "applied";

@@ -28,14 +28,13 @@ export type {
   User,
   UserAdmin,
   UserLogin,
-} from "./admin-types.js";
+} from "./admin/admin-types.js";
+export type { ClusterInfo, EndpointInfo } from "./admin/cluster.js";
 export { type Bytes, type Key, keyBytes } from "./bytes.js";
 export type { CallOptions, Target } from "./calls/options.js";
 export { createClient } from "./client.js";
 export type { EtcdClient, Kv } from "./client-types.js";
-export type { ClusterInfo, EndpointInfo } from "./cluster.js";
 export { bytes, type Codec, type JsonOptions, json, type StandardSchema, utf8 } from "./codecs.js";
-export { formatId } from "./convert.js";
 export {
   type CallAttempt,
   type CallEnd,
@@ -70,8 +69,43 @@ export {
   TimeUnknownError,
   UnsupportedError,
 } from "./errors.js";
-export { jsonReplacer, withJson } from "./json-form.js";
-export type { Header, KeyValue, RevisionInput } from "./key-value.js";
+export { jsonReplacer, withJson } from "./json/json-form.js";
+export { formatId } from "./kv/convert.js";
+export type { Header, KeyValue, RevisionInput } from "./kv/key-value.js";
+export type {
+  BindOptions,
+  DeleteOptions,
+  DeleteResult,
+  EdgeOptions,
+  GetManyResult,
+  IncrementOptions,
+  ListOptions,
+  PutOptions,
+  PutResult,
+  RangeResult,
+  ReadOptions,
+  Scan,
+  ScanOptions,
+  ScanPage,
+  Sort,
+  Span,
+  TryPutOptions,
+  TryPutResult,
+  UpdateOptions,
+} from "./kv/read-write-types.js";
+export { cmp, op } from "./kv/txn.js";
+export type {
+  Compare,
+  Comparison,
+  Op,
+  OpDeleteOptions,
+  OpGetOptions,
+  OpKind,
+  OpPutOptions,
+  ResultsOf,
+  TxnResult,
+  TxnSpec,
+} from "./kv/txn-types.js";
 export { keepRegistered, type Registration, type RegistrationOptions } from "./lease/keep-registered.js";
 export type { Binding, Lease, LeaseInfo, LeaseState, Leases } from "./lease/types.js";
 export type {
@@ -100,28 +134,7 @@ export type {
   RawUnaries,
   RawWatch,
   RawWatchOptions,
-} from "./raw-types.js";
-export type {
-  BindOptions,
-  DeleteOptions,
-  DeleteResult,
-  EdgeOptions,
-  GetManyResult,
-  IncrementOptions,
-  ListOptions,
-  PutOptions,
-  PutResult,
-  RangeResult,
-  ReadOptions,
-  Scan,
-  ScanOptions,
-  ScanPage,
-  Sort,
-  Span,
-  TryPutOptions,
-  TryPutResult,
-  UpdateOptions,
-} from "./read-write-types.js";
+} from "./raw/raw-types.js";
 export type { ClientState, StatusEvent } from "./status-events.js";
 export { type DiscoverOptions, discover, type SrvRecord, type SrvResolver } from "./transport/endpoint-urls.js";
 export {
@@ -139,19 +152,6 @@ export {
   TransportError,
   type WireCall,
 } from "./transport/transport.js";
-export { cmp, op } from "./txn.js";
-export type {
-  Compare,
-  Comparison,
-  Op,
-  OpDeleteOptions,
-  OpGetOptions,
-  OpKind,
-  OpPutOptions,
-  ResultsOf,
-  TxnResult,
-  TxnSpec,
-} from "./txn-types.js";
 export type {
   Change,
   Delta,

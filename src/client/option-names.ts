@@ -1,11 +1,8 @@
 /** The valid option names of each client method, for detecting unknown options. The compiler checks them against the option types. */
 import { optionNames } from "../base/option-names.js";
-import type { Cluster, Maintenance, SnapshotOptions } from "./admin-types.js";
+import type { Cluster, Maintenance, SnapshotOptions } from "./admin/admin-types.js";
 import type { CallOptions } from "./calls/options.js";
 import type { EtcdClient } from "./client-types.js";
-import type { Leases } from "./lease/types.js";
-import type { ClientOptions, PasswordAuth, TokenAuth } from "./options.js";
-import type { RawWatchOptions } from "./raw-types.js";
 import type {
   BindOptions,
   DeleteOptions,
@@ -18,10 +15,13 @@ import type {
   Sort,
   Span,
   UpdateOptions,
-} from "./read-write-types.js";
+} from "./kv/read-write-types.js";
+import { putsIn } from "./kv/txn-puts.js";
+import type { Op, OpDeleteOptions, OpGetOptions, OpPutOptions, TxnSpec } from "./kv/txn-types.js";
+import type { Leases } from "./lease/types.js";
+import type { ClientOptions, PasswordAuth, TokenAuth } from "./options.js";
+import type { RawWatchOptions } from "./raw/raw-types.js";
 import type { TlsOptions } from "./transport/transport.js";
-import { putsIn } from "./txn-puts.js";
-import type { Op, OpDeleteOptions, OpGetOptions, OpPutOptions, TxnSpec } from "./txn-types.js";
 import type { FollowOptions, HistoryOptions, WatchOptions } from "./watch/types.js";
 
 type Last<Call extends (...given: never[]) => unknown> =

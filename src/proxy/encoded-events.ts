@@ -6,7 +6,7 @@ import { BinaryReader } from "@bufbuild/protobuf/wire";
 import { Event, Event_EventType } from "../../proto/gen/etcd/kv.js";
 import { WatchResponse } from "../../proto/gen/etcd/rpc.js";
 import { rawEventRevision } from "../base/revisions/event-revision.js";
-import { stripEvents } from "../client/namespace.js";
+import { stripEvents } from "../client/kv/namespace.js";
 import { decodeMessage } from "../grpc/frames.js";
 import { encodeEvents } from "../serving/watch-events.js";
 

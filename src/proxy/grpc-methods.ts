@@ -16,7 +16,7 @@ import { Code, WireError } from "../../proto/status.js";
 import { linkSignals } from "../base/async/abort.js";
 import { type Interval, rangeToInterval } from "../base/keys/keys.js";
 import { EtcdError } from "../client/errors.js";
-import { prefixMappingFor } from "../client/namespace.js";
+import { prefixMappingFor } from "../client/kv/namespace.js";
 import type { Method as MemberMethod } from "../client/transport/transport.js";
 import { type Codec, decodeMessage, verbatim } from "../grpc/frames.js";
 import { type CallContext, clientId, Encoded, proxyClientKey } from "../serving/grpc/handler-types.js";

@@ -2,7 +2,7 @@
 import type { RequestListener } from "node:http";
 import type { Socket } from "node:net";
 import { goQuote, milliseconds } from "../base/go/go-formats.js";
-import { prefixWatch } from "../client/namespace.js";
+import { prefixWatch } from "../client/kv/namespace.js";
 import { withoutSecrets } from "../client/transport/endpoint-urls.js";
 import { type SharedTlsOptions, sharedIdentity, TlsIdentity } from "../client/transport/tls.js";
 import type { ConnectionSettings } from "../client/transport/transport.js";

@@ -10,7 +10,7 @@ import { etcdIn } from "../support/member.js";
 import { ProxyProcess } from "../support/proxy-process.js";
 import { type RealEtcd, startRealEtcd } from "../support/real-etcd.js";
 import { cacheDirectory } from "../support/settings.js";
-import { take, watcherCount } from "./watch-events.js";
+import { take, watcherCount } from "./watch/watch-events.js";
 
 /** Several times the 1,000 revisions that etcd sends per batch. */
 const count = 4_500;

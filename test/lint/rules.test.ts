@@ -93,7 +93,7 @@ describe("layering", () => {
     ["src/server/main.ts", 'const proxy = await import("../proxy/main.js");'],
     ["src/serving/http/health.ts", 'const replica = await import("../../server/replica/replica.js");'],
     ["src/serving/listen/multiplexed-port.ts", 'import { Logger } from "../../runtime/logger.js";'],
-    ["src/client/kv.ts", 'import { startServer } from "../server/index.js";'],
+    ["src/client/kv/kv.ts", 'import { startServer } from "../server/index.js";'],
     ["src/cli/commands/get.ts", 'import { kv } from "../../client/kv.js";'],
     ["src/cli/main.ts", 'import { startServer } from "../server/index.js";'],
     ["src/server/server.ts", 'import { connect } from "../client/index.js";'],
@@ -132,7 +132,7 @@ describe("layering", () => {
 describe("packages", () => {
   it.each([
     ["src/server/api/kv.ts", 'import { status } from "@grpc/grpc-js";'],
-    ["src/client/kv.ts", 'import type { ServiceError } from "@grpc/grpc-js";'],
+    ["src/client/kv/kv.ts", 'import type { ServiceError } from "@grpc/grpc-js";'],
     ["src/serving/grpc/server.ts", 'import { Server } from "@grpc/grpc-js";'],
     ["proto/gen/etcd/rpc.ts", 'import { Client } from "@grpc/grpc-js";'],
     ["src/server/state/state-machine.ts", 'import Database from "better-sqlite3";'],
@@ -265,7 +265,7 @@ describe("file headers", () => {
     expect(broken("src/server/raft/core.ts", text)).toEqual(["header"]);
   });
 
-  it.each(["src/client/kv.ts", "src/console/page/app.tsx"])("rejects %s if it starts with code", (path) => {
+  it.each(["src/client/kv/kv.ts", "src/console/page/app.tsx"])("rejects %s if it starts with code", (path) => {
     expect(check({ path, text: "export const a = 1;\n" }).map(({ rule }) => rule)).toEqual(["header"]);
   });
 
@@ -341,13 +341,13 @@ describe("commands", () => {
 
 describe("text", () => {
   it.each(["work", "opt", "root", "home", "tmp", "Users"])("rejects a machine-specific path under %s", (top) => {
-    expect(broken("src/client/kv.ts", `const path = "/${top}/somewhere/file";`)).toEqual(["local-path"]);
+    expect(broken("src/client/kv/kv.ts", `const path = "/${top}/somewhere/file";`)).toEqual(["local-path"]);
     expect(broken("CONTRIBUTING.md", `Look in /${top}/somewhere.`)).toEqual(["local-path"]);
   });
 
   it.each(["server.md", "cli.md"])("rejects a reference to a specification outside the repository: %s", (name) => {
     const spec = ["spec", name].join("/");
-    expect(broken("src/client/kv.ts", `// As ${spec} 4.5 says.`)).toEqual(["missing-spec"]);
+    expect(broken("src/client/kv/kv.ts", `// As ${spec} 4.5 says.`)).toEqual(["missing-spec"]);
     expect(broken("README.md", `See ${spec}.`)).toEqual(["missing-spec"]);
   });
 

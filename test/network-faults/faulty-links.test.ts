@@ -1,7 +1,7 @@
 /** The SDK over faulty network links: low bandwidth, high latency and silent packet loss. */
 import { afterAll, afterEach, beforeAll, describe, expect, it } from "vitest";
 import { type ClientOptions, createClient, type EtcdClient, isEtcdError } from "../../src/client/index.js";
-import { eventKey, take } from "../client/watch-events.js";
+import { eventKey, take } from "../client/watch/watch-events.js";
 import { clients, Links } from "../support/links.js";
 import { litecd, Member } from "../support/member.js";
 import { cancelledCount, concurrentCallers, expectCancellationIsolated, numbersTo } from "./mass-cancellation.js";

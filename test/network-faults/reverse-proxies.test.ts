@@ -1,7 +1,7 @@
 /** The SDK and a cluster with a reverse proxy between them. Each proxy closes connections and streams differently. */
 import { afterAll, beforeAll, describe, expect, it } from "vitest";
 import { cmp, createClient, type EtcdClient, op } from "../../src/client/index.js";
-import { eventKey, take } from "../client/watch-events.js";
+import { eventKey, take } from "../client/watch/watch-events.js";
 import { Cluster, quickTicks } from "../support/cluster.js";
 import { residentLitecd } from "../support/member.js";
 import { isInPath } from "../support/programs.js";

@@ -4,7 +4,7 @@ import { expect, it, onTestFinished } from "vitest";
 import { createCache } from "../../src/client/cache/index.js";
 import { createClient } from "../../src/client/index.js";
 import { startTcpProxy } from "../../src/server/testing/proxy.js";
-import { take } from "../client/watch-events.js";
+import { take } from "../client/watch/watch-events.js";
 import { TestCa } from "../support/certificates.js";
 import { onClusterTargets } from "../support/cluster-targets.js";
 import { Member } from "../support/member.js";

@@ -3,7 +3,7 @@ import { afterAll, beforeAll, expect, it } from "vitest";
 import { createClient } from "../../src/client/index.js";
 import { connectionBytesMax } from "../../src/proxy/watch-memory.js";
 import { startTcpProxy } from "../../src/server/testing/proxy.js";
-import { eventRevision, take } from "../client/watch-events.js";
+import { eventRevision, take } from "../client/watch/watch-events.js";
 import { onClusterTargets } from "../support/cluster-targets.js";
 import { ProxyProcess } from "../support/proxy-process.js";
 import {

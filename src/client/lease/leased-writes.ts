@@ -7,8 +7,8 @@ import { throwIfAborted } from "../../base/stack-traces.js";
 import type { AttemptOptions } from "../calls/failover.js";
 import type { CallOptions } from "../calls/options.js";
 import { isEtcdError } from "../errors.js";
-import type { PutOptions } from "../read-write-types.js";
-import type { Op, TxnSpec } from "../txn-types.js";
+import type { PutOptions } from "../kv/read-write-types.js";
+import type { Op, TxnSpec } from "../kv/txn-types.js";
 import type { Lease } from "./types.js";
 
 /**

@@ -11,9 +11,9 @@ import type { CallOptions } from "../calls/options.js";
 import { grantAs, leaseMethods } from "../calls/rpc-table.js";
 import type { Calls } from "../calls/send-rpc.js";
 import { EtcdError, isEtcdError } from "../errors.js";
-import { fullKey } from "../namespace.js";
-import { putsIn } from "../txn-puts.js";
-import type { Op } from "../txn-types.js";
+import { fullKey } from "../kv/namespace.js";
+import { putsIn } from "../kv/txn-puts.js";
+import type { Op } from "../kv/txn-types.js";
 import { registerPendingLease } from "./keep-alive-calls.js";
 import { leaseGroup, type SpareLeases } from "./spare-leases.js";
 

@@ -13,8 +13,8 @@ import { CallScope } from "../calls/call-deadline.js";
 import { Attempts } from "../calls/failover.js";
 import { streamMethods } from "../calls/rpc-table.js";
 import type { Calls } from "../calls/send-rpc.js";
-import { toSafeNumber } from "../convert.js";
 import { EtcdError } from "../errors.js";
+import { toSafeNumber } from "../kv/convert.js";
 import type { Endpoint } from "../transport/endpoint-balancer.js";
 import { type Duplex, TransportError } from "../transport/transport.js";
 

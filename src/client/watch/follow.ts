@@ -2,8 +2,8 @@
 import { sleep } from "../../base/async/abort.js";
 import type { Kv } from "../client-types.js";
 import { isEtcdError, isHistoryGone } from "../errors.js";
-import { withJson } from "../json-form.js";
-import type { KeyValue } from "../key-value.js";
+import { withJson } from "../json/json-form.js";
+import type { KeyValue } from "../kv/key-value.js";
 import type { KeyRange } from "../ranges.js";
 import { abortableIterable } from "./abortable-iterable.js";
 import type { Delta, FollowOptions, Snapshot, Watch, WatchBatch } from "./types.js";

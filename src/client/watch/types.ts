@@ -1,7 +1,7 @@
 /** Public types of `watch`, `follow` and `history`. */
 import type { Bytes } from "../bytes.js";
 import type { CallOptions } from "../calls/options.js";
-import type { KeyValue, RevisionInput } from "../key-value.js";
+import type { KeyValue, RevisionInput } from "../kv/key-value.js";
 
 /** Options of `watch`. `timeoutMs` limits the wait for a server to confirm the watch. A confirmed watch has no deadline. */
 export interface WatchOptions extends CallOptions {

@@ -6,7 +6,7 @@ import { settled } from "../../support/leader.js";
 import { Links } from "../../support/links.js";
 import type { Member } from "../../support/member.js";
 import { onTargets } from "../on-targets.js";
-import { eventKey, eventRevision, revisions, take } from "../watch-events.js";
+import { eventKey, eventRevision, revisions, take } from "../watch/watch-events.js";
 
 /** Returns the number of successful puts that a member has served. */
 async function putCount({ endpoint }: Member): Promise<number> {

@@ -12,7 +12,7 @@ import { CompactedError, createClient, type EtcdClient, type WatchEvent } from "
 import type { TcpProxy } from "../../../src/server/testing/types.js";
 import type { RealEtcd } from "../../support/real-etcd.js";
 import { onTargets, withProxy, withServer } from "../on-targets.js";
-import { eventRevision, follow, putMany, revisions, take, watcherCount } from "../watch-events.js";
+import { eventRevision, follow, putMany, revisions, take, watcherCount } from "../watch/watch-events.js";
 
 onTargets("a watch under stress", (target) => {
   let server: RealEtcd;

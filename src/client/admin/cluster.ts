@@ -1,0 +1,202 @@
+/** Implements `client.cluster` (membership changes) and syncs the client's endpoints with the member list. */
+import type * as rpc from "../../../proto/gen/etcd/rpc.js";
+import { Code } from "../../../proto/status.js";
+import { isError, toError } from "../../base/error-values.js";
+import type { CallOptions } from "../calls/options.js";
+import { clusterMethods, memberListAs, statusAs } from "../calls/rpc-table.js";
+import type { Calls } from "../calls/send-rpc.js";
+import { EtcdError, isEtcdError } from "../errors.js";
+import { withJson } from "../json/json-form.js";
+import type { ReadOptions } from "../kv/read-write-types.js";
+import type { Endpoint } from "../transport/endpoint-balancer.js";
+import type { Cluster, MemberInfo } from "./admin-types.js";
+
+export class ClusterCalls implements Cluster {
+  private readonly calls: Calls;
+
+  constructor(calls: Calls) {
+    this.calls = calls;
+  }
+
+  async members(
+    options: CallOptions & { readonly consistency?: ReadOptions["consistency"] | undefined } = {},
+  ): Promise<MemberInfo[]> {
+    const request = { linearizable: options.consistency !== "serializable" };
+    const { members } = await this.calls.unary(clusterMethods.memberList, request, options);
+    return members.map(toMemberInfo);
+  }
+
+  add(peerUrls: readonly string[], options: CallOptions = {}): Promise<MemberInfo> {
+    return this.addAs({ peerURLs: [...peerUrls], isLearner: false }, options);
+  }
+
+  addLearner(peerUrls: readonly string[], options: CallOptions = {}): Promise<MemberInfo> {
+    return this.addAs({ peerURLs: [...peerUrls], isLearner: true }, options);
+  }
+
+  async update(id: bigint, peerUrls: readonly string[], options: CallOptions = {}): Promise<MemberInfo[]> {
+    const request = { ID: id, peerURLs: [...peerUrls] };
+    return (await this.calls.unary(clusterMethods.memberUpdate, request, options)).members.map(toMemberInfo);
+  }
+
+  async promote(id: bigint, options: CallOptions = {}): Promise<MemberInfo[]> {
+    return (await this.calls.unary(clusterMethods.memberPromote, { ID: id }, options)).members.map(toMemberInfo);
+  }
+
+  async remove(id: bigint, options: CallOptions = {}): Promise<MemberInfo[]> {
+    return (await this.calls.unary(clusterMethods.memberRemove, { ID: id }, options)).members.map(toMemberInfo);
+  }
+
+  private async addAs(request: rpc.MemberAddRequest, options: CallOptions): Promise<MemberInfo> {
+    const { member } = await this.calls.unary(clusterMethods.memberAdd, request, options);
+    if (member !== undefined) return toMemberInfo(member);
+    throw new EtcdError("the MemberAdd response does not contain the added member", {
+      code: "Other",
+      grpcStatus: Code.INTERNAL,
+      outcome: "applied",
+    });
+  }
+}
+
+function toMemberInfo(member: rpc.Member): MemberInfo {
+  return withJson({
+    id: member.ID,
+    name: member.name,
+    peerUrls: member.peerURLs,
+    clientUrls: member.clientURLs,
+    learner: member.isLearner,
+  });
+}
+
+/** The status of one of the client's endpoints. */
+export interface EndpointInfo {
+  /** The endpoint, as it appears in the client's list. */
+  readonly endpoint: string;
+  /** The ID of the endpoint's member, or undefined if the endpoint did not respond. */
+  readonly memberId: bigint | undefined;
+  /** The server version as `major.minor.patch`, or undefined if the endpoint did not respond. */
+  readonly version: string | undefined;
+  /** Whether the member is a learner, which does not vote. */
+  readonly learner: boolean;
+  /** The reason why the endpoint did not respond or cannot be used. */
+  readonly failure?: Error;
+}
+
+/** Information about the cluster, as returned by `ready()`. */
+export interface ClusterInfo {
+  /** The cluster ID. */
+  readonly clusterId: bigint;
+  /** The store revision of the responding member. */
+  readonly revision: bigint;
+  /** The highest Raft term that the client has seen. */
+  readonly raftTerm: bigint;
+  /** The member ID of the leader, or undefined if it is unknown. */
+  readonly leader: bigint | undefined;
+  /** One entry for each of the client's endpoints. */
+  readonly endpoints: readonly EndpointInfo[];
+}
+
+/** Implements `ready()` and `sync()`: gathers cluster information and keeps the endpoints in sync with the member list. */
+export class MemberSync {
+  private readonly calls: Calls;
+  private timer: NodeJS.Timeout | undefined;
+  private running: Promise<void> = Promise.resolve();
+
+  /** Starts a periodic sync if `syncIntervalMs` is set. */
+  constructor(calls: Calls) {
+    this.calls = calls;
+    const { syncIntervalMs } = calls.context.settings;
+    if (syncIntervalMs === undefined) return;
+    this.timer = setInterval(() => this.syncInBackground(), syncIntervalMs);
+    // The timer must not keep the process alive.
+    this.timer.unref();
+  }
+
+  /** Resolves once a member has responded. Rejects like any other call. */
+  async ready(options: CallOptions = {}): Promise<ClusterInfo> {
+    const { context } = this.calls;
+    const { header } = await this.calls.unary(statusAs.ready, {}, options);
+    const results = await context.statusProbe.probeAll();
+    const endpoints = results.map(({ endpoint, status, failure }): EndpointInfo => {
+      const { name } = endpoint;
+      const reason = context.endpoints.wrongClusterError(endpoint) ?? failure;
+      const memberId = status?.header?.memberId;
+      const info = { endpoint: name, memberId, version: status?.version, learner: status?.isLearner ?? false };
+      return withJson(isError(reason) ? { ...info, failure: reason } : info);
+    });
+    return withJson({
+      clusterId: context.endpoints.clusterId ?? header?.clusterId ?? 0n,
+      revision: header?.revision ?? 0n,
+      raftTerm: context.leader.term,
+      leader: context.leader.leader,
+      endpoints,
+    });
+  }
+
+  /**
+   * Replaces the endpoints with the client URLs of all started voting members. Rejects without changing anything if every URL is
+   * unreachable or belongs to another cluster.
+   */
+  async sync(options: CallOptions = {}): Promise<void> {
+    const { endpoints } = this.calls.context;
+    const { members } = await this.calls.unary(memberListAs.sync, { linearizable: true }, options);
+    // A member that has not started has no name and no URLs yet.
+    const startedVoters = members.filter(({ isLearner, name }) => !isLearner && name !== "");
+    const urls = [...new Set(startedVoters.flatMap(({ clientURLs }) => clientURLs))];
+    const current = endpoints.names();
+    if (urls.length > 0 && urls.length === current.length && urls.every((url) => current.includes(url))) return;
+    const failures = await this.unreachable(urls);
+    if (failures.length === urls.length) throw unreachableError(urls, failures);
+    if (!this.calls.context.closing.aborted) endpoints.replace(urls);
+  }
+
+  async close(): Promise<void> {
+    clearInterval(this.timer);
+    await this.running;
+  }
+
+  /** Probes the URLs and returns the errors of those that are unusable. */
+  private async unreachable(urls: readonly string[]): Promise<Error[]> {
+    const { endpoints } = this.calls.context;
+    const known = new Map(endpoints.all().map((endpoint) => [endpoint.name, endpoint]));
+    const tried = await Promise.all(urls.map((url) => this.tried(known.get(url) ?? endpoints.probe(url))));
+    for (const { endpoint } of tried) if (!known.has(endpoint.name)) endpoint.close();
+    return tried.flatMap(({ failure }) => (failure === undefined ? [] : [failure]));
+  }
+
+  private async tried(endpoint: Endpoint): Promise<{ endpoint: Endpoint; failure: Error | undefined }> {
+    const { endpoints, statusProbe } = this.calls.context;
+    const { status, failure } = await statusProbe.probe(endpoint);
+    const foreign = endpoints.wrongClusterError(endpoint);
+    if (foreign !== undefined) return { endpoint, failure: foreign };
+    if (status !== undefined || endpoint.verified) return { endpoint, failure: undefined };
+    return { endpoint, failure: toError(failure) };
+  }
+
+  private syncInBackground(): void {
+    const { settings, closing } = this.calls.context;
+    this.running = this.running.then(() =>
+      this.sync().catch((cause: unknown) => {
+        if (!isEtcdError(cause)) throw cause;
+        if (!closing.aborted)
+          settings.log({
+            level: "warn",
+            message: `failed to sync the endpoints with the member list: ${cause.message}`,
+            cause,
+          });
+      }),
+    );
+  }
+}
+
+function unreachableError(urls: readonly string[], failures: readonly Error[]): EtcdError {
+  const texts = failures.map((failure, index) => `${urls[index]}: ${failure.message}`);
+  const what = urls.length === 0 ? "no member advertises a client URL" : "none of the members' client URLs is usable";
+  return new EtcdError([what, ...texts].join("; "), {
+    code: "ConnectFailed",
+    grpcStatus: Code.UNAVAILABLE,
+    outcome: "not-applied",
+    retryable: true,
+    ...(failures.length === 0 ? {} : { cause: new AggregateError(failures, what) }),
+  });
+}
