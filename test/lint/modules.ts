@@ -84,9 +84,13 @@ const modules: readonly Module[] = [
   { prefix: "src/cli/command-line/", mayImport: [base, failure] },
   { prefix: "src/cli/output/", mayImport: [...below, "src/cli/terminal/", "src/cli/command-line/flags.ts"] },
   { prefix: "src/cli/session/", mayImport: [...below, ...cli("terminal", "command-line", "output")] },
-  // Tasks use the server only through its API for offline data files.
-  { prefix: "src/cli/tasks/", mayImport: [...below, ...session, backup, "src/server/offline/index.ts"] },
-  { prefix: "src/cli/transfer/", mayImport: [...below, ...session] },
+  // These use the server only through its API for offline data files.
+  ...cli("snapshot", "backup").map((prefix) => ({
+    prefix,
+    mayImport: [...below, ...session, "src/cli/snapshot/", backup, "src/server/offline/index.ts"],
+  })),
+  ...cli("check", "cluster", "keys", "transfer").map((prefix) => ({ prefix, mayImport: [...below, ...session] })),
+  { prefix: "src/cli/context/", mayImport: [...below, ...session, "src/cli/cluster/"] },
   { prefix: "src/cli/completion/", mayImport: [...below, ...session] },
   { prefix: "src/cli/shell/", mayImport: [...below, ...session, "src/cli/completion/", "src/cli/program.ts"] },
   { prefix: "src/cli/advice/", mayImport: [...below, ...session] },
@@ -99,7 +103,7 @@ const modules: readonly Module[] = [
     mayImport: [
       ...below,
       ...session,
-      ...cli("tasks", "transfer", "completion", "shell", "hooks"),
+      ...cli("backup", "check", "cluster", "context", "keys", "snapshot", "transfer", "completion", "shell", "hooks"),
       ...["base-command", "utl-command", "program", "version"].map((file) => `src/cli/${file}.ts`),
       backup,
       "src/client/concurrency/",

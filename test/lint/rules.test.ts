@@ -308,7 +308,7 @@ describe("commands", () => {
     ["src/cli/commands/get.ts", command("const { stdout } = process;")],
     ["src/cli/commands/get.ts", command('class Other { run() { this.log("x"); } }')],
     ["src/cli/commands/get.ts", command('const { jsonPrinter } = await import("../output/json.js");')],
-    ["src/cli/tasks/performance-check.ts", 'process.stderr.write("x");'],
+    ["src/cli/check/performance-check.ts", 'process.stderr.write("x");'],
     ["src/cli/output/table.ts", 'process.stdout.write("x");'],
   ])("rejects direct output in %s: %s", (path, text) => {
     expect(broken(path, text)).toEqual(["printing"]);

@@ -3,10 +3,10 @@
 import * as Flags from "@oclif/core/flags";
 import { formatDuration } from "../../base/go/go-formats.js";
 import { BaseCommand, type Call } from "../base-command.js";
+import type { DefragProgress } from "../cluster/defrag-progress.js";
 import { ExitCode, quietFailure } from "../failure.js";
 import { chosenEndpoints, elapsedNs, reportTlsFailure } from "../session/each-endpoint.js";
 import type { Session } from "../session/session.js";
-import type { DefragProgress } from "../tasks/defrag-progress.js";
 import { writeError, writeLog, writeOut } from "../terminal/streams.js";
 
 export default class Defrag extends BaseCommand<typeof Defrag> {
@@ -20,7 +20,7 @@ export default class Defrag extends BaseCommand<typeof Defrag> {
   protected async execute({ flags: { cluster } }: Call<typeof Defrag>): Promise<void> {
     await using session = await this.connect();
     const endpoints = await chosenEndpoints(session, cluster);
-    const { DefragProgress } = await import("../tasks/defrag-progress.js");
+    const { DefragProgress } = await import("../cluster/defrag-progress.js");
     using progress = await DefragProgress.begin(session, endpoints);
     let isFailed = false;
     for (const endpoint of endpoints) {

@@ -42,7 +42,7 @@ export default class Del extends BaseCommand<typeof Del> {
     const { request, warning } = parseDeletion(args, given);
     if (given["dry-run"]) {
       await using session = await this.connect("report");
-      const { dryRunDeletion } = await import("../tasks/dry-run.js");
+      const { dryRunDeletion } = await import("../keys/dry-run.js");
       return await dryRunDeletion(session, request);
     }
     if (warning !== undefined) {

@@ -66,7 +66,7 @@ interface EditOptions {
  * key, the error message includes the draft's path.
  */
 export async function editKey(session: Session, key: Uint8Array, options: EditOptions): Promise<void> {
-  const { readKeyState } = await import("../tasks/key-change-report.js");
+  const { readKeyState } = await import("../keys/key-change-report.js");
   const before = await readKeyState(session, key);
   const text = readableText(before?.value ?? new Uint8Array());
   if (text === undefined) throw badFeature(`the value of ${goQuote(key)} is not text. ${binaryValueHint}`);
@@ -148,7 +148,7 @@ async function writeChange(
   change: KeyChange,
   task: EditTask & Pick<EditOptions, "mode">,
 ): Promise<void> {
-  const { reportChange } = await import("../tasks/key-change-report.js");
+  const { reportChange } = await import("../keys/key-change-report.js");
   const { before, after } = change;
   const modRevision = before?.modRevision ?? 0n;
   if (isSameValue(before?.value, after)) return reportChange(session, change, { revision: modRevision, mode: "done" });
@@ -188,7 +188,7 @@ async function mergeConcurrentChange(
   }
   const { mergeTexts } = await import("../../admin/values/merge.js");
   const { syntaxProblem } = await import("../../admin/values/syntax.js");
-  const { changeLines } = await import("../tasks/key-change-report.js");
+  const { changeLines } = await import("../keys/key-change-report.js");
   const { form, syntax, draft } = task;
   const names = { ours: "yours", theirs: `theirs, revision ${theirs.modRevision}` };
   const merged = mergeTexts(base ?? "", ours, others, names);
@@ -211,7 +211,7 @@ async function mergeConcurrentChange(
 
 /** Prints the concurrent change and the user's change. */
 async function showBothChanges({ before, after }: KeyChange, theirs: State): Promise<void> {
-  const { changeLines } = await import("../tasks/key-change-report.js");
+  const { changeLines } = await import("../keys/key-change-report.js");
   const others =
     theirs === undefined
       ? "Another client deleted the key:"

@@ -52,7 +52,7 @@ export default class Get extends BaseCommand<typeof Get> {
     printer.mustSupport("range");
     const view = await pairView(session, decoding);
     const request = { ...baseRequest, revision: await resolveRevision(session) };
-    const { rangeParts, streamedParts } = await import("../tasks/read-range-in-parts.js"); // imported lazily, because it loads the client
+    const { rangeParts, streamedParts } = await import("../keys/read-range-in-parts.js"); // imported lazily, because it loads the client
     const parts = flags.stream ? streamedParts(session, request) : rangeParts(session, request);
     for await (const { position, response } of parts) {
       const shown = flags["keys-only"] ? response : { ...response, kvs: response.kvs.map(view) };

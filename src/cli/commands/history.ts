@@ -54,7 +54,7 @@ export default class History extends BaseCommand<typeof History> {
     const { printNote } = await import("../output/report.js");
     const { keyAfter, keyText, prefixInterval } = await import("../../base/keys/keys.js");
     const { valueTextFor, withFailuresDescribed } = await import("../output/value-diff.js");
-    const { printChanges } = await import("../tasks/change-history.js");
+    const { printChanges } = await import("../keys/change-history.js");
     const key = byteTextToBytes(name);
     const style = { withDifferences: flags.diff, isHumanReadable: session.isHumanReadable };
     const from = await findStart?.(session);

@@ -53,7 +53,7 @@ export default class Put extends BaseCommand<typeof Put> {
     const request = await putRequest(args, flags, () => standardInput.rest());
     if (flags["dry-run"]) {
       await using session = await this.connect("report");
-      const { dryRunPut } = await import("../tasks/dry-run.js");
+      const { dryRunPut } = await import("../keys/dry-run.js");
       return await dryRunPut(session, request);
     }
     await using session = await this.connect("put");
@@ -82,7 +82,7 @@ function parseTtlSeconds({ ttl, lease, "ignore-lease": keepsLease }: FlagValues<
 }
 
 async function putWithTtl(session: Session, request: PutRequest, seconds: bigint): Promise<void> {
-  const { putWithLease } = await import("../tasks/put-with-lease.js");
+  const { putWithLease } = await import("../keys/put-with-lease.js");
   const { response, lease, ttl } = await putWithLease(session, request, seconds);
   await session.print({ kind: "put", response });
   if (!session.isHumanReadable) return;

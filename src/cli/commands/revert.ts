@@ -4,12 +4,12 @@ import * as Args from "@oclif/core/args";
 import * as Flags from "@oclif/core/flags";
 import type { State } from "../../admin/keys/compare-and-swap.js";
 import { byteTextToBytes, goQuote } from "../../base/go/go-formats.js";
+import type { BackupKeys } from "../backup/revert-from-backup.js";
 import { BaseCommand, type Call } from "../base-command.js";
 import { backupSourceFlags, tempDirFlag } from "../command-line/backup-flags.js";
 import { atFlag, integer } from "../command-line/flags.js";
 import { badArguments, ExitCode, Failure } from "../failure.js";
 import type { Session } from "../session/session.js";
-import type { BackupKeys } from "../tasks/revert-from-backup.js";
 
 export default class Revert extends BaseCommand<typeof Revert> {
   static override summary = "Restores keys to their values at an earlier revision";
@@ -95,7 +95,7 @@ export default class Revert extends BaseCommand<typeof Revert> {
     } = values;
     // The cluster may have been restored since, so its revisions cannot be compared with those of the backup.
     if (this.given.has("until") && until <= 0n) throw badArguments("--until needs a revision of 1 or more");
-    const { parseRevertSource, withBackupKeys } = await import("../tasks/revert-from-backup.js");
+    const { parseRevertSource, withBackupKeys } = await import("../backup/revert-from-backup.js");
     const source = parseRevertSource({ url, tempDir, identity, timeline, at, rev });
     await using session = await this.connectForRevert();
     await withBackupKeys(session, { source, scope: { key, isPrefix, until } }, (backup) =>
@@ -120,7 +120,7 @@ interface RevertTarget {
 
 async function revert(session: Session, { key, revision, backup }: RevertTarget, values: RevertFlags): Promise<void> {
   const { "dry-run": isDryRun, "delete-new": deletesNew, "no-leases": ignoresLeases, until } = values;
-  const { readKeyState, revertPrefix } = await import("../tasks/key-change-report.js");
+  const { readKeyState, revertPrefix } = await import("../keys/key-change-report.js");
   if (!values.prefix) {
     const old = backup === undefined ? await readKeyState(session, key, revision) : backup.one();
     return await revertOne(session, { key, old, isDryRun, ignoresLeases });
@@ -147,7 +147,7 @@ interface RevertOptions {
 async function revertOne(session: Session, { key, old, isDryRun, ignoresLeases }: RevertOptions): Promise<void> {
   const { apply, isSameValue } = await import("../../admin/keys/compare-and-swap.js");
   const { skipReasons } = await import("../../admin/keys/revert-leases.js");
-  const { reportChange, skipTexts, readKeyState } = await import("../tasks/key-change-report.js");
+  const { reportChange, skipTexts, readKeyState } = await import("../keys/key-change-report.js");
   const before = await readKeyState(session, key);
   const change = { key, before, after: old?.value, lease: ignoresLeases ? undefined : old?.lease };
   const skipError = (reason: keyof typeof skipTexts): Failure => {

@@ -40,7 +40,7 @@ export default class Txn extends BaseCommand<typeof Txn> {
     const failure = await readSection(requestOp, "failure requests");
     if (isDryRun) {
       await using session = await this.connect("report");
-      const { dryRunTxn } = await import("../tasks/dry-run.js");
+      const { dryRunTxn } = await import("../keys/dry-run.js");
       return await dryRunTxn(session, { compare, success, failure });
     }
     await using session = await this.connect("txn");

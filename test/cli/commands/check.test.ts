@@ -1,10 +1,10 @@
 /** Tests `check perf` and `check datascale` against servers: output, cleanup and interrupts. */
 import { afterAll, beforeAll, describe, expect, it } from "vitest";
+import type { CheckValues } from "../../../src/cli/check/check-workloads.js";
+import { checkDatascale, checkPerf } from "../../../src/cli/check/performance-check.js";
 import { flagValues, globalFlags } from "../../../src/cli/command-line/flags.js";
 import { loadPrinter, ResultPrinter } from "../../../src/cli/output/formats.js";
 import { Session as CliSession } from "../../../src/cli/session/session.js";
-import type { CheckValues } from "../../../src/cli/tasks/check-workloads.js";
-import { checkDatascale, checkPerf } from "../../../src/cli/tasks/performance-check.js";
 import { createClient, type EtcdClient } from "../../../src/client/index.js";
 import { Session } from "../../interop/session.js";
 import { TestCa } from "../../support/certificates.js";

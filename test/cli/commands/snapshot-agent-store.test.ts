@@ -11,7 +11,7 @@ import { afterAll, beforeAll, describe, expect, it, vi } from "vitest";
 import { manifestName, newSnapshotName, snapshotFolder } from "../../../src/backup/format/names.js";
 import { FileStore } from "../../../src/backup/store/file-store.js";
 import { StoreError } from "../../../src/backup/store/types.js";
-import { StagingFolder } from "../../../src/cli/tasks/agent/staging-folder.js";
+import { StagingFolder } from "../../../src/cli/snapshot/agent/staging-folder.js";
 import { startCredentialService } from "../../support/credential-service.js";
 import { etcdIn } from "../../support/member.js";
 import { isInstalled } from "../../support/programs.js";

@@ -3,7 +3,7 @@ import { existsSync, readdirSync } from "node:fs";
 import { copyFile, mkdir, readdir, readFile, rm, stat, utimes, writeFile } from "node:fs/promises";
 import { join } from "node:path";
 import { afterAll, beforeAll, describe, expect, it, vi } from "vitest";
-import { SnapshotDirectory } from "../../../src/cli/tasks/snapshot-retention.js";
+import { SnapshotDirectory } from "../../../src/cli/snapshot/snapshot-retention.js";
 import { startTestServer } from "../../../src/server/testing/index.js";
 import { startRealEtcd } from "../../support/real-etcd.js";
 import { waitedOutMs } from "../../support/timing.js";

@@ -27,7 +27,7 @@ export default class BackupAcceptLoss extends BaseCommand<typeof BackupAcceptLos
     const revision = Number(flags["before-rev"]);
     if (revision === 0) throw badArguments("--before-rev is required: 'litectl backup status' prints its value");
     const printer = await this.reportPrinter();
-    const { acceptLoss } = await import("../../tasks/backup-accept-loss.js");
+    const { acceptLoss } = await import("../../backup/backup-accept-loss.js");
     await writeOut(
       printer.print(await acceptLoss(url, { prefix: flags.timeline, revision, index: Number(flags.index) })),
     );

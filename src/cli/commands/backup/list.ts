@@ -25,7 +25,7 @@ export default class BackupList extends BaseCommand<typeof BackupList> {
   protected async execute({ args, flags }: Call<typeof BackupList>): Promise<void> {
     const url = backupUrl("backup list", args);
     const printer = await this.reportPrinter();
-    const { listBackup } = await import("../../tasks/backup-list.js");
+    const { listBackup } = await import("../../backup/backup-list.js");
     await writeOut(printer.print(await listBackup(url, flags)));
   }
 }

@@ -5,7 +5,7 @@ import { BaseCommand, type Call } from "../../base-command.js";
 import { backupPointFlags, backupSourceFlags, backupUrl } from "../../command-line/backup-flags.js";
 import { integer } from "../../command-line/flags.js";
 import { badArguments } from "../../failure.js";
-import { newMemberFlags, parseNewMember } from "../../tasks/new-member-flags.js";
+import { newMemberFlags, parseNewMember } from "../../snapshot/new-member-flags.js";
 import { writeOut } from "../../terminal/streams.js";
 
 export default class BackupRestore extends BaseCommand<typeof BackupRestore> {
@@ -44,8 +44,8 @@ export default class BackupRestore extends BaseCommand<typeof BackupRestore> {
       throw badArguments("the history is marked as compacted exactly if the revision is raised: omit --mark-compacted");
     const destination = this.given.has("output") ? this.outputFile(flags.output) : parseNewMember(flags);
     const printer = await this.reportPrinter();
-    const { parseTarget } = await import("../../tasks/backup-source.js");
-    const { restoreBackup } = await import("../../tasks/backup-restore.js");
+    const { parseTarget } = await import("../../backup/backup-source.js");
+    const { restoreBackup } = await import("../../backup/backup-restore.js");
     const source = { url, identity: flags.identity, timeline: flags.timeline, target: parseTarget(flags, this.given) };
     await writeOut(printer.print(await restoreBackup(source, destination, bumpRevision)));
   }

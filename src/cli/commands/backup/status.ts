@@ -32,7 +32,7 @@ export default class BackupStatus extends BaseCommand<typeof BackupStatus> {
     if (flags["max-lag"] < 0n) throw badArguments("--max-lag must not be negative");
     const [{ fetchBackupState, findBackupFaults }, { backupStatusReport }] = await Promise.all([
       import("../../../admin/health/backup-status.js"),
-      import("../../tasks/backup-status-report.js"),
+      import("../../backup/backup-status-report.js"),
     ]);
     await using session = await this.connect("report");
     // The first call fails within the usual timeout if the cluster is down. Only the listing needs the longer one.

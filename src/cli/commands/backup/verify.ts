@@ -43,8 +43,8 @@ export default class BackupVerify extends BaseCommand<typeof BackupVerify> {
       throw badArguments("--skip-timeline cannot be used with --timeline");
     if (flags["max-age"] < 0n) throw badArguments("--max-age must not be negative");
     const printer = await this.reportPrinter();
-    const { parseTarget } = await import("../../tasks/backup-source.js");
-    const { verifyBackup } = await import("../../tasks/backup-verify.js");
+    const { parseTarget } = await import("../../backup/backup-source.js");
+    const { verifyBackup } = await import("../../backup/backup-verify.js");
     const source = { url, identity: flags.identity, timeline: flags.timeline, target: parseTarget(flags, this.given) };
     const { report, isSound } = await verifyBackup(source, {
       restores: !flags["skip-restore"],

@@ -5,8 +5,6 @@ import * as Flags from "@oclif/core/flags";
 import type { CreatedCertificates } from "../../../admin/credentials/classic-certificates.js";
 import { shellQuote } from "../../../base/text/shell-quote.js";
 import { BaseCommand, type Call } from "../../base-command.js";
-import { duration, integer, list, seconds } from "../../command-line/flags.js";
-import { badArguments } from "../../failure.js";
 import {
   checkUserName,
   formatRows,
@@ -14,7 +12,9 @@ import {
   refuseOtherFlags,
   timestamp,
   ttlSeconds,
-} from "../../tasks/trust-commands.js";
+} from "../../cluster/trust-commands.js";
+import { duration, integer, list, seconds } from "../../command-line/flags.js";
+import { badArguments } from "../../failure.js";
 import { writeOut } from "../../terminal/streams.js";
 
 export default class CertCreate extends BaseCommand<typeof CertCreate> {

@@ -5,9 +5,6 @@ import * as Flags from "@oclif/core/flags";
 import type { Credentials, IssueRequest } from "../../../admin/credentials/client-certificates.js";
 import { isStandardOutput } from "../../../base/files/file-names.js";
 import { BaseCommand, type Call } from "../../base-command.js";
-import { duration, type FlagValues, flagValues, globalFlags, seconds } from "../../command-line/flags.js";
-import { badArguments } from "../../failure.js";
-import type { ResultPrinter } from "../../output/formats.js";
 import {
   checkUserName,
   formatUser,
@@ -16,7 +13,10 @@ import {
   refuseOtherFlags,
   timestamp,
   ttlSeconds,
-} from "../../tasks/trust-commands.js";
+} from "../../cluster/trust-commands.js";
+import { duration, type FlagValues, flagValues, globalFlags, seconds } from "../../command-line/flags.js";
+import { badArguments } from "../../failure.js";
+import type { ResultPrinter } from "../../output/formats.js";
 import { writeOut } from "../../terminal/streams.js";
 
 type Values = FlagValues<typeof CertIssue.flags>;

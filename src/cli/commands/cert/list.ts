@@ -1,7 +1,7 @@
 /** `cert list`: lists the client certificates that the cluster has issued. etcdctl has no such command. */
 import { BaseCommand, type Call } from "../../base-command.js";
+import { formatRows, timestamp } from "../../cluster/trust-commands.js";
 import { badArguments } from "../../failure.js";
-import { formatRows, timestamp } from "../../tasks/trust-commands.js";
 import { writeError } from "../../terminal/streams.js";
 
 export default class CertList extends BaseCommand<typeof CertList> {

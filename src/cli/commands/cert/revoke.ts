@@ -4,8 +4,8 @@ import * as Args from "@oclif/core/args";
 import * as Flags from "@oclif/core/flags";
 import { fileName } from "../../../base/files/file-names.js";
 import { BaseCommand, type Call } from "../../base-command.js";
+import { readFileOrStdin } from "../../cluster/trust-commands.js";
 import { badArguments } from "../../failure.js";
-import { readFileOrStdin } from "../../tasks/trust-commands.js";
 
 export default class CertRevoke extends BaseCommand<typeof CertRevoke> {
   static override summary = "Revokes a client certificate";

@@ -1,8 +1,8 @@
 /** `check datascale`: measures how much memory a server needs for a data set. */
 
 import { BaseCommand, type Call } from "../../base-command.js";
+import { checkFlags, dataLoad } from "../../check/check-workloads.js";
 import { ExitCode, quietFailure } from "../../failure.js";
-import { checkFlags, dataLoad } from "../../tasks/check-workloads.js";
 
 const flags = checkFlags("datascale");
 
@@ -17,7 +17,7 @@ export default class CheckDatascale extends BaseCommand<typeof CheckDatascale> {
   protected async execute({ flags: values }: Call<typeof CheckDatascale>): Promise<void> {
     const load = dataLoad(values.load);
     await using session = await this.connect();
-    const { checkDatascale } = await import("../../tasks/performance-check.js");
+    const { checkDatascale } = await import("../../check/performance-check.js");
     if (!(await checkDatascale(session, load, values))) throw quietFailure(ExitCode.Error);
   }
 }

@@ -1,8 +1,8 @@
 /** `check perf`: checks whether a cluster sustains a write load. */
 
 import { BaseCommand, type Call } from "../../base-command.js";
+import { checkFlags, perfLoad } from "../../check/check-workloads.js";
 import { ExitCode, quietFailure } from "../../failure.js";
-import { checkFlags, perfLoad } from "../../tasks/check-workloads.js";
 
 const flags = checkFlags("perf");
 
@@ -16,7 +16,7 @@ export default class CheckPerf extends BaseCommand<typeof CheckPerf> {
   protected async execute({ flags: values }: Call<typeof CheckPerf>): Promise<void> {
     const load = perfLoad(values.load);
     await using session = await this.connect();
-    const { checkPerf } = await import("../../tasks/performance-check.js");
+    const { checkPerf } = await import("../../check/performance-check.js");
     if (!(await checkPerf(session, load, values))) throw quietFailure(ExitCode.Error);
   }
 }

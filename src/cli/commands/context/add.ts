@@ -2,14 +2,14 @@
 
 import * as Args from "@oclif/core/args";
 import { BaseCommand, type Call } from "../../base-command.js";
-import { badArguments } from "../../failure.js";
 import {
   buildContext,
   checkContextName,
   contextOwnFlags,
   recordClusterIdentity,
   unreachableNotice,
-} from "../../tasks/context-flags.js";
+} from "../../context/context-flags.js";
+import { badArguments } from "../../failure.js";
 import { isStderrInteractive, writeError, writeOut } from "../../terminal/streams.js";
 
 export default class ContextAdd extends BaseCommand<typeof ContextAdd> {
@@ -41,7 +41,7 @@ export default class ContextAdd extends BaseCommand<typeof ContextAdd> {
     checkContextName(name);
     const printer = await this.reportPrinter();
     if (this.given.has("from")) {
-      const { addFromBundle } = await import("../../tasks/context-bundle.js");
+      const { addFromBundle } = await import("../../context/context-bundle.js");
       return addFromBundle(name, this.given, printer);
     }
     const added = await buildContext(this.given);

@@ -2,8 +2,8 @@
 
 import * as Args from "@oclif/core/args";
 import { BaseCommand, type Call } from "../../base-command.js";
+import { checkContextName } from "../../context/context-flags.js";
 import { badArguments } from "../../failure.js";
-import { checkContextName } from "../../tasks/context-flags.js";
 import { writeOut } from "../../terminal/streams.js";
 
 export default class ContextRename extends BaseCommand<typeof ContextRename> {

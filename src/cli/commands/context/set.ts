@@ -2,8 +2,13 @@
 
 import * as Args from "@oclif/core/args";
 import { BaseCommand, type Call } from "../../base-command.js";
+import {
+  buildContext,
+  contextOwnFlags,
+  recordClusterIdentity,
+  unreachableNotice,
+} from "../../context/context-flags.js";
 import { badArguments } from "../../failure.js";
-import { buildContext, contextOwnFlags, recordClusterIdentity, unreachableNotice } from "../../tasks/context-flags.js";
 import { isStderrInteractive, writeError, writeOut } from "../../terminal/streams.js";
 
 export default class ContextSet extends BaseCommand<typeof ContextSet> {
@@ -27,7 +32,7 @@ export default class ContextSet extends BaseCommand<typeof ContextSet> {
     const printer = await this.reportPrinter();
     const { getContext, readContexts } = await import("../../../admin/connection/contexts.js");
     const { changeContextsAndFiles } = await import("../../../admin/credentials/context-files.js");
-    const { checkUnchanged, contextFromBundle } = await import("../../tasks/context-bundle.js");
+    const { checkUnchanged, contextFromBundle } = await import("../../context/context-bundle.js");
     const before = getContext(name, readContexts());
     using imported = this.given.has("from")
       ? await contextFromBundle(this.given, { before, findsEndpoints: false })

@@ -23,7 +23,7 @@ export default class LeaseRevoke extends BaseCommand<typeof LeaseRevoke> {
     const ID = leaseIdArgument(text);
     if (isDryRun) {
       await using session = await this.connect("report");
-      const { dryRunRevocation } = await import("../../tasks/dry-run.js");
+      const { dryRunRevocation } = await import("../../keys/dry-run.js");
       return await dryRunRevocation(session, ID);
     }
     await using session = await this.connect("change");

@@ -6,7 +6,7 @@ import { milliseconds } from "../../../base/go/go-formats.js";
 import { BaseCommand, type Call } from "../../base-command.js";
 import { duration, integer, list, seconds } from "../../command-line/flags.js";
 import { badArguments } from "../../failure.js";
-import type { StorePlan } from "../../tasks/agent/store-destination.js";
+import type { StorePlan } from "../../snapshot/agent/store-destination.js";
 
 export default class SnapshotAgentCommand extends BaseCommand<typeof SnapshotAgentCommand> {
   static override summary = "Takes snapshots on a schedule, verifies them and removes old ones";
@@ -58,7 +58,7 @@ export default class SnapshotAgentCommand extends BaseCommand<typeof SnapshotAge
     if (values["after-save-timeout"] <= 0n) throw badArguments("--after-save-timeout must be longer than 0s");
     const destination = await this.destination(directory, values);
     const sessionConfig = await this.sessionConfig("event");
-    const { startAgent } = await import("../../tasks/snapshot-agent.js");
+    const { startAgent } = await import("../../snapshot/snapshot-agent.js");
     await startAgent(sessionConfig, {
       destination,
       intervalMs: milliseconds(values.interval),

@@ -6,7 +6,7 @@ import { BaseCommand, type Call } from "../../base-command.js";
 import { badArguments } from "../../failure.js";
 import { noDeadline } from "../../session/each-endpoint.js";
 import type { Session } from "../../session/session.js";
-import { saveSnapshot, selectSource, snapshotFailure, staleSource } from "../../tasks/save-snapshot.js";
+import { saveSnapshot, selectSource, snapshotFailure, staleSource } from "../../snapshot/save-snapshot.js";
 import { type Amount, byteMeter, ProgressLine } from "../../terminal/progress-line.js";
 import { writeError, writeOut } from "../../terminal/streams.js";
 

@@ -8,9 +8,9 @@ import { utf8Path } from "../../../base/files/file-names.js";
 import { BaseCommand, type Call } from "../../base-command.js";
 import { duration, type FlagTable } from "../../command-line/flags.js";
 import { badArguments, ExitCode, Failure } from "../../failure.js";
-import { ageProblem, futureProblem } from "../../tasks/max-age.js";
-import { withOfflineTools } from "../../tasks/offline-tools.js";
-import { newestSnapshot, type SnapshotFile } from "../../tasks/snapshot-retention.js";
+import { ageProblem, futureProblem } from "../../snapshot/max-age.js";
+import { withOfflineTools } from "../../snapshot/offline-tools.js";
+import { newestSnapshot, type SnapshotFile } from "../../snapshot/snapshot-retention.js";
 import { writeError, writeOut } from "../../terminal/streams.js";
 import { UtlCommand } from "../../utl-command.js";
 
@@ -51,7 +51,7 @@ export default class SnapshotVerify extends UtlCommand<typeof SnapshotVerify> {
 
 /** The newest snapshot can be sound, but come from a cluster that has lost its data. */
 async function warnOfProtected(directory: string): Promise<void> {
-  const { readDirectoryState } = await import("../../tasks/agent/directory-state.js");
+  const { readDirectoryState } = await import("../../snapshot/agent/directory-state.js");
   const { protectedNames } = await readDirectoryState(directory, []);
   const last = protectedNames.toSorted().findLast((name) => existsSync(join(directory, name)));
   if (last !== undefined)

@@ -2,9 +2,9 @@
 import * as Flags from "@oclif/core/flags";
 import { isStandardOutput } from "../../../base/files/file-names.js";
 import { BaseCommand, type Call } from "../../base-command.js";
+import { overwriteFlag, refuseEmptyFlags, timestamp, ttlSeconds } from "../../cluster/trust-commands.js";
 import { duration } from "../../command-line/flags.js";
 import { badArguments } from "../../failure.js";
-import { overwriteFlag, refuseEmptyFlags, timestamp, ttlSeconds } from "../../tasks/trust-commands.js";
 
 export default class TokenCreate extends BaseCommand<typeof TokenCreate> {
   static override summary = "Creates a join token";

@@ -1,7 +1,7 @@
 /** `token list`: lists the join tokens, without their secrets. etcdctl has no such command. */
 import { BaseCommand, type Call } from "../../base-command.js";
+import { formatRows, timestamp } from "../../cluster/trust-commands.js";
 import { badArguments } from "../../failure.js";
-import { formatRows, timestamp } from "../../tasks/trust-commands.js";
 
 export default class TokenList extends BaseCommand<typeof TokenList> {
   static override summary = "Lists the join tokens";

@@ -3,7 +3,7 @@
 import * as Flags from "@oclif/core/flags";
 import type { Call } from "../../base-command.js";
 import { Failure } from "../../failure.js";
-import { withOfflineTools } from "../../tasks/offline-tools.js";
+import { withOfflineTools } from "../../snapshot/offline-tools.js";
 import { writeLog } from "../../terminal/streams.js";
 import { UtlCommand } from "../../utl-command.js";
 

@@ -3,7 +3,7 @@ import * as Args from "@oclif/core/args";
 import { utf8Path } from "../../../base/files/file-names.js";
 import type { Call } from "../../base-command.js";
 import { integer } from "../../command-line/flags.js";
-import { warnIfIncomplete, withOfflineTools } from "../../tasks/offline-tools.js";
+import { warnIfIncomplete, withOfflineTools } from "../../snapshot/offline-tools.js";
 import { writeOut } from "../../terminal/streams.js";
 import { UtlCommand } from "../../utl-command.js";
 

@@ -2,7 +2,7 @@
 import * as Flags from "@oclif/core/flags";
 import type { Call } from "../../base-command.js";
 import { targetVersion } from "../../command-line/argument-checks.js";
-import { withOfflineTools } from "../../tasks/offline-tools.js";
+import { withOfflineTools } from "../../snapshot/offline-tools.js";
 import { writeLog } from "../../terminal/streams.js";
 import { UtlCommand } from "../../utl-command.js";
 

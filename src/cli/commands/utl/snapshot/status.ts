@@ -4,7 +4,7 @@ import * as Args from "@oclif/core/args";
 import { utf8Path } from "../../../../base/files/file-names.js";
 import type { Call } from "../../../base-command.js";
 import { badArguments } from "../../../failure.js";
-import { warnIfIncomplete, withOfflineTools } from "../../../tasks/offline-tools.js";
+import { warnIfIncomplete, withOfflineTools } from "../../../snapshot/offline-tools.js";
 import { writeOut } from "../../../terminal/streams.js";
 import { UtlCommand } from "../../../utl-command.js";
 

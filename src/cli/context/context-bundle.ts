@@ -8,13 +8,13 @@ import {
   readInputFile,
 } from "../../admin/credentials/certificate-facts.js";
 import { changeContextsAndFiles, isFromBundle, storeBundle } from "../../admin/credentials/context-files.js";
+import { formatUser, readFileOrStdin, timestamp } from "../cluster/trust-commands.js";
 import { type FlagValue, globalFlags } from "../command-line/flags.js";
 import { badArguments, ExitCode, Failure } from "../failure.js";
 import type { ResultPrinter } from "../output/formats.js";
 import { resolveSettings } from "../session/resolve-settings.js";
 import { writeError, writeOut } from "../terminal/streams.js";
 import { buildContext, connectionValues, recordClusterIdentity } from "./context-flags.js";
-import { formatUser, readFileOrStdin, timestamp } from "./trust-commands.js";
 
 type Given = ReadonlyMap<string, FlagValue>;
 

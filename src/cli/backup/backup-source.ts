@@ -17,10 +17,10 @@ import type { BackupProgress, BackupRequest, ReachedPoint, StateReader } from ".
 import { identityVariable } from "../command-line/backup-flags.js";
 import { parseTime } from "../command-line/parse-time.js";
 import { badArguments, ExitCode, Failure } from "../failure.js";
+import { type OfflineTools, withOfflineTools } from "../snapshot/offline-tools.js";
 import { byteMeter, ProgressLine, ProgressMeter } from "../terminal/progress-line.js";
 import { writeError } from "../terminal/streams.js";
 import { chooseTimeline, printable, suggestTimelines } from "./backup-timelines.js";
-import { type OfflineTools, withOfflineTools } from "./offline-tools.js";
 
 /** Returns the point that `--at` and `--rev` name. `given` holds the flags on the command line. Throws Failure (exit code 128). */
 export function parseTarget(

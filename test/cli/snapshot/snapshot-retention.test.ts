@@ -3,7 +3,7 @@ import { mkdtemp, readdir, rm, stat, utimes, writeFile } from "node:fs/promises"
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { afterEach, beforeEach, describe, expect, it } from "vitest";
-import { SnapshotDirectory, selectExpired } from "../../../src/cli/tasks/snapshot-retention.js";
+import { SnapshotDirectory, selectExpired } from "../../../src/cli/snapshot/snapshot-retention.js";
 
 const hourMs = 3_600_000;
 const nowMs = Date.parse("2026-03-01T12:00:00Z");

@@ -1,8 +1,8 @@
 /** Tests the rate limiting, measurements and verdicts of `check`, with a fake clock. */
 import { describe, expect, it } from "vitest";
-import { dataLoad, perfLoad } from "../../../src/cli/tasks/check-workloads.js";
-import { type Clock, RateLimiter, type Summary, Writers } from "../../../src/cli/tasks/load-generator.js";
-import { dataVerdict, perfVerdict } from "../../../src/cli/tasks/performance-check.js";
+import { dataLoad, perfLoad } from "../../../src/cli/check/check-workloads.js";
+import { type Clock, RateLimiter, type Summary, Writers } from "../../../src/cli/check/load-generator.js";
+import { dataVerdict, perfVerdict } from "../../../src/cli/check/performance-check.js";
 
 /** A fake clock that advances only in `sleep`. Supports one sleeper at a time. */
 class FakeClock implements Clock {

@@ -11,6 +11,7 @@ import { goQuote } from "../../base/go/go-formats.js";
 import { formatCount } from "../../base/text/format-numbers.js";
 import type { BackupRequest, Verification } from "../../server/offline/index.js";
 import { badArguments, ExitCode, Failure } from "../failure.js";
+import { ageProblem } from "../snapshot/max-age.js";
 import {
   findingLine,
   findingsData,
@@ -33,7 +34,6 @@ import {
   suggestTimelines,
   type TimelineSource,
 } from "./backup-timelines.js";
-import { ageProblem } from "./max-age.js";
 
 export interface VerifyFlags {
   readonly restores: boolean;
