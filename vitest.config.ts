@@ -3,8 +3,8 @@ import { spawnSync } from "node:child_process";
 import { parseArgs } from "node:util";
 import { defineConfig } from "vitest/config";
 import { nightlyOnly, stages, suites } from "./test/suites.js";
+import { OwnProcessesFirst, sharedProcesses } from "./test/support/runner/shared-processes.js";
 import { isNightly, ownBinaryDirectory, programsDirectory, usesGrpcJs } from "./test/support/settings.js";
-import { OwnProcessesFirst, sharedProcesses } from "./test/support/shared-processes.js";
 
 const head = spawnSync("git", ["rev-parse", "HEAD"], { encoding: "utf8" });
 if (head.status === 0) process.env["LITECD_TEST_COMMIT_SEED"] ||= String(Number.parseInt(head.stdout.slice(0, 7), 16));
@@ -30,7 +30,7 @@ export default defineConfig({
     execArgv: ["--single-threaded-gc"],
     // Otherwise each suite transforms the same source files again.
     experimental: { fsModuleCache: true },
-    setupFiles: ["test/support/before-each-file.ts"],
+    setupFiles: ["test/support/runner/before-each-file.ts"],
     // Timeouts only catch hung tests. They are generous so that a busy machine does not cause failures.
     testTimeout: 180_000,
     hookTimeout: 180_000,

@@ -10,7 +10,7 @@ import { silentLogger } from "../src/runtime/logger.js";
 import { Auditor } from "../src/server/backup/auditor.js";
 import { OpenChain } from "../src/server/backup/open-chain.js";
 import type { ShipperOptions } from "../src/server/backup/types.js";
-import { BackupWriter } from "../test/support/backup-writer.js";
+import { BackupWriter } from "../test/support/backup/backup-writer.js";
 import type { Row } from "./report.js";
 import { type Progress, rounds } from "./rounds.js";
 import { setting } from "./settings.js";

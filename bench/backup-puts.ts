@@ -6,8 +6,8 @@
 import { randomBytes } from "node:crypto";
 import { generateIdentity, identityToRecipient } from "age-encryption";
 import { createClient } from "../src/client/index.js";
+import { startS3Server } from "../test/support/backup/s3-server.js";
 import type { Program } from "../test/support/member.js";
-import { startS3Server } from "../test/support/s3-server.js";
 import type { Call } from "./connection.js";
 import { puts, randomNumbers } from "./keyspace.js";
 import type { Row } from "./report.js";

@@ -10,7 +10,7 @@ import { join } from "node:path";
 import { pathToFileURL } from "node:url";
 import { promisify } from "node:util";
 import { generateIdentity, identityToRecipient } from "age-encryption";
-import { BackupWriter } from "../test/support/backup-writer.js";
+import { BackupWriter } from "../test/support/backup/backup-writer.js";
 import type { Program } from "../test/support/member.js";
 import { cpuTimeUs, diskBytes, memoryUsage } from "./processes.js";
 import type { Row } from "./report.js";

@@ -1,7 +1,7 @@
 /**
  * Single-member benchmarks: filling a million keys, restart time, throughput of many workloads, memory of a small store, and cold starts.
  */
-import { rawClient } from "../test/support/raw-client.js";
+import { rawClient } from "../test/support/clients/raw-client.js";
 import type { Call } from "./connection.js";
 import { comparingPuts, gets, mixed, prefixes, puts, randomNumbers, ranges, renewals } from "./keyspace.js";
 import { figure, type Row } from "./report.js";

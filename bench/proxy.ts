@@ -3,9 +3,9 @@
  * event latency and throughput, the proxy's resource use, and the load on the member.
  */
 import { setTimeout as delay } from "node:timers/promises";
+import { rawClient } from "../test/support/clients/raw-client.js";
 import { Member, type Program } from "../test/support/member.js";
 import { metricAt, ProxyProcess } from "../test/support/proxy-process.js";
-import { rawClient } from "../test/support/raw-client.js";
 import { cpuTimeUs, memoryUsage } from "./processes.js";
 import { median, type Row } from "./report.js";
 import { type Progress, rounds } from "./rounds.js";

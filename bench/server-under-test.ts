@@ -1,8 +1,9 @@
 /** A server or cluster under test: starts it on empty directories, fills it, applies load, measures memory and validates its responses. */
+
+import { settled } from "../test/support/clients/leader.js";
+import { rawClient } from "../test/support/clients/raw-client.js";
 import { Cluster } from "../test/support/cluster.js";
-import { settled } from "../test/support/leader.js";
 import { Member } from "../test/support/member.js";
-import { rawClient } from "../test/support/raw-client.js";
 import { fillCalls } from "./keyspace.js";
 import { type Load, load, type Summary, sendAll } from "./load.js";
 import { cpuTimeUs, type Memory, memoryUsage, writtenBytes } from "./processes.js";

@@ -7,7 +7,7 @@ import {
   TxnRequest,
   TxnResponse,
 } from "../proto/gen/etcd/rpc.js";
-import { type RawClient, rawClient } from "../test/support/raw-client.js";
+import { type RawClient, rawClient } from "../test/support/clients/raw-client.js";
 import type { Call } from "./connection.js";
 
 const callsValidated = 10;

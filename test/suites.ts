@@ -35,11 +35,11 @@ function take(entries: string, parent = "test"): string[] {
 /** Quick tests that can run against a real etcd too. */
 const quickOnBoth = [
   take(
-    "kv-put kv-delete kv-range-interval kv-range-options kv-range-sort txn-compare txn-execute txn-validate",
+    "kv/kv-put kv/kv-delete kv/kv-range-interval kv/kv-range-options kv/kv-range-sort kv/txn-compare kv/txn-execute kv/txn-validate",
     "test/conformance",
   ),
   take(
-    "watch-create watch-events watch-progress lease compaction lock election auth-bypass cluster hash",
+    "watch/watch-create watch/watch-events watch/watch-progress lease compaction lock election auth/auth-bypass cluster hash",
     "test/conformance",
   ),
   take(

@@ -1,9 +1,9 @@
 /** Follower catch-up: a follower is down during many writes, then catches up from a snapshot while the leader serves requests. */
 import { setTimeout as delay } from "node:timers/promises";
+import { getStatus, settled } from "../../test/support/clients/leader.js";
+import { rawClient } from "../../test/support/clients/raw-client.js";
 import { Cluster } from "../../test/support/cluster.js";
-import { getStatus, settled } from "../../test/support/leader.js";
 import type { Member, Program } from "../../test/support/member.js";
-import { rawClient } from "../../test/support/raw-client.js";
 import { percentile } from "../report.js";
 import { acknowledged, Writers } from "./writers.js";
 

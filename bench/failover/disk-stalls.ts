@@ -1,7 +1,7 @@
 /** Full load with repeated disk stalls on every member. A stall must not trigger an election. */
 import { setTimeout as delay } from "node:timers/promises";
+import { getStatus, settled } from "../../test/support/clients/leader.js";
 import { Cluster } from "../../test/support/cluster.js";
-import { getStatus, settled } from "../../test/support/leader.js";
 import type { Program } from "../../test/support/member.js";
 import { SlowDisk } from "../../test/support/slow-disk.js";
 import { Writers } from "./writers.js";

@@ -2,10 +2,11 @@
  * Kills or partitions the leader repeatedly under load. Measures the time until a write succeeds on another member, and checks for lost
  * writes.
  */
+
+import { settled } from "../../test/support/clients/leader.js";
 import { Cluster } from "../../test/support/cluster.js";
-import { settled } from "../../test/support/leader.js";
-import { Links } from "../../test/support/links.js";
 import type { Member, Program } from "../../test/support/member.js";
+import { Links } from "../../test/support/network/links.js";
 import { type Ack, acknowledged, keysFound, Prober, Writers } from "./writers.js";
 
 export interface LeaderLoss {

@@ -1,7 +1,7 @@
 /** Restarts each member with SIGTERM, one at a time and under load, and measures the longest pause in writes. */
 import { createClient, type EtcdClient } from "../../src/client/index.js";
+import { settled } from "../../test/support/clients/leader.js";
 import { Cluster } from "../../test/support/cluster.js";
-import { settled } from "../../test/support/leader.js";
 import type { Member, Program } from "../../test/support/member.js";
 import { keysFound, writtenPrefix } from "./writers.js";
 

@@ -1,6 +1,6 @@
 /** Writers that put keys sequentially on a member, and record which writes were acknowledged and when. */
 import { setTimeout as delay } from "node:timers/promises";
-import { type RawClient, rawClient } from "../../test/support/raw-client.js";
+import { type RawClient, rawClient } from "../../test/support/clients/raw-client.js";
 
 /** An acknowledged write. Times are from `performance.now()`. */
 export interface Ack {

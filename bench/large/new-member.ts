@@ -1,9 +1,9 @@
 /** Adds a fourth member to a large three-member cluster. Measures its catch-up time and the leader's put latency meanwhile. */
 import { setTimeout as delay } from "node:timers/promises";
+import { getStatus } from "../../test/support/clients/leader.js";
+import { rawClient } from "../../test/support/clients/raw-client.js";
 import { Cluster } from "../../test/support/cluster.js";
-import { getStatus } from "../../test/support/leader.js";
 import type { Member } from "../../test/support/member.js";
-import { rawClient } from "../../test/support/raw-client.js";
 import { waitForAppliedIndex } from "../failover/catch-up.js";
 import { puts, randomNumbers } from "../keyspace.js";
 import { SteadyLoad } from "../load.js";

@@ -3,7 +3,7 @@ import { execFile } from "node:child_process";
 import { setTimeout as delay } from "node:timers/promises";
 import { fileURLToPath } from "node:url";
 import { promisify } from "node:util";
-import { type RawClient, rawClient } from "../../test/support/raw-client.js";
+import { type RawClient, rawClient } from "../../test/support/clients/raw-client.js";
 import { puts, randomNumbers } from "../keyspace.js";
 import { SteadyLoad } from "../load.js";
 import { diskBytes } from "../processes.js";

@@ -4,8 +4,8 @@ import { comparingPuts, gets, nthKey, prefixes, puts, randomNumbers, ranges, ren
 import { ServerUnderTest } from "../../bench/server-under-test.js";
 import { validateCalls } from "../../bench/validation.js";
 import { Watchers } from "../../bench/watchers.js";
+import { rawClient } from "../support/clients/raw-client.js";
 import { litecd } from "../support/member.js";
-import { rawClient } from "../support/raw-client.js";
 
 const options = { keys: prefixes, random: randomNumbers(1) };
 const reading = { serializable: false, valueBytes: 200 };

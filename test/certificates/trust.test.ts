@@ -19,8 +19,8 @@ import {
   type IssuedCertificate,
   TestCa,
 } from "../support/certificates.js";
-import { type GrpcStub, startGrpcStub } from "../support/grpc-stub.js";
 import { etcdIn, Member } from "../support/member.js";
+import { type GrpcStub, startGrpcStub } from "../support/network/grpc-stub.js";
 import { realEtcdDirectory } from "../support/real-etcd.js";
 
 /** The side that presents the certificate. */

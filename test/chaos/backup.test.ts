@@ -13,11 +13,11 @@ import type { Target } from "../../src/backup/format/plan.js";
 import { openStore } from "../../src/backup/store/open.js";
 import { createClient, type EtcdClient, isEtcdError } from "../../src/client/index.js";
 import { openRestoredState } from "../../src/server/offline/index.js";
+import { startProxiedS3 } from "../support/backup/proxied-s3.js";
+import { hasS3Server } from "../support/backup/s3-server.js";
+import { settled } from "../support/clients/leader.js";
 import { Cluster, quickTicks } from "../support/cluster.js";
-import { settled } from "../support/leader.js";
 import { litecd } from "../support/member.js";
-import { startProxiedS3 } from "../support/proxied-s3.js";
-import { hasS3Server } from "../support/s3-server.js";
 import { seedOfRun } from "../support/settings.js";
 
 const polling = { timeout: 60_000, interval: 50 };

@@ -19,7 +19,7 @@ import {
 } from "../checkers/wing-gong-model.js";
 import type { KeyState } from "../crash/history.js";
 import type { SeededRandom } from "../crash/plan.js";
-import { type RawClient, rawClient } from "../support/raw-client.js";
+import { type RawClient, rawClient } from "../support/clients/raw-client.js";
 
 /** Prefix of the keys that only these clients write. */
 export const ownPrefix = "chaos/";

@@ -1,7 +1,7 @@
 /** Lease clients of the chaos run. Each grants a lease, attaches keys, renews it at random members, then revokes it or lets it expire. */
 import { setTimeout as delay } from "node:timers/promises";
 import type { SeededRandom } from "../crash/plan.js";
-import { type KeepAliveStream, type RawClient, rawClient } from "../support/raw-client.js";
+import { type KeepAliveStream, type RawClient, rawClient } from "../support/clients/raw-client.js";
 import type { RunState } from "./clients.js";
 
 /** Leased keys start with this prefix, followed by the lease ID in decimal. */

@@ -3,7 +3,7 @@ import { once } from "node:events";
 import { existsSync } from "node:fs";
 import { type AddressInfo, connect, createServer, type Server, type Socket } from "node:net";
 import { afterEach, beforeEach, describe, expect, it } from "vitest";
-import { clients, Links } from "../support/links.js";
+import { clients, Links } from "../support/network/links.js";
 
 /** An echo server behind links that identify this process as "me". */
 class Echo {

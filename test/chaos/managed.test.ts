@@ -5,7 +5,7 @@ import { join } from "node:path";
 import { fileURLToPath } from "node:url";
 import { afterAll, beforeAll, describe, expect, it, onTestFinished, vi } from "vitest";
 import { cheapest, litecd } from "../support/member.js";
-import { hasNamespaces, type Machine, type MachineProcess, Network } from "../support/namespaces.js";
+import { hasNamespaces, type Machine, type MachineProcess, Network } from "../support/network/namespaces.js";
 import { realEtcdDirectory } from "../support/real-etcd.js";
 
 const guide = readFileSync(new URL("../../docs/guides/operations.md", import.meta.url), "utf8");

@@ -1,11 +1,11 @@
 /** Applies the faults of a plan to a cluster, and heals them again. */
 import { setTimeout as delay } from "node:timers/promises";
 import type { SeededRandom } from "../crash/plan.js";
+import { findLeader } from "../support/clients/leader.js";
+import { rawClient } from "../support/clients/raw-client.js";
 import type { Cluster } from "../support/cluster.js";
-import { findLeader } from "../support/leader.js";
-import { clients, type Links } from "../support/links.js";
 import type { Member } from "../support/member.js";
-import { rawClient } from "../support/raw-client.js";
+import { clients, type Links } from "../support/network/links.js";
 import type { SlowDisk } from "../support/slow-disk.js";
 import { type Fault, Plan, type PlanStep, type Target } from "./plan.js";
 

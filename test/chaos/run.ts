@@ -2,12 +2,12 @@
 import { setTimeout as delay } from "node:timers/promises";
 import { compareKeys, type KeyState, replay } from "../crash/history.js";
 import { SeededRandom } from "../crash/plan.js";
+import { findLeader } from "../support/clients/leader.js";
+import { rawClient } from "../support/clients/raw-client.js";
 import { Cluster } from "../support/cluster.js";
-import { findLeader } from "../support/leader.js";
-import { Links } from "../support/links.js";
 import type { Member, Program } from "../support/member.js";
+import { Links } from "../support/network/links.js";
 import { ProxyProcess } from "../support/proxy-process.js";
-import { rawClient } from "../support/raw-client.js";
 import { SlowDisk } from "../support/slow-disk.js";
 import { RawConnection, type RunState, runKvClient, runSerializableReader, toKeyState } from "./clients.js";
 import { type HeldLease, leasePrefix, runLeaseHolder } from "./lease-holders.js";

@@ -4,7 +4,7 @@ import { type Event, Event_EventType, type KeyValue } from "../../proto/gen/etcd
 import { WatchCreateRequest_FilterType, type WatchResponse } from "../../proto/gen/etcd/rpc.js";
 import type { HistoricalChange, WatchedEvent, WatchSpec } from "../checkers/watch-validators.js";
 import type { SeededRandom } from "../crash/plan.js";
-import { type RawClient, rawClient, type WatchStream } from "../support/raw-client.js";
+import { type RawClient, rawClient, type WatchStream } from "../support/clients/raw-client.js";
 import { ownPrefix, type RunState } from "./clients.js";
 
 /** The parts of a watch response that the guarantees apply to. */

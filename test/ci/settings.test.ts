@@ -1,6 +1,6 @@
 /** The documented environment variables affect a test run, and the developer's own settings do not. */
 import { afterEach, expect, it, vi } from "vitest";
-import { isolate } from "../support/isolation.js";
+import { isolate } from "../support/runner/isolation.js";
 
 afterEach(() => vi.unstubAllEnvs());
 
@@ -67,7 +67,7 @@ it.each([
 ])("runs a quick file against $servers with $settings", async ({ settings, servers, path }) => {
   setOnly(settings);
   const { suites } = await import("../suites.js");
-  const running = suites.filter(({ files }) => files.includes("test/conformance/kv-put.test.ts"));
+  const running = suites.filter(({ files }) => files.includes("test/conformance/kv/kv-put.test.ts"));
   expect(running.map(({ env }) => env?.["LITECD_TEST_SERVER"])).toEqual(servers);
   expect(running[0]?.env?.["PATH"]).toBe(path);
 });

@@ -20,9 +20,9 @@ const fixtures: Readonly<Record<string, string>> = {
   "vitest.config.mjs": `export default { test: { name: process.env.SUITE, include: ["test/*.test.ts"] } };`,
   "shared/leaks.test.ts": `it("leaks", () => { JSON.leak = 1; });`,
   "shared/victim.test.ts": `if (JSON.leak) throw new Error("found a leak"); it("passes alone", () => {});`,
-  "shared.config.mjs": `import { OwnProcessesFirst, sharedProcesses } from ${JSON.stringify(join(root, "test/support/shared-processes.ts"))};
+  "shared.config.mjs": `import { OwnProcessesFirst, sharedProcesses } from ${JSON.stringify(join(root, "test/support/runner/shared-processes.ts"))};
     export default { test: { name: "shared", isolate: false, pool: sharedProcesses, sequence: { sequencer: OwnProcessesFirst },
-      setupFiles: [${JSON.stringify(join(root, "test/support/before-each-file.ts"))}] } };`,
+      setupFiles: [${JSON.stringify(join(root, "test/support/runner/before-each-file.ts"))}] } };`,
 };
 
 interface ProcessResult {

@@ -5,7 +5,7 @@ import { buildSync } from "esbuild";
 import { expect, it } from "vitest";
 
 function runWatched(code: string) {
-  const contents = `import { killIfBlocked } from "../support/watchdog.js"; killIfBlocked("a.test.ts", 1); ${code}`;
+  const contents = `import { killIfBlocked } from "../support/runner/watchdog.js"; killIfBlocked("a.test.ts", 1); ${code}`;
   const stdin = { contents, resolveDir: fileURLToPath(new URL(".", import.meta.url)) };
   const [program] = buildSync({ stdin, bundle: true, platform: "node", write: false }).outputFiles;
   return spawnSync(process.execPath, { input: program?.text, encoding: "utf8", timeout: 120_000 });

@@ -6,7 +6,7 @@ import { createCache } from "../../src/client/cache/index.js";
 import { campaign, lock, stm } from "../../src/client/concurrency/index.js";
 import { bytes, cmp, createClient, type EtcdClient, json, keepRegistered, op, utf8 } from "../../src/client/index.js";
 import { mirror } from "../../src/client/mirror/index.js";
-import { StoreTransport } from "../support/store-transport.js";
+import { StoreTransport } from "../support/clients/store-transport.js";
 
 let transport: StoreTransport;
 let client: EtcdClient;

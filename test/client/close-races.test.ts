@@ -7,7 +7,7 @@ import {
   type Transport,
   TransportError,
 } from "../../src/client/index.js";
-import { WatchTransport } from "../support/watch-transport.js";
+import { WatchTransport } from "../support/clients/watch-transport.js";
 
 /** A transport that counts open connections. A connection is not ready until `ready()` has resolved. */
 class CountingTransport implements Transport {

@@ -11,8 +11,8 @@ import {
   TransportError,
   type WireCall,
 } from "../../src/client/index.js";
-import { StoreTransport } from "../support/store-transport.js";
-import { WatchTransport } from "../support/watch-transport.js";
+import { StoreTransport } from "../support/clients/store-transport.js";
+import { WatchTransport } from "../support/clients/watch-transport.js";
 
 const clients: EtcdClient[] = [];
 

@@ -11,7 +11,7 @@ import {
   type StandardSchema,
   utf8,
 } from "../../src/client/index.js";
-import { StoreTransport } from "../support/store-transport.js";
+import { StoreTransport } from "../support/clients/store-transport.js";
 
 interface Port {
   readonly port: number;

@@ -15,7 +15,7 @@ import {
   observe,
 } from "../../src/client/index.js";
 import { startTcpProxy } from "../../src/server/testing/proxy.js";
-import { startGrpcStub } from "../support/grpc-stub.js";
+import { startGrpcStub } from "../support/network/grpc-stub.js";
 import type { RealEtcd } from "../support/real-etcd.js";
 import { onTargets, withServer } from "./on-targets.js";
 

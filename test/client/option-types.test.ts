@@ -43,7 +43,7 @@ import {
 import type { MirrorOptions } from "../../src/client/mirror/index.js";
 import type { InstrumentOptions } from "../../src/client/otel/index.js";
 import type { TestServerOptions } from "../../src/server/testing/index.js";
-import { StoreTransport } from "../support/store-transport.js";
+import { StoreTransport } from "../support/clients/store-transport.js";
 
 /** The names of the optional properties that do not accept undefined. */
 type Strict<Options> = {

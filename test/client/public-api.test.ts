@@ -9,7 +9,7 @@ import {
   TransportError,
 } from "../../src/client/index.js";
 import { Endpoint } from "../../src/client/transport/endpoint-balancer.js";
-import { WatchTransport } from "../support/watch-transport.js";
+import { WatchTransport } from "../support/clients/watch-transport.js";
 import { FakeCluster } from "./fake-cluster.js";
 
 const clients: EtcdClient[] = [];

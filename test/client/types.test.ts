@@ -41,7 +41,7 @@ import {
   type WatchBatch,
   type WatchEvent,
 } from "../../src/client/index.js";
-import { StoreTransport } from "../support/store-transport.js";
+import { StoreTransport } from "../support/clients/store-transport.js";
 
 /** Type-checks `check` without calling it. */
 function onlyTypes(check: (client: EtcdClient, kv: Kv<{ readonly n: number }>, lease: Lease) => unknown): void {

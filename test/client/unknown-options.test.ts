@@ -18,7 +18,7 @@ import { createClient, discover, type EtcdClient, keepRegistered, type Op, op } 
 import { mirror } from "../../src/client/mirror/index.js";
 import { instrument } from "../../src/client/otel/index.js";
 import { startTestServer } from "../../src/server/testing/index.js";
-import { StoreTransport } from "../support/store-transport.js";
+import { StoreTransport } from "../support/clients/store-transport.js";
 
 let transport: StoreTransport;
 let client: EtcdClient;

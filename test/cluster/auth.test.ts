@@ -1,9 +1,9 @@
 /** Conformance: three members share one auth store, so tokens, grants and revocations apply on all of them. */
 import { afterAll, beforeAll, expect, it } from "vitest";
 import { status } from "../../proto/status.js";
+import { type CallExtras, type RawClient, rawClient } from "../support/clients/raw-client.js";
 import { Cluster, quickTicks } from "../support/cluster.js";
 import { onClusterTargets } from "../support/cluster-targets.js";
-import { type CallExtras, type RawClient, rawClient } from "../support/raw-client.js";
 
 const key = Buffer.from("a");
 const perm = { permType: 2 as const, key };

@@ -4,10 +4,10 @@ import { existsSync, mkdtempSync, rmSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { afterEach, beforeEach, expect, it, vi } from "vitest";
+import { rawClient } from "../support/clients/raw-client.js";
 import { onLitecdCluster } from "../support/cluster-targets.js";
 import { freePorts } from "../support/free-ports.js";
 import { onNode } from "../support/member.js";
-import { rawClient } from "../support/raw-client.js";
 
 /** A running `litecd --dev` process and its output. */
 class DevProcess {

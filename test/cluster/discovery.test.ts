@@ -6,9 +6,9 @@ import { afterEach, expect, it } from "vitest";
 import { createClient } from "../../src/client/index.js";
 import { quickTicks } from "../support/cluster.js";
 import { onLitecdCluster } from "../support/cluster-targets.js";
-import { startDnsStub } from "../support/dns-stub.js";
 import { freePorts } from "../support/free-ports.js";
 import { etcdIn, Member, onNode } from "../support/member.js";
+import { startDnsStub } from "../support/network/dns-stub.js";
 import { realEtcdDirectory } from "../support/real-etcd.js";
 
 async function expectOneCluster(members: readonly Member[]): Promise<void> {

@@ -4,10 +4,10 @@
  */
 import { afterAll, beforeAll, expect, it, vi } from "vitest";
 import { Code, status, type WireStatus } from "../../proto/status.js";
+import { type RawClient, rawClient } from "../support/clients/raw-client.js";
+import type { StreamEnd, StreamReader } from "../support/clients/stream-reader.js";
 import { Cluster } from "../support/cluster.js";
 import { type ClusterTarget, onClusterTargets, onLitecdCluster } from "../support/cluster-targets.js";
-import { type RawClient, rawClient } from "../support/raw-client.js";
-import type { StreamEnd, StreamReader } from "../support/stream-reader.js";
 
 const key = Buffer.from("k");
 const leaseId = 77n;

@@ -1,10 +1,10 @@
 /** Conformance: what a learner serves and what it refuses, compared with a real etcd. */
 import { afterAll, beforeAll, expect, it, vi } from "vitest";
 import { Code, status } from "../../proto/status.js";
+import { type RawClient, rawClient } from "../support/clients/raw-client.js";
 import { Cluster, quickTicks } from "../support/cluster.js";
 import { type ClusterTarget, onClusterTargets } from "../support/cluster-targets.js";
 import type { Member } from "../support/member.js";
-import { type RawClient, rawClient } from "../support/raw-client.js";
 import { withClient } from "./member-requests.js";
 
 const key = Buffer.from("k");

@@ -1,7 +1,7 @@
 /** Shorthands for sending requests to the members of a cluster and matching their errors. */
 import { vi } from "vitest";
+import { type RawClient, rawClient } from "../support/clients/raw-client.js";
 import type { Member } from "../support/member.js";
-import { type RawClient, rawClient } from "../support/raw-client.js";
 
 /** Calls `use` with a temporary client of one member. */
 export async function withClient<T>(member: Member, use: (client: RawClient) => Promise<T>): Promise<T> {

@@ -3,8 +3,8 @@ import { copyFileSync, cpSync, readdirSync } from "node:fs";
 import { join } from "node:path";
 import BetterSqlite3 from "better-sqlite3";
 import { expect, it, onTestFinished } from "vitest";
+import { rawClient } from "../support/clients/raw-client.js";
 import { litecd, Member } from "../support/member.js";
-import { rawClient } from "../support/raw-client.js";
 
 it.each([
   ["state-1.db", /state-1\.db has applied entry \d+, but the Raft log starts at entry \d+; replace this member/],

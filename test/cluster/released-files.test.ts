@@ -9,9 +9,9 @@ import { promisify } from "node:util";
 import BetterSqlite3 from "better-sqlite3";
 import { beforeAll, describe, expect, it, vi } from "vitest";
 import { createClient, type EtcdClient } from "../../src/client/index.js";
+import { readStoredState, stateFilePath } from "../support/files/state-file.js";
 import { litecd, litectl, Member, type Program } from "../support/member.js";
 import { isNightly } from "../support/settings.js";
-import { readStoredState, stateFilePath } from "../support/state-file.js";
 import { buildReleasedVersion, hasReleasedCommits, releasedCommits, wholeSecondsCommit } from "./released-version.js";
 import { polling, start } from "./rolling-upgrade.js";
 

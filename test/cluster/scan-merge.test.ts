@@ -2,8 +2,8 @@
 import { join } from "node:path";
 import BetterSqlite3 from "better-sqlite3";
 import { expect, it, onTestFinished } from "vitest";
+import { rawClient } from "../support/clients/raw-client.js";
 import { litecd, Member } from "../support/member.js";
-import { rawClient } from "../support/raw-client.js";
 
 const keys = 2000;
 const put = (n: number) => ({ key: Buffer.from(`k${n}`), value: Buffer.from("v") });

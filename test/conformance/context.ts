@@ -13,10 +13,10 @@ import type {
   RangeResponse,
   WatchCreateRequest,
 } from "../../proto/gen/etcd/rpc.js";
-import { type RawClient, rawClient } from "../support/raw-client.js";
+import { type RawClient, rawClient } from "../support/clients/raw-client.js";
 import type { Flags, Target, TargetServer } from "../support/targets.js";
 import { bytes, prefixEnd, putOp, text } from "./message-builders.js";
-import { Watch } from "./watch.js";
+import { Watch } from "./watch/watch.js";
 
 /** A KeyValue with the prefix removed from its key, and revisions relative to the start of the test. */
 export interface KvSummary {

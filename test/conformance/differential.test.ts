@@ -1,12 +1,12 @@
 /** Differential test: sends the same random requests to etcd and litecd. Every response must match. */
 
 import { describe, expect, it } from "vitest";
-import { type RawClient, rawClient } from "../support/raw-client.js";
+import { type RawClient, rawClient } from "../support/clients/raw-client.js";
 import { isNightly, seeds } from "../support/settings.js";
 import { etcdTarget, litecdTarget, type Target } from "../support/targets.js";
 import { FROM_KEY } from "./message-builders.js";
 import { Prng, randomDelete, randomPut, randomRange, randomTxn, randomWatch } from "./random-requests.js";
-import { Watch } from "./watch.js";
+import { Watch } from "./watch/watch.js";
 
 const STEPS = 400;
 const WATCHERS = 6;

@@ -11,12 +11,12 @@ import { createClient, EtcdError } from "../../src/client/index.js";
 import { BackupMonitor } from "../../src/console/host/handlers/backup-monitor.js";
 import { ClusterMonitor } from "../../src/console/host/handlers/cluster-monitor.js";
 import { litectl } from "../cli/captured.js";
+import { startProxiedS3 } from "../support/backup/proxied-s3.js";
+import { s3Error } from "../support/backup/s3-proxy.js";
+import { hasS3Server } from "../support/backup/s3-server.js";
 import { freePorts } from "../support/free-ports.js";
 import { litecd, Member } from "../support/member.js";
 import { isInstalled } from "../support/programs.js";
-import { startProxiedS3 } from "../support/proxied-s3.js";
-import { s3Error } from "../support/s3-proxy.js";
-import { hasS3Server } from "../support/s3-server.js";
 import { startBrowser, startConsole } from "./console.js";
 import { hasBrowser } from "./fixture.js";
 

@@ -4,9 +4,9 @@
  */
 import { expect, it } from "vitest";
 import { defaultLimits } from "../../src/server/state/index/memory.js";
+import { type RawClient, rawClient } from "../support/clients/raw-client.js";
+import { readStoredState } from "../support/files/state-file.js";
 import { litecd, Member } from "../support/member.js";
-import { type RawClient, rawClient } from "../support/raw-client.js";
-import { readStoredState } from "../support/state-file.js";
 import { SeededRandom } from "./plan.js";
 
 const megabyte = new Uint8Array(2 ** 20);

@@ -1,7 +1,7 @@
 /** The crash test's workload: writers and a watch that run against one member until it dies. */
 import { type Event, Event_EventType } from "../../proto/gen/etcd/kv.js";
 import type { RequestOp, WatchResponse } from "../../proto/gen/etcd/rpc.js";
-import type { RawClient } from "../support/raw-client.js";
+import type { RawClient } from "../support/clients/raw-client.js";
 import type { Change, KeyState, Ledger, Revision, Write } from "./history.js";
 import type { Writer } from "./plan.js";
 

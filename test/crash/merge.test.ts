@@ -3,11 +3,11 @@
  * members show whether a kill really hit that state.
  */
 import { expect, it, vi } from "vitest";
+import { type RawClient, rawClient } from "../support/clients/raw-client.js";
 import { Cluster } from "../support/cluster.js";
+import { readStoredState } from "../support/files/state-file.js";
 import { cheapest, litecd, type Member } from "../support/member.js";
-import { type RawClient, rawClient } from "../support/raw-client.js";
 import { isNightly, seedOfRun } from "../support/settings.js";
-import { readStoredState } from "../support/state-file.js";
 import { type Change, compareKeys, Ledger, replay, type Write } from "./history.js";
 import { keepWriting, readHistory, readKeys, send, type Workload } from "./load.js";
 import { SeededRandom, Writer } from "./plan.js";

@@ -1,7 +1,7 @@
 /** The kill -9 loop: start, write, kill, start again, and check that everything acknowledged is still there. */
 import { setTimeout as delay } from "node:timers/promises";
+import { type RawClient, rawClient } from "../support/clients/raw-client.js";
 import { Member, type Program } from "../support/member.js";
-import { type RawClient, rawClient } from "../support/raw-client.js";
 import { compareKeys, firstRevision, Ledger, replay } from "./history.js";
 import { compactedBelow, keepWatching, keepWriting, readHistory, readKeys, type Workload } from "./load.js";
 import { type CyclePlan, planCycle, SeededRandom, Writer } from "./plan.js";

@@ -2,7 +2,7 @@
 import { rmSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { describe, expect, it } from "vitest";
-import { hasNamespaces, type MachineProcess } from "../support/namespaces.js";
+import { hasNamespaces, type MachineProcess } from "../support/network/namespaces.js";
 import { findStatefulSet, hasHelm, render } from "./chart.js";
 import { type Container, Engine, parseVoters, succeeded } from "./containers.js";
 

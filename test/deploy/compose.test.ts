@@ -2,7 +2,7 @@
 import { execFileSync } from "node:child_process";
 import { fileURLToPath } from "node:url";
 import { describe, expect, it } from "vitest";
-import { hasNamespaces } from "../support/namespaces.js";
+import { hasNamespaces } from "../support/network/namespaces.js";
 import { isInPath } from "../support/programs.js";
 import { type Container, Engine, parseVoters, succeeded } from "./containers.js";
 

@@ -5,7 +5,7 @@ import { join } from "node:path";
 import { expect } from "vitest";
 import type { Bundle } from "../../src/certificates/bundle.js";
 import { litecd, litectl } from "../support/member.js";
-import { type Machine, type MachineProcess, Network, type Outcome } from "../support/namespaces.js";
+import { type Machine, type MachineProcess, Network, type Outcome } from "../support/network/namespaces.js";
 
 export interface Mount {
   readonly volume: string;

@@ -8,7 +8,7 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { expect, it, onTestFinished } from "vitest";
 import { litecd } from "../support/member.js";
-import { hasNamespaces, Network } from "../support/namespaces.js";
+import { hasNamespaces, Network } from "../support/network/namespaces.js";
 import { isInPath } from "../support/programs.js";
 import { chart, hasHelm } from "./chart.js";
 import { succeeded } from "./containers.js";

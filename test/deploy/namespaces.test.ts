@@ -1,6 +1,6 @@
-/** The simulated network of test/support/namespaces.ts, on which the deployment tests rely. */
+/** The simulated network of test/support/network/namespaces.ts, on which the deployment tests rely. */
 import { describe, expect, it } from "vitest";
-import { hasNamespaces, Network } from "../support/namespaces.js";
+import { hasNamespaces, Network } from "../support/network/namespaces.js";
 
 describe.skipIf(!hasNamespaces)("a network of namespaces", () => {
   it("connects its machines by name, is isolated from other networks, and ends its commands", async () => {

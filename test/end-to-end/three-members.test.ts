@@ -3,8 +3,8 @@ import { execFile } from "node:child_process";
 import { promisify } from "node:util";
 import { expect, it, onTestFinished } from "vitest";
 import { createClient } from "../../src/client/index.js";
+import { settled } from "../support/clients/leader.js";
 import { Cluster } from "../support/cluster.js";
-import { settled } from "../support/leader.js";
 import { litecd, litectl } from "../support/member.js";
 
 it("a three-member cluster loses no writes when the leader is killed and then all members restart", async () => {

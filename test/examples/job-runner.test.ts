@@ -1,8 +1,8 @@
 /** Kills a worker and the cluster's leader while jobs run, and checks that every job has exactly one result. */
 import { afterEach, beforeEach, expect, it } from "vitest";
 import { createClient, type EtcdClient } from "../../src/client/index.js";
+import { settled } from "../support/clients/leader.js";
 import { Cluster, quickTicks } from "../support/cluster.js";
-import { settled } from "../support/leader.js";
 import { litecd } from "../support/member.js";
 import { Program } from "./program.js";
 

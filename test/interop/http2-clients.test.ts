@@ -12,9 +12,9 @@ import * as rpc from "../../proto/gen/etcd/rpc.js";
 import { Code } from "../../proto/status.js";
 import { callOn, frame, putPath, statusOf } from "../serving/grpc/harness.js";
 import { TestCa } from "../support/certificates.js";
+import { rawClient } from "../support/clients/raw-client.js";
 import { Member, residentLitecd } from "../support/member.js";
 import { isInstalled } from "../support/programs.js";
-import { rawClient } from "../support/raw-client.js";
 import { realEtcdDirectory } from "../support/real-etcd.js";
 import { writeStdin } from "../support/write-stdin.js";
 

@@ -14,7 +14,7 @@ import { type ChildProcessWithoutNullStreams, spawn } from "node:child_process";
 import { once } from "node:events";
 import { createInterface } from "node:readline";
 import { Code } from "../../proto/status.js";
-import type { Method } from "../support/raw-client.js";
+import type { Method } from "../support/clients/raw-client.js";
 
 /** The final status of a call, as reported by the gRPC library. */
 export interface CallStatus {

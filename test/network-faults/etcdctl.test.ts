@@ -3,8 +3,8 @@ import { execFile } from "node:child_process";
 import { join } from "node:path";
 import { afterAll, beforeAll, describe, expect, it } from "vitest";
 import { createClient, type EtcdClient } from "../../src/client/index.js";
-import { clients, Links } from "../support/links.js";
 import { etcdIn, Member, type Program, residentLitecd } from "../support/member.js";
+import { clients, Links } from "../support/network/links.js";
 import { realEtcdDirectory } from "../support/real-etcd.js";
 import { isNightly, underTest } from "../support/settings.js";
 

@@ -2,8 +2,8 @@
 import { afterAll, afterEach, beforeAll, describe, expect, it } from "vitest";
 import { type ClientOptions, createClient, type EtcdClient, isEtcdError } from "../../src/client/index.js";
 import { eventKey, take } from "../client/watch/watch-events.js";
-import { clients, Links } from "../support/links.js";
 import { litecd, Member } from "../support/member.js";
+import { clients, Links } from "../support/network/links.js";
 import { cancelledCount, concurrentCallers, expectCancellationIsolated, numbersTo } from "./mass-cancellation.js";
 
 const megabyte = 1 << 20;

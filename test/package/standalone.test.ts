@@ -19,10 +19,10 @@ import { afterAll, beforeAll, describe, expect, it, onTestFinished } from "vites
 import { createClient } from "../../src/client/index.js";
 import { litectl as captured } from "../cli/captured.js";
 import { onTerminal } from "../cli/on-terminal.js";
+import { startCredentialService } from "../support/backup/credential-service.js";
+import { hasS3Server, startS3Server } from "../support/backup/s3-server.js";
 import { setup as buildBinary } from "../support/build-binary.js";
-import { startCredentialService } from "../support/credential-service.js";
 import { freePorts } from "../support/free-ports.js";
-import { hasS3Server, startS3Server } from "../support/s3-server.js";
 import { ownBinaryDirectory, programsDirectory } from "../support/settings.js";
 
 const run = promisify(execFile);

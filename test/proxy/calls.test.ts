@@ -3,11 +3,11 @@ import { hostname } from "node:os";
 import { afterAll, beforeAll, expect, it } from "vitest";
 import { createClient } from "../../src/client/index.js";
 import { litectl } from "../cli/captured.js";
+import { type CallExtras, rawClient } from "../support/clients/raw-client.js";
 import { Cluster, quickTicks } from "../support/cluster.js";
 import { onClusterTargets } from "../support/cluster-targets.js";
 import { etcdIn } from "../support/member.js";
 import { ProxyProcess } from "../support/proxy-process.js";
-import { type CallExtras, rawClient } from "../support/raw-client.js";
 import { realEtcdDirectory } from "../support/real-etcd.js";
 import { bytes, create, type ProxyFixture, startProxyFixture, text, watching } from "./fixture.js";
 

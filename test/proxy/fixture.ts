@@ -1,10 +1,10 @@
 /** Fixture for proxy tests: a member with a gRPC proxy in front of it, and helpers for watches and metrics. */
 import type { WatchCreateRequest, WatchResponse } from "../../proto/gen/etcd/rpc.js";
 import { startTcpProxy } from "../../src/server/testing/proxy.js";
+import { type RawClient, rawClient, type WatchStream } from "../support/clients/raw-client.js";
 import type { ClusterTarget } from "../support/cluster-targets.js";
 import { cheapest, litecd, Member } from "../support/member.js";
 import { metricAt, ProxyProcess } from "../support/proxy-process.js";
-import { type RawClient, rawClient, type WatchStream } from "../support/raw-client.js";
 
 export type ProxyFixture = Awaited<ReturnType<typeof startProxyFixture>>;
 

@@ -3,10 +3,10 @@ import { once } from "node:events";
 import { connect } from "node:net";
 import { expect, it, onTestFinished } from "vitest";
 import { startTcpProxy } from "../../src/server/testing/proxy.js";
+import { type RawClient, rawClient } from "../support/clients/raw-client.js";
 import { freePort } from "../support/free-ports.js";
 import { Member, residentLitecd } from "../support/member.js";
 import { ProxyProcess } from "../support/proxy-process.js";
-import { type RawClient, rawClient } from "../support/raw-client.js";
 import { bytes } from "./fixture.js";
 
 const loopWarning = /endpoint leads back to this (proxy|gateway)/;

@@ -6,10 +6,10 @@ import { createClient } from "../../src/client/index.js";
 import { startTcpProxy } from "../../src/server/testing/proxy.js";
 import { take } from "../client/watch/watch-events.js";
 import { TestCa } from "../support/certificates.js";
+import type { WatchStream } from "../support/clients/raw-client.js";
 import { onClusterTargets } from "../support/cluster-targets.js";
 import { Member } from "../support/member.js";
 import { metricAt, ProxyProcess } from "../support/proxy-process.js";
-import type { WatchStream } from "../support/raw-client.js";
 import { bytes, create, startProxyFixture, watching } from "./fixture.js";
 
 /** Creates a watch, and resolves to "created" or to the stream's error. Skips progress notifications. */

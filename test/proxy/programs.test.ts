@@ -12,9 +12,9 @@ import { Coalescer } from "../../src/proxy/request-coalescer.js";
 import { pick } from "../../src/proxy/tcp-gateway.js";
 import { TestCa } from "../support/certificates.js";
 import { onClusterTargets } from "../support/cluster-targets.js";
-import { startDnsStub } from "../support/dns-stub.js";
 import { freePort } from "../support/free-ports.js";
 import { etcdIn, litecd, Member, type Program } from "../support/member.js";
+import { startDnsStub } from "../support/network/dns-stub.js";
 import { ProxyProcess } from "../support/proxy-process.js";
 import { realEtcdDirectory } from "../support/real-etcd.js";
 

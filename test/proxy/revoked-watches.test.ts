@@ -1,8 +1,8 @@
 /** Watches of users who lose their permission, through the SDK, with and without the gRPC proxy. */
 import { afterAll, beforeAll, expect, it, onTestFinished } from "vitest";
 import { createClient } from "../../src/client/index.js";
+import type { CallExtras } from "../support/clients/raw-client.js";
 import { onLitecdCluster } from "../support/cluster-targets.js";
-import type { CallExtras } from "../support/raw-client.js";
 import { bytes, create, type ProxyFixture, startProxyFixture, watching } from "./fixture.js";
 
 /** Returns a function that reads the next event. */

@@ -1,9 +1,9 @@
 /** The memory that watches actually use in the proxy, measured after garbage collection. */
 import { expect, it } from "vitest";
 import { op } from "../server/state/state-fixture.js";
+import { rawClient } from "../support/clients/raw-client.js";
 import { isStandalone, litecd, Member, residentLitecd } from "../support/member.js";
 import { metricAt, ProxyProcess } from "../support/proxy-process.js";
-import { rawClient } from "../support/raw-client.js";
 import { create } from "./fixture.js";
 
 /** Collects twice: the second collection runs after the first one's buffers are freed. */

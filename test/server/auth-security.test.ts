@@ -9,8 +9,8 @@ import bcrypt from "bcryptjs";
 import { afterEach, beforeEach, describe, expect, it, vi } from "vitest";
 import { AuthUserAddRequest } from "../../proto/gen/etcd/rpc.js";
 import { status } from "../../proto/status.js";
+import { type CallExtras, rawClient } from "../support/clients/raw-client.js";
 import { litecd, Member } from "../support/member.js";
-import { type CallExtras, rawClient } from "../support/raw-client.js";
 import { type ApiFixture, useFixtures } from "./api/fixture.js";
 import { all, bytes, like, put, range } from "./api/wire.js";
 

@@ -7,8 +7,8 @@ import { afterEach, beforeEach, describe, expect, it } from "vitest";
 import { Compare_CompareResult, Compare_CompareTarget } from "../../proto/gen/etcd/rpc.js";
 import type { LogRotation } from "../../src/server/config/config.js";
 import { LogFile } from "../../src/server/log-output.js";
+import { rawClient } from "../support/clients/raw-client.js";
 import { litecd, Member } from "../support/member.js";
-import { rawClient } from "../support/raw-client.js";
 import { configOf } from "./config/parse.js";
 
 let directory: string;

@@ -10,9 +10,9 @@ import { createClient } from "../../src/client/index.js";
 import type { World } from "../../src/runtime/process.js";
 import type { ServerConfig } from "../../src/server/config/config.js";
 import { main, type Program } from "../../src/server/main.js";
+import { markedEncodings } from "../support/files/text-encodings.js";
 import { freePorts } from "../support/free-ports.js";
 import { litecd, Member } from "../support/member.js";
-import { markedEncodings } from "../support/text-encodings.js";
 
 let directory: string;
 

@@ -4,8 +4,8 @@ import { connect, type Socket } from "node:net";
 import { afterEach, beforeEach, describe, expect, it } from "vitest";
 import { Code } from "../../proto/status.js";
 import { FileReserve, type FileReserveOptions } from "../../src/runtime/file-descriptor-reserve.js";
+import { type RawClient, rawClient } from "../support/clients/raw-client.js";
 import { litecd, Member, type Program } from "../support/member.js";
-import { type RawClient, rawClient } from "../support/raw-client.js";
 
 const filesMax = 200;
 const crowdSize = 300;

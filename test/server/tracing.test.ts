@@ -7,8 +7,8 @@ import {
   type Span,
   StatusCode,
 } from "../../proto/gen/otlp/trace.js";
+import { type RawClient, rawClient } from "../support/clients/raw-client.js";
 import { litecd, Member } from "../support/member.js";
-import { type RawClient, rawClient } from "../support/raw-client.js";
 
 /** A collector that stores every span that it receives. */
 class Collector {

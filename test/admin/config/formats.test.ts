@@ -6,7 +6,7 @@ import { detectFormat, type TextFormat } from "../../../src/admin/config/detect-
 import { EntryList, limits } from "../../../src/admin/config/entries.js";
 import { formatConfig } from "../../../src/admin/config/export-config.js";
 import { readConfig } from "../../../src/admin/config/read-config.js";
-import { markedEncodings } from "../../support/text-encodings.js";
+import { markedEncodings } from "../../support/files/text-encodings.js";
 import { chunksOf, pairsIn, read } from "./read.js";
 
 const pairs = async (...args: Parameters<typeof read>) => pairsIn(await read(...args));

@@ -5,8 +5,8 @@ import { type Captured, litectl } from "../../cli/captured.js";
 import { withoutLogs } from "../../cli/etcdctl.js";
 import { serverTargets } from "../../cli/servers.js";
 import { TestCa } from "../../support/certificates.js";
-import { type DnsStub, type Srv, startDnsStub } from "../../support/dns-stub.js";
 import { Member } from "../../support/member.js";
+import { type DnsStub, type Srv, startDnsStub } from "../../support/network/dns-stub.js";
 
 const found = { exitCode: 0, stdout: "k\nv\n", stderr: "" };
 const deadline = { exitCode: 1, stdout: "", stderr: "Error: context deadline exceeded\n" };

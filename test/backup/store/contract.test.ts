@@ -6,7 +6,7 @@ import { inspect } from "node:util";
 import { afterAll, beforeAll, describe, expect, it, onTestFinished } from "vitest";
 import { openStore } from "../../../src/backup/store/open.js";
 import type { ObjectStore } from "../../../src/backup/store/types.js";
-import { hasS3Server, type S3Server, startS3Server } from "../../support/s3-server.js";
+import { hasS3Server, type S3Server, startS3Server } from "../../support/backup/s3-server.js";
 import { isNightly } from "../../support/settings.js";
 import { collect, concat, inChunks, mebibyte, scratchDirectory, signal } from "./streams.js";
 

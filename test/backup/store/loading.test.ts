@@ -6,8 +6,8 @@ import { join } from "node:path";
 import { fileURLToPath } from "node:url";
 import { generateX25519Identity, identityToRecipient } from "age-encryption";
 import { expect, it, onTestFinished } from "vitest";
+import { hasS3Server, startS3Server } from "../../support/backup/s3-server.js";
 import { freePorts } from "../../support/free-ports.js";
-import { hasS3Server, startS3Server } from "../../support/s3-server.js";
 import { scratchDirectory } from "./streams.js";
 
 const litecd = fileURLToPath(new URL("../../../bin/litecd.js", import.meta.url));

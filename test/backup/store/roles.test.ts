@@ -9,10 +9,10 @@ import { findCredentials } from "../../../src/backup/store/credentials/find.js";
 import { findContainerRole, findWebIdentity } from "../../../src/backup/store/credentials/roles.js";
 import { openStore } from "../../../src/backup/store/open.js";
 import type { StoreOptions } from "../../../src/backup/store/types.js";
-import { startCredentialService } from "../../support/credential-service.js";
-import { listenDuringTest } from "../../support/foreign-servers.js";
-import { S3Proxy, s3Error } from "../../support/s3-proxy.js";
-import { hasS3Server, type S3Server, startS3Server } from "../../support/s3-server.js";
+import { startCredentialService } from "../../support/backup/credential-service.js";
+import { S3Proxy, s3Error } from "../../support/backup/s3-proxy.js";
+import { hasS3Server, type S3Server, startS3Server } from "../../support/backup/s3-server.js";
+import { listenDuringTest } from "../../support/network/foreign-servers.js";
 import { isNightly } from "../../support/settings.js";
 import { concat, scratchDirectory, signal } from "./streams.js";
 

@@ -8,8 +8,8 @@ import { afterAll, beforeAll, describe, expect, it, onTestFinished, vi } from "v
 import { openStore } from "../../../src/backup/store/open.js";
 import { choosePartBytes } from "../../../src/backup/store/s3-upload.js";
 import type { StoreError, StoreOptions } from "../../../src/backup/store/types.js";
-import { type Fault, lockedObject, S3Proxy, s3Error, throttle } from "../../support/s3-proxy.js";
-import { hasS3Server, type S3Server, startS3Server } from "../../support/s3-server.js";
+import { type Fault, lockedObject, S3Proxy, s3Error, throttle } from "../../support/backup/s3-proxy.js";
+import { hasS3Server, type S3Server, startS3Server } from "../../support/backup/s3-server.js";
 import { collect, concat, inChunks, mebibyte, scratchDirectory, signal } from "./streams.js";
 
 const openSsl = vi.hoisted(() => ({ isFips: false }));

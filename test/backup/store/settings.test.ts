@@ -14,7 +14,7 @@ import { openStore } from "../../../src/backup/store/open.js";
 import { findBucketAddress } from "../../../src/backup/store/s3-address.js";
 import { isStoreUrl, parseStoreUrl, type S3Location } from "../../../src/backup/store/url.js";
 import { loopbackNames, TestCa } from "../../support/certificates.js";
-import { listenDuringTest } from "../../support/foreign-servers.js";
+import { listenDuringTest } from "../../support/network/foreign-servers.js";
 import { scratchDirectory, signal } from "./streams.js";
 
 const keys = { AWS_ACCESS_KEY_ID: "id", AWS_SECRET_ACCESS_KEY: "hunter2" };

@@ -9,7 +9,7 @@ import { Credentials } from "../../../src/serving/tls/certificate-reload.js";
 import { RevocationList } from "../../../src/serving/tls/revocation.js";
 import { logTo, plainTls } from "../../serving/tls/tls-fixtures.js";
 import { type IssuedCertificate, TestCa } from "../../support/certificates.js";
-import { markedEncodings } from "../../support/text-encodings.js";
+import { markedEncodings } from "../../support/files/text-encodings.js";
 
 const text = "näme: 名\r\n🙂\r\n";
 

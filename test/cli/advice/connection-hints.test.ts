@@ -14,7 +14,7 @@ import { silentLogger } from "../../../src/runtime/logger.js";
 import { startTestServer } from "../../../src/server/testing/index.js";
 import { createMetrics } from "../../../src/serving/metrics/definitions.js";
 import { TestCa } from "../../support/certificates.js";
-import { createEndlessWebServer, listenDuringTest } from "../../support/foreign-servers.js";
+import { createEndlessWebServer, listenDuringTest } from "../../support/network/foreign-servers.js";
 import { useStallFreeClock, waitedOutMs } from "../../support/timing.js";
 import { litectl } from "../captured.js";
 import { fakeTerminal } from "../fake-terminal.js";

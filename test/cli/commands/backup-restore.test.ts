@@ -12,7 +12,7 @@ import { agentTimeline } from "../../../src/backup/format/names.js";
 import { writeSnapshot } from "../../../src/backup/format/snapshot.js";
 import { readOriginRecord } from "../../../src/server/raft-log/origin.js";
 import { BackupFixture, writeChain } from "../../server/offline/backup/backup-fixture.js";
-import { BackupWriter, startMs } from "../../support/backup-writer.js";
+import { BackupWriter, startMs } from "../../support/backup/backup-writer.js";
 import { ManagedCluster } from "../../support/managed.js";
 import { Member, litectl as program, residentLitecd } from "../../support/member.js";
 import { startRealEtcd } from "../../support/real-etcd.js";

@@ -4,7 +4,7 @@ import type { DeepPartial } from "../../../proto/gen/etcd/rpc.js";
 import { type BackupState, BackupStatusResponse } from "../../../proto/gen/litecd/backup.js";
 import { backupStatusReport } from "../../../src/cli/backup/backup-status-report.js";
 import { backupState, nowMs } from "../../admin/health/fake-facts.js";
-import { startGrpcStub } from "../../support/grpc-stub.js";
+import { startGrpcStub } from "../../support/network/grpc-stub.js";
 import { startEtcd } from "../../support/real-etcd.js";
 import { litectl } from "../captured.js";
 

@@ -2,7 +2,7 @@
 import { gzipSync } from "node:zlib";
 import { beforeEach, expect, it } from "vitest";
 import { bytes } from "../../../src/client/index.js";
-import { timeBetweenWrites } from "../../support/time-between-writes.js";
+import { timeBetweenWrites } from "../../support/clients/time-between-writes.js";
 import { onServers } from "./on-servers.js";
 
 const lines = (word: string): string => Array.from({ length: 10 }, (_, at) => `${word} ${at}`).join("\n");

@@ -5,7 +5,7 @@ import { join } from "node:path";
 import { beforeEach, expect, it, onTestFinished } from "vitest";
 import { KeyValue } from "../../../proto/gen/etcd/kv.js";
 import { fetchEventTimestamps } from "../../../src/cli/output/change-lines.js";
-import { timeBetweenWrites } from "../../support/time-between-writes.js";
+import { timeBetweenWrites } from "../../support/clients/time-between-writes.js";
 import { onServers } from "./on-servers.js";
 
 const emptyPair = KeyValue.create();

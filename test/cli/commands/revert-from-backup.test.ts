@@ -8,7 +8,7 @@ import { generateIdentity, identityToRecipient } from "age-encryption";
 import { afterAll, beforeAll, describe, expect, it } from "vitest";
 import { createClient, op } from "../../../src/client/index.js";
 import { startTestServer } from "../../../src/server/testing/index.js";
-import { BackupWriter, startMs } from "../../support/backup-writer.js";
+import { BackupWriter, startMs } from "../../support/backup/backup-writer.js";
 import { litecd, Member } from "../../support/member.js";
 import { litectl } from "../captured.js";
 import { restoreFlags } from "../utl/filled-member.js";

@@ -4,7 +4,7 @@ import { afterAll, expect, it } from "vitest";
 import { MemberListResponse } from "../../../proto/gen/etcd/rpc.js";
 import { TrustStatusResponse } from "../../../proto/gen/litecd/trust.js";
 import { TestCa } from "../../support/certificates.js";
-import { listenDuringTest } from "../../support/foreign-servers.js";
+import { listenDuringTest } from "../../support/network/foreign-servers.js";
 import { litectl } from "../captured.js";
 
 const ca = await TestCa.create("ca");

@@ -12,13 +12,13 @@ import { manifestName, newSnapshotName, snapshotFolder } from "../../../src/back
 import { FileStore } from "../../../src/backup/store/file-store.js";
 import { StoreError } from "../../../src/backup/store/types.js";
 import { StagingFolder } from "../../../src/cli/snapshot/agent/staging-folder.js";
-import { startCredentialService } from "../../support/credential-service.js";
+import { startCredentialService } from "../../support/backup/credential-service.js";
+import { startProxiedS3 } from "../../support/backup/proxied-s3.js";
+import { s3Error } from "../../support/backup/s3-proxy.js";
+import { hasS3Server, startS3Server } from "../../support/backup/s3-server.js";
 import { etcdIn } from "../../support/member.js";
 import { isInstalled } from "../../support/programs.js";
-import { startProxiedS3 } from "../../support/proxied-s3.js";
 import { realEtcdDirectory, startRealEtcd } from "../../support/real-etcd.js";
-import { s3Error } from "../../support/s3-proxy.js";
-import { hasS3Server, startS3Server } from "../../support/s3-server.js";
 import { cacheDirectory } from "../../support/settings.js";
 import { litectl } from "../captured.js";
 import { FilledMember, run } from "../utl/filled-member.js";

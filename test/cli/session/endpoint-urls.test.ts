@@ -1,6 +1,6 @@
 /** Tests endpoint URLs that contain a password or are invalid, in --endpoints and as a destination. */
 import { afterAll, beforeAll, expect, it } from "vitest";
-import { type GrpcStub, startGrpcStub } from "../../support/grpc-stub.js";
+import { type GrpcStub, startGrpcStub } from "../../support/network/grpc-stub.js";
 import { litectl } from "../captured.js";
 
 const secret = "hunter2";

@@ -1,8 +1,8 @@
 /** Tests the recovery from a bad write on a terminal: finding its time and author, and reverting to just before it. */
 import { afterAll, beforeAll, expect, it } from "vitest";
 import { createClient, type EtcdClient } from "../../../src/client/index.js";
+import { timeBetweenWrites } from "../../support/clients/time-between-writes.js";
 import { litecd, Member } from "../../support/member.js";
-import { timeBetweenWrites } from "../../support/time-between-writes.js";
 import { type Bundled, bundledLitectl } from "../bundled.js";
 import { onTerminal } from "../on-terminal.js";
 

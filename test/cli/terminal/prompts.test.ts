@@ -7,7 +7,7 @@ import { beforeEach, describe, expect, it, onTestFinished } from "vitest";
 import { Connections, RunningCommand } from "../../../src/cli/shell/running-command.js";
 import { requireConfirmation } from "../../../src/cli/terminal/prompts.js";
 import { op } from "../../../src/client/index.js";
-import { clients, Links } from "../../support/links.js";
+import { clients, Links } from "../../support/network/links.js";
 import { onTerminal, type Typing } from "../on-terminal.js";
 import { terminalSetup } from "./setup.js";
 

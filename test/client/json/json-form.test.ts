@@ -20,7 +20,7 @@ import {
   withJson,
 } from "../../../src/client/index.js";
 import { mirror } from "../../../src/client/mirror/index.js";
-import { StoreTransport } from "../../support/store-transport.js";
+import { StoreTransport } from "../../support/clients/store-transport.js";
 import { onTargets, withServer } from "../on-targets.js";
 
 /** Serializes the value as JSON and parses it again. */

@@ -14,8 +14,8 @@ import {
   op,
 } from "../../../src/client/index.js";
 import { rangeInside, wireRange } from "../../../src/client/ranges.js";
+import { StoreTransport } from "../../support/clients/store-transport.js";
 import { fc } from "../../support/fast-check.js";
-import { StoreTransport } from "../../support/store-transport.js";
 
 type Store = Kv<Uint8Array>;
 

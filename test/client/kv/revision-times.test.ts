@@ -1,7 +1,7 @@
 /** Revision timestamps: point-in-time reads, and when and by whom keys were changed. Against etcd, these calls fail with Unsupported. */
 import { beforeAll, expect, it } from "vitest";
 import { createClient, type EtcdClient, op } from "../../../src/client/index.js";
-import { timeBetweenWrites } from "../../support/time-between-writes.js";
+import { timeBetweenWrites } from "../../support/clients/time-between-writes.js";
 import { onTargets, withServer } from "../on-targets.js";
 
 onTargets("revision timestamps", (target) => {

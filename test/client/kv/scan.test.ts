@@ -9,8 +9,8 @@ import {
   type KeyValue,
   type ScanOptions,
 } from "../../../src/client/index.js";
+import { StoreTransport, type StreamScript } from "../../support/clients/store-transport.js";
 import { fc } from "../../support/fast-check.js";
-import { StoreTransport, type StreamScript } from "../../support/store-transport.js";
 
 const name = (index: number): string => `k/${String(index).padStart(4, "0")}`;
 

@@ -2,8 +2,8 @@
 /* oxlint-disable unicorn/no-thenable -- `then` is the name of a transaction's branch */
 import { describe, expect, it } from "vitest";
 import { ConflictError, cmp, createClient, type EtcdClient, json, op } from "../../../src/client/index.js";
+import { StoreTransport } from "../../support/clients/store-transport.js";
 import type { RealEtcd } from "../../support/real-etcd.js";
-import { StoreTransport } from "../../support/store-transport.js";
 import { onTargets, withServer } from "../on-targets.js";
 
 onTargets("transactions", (target) => {

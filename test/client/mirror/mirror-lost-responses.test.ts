@@ -4,7 +4,7 @@ import { status } from "../../../proto/status.js";
 import { createClient } from "../../../src/client/index.js";
 import { mirror } from "../../../src/client/mirror/index.js";
 import { TransportError } from "../../../src/client/transport/transport.js";
-import { StoreTransport } from "../../support/store-transport.js";
+import { StoreTransport } from "../../support/clients/store-transport.js";
 
 async function createClients(destination: StoreTransport) {
   const from = createClient({ endpoints: "source:1", transport: new StoreTransport() });

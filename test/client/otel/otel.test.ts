@@ -22,7 +22,7 @@ import { afterEach, describe, expect, it } from "vitest";
 import { createClient } from "../../../src/client/index.js";
 import { instrument } from "../../../src/client/otel/index.js";
 import { startTcpProxy } from "../../../src/server/testing/proxy.js";
-import { startGrpcStub } from "../../support/grpc-stub.js";
+import { startGrpcStub } from "../../support/network/grpc-stub.js";
 
 /** A span that records everything set on it. */
 class RecordedSpan implements Span {

@@ -1,8 +1,8 @@
 /** The client while cluster membership changes, with an endpoint of another cluster in its list. */
 import { afterAll, beforeAll, expect, it } from "vitest";
 import { createClient, type EtcdClient, isEtcdError, type StatusEvent } from "../../../src/client/index.js";
+import { settled } from "../../support/clients/leader.js";
 import { Cluster } from "../../support/cluster.js";
-import { settled } from "../../support/leader.js";
 import { Member } from "../../support/member.js";
 import { onTargets } from "../on-targets.js";
 

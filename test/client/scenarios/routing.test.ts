@@ -1,10 +1,10 @@
 /** The client against three members, while members are killed, shut down or partitioned and while leadership moves. */
 import { afterAll, afterEach, beforeAll, expect, it, onTestFinished } from "vitest";
 import { createClient, type EtcdClient, type EtcdError, isEtcdError } from "../../../src/client/index.js";
+import { settled } from "../../support/clients/leader.js";
 import { Cluster } from "../../support/cluster.js";
-import { settled } from "../../support/leader.js";
-import { Links } from "../../support/links.js";
 import type { Member } from "../../support/member.js";
+import { Links } from "../../support/network/links.js";
 import { onTargets } from "../on-targets.js";
 import { eventKey, eventRevision, revisions, take } from "../watch/watch-events.js";
 

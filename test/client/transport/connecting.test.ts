@@ -3,7 +3,7 @@ import { type AddressInfo, createServer, type Socket } from "node:net";
 import { afterAll, beforeAll, expect, it } from "vitest";
 import { createClient } from "../../../src/client/index.js";
 import { startTcpProxy } from "../../../src/server/testing/proxy.js";
-import { startGrpcStub } from "../../support/grpc-stub.js";
+import { startGrpcStub } from "../../support/network/grpc-stub.js";
 import type { RealEtcd } from "../../support/real-etcd.js";
 import { usesGrpcJs } from "../../support/settings.js";
 import { onTargets, withServer } from "../on-targets.js";

@@ -2,8 +2,8 @@
 import { promises as dns } from "node:dns";
 import { afterAll, afterEach, describe, expect, it, vi } from "vitest";
 import { candidateNames, parseResolvConf } from "../../../src/base/net/srv-records.js";
-import { startDnsStub } from "../../support/dns-stub.js";
-import { startGrpcStub } from "../../support/grpc-stub.js";
+import { startDnsStub } from "../../support/network/dns-stub.js";
+import { startGrpcStub } from "../../support/network/grpc-stub.js";
 import { hourMs } from "../../support/timing.js";
 
 vi.mock("node:fs/promises", async (original) => ({

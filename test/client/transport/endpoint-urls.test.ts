@@ -4,7 +4,7 @@ import { afterAll, beforeAll, describe, expect, it } from "vitest";
 import { createClient, type EtcdClient, optionsFromEnv } from "../../../src/client/index.js";
 import { splitEndpoints } from "../../../src/client/transport/endpoint-urls.js";
 import { etcdctl } from "../../cli/etcdctl.js";
-import { type GrpcStub, startGrpcStub } from "../../support/grpc-stub.js";
+import { type GrpcStub, startGrpcStub } from "../../support/network/grpc-stub.js";
 import { onlyServer } from "../../support/settings.js";
 
 let stub: GrpcStub;

@@ -12,8 +12,8 @@ import { grpcJsTransport, grpcTransport } from "../../../src/client/transport/la
 import { explainHandshake } from "../../../src/client/transport/tls.js";
 import type { Connection, WireCall } from "../../../src/client/transport/transport.js";
 import { type IssuedCertificate, TestCa } from "../../support/certificates.js";
-import { createEndlessWebServer, listenDuringTest } from "../../support/foreign-servers.js";
-import { startGrpcStub } from "../../support/grpc-stub.js";
+import { createEndlessWebServer, listenDuringTest } from "../../support/network/foreign-servers.js";
+import { startGrpcStub } from "../../support/network/grpc-stub.js";
 import { hourMs } from "../../support/timing.js";
 
 const range = kvMethods.range.fromPartial({ key: new Uint8Array([1]) });

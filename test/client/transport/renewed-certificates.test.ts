@@ -8,8 +8,8 @@ import { createClient, type EtcdClient, type LogEntry } from "../../../src/clien
 import { mirror } from "../../../src/client/mirror/index.js";
 import { wipe } from "../../../src/server/testing/local-server.js";
 import { type IssuedCertificate, TestCa } from "../../support/certificates.js";
+import { startTlsProxy } from "../../support/network/tls-proxy.js";
 import type { RealEtcd } from "../../support/real-etcd.js";
-import { startTlsProxy } from "../../support/tls-proxy.js";
 import { onTargets, withServer } from "../on-targets.js";
 
 let trustedCa: TestCa;

@@ -9,7 +9,7 @@ import { parseEndpoint } from "../../../src/client/transport/endpoint-urls.js";
 import { grpcTransport } from "../../../src/client/transport/lazy-grpc.js";
 import { connectorFor } from "../../../src/client/transport/socket-connector.js";
 import { type IssuedCertificate, TestCa } from "../../support/certificates.js";
-import { startGrpcStub } from "../../support/grpc-stub.js";
+import { startGrpcStub } from "../../support/network/grpc-stub.js";
 import { hourMs, waitedOutMs } from "../../support/timing.js";
 
 let trustedCa: TestCa;

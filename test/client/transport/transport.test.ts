@@ -21,8 +21,8 @@ import type {
   WireCall,
 } from "../../../src/client/transport/transport.js";
 import { startTcpProxy } from "../../../src/server/testing/proxy.js";
-import { startGrpcStub } from "../../support/grpc-stub.js";
-import { startSlowLink } from "../../support/slow-link.js";
+import { startGrpcStub } from "../../support/network/grpc-stub.js";
+import { startSlowLink } from "../../support/network/slow-link.js";
 import { useStallFreeClock } from "../../support/timing.js";
 
 const range = kvMethods.range.fromPartial({ key: new Uint8Array([1]) });

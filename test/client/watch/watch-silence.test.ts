@@ -7,7 +7,7 @@ import { createClient, type EtcdClient, EtcdError } from "../../../src/client/in
 import { WatchStream, watchTimings } from "../../../src/client/watch/stream/reconnecting-stream.js";
 import { ObservedHistory } from "../../../src/client/watch/stream/restore-detection.js";
 import type { Watcher } from "../../../src/client/watch/stream/watcher-interface.js";
-import { WatchTransport } from "../../support/watch-transport.js";
+import { WatchTransport } from "../../support/clients/watch-transport.js";
 
 const { tickMs, confirmMs, idleProgressMs, staleMs } = watchTimings;
 const clients: EtcdClient[] = [];

@@ -2,7 +2,7 @@
 import { afterEach, describe, expect, it } from "vitest";
 import { Code } from "../../../proto/status.js";
 import { type ClientOptions, createClient, type EtcdClient, type Watch } from "../../../src/client/index.js";
-import { WatchTransport } from "../../support/watch-transport.js";
+import { WatchTransport } from "../../support/clients/watch-transport.js";
 import { eventRevision, take } from "./watch-events.js";
 
 const clients: EtcdClient[] = [];

@@ -13,8 +13,8 @@ import { openStore } from "../../../src/backup/store/open.js";
 import { findBackupFaults } from "../../../src/backup/verdict.js";
 import { createClient } from "../../../src/client/index.js";
 import { openRestoredState } from "../../../src/server/offline/index.js";
+import { settled } from "../../support/clients/leader.js";
 import type { Cluster } from "../../support/cluster.js";
-import { settled } from "../../support/leader.js";
 import { Member, residentLitecd } from "../../support/member.js";
 
 export const polling = { timeout: 30_000, interval: 25 };

@@ -7,11 +7,11 @@ import { describe, expect, it, onTestFinished, vi } from "vitest";
 import { createClient } from "../../../src/client/index.js";
 import { litectl } from "../../cli/captured.js";
 import { scrape } from "../../server/metrics/scrape.js";
+import { startProxiedS3 } from "../../support/backup/proxied-s3.js";
+import { S3Proxy, s3Error } from "../../support/backup/s3-proxy.js";
+import { hasS3Server } from "../../support/backup/s3-server.js";
 import { Cluster, quickTicks } from "../../support/cluster.js";
 import { litecd, Member, residentLitecd } from "../../support/member.js";
-import { startProxiedS3 } from "../../support/proxied-s3.js";
-import { S3Proxy, s3Error } from "../../support/s3-proxy.js";
-import { hasS3Server } from "../../support/s3-server.js";
 import { buildReleasedVersion, firstBackupCommit, hasReleasedCommits } from "../released-version.js";
 import {
   BackupFolder,

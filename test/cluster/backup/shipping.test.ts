@@ -6,14 +6,14 @@ import { describe, expect, it, vi } from "vitest";
 import { BackupCause } from "../../../proto/gen/litecd/backup.js";
 import { createClient } from "../../../src/client/index.js";
 import { restoreSnapshot } from "../../../src/server/offline/index.js";
+import { startCredentialService } from "../../support/backup/credential-service.js";
+import { startProxiedS3 } from "../../support/backup/proxied-s3.js";
+import { s3Error } from "../../support/backup/s3-proxy.js";
+import { hasS3Server } from "../../support/backup/s3-server.js";
+import { settled } from "../../support/clients/leader.js";
 import { Cluster, quickTicks } from "../../support/cluster.js";
-import { startCredentialService } from "../../support/credential-service.js";
 import { freePorts } from "../../support/free-ports.js";
-import { settled } from "../../support/leader.js";
 import { litecd, Member, residentLitecd } from "../../support/member.js";
-import { startProxiedS3 } from "../../support/proxied-s3.js";
-import { s3Error } from "../../support/s3-proxy.js";
-import { hasS3Server } from "../../support/s3-server.js";
 import { leaderAmong } from "../member-requests.js";
 import {
   BackupFolder,

@@ -1,7 +1,7 @@
 /** A stopping member leaves all its writes in the backup, or warns. */
 import { expect, it, vi } from "vitest";
+import { settled } from "../../support/clients/leader.js";
 import { Cluster } from "../../support/cluster.js";
-import { settled } from "../../support/leader.js";
 import { litecd, Member } from "../../support/member.js";
 import { BackupFolder, backupState, caughtUp, newRecipient, polling, slowStop, write } from "./backup-folder.js";
 

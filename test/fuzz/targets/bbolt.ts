@@ -7,7 +7,7 @@ import { KeyValue } from "../../../proto/gen/etcd/kv.js";
 import { Lease } from "../../../proto/gen/etcd/lease.js";
 import { BboltDamaged } from "../../../src/server/offline/bbolt.js";
 import { backendStatus, EtcdBackend, NoEtcd, readAuth, readLeases } from "../../../src/server/offline/etcd-backend.js";
-import { BboltPages, type BboltPair, bucketAt, bytesInMemory, inlineBucket } from "../../support/bbolt-file.js";
+import { BboltPages, type BboltPair, bucketAt, bytesInMemory, inlineBucket } from "../../support/files/bbolt-file.js";
 import { must, type Target, tryParse } from "../target.js";
 
 const pageBytes = 512;

@@ -5,7 +5,7 @@ import { checkHello, helloHeaders, readHello } from "../../../src/server/peer/ha
 import { decodeFrame, FrameError } from "../../../src/server/peer/raft-message-codec.js";
 import { receiveSnapshotParts, SnapshotBroken } from "../../../src/server/peer/snapshot-chunk-transfer.js";
 import type { Message } from "../../../src/server/raft/types.js";
-import { encodeFrame } from "../../support/peer-frames.js";
+import { encodeFrame } from "../../support/network/peer-frames.js";
 import { must, type Target, tryParse, tryParseAsync } from "../target.js";
 
 const ends = { from: 1n, to: 2n, term: 5 } as const;

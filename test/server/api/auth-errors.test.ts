@@ -11,7 +11,7 @@ import { Code, status } from "../../../proto/status.js";
 import { systemClock } from "../../../src/runtime/clock.js";
 import { JwtTokens } from "../../../src/server/api/jwt-tokens.js";
 import { PasswordThreads } from "../../../src/server/api/passwords.js";
-import { throwing } from "../../support/system-error.js";
+import { throwing } from "../../support/files/system-error.js";
 import { root } from "../state/auth/auth-fixture.js";
 import { useFixtures } from "./fixture.js";
 

@@ -28,7 +28,7 @@ import type { CommandBody, CommandResponse, Member, State } from "../../../src/s
 import { WatchHub } from "../../../src/server/watch/hub.js";
 import type { WatchLimits } from "../../../src/server/watch/watcher.js";
 import type { CallContext } from "../../../src/serving/grpc/handler-types.js";
-import { type MemoryStream, memorySnapshot } from "../../support/snapshot-stream.js";
+import { type MemoryStream, memorySnapshot } from "../../support/clients/snapshot-stream.js";
 
 export const clusterId = 0xcdf818194e3a8c32n;
 export const memberId = 0x8e9e05c52164694dn;

@@ -7,7 +7,7 @@ import { decodeJwt, decodeProtectedHeader } from "jose";
 import { afterAll, describe, expect, it, vi } from "vitest";
 import { status } from "../../../proto/status.js";
 import { JwtTokens, type JwtTokensOptions } from "../../../src/server/api/jwt-tokens.js";
-import { markedEncodings } from "../../support/text-encodings.js";
+import { markedEncodings } from "../../support/files/text-encodings.js";
 import { like } from "./wire.js";
 
 const dir = mkdtempSync(join(tmpdir(), "litecd-jwt-"));

@@ -3,7 +3,7 @@ import { createHash } from "node:crypto";
 import { afterEach, describe, expect, it } from "vitest";
 import { AlarmRequest_AlarmAction as Action, AlarmType, type DowngradeResponse } from "../../../proto/gen/etcd/rpc.js";
 import { Code, status, WireError } from "../../../proto/status.js";
-import { memorySnapshot } from "../../support/snapshot-stream.js";
+import { memorySnapshot } from "../../support/clients/snapshot-stream.js";
 import { memberVersionAt } from "../../support/versions.js";
 import { type ApiFixture, clusterId, memberId, useFixtures } from "./fixture.js";
 import { all, like, next, put } from "./wire.js";

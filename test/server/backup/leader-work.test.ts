@@ -26,7 +26,7 @@ import type { ShipperOptions } from "../../../src/server/backup/types.js";
 import { listUnreadable } from "../../../src/server/backup/unreadable-markers.js";
 import { backupTimeline, setTimeline, type timelineCommand } from "../../../src/server/state/backup-metadata.js";
 import type { MetaTable } from "../../../src/server/state/file/small-tables.js";
-import { startMs } from "../../support/backup-writer.js";
+import { startMs } from "../../support/backup/backup-writer.js";
 import { BackupFixture, writeChain } from "../offline/backup/backup-fixture.js";
 
 /** A leader in term 2. */

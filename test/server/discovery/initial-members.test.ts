@@ -5,7 +5,7 @@ import { systemClock } from "../../../src/runtime/clock.js";
 import { silentLogger } from "../../../src/runtime/logger.js";
 import type { ServerConfig } from "../../../src/server/config/config.js";
 import { resolveInitialCluster } from "../../../src/server/discovery/initial-members.js";
-import { startDnsStub } from "../../support/dns-stub.js";
+import { startDnsStub } from "../../support/network/dns-stub.js";
 import { configOf } from "../config/parse.js";
 
 const addresses: Readonly<Record<string, string>> = {

@@ -5,7 +5,7 @@ import { describe, expect, it, onTestFinished, vi } from "vitest";
 import { systemClock } from "../../../src/runtime/clock.js";
 import { closeDurable, prepareDurable } from "../../../src/server/member/data-directory.js";
 import { snapshotFilesIn } from "../../../src/server/replica/snapshots/snapshot-files.js";
-import { noSmallDisk, SmallDisk } from "../../support/small-disk.js";
+import { noSmallDisk, SmallDisk } from "../../support/files/small-disk.js";
 import { apply, close, newClusterBootstrap, newDirectory, openDurable, puts } from "../workers/runner-fixture.js";
 
 /** Returns a new directory on a tmpfs, which uses memory only for its contents. */

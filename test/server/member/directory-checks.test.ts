@@ -7,7 +7,7 @@ import { afterEach, beforeEach, describe, expect, it } from "vitest";
 import { silentLogger } from "../../../src/runtime/logger.js";
 import { startServerWith } from "../../../src/server/server.js";
 import { describeSystemError } from "../../../src/server/sqlite/system-errors.js";
-import { noSmallDisk, SmallDisk } from "../../support/small-disk.js";
+import { noSmallDisk, SmallDisk } from "../../support/files/small-disk.js";
 import { configOf } from "../config/parse.js";
 
 let directory: string;

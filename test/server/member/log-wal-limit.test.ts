@@ -7,7 +7,7 @@ import { openLogStore } from "../../../src/server/raft-log/log-store.js";
 import { checkpointBytes, type LogStore } from "../../../src/server/raft-log/types.js";
 import { prepareWalDirectory } from "../../../src/server/raft-log/wal-directory.js";
 import { createDirectory, walFileBytes } from "../../../src/server/sqlite/data-directory-files.js";
-import { noSmallDisk, SmallDisk } from "../../support/small-disk.js";
+import { noSmallDisk, SmallDisk } from "../../support/files/small-disk.js";
 import { singleMemberBootstrap as bootstrap } from "../replica/one-member.js";
 
 const mebibyte = 1024 * 1024;

@@ -5,7 +5,7 @@ import { join } from "node:path";
 import { expect, it, onTestFinished, vi } from "vitest";
 import type { Entry } from "../../../src/server/raft/types.js";
 import { openLogDatabase, openLogStore } from "../../../src/server/raft-log/log-store.js";
-import { noSmallDisk, SmallDisk } from "../../support/small-disk.js";
+import { noSmallDisk, SmallDisk } from "../../support/files/small-disk.js";
 import { singleMemberBootstrap as bootstrap } from "../replica/one-member.js";
 
 vi.mock("node:fs", { spy: true });

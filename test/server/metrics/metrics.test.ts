@@ -2,9 +2,9 @@
 import { execFileSync, spawnSync } from "node:child_process";
 import { afterAll, beforeAll, describe, expect, it } from "vitest";
 import { AlarmRequest_AlarmAction as Action, AlarmType, Compare_CompareResult } from "../../../proto/gen/etcd/rpc.js";
+import { type RawClient, rawClient } from "../../support/clients/raw-client.js";
 import { litecd, Member } from "../../support/member.js";
 import { isInstalled } from "../../support/programs.js";
-import { type RawClient, rawClient } from "../../support/raw-client.js";
 import { startEtcd } from "../../support/real-etcd.js";
 import { scrape } from "./scrape.js";
 

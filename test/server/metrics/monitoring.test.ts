@@ -13,9 +13,9 @@ import { observePeers } from "../../../src/server/member/metrics.js";
 import { addBackupMetrics } from "../../../src/serving/metrics/backup.js";
 import { createMetrics } from "../../../src/serving/metrics/definitions.js";
 import { renderMetrics } from "../../../src/serving/metrics/prometheus-text.js";
+import { rawClient } from "../../support/clients/raw-client.js";
 import { litecd, Member } from "../../support/member.js";
 import { isInstalled } from "../../support/programs.js";
-import { rawClient } from "../../support/raw-client.js";
 import { parseScrape, scrape } from "./scrape.js";
 
 const path = (name: string): string => fileURLToPath(new URL(name, import.meta.url));

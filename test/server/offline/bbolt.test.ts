@@ -1,7 +1,7 @@
 /** Tests of the bbolt reader: valid files yield their content, and invalid files an error. */
 import { describe, expect, it } from "vitest";
 import { BboltDamaged, BboltDatabase, type Bucket } from "../../../src/server/offline/bbolt.js";
-import { BboltPages, type BboltPair, bucketAt, bytesInMemory, inlineBucket } from "../../support/bbolt-file.js";
+import { BboltPages, type BboltPair, bucketAt, bytesInMemory, inlineBucket } from "../../support/files/bbolt-file.js";
 
 const pair = (key: string, value = `value of ${key}`): BboltPair => ({ key, value });
 const bucket = (key: string, value: Buffer): BboltPair => ({ key, value, isBucket: true });

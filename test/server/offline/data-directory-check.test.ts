@@ -10,7 +10,7 @@ import { afterEach, beforeEach, describe, expect, it } from "vitest";
 import { createClient } from "../../../src/client/index.js";
 import { silentLogger } from "../../../src/runtime/logger.js";
 import { type RunningServer, startServerWith } from "../../../src/server/server.js";
-import { BboltPages } from "../../support/bbolt-file.js";
+import { BboltPages } from "../../support/files/bbolt-file.js";
 import { etcdIn, inShell, litecd, litectl, Member } from "../../support/member.js";
 import { realEtcdDirectory } from "../../support/real-etcd.js";
 import { configOf } from "../config/parse.js";

@@ -5,8 +5,8 @@ import BetterSqlite3 from "better-sqlite3";
 import { expect, it, onTestFinished, vi } from "vitest";
 import { KeyValue } from "../../../proto/gen/etcd/kv.js";
 import { createClient } from "../../../src/client/index.js";
+import { readStoredState, stateFilePath } from "../../support/files/state-file.js";
 import { litecd, Member } from "../../support/member.js";
-import { readStoredState, stateFilePath } from "../../support/state-file.js";
 
 const guide = readFileSync(new URL("../../../docs/reference/cluster.md", import.meta.url), "utf8");
 const queries = Array.from(guide.matchAll(/^```sql\n(.*?)^```/gms), ([, sql]) => String(sql));

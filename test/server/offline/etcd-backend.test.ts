@@ -7,7 +7,7 @@ import { afterAll, beforeAll, describe, expect, it } from "vitest";
 import { Permission_Type, Role } from "../../../proto/gen/etcd/auth.js";
 import { KeyValue } from "../../../proto/gen/etcd/kv.js";
 import { hashKvAt, OfflineRefused, restoreSnapshot, snapshotStatus } from "../../../src/server/offline/index.js";
-import { BboltPages, type BboltPair, inlineBucket } from "../../support/bbolt-file.js";
+import { BboltPages, type BboltPair, inlineBucket } from "../../support/files/bbolt-file.js";
 
 let directory: string;
 beforeAll(async () => {

@@ -5,7 +5,7 @@ import { EntryKind, Frame, ProposeRejectReason, type RaftMessage } from "../../.
 import { dataBytes, decodeFrame, encodeFrameChunks, FrameError } from "../../../src/server/peer/raft-message-codec.js";
 import type { Message, RejectReason } from "../../../src/server/raft/types.js";
 import { fc } from "../../support/fast-check.js";
-import { encodeFrame } from "../../support/peer-frames.js";
+import { encodeFrame } from "../../support/network/peer-frames.js";
 
 const number = fc.oneof(fc.nat({ max: 300 }), fc.maxSafeNat());
 const id = fc.bigInt({ min: 0n, max: 2n ** 64n - 1n });

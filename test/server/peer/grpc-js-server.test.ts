@@ -14,7 +14,7 @@ import { Receipt, SnapshotPart } from "../../../proto/gen/internal/raft.js";
 import { methods } from "../../../src/server/peer/client-connection.js";
 import { decodeFrame } from "../../../src/server/peer/raft-message-codec.js";
 import type { MemberId, Message } from "../../../src/server/raft/types.js";
-import { memorySnapshot } from "../../support/snapshot-stream.js";
+import { memorySnapshot } from "../../support/clients/snapshot-stream.js";
 import { append, heartbeat, sameBytes, startTestPeer } from "./harness.js";
 
 const polling = { timeout: 10_000, interval: 2 };

@@ -7,7 +7,7 @@ import { Receipt } from "../../../proto/gen/internal/raft.js";
 import { frameHeaderBytes } from "../../../src/grpc/frames.js";
 import { flowControlWindowBytes, methods } from "../../../src/server/peer/client-connection.js";
 import type { PeerObserver } from "../../../src/server/peer/types.js";
-import { encodeFrame } from "../../support/peer-frames.js";
+import { encodeFrame } from "../../support/network/peer-frames.js";
 import { clusterId, heartbeat, helloMetadata, linkAll, sameBytes, startTestPeer, type TestPeer } from "./harness.js";
 
 const polling = { timeout: 10_000, interval: 2 };

@@ -10,7 +10,7 @@ import { SnapshotPart } from "../../../proto/gen/internal/raft.js";
 import { methods } from "../../../src/server/peer/client-connection.js";
 import type { OutgoingSnapshot, SnapshotHead, SnapshotSink } from "../../../src/server/replica/types.js";
 import { startTcpProxy } from "../../../src/server/testing/proxy.js";
-import { memorySnapshot } from "../../support/snapshot-stream.js";
+import { memorySnapshot } from "../../support/clients/snapshot-stream.js";
 import { clusterId, heartbeat, helloMetadata, linkAll, sameBytes, startTestPeer, type TestPeer } from "./harness.js";
 
 const polling = { timeout: 10_000, interval: 2 };

@@ -5,8 +5,8 @@ import { silentLogger } from "../../../src/runtime/logger.js";
 import { createPeerUrlRequester } from "../../../src/server/peer/client-connection.js";
 import { startTcpProxy } from "../../../src/server/testing/proxy.js";
 import { defaultDialer } from "../../../src/serving/tls/setup.js";
-import { createEndlessWebServer, listenDuringTest } from "../../support/foreign-servers.js";
 import { freePort } from "../../support/free-ports.js";
+import { createEndlessWebServer, listenDuringTest } from "../../support/network/foreign-servers.js";
 import { hourMs } from "../../support/timing.js";
 import { linkAll, startTestPeer, type TestPeer } from "./harness.js";
 

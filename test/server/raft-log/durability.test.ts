@@ -7,7 +7,7 @@ import { afterEach, beforeEach, describe, expect, it, vi } from "vitest";
 import { openLogDatabase, openLogStore } from "../../../src/server/raft-log/log-store.js";
 import type { Bootstrap, LogBatch, PipelinedLogStore } from "../../../src/server/raft-log/types.js";
 import type { Database } from "../../../src/server/sqlite/database.js";
-import { systemError, throwing } from "../../support/system-error.js";
+import { systemError, throwing } from "../../support/files/system-error.js";
 
 vi.mock("node:fs", { spy: true });
 

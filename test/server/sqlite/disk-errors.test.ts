@@ -7,7 +7,7 @@ import { afterEach, beforeEach, describe, expect, it, vi } from "vitest";
 import { createScratchDirectory, reserveFreeSpace } from "../../../src/server/sqlite/data-directory-files.js";
 import { Database, type DatabaseOptions } from "../../../src/server/sqlite/database.js";
 import { describeSystemError } from "../../../src/server/sqlite/system-errors.js";
-import { systemError, throwing } from "../../support/system-error.js";
+import { systemError, throwing } from "../../support/files/system-error.js";
 
 vi.mock("node:fs", { spy: true });
 

@@ -7,8 +7,8 @@ import type { RequestOp, TxnRequest, TxnResponse } from "../../../proto/gen/etcd
 import { status, WireError } from "../../../proto/status.js";
 import { validateTxn } from "../../../src/server/api/kv-validate.js";
 import type { CommandBody } from "../../../src/server/state/types.js";
+import { type RawClient, rawClient } from "../../support/clients/raw-client.js";
 import { fc } from "../../support/fast-check.js";
-import { type RawClient, rawClient } from "../../support/raw-client.js";
 import { type RealEtcd, startRealEtcd } from "../../support/real-etcd.js";
 import { command, rangeRequest } from "./command-arbitraries.js";
 import { showRange, showResult } from "./model.js";

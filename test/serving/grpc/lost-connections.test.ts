@@ -10,9 +10,9 @@ import { methodsOf } from "../../../proto/methods.js";
 import { Code } from "../../../proto/status.js";
 import { startTestServer, type TestServer } from "../../../src/server/testing/index.js";
 import { flag, type } from "../../server/attacks/frames.js";
-import { FrameTap } from "../../support/frame-tap.js";
-import { type RawClient, rawClient, type WatchStream } from "../../support/raw-client.js";
-import type { StreamReader } from "../../support/stream-reader.js";
+import { type RawClient, rawClient, type WatchStream } from "../../support/clients/raw-client.js";
+import type { StreamReader } from "../../support/clients/stream-reader.js";
+import { FrameTap } from "../../support/network/frame-tap.js";
 import { callOn, frame, putBytes, putPath, type RawRequest, statusOf } from "./harness.js";
 
 const bytes = (text: string): Buffer => Buffer.from(text);

@@ -7,7 +7,7 @@ import { Code, WireError } from "../../../proto/status.js";
 import { decodeFrame } from "../../../src/server/peer/raft-message-codec.js";
 import type { MemberId, Message } from "../../../src/server/raft/types.js";
 import type { OutgoingSnapshot, PeerAddress, PeerListener, Peers } from "../../../src/server/replica/types.js";
-import { encodeFrame } from "../../support/peer-frames.js";
+import { encodeFrame } from "../../support/network/peer-frames.js";
 import { Addresses } from "./addresses.js";
 import type { SimProcess } from "./process.js";
 import type { RandomStream } from "./random.js";

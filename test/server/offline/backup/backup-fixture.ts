@@ -10,7 +10,7 @@ import { type BackupRequest, openRestoredState, verifyBackup } from "../../../..
 import { encodeChange } from "../../../../src/server/raft/membership.js";
 import { encodeCommand } from "../../../../src/server/state/command-codec.js";
 import type { CommandBody, StateReader } from "../../../../src/server/state/types.js";
-import { BackupWriter, startMs } from "../../../support/backup-writer.js";
+import { BackupWriter, startMs } from "../../../support/backup/backup-writer.js";
 import { compare, del, op, txn } from "../../state/state-fixture.js";
 
 export const latest: Target = { kind: "latest" };

@@ -2,8 +2,8 @@
 import { describe, expect, it } from "vitest";
 import { startMarkerName } from "../../../../src/backup/format/names.js";
 import { openRestoredState } from "../../../../src/server/offline/index.js";
-import { BackupWriter } from "../../../support/backup-writer.js";
-import { noSmallDisk, SmallDisk } from "../../../support/small-disk.js";
+import { BackupWriter } from "../../../support/backup/backup-writer.js";
+import { noSmallDisk, SmallDisk } from "../../../support/files/small-disk.js";
 import { atMs, atRevision, BackupFixture, describeState, latest, writeChain } from "./backup-fixture.js";
 
 /** Stores the first snapshot, and returns a copy of the cluster at that point. */

@@ -11,8 +11,8 @@ import {
   restoreBackupToFile,
 } from "../../../../src/server/offline/index.js";
 import { checkStateFile } from "../../../../src/server/state/file/inspect-state-file.js";
-import { startMs } from "../../../support/backup-writer.js";
-import { noSmallDisk, SmallDisk } from "../../../support/small-disk.js";
+import { startMs } from "../../../support/backup/backup-writer.js";
+import { noSmallDisk, SmallDisk } from "../../../support/files/small-disk.js";
 import { atMs, atRevision, BackupFixture, describeState, latest, writeChain } from "./backup-fixture.js";
 
 const memberIn = (dataDir: string) => ({

@@ -1,9 +1,9 @@
 /** The event loop of a member never waits for the disk. Here an fsync takes an hour, so any such wait hangs the test. */
 import { afterAll, beforeAll, describe, expect, it, onTestFinished } from "vitest";
 import { Code } from "../../../../proto/status.js";
+import { rawClient } from "../../../support/clients/raw-client.js";
 import { litecd, Member } from "../../../support/member.js";
 import { isInstalled } from "../../../support/programs.js";
-import { rawClient } from "../../../support/raw-client.js";
 import { compiler, SlowDisk } from "../../../support/slow-disk.js";
 import { hourMs } from "../../../support/timing.js";
 

@@ -15,7 +15,7 @@ import { workBytes } from "../../../../src/server/space/ballast.js";
 import type { StateReader } from "../../../../src/server/state/types.js";
 import type { StateImage, StateSummary } from "../../../../src/server/workers/runner-interfaces.js";
 import { ManualClock } from "../../../serving/grpc/harness.js";
-import { systemError } from "../../../support/system-error.js";
+import { systemError } from "../../../support/files/system-error.js";
 
 const totalBytes = 400 * 1024 * 1024;
 const head = { from: 2n, senderTerm: 1, index: 10, term: 1, sizeBytes: 100 };

@@ -4,7 +4,7 @@ import { join } from "node:path";
 import BetterSqlite3 from "better-sqlite3";
 import { afterEach, beforeEach, expect, it, vi } from "vitest";
 import { ExportFailed, StorageFailure } from "../../../../src/server/sqlite/storage-errors.js";
-import { systemError, throwing } from "../../../support/system-error.js";
+import { systemError, throwing } from "../../../support/files/system-error.js";
 import { StateFixture } from "../state-fixture.js";
 
 vi.mock("node:fs", { spy: true });

@@ -1,0 +1,120 @@
+/** `--auto-maintenance` on real members with default settings: writers at full speed, a store full of live data, and a small disk. */
+import { execFile } from "node:child_process";
+import { randomBytes } from "node:crypto";
+import { promisify } from "node:util";
+import { describe, it, type TestContext } from "vitest";
+import { AlarmRequest_AlarmAction as Action } from "../../../proto/gen/etcd/rpc.js";
+import { status } from "../../../proto/status.js";
+import { type RawClient, rawClient } from "../../support/clients/raw-client.js";
+import { Cluster } from "../../support/cluster.js";
+import { noSmallDisk, SmallDisk } from "../../support/files/small-disk.js";
+import { litecd, litectl, type Member } from "../../support/member.js";
+
+const mebibyte = 1024 * 1024;
+const quotaBytes = 2 * mebibyte;
+const flags = ["--auto-maintenance", `--quota-backend-bytes=${quotaBytes}`];
+const value = randomBytes(10_000);
+const soon = { timeout: 30_000 };
+
+/** Returns a client that does not retry, so that every refused write fails the test. */
+function connect(onTestFinished: TestContext["onTestFinished"], { endpoint }: Member): RawClient {
+  const client = rawClient(endpoint);
+  onTestFinished(() => client.close());
+  return client;
+}
+
+/** Overwrites 16 keys from four concurrent writers per client, until `bytes` have been written. */
+async function overwrite(clients: readonly RawClient[], bytes: number, data = value): Promise<void> {
+  let puts = 0;
+  const write = async (client: RawClient): Promise<void> => {
+    while (puts * data.length < bytes) await client.put({ key: Buffer.from(`hot/${puts++ % 16}`), value: data });
+  };
+  await Promise.all(clients.flatMap((client) => [client, client, client, client].map(write)));
+}
+
+async function doctor({ endpoint }: Member): Promise<string> {
+  const run = promisify(execFile)(litectl.command, [...litectl.args, "--endpoints", endpoint, "doctor"]);
+  return (await run.catch((error: { stdout: string }) => error)).stdout;
+}
+
+describe.concurrent("auto-maintenance", { timeout: 180_000 }, () => {
+  it.for([1, 3])(
+    "refuses no write while 20 times the quota is written to %i member(s)",
+    async (size, { expect, onTestFinished }) => {
+      await using cluster = await Cluster.start({ program: litecd, size, flags });
+      const clients = cluster.members.map((member) => connect(onTestFinished, member));
+      await overwrite(clients, 20 * quotaBytes);
+      for (const client of clients) {
+        const { dbSize, dbSizeQuota, errors } = await client.status();
+        expect({ dbSizeQuota, errors }).toEqual({ dbSizeQuota: BigInt(quotaBytes), errors: [] });
+        expect(dbSize).toBeLessThan(4 * quotaBytes);
+      }
+      for (const { log } of cluster.members) expect(log).not.toContain("NOSPACE");
+    },
+  );
+
+  it("names the largest prefixes when live data fills the store, and resumes after a delete", async ({
+    expect,
+    onTestFinished,
+  }) => {
+    await using cluster = await Cluster.start({ program: litecd, size: 1, flags });
+    const member = cluster.member(1);
+    const client = connect(onTestFinished, member);
+    const fill = async (): Promise<void> => {
+      for (let n = 0; n < 1000; n++) await client.put({ key: Buffer.from(`${n % 4 ? "logs" : "a\nb"}/${n}`), value });
+    };
+    await expect(fill()).rejects.toMatchObject({ details: status.NoSpace.message });
+    const alarms = async () => (await client.alarm({ action: Action.GET })).alarms;
+    await expect.poll(alarms, soon).toHaveLength(1);
+    await expect.poll(() => member.log, soon).toMatch(/largest-prefixes":"\\"logs\/\\" \(\d+ bytes\), \\"a\\\\nb\//);
+    expect((await doctor(member)).replaceAll(/\s+/g, " ")).toMatch(/largest prefixes.* are logs\/ .*clears itself/);
+
+    await client.deleteRange({ key: Buffer.from("logs/"), rangeEnd: Buffer.from("logs0") });
+    await expect.poll(alarms, soon).toEqual([]);
+    await client.put({ key: Buffer.from("k"), value });
+    expect(await doctor(member)).not.toContain("quota");
+  });
+
+  it.skipIf(noSmallDisk !== undefined)(
+    "takes a quarter of a small disk as the default quota, and keeps the Raft log from filling the rest",
+    async ({ expect, onTestFinished }) => {
+      await using cluster = await Cluster.create({ program: litecd, size: 2, flags: ["--auto-maintenance"] });
+      const disks = cluster.members.map(({ dataDir }) => new SmallDisk(dataDir, 64));
+      try {
+        await Promise.all(cluster.members.map((member) => member.start()));
+        const client = connect(onTestFinished, cluster.member(1));
+        await expect.poll(async () => (await client.status()).dbSizeQuota, soon).toBe(BigInt(16 * mebibyte));
+        await overwrite([client], 64 * mebibyte, randomBytes(100_000));
+      } finally {
+        await Promise.all(cluster.members.map((member) => member.end("SIGKILL")));
+        for (const disk of disks) disk.remove();
+      }
+    },
+  );
+
+  it.skipIf(noSmallDisk !== undefined)(
+    "compacts deleted keys when the disk is full, even far below the quota",
+    async ({ expect, onTestFinished }) => {
+      await using cluster = await Cluster.create({ program: litecd, size: 1, flags: ["--auto-maintenance"] });
+      const member = cluster.member(1);
+      const disk = new SmallDisk(member.dataDir, 128);
+      try {
+        await member.start();
+        const client = connect(onTestFinished, member);
+        for (let n = 0; n < 50; n++) await client.put({ key: Buffer.from(`a/${n}`), value: randomBytes(100_000) });
+        await client.compact({ revision: 50n, physical: true });
+        // A restart empties the WALs, which would otherwise free space when they are truncated.
+        await member.end("SIGTERM");
+        await member.start();
+        disk.fill(4 * mebibyte);
+        await expect.poll(() => member.log, soon).toContain("the disk is nearly full");
+        const again = connect(onTestFinished, member);
+        await again.deleteRange({ key: Buffer.from("a/"), rangeEnd: Buffer.from("a0") });
+        await expect.poll(async () => (await again.status()).dbSizeInUse, soon).toBeLessThan(mebibyte);
+      } finally {
+        await member.end("SIGKILL");
+        disk.remove();
+      }
+    },
+  );
+});
