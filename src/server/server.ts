@@ -26,9 +26,7 @@ import { type Authentication, openAuthentication } from "./member/authentication
 import { readCertificateMetrics, readClientCertificateMetrics } from "./member/certificate-metrics.js";
 import { ClusterVersion, versionRefusal } from "./member/cluster-version.js";
 import { assertNotManaged, assertUsable } from "./member/directory-checks.js";
-import { SpaceMonitor } from "./member/disk-space.js";
 import {
-  type AppliedListener,
   type KnownCluster,
   type Member,
   MemberRemoved,
@@ -42,7 +40,7 @@ import { openSecurity, type Security } from "./member/tls-setup.js";
 import { observeCalls } from "./metrics/call-latency.js";
 import { observeReads } from "./metrics/replica.js";
 import type { LeaseControl } from "./replica/leases/lease-control.js";
-import { quotaBytes } from "./state/quota-size.js";
+import { DiskMonitor } from "./space/disk-monitor.js";
 import { openTracing } from "./tracing/lazy-tracing.js";
 import type { Tracing } from "./tracing/tracing.js";
 import type { AppliedBatch } from "./workers/runner-interfaces.js";
@@ -121,8 +119,8 @@ export async function startServerWith(
   const security = extension.security ?? (await openSecurity(config, logger));
   const attachBackup = await openBackup(options, metrics);
   const authentication = await openAuthentication(config, logger);
-  const space = createSpaceMonitor(options, metrics);
-  const follower = combineListeners(authentication.follower, space);
+  const disks = createDiskMonitor(options, metrics);
+  const { follower } = authentication;
   const tracing = await openTracing(config.tracing, {
     clock: systemClock,
     random: systemRandom,
@@ -152,7 +150,7 @@ export async function startServerWith(
     );
     const version = createClusterVersion(options, member);
     try {
-      await space.watchDisks(member.replica);
+      if (!config.unsafeNoFsync || config.autoMaintenance !== undefined) await disks.watch(member.replica);
       member.start();
       version.start();
       const starting = abortOnRemoval(signal, member);
@@ -164,12 +162,14 @@ export async function startServerWith(
       backup?.start();
       ports.serve();
       logger.info("ready to serve client requests", { urls: ports.clientUrls });
+      // The member serves during this defragmentation, whereas etcd defragments before it starts.
+      if (config.bootstrapDefragBytes > 0) member.replica.space.policy.startupFreeBytes = config.bootstrapDefragBytes;
       extension.onReady?.(member.replica);
-      return toRunningServer({ member, ports, version, authentication, space, tracing, attached, backup });
+      return toRunningServer({ member, ports, version, authentication, disks, tracing, attached, backup });
     } catch (error) {
       version.stop();
       await backup?.stop();
-      await space.stop();
+      await disks.stop();
       await ports.close();
       throw error;
     }
@@ -305,31 +305,19 @@ function createClusterVersion({ config, logger, onFatal }: StartOptions, member:
   });
 }
 
-/**
- * Creates the disk space monitor. With `--unsafe-no-fsync` the data may be lost anyway, so the monitor checks only the quota and reserves
- * no disk space with a ballast file.
- */
-function createSpaceMonitor({ config, logger, onFatal }: StartOptions, metrics: Metrics): SpaceMonitor {
-  return new SpaceMonitor({
+function createDiskMonitor({ config, logger, onFatal }: StartOptions, metrics: Metrics): DiskMonitor {
+  return new DiskMonitor({
     clock: systemClock,
     logger: logger.in("space"),
     onFatal,
-    // With auto-maintenance, the replica enforces the quota.
-    quotaBytes: config.autoMaintenance === undefined ? quotaBytes(config.quotaBackendBytes) : -1,
     onMeasured: (dir, space) => {
       metrics.diskFreeBytes.labels({ dir }).set(space.freeBytes);
       metrics.diskNeededBytes.labels({ dir }).set(space.neededBytes);
     },
-    defragBytesMin: config.bootstrapDefragBytes,
-    dirs: config.unsafeNoFsync ? [] : storageDirectories(config),
+    dirs: storageDirectories(config),
+    // With `--unsafe-no-fsync`, the data may be lost anyway.
+    reservesSpace: !config.unsafeNoFsync,
   });
-}
-
-function combineListeners(...followers: readonly AppliedListener[]): AppliedListener {
-  return {
-    applied: (batch) => followers.forEach((follower) => follower.applied(batch)),
-    restored: () => followers.forEach((follower) => follower.restored()),
-  };
 }
 
 interface RunningParts {
@@ -337,7 +325,7 @@ interface RunningParts {
   readonly ports: ClientPorts;
   readonly version: ClusterVersion;
   readonly authentication: Authentication;
-  readonly space: SpaceMonitor;
+  readonly disks: DiskMonitor;
   readonly tracing: Tracing | undefined;
   readonly attached: RunningExtension | undefined;
   readonly backup: ContinuousBackup | undefined;
@@ -348,17 +336,16 @@ function toRunningServer({
   ports,
   version,
   authentication,
-  space,
+  disks,
   tracing,
   attached,
   backup,
 }: RunningParts): RunningServer {
-  space.start(member.replica);
   let closing: Promise<void> | undefined;
   const close = async (): Promise<void> => {
     version.stop();
     backup?.prepareToStop();
-    await space.stop();
+    await disks.stop();
     await member.handOver();
     await ports.close();
     await backup?.stop();
@@ -380,7 +367,6 @@ function apiLimits(config: ServerConfig): ApiLimits {
     requestBytesMax: config.maxRequestBytes,
     txnOpsMax: config.maxTxnOps,
     txnResponseBytesMax: config.maxTxnResponseBytes,
-    quotaBackendBytes: config.quotaBackendBytes,
     stopServingOnDefrag: config.stopGrpcServiceOnDefrag,
   };
 }

@@ -30,6 +30,7 @@ const consoleMessages = ["src/console/messages.ts", "src/console/cluster-message
 const raftTypes = "src/server/raft/types.ts";
 /** The replica and its larger components form one layer. */
 const replica = ["replica", "maintenance", "space"].map((name) => `src/server/${name}/`);
+const spacePolicy = "src/server/space/policy/";
 const sqlite = "src/server/sqlite/";
 const metrics = "src/serving/metrics/";
 const flags = "src/serving/flags.ts";
@@ -141,6 +142,7 @@ const modules: readonly Module[] = [
     prefix: "src/server/workers/",
     mayImport: [base, runtime, raftTypes, sqlite, "src/server/raft-log/", "src/server/state/", "proto/"],
   },
+  { prefix: spacePolicy, mayImport: ["src/server/state/types.ts", "proto/"] },
   ...replica.map((prefix) => ({
     prefix,
     mayImport: [
@@ -347,7 +349,7 @@ export const packages: Readonly<Record<string, readonly string[]>> = {
 };
 
 /** Modules without clocks, unseeded randomness or I/O. */
-export const pureModules: readonly string[] = ["src/server/raft/", "src/server/state/"];
+export const pureModules: readonly string[] = ["src/server/raft/", "src/server/state/", spacePolicy];
 
 /** Files of pure modules that may import `node:fs`, because they manage the state files. */
 export const mayUseFs: readonly string[] = [
@@ -362,6 +364,7 @@ export const synchronousModules: readonly string[] = [
   "src/server/raft-log/",
   "src/server/state/",
   "src/server/watch/",
+  spacePolicy,
 ];
 
 /** The only CLI files that may write to stdout and stderr. */

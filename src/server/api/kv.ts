@@ -17,7 +17,7 @@ import {
   validateTxn,
 } from "./kv-validate.js";
 import { measureRead, runOnWorkerIfLong, type SlicedReadDependencies } from "./local-reads.js";
-import { putCostBytes, type Quota, txnCostBytes } from "./quota.js";
+import { checkQuota, putCostBytes, txnCostBytes } from "./quota.js";
 import { RangeResponseCache } from "./range/cache.js";
 import { rangeStream } from "./range/stream.js";
 import { range } from "./range/unary.js";
@@ -25,11 +25,11 @@ import { ReadSlices } from "./read-slices.js";
 import { decoded, headerAt, type KvHandlers, withEncoded } from "./types.js";
 import { measureWrite, needsMeasuring } from "./write-cost.js";
 
-export function createKv(dependencies: GuardedDependencies, quota: Quota): KvHandlers {
+export function createKv(dependencies: GuardedDependencies): KvHandlers {
   const readSlices = new ReadSlices(dependencies.clock);
   const deps = {
     ...dependencies,
-    quota,
+
     chunkedMutex: new Mutex(),
     workerMutex: new Mutex(),
     admission: { ...dependencies, readSlices, workerMutex: new Mutex() },
@@ -51,13 +51,12 @@ export function createKv(dependencies: GuardedDependencies, quota: Quota): KvHan
 }
 
 interface KvDependencies extends SlicedReadDependencies {
-  readonly quota: Quota;
   /** For measuring writes, which has its own thread and therefore its own `workerMutex`. */
   readonly admission: SlicedReadDependencies;
 }
 
 async function put(deps: KvDependencies, request: rpc.PutRequest, context: CallContext): Promise<rpc.PutResponse> {
-  await deps.quota.check(putCostBytes(request), context);
+  await checkQuota(deps, putCostBytes(request), context);
   validatePut(request);
   const caller = await deps.guard.caller(context);
   const cost = request.ignoreValue
@@ -93,7 +92,7 @@ type TxnResult = rpc.TxnResponse | Encoded;
 
 async function txn(deps: KvDependencies, request: rpc.TxnRequest, context: CallContext): Promise<TxnResult> {
   const { limits } = deps;
-  await deps.quota.check(txnCostBytes(request, limits.txnOpsMax), context);
+  await checkQuota(deps, txnCostBytes(request, limits.txnOpsMax), context);
   if (operationCount(request) <= sliceOperationsMax) validateTxn(request, limits.txnOpsMax);
   else await validateInSlices(deps, request);
   const response = await (isReadOnly(request) ? readOnlyTxn : writeTxn)(deps, request, context);

@@ -7,14 +7,14 @@ import { orderLeases } from "../state/kv/long-read-estimate.js";
 import { CallOptions } from "./call-options.js";
 import type { GuardedDependencies } from "./dependencies.js";
 import { type LongReadDependencies, runOnWorkerIfLong } from "./local-reads.js";
-import { leaseGrantCostBytes, type Quota } from "./quota.js";
+import { checkQuota, leaseGrantCostBytes } from "./quota.js";
 import { decoded, headerAt, headerNow, type LeaseHandlers, withEncoded } from "./types.js";
 
-export function createLease(dependencies: GuardedDependencies, quota: Quota): LeaseHandlers {
+export function createLease(dependencies: GuardedDependencies): LeaseHandlers {
   const deps = { ...dependencies, workerMutex: new Mutex() };
   return {
     leaseGrant: async (request, context) => {
-      await quota.check(leaseGrantCostBytes, context);
+      await checkQuota(dependencies, leaseGrantCostBytes, context);
       return grant(deps, request, context);
     },
     leaseRevoke: (request, context) => revoke(deps, request, context),

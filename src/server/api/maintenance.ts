@@ -24,7 +24,6 @@ import {
 } from "../../base/versions.js";
 import type { CallContext } from "../../serving/grpc/handler-types.js";
 import type { SnapshotStream } from "../replica/types.js";
-import { quotaBytes } from "../state/quota-size.js";
 import type { Alarm } from "../state/types.js";
 import { CallOptions } from "./call-options.js";
 import type { GuardedDependencies } from "./dependencies.js";
@@ -89,7 +88,7 @@ function isEnumValue(names: Readonly<Record<string, number>>, value: number): bo
  * Returns the status from local state, even without a leader. A member that is paused for lack of disk space reports no leader, since it is
  * not replicating.
  */
-function currentStatus({ replica, limits }: GuardedDependencies): rpc.StatusResponse {
+function currentStatus({ replica }: GuardedDependencies): rpc.StatusResponse {
   const { committedIndex, appliedIndex, term, learner, paused, diskShortage, leader: known } = replica.status();
   const leader = paused === true ? undefined : known;
   const shortage = diskShortage === undefined ? [] : [formatShortage(diskShortage)];
@@ -108,7 +107,7 @@ function currentStatus({ replica, limits }: GuardedDependencies): rpc.StatusResp
     dbSizeInUse: BigInt(inUseBytes),
     isLearner: learner,
     storageVersion: storageVersionFor(replica.state.clusterVersion()),
-    dbSizeQuota: BigInt(replica.managedQuota?.quotaBytes ?? quotaBytes(limits.quotaBackendBytes)),
+    dbSizeQuota: BigInt(replica.space.quotaBytes),
     downgradeInfo: { enabled: target !== undefined, targetVersion: target ?? "" },
   };
 }

@@ -2,18 +2,8 @@
  * Checks the space quota in the API layer, before a request is validated, as etcd does. The state machine also rejects writes while a
  * NOSPACE alarm is raised. Checking here keeps those writes out of the Raft log.
  */
-import {
-  AlarmRequest_AlarmAction,
-  AlarmType,
-  type PutRequest,
-  type RequestOp,
-  type TxnRequest,
-} from "../../../proto/gen/etcd/rpc.js";
-import { status, WireError } from "../../../proto/status.js";
+import { type PutRequest, type RequestOp, type TxnRequest } from "../../../proto/gen/etcd/rpc.js";
 import type { CallContext } from "../../serving/grpc/handler-types.js";
-import type { Replica } from "../replica/types.js";
-import { serverCaller } from "../state/auth/auth-types.js";
-import { countedBytes, quotaBytes } from "../state/quota-size.js";
 import type { GuardedDependencies } from "./dependencies.js";
 
 /** Bytes that a lease grant counts against the quota. */
@@ -49,71 +39,11 @@ function opCostBytes({ request }: RequestOp, depthMax: number): number {
   }
 }
 
-/** How long the cached database size is reused, provided that the estimate stays below the quota. */
-const sizeAgeMsMax = 1000;
-
-/** The quota check, shared by all services of a server. Caches the database size, which is slow to read. */
-export class Quota {
-  private readonly deps: GuardedDependencies;
-  private readAtMs = Number.NEGATIVE_INFINITY;
-  /** The last size read, plus the cost of all writes admitted since. */
-  private estimateBytes = 0;
-
-  constructor(deps: GuardedDependencies) {
-    this.deps = deps;
-  }
-
-  /**
-   * Checks whether a write of `costBytes` fits within the quota. If not, raises this member's NOSPACE alarm and rejects with NoSpace. A
-   * cost of 0 always passes. With auto-maintenance, the write first waits for compaction to free space.
-   */
-  async check(costBytes: number, context: CallContext): Promise<void> {
-    if (costBytes === 0) return;
-    const { replica, guard, logger } = this.deps;
-    if (replica.managedQuota !== undefined) {
-      if (replica.managedQuota.tryAdmit(costBytes)) return;
-      // A waiting write holds memory and causes compaction, which an unauthenticated client must not be able to do.
-      await guard.user(context);
-      return replica.managedQuota.admit(costBytes, context);
-    }
-    if (this.passes(costBytes)) return;
-    if (!isSpaceAlarmRaised(replica)) {
-      logger.warn("quota exceeded, raising the NOSPACE alarm", { sizeBytes: this.estimateBytes, costBytes });
-      try {
-        await raiseSpaceAlarm(replica, context.signal);
-      } catch (error) {
-        // The write is rejected anyway, and the next write tries to raise the alarm again.
-        logger.warn("failed to raise the NOSPACE alarm", { error });
-      }
-    }
-    throw new WireError(status.NoSpace);
-  }
-
-  private passes(costBytes: number): boolean {
-    const quota = quotaBytes(this.deps.limits.quotaBackendBytes);
-    if (quota < 0) return true;
-    const nowMs = this.deps.clock.monotonicMs();
-    if (nowMs - this.readAtMs > sizeAgeMsMax || this.estimateBytes + costBytes >= quota) {
-      this.estimateBytes = countedBytes(this.deps.replica.state.size());
-      this.readAtMs = nowMs;
-    }
-    if (this.estimateBytes + costBytes >= quota) return false;
-    this.estimateBytes += costBytes;
-    return true;
-  }
-}
-
-type AlarmingReplica = Pick<Replica, "status" | "state" | "propose">;
-
-/** Whether this member's own NOSPACE alarm is raised. */
-export function isSpaceAlarmRaised(replica: AlarmingReplica): boolean {
-  const { memberId } = replica.status();
-  return replica.state.alarms().some((alarm) => alarm.memberId === memberId && alarm.type === "NOSPACE");
-}
-
-/** Raises this member's NOSPACE alarm. Can reject like any other proposal. */
-export async function raiseSpaceAlarm(replica: AlarmingReplica, signal: AbortSignal): Promise<void> {
-  const { memberId: memberID } = replica.status();
-  const value = { action: AlarmRequest_AlarmAction.ACTIVATE, memberID, alarm: AlarmType.NOSPACE };
-  await replica.propose<"alarm">({ $case: "alarm", value }, { signal, caller: serverCaller });
+/** Resolves when a write of `costBytes` may be proposed; see `Quota.admit`. A cost of 0 always passes. */
+export async function checkQuota(deps: GuardedDependencies, costBytes: number, context: CallContext): Promise<void> {
+  const { space } = deps.replica;
+  if (costBytes === 0 || space.tryAdmit(costBytes)) return;
+  // A waiting write holds memory and causes compaction, which an unauthenticated client must not be able to do.
+  if (space.delaysWrites) await deps.guard.user(context);
+  await space.admit(costBytes, context);
 }

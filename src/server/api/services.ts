@@ -10,7 +10,6 @@ import { createKv } from "./kv.js";
 import { createLease } from "./lease.js";
 import { createLock } from "./lock.js";
 import { createHealth, createMaintenance, ServingStatus } from "./maintenance.js";
-import { Quota } from "./quota.js";
 import { createTimes } from "./revision-timestamps.js";
 import { unmanagedTrust } from "./trust.js";
 import type { Services } from "./types.js";
@@ -18,11 +17,10 @@ import { createWatch } from "./watch.js";
 
 export function createServices(unguarded: ApiDependencies, audit: AuditLog = new AuditLog(unguarded)): Services {
   const deps = { ...unguarded, guard: new Guard(unguarded), audit };
-  const quota = new Quota(deps);
   const serving = new ServingStatus();
   deps.hub.onSuspension(() => serving.change(deps.hub.suspended ? 1 : -1));
-  const kv = createKv(deps, quota);
-  const lease = createLease(deps, quota);
+  const kv = createKv(deps);
+  const lease = createLease(deps);
   const lockDependencies = { ...deps, kv, lease };
   return {
     kv,

@@ -95,7 +95,6 @@ export interface ApiLimits {
   readonly txnOpsMax: number;
   /** For read-only transactions. The state machine limits the responses to writes. Default: no limit. */
   readonly txnResponseBytesMax?: number | undefined;
-  readonly quotaBackendBytes: number;
   /** Whether the gRPC health service reports NOT_SERVING during defragmentation. */
   readonly stopServingOnDefrag: boolean;
 }

@@ -19,7 +19,8 @@ import { addBackupMetrics, type BackupMetrics } from "../../serving/metrics/back
 import type { Metrics } from "../../serving/metrics/definitions.js";
 import type { BackupConfig } from "../config/config.js";
 import type { Peers } from "../replica/types.js";
-import { diskSpace, freeBytesMin } from "../space/ballast.js";
+import { diskSpace } from "../space/ballast.js";
+import { freeBytesMin } from "../space/policy/disk-thresholds.js";
 import { askMember, checkMsMax, MemberSettings } from "./member-settings.js";
 import { Progress } from "./progress.js";
 import { hasRecordedRecipients, WrongRecipients } from "./recipients.js";

@@ -15,7 +15,7 @@ import type { Mutex } from "../../base/async/mutex.js";
 import type { Logger } from "../../runtime/logger.js";
 import type { ReplicaObserver, ReplicaOptions } from "../replica/options.js";
 import type { SnapshotFiles } from "../replica/types.js";
-import { type DiskSpace, workBytes } from "../space/ballast.js";
+import { copyBytesNeeded } from "../space/policy/disk-thresholds.js";
 import { nextStateFile } from "../sqlite/data-directory-files.js";
 import { ExportFailed } from "../sqlite/storage-errors.js";
 import type { LogRunner, StateRunner, StateSummary } from "../workers/runner-interfaces.js";
@@ -43,22 +43,12 @@ const freeingMs = 500;
 
 const mebibyte = 1024 * 1024;
 
-/**
- * Returns the free space that a defragmentation needs, including a margin for writes that arrive during the copy. A small store gets a
- * smaller margin, so that it can still be defragmented when its bloated file has nearly filled the disk.
- */
-export function copyBytesNeeded(inUseBytes: number, space: DiskSpace): number {
-  return inUseBytes + Math.min(workBytes(space), inUseBytes + workBytes(space) / 8);
-}
-
 export class Defragmentation {
   private readonly options: DefragmentationOptions;
   /** True once a run has deleted a file, whose space may not be free yet. */
   private hasDeletedFile = false;
   /** The name of the copy while it is being written. */
   private copyFile: string | undefined;
-  /** Number of runs that have succeeded. */
-  finishedCount = 0;
 
   constructor(options: DefragmentationOptions) {
     this.options = options;
@@ -93,7 +83,6 @@ export class Defragmentation {
       this.hasDeletedFile = true;
       const pausedMs = await this.rewrite(nextStateFile(state.file));
       const tookMs = clock.monotonicMs() - startedMs;
-      this.finishedCount += 1;
       observer?.defragmented(tookMs);
       logger.info("finished defragmenting", {
         "size-before-bytes": before,

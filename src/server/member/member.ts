@@ -194,7 +194,7 @@ export function memberDirectory({ dataDir }: Pick<ServerConfig, "dataDir">): str
 }
 
 /** Returns the directories that a member writes to, which may be on different disks. */
-export function storageDirectories(config: Pick<ServerConfig, "dataDir" | "walDir">): readonly string[] {
+export function storageDirectories(config: Pick<ServerConfig, "dataDir" | "walDir">): readonly [string, ...string[]] {
   return [memberDirectory(config), ...(config.walDir === undefined ? [] : [config.walDir])];
 }
 

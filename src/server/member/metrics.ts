@@ -7,7 +7,7 @@ import type { CountedCall } from "../api/dependencies.js";
 import type { ServerConfig } from "../config/config.js";
 import type { PeerObserver } from "../peer/types.js";
 import type { LocalReplica } from "../replica/replica.js";
-import { quotaBytes } from "../state/quota-size.js";
+import { encodeLimit } from "../space/policy/limits.js";
 import type { Applied, StateReader } from "../state/types.js";
 import type { WatchHub } from "../watch/hub.js";
 
@@ -105,12 +105,12 @@ export function readMetricsFrom(
   metrics.serverProposalsFailed.readFrom(() => replica.counts().failedProposals);
   metrics.serverSlowReadIndexes.readFrom(() => replica.counts().slowReads);
   metrics.serverReadIndexesFailed.readFrom(() => replica.counts().failedReads);
-  const [managed, fixedQuotaBytes] = [replica.managedQuota, quotaBytes(config.quotaBackendBytes)];
-  metrics.serverQuotaBackendBytes.readFrom(() => managed?.quotaBytes ?? fixedQuotaBytes);
-  metrics.autoMaintenance.set(toGaugeValue(managed !== undefined));
-  metrics.quotaMemberBytes.readFrom(() => managed?.memberQuotaBytes ?? fixedQuotaBytes);
-  metrics.quotaUsedBytes.readFrom(() => state.size()[managed === undefined ? "allocatedBytes" : "inUseBytes"]);
-  metrics.quotaDelayedWrites.readFrom(() => managed?.delayedCount ?? 0);
+  const { policy } = replica.space;
+  metrics.serverQuotaBackendBytes.readFrom(() => replica.space.quotaBytes);
+  metrics.autoMaintenance.set(toGaugeValue(policy.isAutomatic));
+  metrics.quotaMemberBytes.readFrom(() => encodeLimit(policy.ownLimits.quotaBytes));
+  metrics.quotaUsedBytes.readFrom(() => state.size()[policy.isAutomatic ? "inUseBytes" : "allocatedBytes"]);
+  metrics.quotaDelayedWrites.readFrom(() => policy.delayed.count);
   metrics.serverVersion.labels({ server_version: serverVersion }).set(1);
   metrics.serverGoVersion.labels({ server_go_version: `node${process.versions.node}` }).set(1);
   metrics.serverId.labels({ server_id: replica.status().memberId.toString(16) }).set(1);

@@ -7,8 +7,7 @@ import { Maintenance } from "../maintenance/maintenance.js";
 import { Scrubber } from "../maintenance/scrubber.js";
 import { StateUpkeep } from "../maintenance/state-upkeep.js";
 import type { MembershipChange, RaftEvent } from "../raft/types.js";
-import { AutoCompactor } from "../space/auto-compaction.js";
-import { AutoMaintenance, spaceReport } from "../space/auto-maintenance.js";
+import { SpaceController } from "../space/controller.js";
 import { LowDisk } from "../space/low-disk.js";
 import { serverCaller } from "../state/auth/auth-types.js";
 import { encodeCommand } from "../state/command-codec.js";
@@ -37,6 +36,7 @@ import { latestChange, SnapshotReceiver } from "./snapshots/snapshot-receiver.js
 import { SnapshotSender } from "./snapshots/snapshot-send-scheduler.js";
 import { SnapshotSource } from "./snapshots/snapshot-source.js";
 import { TimeMarks } from "./time-marks.js";
+import type { WaitOptions } from "./types.js";
 
 /** Callbacks that the components use to call the replica. */
 interface ReplicaHooks {
@@ -45,7 +45,7 @@ interface ReplicaHooks {
   /** Rejects with NotLeader if this member is not the leader. */
   readonly proposeAsLeader: (body: CommandBody) => Promise<unknown>;
   /** Proposes a command on behalf of the server, from any member. */
-  readonly propose: (body: CommandBody) => Promise<unknown>;
+  readonly propose: (body: CommandBody, call?: WaitOptions) => Promise<unknown>;
   /** Proposes a membership change and returns its request id. */
   readonly proposeChange: (change: MembershipChange, body: CommandBody) => number;
   readonly pauseApplying: () => Promise<() => void>;
@@ -185,26 +185,27 @@ export function createComponents(options: ReplicaOptions, retainedLog: RetainedL
     observer,
   });
 
-  const space = {
+  const space = new SpaceController({
     memberId,
     core,
     state: reader,
     peers,
     limits,
-    quotaBackendBytes: options.quotaBackendBytes ?? 0,
-    diskSpace,
+    quotaBackendBytes: options.quotaBackendBytes,
+    autoCompaction: options.autoCompaction,
+    autoMaintenance: options.autoMaintenance,
     revisionHistory,
     maintenance,
     defragmentation,
     lowDisk,
     proposals,
     propose: hooks.propose,
+    proposeAsLeader,
     linearizableRead,
     clock,
     logger,
     onFatal: options.onFatal,
-  };
-  const autoMaintenance = options.autoMaintenance && new AutoMaintenance(space, options.autoMaintenance);
+  });
 
   // Leases, membership changes, and the peer requests that they serve.
   const leases = new ReplicaLeases({
@@ -250,7 +251,7 @@ export function createComponents(options: ReplicaOptions, retainedLog: RetainedL
     hashKv,
     backup,
     lostEntries,
-    spaceReport: () => spaceReport(space, autoMaintenance),
+    spaceReport: () => space.report(),
     requestTimeoutMs,
     clock,
     logger,
@@ -272,22 +273,13 @@ export function createComponents(options: ReplicaOptions, retainedLog: RetainedL
     backup,
     logCompactor,
     maintenance,
-    autoMaintenance,
+    space,
     leases,
     transfer,
     members,
     peerRequests,
     lostEntries,
     // Background work. No other component depends on these.
-    autoCompactor: new AutoCompactor({
-      core,
-      state: reader,
-      rule: options.autoCompaction,
-      revisionHistory,
-      proposeAsLeader,
-      clock,
-      logger,
-    }),
     divergence: new DivergenceChecker({
       memberId,
       state: reader,

@@ -8,7 +8,8 @@ import type { Logger } from "../../runtime/logger.js";
 import type { RaftCore } from "../raft/core.js";
 import type { EntriesLost } from "../raft/types.js";
 import type { Identity } from "../raft-log/types.js";
-import type { DiskSpace } from "../space/ballast.js";
+import type { DiskSpace } from "../space/policy/disk-thresholds.js";
+import type { SpaceSettings } from "../space/policy/sample.js";
 import type { RevisionHistory } from "../space/revision-history.js";
 import type { LogRunner, StateRunner, WorkObserver } from "../workers/runner-interfaces.js";
 import type { LossReport } from "./lost-entries.js";
@@ -38,30 +39,7 @@ export interface ReconfigurationRules {
   readonly learnersMax: number;
 }
 
-/** etcd's `--auto-compaction-mode` and `--auto-compaction-retention`. */
-export type AutoCompactionRule =
-  | { readonly kind: "off" }
-  | { readonly kind: "periodic"; readonly retentionMs: number }
-  | { readonly kind: "revision"; readonly retentionRevisions: number };
-
-/** Settings of `--auto-maintenance`. */
-export interface AutoMaintenanceRule {
-  /** Compaction under pressure retains at least the history of this period. */
-  readonly minAgeMs: number;
-  /** Default: the production values. */
-  readonly defragmentation?: DefragmentationRule | undefined;
-}
-
-export interface DefragmentationRule {
-  /** A defragmentation is worthwhile if at least this share of the state file, and at least `freeBytesMin`, have been free for `delayMs`. */
-  readonly freeShareMin: number;
-  readonly freeBytesMin: number;
-  readonly delayMs: number;
-  /** Minimum time between two automatic defragmentations of a member, whether or not the first succeeded. */
-  readonly intervalMs: number;
-}
-
-export interface ReplicaOptions {
+export interface ReplicaOptions extends SpaceSettings {
   readonly core: RaftCore;
   readonly identity: Identity;
   /** Incremented on every start of this member. */
@@ -83,11 +61,6 @@ export interface ReplicaOptions {
   readonly reconfiguration: ReconfigurationRules;
   /** Whether to write the remaining time of long leases to the log every few minutes, so that a new leader does not reset their TTL. */
   readonly leaseCheckpoint: boolean;
-  readonly autoCompaction: AutoCompactionRule;
-  /** Off if undefined. */
-  readonly autoMaintenance?: AutoMaintenanceRule | undefined;
-  /** The value of `--quota-backend-bytes`. Default: 0. */
-  readonly quotaBackendBytes?: number | undefined;
   /** Persists the revision samples that periodic auto-compaction uses, so that they survive a restart. */
   readonly revisionHistory?: RevisionHistory | undefined;
   /** Interval between comparisons of the members' stored data. 0 disables them. */

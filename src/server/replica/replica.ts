@@ -22,15 +22,7 @@ import type { ReplicaCounts, ReplicaOptions } from "./options.js";
 import { RaftDriver } from "./raft-driver.js";
 import { getRaftStatus, type RaftStatus } from "./raft-status.js";
 import { RetainedLog } from "./retained-log.js";
-import type {
-  ManagedQuota,
-  Outcome,
-  PeerListener,
-  ProposeOptions,
-  Replica,
-  ReplicaStatus,
-  WaitOptions,
-} from "./types.js";
+import type { Outcome, PeerListener, ProposeOptions, Replica, ReplicaStatus, WaitOptions } from "./types.js";
 
 const leaseScanIntervalMs = 500;
 /** The key index lags only if the disk has space for a WAL of this size. */
@@ -41,7 +33,7 @@ export class LocalReplica implements Replica {
   readonly leases: ReplicaLeases;
   readonly maintenance: Maintenance;
   readonly members: MembershipChanges;
-  readonly managedQuota: ManagedQuota | undefined;
+  readonly space: Components["space"];
   readonly backup: BackupAccess;
   readonly leadership: Components["leadership"];
   /** Receives incoming peer traffic. Attach it to the transport. */
@@ -65,7 +57,7 @@ export class LocalReplica implements Replica {
       step: (event) => this.driver.step(event),
       linearizableRead: (until) => this.linearizableRead(undefined, until),
       proposeAsLeader: (body) => this.proposeAsLeader(body),
-      propose: (body) => this.propose(body, { caller: serverCaller }),
+      propose: (body, call) => this.propose(body, { ...call, caller: serverCaller }),
       proposeChange: (change, body) => this.proposeChange(change, body),
       pauseApplying: () => this.driver.pauseApplying(),
       fail: (error) => this.driver.fail(error),
@@ -74,7 +66,7 @@ export class LocalReplica implements Replica {
     this.leases = this.components.leases;
     this.maintenance = this.components.maintenance;
     this.members = this.components.members;
-    this.managedQuota = this.components.autoMaintenance;
+    this.space = this.components.space;
     this.backup = this.components.backup;
     this.leadership = this.components.leadership;
     this.listener = this.createListener();
@@ -325,7 +317,7 @@ export class LocalReplica implements Replica {
     const { core, onApplied } = this.options;
     const { leases, reads, appliedWait, links, logCompactor } = this.components;
     this.components.upkeep.applied(batch);
-    this.components.autoMaintenance?.applied(batch);
+    this.space.applied(batch);
     onApplied(batch);
     if (changed) links.update();
     appliedWait.advance(core.appliedIndex);
@@ -374,6 +366,7 @@ export class LocalReplica implements Replica {
     appliedWait.advance(snapshot.index);
     reads.applied(snapshot.index);
     this.maintenance.stateReplaced();
+    this.space.policy.restored();
     receiver.installed(snapshot);
   }
 
@@ -432,7 +425,7 @@ export class LocalReplica implements Replica {
   private tick(): void {
     if (this.closed) return;
     const { clock, core } = this.options;
-    const { leases, reads, proposals, autoCompactor, divergence, sender, removal, links, slowLeader } = this.components;
+    const { leases, reads, proposals, divergence, sender, removal, links, slowLeader } = this.components;
     const nowMs = clock.monotonicMs();
     this.components.heartbeatMonitor.tick(nowMs);
     leases.tick();
@@ -446,8 +439,7 @@ export class LocalReplica implements Replica {
       this.lastScanMs = nowMs;
       leases.scan();
     }
-    autoCompactor.tick(nowMs);
-    this.components.autoMaintenance?.tick(nowMs);
+    this.space.tick(nowMs);
     if (leases.primary) divergence.tick(nowMs);
     sender.tick(nowMs);
     removal.tick();
@@ -487,7 +479,7 @@ export class LocalReplica implements Replica {
     removal.stop();
     divergence.close();
     this.components.scrubber.stop();
-    this.components.autoMaintenance?.stop();
+    this.space.stop();
     calls.close();
     members.close();
     for (const waiting of [proposals, reads, appliedWait]) waiting.failAll(status.Stopped);

@@ -63,22 +63,18 @@ export interface Replica {
   readonly leases: LeaseClock;
   readonly maintenance: ReplicaMaintenance;
   readonly members: MembershipControl;
-  /** Present with auto-maintenance. It then replaces the API's own quota check. */
-  readonly managedQuota?: ManagedQuota | undefined;
+  readonly space: Quota;
 }
 
-/** The quota under auto-maintenance, which counts pages in use. */
-export interface ManagedQuota {
-  /** The enforced quota: the highest that a majority of the voters allow. Negative if there is none. */
+export interface Quota {
+  /** The enforced quota. Negative if there is none. */
   readonly quotaBytes: number;
-  /** The quota that this member's flags and disk allow. Negative if there is none. */
-  readonly memberQuotaBytes: number;
-  /** Number of writes that have had to wait for space. */
-  readonly delayedCount: number;
+  /** True with auto-maintenance. Otherwise {@link admit} raises the NOSPACE alarm and rejects with NoSpace. */
+  readonly delaysWrites: boolean;
   /** Counts a write against the quota if it fits now. Otherwise returns false, and the caller must use {@link admit}. */
   tryAdmit(costBytes: number): boolean;
   /**
-   * Resolves when compaction has freed space for a write. Rejects with NoSpace if compaction cannot free enough, and with TooManyRequests if
+   * Resolves when the member has freed space for a write. Rejects with NoSpace if it cannot free enough, and with TooManyRequests if
    * that takes too long. Without a leader, rejects with NoLeader after the request timeout.
    */
   admit(costBytes: number, options: WaitOptions): Promise<void>;

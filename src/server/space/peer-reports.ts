@@ -1,15 +1,7 @@
-/**
- * Polls the other members for their space reports. A release that predates the request responds with "unknown method", and counts as a
- * member without auto-maintenance.
- */
-import type { SpaceAnswer } from "../../../proto/gen/internal/peer.js";
 import { status, WireError } from "../../../proto/status.js";
 import type { Peers } from "../replica/types.js";
-import type { Member, StateReader } from "../state/types.js";
-import type { SpaceLimits } from "./quota-rules.js";
-
-/** A peer's response to one request. */
-export type PeerReport = SpaceAnswer | "unsupported" | "unreachable";
+import type { StateReader } from "../state/types.js";
+import type { PeerReport, PeerSample } from "./policy/sample.js";
 
 interface PeerReportsOptions {
   readonly memberId: bigint;
@@ -18,10 +10,7 @@ interface PeerReportsOptions {
   readonly timeoutMs: number;
 }
 
-interface PolledPeer {
-  latest: PeerReport | undefined;
-  /** The last response, which stays valid while the peer is down. */
-  known: Exclude<PeerReport, "unreachable"> | undefined;
+interface PolledPeer extends PeerSample {
   dueMs: number;
 }
 
@@ -29,23 +18,10 @@ const pollMs = 2000;
 /** The interval until a peer has responded for the first time. */
 const firstPollMs = 200;
 
-const encode = (bytes: number): bigint => (bytes === Infinity ? -1n : BigInt(bytes));
-
-export function encodeLimits({ quotaBytes, budgetBytes }: SpaceLimits): Pick<SpaceAnswer, keyof SpaceLimits> {
-  return { quotaBytes: encode(quotaBytes), budgetBytes: encode(budgetBytes) };
-}
-
-const decode = (bytes: bigint): number => (bytes < 0n ? Infinity : Number(bytes));
-
-export function decodeLimits({ quotaBytes, budgetBytes }: SpaceAnswer): SpaceLimits {
-  return { quotaBytes: decode(quotaBytes), budgetBytes: decode(budgetBytes) };
-}
-
 export class PeerReports {
   private readonly options: PeerReportsOptions;
-  private readonly polled = new Map<bigint, PolledPeer>();
   /** The other members, as of the last tick. */
-  others: readonly Member[] = [];
+  others: readonly PolledPeer[] = [];
 
   constructor(options: PeerReportsOptions) {
     this.options = options;
@@ -53,29 +29,15 @@ export class PeerReports {
 
   /** Whether every connected peer has responded at least once. */
   get isComplete(): boolean {
-    return this.others.every(({ id }) => this.known(id) !== undefined || !this.isActive(id));
-  }
-
-  /** Returns the result of the last poll, or undefined before the first poll has ended. */
-  latest(id: bigint): PeerReport | undefined {
-    return this.polled.get(id)?.latest;
-  }
-
-  known(id: bigint): PolledPeer["known"] {
-    return this.polled.get(id)?.known;
+    return this.others.every(({ id, known }) => known !== undefined || !this.isActive(id));
   }
 
   tick(nowMs: number): void {
     const { state, memberId } = this.options;
-    this.others = state.members().filter(({ id }) => id !== memberId);
-    for (const id of this.polled.keys()) if (!this.others.some((other) => other.id === id)) this.polled.delete(id);
-    for (const { id } of this.others) {
-      const peer = this.polled.get(id) ?? { latest: undefined, known: undefined, dueMs: nowMs };
-      this.polled.set(id, peer);
-      if (nowMs < peer.dueMs) continue;
-      peer.dueMs = Infinity;
-      void this.poll(id, peer, nowMs);
-    }
+    const members = state.members().filter(({ id }) => id !== memberId);
+    const unpolled = { latest: undefined, known: undefined, dueMs: nowMs };
+    this.others = members.map(({ id }) => this.others.find((peer) => peer.id === id) ?? { id, ...unpolled });
+    for (const peer of this.others) if (nowMs >= peer.dueMs) void this.poll(peer, nowMs);
   }
 
   /** Requests a new report. */
@@ -97,8 +59,9 @@ export class PeerReports {
     return this.options.peers.activeSinceMs(id) !== undefined;
   }
 
-  private async poll(id: bigint, peer: PolledPeer, startedMs: number): Promise<void> {
-    const report = await this.request(id);
+  private async poll(peer: PolledPeer, startedMs: number): Promise<void> {
+    peer.dueMs = Infinity;
+    const report = await this.request(peer.id);
     peer.latest = report;
     if (report !== "unreachable") peer.known = report;
     peer.dueMs = startedMs + (peer.known === undefined ? firstPollMs : pollMs);

@@ -4,12 +4,7 @@ import { rename, writeFile } from "node:fs/promises";
 import { join } from "node:path";
 import type { Clock } from "../../runtime/clock.js";
 import type { Logger } from "../../runtime/logger.js";
-
-/** The store's revision at a point in monotonic time. */
-export interface RevisionSample {
-  readonly atMs: number;
-  readonly revision: number;
-}
+import type { RevisionSample } from "./policy/compaction.js";
 
 type Clocks = Pick<Clock, "monotonicMs" | "wallMs">;
 

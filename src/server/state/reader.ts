@@ -86,6 +86,10 @@ export class LocalReader implements StateReader {
     return this.#counters.compactRevision;
   }
 
+  tombstoneBytes(): number {
+    return this.#store.read(() => this.#store.tables.revisions.tombstoneBytes(this.#counters.revision));
+  }
+
   sweptRevision(): number {
     return this.#store.read(() => sweptRevision(this.#store, this.#counters.compactRevision));
   }

@@ -53,6 +53,50 @@ describe.concurrent("auto-maintenance", { timeout: 180_000 }, () => {
     },
   );
 
+  it.for([
+    { size: 1, down: 0, valueBytes: 20 },
+    { size: 1, down: 0, valueBytes: 100_000 },
+    { size: 3, down: 0, valueBytes: 1200 },
+    { size: 3, down: 1, valueBytes: 500 },
+  ])(
+    "refuses no overwrite or delete of $valueBytes bytes with nearly 80% live data on $size member(s), $down down",
+    async ({ size, down, valueBytes }, { expect, onTestFinished }) => {
+      await using cluster = await Cluster.start({ program: litecd, size, flags });
+      for (const member of cluster.members.slice(size - down)) await member.end("SIGTERM");
+      const clients = cluster.members.slice(0, size - down).map((member) => connect(onTestFinished, member));
+      const [first] = clients as [RawClient];
+      const data = randomBytes(valueBytes);
+      const batch = Math.min(128, Math.ceil(25_000 / valueBytes));
+      const put = (client: RawClient, ids: readonly number[]) => {
+        const puts = ids.map((id) => ({ key: Buffer.from(`item/${id}`), value: data }));
+        return client.txn({ success: puts.map((one) => ({ request: { $case: "requestPut", value: one } })) });
+      };
+      let keys = 0;
+      // Only a defragmentation shows the size of the live data, because the key index lags.
+      for (let live = 0; live < 0.75 * quotaBytes; live = Number((await first.status()).dbSizeInUse)) {
+        const wanted = keys + (0.77 * quotaBytes - live) / (1.15 * valueBytes + 100);
+        while (keys < wanted)
+          await put(
+            first,
+            Array.from({ length: batch }, () => keys++),
+          );
+        await first.defragment();
+      }
+      // Every other key is never written again, so its page stays half full.
+      const hot = Array.from({ length: keys }, (_, id) => id).filter((id) => id % 2 === 0);
+      const queue = [...hot, ...hot, ...hot];
+      const write = async (client: RawClient): Promise<void> => {
+        while (queue.length > 0) {
+          const ids = queue.splice(0, batch);
+          await client.deleteRange({ key: Buffer.from(`item/${ids[0]}`) });
+          await put(client, ids);
+        }
+      };
+      await Promise.all(clients.map(write));
+      for (const { log } of cluster.members) expect(log).not.toContain("NOSPACE");
+    },
+  );
+
   it("names the largest prefixes when live data fills the store, and resumes after a delete", async ({
     expect,
     onTestFinished,

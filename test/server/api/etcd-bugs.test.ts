@@ -68,7 +68,7 @@ it("rejects an unknown alarm action", async () => {
 
 it("rejects nested puts in either branch when over the quota or under a NOSPACE alarm", async () => {
   const nested = [op.txn({ failure: [op.txn({ success: [op.put("a")] })] })];
-  const full = openFixture({ limits: { quotaBackendBytes: 1 } });
+  const full = openFixture({ quotaBackendBytes: 1 });
   const alarmed = openFixture();
   const on = { action: Action.ACTIVATE, memberID: 1n, alarm: AlarmType.NOSPACE };
   await alarmed.services.maintenance.alarm(on, alarmed.context());

@@ -21,6 +21,7 @@ import type {
   ReplicaMaintenance,
   ReplicaStatus,
 } from "../../../src/server/replica/types.js";
+import { SpaceController, type SpaceOptions } from "../../../src/server/space/controller.js";
 import { serverCaller } from "../../../src/server/state/auth/auth-types.js";
 import { encodeCommand } from "../../../src/server/state/command-codec.js";
 import { openState } from "../../../src/server/state/file/open-state.js";
@@ -44,6 +45,7 @@ export const soleMember: Member = {
 
 export interface FixtureOptions {
   readonly limits?: Partial<ApiLimits>;
+  readonly quotaBackendBytes?: number;
   readonly watchLimits?: Partial<WatchLimits>;
   readonly members?: readonly Member[];
   readonly tokenTtlMs?: number;
@@ -54,7 +56,6 @@ export interface FixtureOptions {
 const defaultLimits: ApiLimits = {
   requestBytesMax: 1_572_864,
   txnOpsMax: 128,
-  quotaBackendBytes: 0,
   stopServingOnDefrag: false,
 };
 
@@ -122,10 +123,29 @@ export class DirectReplica implements Replica {
   };
   #lastLease = 1000n;
   readonly snapshots: MemoryStream[] = [];
+  readonly space: SpaceController;
 
-  constructor(state: State, dir: string) {
+  constructor(state: State, dir: string, quotaBackendBytes = 0) {
     this.#state = state;
     this.dir = dir;
+    const idle = {
+      core: { membership: {} },
+      limits: {},
+      maintenance: {},
+      defragmentation: {},
+      lowDisk: {},
+      proposals: {},
+    };
+    this.space = new SpaceController({
+      ...(idle as SpaceOptions),
+      memberId,
+      state: state.reader,
+      quotaBackendBytes,
+      autoCompaction: { kind: "off" },
+      propose: (body) => this.proposeAsLeader(body),
+      clock: systemClock,
+      logger: silentLogger,
+    });
   }
 
   get state(): State["reader"] {
@@ -189,7 +209,7 @@ export class ApiFixture {
     this.tokens = new TokenStore({ clock, ttlMs: tokenTtlMs });
     const stateOptions = { dir: this.dir, file: "state-1.db", clusterId, unsafeNoFsync: true };
     this.state = openState({ ...stateOptions, bootstrap: { kind: "initial", members } });
-    this.replica = new DirectReplica(this.state, this.dir);
+    this.replica = new DirectReplica(this.state, this.dir, options.quotaBackendBytes);
     this.hub = new WatchHub({
       source: this.replica,
       clock: systemClock,

@@ -80,7 +80,7 @@ it("responds to a physical compaction only after the history is deleted from the
 });
 
 describe("the quota", () => {
-  const quota = { limits: { quotaBackendBytes: 1 } };
+  const quota = { quotaBackendBytes: 1 };
 
   it("rejects writes that need space before validating them, and raises the alarm once", async () => {
     const { services, context, replica } = openFixture(quota);
@@ -116,14 +116,14 @@ describe("the quota", () => {
       [-1, -1n],
       [0, 2_147_483_648n],
     ] as const) {
-      const { services, context } = openFixture({ limits: { quotaBackendBytes } });
+      const { services, context } = openFixture({ quotaBackendBytes });
       await services.kv.put(put("a"), context());
       expect((await services.maintenance.status({}, context())).dbSizeQuota).toBe(shown);
     }
   });
 
   it("counts the bytes written since the file size was last measured", async () => {
-    const { services, context, state } = openFixture({ limits: { quotaBackendBytes: 400_000 } });
+    const { services, context, state } = openFixture({ quotaBackendBytes: 400_000 });
     const write = () => services.kv.put(put("a", "x".repeat(50_000)), context());
     await expect(
       (async () => {

@@ -5,19 +5,15 @@ import { join } from "node:path";
 import { afterEach, beforeEach, describe, expect, it } from "vitest";
 import { status, WireError } from "../../../proto/status.js";
 import { silentLogger } from "../../../src/runtime/logger.js";
-import {
-  type AutoCompaction,
-  AutoCompactor,
-  type AutoCompactorOptions,
-  createAutoCompaction,
-} from "../../../src/server/space/auto-compaction.js";
+import { SpaceController, type SpaceOptions } from "../../../src/server/space/controller.js";
+import { Retention } from "../../../src/server/space/policy/compaction.js";
 import { RevisionHistoryFile } from "../../../src/server/space/revision-history.js";
 
 const minuteMs = 60_000;
 const hourMs = 60 * minuteMs;
 
 /** Polls every `stepMs` and compacts when a compaction is due. The revision equals the current time. */
-function run(compaction: AutoCompaction, times: { from: number; to: number; stepMs: number }): [number, number][] {
+function run(compaction: Retention, times: { from: number; to: number; stepMs: number }): [number, number][] {
   const runs: [number, number][] = [];
   for (let nowMs = times.from; nowMs <= times.to; nowMs += times.stepMs) {
     const target = compaction.due(nowMs, nowMs);
@@ -30,24 +26,24 @@ function run(compaction: AutoCompaction, times: { from: number; to: number; step
 
 describe("automatic compaction", () => {
   it("never runs when it is off", () => {
-    expect(createAutoCompaction({ kind: "off" }, 0).due(1e9, 1000)).toBeUndefined();
+    expect(new Retention({ kind: "off" }, 0).due(1e9, 1000)).toBeUndefined();
   });
 
   it("compacts periodically to the revision of one retention period ago, starting after the first full period", () => {
-    const compaction = createAutoCompaction({ kind: "periodic", retentionMs: 2000 }, 0);
+    const compaction = new Retention({ kind: "periodic", retentionMs: 2000 }, 0);
     const runs = run(compaction, { from: 0, to: 8000, stepMs: 100 });
     expect(runs).toEqual([2000, 4000, 6000, 8000].map((atMs) => [atMs, atMs - 2000]));
   });
 
   it("compacts once an hour when the retention is longer", () => {
-    const compaction = createAutoCompaction({ kind: "periodic", retentionMs: 5 * hourMs }, 0);
+    const compaction = new Retention({ kind: "periodic", retentionMs: 5 * hourMs }, 0);
     const runs = run(compaction, { from: 0, to: 8 * hourMs, stepMs: minuteMs });
     expect(runs).toEqual([5, 6, 7, 8].map((hour) => [hour * hourMs, (hour - 5) * hourMs]));
-    expect(compaction.samples).toHaveLength(51);
+    expect(compaction.ages.samples).toHaveLength(51);
   });
 
   it("retries a failed compaction after a tenth of the interval", () => {
-    const compaction = createAutoCompaction({ kind: "periodic", retentionMs: hourMs }, 0);
+    const compaction = new Retention({ kind: "periodic", retentionMs: hourMs }, 0);
     const attempts: number[] = [];
     for (let nowMs = 0; nowMs <= 72 * minuteMs; nowMs += minuteMs) {
       if (compaction.due(nowMs, nowMs) !== undefined) attempts.push(nowMs / minuteMs);
@@ -56,7 +52,7 @@ describe("automatic compaction", () => {
   });
 
   it("skips a periodic run when nothing was written since the previous run", () => {
-    const compaction = createAutoCompaction({ kind: "periodic", retentionMs: 2000 }, 0);
+    const compaction = new Retention({ kind: "periodic", retentionMs: 2000 }, 0);
     const targets: number[] = [];
     for (let nowMs = 0; nowMs <= 10_000; nowMs += 200) {
       const target = compaction.due(nowMs, 42);
@@ -68,7 +64,7 @@ describe("automatic compaction", () => {
   });
 
   it("compacts all but the configured number of revisions every five minutes", () => {
-    const compaction = createAutoCompaction({ kind: "revision", retentionRevisions: 100 }, 0);
+    const compaction = new Retention({ kind: "revision", retentionRevisions: 100 }, 0);
     expect(compaction.due(4 * minuteMs, 500)).toBeUndefined();
     expect(compaction.due(5 * minuteMs, 90)).toBeUndefined();
     expect(compaction.due(10 * minuteMs, 500)).toBe(400);
@@ -80,7 +76,7 @@ describe("automatic compaction", () => {
   });
 });
 
-describe("AutoCompactor", () => {
+describe("a member with a retention period", () => {
   let dir: string;
   let nowMs: number;
   let wallMs: number;
@@ -95,27 +91,30 @@ describe("AutoCompactor", () => {
 
   afterEach(() => rmSync(dir, { recursive: true }));
 
-  function compactor(revisionHistory?: RevisionHistoryFile): AutoCompactor {
-    const options = {
-      core: {
-        get role() {
-          return role;
-        },
+  function compactor(revisionHistory?: RevisionHistoryFile): SpaceController {
+    const core = {
+      membership: {},
+      get role() {
+        return role;
       },
-      state: { revision: () => 1000 + Math.floor((wallMs - 1e12) / minuteMs) },
+    };
+    const revision = () => 1000 + Math.floor((wallMs - 1e12) / minuteMs);
+    const state = { revision, alarms: () => [], size: () => ({ allocatedBytes: 0, inUseBytes: 0 }) };
+    const idle = { core, state, limits: {}, maintenance: {}, defragmentation: {}, lowDisk: {}, proposals: {} };
+    return new SpaceController({
+      ...(idle as unknown as SpaceOptions),
       clock: { monotonicMs: () => nowMs, wallMs: () => wallMs, after: () => () => undefined },
       logger: silentLogger,
-      rule: { kind: "periodic", retentionMs: 3 * hourMs },
+      autoCompaction: { kind: "periodic", retentionMs: 3 * hourMs },
       revisionHistory,
       proposeAsLeader: async (body) => {
         if (failure !== undefined) throw failure;
         if (body.$case === "compact") compactions.push(body.value.revision);
       },
-    } satisfies AutoCompactorOptions;
-    return new AutoCompactor(options);
+    });
   }
 
-  async function runMinutes(member: AutoCompactor, minutes: number): Promise<void> {
+  async function runMinutes(member: SpaceController, minutes: number): Promise<void> {
     for (let minute = 0; minute < minutes; minute += 1) {
       member.tick(nowMs);
       // Let the proposal settle before the next minute.

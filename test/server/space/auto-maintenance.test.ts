@@ -4,8 +4,8 @@ import { AlarmRequest_AlarmAction as Action, AlarmType, DeleteRangeRequest } fro
 import { status } from "../../../proto/status.js";
 import { silentLogger } from "../../../src/runtime/logger.js";
 import type { MemberDependencies } from "../../../src/server/member/assemble.js";
-import type { DiskSpace } from "../../../src/server/space/ballast.js";
-import { majorityLimit } from "../../../src/server/space/quota-rules.js";
+import type { DiskSpace } from "../../../src/server/space/policy/disk-thresholds.js";
+import { majorityLimit } from "../../../src/server/space/policy/limits.js";
 import { InMemoryCluster, neverAborted, putCommand } from "../replica/in-memory-cluster.js";
 
 const kibibyte = 1024;
@@ -34,6 +34,10 @@ async function start(size: number, forMember: (id: bigint) => Partial<MemberDepe
     },
   });
   cluster.bootstrap(size);
+  for (const { id, replica } of cluster.running()) {
+    const disk = await forMember(id).diskSpace?.();
+    if (disk !== undefined) replica.space.diskMeasured(disk);
+  }
   await cluster.leader();
   await cluster.run(500);
 }
@@ -41,8 +45,8 @@ async function start(size: number, forMember: (id: bigint) => Partial<MemberDepe
 /** Puts a key after the same quota check as in the API. */
 async function write(id: bigint, key: string, text = value): Promise<void> {
   const replica = cluster.replica(id);
-  const quota = replica.managedQuota;
-  if (quota?.tryAdmit(text.length) === false) await quota.admit(text.length, neverAborted());
+  const costBytes = key.length + text.length;
+  if (!replica.space.tryAdmit(costBytes)) await replica.space.admit(costBytes, neverAborted());
   await replica.propose(putCommand(key, text));
 }
 
@@ -75,11 +79,11 @@ const emptyDisk = (totalBytes: number) => onDisk(() => ({ totalBytes, freeBytes:
 describe("the quota", () => {
   it("is the highest that a majority allows, so that one small disk does not stop the cluster", async () => {
     await start(3, (id) => emptyDisk([1, 40, 80][Number(id) - 1]! * mebibyte));
-    for (const { replica } of cluster.running()) expect(replica.managedQuota?.quotaBytes).toBe(10 * mebibyte);
+    for (const { replica } of cluster.running()) expect(replica.space.quotaBytes).toBe(10 * mebibyte);
     await cluster.settle(writeMany(1n, 30, (n) => `k${n}`));
     // A restarted member must not act on its own quota before its peers have reported theirs.
     cluster.kill(1n);
-    cluster.restart(1n);
+    cluster.restart(1n).replica.space.diskMeasured({ totalBytes: mebibyte, freeBytes: mebibyte });
     await cluster.run(5000);
     expect([alarmed(), cluster.replica(1n).state.compactRevision()]).toEqual([[], -1]);
     expect([majorityLimit([1], 3), majorityLimit([2, 1], 2), majorityLimit([4, 1, 2, 3], 5)]).toEqual([1, 1, 3]);
@@ -121,7 +125,7 @@ describe("compaction under pressure", () => {
     await start(3);
     await cluster.settle(writeMany(1n, 35, (n) => `live${n}`));
     await cluster.settle(Promise.all([1n, 2n, 3n].map((id) => writeMany(id, 40, () => `hot${id}`))));
-    expect(cluster.replica(2n).managedQuota?.delayedCount).toBeGreaterThan(0);
+    expect(cluster.replica(2n).space.policy.delayed.count).toBeGreaterThan(0);
     expect(log.join()).not.toContain("NOSPACE");
   });
 
@@ -155,6 +159,18 @@ describe("compaction under pressure", () => {
   });
 });
 
+/** Returns the number of keys that fit. */
+async function fillUntilAlarm(pair: (n: number) => [key: string, text: string]): Promise<number> {
+  let count = 0;
+  const fill = async (): Promise<void> => {
+    for (;;) await write(1n, ...pair(count++));
+  };
+  await cluster.settle(Promise.allSettled(Array.from({ length: 20 }, fill)));
+  await cluster.run(5000);
+  expect(alarmed()).not.toEqual([]);
+  return count;
+}
+
 describe("the NOSPACE alarm", () => {
   it("is raised when live data fills the store, and cleared after a delete", async () => {
     await start(3);
@@ -165,6 +181,30 @@ describe("the NOSPACE alarm", () => {
     expect(cluster.replica(1n).state.size().inUseBytes).toBeLessThan(1.2 * quotaBackendBytes);
     await deleteAll(2n);
     await cluster.until(() => alarmed().length === 0, "the alarm is cleared", 10_000);
+  });
+
+  it("is cleared by a repack after scattered deletes, even after a restart and with a member down", async () => {
+    await start(3);
+    const count = await fillUntilAlarm((n) => [`k${n}`, "x".repeat(900)]);
+    cluster.kill(3n);
+    await cluster.leader();
+    const deletes = Array.from({ length: count / 4 }, (_, n) => {
+      const request = DeleteRangeRequest.fromPartial({ key: Buffer.from(`k${4 * n}`) });
+      return cluster.replica(1n).propose({ $case: "deleteRange", value: request });
+    });
+    await cluster.settle(Promise.all(deletes));
+    cluster.kill(1n);
+    cluster.restart(1n);
+    expect(alarmed()).not.toEqual([]);
+    await cluster.until(() => alarmed().length === 0, "the alarm is cleared", 20_000);
+  });
+
+  it("is cleared after a delete whose tombstones are as large as the deleted keys", async () => {
+    await start(1);
+    await fillUntilAlarm((n) => [String(n).padStart(900), ""]);
+    await deleteAll(1n);
+    await cluster.until(() => alarmed().length === 0, "the alarm is cleared", 20_000);
+    await cluster.settle(writeMany(1n, 30, (n) => `k${n}`));
   });
 
   it("is cleared for a member that is removed or down, but not for one that runs without auto-maintenance", async () => {
@@ -242,5 +282,25 @@ describe("defragmentation", () => {
     expect(log.filter((line) => /^1 .*defragment/.test(line))).toEqual([
       "1 postponed defragmentation: the disk has too little free space for a copy of the data",
     ]);
+  });
+});
+
+describe("without auto-maintenance", () => {
+  it("raises the alarm of a member that no client writes to, and after a disarm only once more is put", async () => {
+    await start(3, (id) => ({ autoMaintenance: undefined, quotaBackendBytes: id === 3n ? 100 * kibibyte : -1 }));
+    await cluster.put(1n, "a", value);
+    await cluster.run(2000);
+    expect(alarmed()).toEqual([]);
+    await cluster.put(1n, "a", value.repeat(5));
+    await cluster.run(2000);
+    expect(alarmed()).toEqual([3n]);
+    const disarm = { action: Action.DEACTIVATE, memberID: 3n, alarm: AlarmType.NOSPACE };
+    await cluster.settle(cluster.replica(1n).propose({ $case: "alarm", value: disarm }));
+    await deleteAll(1n);
+    await cluster.run(2000);
+    expect(alarmed()).toEqual([]);
+    await cluster.put(1n, "a");
+    await cluster.run(2000);
+    expect(alarmed()).toEqual([3n]);
   });
 });

@@ -78,6 +78,7 @@ export function assemble(member: SimMember, process: SimProcess, bootstrap: Boot
     reconfiguration: { strict: true, learnersMax: 1 },
     leaseCheckpoint: tuning.leaseCheckpoint,
     autoCompaction: { kind: "off" },
+    quotaBackendBytes: -1,
     corruptCheckIntervalMs: 0,
     dataDir: dir,
     files: snapshotFilesIn(dir, silentLogger),

@@ -19,7 +19,9 @@ function observe(member: SimMember, process: SimProcess, message: string): void 
   const { world } = member.shared;
   if (message === "compacted history to free space") world.tally("pressure compactions");
   const other = defragmenting.get(world);
-  if (message === "finished defragmenting" && other?.process === process) defragmenting.delete(world);
+  // The repack of a full store does not wait for other members.
+  const isOver = message === "finished defragmenting" || message === "defragmenting because the store is full";
+  if (isOver && other?.process === process) defragmenting.delete(world);
   if (message !== "defragmenting automatically") return;
   world.tally("automatic defragmentations");
   const parts = other?.member.process === other?.process ? other?.member.parts : undefined;

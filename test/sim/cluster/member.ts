@@ -141,7 +141,7 @@ export class SimMember {
       this.hasBooted = true;
       this.parts = parts;
       this.state = "up";
-      const limits = { requestBytesMax: 1_572_864, txnOpsMax: 128, quotaBackendBytes: -1, stopServingOnDefrag: true };
+      const limits = { requestBytesMax: 1_572_864, txnOpsMax: 128, stopServingOnDefrag: true };
       const services = createServices({ ...parts, limits, ...noAuthentication });
       this.port = { process, services, connections: new Set() };
       if (this.reserveBytes !== undefined) this.reportSpace();

@@ -12,7 +12,7 @@ import type { Clock } from "../../../runtime/clock.js";
 import type { Logger } from "../../../runtime/logger.js";
 import type { RaftCore } from "../../raft/core.js";
 import { EntriesLost, type RaftEvent, type SnapshotMeta } from "../../raft/types.js";
-import { workBytes } from "../../space/ballast.js";
+import { workBytes } from "../../space/policy/disk-thresholds.js";
 import { nextStateFile } from "../../sqlite/data-directory-files.js";
 import type { KnownChange, StateFileCheck } from "../../state/file/inspect-state-file.js";
 import type { StateReader } from "../../state/types.js";

@@ -13,7 +13,7 @@ import type { Clock } from "../../../runtime/clock.js";
 import type { Logger } from "../../../runtime/logger.js";
 import type { StateUpkeep } from "../../maintenance/state-upkeep.js";
 import type { RaftCore } from "../../raft/core.js";
-import { type DiskSpace, freeBytesMin } from "../../space/ballast.js";
+import { type DiskSpace, freeBytesMin } from "../../space/policy/disk-thresholds.js";
 import { ExportFailed } from "../../sqlite/storage-errors.js";
 import type { StateImage, StateRunner, StateSummary } from "../../workers/runner-interfaces.js";
 import type { ReplicaObserver, ReplicaOptions } from "../options.js";

@@ -111,6 +111,7 @@ export class RevisionTable {
   readonly #atOffset: Statement<[bigint, number], [bigint]>;
   readonly #countFrom: Statement<[bigint], [bigint]>;
   readonly #last: Statement<[], [bigint | null]>;
+  readonly #tombstoneBytes: Statement<[bigint, bigint], [number | null]>;
 
   constructor(database: Database, recent: { readonly pending: UncommittedRows | undefined }) {
     this.#path = database.path;
@@ -132,6 +133,16 @@ export class RevisionTable {
     this.#atOffset = database.rawStatement("SELECT 1 FROM rev WHERE id >= ? LIMIT 1 OFFSET +?");
     this.#countFrom = database.rawStatement("SELECT count(*) FROM rev WHERE id >= ?");
     this.#last = database.rawStatement("SELECT max(id) FROM rev");
+    this.#tombstoneBytes = database.rawStatement(
+      `SELECT avg(bytes) * (SELECT max(id) + 1 - ? FROM rev)
+       FROM (SELECT del * (2 * length(kv) + 32) AS bytes FROM rev WHERE id >= ? LIMIT 100)`,
+    );
+  }
+
+  /** See `StateReader.tombstoneBytes`. Extrapolates from the first changes of the revision. The key index holds each key too. */
+  tombstoneBytes(latestRevision: number): number {
+    const first = revisionId(latestRevision, 0);
+    return Math.round(this.#tombstoneBytes.get(first, first)?.[0] ?? 0);
   }
 
   /** Inserts a change. Returns the checksum of the pair alone, not the checksum of the whole row. */

@@ -11,7 +11,7 @@ import { RunnerCallbacks } from "../../../../src/server/replica/runner-callbacks
 import { snapshotFilesIn } from "../../../../src/server/replica/snapshots/snapshot-files.js";
 import { SnapshotReceiver } from "../../../../src/server/replica/snapshots/snapshot-receiver.js";
 import { SnapshotSource } from "../../../../src/server/replica/snapshots/snapshot-source.js";
-import { workBytes } from "../../../../src/server/space/ballast.js";
+import { workBytes } from "../../../../src/server/space/policy/disk-thresholds.js";
 import type { StateReader } from "../../../../src/server/state/types.js";
 import type { StateImage, StateSummary } from "../../../../src/server/workers/runner-interfaces.js";
 import { ManualClock } from "../../../serving/grpc/harness.js";

@@ -1,42 +1,31 @@
 /**
- * Monitors the space quota and the free disk space. Exceeding the quota raises the cluster-wide NOSPACE alarm, regardless of which member
- * received the writes. A nearly full disk affects only this member, so the monitor only notifies the local replica. This file also
- * maintains the ballast, a placeholder file that is deleted to free space when the disk is full.
+ * Polls the free disk space, and maintains the ballast. A nearly full disk affects only this member, so the monitor raises no alarm and only
+ * notifies the local replica.
  */
 import { statSync } from "node:fs";
 import { dirname } from "node:path";
-import { WireError } from "../../../proto/status.js";
 import type { DiskShortage } from "../../base/files/disk-shortage.js";
 import { isSystemError } from "../../base/go/system-errors.js";
 import type { Clock } from "../../runtime/clock.js";
 import type { Logger } from "../../runtime/logger.js";
-import { isSpaceAlarmRaised, raiseSpaceAlarm } from "../api/quota.js";
 import type { ExpectedFile } from "../maintenance/defragmentation.js";
 import type { LocalReplica } from "../replica/replica.js";
-import type { Replica } from "../replica/types.js";
+import { diskSpace, dropBallast, lacksBallast, writeBallast } from "./ballast.js";
 import {
   type DiskSpace,
-  diskSpace,
-  dropBallast,
   freeBytesMin,
-  lacksBallast,
   needsBallastSpace,
   reserveBytes,
   resumeBytes,
-  writeBallast,
-} from "../space/ballast.js";
-import { countedBytes } from "../state/quota-size.js";
-import type { Applied } from "../state/types.js";
+} from "./policy/disk-thresholds.js";
 
-export interface SpaceMonitorOptions {
+interface DiskMonitorOptions {
   readonly clock: Clock;
   readonly logger: Logger;
-  /** A negative value disables the quota. */
-  readonly quotaBytes: number;
-  /** Directories that the member writes to. The list is empty with `--unsafe-no-fsync`, and then only the quota is checked. */
-  readonly dirs: readonly string[];
-  /** Defragment after startup if the state file has at least this many free bytes; 0 disables it. */
-  readonly defragBytesMin: number;
+  /** The directories that the member writes to. The first holds the state file. */
+  readonly dirs: readonly [string, ...string[]];
+  /** Whether to keep the disks from filling up. If false, the measurements only reach the space policy. */
+  readonly reservesSpace: boolean;
   readonly measure?: (dir: string) => Promise<DiskSpace>;
   /** Called with every measurement, for metrics. */
   readonly onMeasured?: (dir: string, disk: DiskShortage) => void;
@@ -55,114 +44,37 @@ const walBytesMin = 1024 * 1024;
 /** Delay before the ballast file is written, so that writing it does not slow down startup. Short-lived members need no ballast. */
 const ballastAfterMs = 10_000;
 
-type WatchedReplica = Pick<Replica, "status" | "state" | "propose" | "maintenance">;
-type DiskListener = Pick<LocalReplica, "diskMeasured" | "limitWals" | "expectedFiles">;
+type DiskListener = Pick<LocalReplica, "diskMeasured" | "limitWals" | "expectedFiles" | "space">;
 /** `usable` excludes the space that a running defragmentation still needs. */
 type MeasuredDisk = DiskSpace & DiskShortage & { readonly usable: DiskSpace };
-/**
- * The quota check and the disk check run independently. Raising the NOSPACE alarm can take seconds, and a disk could fill up in that time.
- */
-type CheckName = "quota" | "disks";
 
-export class SpaceMonitor {
-  private readonly options: SpaceMonitorOptions;
+export class DiskMonitor {
+  private readonly options: DiskMonitorOptions;
   private readonly ended = new AbortController();
   private readonly startedMs: number;
-  private readonly cancels: Partial<Record<CheckName, () => void>> = {};
-  private readonly checking: Partial<Record<CheckName, Promise<void>>> = {};
   private readonly lowDirs = new Set<string>();
-  private readonly intervalsMs: Record<CheckName, number> = { quota: intervalMs, disks: intervalMs };
-  private grown = false;
-  private defragmenting: Promise<void> = Promise.resolve();
+  private intervalMs = intervalMs;
+  private checking: Promise<void> | undefined;
+  private cancelCheck: (() => void) | undefined;
 
-  constructor(options: SpaceMonitorOptions) {
+  constructor(options: DiskMonitorOptions) {
     this.options = options;
     this.startedMs = options.clock.monotonicMs();
   }
 
-  /**
-   * Must be called for every applied batch. The quota is checked only after a put, since only puts grow the state. As in etcd, a disarmed
-   * alarm therefore stays off until the next put.
-   */
-  applied(batch: readonly Applied[]): void {
-    this.grown ||= batch.some(({ changes }) => changes !== undefined && changes.counts.puts > 0);
-  }
-
-  /** Must be called when a snapshot has replaced the state. */
-  restored(): void {
-    this.grown = true;
-  }
-
   /** Measures the disks immediately, before the member accepts any entries, and then periodically until {@link stop}. */
-  async watchDisks(replica: DiskListener): Promise<void> {
-    if (this.options.dirs.length === 0) return;
-    await this.checkDisks(replica);
-    this.repeat("disks", () => this.checkDisks(replica));
-  }
-
-  /** Defragments the state file if it has at least `defragBytesMin` free bytes. Also checks the quota periodically until {@link stop}. */
-  start(replica: WatchedReplica): void {
-    this.defragmenting = this.defragment(replica);
-    this.repeat("quota", () => this.checkQuota(replica));
-  }
-
-  private repeat(name: CheckName, check: () => Promise<void>): void {
-    if (this.ended.signal.aborted) return;
-    this.cancels[name] = this.options.clock.after(this.intervalsMs[name], () => {
-      this.checking[name] = check().finally(() => this.repeat(name, check));
-    });
+  async watch(replica: DiskListener): Promise<void> {
+    this.checking = this.checkDisks(replica);
+    await this.checking;
+    if (!this.ended.signal.aborted)
+      this.cancelCheck = this.options.clock.after(this.intervalMs, () => void this.watch(replica));
   }
 
   /** Stops the checks, and resolves when their disk writes have finished. */
   async stop(): Promise<void> {
-    for (const cancel of Object.values(this.cancels)) cancel();
+    this.cancelCheck?.();
     this.ended.abort();
-    await Promise.all([...Object.values(this.checking), this.defragmenting]);
-  }
-
-  /**
-   * Defragments if the state file has enough free space to reclaim. Never rejects. The member keeps serving meanwhile, whereas etcd
-   * defragments before it starts.
-   */
-  private async defragment({ state, maintenance }: WatchedReplica): Promise<void> {
-    const { defragBytesMin, logger } = this.options;
-    const { allocatedBytes, inUseBytes } = state.size();
-    const freeBytes = allocatedBytes - inUseBytes;
-    if (defragBytesMin === 0 || freeBytes < defragBytesMin) return;
-    logger.info("defragmenting after startup", { "free-bytes": freeBytes });
-    try {
-      await maintenance.defragment();
-    } catch (error) {
-      this.report(error, "failed to defragment after startup");
-    }
-  }
-
-  /**
-   * Logs a warning for a failed system call or a rejected request (for example, no quorum, or no space to defragment). Any other error is
-   * fatal.
-   */
-  private report(error: unknown, message: string): void {
-    if (this.ended.signal.aborted) return;
-    if (error instanceof WireError || isSystemError(error)) this.options.logger.warn(message, { error });
-    else this.options.onFatal(error);
-  }
-
-  /** Raises the NOSPACE alarm if the database has reached the quota. Never rejects. A failure is retried at the next check. */
-  private async checkQuota(replica: WatchedReplica): Promise<void> {
-    const { quotaBytes, logger } = this.options;
-    if (quotaBytes < 0 || !this.grown) return;
-    try {
-      const sizeBytes = countedBytes(replica.state.size());
-      this.grown = sizeBytes >= quotaBytes && !isSpaceAlarmRaised(replica);
-      const { leader, paused } = replica.status();
-      // Without a leader, nothing can be written, so no alarm is needed.
-      if (!this.grown || leader === undefined || paused === true) return;
-      const fields = { "size-bytes": sizeBytes, "quota-bytes": quotaBytes };
-      logger.warn("the database size exceeds the quota, raising the NOSPACE alarm", fields);
-      await raiseSpaceAlarm(replica, this.ended.signal);
-    } catch (error) {
-      this.report(error, "failed to check the quota");
-    }
+    await this.checking;
   }
 
   /**
@@ -170,8 +82,11 @@ export class SpaceMonitor {
    * effect.
    */
   private async checkDisks(replica: DiskListener): Promise<void> {
+    const { dirs, reservesSpace, logger, onFatal, measure = diskSpace } = this.options;
     try {
-      const disks = await Promise.all(this.options.dirs.map((dir) => this.measure(dir, replica.expectedFiles())));
+      if (!reservesSpace) return replica.space.diskMeasured(await measure(dirs[0]));
+      const disks = await Promise.all(dirs.map((dir) => this.measure(dir, replica.expectedFiles())));
+      if (disks[0] !== undefined) replica.space.diskMeasured(disks[0]);
       const [lowest] = disks
         .filter(({ freeBytes, neededBytes }) => freeBytes < neededBytes)
         .toSorted((a, b) => reserveBytes(a.usable) - reserveBytes(b.usable));
@@ -182,11 +97,13 @@ export class SpaceMonitor {
       const allowanceBytes =
         lowest === undefined ? Math.min(...disks.map((disk) => allowance(disk, stateFile))) : Number.POSITIVE_INFINITY;
       replica.diskMeasured(lowest && { shortage: lowest, reserveBytes: reserveBytes(lowest.usable) }, allowanceBytes);
-      this.intervalsMs.disks = allowanceBytes < smallAllowance.bytes ? smallAllowance.intervalMs : intervalMs;
+      this.intervalMs = allowanceBytes < smallAllowance.bytes ? smallAllowance.intervalMs : intervalMs;
       if (lowest === undefined) for (const disk of disks) await this.ensureBallast(disk);
     } catch (error) {
-      this.report(error, "failed to check the free disk space");
-      this.intervalsMs.disks = intervalMs;
+      if (this.ended.signal.aborted) return;
+      if (!isSystemError(error)) return onFatal(error);
+      logger.warn("failed to check the free disk space", { error });
+      this.intervalMs = intervalMs;
       // Lift the limit on writes (the allowance). Without new measurements, the allowance would run out and block all writes.
       if (this.lowDirs.size > 0) return;
       replica.diskMeasured(undefined);
