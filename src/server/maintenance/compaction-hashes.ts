@@ -34,20 +34,25 @@ export class CompactionHashes {
     this.due.push(compaction);
   }
 
-  /** The next compaction to hash. */
-  get next(): Compaction | undefined {
-    return this.due[0];
+  get isIdle(): boolean {
+    return this.due.length === 0;
   }
 
-  /** Computes the hash for {@link next}. */
-  computeHash(next: Compaction, done: () => void): void {
-    const onHashed = (hash: HashResult | undefined): void => {
+  /**
+   * Hashes the oldest compaction whose hash would stay in the cache, and skips those before it. Passes `done` the revision up to which rows
+   * may then be deleted, or -1 if no compaction is queued.
+   */
+  hashNext(done: (revision: number) => void): void {
+    const isHashed = this.isEnabled && !this.isIdle && this.state.reader.size().inUseBytes <= hashedStateBytesMax;
+    const skipped = this.due.splice(0, this.due.length - (isHashed ? cachedHashesMax : 0));
+    for (const compaction of skipped) this.storeHash(compaction, undefined);
+    const [next] = this.due;
+    if (next === undefined) return done(skipped.at(-1)?.revision ?? -1);
+    this.state.hashCompaction(next, (hash) => {
       this.due.shift();
       this.storeHash(next, hash);
-      done();
-    };
-    if (!this.isEnabled || this.state.reader.size().inUseBytes > hashedStateBytesMax) onHashed(undefined);
-    else this.state.hashCompaction(next, onHashed);
+      done(next.revision);
+    });
   }
 
   /**

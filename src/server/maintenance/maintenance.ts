@@ -57,7 +57,8 @@ const watcherWait = { msMax: 20_000, pollMs: 100 } as const;
 
 export class Maintenance implements ReplicaMaintenance {
   private readonly options: MaintenanceOptions;
-  private readonly awaitingCompaction = new Set<() => void>();
+  /** The calls that wait for physical compaction, each with the compact revision at its start. */
+  private readonly awaitingCompaction = new Map<() => void, number>();
   private compacting = false;
   /** The time at which the current compaction first found rows to delete. */
   private compactingSinceMs: number | undefined;
@@ -72,7 +73,7 @@ export class Maintenance implements ReplicaMaintenance {
   private compactRevision: number;
   /** Number of rows that the next compaction step scans. */
   private stepRows = Infinity;
-  /** The compact revision when physical compaction last finished. */
+  /** The compact revision up to which rows have been deleted. */
   compactedRevision: number;
 
   constructor(options: MaintenanceOptions) {
@@ -104,13 +105,14 @@ export class Maintenance implements ReplicaMaintenance {
     this.needsAnotherStep = true;
     if (this.compacting || this.options.callbacks.closed) return;
     this.compacting = true;
-    this.compactStep();
+    this.startRound();
   }
 
   async compactionFinished(options?: WaitOptions): Promise<void> {
     if (this.options.callbacks.closed) throw new WireError(status.Stopped);
     if (!this.compacting) return;
-    const finished = this.options.callbacks.wait<void>((done) => this.awaitingCompaction.add(() => done()));
+    const revision = this.options.state.reader.compactRevision();
+    const finished = this.options.callbacks.wait<void>((done) => this.awaitingCompaction.set(() => done(), revision));
     await orAborted(finished, options?.signal);
   }
 
@@ -219,24 +221,25 @@ export class Maintenance implements ReplicaMaintenance {
     this.compactingSinceMs = undefined;
   }
 
-  private compactStep(): void {
+  /** Hashes one compaction and then deletes its rows. If all hashes came first, frequent compactions would never delete anything. */
+  private startRound(): void {
     if (this.options.callbacks.closed) return;
-    const { next } = this.hashes;
-    if (next === undefined) return this.deleteStep();
     this.longReads += 1;
-    this.hashes.computeHash(next, () => {
+    this.hashes.hashNext((revision) => {
       this.longReads -= 1;
-      this.compactRevision = next.revision;
-      this.compactStep();
+      // A snapshot may have replaced the state during the hash.
+      this.compactRevision = Math.max(this.compactRevision, revision);
+      this.deleteStep();
     });
   }
 
   private deleteStep(): void {
+    if (this.options.callbacks.closed) return;
     this.needsAnotherStep = false;
     const { compactRevision } = this;
     if (this.waitedMs < watcherWait.msMax && this.options.needsHistory(compactRevision)) {
       this.waitedMs += watcherWait.pollMs;
-      this.options.clock.after(watcherWait.pollMs, () => this.compactStep());
+      this.options.clock.after(watcherWait.pollMs, () => this.deleteStep());
       return;
     }
     const startedMs = this.options.clock.monotonicMs();
@@ -246,18 +249,23 @@ export class Maintenance implements ReplicaMaintenance {
       this.stepRows = Math.max(stepRowsMin, Math.round(rowsMax * Math.min(2, stepMs / durationMs)));
       if (this.options.callbacks.closed) return;
       if (more) this.compactingSinceMs ??= startedMs;
-      if (more || this.needsAnotherStep) {
-        // Scale the pause to the step size, so that the total pause is the same as with the configured step size.
-        const sleepMs = (compactionSleepMs * rowsMax) / compactionRowsMax;
-        this.options.clock.after(sleepMs, () => this.compactStep());
-        return;
-      }
-      this.compacting = false;
-      this.waitedMs = 0;
-      this.compactedRevision = compactRevision;
-      this.reportCompacted();
-      for (const done of this.awaitingCompaction) done();
-      this.awaitingCompaction.clear();
+      else this.endRound(compactRevision);
+      // Scale the pause to the step size, so that the total pause is the same as with the configured step size.
+      const sleepMs = (compactionSleepMs * rowsMax) / compactionRowsMax;
+      if (this.compacting) this.options.clock.after(sleepMs, () => (more ? this.deleteStep() : this.startRound()));
     });
+  }
+
+  private endRound(revision: number): void {
+    this.compacting = this.needsAnotherStep || !this.hashes.isIdle;
+    // If another compaction follows, the round has stopped just before its revision.
+    this.compactedRevision = Math.max(this.compactedRevision, this.compacting ? revision - 1 : revision);
+    if (!this.compacting) this.waitedMs = 0;
+    this.reportCompacted();
+    for (const [done, awaited] of this.awaitingCompaction) {
+      if (this.compacting && awaited >= revision) continue;
+      this.awaitingCompaction.delete(done);
+      done();
+    }
   }
 }

@@ -412,8 +412,11 @@ export interface State {
   readonly file: string;
   /** Makes everything applied so far durable, and returns the applied index. */
   makeDurable(): number;
-  /** Runs one step of physical compaction over at most `rowsMax` rows (default 1000). Returns false when nothing is left to do. */
-  compactStep(rowsMax?: number, probe?: StateProbe): boolean;
+  /**
+   * Runs one step of physical compaction over at most `rowsMax` rows (default 1000), for the compactions up to revision `upTo` (default:
+   * all). Returns false when nothing is left to do.
+   */
+  compactStep(rowsMax?: number, probe?: StateProbe, upTo?: number): boolean;
   /** Runs the integrity self-check on up to `rowsMax` more rows. Throws a StorageFailure (`corrupt`) if the check fails. */
   check(rowsMax: number): CheckStep;
   /** Checkpoints the WAL. Does a bounded amount of work; called when the member is idle. */

@@ -25,7 +25,6 @@ import {
   batchBytes,
   CopyUpdater,
   catchExportFailure,
-  compactUpToKnownRevision,
   hashOutcome,
   summarizeCopy,
   timedCheck,
@@ -134,7 +133,7 @@ function applyTimed(state: State, { clock, observer }: InlineOptions, entries: r
 
 function compactTimed(state: State, step: CompactionStep, { clock, observer }: InlineOptions): CompactionProgress {
   const stopwatch = new Stopwatch(0, () => clock.monotonicMs());
-  const more = compactUpToKnownRevision(state, step, stopwatch);
+  const more = state.compactStep(step.rowsMax, stopwatch, step.compactRevision);
   const { compacted } = stopwatch;
   observer?.compactedStep(compacted);
   return { more, durationMs: compacted.durationMs };

@@ -124,7 +124,7 @@ export interface StateImage {
 
 export interface CompactionStep {
   readonly rowsMax: number;
-  /** The latest compact revision that the caller has seen. The step deletes nothing if the state has a later compact revision. */
+  /** The step deletes nothing for later compactions, whose hashes or watchers may still need the rows. */
   readonly compactRevision: number;
 }
 

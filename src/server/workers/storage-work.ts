@@ -5,19 +5,8 @@ import type { LogBatch } from "../raft-log/types.js";
 import type { CheckStep } from "../sqlite/database.js";
 import { ExportFailed } from "../sqlite/storage-errors.js";
 import { readStateSummary } from "../state/file/inspect-state-file.js";
-import type { CopyPace, HashResult, State, StateCopy, StateProbe } from "../state/types.js";
-import type {
-  CompactionStep,
-  CopyStep,
-  HashOutcome,
-  MergeProgress,
-  StateSummary,
-  TimedCheck,
-} from "./runner-interfaces.js";
-
-export function compactUpToKnownRevision(state: State, step: CompactionStep, probe: StateProbe): boolean {
-  return state.reader.compactRevision() <= step.compactRevision && state.compactStep(step.rowsMax, probe);
-}
+import type { CopyPace, HashResult, State, StateCopy } from "../state/types.js";
+import type { CopyStep, HashOutcome, MergeProgress, StateSummary, TimedCheck } from "./runner-interfaces.js";
 
 export function timedCheck(nowMs: () => number, check: () => CheckStep): TimedCheck {
   const startedMs = nowMs();

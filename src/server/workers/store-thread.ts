@@ -22,7 +22,7 @@ import {
   type TimedCheck,
 } from "./runner-interfaces.js";
 import { Stopwatch } from "./stopwatch.js";
-import { compactUpToKnownRevision, timedCheck, timedMerge } from "./storage-work.js";
+import { timedCheck, timedMerge } from "./storage-work.js";
 import { Pipeline } from "./sync-apply-pipeline.js";
 import { Deferred, Transferred } from "./thread-link.js";
 import { opened, serve, type ThreadServer } from "./thread-server.js";
@@ -177,7 +177,7 @@ const handlers = {
   compactStep: (request: CompactionStep): Promise<Written<{ readonly more: boolean; readonly step: CompactedStep }>> =>
     enqueueStateWork(() => {
       const stopwatch = new Stopwatch(0, nowMs);
-      const more = compactUpToKnownRevision(opened(state), request, stopwatch);
+      const more = opened(state).compactStep(request.rowsMax, stopwatch, request.compactRevision);
       return written({ more, step: stopwatch.compacted });
     }),
   // The log already records the new file name, so the commit callback has nothing to do.

@@ -106,7 +106,7 @@ async function overwrite(durable: Durable, first: number, count: number): Promis
 }
 
 function changesLeft({ state }: Durable): number {
-  return state.reader.changesSince(Math.max(state.reader.compactRevision(), 0), 1_000_000).length;
+  return state.reader.revision() - state.reader.sweptRevision() + 1;
 }
 
 describe.each(modes)("maintenance of a state %s", (mode) => {
@@ -146,6 +146,31 @@ describe.each(modes)("maintenance of a state %s", (mode) => {
     maintenance.compactionStarted(await overwrite(durable, 2503, 2500));
     await maintenance.compactionFinished();
     expect(durable.state.reader.size().inUseBytes).toBeLessThan(before * 2);
+    maintenance.close();
+  });
+
+  it("deletes rows and ends waits although compactions arrive faster than they are hashed", async () => {
+    const durable = await start(mode);
+    const maintenance = createMaintenance(durable);
+    await maintenance.compactionFinished();
+    const { state } = durable;
+    const compactMore = async () =>
+      maintenance.compactionStarted(await overwrite(durable, state.reader.appliedIndex() + 1, 5));
+    const hashCompaction = state.hashCompaction.bind(state);
+    const lags: number[] = [];
+    vi.spyOn(state, "hashCompaction").mockImplementation((compaction, done) => {
+      lags.push(changesLeft(durable));
+      const arrivals = lags.length < 20 ? compactMore().then(compactMore).then(compactMore) : Promise.resolve();
+      void arrivals.then(() => hashCompaction(compaction, done));
+    });
+    await compactMore();
+    await maintenance.compactionFinished();
+    expect(lags.length).toBeLessThan(5);
+    await expect.poll(() => maintenance.isCompacting).toBe(false);
+    // Ten compactions wait for their hash, and three arrive during one.
+    expect(Math.max(...lags)).toBeLessThanOrEqual(14 * 5);
+    const tenthLast = state.reader.revision() - 9 * 5;
+    expect(await maintenance.hashKv(tenthLast)).toMatchObject({ compactRevision: tenthLast - 5 });
     maintenance.close();
   });
 

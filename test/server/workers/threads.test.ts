@@ -208,8 +208,9 @@ describe.each(modes)("%s runners", (mode) => {
     ]);
     const step = (compactRevision = 51): Promise<boolean> =>
       report((done) => durable.state.compactStep({ rowsMax: 1000, compactRevision }, ({ more }) => done(more)));
-    expect(await step(50), "a step with a stale compact revision").toBe(false);
-    expect(await step(), "the step that merges the key index").toBe(true);
+    expect(await step(30), "the step that merges the key index").toBe(true);
+    expect([await step(30), await step(30)], "the steps for an earlier compaction").toEqual([true, false]);
+    expect(durable.state.reader.sweptRevision()).toBeOneOf([29, 30]);
     expect(await step()).toBe(true);
     expect(await step()).toBe(false);
     expect(durable.state.reader.compactRevision()).toBe(51);

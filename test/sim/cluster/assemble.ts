@@ -225,8 +225,8 @@ function instrumentState(member: SimMember, state: State): State {
       checks.isCommitted(index);
       return index;
     },
-    compactStep: (rowsMax) => {
-      const more = state.compactStep(rowsMax);
+    compactStep: (rowsMax, probe, upTo) => {
+      const more = state.compactStep(rowsMax, probe, upTo);
       if (more) checks.tailIsComplete();
       return more;
     },

@@ -201,8 +201,14 @@ class SqliteState implements State {
     return appliedIndex;
   }
 
-  compactStep(rowsMax = compactRowsMax, probe?: StateProbe): boolean {
-    const { deleted, more } = compactStep(this.#store, this.#counters.compactRevision, rowsMax);
+  compactStep(rowsMax = compactRowsMax, probe?: StateProbe, upTo = Infinity): boolean {
+    const { compactRevision } = this.#counters;
+    const { deleted, more } = compactStep(
+      this.#store,
+      Math.min(upTo, compactRevision),
+      rowsMax,
+      upTo >= compactRevision,
+    );
     if (deleted > 0) probe?.deleted(deleted);
     return more;
   }

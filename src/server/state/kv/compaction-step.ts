@@ -37,8 +37,16 @@ const nothingLeft: CompactedStep = { deleted: 0, more: false };
  * Runs one step of physical compaction. The step examines the next `rowsMax` changes up to the compact revision, and deletes the changes
  * that are obsolete. Steps are not replicated, so members progress independently. Clients cannot observe this, because compacted revisions
  * are already unreadable.
+ *
+ * If `isLatest` is false, a later compaction has been applied. The steps then stop just before `compactRevision`, where the hash and the
+ * steps of that later compaction begin.
  */
-export function compactStep(store: StateStore, compactRevision: number, rowsMax: number): CompactedStep {
+export function compactStep(
+  store: StateStore,
+  compactRevision: number,
+  rowsMax: number,
+  isLatest: boolean,
+): CompactedStep {
   const { compactCursor, revisions, timestamps, spans } = store.tables;
   if (store.read(() => compactCursor.get()) === undefined) return nothingLeft;
   // Compaction must not pass the watermark of the key index. The index would point to deleted changes, and the changes that it lacks could
@@ -49,10 +57,10 @@ export function compactStep(store: StateStore, compactRevision: number, rowsMax:
   }
   return store.write(() => {
     const first = compactCursor.get() ?? 0n;
-    const end = revisionId(compactRevision + 1, 0);
+    const end = revisionId(isLatest ? compactRevision + 1 : compactRevision, 0);
     const last = revisions.stepEnd(first, end, rowsMax);
     if (last === undefined) {
-      compactCursor.remove();
+      if (isLatest) compactCursor.remove();
       return nothingLeft;
     }
     const touched = timestamps.touched(first, last);
