@@ -94,6 +94,7 @@ export class PressureCompaction {
   private readonly minAgeMs: number;
   private readonly ages: RevisionAges;
   private compactedRevision: number | undefined;
+  private deepRevision: number | undefined;
   /** The revision when the running compaction began. */
   private idleRevision = 0;
   private compactedMs = -Infinity;
@@ -116,7 +117,10 @@ export class PressureCompaction {
     if (compactedRevision > before) {
       this.compactedMs = nowMs;
       this.durationMs = nowMs - (this.idleMs ?? nowMs);
-      if (compactedRevision - before >= deepShare * (this.idleRevision - before)) this.floorBytes = usedBytes;
+      // The minimum age can make each compaction shallow, so consecutive ones count together.
+      this.deepRevision ??= before;
+      if (compactedRevision - this.deepRevision >= deepShare * (this.idleRevision - this.deepRevision))
+        [this.floorBytes, this.deepRevision] = [usedBytes, compactedRevision];
     }
     if (!isCompacting) [this.idleRevision, this.idleMs] = [revision, nowMs];
     this.floorBytes = Math.min(this.floorBytes, usedBytes);

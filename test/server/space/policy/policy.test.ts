@@ -212,7 +212,7 @@ describe("with auto-maintenance", () => {
   it("repacks a slowly fragmenting store before any write has to wait", () => {
     const model = new Model({ ...slowRepack, writeBytes: 20 });
     model.run(3_000_000, "overwrite");
-    expect(model.repacks).toBeGreaterThan(0);
+    expect(model.repacks).toBeGreaterThan(1);
     expect(model.members[0]?.policy.delayed.count).toBe(0);
   });
 
