@@ -1,5 +1,4 @@
 /** Validation of keys, values, ranges and leases: every kind of byte buffer is accepted, and invalid arguments are rejected. */
-/* oxlint-disable unicorn/no-thenable -- `then` is the name of a transaction's branch */
 import { runInNewContext } from "node:vm";
 import { afterEach, beforeEach, describe, expect, it } from "vitest";
 import { createCache } from "../../src/client/cache/index.js";

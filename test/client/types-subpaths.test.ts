@@ -1,5 +1,4 @@
 /** Type tests for the package's subpath exports. `tsc -p test` does the checking, and running the file only shows that it loads. */
-/* oxlint-disable unicorn/no-thenable -- `then` is the name of a transaction's branch */
 import type { Meter, Tracer } from "@opentelemetry/api";
 import { describe, expect, expectTypeOf, it } from "vitest";
 import { type Cache, type CacheBatch, type CacheList, createCache } from "../../src/client/cache/index.js";

@@ -1,5 +1,4 @@
 /** Type tests for the package's root export. `tsc -p test` does the checking, and running the file only shows that it loads. */
-/* oxlint-disable unicorn/no-thenable -- `then` is the name of a transaction's branch */
 import { describe, expect, expectTypeOf, it } from "vitest";
 import type * as proto from "../../proto/index.js";
 import type { LockLostError } from "../../src/client/concurrency/index.js";

@@ -1,5 +1,4 @@
 /** Unknown options from untyped callers: a likely misspelling is rejected, and any other name is logged once. */
-/* oxlint-disable unicorn/no-thenable -- `then` is the name of a transaction's branch */
 import { inspect } from "node:util";
 import { afterEach, beforeEach, describe, expect, it } from "vitest";
 import { createCache } from "../../src/client/cache/index.js";

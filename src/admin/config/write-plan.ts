@@ -67,7 +67,6 @@ async function acceptsOps(cluster: ClusterCalls, key: Uint8Array, count: number)
   try {
     // The first compare is false, so that the server need not evaluate the others.
     const compares = Array.from({ length: count }, () => cmp.version(key).less(0));
-    // oxlint-disable-next-line unicorn/no-thenable -- the SDK's name for the branch
     await cluster.client.txn({ if: compares, then: [] }, cluster.longDeadline());
     return true;
   } catch (error) {
@@ -132,7 +131,6 @@ export class PlanWriter {
   private async write(batch: Batch): Promise<void> {
     const spec = {
       if: batch.map(({ key, modRevision }) => cmp.modRevision(key).equal(modRevision)),
-      // oxlint-disable-next-line unicorn/no-thenable -- the SDK's name for the branch
       then: batch.map(toOperation),
     };
     // The compares make it safe to send the transaction again.

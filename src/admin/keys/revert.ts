@@ -175,7 +175,6 @@ class RevertWriter {
     const { client, plan } = this;
     const spec = {
       if: changes.map(({ key, before }) => cmp.modRevision(key).equal(before?.modRevision ?? 0n)),
-      // oxlint-disable-next-line unicorn/no-thenable -- the SDK's name for the branch
       then: changes.map(toOperation),
       // These reads identify the conflicting keys. With a single key the read is unnecessary, and omitting it leaves more space for the
       // value.

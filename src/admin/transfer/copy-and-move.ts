@@ -151,7 +151,6 @@ export class RelocationRun implements Disposable {
             cmp.modRevision(from).equal(modRevision),
             cmp.modRevision(key).equal(there?.modRevision ?? 0n),
           ]),
-          // oxlint-disable-next-line unicorn/no-thenable -- the SDK's word for what is done if the guards hold
           then: present.flatMap(({ entry: { from, key, value, lease } }) => [
             op.put(key, value, { lease }),
             op.delete(from),
@@ -183,7 +182,6 @@ export class RelocationRun implements Disposable {
     if (outcome === undefined || outcome === "conflict") return outcome;
     const store = this.cluster.client.as(bytes);
     const { succeeded } = await store.txn(
-      // oxlint-disable-next-line unicorn/no-thenable -- the SDK's word for what is done if the guards hold
       { if: [cmp.modRevision(from).equal(modRevision)], then: [op.delete(from)] },
       this.cluster.longDeadline(),
     );

@@ -5,7 +5,6 @@
  * before that revision. Parties that arrived later wait for the next round. The stored revision only increases, so a party can simply read
  * `name/ready` again after an outage, a crash or a compaction.
  */
-// oxlint-disable unicorn/no-thenable -- `then` is the name of a transaction's branch
 import { throwIfAborted } from "../../base/stack-traces.js";
 import { cmp, formatId, isHistoryGone, type KeyRange, type KeyValue, type Kv, op, type RangeResult } from "../index.js";
 import { acquire, Claim } from "./claim.js";

@@ -32,8 +32,6 @@ import {
 import type { Held, LockOptions } from "./types.js";
 import { checkLockOptions, keyToString, WaitScope } from "./wait-scope.js";
 
-// oxlint-disable unicorn/no-thenable -- `then` is the name of a transaction's branch
-
 /** Describes what to acquire, and how. */
 export interface ClaimSpec<C extends Claim> {
   /** Prefix of error messages. */

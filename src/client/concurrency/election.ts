@@ -2,7 +2,6 @@
  * Leader election, compatible with the Election type of etcd's Go client. Each candidate has the key `name/<lease id in hex>`, which stores
  * the candidate's value. Candidates that use `etcdctl elect` or the server's Election service take part in the same election.
  */
-// oxlint-disable unicorn/no-thenable -- `then` is the name of a transaction's branch
 import { eventRevision } from "../../base/revisions/event-revision.js";
 import { throwIfAborted } from "../../base/stack-traces.js";
 import {

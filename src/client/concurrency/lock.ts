@@ -23,8 +23,6 @@ import {
   WaitScope,
 } from "./wait-scope.js";
 
-// oxlint-disable unicorn/no-thenable -- `then` is the name of a transaction's branch
-
 /** Waits until the lock is acquired. Waiters are served in FIFO order, across processes and client languages. */
 export function lock(client: Kv<unknown>, name: Name, options: LockOptions = {}): Promise<Held> {
   return claimLock(textView(client), name, options);

@@ -2,7 +2,6 @@
  * Software transactional memory (STM): runs a function that reads and writes keys, and retries the function until its transaction commits
  * without a conflict. The function may run several times, so its only side effects must be the transaction's writes.
  */
-// oxlint-disable unicorn/no-thenable -- `then` is the name of a transaction's branch
 
 import { conflictBackoffMs } from "../../base/async/timers.js";
 import { rangeInterval, refuseRangeOptions } from "../../base/keys/key-range.js";

@@ -3,7 +3,6 @@
  * of permits. A lock has one permit, and a semaphore can have more. The keys ahead may be deleted in any order, so a semaphore's waiter
  * tracks all of them.
  */
-// oxlint-disable unicorn/no-thenable -- `then` is the name of a transaction's branch
 import { throwIfAborted } from "../../base/stack-traces.js";
 import { isHistoryGone, type Key, type KeyRange, type Kv, op, type RangeResult } from "../index.js";
 import type { Claim } from "./claim.js";

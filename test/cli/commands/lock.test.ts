@@ -1,5 +1,4 @@
 /** Tests `lock` and `elect` while they wait behind another holder. */
-// oxlint-disable unicorn/no-thenable -- `then` is the name of a transaction's branch
 import { expect, it, vi } from "vitest";
 import { lock } from "../../../src/client/concurrency/index.js";
 import { op } from "../../../src/client/index.js";

@@ -115,7 +115,6 @@ onServers((server) => {
     const { client } = server;
     const keys = Array.from({ length: 1100 }, (_, at) => `many/${at}`);
     for (let at = 0; at < keys.length; at += 100)
-      // oxlint-disable-next-line unicorn/no-thenable -- the SDK's name for the branch
       await client.txn({ then: keys.slice(at, at + 100).map((key) => op.put(key, key)) });
     for (let at = 0; at < 6; at++) await client.put(`large/${at}`, `${at}`.repeat(1_000_000));
     const before = (await pairs()).join();

@@ -52,7 +52,6 @@ let server: TestServer;
 beforeAll(async () => {
   [bundled, server] = await Promise.all([bundledLitectl(), startTestServer()]);
   await using client = createClient({ endpoints: server.endpoint });
-  // oxlint-disable-next-line unicorn/no-thenable -- the SDK's name for the branch
   await client.txn({ then: Object.values(keys).map((key) => op.put(key, "v")) });
 });
 afterAll(async () => {

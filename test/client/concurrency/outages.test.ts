@@ -1,5 +1,4 @@
 /** Waiting for leadership or a lock during an outage that outlasts the waiter's lease. */
-/* oxlint-disable unicorn/no-thenable -- `then` is the name of a transaction's branch */
 import { expect, it } from "vitest";
 import { barrier, campaign, lock, session } from "../../../src/client/concurrency/index.js";
 import { createClient, observe } from "../../../src/client/index.js";

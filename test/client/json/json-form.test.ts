@@ -1,5 +1,4 @@
 /** JSON serialization and `inspect` output of results and errors. In all other respects, results are plain objects. */
-/* oxlint-disable unicorn/no-thenable -- `then` is the name of a transaction's branch */
 import { deepStrictEqual } from "node:assert/strict";
 import { inspect } from "node:util";
 import { afterAll, beforeAll, describe, expect, it } from "vitest";

@@ -1,5 +1,4 @@
 /** In every function that takes a range, the range selects only the keys that satisfy all of its fields. */
-/* oxlint-disable unicorn/no-thenable -- `then` is the name of a transaction's branch */
 
 import { beforeEach, describe, expect, it } from "vitest";
 import { keyRangeToInterval } from "../../../src/admin/keys/ranges.js";

@@ -1,5 +1,4 @@
 /** `getMany`: any number of keys at one revision. */
-/* oxlint-disable unicorn/no-thenable -- `then` is the name of a transaction's branch */
 import { beforeAll, expect, expectTypeOf, it } from "vitest";
 import { bytes, createClient, type EtcdClient, json, type KeyValue, observe, op } from "../../../src/client/index.js";
 import { afterResponse } from "../after-response.js";

@@ -1,5 +1,4 @@
 /** Reading, writing and transactions through the SDK. */
-/* oxlint-disable unicorn/no-thenable -- `then` is the name of a transaction's branch */
 import { expect, it } from "vitest";
 import {
   bytes,

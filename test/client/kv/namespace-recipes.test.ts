@@ -1,5 +1,4 @@
 /** Every recipe works on every kind of namespaced client, and stays inside the namespace. */
-/* oxlint-disable unicorn/no-thenable -- `then` is the name of a transaction's branch */
 import { expect, it } from "vitest";
 import { createCache } from "../../../src/client/cache/index.js";
 import * as recipes from "../../../src/client/concurrency/index.js";

@@ -1,5 +1,4 @@
 /** Namespaces: a key prefix behaves like a separate store. */
-/* oxlint-disable unicorn/no-thenable -- `then` is the name of a transaction's branch */
 
 import { describe, expect, it } from "vitest";
 import {

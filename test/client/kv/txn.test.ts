@@ -1,5 +1,4 @@
 /** Transactions and conditional writes: compares, operations, limits, and the outcome after a lost response. */
-/* oxlint-disable unicorn/no-thenable -- `then` is the name of a transaction's branch */
 import { describe, expect, it } from "vitest";
 import { ConflictError, cmp, createClient, type EtcdClient, json, op } from "../../../src/client/index.js";
 import { StoreTransport } from "../../support/clients/store-transport.js";

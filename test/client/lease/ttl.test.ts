@@ -1,5 +1,4 @@
 /** Puts with a `ttl`: the key expires, and no lease is leaked for a key that was not written. */
-/* oxlint-disable unicorn/no-thenable -- `then` is the name of a transaction's branch */
 import { afterEach, beforeEach, describe, expect, it } from "vitest";
 import { createClient, type EtcdClient, op, TransportError, utf8 } from "../../../src/client/index.js";
 import { hourMs } from "../../support/timing.js";

@@ -1,5 +1,4 @@
 /** Scans, namespaces and lease ids, end to end. */
-/* oxlint-disable unicorn/no-thenable -- `then` is the name of a transaction's branch */
 import { setFlagsFromString } from "node:v8";
 import { runInNewContext } from "node:vm";
 import { InterceptingCall, type Interceptor } from "@grpc/grpc-js";

@@ -1,5 +1,4 @@
 /** Watches under outages, compaction and large volumes, through a proxy that breaks connections. */
-/* oxlint-disable unicorn/no-thenable -- `then` is the name of a transaction's branch */
 import { execFile } from "node:child_process";
 import { mkdtemp, rm, writeFile } from "node:fs/promises";
 import { tmpdir } from "node:os";

@@ -1,5 +1,4 @@
 /** Writes whose responses are lost: each is applied at most once, and the client reports its outcome correctly. */
-/* oxlint-disable unicorn/no-thenable -- `then` is the name of a transaction's branch */
 import { beforeEach, describe, expect, it } from "vitest";
 import { cmp, createClient, type EtcdClient, op } from "../../../src/client/index.js";
 import { startTcpProxy } from "../../../src/server/testing/proxy.js";
