@@ -1,8 +1,9 @@
 /** Divides a plan into transactions and writes them. Each transaction requires that its keys still have the revisions that the plan saw. */
 import { bytes, cmp, isEtcdError, type Op, op } from "../../client/index.js";
+import { Batcher, defaultLimits, isRequestTooLarge } from "../batcher.js";
 import type { ClusterCalls } from "../connected-cluster.js";
 import { isSameValue } from "../keys/compare-and-swap.js";
-import { isRequestTooLarge, listKeys } from "../keys/revert.js";
+import { listKeys } from "../keys/revert.js";
 import { OperationError } from "../operation-error.js";
 import { type ConfigEntry, ConfigError, quoteName } from "./entries.js";
 import type { Step } from "./plan.js";
@@ -11,8 +12,6 @@ export type Batch = readonly Step[];
 
 /** The default request size limit of a server. Unlike the limit on operations, a client cannot discover it without writing. */
 export const defaultRequestBytesMax = 1.5 * 2 ** 20;
-/** The default limit on operations per transaction. */
-const defaultOpsMax = 128;
 const batchesInFlightMax = 4;
 /** Space for the header that the server adds to a request before it checks the size. */
 const headerBytes = 256;
@@ -41,20 +40,10 @@ export async function divide(cluster: ClusterCalls, steps: Batch, bytesMax: numb
   for (const { entry } of steps) if (entry !== undefined) checkEntrySize(entry, bytesMax);
   const total = steps.reduce((sum, step) => sum + stepBytes(step), headerBytes);
   if (total <= bytesMax && (await acceptsOps(cluster, first.key, steps.length))) return [steps];
-  let opsMax = Math.min(defaultOpsMax, steps.length);
+  let opsMax = Math.min(defaultLimits.items, steps.length);
   while (!(await acceptsOps(cluster, first.key, opsMax))) opsMax = Math.ceil(opsMax / 2);
-  const batches: Step[][] = [];
-  let size = 0;
-  for (const step of [...steps.filter((one) => !isDeletion(one)), ...steps.filter(isDeletion)]) {
-    const batch = batches.at(-1);
-    size += stepBytes(step);
-    if (batch !== undefined && batch.length < opsMax && size <= bytesMax) batch.push(step);
-    else {
-      batches.push([step]);
-      size = headerBytes + stepBytes(step);
-    }
-  }
-  return batches;
+  const ordered = [...steps.filter((one) => !isDeletion(one)), ...steps.filter(isDeletion)];
+  return new Batcher(stepBytes, { items: opsMax, bytes: bytesMax - headerBytes }).all(ordered, async (batch) => batch);
 }
 
 function isDeletion({ entry }: Step): boolean {
@@ -91,6 +80,8 @@ export class PlanWriter {
   private readonly cluster: ClusterCalls;
   private readonly batches: readonly Batch[];
   private readonly planRevision: bigint;
+  /** Divides the planned batches further only if the server refuses one. */
+  private readonly batcher = new Batcher(stepBytes, { items: Infinity, bytes: Infinity });
   private failure: { readonly error: unknown } | undefined;
 
   /** `planRevision` is the revision that the plan read. */
@@ -119,7 +110,8 @@ export class PlanWriter {
     const work = async (): Promise<void> => {
       for (const batch of queue) {
         if (stop.aborted || this.failure !== undefined) return;
-        await this.write(batch).catch((error: unknown) => {
+        const writing = this.batcher.all(batch, (part) => this.write(part));
+        await writing.catch((error: unknown) => {
           this.written.isUncertain ||= isEtcdError(error) && error.outcome !== "not-applied";
           this.failure ??= { error };
         });
@@ -141,15 +133,10 @@ export class PlanWriter {
       this.count(batch, header.revision, header.revision);
     } catch (error) {
       if (isEtcdError(error) && error.outcome !== "not-applied" && (await this.countIfStored(batch))) return;
-      if (!isRequestTooLarge(error)) throw error;
-      // The plan has promised a single transaction, or cannot be divided further.
-      if (this.batches.length === 1 || batch.length === 1) {
-        const what = batch.length === 1 ? `the value of ${listKeys(batch)}` : "the transaction";
-        throw new OperationError("failed", `the server refused ${what} as too large: ${sizeAdvice}`);
-      }
-      const half = Math.ceil(batch.length / 2);
-      await this.write(batch.slice(0, half));
-      await this.write(batch.slice(half));
+      // A batch is not divided if the plan has promised a single transaction.
+      if (!isRequestTooLarge(error) || (this.batches.length > 1 && batch.length > 1)) throw error;
+      const what = batch.length === 1 ? `the value of ${listKeys(batch)}` : "the transaction";
+      throw new OperationError("failed", `the server refused ${what} as too large: ${sizeAdvice}`);
     }
   }
 

@@ -1,8 +1,3 @@
-/**
- * Reverts keys to their state at a past revision. Uses a single transaction if possible, and several batches if that transaction is too
- * large. Keys that are modified concurrently are never overwritten.
- */
-import { Code } from "../../../proto/status.js";
 import { goQuote } from "../../base/go/go-formats.js";
 import { formatCount } from "../../base/text/format-numbers.js";
 import {
@@ -15,6 +10,7 @@ import {
   type Op,
   op,
 } from "../../client/index.js";
+import { Batcher } from "../batcher.js";
 import { OperationError } from "../operation-error.js";
 import { type KeyChange, leaseOption } from "./compare-and-swap.js";
 import { Comparison, type Pages } from "./compare-keys.js";
@@ -54,33 +50,41 @@ export interface Reverted extends KeyChange {
  * values buffered in memory. The server's own limits are unknown to the client, so the server may still reject the transaction.
  */
 const atomicMax = { requestBytes: 16 * 2 ** 20, heldBytes: 256 * 2 ** 20 } as const;
-/** Limits of one batch. They fit the default limits of a server. */
-const batchMax = { keys: 128, bytes: 2 ** 20 } as const;
 
 /**
  * Yields the outcome of each key. A written key is yielded after its transaction commits. Throws OperationError if the revert runs
  * as a single transaction without `until` and a key was modified concurrently.
  */
 export async function* revertKeys(client: EtcdClient, plan: RevertPlan): AsyncGenerator<Reverted> {
-  const writer = new RevertWriter(client, plan);
+  const batcher = new Batcher(txnBytes);
   let changes: KeyChange[] = [];
   let isAtomic = true;
   let [requestBytes, heldBytes] = [0, 0];
+  async function* flush(): AsyncGenerator<Reverted> {
+    // With `until`, a key that changed after that revision conflicts on every attempt. Skip such keys instead of failing the revert.
+    const send = (batch: readonly KeyChange[]): Promise<readonly Reverted[]> =>
+      write(
+        client,
+        plan,
+        batch,
+        isAtomic && batch.length === changes.length && plan.until === undefined ? "fail" : "skip",
+      );
+    for await (const outcomes of batcher.each(changes, send, isAtomic ? "together" : undefined)) yield* outcomes;
+    [changes, requestBytes] = [[], 0];
+  }
   for await (const { change, skipped } of changesSince(client, plan)) {
     const outcome = change.after === undefined && !plan.deletesNew ? "kept" : skipped;
     if (outcome !== undefined || plan.isDryRun) {
       yield { ...change, outcome: outcome ?? successOutcome(change), revision: change.before?.modRevision };
       continue;
     }
+    if (!isAtomic && !batcher.fits(changes.length + 1, requestBytes + txnBytes(change))) yield* flush();
     changes.push(change);
     requestBytes += txnBytes(change);
     heldBytes += txnBytes(change) + (change.before?.value.length ?? 0);
     isAtomic &&= requestBytes <= atomicMax.requestBytes && heldBytes <= atomicMax.heldBytes;
-    if (isAtomic || (changes.length < batchMax.keys && requestBytes < batchMax.bytes)) continue;
-    yield* writer.inBatches(changes);
-    [changes, requestBytes] = [[], 0];
   }
-  yield* isAtomic ? writer.atomically(changes) : writer.inBatches(changes);
+  yield* flush();
 }
 
 /** Returns the approximate size of a change in a transaction. The key appears three times: in the compare and in both branches. */
@@ -108,103 +112,65 @@ async function* changesSince(
   }
 }
 
-/** Writes changes in transactions that compare the mod revision of each key. */
-class RevertWriter {
-  private readonly client: EtcdClient;
-  private readonly plan: RevertPlan;
-  /** Maximum keys per batch. Halved whenever the server refuses a batch as too large. */
-  private keysMax: number = batchMax.keys;
-
-  constructor(client: EtcdClient, plan: RevertPlan) {
-    this.client = client;
-    this.plan = plan;
-  }
-
-  /** Writes the changes atomically. Falls back to batches if the server rejects the transaction as too large. */
-  async *atomically(changes: readonly KeyChange[]): AsyncGenerator<Reverted> {
-    // With `until`, a key that changed after that revision conflicts on every attempt. Skip such keys instead of failing the revert.
-    yield* this.inBatches(yield* this.write(changes, this.plan.until === undefined ? "fail" : "skip"));
-  }
-
-  async *inBatches(changes: readonly KeyChange[]): AsyncGenerator<Reverted> {
-    for (let at = 0; at < changes.length; ) {
-      const batch = firstBatch(changes.slice(at, at + this.keysMax));
-      at += batch.length;
-      const refused = yield* this.write(batch, "skip");
-      if (refused.length === 0) continue;
-      this.keysMax = Math.ceil(refused.length / 2);
-      yield* this.inBatches(refused);
+/**
+ * Writes the changes in one transaction that compares the mod revision of each key. If some keys fail because of a conflict or a lease,
+ * retries without those keys. If `onConflict` is "fail", a conflict throws instead.
+ */
+async function write(
+  client: EtcdClient,
+  plan: RevertPlan,
+  batch: readonly KeyChange[],
+  onConflict: "fail" | "skip",
+): Promise<readonly Reverted[]> {
+  const skipped: Reverted[] = [];
+  for (let changes = batch; changes.length > 0; ) {
+    const result = await attempt(client, plan, changes);
+    if (typeof result === "bigint") {
+      plan.onCommit?.(changes.length);
+      return [...skipped, ...changes.map((one) => ({ ...one, outcome: successOutcome(one), revision: result }))];
     }
-  }
-
-  /**
-   * Writes the changes in one transaction. If some keys fail because of a conflict or a lease, retries without those keys. If `onConflict`
-   * is "fail", a conflict throws instead. Returns the changes that the server rejected as too large.
-   */
-  private async *write(
-    initialChanges: readonly KeyChange[],
-    onConflict: "fail" | "skip",
-  ): AsyncGenerator<Reverted, readonly KeyChange[]> {
-    for (let changes = initialChanges; changes.length > 0; ) {
-      const result = await this.attempt(changes);
-      if (result === "too large") return changes;
-      if (typeof result === "bigint") {
-        this.plan.onCommit?.(changes.length);
-        for (const change of changes) yield { ...change, outcome: successOutcome(change), revision: result };
-        break;
-      }
-      const conflicts = changes.filter((_, at) => result[at] === "conflict");
-      if (onConflict === "fail" && conflicts.length > 0) throw conflictFailure(conflicts);
-      for (const [at, change] of changes.entries()) {
-        const outcome = result[at];
-        if (outcome === undefined) continue;
-        yield { ...change, outcome, revision: outcome === "conflict" ? undefined : change.before?.modRevision };
-      }
-      changes = changes.filter((_, at) => result[at] === undefined);
+    const conflicts = changes.filter((_, at) => result[at] === "conflict");
+    if (onConflict === "fail" && conflicts.length > 0) throw conflictFailure(conflicts);
+    for (const [at, change] of changes.entries()) {
+      const outcome = result[at];
+      if (outcome === undefined) continue;
+      skipped.push({ ...change, outcome, revision: outcome === "conflict" ? undefined : change.before?.modRevision });
     }
-    return [];
+    changes = changes.filter((_, at) => result[at] === undefined);
   }
-
-  /**
-   * Sends one transaction. Returns its revision on success, or "too large" if the server rejects its size. Otherwise returns one entry per
-   * change: the reason why that change made the transaction fail, or undefined. At least one change has a reason.
-   */
-  private async attempt(
-    changes: readonly KeyChange[],
-  ): Promise<bigint | "too large" | readonly (Skipped | "conflict" | undefined)[]> {
-    const { client, plan } = this;
-    const spec = {
-      if: changes.map(({ key, before }) => cmp.modRevision(key).equal(before?.modRevision ?? 0n)),
-      then: changes.map(toOperation),
-      // These reads identify the conflicting keys. With a single key the read is unnecessary, and omitting it leaves more space for the
-      // value.
-      else: changes.length === 1 ? [] : changes.map(({ key }) => op.get(key, { keysOnly: true })),
-    };
-    try {
-      const result = await client.as(bytes).txn(spec, { ...plan.options, retry: "idempotent" });
-      if (result.succeeded) return result.header.revision;
-      return changes.map(({ before }, at) => {
-        const isUnchanged = changes.length > 1 && result.results[at]?.kvs[0]?.modRevision === before?.modRevision;
-        return isUnchanged ? undefined : "conflict";
-      });
-    } catch (error) {
-      if (isRequestTooLarge(error) && changes.length > 1) return "too large";
-      if (!isEtcdError(error, "LeaseNotFound")) throw error;
-      // A lease ended after the earlier check, so check the leases again.
-      const reasons = await skipReasons(client, changes, plan.options);
-      if (reasons.every((reason) => reason === undefined)) throw error;
-      return reasons;
-    }
-  }
+  return skipped;
 }
 
-/** Returns as many leading changes as fit in a batch, and always at least one. */
-function firstBatch(changes: readonly KeyChange[]): readonly KeyChange[] {
-  let size = 0;
-  return changes.filter((change, at) => {
-    size += txnBytes(change);
-    return at === 0 || size <= batchMax.bytes;
-  });
+/**
+ * Sends one transaction. Returns its revision on success. Otherwise returns one entry per change: the reason why that change made the
+ * transaction fail, or undefined. At least one change has a reason.
+ */
+async function attempt(
+  client: EtcdClient,
+  plan: RevertPlan,
+  changes: readonly KeyChange[],
+): Promise<bigint | readonly (Skipped | "conflict" | undefined)[]> {
+  const spec = {
+    if: changes.map(({ key, before }) => cmp.modRevision(key).equal(before?.modRevision ?? 0n)),
+    then: changes.map(toOperation),
+    // These reads identify the conflicting keys. With a single key the read is unnecessary, and omitting it leaves more space for the
+    // value.
+    else: changes.length === 1 ? [] : changes.map(({ key }) => op.get(key, { keysOnly: true })),
+  };
+  try {
+    const result = await client.as(bytes).txn(spec, { ...plan.options, retry: "idempotent" });
+    if (result.succeeded) return result.header.revision;
+    return changes.map(({ before }, at) => {
+      const isUnchanged = changes.length > 1 && result.results[at]?.kvs[0]?.modRevision === before?.modRevision;
+      return isUnchanged ? undefined : "conflict";
+    });
+  } catch (error) {
+    if (!isEtcdError(error, "LeaseNotFound")) throw error;
+    // A lease ended after the earlier check, so check the leases again.
+    const reasons = await skipReasons(client, changes, plan.options);
+    if (reasons.every((reason) => reason === undefined)) throw error;
+    return reasons;
+  }
 }
 
 /** Lists the first few keys for a message. */
@@ -236,13 +202,4 @@ function successOutcome({ after }: KeyChange): "written" | "deleted" {
 function toOperation(change: KeyChange): Op {
   const { key, after } = change;
   return after === undefined ? op.delete(key) : op.put(key, after, leaseOption(change));
-}
-
-/** Whether the error means that a request changed nothing, because it or its response had too many operations or bytes. */
-export function isRequestTooLarge(error: unknown): boolean {
-  if (isEtcdError(error, "TooManyOps") || isEtcdError(error, "RequestTooLarge")) return true;
-  if (isEtcdError(error, "ResponseTooLarge")) return error.outcome === "not-applied";
-  return (
-    isEtcdError(error) && error.grpcStatus === Code.RESOURCE_EXHAUSTED && / larger than max/.test(error.serverMessage)
-  );
 }

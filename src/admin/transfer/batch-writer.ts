@@ -2,8 +2,8 @@
 import type { KeyValue } from "../../../proto/gen/etcd/kv.js";
 import * as rpc from "../../../proto/gen/etcd/rpc.js";
 import { goQuote } from "../../base/go/go-formats.js";
+import { Batcher, defaultLimits, oversizedItem } from "../batcher.js";
 import type { ClusterCalls } from "../connected-cluster.js";
-import { isRequestTooLarge } from "../keys/revert.js";
 import { OperationError } from "../operation-error.js";
 
 /** The desired state of a key at the destination. */
@@ -27,6 +27,11 @@ export const outcomeIfDifferent: Readonly<Record<Existing, WriteOutcome>> = {
   overwrite: "replaced",
 };
 
+/** A key appears three times in a transaction: in the compare, the put, and the read in the failure branch. */
+export function entryBytes({ key, value }: Omit<Entry, "lease">): number {
+  return 3 * key.length + value.length + 64;
+}
+
 /** Maximum attempts to write a batch while another client keeps changing its keys. */
 const attemptsMax = 100;
 
@@ -37,15 +42,17 @@ const attemptsMax = 100;
 export class BatchWriter {
   private readonly cluster: ClusterCalls;
   private readonly existing: Existing;
+  readonly batcher: Batcher<Entry>;
 
-  constructor(cluster: ClusterCalls, existing: Existing) {
+  constructor(cluster: ClusterCalls, existing: Existing, opsMax: number = defaultLimits.items) {
+    this.batcher = new Batcher<Entry>(entryBytes, { items: opsMax });
     this.cluster = cluster;
     this.existing = existing;
   }
 
   /** Returns the outcomes that `write` would have, without writing. */
   async preview(entries: readonly Entry[]): Promise<readonly WriteOutcome[]> {
-    const seen = await this.read(entries);
+    const seen = (await this.batcher.all(entries, (batch) => this.read(batch))).flat();
     return entries.map((entry, index) => writeOutcome(entry, seen[index], this.existing));
   }
 
@@ -55,15 +62,12 @@ export class BatchWriter {
    * written. Propagates RPC errors.
    */
   async write(entries: readonly Entry[]): Promise<readonly (WriteOutcome | undefined)[]> {
-    try {
-      return await this.writeWithRetries(entries);
-    } catch (error) {
-      if (!isRequestTooLarge(error)) throw error;
-      const [only] = entries;
-      if (entries.length === 1 && only !== undefined) return [await this.putWithoutCompare(only)];
-      const half = Math.ceil(entries.length / 2);
-      return [...(await this.write(entries.slice(0, half))), ...(await this.write(entries.slice(half)))];
-    }
+    const outcomes = await this.batcher.all(entries, (batch) =>
+      this.writeWithRetries(batch).catch(async (error: unknown) => [
+        await this.putWithoutCompare(oversizedItem(batch, error)),
+      ]),
+    );
+    return outcomes.flat();
   }
 
   /**
@@ -146,21 +150,4 @@ function get({ key }: Entry): rpc.DeepPartial<rpc.RequestOp> {
 
 function keysIn({ responses }: rpc.TxnResponse): readonly (KeyValue | undefined)[] {
   return responses.map(({ response }) => (response?.$case === "responseRange" ? response.value.kvs[0] : undefined));
-}
-
-/** Runs `work` on all items. If the server rejects a request as too large, runs `work` on each half, recursively. */
-export async function splitIfTooLarge<T, R>(
-  items: readonly T[],
-  work: (part: readonly T[]) => Promise<readonly R[]>,
-): Promise<readonly R[]> {
-  try {
-    return await work(items);
-  } catch (error) {
-    if (items.length < 2 || !isRequestTooLarge(error)) throw error;
-    const half = Math.ceil(items.length / 2);
-    return [
-      ...(await splitIfTooLarge(items.slice(0, half), work)),
-      ...(await splitIfTooLarge(items.slice(half), work)),
-    ];
-  }
 }

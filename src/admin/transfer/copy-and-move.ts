@@ -3,11 +3,11 @@
 import { goQuote } from "../../base/go/go-formats.js";
 import { formatCount } from "../../base/text/format-numbers.js";
 import { bytes, cmp, type KeyValue, op } from "../../client/index.js";
+import { Batcher, defaultLimits, oversizedItem } from "../batcher.js";
 import type { ClusterCalls } from "../connected-cluster.js";
 import { scanRange } from "../keys/ranges.js";
-import { isRequestTooLarge } from "../keys/revert.js";
 import { OperationError } from "../operation-error.js";
-import { BatchWriter, type Entry, splitIfTooLarge, type WriteOutcome, writeOutcome } from "./batch-writer.js";
+import { BatchWriter, type Entry, entryBytes, type WriteOutcome, writeOutcome } from "./batch-writer.js";
 import { LeaseImporter } from "./import-leases.js";
 import { destinationKey, type PrefixMapping } from "./prefix-mapping.js";
 
@@ -32,13 +32,6 @@ interface SourceEntry extends Entry {
 /** "gone" means that the key was deleted before it could be moved. */
 type Outcome = WriteOutcome | "gone";
 
-/**
- * Keys per batch. By default, a transaction allows 128 operations and 128 compares. A move needs two operations and two compares per key.
- */
-const keysInBatch = { copy: 128, move: 64 } as const;
-/** Maximum batch size. It is 0.5 MiB below a server's default request size limit, as a safety margin. */
-const batchBytesMax = 1024 * 1024;
-const entryBytes = 64;
 /** Maximum attempts to move a batch while another client keeps changing its keys. */
 const attemptsMax = 100;
 
@@ -91,15 +84,25 @@ export class RelocationRun implements Disposable {
 
   /** Processes all keys. A conflict stops a real run immediately, while a dry run continues to the end. */
   async finish(): Promise<void> {
-    for await (const taken of batches(this.cluster, this.plan, this.leases !== undefined)) {
+    // A move needs two operations and two compares per key.
+    const items = this.plan.kind === "move" ? defaultLimits.items / 2 : defaultLimits.items;
+    const batcher = new Batcher((entry: SourceEntry) => entryBytes(entry) + 3 * entry.from.length, { items });
+    for await (const taken of batcher.group(this.sourceEntries())) {
       const batch = this.leases === undefined ? taken : await this.withLeases(taken, this.leases);
-      const outcomes = await splitIfTooLarge(batch, (part) => this.transferBatch(part));
+      const outcomes = (await batcher.all(batch, (part) => this.transferBatch(part))).flat();
       for (const [at, outcome] of outcomes.entries()) {
         if (outcome !== undefined) this.counts[outcome]++;
         if (outcome === "conflict") this.firstConflict ??= batch[at]?.key;
       }
       if (this.firstConflict !== undefined && this.plan.mode === "write") break;
     }
+  }
+
+  /** Yields the keys at one revision. */
+  private async *sourceEntries(): AsyncGenerator<SourceEntry> {
+    const { cluster, plan, leases } = this;
+    for await (const pair of pairs(cluster, plan))
+      yield toSourceEntry(plan, pair, checkedDestination(plan, pair.keyBytes, leases !== undefined));
   }
 
   /**
@@ -124,13 +127,7 @@ export class RelocationRun implements Disposable {
   private async transferBatch(part: readonly SourceEntry[]): Promise<readonly (Outcome | undefined)[]> {
     if (this.plan.mode === "dry-run") return this.writer.preview(part);
     if (this.plan.kind === "copy") return this.writer.write(part);
-    try {
-      return await this.moveAtomically(part);
-    } catch (error) {
-      const [only] = part;
-      if (part.length > 1 || only === undefined || !isRequestTooLarge(error)) throw error;
-      return [await this.moveInSteps(only)];
-    }
+    return this.moveAtomically(part).catch(async (error) => [await this.moveInSteps(oversizedItem(part, error))]);
   }
 
   /** Moves keys in one transaction that compares both the source and the destination of each key. On a conflict, nothing is moved. */
@@ -205,26 +202,6 @@ interface MoveState {
 function toSourceEntry({ leases }: Relocation, pair: Pair, key: Uint8Array): SourceEntry {
   const { keyBytes: from, value, modRevision, lease = 0n } = pair;
   return { from, key, value, modRevision, lease: leases === "keep" ? lease : 0n };
-}
-
-/** Yields the keys at one revision, in batches that fit one transaction. */
-async function* batches(
-  cluster: ClusterCalls,
-  plan: Relocation,
-  isCrossCluster: boolean,
-): AsyncGenerator<readonly SourceEntry[]> {
-  let [batch, sizeBytes]: [SourceEntry[], number] = [[], 0];
-  for await (const pair of pairs(cluster, plan)) {
-    const next = toSourceEntry(plan, pair, checkedDestination(plan, pair.keyBytes, isCrossCluster));
-    const nextBytes = 2 * (next.from.length + 2 * next.key.length) + next.value.length + entryBytes;
-    if (batch.length === keysInBatch[plan.kind] || (batch.length > 0 && sizeBytes + nextBytes > batchBytesMax)) {
-      yield batch;
-      [batch, sizeBytes] = [[], 0];
-    }
-    batch.push(next);
-    sizeBytes += nextBytes;
-  }
-  if (batch.length > 0) yield batch;
 }
 
 async function* pairs(cluster: ClusterCalls, { range, move }: Relocation): AsyncGenerator<Pair> {

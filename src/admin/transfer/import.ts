@@ -3,7 +3,7 @@ import { createHash } from "node:crypto";
 import { goQuote } from "../../base/go/go-formats.js";
 import type { ClusterCalls } from "../connected-cluster.js";
 import { OperationError } from "../operation-error.js";
-import { BatchWriter, type Entry, type Existing, type WriteOutcome } from "./batch-writer.js";
+import { BatchWriter, type Entry, type Existing, entryBytes, type WriteOutcome } from "./batch-writer.js";
 import type { ContentRecord, KeyRecord } from "./export-format.js";
 import { LeaseImporter, type LeaseTime } from "./import-leases.js";
 import { invalidExport, type Numbered } from "./import-reader.js";
@@ -27,12 +27,6 @@ export interface ImportCounts extends Record<WriteOutcome, number> {
   expired: number;
 }
 
-/** Maximum batch size. It is 0.5 MiB below a server's default request size limit, as a safety margin. */
-const batchBytesMax = 1024 * 1024;
-/** A key appears three times in a transaction: in the compare, the put, and the read in the failure branch. */
-const keyOccurrences = 3;
-/** Encoding overhead of an entry, in addition to its key and value. */
-const entryBytes = 64;
 const batchesInFlightMax = 4;
 
 const emptyKey = "has a key that is empty once its prefix is removed";
@@ -112,7 +106,7 @@ export class Import implements Disposable {
 
   constructor(cluster: ClusterCalls, plan: ImportPlan) {
     this.plan = plan;
-    this.writer = new BatchWriter(cluster, plan.existing);
+    this.writer = new BatchWriter(cluster, plan.existing, plan.opsMax);
     this.leases = new LeaseImporter(cluster, { time: plan.leaseTime, mode: plan.mode });
     this.auth = new AuthImporter(cluster, plan);
   }
@@ -189,8 +183,8 @@ export class Import implements Disposable {
     if (this.pendingKeys.has(name)) await this.drain(); // write duplicate keys in input order
     this.pendingKeys.add(name);
     const { value } = record;
-    const sizeBytes = key.length * keyOccurrences + value.length + entryBytes;
-    if (this.batch.length >= this.plan.opsMax || this.batchBytes + sizeBytes > batchBytesMax) await this.dispatch();
+    const sizeBytes = entryBytes({ key, value });
+    if (!this.writer.batcher.fits(this.batch.length + 1, this.batchBytes + sizeBytes)) await this.dispatch();
     this.batch.push({ key, value, lease });
     this.batchBytes += sizeBytes;
   }

@@ -1,8 +1,7 @@
 /** Writes a mirror's changes to the destination, in transactions that fit the destination's request limits. */
 import type { DeepPartial, RequestOp, ResponseHeader } from "../../../proto/gen/etcd/rpc.js";
-import { isRequestTooLarge } from "../../admin/keys/revert.js";
-import { splitIfTooLarge } from "../../admin/transfer/batch-writer.js";
-import { isEtcdError, type RawClient } from "../../client/index.js";
+import { Batcher, oversizedItem } from "../../admin/batcher.js";
+import { type RawClient } from "../../client/index.js";
 import { ExitCode, Failure } from "../failure.js";
 import { noDeadline } from "../session/each-endpoint.js";
 
@@ -20,15 +19,13 @@ export interface Change {
  */
 export const retryUntilDone = { ...noDeadline, retry: "idempotent" } as const;
 
-/** Encoding overhead of one operation. */
-const operationBytes = 32;
+const changeBytes = ({ key, value }: Change): number => key.length + (value?.length ?? 0) + 32;
 
 export class MirrorWriter {
   private readonly destination: RawClient;
   /** The value of `--max-txn-ops`. */
   private readonly opsMax: number;
-  /** Batch limits. They are lowered when the destination rejects a batch as too large. */
-  private readonly batchMax: { operations: number; bytes: number };
+  private readonly batcher: Batcher<Change>;
 
   /** The revision in the destination's last response. */
   private revision = 0n;
@@ -39,7 +36,7 @@ export class MirrorWriter {
   constructor(destination: RawClient, opsMax: number) {
     this.destination = destination;
     this.opsMax = opsMax === 0 ? Infinity : opsMax;
-    this.batchMax = { operations: this.opsMax, bytes: 1024 * 1024 };
+    this.batcher = new Batcher(changeBytes, { items: this.opsMax });
   }
 
   /**
@@ -47,27 +44,13 @@ export class MirrorWriter {
    * destination rejects the request as too large.
    */
   async writeTogether(changes: readonly Change[]): Promise<void> {
-    for (let at = 0; at < changes.length; at += this.opsMax) {
-      await splitIfTooLarge(changes.slice(at, at + this.opsMax), async (part) => {
-        await this.commit(part);
-        return [];
-      });
-    }
+    for (let at = 0; at < changes.length; at += this.opsMax)
+      await this.batcher.all(changes.slice(at, at + this.opsMax), (batch) => this.commit(batch), "together");
   }
 
   /** Writes the changes in as few transactions as the limits allow. Each key must appear at most once. */
   async writeBatched(changes: readonly Change[]): Promise<void> {
-    for (let at = 0; at < changes.length; ) {
-      const { batch, sizeBytes } = this.batchAt(changes, at);
-      try {
-        await this.commit(batch);
-        at += batch.length;
-      } catch (error) {
-        if (batch.length === 1 || !isRequestTooLarge(error)) throw error;
-        if (isEtcdError(error, "TooManyOps")) this.batchMax.operations = Math.ceil(batch.length / 2);
-        else this.batchMax.bytes = sizeBytes / 2;
-      }
-    }
+    await this.batcher.all(changes, (batch) => this.commit(batch));
   }
 
   /** Throws Failure if the destination has lost data since the last write. */
@@ -93,19 +76,6 @@ export class MirrorWriter {
     this.revision = revision;
   }
 
-  /** Returns the longest batch from `start` that fits the limits. The batch has at least one change. */
-  private batchAt(changes: readonly Change[], start: number): { batch: readonly Change[]; sizeBytes: number } {
-    const batch: Change[] = [];
-    let sizeBytes = 0;
-    for (const change of changes.slice(start, start + this.batchMax.operations)) {
-      const withChange = sizeBytes + change.key.length + (change.value?.length ?? 0) + operationBytes;
-      if (batch.length > 0 && withChange > this.batchMax.bytes) break;
-      batch.push(change);
-      sizeBytes = withChange;
-    }
-    return { batch, sizeBytes };
-  }
-
   private async commit(changes: readonly Change[]): Promise<void> {
     const hasPut = changes.some(({ value }) => value !== undefined);
     this.trackRevision((await this.send(changes)).header, hasPut ? 1n : 0n);
@@ -116,8 +86,8 @@ export class MirrorWriter {
     try {
       return await this.destination.kv.txn({ success: changes.map(toRequestOp) }, retryUntilDone);
     } catch (error) {
-      const [only] = changes;
-      if (changes.length > 1 || only?.value === undefined || !isRequestTooLarge(error)) throw error;
+      const only = oversizedItem(changes, error);
+      if (only.value === undefined) throw error;
       // A transaction adds a few bytes, so a value near the size limit may fit only in a plain put.
       return await this.destination.kv.put({ ...only, value: only.value }, retryUntilDone);
     }

@@ -45,6 +45,12 @@ describe("a batch", () => {
     await expect(client.count({ all: true })).resolves.toBe(names.length);
   });
 
+  it("is split in a dry run too", async () => {
+    await client.put("e", "new");
+    const outcomes = await writer("refuse").preview(["a", "b", "c", "d", "e"].map((name) => entry(name)));
+    expect(outcomes).toEqual(["written", "written", "written", "written", "unchanged"]);
+  });
+
   it("accepts the largest value that fits in a put", async () => {
     const key = "k".repeat(500);
     const largest = await largestValue(key);

@@ -1,7 +1,7 @@
 /** Requests that exceed `--max-txn-response-bytes` or the scan limit, as the SDK and the batch tools see them. */
 import { afterAll, beforeAll, expect, it } from "vitest";
 import { Code } from "../../../proto/status.js";
-import { isRequestTooLarge } from "../../../src/admin/keys/revert.js";
+import { isRequestTooLarge } from "../../../src/admin/batcher.js";
 import { cmp, type EtcdClient, op } from "../../../src/client/index.js";
 import { startTestServer, type TestServer } from "../../../src/server/testing/index.js";
 

@@ -1,10 +1,10 @@
 /** Handlers that modify the store: put, delete, revert and undo. Loaded only if the console was started with --write. */
 
+import { Batcher } from "../../../admin/batcher.js";
 import { errorText } from "../../../admin/error-text.js";
 import { intervalToKeyRange, scanRange } from "../../../admin/keys/ranges.js";
 import { describePartialRevert, type RevertPlan, revertKeys } from "../../../admin/keys/revert.js";
 import { OperationError } from "../../../admin/operation-error.js";
-import { splitIfTooLarge } from "../../../admin/transfer/batch-writer.js";
 import { syntaxProblem } from "../../../admin/values/syntax.js";
 import { mapConcurrently } from "../../../base/async/map-concurrently.js";
 import { byteText, byteTextToBytes, InputError } from "../../../base/go/go-formats.js";
@@ -71,8 +71,8 @@ export async function remove(
   const seen = guardRevision(request);
   const steps: Step[] = [];
   let [keys, isRefused] = [0, false];
-  await splitIfTooLarge(requestedParts(request), async (parts) => {
-    if (isRefused) return [];
+  const send = async (parts: Step["parts"]): Promise<void> => {
+    if (isRefused) return;
     const ranges = parts.map(toKeyRange);
     const guards = seen === undefined ? [] : ranges.map((range) => cmp.modRevision(range).less(seen + 1n));
     const done = await client.txn({ if: guards, then: ranges.map((range) => op.delete(range)) }, options);
@@ -82,8 +82,8 @@ export async function remove(
     // Record an undo step only if keys were deleted. A delete that removes nothing creates no revision, so the revision in its response
     // belongs to an earlier write. That write must not be undone.
     if (deleted > 0) steps.push({ parts, revision: Number(done.header.revision) });
-    return [];
-  });
+  };
+  await new Batcher<Step["parts"][number]>(() => 0).all(requestedParts(request), send, "together");
   return { kind: isRefused ? "conflict" : "done", keys, steps };
 }
 
