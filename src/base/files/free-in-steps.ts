@@ -5,11 +5,7 @@
 import { fstatSync, ftruncate } from "node:fs";
 import { readFile } from "node:fs/promises";
 import { setTimeout as delay } from "node:timers/promises";
-
-/** Bytes that one step frees. */
-export const freeStepBytes = 1024 * 1024;
-/** Pause between two steps. Freeing faster delays puts, even if each step is synced. */
-const freePauseMs = 8;
+import { pace } from "./pacing.js";
 
 /**
  * Truncates the file until at most one step is left, or until `signal` is aborted. The caller must then close the descriptor. A file that
@@ -18,11 +14,11 @@ const freePauseMs = 8;
 export async function freeInSteps(descriptor: number, signal: AbortSignal): Promise<void> {
   const { nlink, size } = fstatSync(descriptor);
   if (nlink > 0) return;
-  for (let left = size - freeStepBytes; left > 0 && !signal.aborted; left -= freeStepBytes) {
+  for (let left = size - pace.free.stepBytes; left > 0 && !signal.aborted; left -= pace.free.stepBytes) {
     await new Promise<void>((resolve, reject) => {
       ftruncate(descriptor, left, (error) => (error === null ? resolve() : reject(error)));
     });
-    await delay(freePauseMs);
+    await delay(pace.free.pauseMs);
   }
 }
 

@@ -8,6 +8,7 @@
 
 import { status, WireError } from "../../../proto/status.js";
 import { deadline, orAborted } from "../../base/async/cancellation.js";
+import { nextStepRows } from "../../base/files/pacing.js";
 import type { Clock } from "../../runtime/clock.js";
 import type { Logger } from "../../runtime/logger.js";
 import type { RaftCore } from "../raft/core.js";
@@ -45,11 +46,6 @@ const catchUpBeforeSnapshotMs = 2000;
 /** Maximum wait of a defragmentation for a compaction that would make its copy smaller, in ms. */
 const compactionWaitMsMax = 300_000;
 
-/**
- * Target duration of one compaction step, in ms. Puts are blocked during a step. The number of rows per step is adjusted to meet this
- * target. A fixed number would take longer in a large store, where the rows are more scattered.
- */
-const stepMs = 5;
 const stepRowsMin = 20;
 
 /** Maximum wait of physical compaction for watchers. With auto-maintenance, a write waits 30 s for the space. */
@@ -246,7 +242,7 @@ export class Maintenance implements ReplicaMaintenance {
     const { compactionRowsMax, compactionSleepMs } = this.options.limits;
     const rowsMax = Math.min(this.stepRows, compactionRowsMax);
     this.options.state.compactStep({ rowsMax, compactRevision }, ({ more, durationMs }) => {
-      this.stepRows = Math.max(stepRowsMin, Math.round(rowsMax * Math.min(2, stepMs / durationMs)));
+      this.stepRows = Math.max(stepRowsMin, nextStepRows(rowsMax, durationMs));
       if (this.options.callbacks.closed) return;
       if (more) this.compactingSinceMs ??= startedMs;
       else this.endRound(compactRevision);

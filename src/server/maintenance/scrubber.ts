@@ -3,15 +3,11 @@
  * after a step is proportional to the step's duration, so the scrubber slows down when the machine is busy.
  */
 import { timerMsMax } from "../../base/async/timers.js";
+import { pace } from "../../base/files/pacing.js";
 import type { Clock } from "../../runtime/clock.js";
 import type { Logger } from "../../runtime/logger.js";
 import type { LogRunner, StateRunner, TimedCheck, WorkObserver } from "../workers/runner-interfaces.js";
 
-/** Rows per scrub step, about 2 ms of work. */
-const stepRowsMax = 200;
-const bytesPerSecondMax = 20_000_000;
-/** The pause after a step is this multiple of the step's duration. */
-const pauseFactor = 9;
 /** Delay before the first scrub pass, because startup has more urgent work. */
 const firstDelayMs = 10_000;
 
@@ -62,13 +58,13 @@ export class Scrubber {
 
   private checkState(): void {
     this.isScrubbing = true;
-    this.options.state.check(stepRowsMax, (step) => {
+    this.options.state.check(pace.scrub.stepRows, (step) => {
       this.pauseAfterStep(step, () => (step.done ? this.checkLog() : this.checkState()));
     });
   }
 
   private checkLog(): void {
-    this.options.log.check(stepRowsMax, (step) => {
+    this.options.log.check(pace.scrub.stepRows, (step) => {
       this.pauseAfterStep(step, () => (step.done ? this.finish() : this.checkLog()));
     });
   }
@@ -76,7 +72,7 @@ export class Scrubber {
   private pauseAfterStep({ bytes, durationMs }: TimedCheck, next: () => void): void {
     this.bytes += bytes;
     this.options.observer?.scrubbed(bytes);
-    this.after(Math.max((bytes / bytesPerSecondMax) * 1000, durationMs * pauseFactor), next);
+    this.after(Math.max(bytes / pace.scrub.bytesPerMs, durationMs * pace.scrub.pauseFactor), next);
   }
 
   private finish(): void {

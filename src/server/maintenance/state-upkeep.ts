@@ -3,6 +3,7 @@
  * Durability does not depend on either of them, because the Raft log holds every entry until the state file has been synced.
  */
 import { pause } from "../../base/async/cancellation.js";
+import { nextStepRows, pace } from "../../base/files/pacing.js";
 import type { Clock } from "../../runtime/clock.js";
 import type { RunnerCallbacks } from "../replica/runner-callbacks.js";
 import type { Applied, StateReader } from "../state/types.js";
@@ -18,13 +19,11 @@ interface StateUpkeepOptions {
 const commitMs = 90;
 /** The key index is merged after this time without a change. Reads are then faster, and so are a shutdown and a restart. */
 const idleMs = 5000;
-/** Target duration of a merge step, during which no entries are applied. The number of keys per step is adjusted to meet it. */
-const stepMs = 5;
 /**
  * The pause after each step of {@link StateUpkeep.mergeMost} under a light load. In a large store a step writes a page per key, and steps
  * without pauses would saturate the disk.
  */
-const stepPauseMs = 3 * stepMs;
+const stepPauseMs = 3 * pace.store.stepMs;
 const stepKeysMin = 128;
 const stepKeysMax = 8192;
 
@@ -116,14 +115,14 @@ export class StateUpkeep {
     this.step(({ keysLeft }) => {
       if (keysLeft === 0) this.isMerging = false;
       else if (this.changeCount === counted) next();
-      else clock.after(stepMs, next);
+      else clock.after(pace.store.stepMs, next);
     });
   }
 
   private step(done: (progress: MergeProgress) => void): void {
     const keys = this.stepKeys;
     this.options.state.mergeStep(keys, (progress) => {
-      const fitting = Math.round(keys * Math.min(2, stepMs / progress.durationMs));
+      const fitting = nextStepRows(keys, progress.durationMs);
       if (progress.keysLeft > 0) this.stepKeys = Math.min(Math.max(fitting, stepKeysMin), stepKeysMax);
       done(progress);
     });

@@ -6,6 +6,7 @@ import { createHash } from "node:crypto";
 import { type SnapshotEnd, SnapshotPart, type SnapshotStart } from "../../../proto/gen/internal/raft.js";
 import { Code } from "../../../proto/status.js";
 import { linkSignals, onAbort } from "../../base/async/abort.js";
+import { pace, RateLimiter } from "../../base/files/pacing.js";
 import { invariant } from "../../base/invariant.js";
 import { encodeFrame, frameHeaderBytes, writeFrameHeader } from "../../grpc/frames.js";
 import { framePayloadBytes } from "../../http2/protocol.js";
@@ -48,13 +49,6 @@ const chunkParts = 32;
 const chunkCount = 4;
 /** Protobuf tag of `SnapshotPart.data`: field 2, length-delimited. */
 const dataTag = (2 << 3) | 2;
-/**
- * Rate limit for a transfer. On a machine with few CPUs, an unthrottled transfer doubles request latency on the leader. The limit keeps
- * that latency low, at the cost of a slower catch-up for the lagging member.
- */
-const bytesPerSecondMax = 160 * 1024 * 1024;
-/** Maximum burst after the transfer has stalled, expressed as ms of sending at the rate limit. */
-const burstMs = 10;
 const replyBytesMax = 1024;
 
 /**
@@ -172,7 +166,7 @@ class SnapshotCall {
   /** Callbacks that resolve the pending writes. */
   private readonly waiting = new Set<() => void>();
   /** The time at which all bytes so far would have been sent if the transfer ran exactly at the rate limit. */
-  private throttledUntilMs = -Infinity;
+  private readonly limiter = new RateLimiter(pace.snapshotSend);
 
   constructor(route: SnapshotRoute) {
     const { connection, headers, clock, onSent } = route;
@@ -209,8 +203,7 @@ class SnapshotCall {
   /** Waits as long as the rate limit requires after sending `sentBytes`. */
   async throttle(sentBytes: number): Promise<void> {
     const nowMs = this.clock.monotonicMs();
-    this.throttledUntilMs = Math.max(this.throttledUntilMs, nowMs - burstMs) + (sentBytes / bytesPerSecondMax) * 1000;
-    const waitMs = this.throttledUntilMs - nowMs;
+    const waitMs = this.limiter.reserve(sentBytes, nowMs) - nowMs;
     if (waitMs > 0) await new Promise<void>((resolve) => void this.clock.after(waitMs, resolve));
   }
 

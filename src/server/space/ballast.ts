@@ -7,6 +7,7 @@ import { rmSync, statSync } from "node:fs";
 import { open, statfs } from "node:fs/promises";
 import { join } from "node:path";
 import { freeBytesIn } from "../../base/files/free-space.js";
+import { pace } from "../../base/files/pacing.js";
 import { type DiskSpace, freeBytesMin, workBytes } from "./policy/disk-thresholds.js";
 
 export async function diskSpace(dir: string): Promise<DiskSpace> {
@@ -14,8 +15,6 @@ export async function diskSpace(dir: string): Promise<DiskSpace> {
   return { freeBytes: freeBytesIn(stats), totalBytes: stats.blocks * stats.bsize };
 }
 
-/** The ballast is written and synced in steps of this size, because one large fsync would delay the fsyncs of the Raft log. */
-const stepBytes = 1024 * 1024;
 const fileMode = 0o600;
 
 export const ballastFile = "ballast";
@@ -38,11 +37,15 @@ export function lacksBallast(dir: string, space: DiskSpace): boolean {
 /** Writes the ballast. If a write fails, removes the file and rejects with the system error. */
 export async function writeBallast(dir: string, space: DiskSpace, signal: AbortSignal): Promise<void> {
   // Use random data, because some file systems do not allocate space for zeros.
-  const randomData = randomFillSync(Buffer.allocUnsafe(stepBytes));
+  const randomData = randomFillSync(Buffer.allocUnsafe(pace.ballast.stepBytes));
   const file = await open(join(dir, ballastFile), "w", fileMode);
   try {
-    for (let remainingBytes = workBytes(space); remainingBytes > 0 && !signal.aborted; remainingBytes -= stepBytes) {
-      await file.write(randomData, 0, Math.min(remainingBytes, stepBytes));
+    for (
+      let remainingBytes = workBytes(space);
+      remainingBytes > 0 && !signal.aborted;
+      remainingBytes -= pace.ballast.stepBytes
+    ) {
+      await file.write(randomData, 0, Math.min(remainingBytes, pace.ballast.stepBytes));
       await file.datasync();
     }
   } catch (error) {

@@ -1,4 +1,6 @@
 /** Slows down a copy of the state on the helper thread, so that the Raft log's fsync never waits behind much of the copy's data. */
+
+import { pace } from "../../base/files/pacing.js";
 import { limitGarbage } from "../../runtime/bun-garbage.js";
 import type { Throttle } from "../sqlite/copy-rows.js";
 import { ExportFailed } from "../sqlite/storage-errors.js";
@@ -8,8 +10,6 @@ const mebibyte = 1024 * 1024;
 const averageMs = 5000;
 /** A member that has applied nothing for this long has no writes to protect. */
 const idleMs = 10_000;
-/** The speed limit of a throttled copy, and its assumed speed: 64 MiB/s. */
-const copiedBytesPerMs = (64 * mebibyte) / 1000;
 /** The Raft log retains the entries that are applied during a defragmentation, which fails once they exceed twice this size. */
 const retainedBytesMax = 128 * mebibyte;
 
@@ -38,7 +38,7 @@ export class CopyPolicy {
 
   /** Returns whether to throttle the copy: not without writes, nor if so many arrive that a slow copy might not catch up with them. */
   startCopy(stateBytes: number, nowMs: number): boolean {
-    this.endMs = nowMs + stateBytes / copiedBytesPerMs;
+    this.endMs = nowMs + stateBytes / pace.copy.bytesPerMs;
     this.retainedBytes = 0;
     Atomics.store(this.signals, hurryAt, 0);
     return nowMs - this.appliedMs < idleMs && this.hasRoom(nowMs);
@@ -59,8 +59,6 @@ export class CopyPolicy {
   }
 }
 
-/** Duration of the work between two pauses. */
-const sliceMs = 2;
 const sleepMsMax = 50;
 
 /**
@@ -80,12 +78,12 @@ export class CopyThrottle implements Throttle {
 
   pause(flush?: () => number): void {
     const workedMs = performance.now() - this.sliceStartMs;
-    if (workedMs < sliceMs) return;
+    if (workedMs < pace.copy.stepMs) return;
     if (Atomics.load(this.signals, stopAt) !== 0) throw new ExportFailed("the member is stopping");
     limitGarbage();
     if (!this.isSuspended) {
       const sleepMs =
-        flush === undefined ? workedMs : flush() / copiedBytesPerMs - (performance.now() - this.sliceStartMs);
+        flush === undefined ? workedMs : flush() / pace.copy.bytesPerMs - (performance.now() - this.sliceStartMs);
       if (sleepMs > 0) Atomics.wait(this.signals, stopAt, 0, Math.min(sleepMs, sleepMsMax));
     }
     this.sliceStartMs = performance.now();

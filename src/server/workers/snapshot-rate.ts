@@ -3,15 +3,14 @@
  * thread, and every put has to wait for it. The limit is a rate and not a fixed pause, so that it adds no delay when a heavy load already
  * slows down the transfer.
  */
+import { pace, RateLimiter } from "../../base/files/pacing.js";
 
-/** The limit for all snapshots together: 128 MiB/s. */
-const bytesPerMs = (128 * 1024 * 1024) / 1000;
 /** The limit ends this long after the last applied entry. */
 const busyMs = 250;
 
 export class SnapshotRate {
   private appliedMs = Number.NEGATIVE_INFINITY;
-  private dueMs = 0;
+  private readonly limiter = new RateLimiter(pace.snapshotRead);
 
   applied(nowMs: number): void {
     this.appliedMs = nowMs;
@@ -19,8 +18,6 @@ export class SnapshotRate {
 
   /** Call when a read starts. Returns the time before which it should not complete. */
   reserve(bytes: number, nowMs: number): number {
-    const isBusy = nowMs - this.appliedMs < busyMs;
-    this.dueMs = isBusy ? Math.max(this.dueMs, nowMs) + bytes / bytesPerMs : nowMs;
-    return this.dueMs;
+    return nowMs - this.appliedMs < busyMs ? this.limiter.reserve(bytes, nowMs) : nowMs;
   }
 }

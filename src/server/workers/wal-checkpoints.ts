@@ -5,6 +5,7 @@
 import { close, fstatSync, openSync } from "node:fs";
 import { syncDataAsync } from "../../base/files/disk-sync.js";
 import { freeInSteps, isLockedElsewhere } from "../../base/files/free-in-steps.js";
+import { pace } from "../../base/files/pacing.js";
 import { asFailure } from "../sqlite/storage-errors.js";
 import type { CheckpointPart } from "../state/types.js";
 import type { DatabaseFiles } from "./page-reader.js";
@@ -37,11 +38,6 @@ const unsyncedPagesMax = 512;
 
 /** A larger WAL file is shrunk in steps before it is truncated. */
 const truncatedBytesMax = 16 * 1024 * 1024;
-/** Pause between those steps. It is short, because the WAL cannot be truncated before the last one. */
-const shrinkPauseMs = 4;
-
-/** Pause between syncs of the state file during a checkpoint. */
-const syncPauseMs = 2;
 
 /**
  * Schedules the syncs and checkpoints of one state file. Keeps descriptors of the file and its WAL open until
@@ -166,7 +162,7 @@ export class Checkpoints {
     if (this.stopped) return;
     const bytes = this.wal.sizeBytes();
     if (bytes >= previousBytes) return then();
-    this.options.checkpointRest("shrink", () => setTimeout(() => this.shrink(then, bytes), shrinkPauseMs));
+    this.options.checkpointRest("shrink", () => setTimeout(() => this.shrink(then, bytes), pace.walShrink.pauseMs));
   }
 
   private isDue(): boolean {
@@ -243,7 +239,7 @@ class SyncedFile {
   syncWhile(work: (done: () => void) => void, done: () => void): void {
     let working = true;
     const next = (): void => {
-      const then = working ? (): unknown => setTimeout(next, syncPauseMs) : done;
+      const then = working ? (): unknown => setTimeout(next, pace.checkpoint.pauseMs) : done;
       if (!this.sync(then)) done();
     };
     work(() => {

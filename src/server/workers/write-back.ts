@@ -5,9 +5,7 @@
  */
 import { type FileHandle, open } from "node:fs/promises";
 import { setTimeout as delay } from "node:timers/promises";
-
-/** Pause between syncs. It is the shortest delay that a timer supports, so that each sync has little to write. */
-const syncPauseMs = 1;
+import { pace } from "../../base/files/pacing.js";
 
 export class WriteBack {
   private readonly running: Promise<void>;
@@ -58,5 +56,5 @@ export class WriteBack {
 
 /** Waits between two syncs. The timer does not keep the process alive. */
 async function pauseBetweenSyncs(): Promise<void> {
-  await delay(syncPauseMs, undefined, { ref: false });
+  await delay(pace.writeBack.pauseMs, undefined, { ref: false });
 }

@@ -3,7 +3,8 @@ import { lstatSync, readdirSync, renameSync } from "node:fs";
 import { type FileHandle, open, rm } from "node:fs/promises";
 import { join } from "node:path";
 import { syncHandle } from "../../../base/files/disk-sync.js";
-import { freeInSteps, freeStepBytes } from "../../../base/files/free-in-steps.js";
+import { freeInSteps } from "../../../base/files/free-in-steps.js";
+import { pace } from "../../../base/files/pacing.js";
 import type { Logger } from "../../../runtime/logger.js";
 import { removeDatabase } from "../../sqlite/data-directory-files.js";
 import type { FileReader, FileWriter, SnapshotFiles } from "../types.js";
@@ -120,7 +121,7 @@ class Removals {
 
   private async delete(path: string): Promise<void> {
     const found = lstatSync(path);
-    await using file = found.isFile() && found.size > freeStepBytes ? await open(path, "r+") : undefined;
+    await using file = found.isFile() && found.size > pace.free.stepBytes ? await open(path, "r+") : undefined;
     await rm(path, { force: true });
     if (file !== undefined) await freeInSteps(file.fd, this.pacing.signal);
   }
