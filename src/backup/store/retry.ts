@@ -1,11 +1,11 @@
 /** Retries the temporary failures of a store with exponential backoff and jitter. */
 import { sleep } from "../../base/async/abort.js";
+import { backoffMs } from "../../base/async/timers.js";
 import { StoreError, type StoreFailure, type StoreOptions } from "./types.js";
 
 export const defaultStallMs = 30_000;
 const defaultRetryMs = 60_000;
-const firstDelayMs = 100;
-const delayMsMax = 5000;
+const backoff = { baseMs: 100, maxMs: 5000 };
 
 /** The failure of one attempt. The message is only the cause; {@link Retries} adds the operation. */
 export class AttemptError extends Error {
@@ -73,8 +73,7 @@ export class Retries {
     const leftMs = this.#deadline - performance.now();
     if (leftMs <= error.retryAfterMs) throw this.#toStoreError(error);
     this.#options.onRetry?.(this.#toStoreError(error));
-    const backoffMs = Math.min(delayMsMax, firstDelayMs * 2 ** this.#failures++) * (0.5 + Math.random() / 2);
-    await sleep(Math.min(leftMs, error.retryAfterMs + backoffMs), this.#signal);
+    await sleep(Math.min(leftMs, error.retryAfterMs + backoffMs(backoff, this.#failures++, 0.5)), this.#signal);
     this.#signal.throwIfAborted();
   }
 

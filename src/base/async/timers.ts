@@ -1,4 +1,4 @@
-/** Timers that never fire early, backoff after conflicts, and waiting for pending I/O events. */
+/** Timers that never fire early, exponential backoff, and waiting for pending I/O events. */
 
 /** Maximum delay of a Node timer. With a longer delay, the timer fires immediately. */
 export const timerMsMax: number = 2 ** 31 - 1;
@@ -38,14 +38,22 @@ export function after(ms: number, callback: () => void): Timer {
   return timer;
 }
 
-const conflictMs = { base: 5, max: 500 };
-
 /**
- * Returns the delay before retrying a write that has conflicted `conflicts` times. Uses exponential backoff with full jitter, so that the
- * same writers are unlikely to collide again.
+ * Returns a delay that doubles with each earlier failure. `jitter` is the share of it that is random, so that callers that failed together
+ * do not retry together.
  */
+export function backoffMs(
+  limits: { readonly baseMs: number; readonly maxMs: number },
+  earlierFailures: number,
+  jitter = 0,
+): number {
+  const longestMs = Math.min(limits.maxMs, limits.baseMs * 2 ** Math.min(earlierFailures, 20));
+  return jitter === 0 ? longestMs : longestMs * (1 - jitter + jitter * Math.random());
+}
+
+/** Returns the delay before retrying a write that has conflicted `conflicts` times. */
 export function conflictBackoffMs(conflicts: number): number {
-  return Math.random() * Math.min(conflictMs.max, conflictMs.base * 2 ** Math.min(conflicts, 10));
+  return backoffMs({ baseMs: 5, maxMs: 500 }, conflicts, 1);
 }
 
 /**

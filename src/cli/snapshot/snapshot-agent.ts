@@ -4,6 +4,7 @@
  */
 
 import { lacksPassword } from "../../admin/connection/endpoints.js";
+import { backoffMs } from "../../base/async/timers.js";
 import { toError } from "../../base/error-values.js";
 import { abortOnInterrupt, reraiseSignal } from "../../base/signals.js";
 import { badArguments, ExitCode, quietFailure } from "../failure.js";
@@ -85,9 +86,7 @@ type Attempt =
   /** The cleanup error has been reported. */
   | { readonly kind: "saved"; readonly cleanupError: Error | undefined };
 
-/** Initial retry delay. The delay doubles after each failure, up to `retryMsMax` or the snapshot interval, whichever is shorter. */
-const retryMsMin = 10_000;
-const retryMsMax = 5 * 60 * 1000;
+const backoff = { baseMs: 10_000, maxMs: 5 * 60_000 };
 
 class SnapshotAgent {
   readonly #options: AgentOptions;
@@ -133,7 +132,7 @@ class SnapshotAgent {
   /** Reports a failure, and returns the time of the next attempt. */
   async #scheduleRetry(error: unknown, earlierFailures: number): Promise<DueTime> {
     const { intervalMs, report } = this.#options;
-    const due = new DueTime(Math.min(retryMsMin * 2 ** earlierFailures, retryMsMax, intervalMs));
+    const due = new DueTime(Math.min(backoffMs(backoff, earlierFailures), intervalMs));
     await report("warn", "snapshot failed", { error: failureReason(error), next: due.toISOString() });
     return due;
   }
@@ -141,7 +140,7 @@ class SnapshotAgent {
   /** Retries the after-save command until it has succeeded for all snapshots or the next snapshot is due. */
   async #followUntil(due: DueTime, signal: AbortSignal): Promise<void> {
     for (let failures = 0; (await this.#follow(signal)) !== undefined; failures++) {
-      const delayMs = Math.min(retryMsMin * 2 ** failures, retryMsMax);
+      const delayMs = backoffMs(backoff, failures);
       if (delayMs >= due.leftMs || !(await new DueTime(delayMs).wait(signal))) return;
     }
   }

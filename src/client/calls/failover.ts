@@ -27,6 +27,7 @@
  */
 import type { ResponseHeader } from "../../../proto/gen/etcd/rpc.js";
 import { Code } from "../../../proto/status.js";
+import { backoffMs } from "../../base/async/timers.js";
 import { isError } from "../../base/error-values.js";
 import { throwIfAborted } from "../../base/stack-traces.js";
 import { type EtcdError, isEtcdError, type Outcome } from "../errors.js";
@@ -54,7 +55,7 @@ import {
 import { type ClientContext, ForeignClusterError } from "./client-context.js";
 import { connectEndpoint, LostConnectRace } from "./connect-race.js";
 import type { CallOptions, Target } from "./options.js";
-import { backoffMs, classifyFailure, type FailureClassification } from "./retry.js";
+import { classifyFailure, type FailureClassification } from "./retry.js";
 import { authMethods, kvMethods, queues, sdkMethodName, serializableRange } from "./rpc-table.js";
 
 /** Maximum time to retry a write that gets "no leader". Lets an election finish, but fails a call to a minority partition quickly. */
@@ -360,7 +361,7 @@ export class Attempts {
   }
 
   private async backOff(msMax = Number.POSITIVE_INFINITY): Promise<void> {
-    const backoff = backoffMs(this.#context.settings.retry, this.backoffCount++);
+    const backoff = backoffMs(this.#context.settings.retry, this.backoffCount++, 1);
     await this.scope.sleep(Math.max(0, Math.min(backoff, msMax)));
     this.checkBounds();
   }

@@ -4,7 +4,6 @@
  */
 import { Code, type StatusName } from "../../../proto/status.js";
 import { type EtcdErrorCode, type Outcome, statusName } from "../errors.js";
-import type { RetryPolicy } from "../options.js";
 import type { MethodFacts, TransportError } from "../transport/transport.js";
 
 /**
@@ -186,9 +185,4 @@ function toErrorCode(grpcStatus: number): EtcdErrorCode {
       return "Unsupported";
   }
   return "Other";
-}
-
-/** Exponential backoff with full jitter, so that clients that failed together do not retry together. */
-export function backoffMs(policy: RetryPolicy, backoffCount: number): number {
-  return Math.random() * Math.min(policy.maxMs, policy.baseMs * 2 ** Math.min(backoffCount, 20));
 }

@@ -4,7 +4,7 @@
  */
 import { Code } from "../../../proto/status.js";
 import { onAbort } from "../../base/async/abort.js";
-import { timerMsMax } from "../../base/async/timers.js";
+import { backoffMs, timerMsMax } from "../../base/async/timers.js";
 import { isError } from "../../base/error-values.js";
 import { litecdVersion } from "../../base/versions.js";
 import { frameHeaderBytes, writeFrameHeader } from "../../grpc/frames.js";
@@ -27,7 +27,7 @@ import {
 } from "./transport.js";
 
 /** Reconnect backoff, measured from the start of the failed attempt. The delays are short, because calls have their own retry backoff. */
-const reconnectBackoffMs = { first: 100, max: 1_000 };
+const reconnectBackoff = { baseMs: 100, maxMs: 1_000 };
 
 /** Largest length that a gRPC frame header can hold. */
 const messageBytesMax = 2 ** 32 - 1;
@@ -159,8 +159,7 @@ class GrpcConnection implements Connection {
       this.failures = 0;
       this.emit({ type: "connected", durationMs: performance.now() - startedMs });
     } catch (error) {
-      const { first, max } = reconnectBackoffMs;
-      this.failure = { error, untilMs: startedMs + Math.min(max, first * 2 ** this.failures++) };
+      this.failure = { error, untilMs: startedMs + backoffMs(reconnectBackoff, this.failures++) };
       this.emitFailure(error, performance.now() - startedMs);
       throw error;
     } finally {

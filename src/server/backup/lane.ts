@@ -1,4 +1,6 @@
 /** Runs one kind of backup work at a time, with exponential backoff after a failure. */
+
+import { backoffMs } from "../../base/async/timers.js";
 import type { Clock } from "../../runtime/clock.js";
 
 interface LaneOptions {
@@ -17,7 +19,7 @@ export class Lane {
   hasFailed = false;
   readonly #options: LaneOptions;
   #running: { readonly ended: Promise<void>; readonly controller: AbortController } | undefined;
-  #backoffMs = backoffMsMin;
+  #failures = 0;
   #retryAtMs = 0;
   #startedMs = 0;
 
@@ -63,12 +65,12 @@ export class Lane {
     try {
       await work(signal);
       this.hasFailed = false;
-      this.#backoffMs = backoffMsMin;
+      this.#failures = 0;
     } catch (error) {
       if (!signal.aborted) {
         this.hasFailed = true;
-        this.#retryAtMs = clock.monotonicMs() + this.#backoffMs;
-        this.#backoffMs = Math.min(2 * this.#backoffMs, backoffMsMax);
+        this.#retryAtMs =
+          clock.monotonicMs() + backoffMs({ baseMs: backoffMsMin, maxMs: backoffMsMax }, this.#failures++);
         onFailure(error);
       }
     }

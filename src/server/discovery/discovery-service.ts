@@ -8,6 +8,7 @@
  * - `/_etcd/registry/<token>/members/<member id>` holds `name=url,name=url`.
  */
 import { pause } from "../../base/async/cancellation.js";
+import { backoffMs } from "../../base/async/timers.js";
 import {
   type ClientOptions,
   createClient,
@@ -22,8 +23,7 @@ import type { Logger } from "../../runtime/logger.js";
 import type { DiscoveryService } from "../config/config.js";
 import { DiscoveryFailed } from "./discovery-failed.js";
 
-const retryFirstMs = 1000;
-const retryMaxMs = 30_000;
+const backoff = { baseMs: 1000, maxMs: 30_000 };
 
 export interface ServiceDependencies {
   readonly clock: Clock;
@@ -42,7 +42,7 @@ export async function discoverByService(
   { clock, logger, signal }: ServiceDependencies,
 ): Promise<readonly string[]> {
   await using client = createClient(clientOptions(service));
-  for (let delayMs = retryFirstMs; ; delayMs = Math.min(2 * delayMs, retryMaxMs)) {
+  for (let failures = 0; ; failures++) {
     try {
       return await registerMember({ ...self, token: service.token }, { client, logger, signal });
     } catch (error) {
@@ -50,6 +50,7 @@ export async function discoverByService(
       if (!isEtcdError(error)) throw error;
       const reason = `request to the discovery service at ${splitEndpoints(service.endpoints).join(",")} failed: ${error.message}`;
       if (!error.retryable) throw new DiscoveryFailed(reason, { cause: error });
+      const delayMs = backoffMs(backoff, failures);
       logger.warn("retry connecting to discovery service", { reason, backoff: `${delayMs / 1000}s` });
       await pause(clock, delayMs, signal).catch(() => signal.throwIfAborted());
     }

@@ -8,6 +8,7 @@
 import { connect } from "node:net";
 import { Receipt } from "../../../proto/gen/internal/raft.js";
 import { onAbort, unlessAborted } from "../../base/async/abort.js";
+import { backoffMs } from "../../base/async/timers.js";
 import { frameHeaderBytes, writeFrameHeader } from "../../grpc/frames.js";
 import type { FieldMap } from "../../http2/headers.js";
 import type { Clock, Random } from "../../runtime/clock.js";
@@ -49,7 +50,7 @@ export interface LaneEvents {
   receipt(roundTripMs: number): void;
 }
 
-const backoffMs = { first: 50, max: 1_000 };
+const backoff = { baseMs: 50, maxMs: 1_000 };
 /**
  * Maximum multiplier for the handshake timeout, which doubles whenever it expires. A handshake might never finish within a short timeout on
  * a busy machine, or if the peer checks the names in this member's certificate with a slow name server.
@@ -267,7 +268,7 @@ export class Lane {
 
   private async backOff(failures: number): Promise<void> {
     const { clock, random } = this.options;
-    const longestMs = Math.min(backoffMs.first * 2 ** Math.min(failures - 1, 10), backoffMs.max);
+    const longestMs = backoffMs(backoff, failures - 1);
     // Half of the delay is jitter, so that members that disconnected together do not all redial together.
     const delayMs = longestMs / 2 + random.below(longestMs / 2 + 1);
     if (this.end.signal.aborted) return;

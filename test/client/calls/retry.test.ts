@@ -1,7 +1,7 @@
 /** Retry rules: which calls are retried after which failures, tested with a scripted transport. */
 import { afterEach, describe, expect, it, vi } from "vitest";
 import { Code, type StatusName, status } from "../../../proto/status.js";
-import { backoffMs } from "../../../src/client/calls/retry.js";
+import { backoffMs } from "../../../src/base/async/timers.js";
 import {
   type ClientOptions,
   CompactedError,
@@ -376,7 +376,7 @@ describe("the timeout of a call", () => {
 describe("the backoff between attempts", () => {
   it("is random, with an upper bound that doubles up to maxMs", () => {
     const policy = { maxAttempts: 9, baseMs: 25, maxMs: 1_000 };
-    const limits = (): number[] => [0, 1, 2, 3, 5, 6, 99].map((pauses) => backoffMs(policy, pauses));
+    const limits = (): number[] => [0, 1, 2, 3, 5, 6, 99].map((pauses) => backoffMs(policy, pauses, 1));
     vi.spyOn(Math, "random").mockReturnValue(1);
     expect(limits()).toEqual([25, 50, 100, 200, 800, 1_000, 1_000]);
     vi.spyOn(Math, "random").mockReturnValue(0.5);

@@ -26,7 +26,7 @@ import {
   type WatchResponse,
 } from "../../../../proto/gen/etcd/rpc.js";
 import { Code, type StatusName, status } from "../../../../proto/status.js";
-import { after, type Timer } from "../../../base/async/timers.js";
+import { after, backoffMs, type Timer } from "../../../base/async/timers.js";
 import { isError } from "../../../base/error-values.js";
 import { statusName } from "../../errors.js";
 import { type Duplex, TransportError } from "../../transport/transport.js";
@@ -58,7 +58,7 @@ const heldMax = 64;
  * Retry settings for checks. A check can time out, because a server drops markers while the stream's queue is full. The timeout and the
  * backoff double with each failed check.
  */
-const retry = { timeoutMs: 2_000, backoffMs: 200, doublingsMax: 6 };
+const retry = { timeout: { baseMs: 2_000, maxMs: 128_000 }, backoff: { baseMs: 200, maxMs: 12_800 } };
 
 /**
  * Auth errors that Status can return. Such an error means that no checks are needed, because the affected etcd versions do not require
@@ -228,7 +228,7 @@ export class CheckedProgress implements WatchDuplex {
     const revision = this.held.at(-1)?.header?.revision;
     if (revision === undefined || this.isOver) return;
     this.check = { revision, sent: [], awaited: new Set(), isBehind: false };
-    this.timer = after(retry.timeoutMs * 2 ** this.failures, () => this.failCheck()).unref();
+    this.timer = after(backoffMs(retry.timeout, this.failures), () => this.failCheck()).unref();
     this.sendWave(this.check);
   }
 
@@ -294,8 +294,7 @@ export class CheckedProgress implements WatchDuplex {
    */
   private failCheck(): void {
     this.endCheck();
-    this.timer = after(Math.random() * retry.backoffMs * 2 ** this.failures, () => this.beginCheck()).unref();
-    this.failures = Math.min(retry.doublingsMax, this.failures + 1);
+    this.timer = after(backoffMs(retry.backoff, this.failures++, 1), () => this.beginCheck()).unref();
   }
 
   /** Cancels the markers, because a server keeps a compacted watcher until the client cancels it. */

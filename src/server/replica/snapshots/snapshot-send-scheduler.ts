@@ -5,6 +5,7 @@
  */
 
 import { pause } from "../../../base/async/cancellation.js";
+import { backoffMs } from "../../../base/async/timers.js";
 import { errorMessage } from "../../../base/error-values.js";
 import type { Clock } from "../../../runtime/clock.js";
 import type { Logger } from "../../../runtime/logger.js";
@@ -44,7 +45,7 @@ export class SnapshotSender {
   private readonly options: SnapshotSenderOptions;
   private readonly inFlight = new Set<MemberId>();
   private readonly pins = new Map<MemberId, Pin>();
-  private readonly backoffFactors = new Map<MemberId, number>();
+  private readonly failures = new Map<MemberId, number>();
 
   constructor(options: SnapshotSenderOptions) {
     this.options = options;
@@ -80,18 +81,18 @@ export class SnapshotSender {
     try {
       const index = await this.deliver(peer);
       this.pins.set(peer, { index, sentMs: clock.monotonicMs() });
-      this.backoffFactors.delete(peer);
+      this.failures.delete(peer);
       logger.info("sent a snapshot", { "remote-peer-id": peer, "snapshot-index": index });
     } catch (error) {
       // The peer may be down, out of space or already caught up. The core requests another snapshot if one is still needed.
       ok = false;
       this.pins.delete(peer);
-      const factor = error instanceof SnapshotCancelled ? backoffFactorMax : (this.backoffFactors.get(peer) ?? 1);
-      this.backoffFactors.set(peer, Math.min(2 * factor, backoffFactorMax));
+      const failures = error instanceof SnapshotCancelled ? Infinity : (this.failures.get(peer) ?? 0);
+      this.failures.set(peer, failures + 1);
       logger.warn("failed to send a snapshot", { "remote-peer-id": peer, error });
       // If the damage is in this member's state, every snapshot has it. The scrubber then stops this member, and another leader takes over.
       if (describesDamage(errorMessage(error))) scrubber.scrubNow();
-      await pause(clock, factor * retryMs);
+      await pause(clock, backoffMs({ baseMs: retryMs, maxMs: backoffFactorMax * retryMs }, failures));
     }
     this.inFlight.delete(peer);
     step({ kind: "snapshotSent", peer, ok });
