@@ -1,8 +1,9 @@
 /** Log destinations, log file rotation, and changing the log level at runtime. */
-import { closeSync, createReadStream, createWriteStream, fstatSync, openSync, renameSync, writeSync } from "node:fs";
-import { readdir, rename, rm } from "node:fs/promises";
+import { closeSync, createReadStream, fstatSync, openSync, renameSync, writeSync } from "node:fs";
+import { readdir, rm } from "node:fs/promises";
 import { dirname, extname, join, resolve } from "node:path";
 import { pipeline } from "node:stream/promises";
+import { writeAtomically } from "../base/files/atomic-write.js";
 import { createLogger, type Logger, type LogLevel } from "../runtime/logger.js";
 import type { LogConfig, LogOutput, LogRotation } from "./config/config.js";
 
@@ -160,11 +161,13 @@ function timeText(now: Date, localTime: boolean): string {
   return shown.toISOString().replaceAll(":", "-").replace("Z", "");
 }
 
-/** Compresses to a temporary file, which is renamed once it is complete. */
+/** Removes the original only once the compressed file is durable. */
 async function compressFile(path: string): Promise<void> {
   const { createGzip } = await import("node:zlib");
-  const unfinished = `${path}.gz.tmp`;
-  await pipeline(createReadStream(path), createGzip(), createWriteStream(unfinished, { mode: 0o600 }));
-  await rename(unfinished, `${path}.gz`);
+  await writeAtomically(`${path}.gz`, ".tmp", ({ write }) =>
+    pipeline(createReadStream(path), createGzip(), async (parts: AsyncIterable<Buffer>) => {
+      for await (const part of parts) await write(part);
+    }),
+  );
   await rm(path, { force: true });
 }

@@ -1,9 +1,10 @@
 /** Diagnoses an unresponsive endpoint with a connection attempt and plaintext HTTP requests. */
 
-import { get as httpGet, type RequestOptions } from "node:http";
+import { type RequestOptions, request } from "node:http";
 import { connect, type LookupFunction, type NetConnectOpts, type Socket } from "node:net";
 import { after } from "../../base/async/timers.js";
 import { errorCode } from "../../base/error-values.js";
+import { readBody, responseTo } from "../../base/net/http-body.js";
 import { type PlaintextResponse, probePlaintext } from "../../base/net/plaintext-probe.js";
 import { EndpointError, type EndpointUrl, parseEndpoint } from "../../client/transport/endpoint-urls.js";
 import { lookUpHost } from "./host-lookup.js";
@@ -89,7 +90,6 @@ const connectErrorTexts: Readonly<Record<string, string>> = {
   EACCES: "permission denied",
 };
 
-const timeoutCode = "ETIMEDOUT";
 const tlsRequiredMessage =
   "the server does not accept plaintext; if it uses TLS, prefix the endpoint with https:// (see also --cacert)";
 
@@ -111,11 +111,12 @@ const noHttp1Messages: Readonly<Record<PlaintextResponse, string>> = {
 
 /** Diagnoses an address that accepts connections by requesting `/version`. etcd and litecd serve HTTP on their gRPC port. */
 async function diagnoseProtocol(address: SocketAddress): Promise<string | undefined> {
+  const signal = AbortSignal.timeout(timeoutMs);
   let body: string;
   try {
-    body = await fetchBody({ ...address, path: "/version", agent: false });
-  } catch (error) {
-    if (errorCode(error) === timeoutCode) return silentMessage;
+    body = await fetchBody({ ...address, path: "/version", signal });
+  } catch {
+    if (signal.aborted) return silentMessage;
     return noHttp1Messages[await probePlaintext(toConnectOptions(address), timeoutMs)];
   }
   // Go's TLS server responds to a plaintext request with a plaintext HTTP error.
@@ -125,30 +126,14 @@ async function diagnoseProtocol(address: SocketAddress): Promise<string | undefi
 
 /** Diagnoses an HTTP server that has no `/version`. The gRPC proxies of etcd and litecd are recognized by their own metrics. */
 async function diagnoseProxy(address: SocketAddress): Promise<string | undefined> {
-  const read = (path: string): Promise<string> => fetchBody({ ...address, path, agent: false }).catch(() => "");
+  const read = (path: string): Promise<string> =>
+    fetchBody({ ...address, path, signal: AbortSignal.timeout(timeoutMs) }).catch(() => "");
   if (!/^# HELP (?:etcd|litecd|grpc)_/m.test(await read("/proxy/metrics"))) return "the server is not an etcd server";
   if ((await read("/health")).includes('"health":"true"')) return undefined;
   return "the server is a gRPC proxy that fails its health check; its members may be down or have no quorum";
 }
 
-/** Resolves to the start of the response body. The body is cut short after `bodyBytesMax` bytes or `timeoutMs`, since it may be endless. */
-function fetchBody(options: RequestOptions): Promise<string> {
-  return new Promise((resolve, reject) => {
-    let body: string | undefined;
-    const finish = (): void => {
-      if (body === undefined) reject(Object.assign(new Error("timeout"), { code: timeoutCode }));
-      else resolve(body);
-      request.destroy();
-    };
-    const timer = after(timeoutMs, finish);
-    const request = httpGet(options, (response) => {
-      body = "";
-      response.setEncoding("latin1").on("data", (part: string) => {
-        body = `${body}${part}`;
-        if (body.length >= bodyBytesMax) finish();
-      });
-      response.once("error", reject).once("end", finish);
-    });
-    request.on("error", reject).once("close", timer.cancel);
-  });
+/** Resolves to the start of the response body, which may be endless. */
+async function fetchBody(options: RequestOptions): Promise<string> {
+  return (await readBody(await responseTo(request({ ...options, agent: false })), bodyBytesMax)).text;
 }

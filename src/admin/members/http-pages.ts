@@ -1,8 +1,9 @@
 /** Fetches the HTTP pages that servers provide alongside gRPC, such as `/metrics`. */
 import { readFileSync } from "node:fs";
-import { type ClientRequest, type IncomingMessage, request as plainRequest } from "node:http";
+import { type ClientRequest, request as plainRequest } from "node:http";
 import { request as secureRequest } from "node:https";
 import { errorCode } from "../../base/error-values.js";
+import { readBody, responseTo } from "../../base/net/http-body.js";
 import type { Pem, TlsOptions } from "../../client/index.js";
 import { lookUpHost } from "./host-lookup.js";
 
@@ -77,34 +78,19 @@ function pemOption<Name extends string>(name: Name, pem: Pem | undefined): { [N 
   return { [name]: value } as { [N in Name]?: string | Buffer };
 }
 
-function sendRequest(request: ClientRequest): Promise<Page> {
-  return new Promise((resolve, reject) => {
+async function sendRequest(request: ClientRequest): Promise<Page> {
+  const response = await responseTo(request).catch((error: Error) => {
     // A port that serves only gRPC closes an HTTP/1 connection, or responds with HTTP/2 frames or a TLS alert.
-    request.once("error", (error) =>
-      reject(
-        /^(?:ECONNRESET|EPROTO|HPE_|ERR_SSL_|Malformed_HTTP)/.test(errorCode(error))
-          ? new PageNotServed(error.message, { cause: error })
-          : error,
-      ),
-    );
-    request.once("response", (response) => void readBody(response).then(resolve, reject));
-    request.end();
+    const isGrpcOnly = /^(?:ECONNRESET|EPROTO|HPE_|ERR_SSL_|Malformed_HTTP)/.test(errorCode(error));
+    throw isGrpcOnly ? new PageNotServed(error.message, { cause: error }) : error;
   });
-}
-
-async function readBody(response: IncomingMessage): Promise<Page> {
   const { statusCode = 0, headers } = response;
   if (statusCode !== 200) {
     response.destroy();
     throw new (statusCode < 500 ? PageNotServed : Error)(`unexpected HTTP status ${statusCode}`);
   }
-  const parts: Buffer[] = [];
-  let bytes = 0;
-  for await (const part of response as AsyncIterable<Buffer>) {
-    bytes += part.length;
-    if (bytes > pageBytesMax) throw new Error(`the page is larger than ${pageBytesMax / 1024 ** 2} MiB`);
-    parts.push(part);
-  }
+  const { text, error } = await readBody(response, pageBytesMax);
+  if (error !== undefined) throw error;
   const dateMs = Date.parse(headers.date ?? "");
-  return { text: Buffer.concat(parts).toString(), dateMs: Number.isNaN(dateMs) ? undefined : dateMs };
+  return { text, dateMs: Number.isNaN(dateMs) ? undefined : dateMs };
 }

@@ -1,7 +1,7 @@
 /** Stores the revision samples of periodic auto-compaction in the data directory. */
 import { readFileSync } from "node:fs";
-import { rename, writeFile } from "node:fs/promises";
 import { join } from "node:path";
+import { writeAtomically } from "../../base/files/atomic-write.js";
 import type { Clock } from "../../runtime/clock.js";
 import type { Logger } from "../../runtime/logger.js";
 import type { RevisionSample } from "./policy/compaction.js";
@@ -18,12 +18,11 @@ export interface RevisionHistory {
    * revision is above `newest`.
    */
   read(clock: Clocks, newest: number): readonly RevisionSample[];
-  /** Writes asynchronously and without fsync. Losing the samples only delays compaction. */
+  /** Writes in the background. Losing the samples only delays compaction. */
   write(clock: Clocks, samples: readonly RevisionSample[]): void;
 }
 
 const fileName = "revision-history.json";
-const fileMode = 0o600;
 /** Maximum number of samples to store. A retention period can be years long, so longer lists are thinned out evenly. */
 const samplesMax = 1000;
 
@@ -77,8 +76,7 @@ export class RevisionHistoryFile implements RevisionHistory {
 
   private async save(text: string): Promise<void> {
     try {
-      await writeFile(`${this.path}.tmp`, text, { mode: fileMode });
-      await rename(`${this.path}.tmp`, this.path);
+      await writeAtomically(this.path, ".tmp", ({ write }) => write(text));
     } catch (error) {
       this.logger.warn("failed to write the revision history for auto-compaction", { error });
     }
