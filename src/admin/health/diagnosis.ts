@@ -7,16 +7,21 @@ import { lookUpHost } from "../members/host-lookup.js";
 import { surveyMembers } from "../members/member-reachability.js";
 import { OperationError } from "../operation-error.js";
 import { addressChecks } from "./address-checks.js";
+import { alarmChecks } from "./alarm-checks.js";
 import { autoMaintenanceChecks } from "./auto-maintenance-checks.js";
 import { backupChecks } from "./backup-checks.js";
 import { describeSafeRevision, formatAge, formatSpan, toTimestamp } from "./backup-status.js";
 import { listed } from "./check-support.js";
+import { consistencyChecks } from "./consistency-checks.js";
 import { findWithoutLogin } from "./diagnosis-without-login.js";
-import { resourceChecks } from "./disk-network-clock-certificate-checks.js";
+import { expiryChecks } from "./expiry-checks.js";
 import type { Facts, Finding, SkippedCheck } from "./facts-and-findings.js";
 import { gather } from "./gather-facts.js";
+import { machineChecks } from "./machine-checks.js";
+import { memberChecks } from "./member-checks.js";
 import { peerCertificateCheck } from "./peer-certificate-check.js";
-import { clusterChecks, getQuorum } from "./quorum-membership-consistency-checks.js";
+import { getQuorum, quorumChecks } from "./quorum-checks.js";
+import { spaceChecks } from "./space-checks.js";
 import { trustChecks } from "./trust-checks.js";
 import { writeChecks } from "./write-checks.js";
 
@@ -25,9 +30,14 @@ export { separateStoresProblem } from "./separate-stores.js";
 
 /** All checks. */
 export const checks = [
-  ...clusterChecks,
+  ...quorumChecks,
+  ...alarmChecks,
+  ...consistencyChecks,
+  ...memberChecks,
   ...writeChecks,
-  ...resourceChecks,
+  ...spaceChecks,
+  ...expiryChecks,
+  ...machineChecks,
   peerCertificateCheck,
   ...trustChecks,
   ...autoMaintenanceChecks,

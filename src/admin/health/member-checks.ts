@@ -1,5 +1,4 @@
-/** The `doctor` checks of quorum, leadership, membership, alarms, data consistency, replication lag and versions. */
-
+/** The `doctor` checks of each member's part in the cluster. */
 import { hexId } from "../../base/text/format-numbers.js";
 import { shellQuote } from "../../base/text/shell-quote.js";
 import { isPaused } from "../members/disk-shortage.js";
@@ -7,16 +6,10 @@ import { silentMessage } from "../members/endpoint-probe.js";
 import { memberName } from "../members/member-name.js";
 import {
   type Check,
-  checkEachMember,
-  deleteKeysAdvice,
-  describeLargestPrefixes,
   describeLostEntries,
   found,
-  freeSpaceAdvice,
   grouped,
-  hasAutoMaintenance,
   highestCommitIndex,
-  highQuotaUsage,
   isBlocked,
   isResponding,
   listed,
@@ -31,87 +24,7 @@ import {
   withStatus,
 } from "./check-support.js";
 import type { Facts, Finding, MemberFacts, Outcome } from "./facts-and-findings.js";
-import { assessQuorum, forceNewClusterAdvice, type Quorum } from "./rules.js";
-
-export function getQuorum({ members }: Facts): Quorum {
-  return assessQuorum(
-    members.map((member) => ({
-      isLearner: member.isLearner,
-      isResponding: isResponding(member),
-      isPaused: isPaused(member),
-      isReadable: member.read.kind === "known",
-    })),
-  );
-}
-
-function noQuorum(facts: Facts): Outcome {
-  const { state, voters, available, needed } = getQuorum(facts);
-  if (state !== "lost") return noFindings;
-  const paused = facts.members.filter((member) => !member.isLearner && isPaused(member)).map(memberName);
-  const without = paused.length === 0 ? "" : `, not counting ${paused.join(", ")} (paused for lack of disk space)`;
-  const free = paused.length === 0 ? "" : "Free disk space on a paused member. ";
-  return found({
-    level: "critical",
-    what: `${available} of ${voters} voters ${available === 1 ? "is" : "are"} responding${without}; a quorum needs ${needed}`,
-    meaning: "All writes and linearizable reads fail. Only serializable reads, which may be stale, still work.",
-    help: `${free}Restart the missing members. If they are permanently lost, ${forceNewClusterAdvice}`,
-  });
-}
-
-function noLeader(facts: Facts): Outcome {
-  if (getQuorum(facts).state === "lost") return noFindings; // reported by noQuorum
-  const partitioned = facts.members.flatMap((member): Finding[] => {
-    if (!isResponding(member) || member.isLearner || member.read.kind === "known") return [];
-    if (isPaused(member) || isBlocked(member)) return [];
-    return [
-      {
-        level: "critical",
-        member: memberName(member),
-        what: `${memberName(member)} responds, but a linearizable read failed: ${member.read.why}`,
-        meaning: "The member is partitioned from the others, or there is no leader. Its clients cannot write.",
-        help: `Check this member's log and the network between the members. 'litectl endpoint status --cluster' shows the leader. ${mtuAdvice}`,
-      },
-    ];
-  });
-  return found(...partitioned);
-}
-
-function clustersDiffer({ clusters, isManaged }: Facts): Outcome {
-  const [first, ...others] = clusters;
-  const otherEndpoints = others.filter(({ clusterId }) => clusterId !== first?.clusterId);
-  if (first === undefined || otherEndpoints.length === 0) return noFindings;
-  return found({
-    level: "critical",
-    what: `${listed(otherEndpoints.map(({ endpoint }) => endpoint))} and ${first.endpoint} belong to different clusters`,
-    meaning:
-      "Clients that use all of these endpoints see different keys depending on the endpoint. " +
-      `This report covers the cluster of ${first.endpoint}.`,
-    help:
-      "Use the endpoints of only one cluster. If these members were meant to form one cluster, " +
-      (isManaged === true
-        ? "run 'litecd init' on only one of them, and 'litecd join' on the others."
-        : "check --initial-cluster: they were bootstrapped separately."),
-  });
-}
-
-function separateStores({ separateStores: pairs = [], isManaged }: Facts): Outcome {
-  const [first, ...more] = pairs;
-  if (first === undefined) return noFindings;
-  const others = more.map(({ endpoints }) => endpoints.join(" and ")).join("; ");
-  return found({
-    level: "critical",
-    what:
-      `${first.endpoints.join(" and ")} are separate stores with the same cluster id: ${first.reason}` +
-      (others === "" ? "" : `. The same applies to ${others}`),
-    meaning:
-      "A write reaches only one store, so reads from the other stores miss it. Usually each member was first started " +
-      "alone, and a member with existing data ignores --initial-cluster. Using --force-new-cluster can also split a cluster.",
-    help:
-      "Back up each store with 'litectl snapshot save'. Then keep one store and add the other members to it with " +
-      `'${isManaged === true ? "litecd join" : "litectl member add"}', ` +
-      "using empty data directories. Alternatively, restore all members from one snapshot.",
-  });
-}
+import { getQuorum } from "./quorum-checks.js";
 
 function endpointSilent({ unreachableEndpoints: otherEndpoints }: Facts): Outcome {
   return found(
@@ -296,103 +209,6 @@ function learner(facts: Facts): Outcome {
   );
 }
 
-type AlarmHelp = Pick<Finding, "meaning" | "help">;
-
-/**
- * Returns the advice for a NOSPACE alarm. The alarm does not record its cause. It normally means that the quota was exceeded, but older
- * versions of litecd also raised it for a nearly full disk.
- */
-function noSpaceHelp(facts: Facts, member: MemberFacts | undefined): AlarmHelp {
-  // The other members clear the alarm of a member that is removed or down.
-  if ((member !== undefined && isResponding(member) ? [member] : facts.members).some(hasAutoMaintenance)) {
-    return {
-      meaning: `The whole cluster refuses writes that add data until less than 90 % of the quota is in use.${describeLargestPrefixes(facts)}`,
-      help: `${deleteKeysAdvice} The alarm then clears itself.`,
-    };
-  }
-  const share = member === undefined ? undefined : highQuotaUsage(member);
-  const refusal = "The whole cluster refuses writes until the alarm is disarmed.";
-  if (share?.kind === "known" && share.value === undefined) {
-    return {
-      meaning:
-        `${refusal} The member's database is well below its quota: either the database has shrunk since the alarm, or an older ` +
-        `litecd version raised the alarm because the disk was nearly full.${describeLargestPrefixes(facts)}`,
-      help: "Check the free space on the disk of the member's data directory. Then run 'litectl alarm disarm'.",
-    };
-  }
-  return {
-    meaning: `The member has run out of space. ${refusal}${describeLargestPrefixes(facts)}`,
-    help: `${freeSpaceAdvice(facts)} Then run 'litectl alarm disarm'.`,
-  };
-}
-
-const alarmHelp: Readonly<Record<string, (facts: Facts, member: MemberFacts | undefined) => AlarmHelp>> = {
-  NOSPACE: noSpaceHelp,
-  CORRUPT: (facts) => ({
-    meaning:
-      "The member's data differs from that of the other members. The cluster refuses all writes to keys and leases " +
-      "until the alarm is disarmed.",
-    help:
-      `Find the corrupt member with 'litectl endpoint hashkv --cluster', remove it, and ${rejoinAdvice(facts)}. ` +
-      "Then run 'litectl alarm disarm'.",
-  }),
-};
-
-/**
- * Reports active alarms. Alarms are parsed from the `errors` field of Status responses, which is available even without a quorum. Every
- * member lists all alarms in that field, in protobuf text format.
- */
-function alarm(facts: Facts): Outcome {
-  const texts = statuses(facts).flatMap(([, { errors }]) => errors);
-  const alarms = new Map<string, Finding>();
-  for (const text of texts) {
-    const [, kind] = /\balarm:\s*(\w+)/.exec(text) ?? [];
-    if (kind === undefined) continue;
-    const id = BigInt(/\bmemberID:\s*(\d+)/.exec(text)?.[1] ?? 0);
-    const alarmed = facts.members.find((one) => one.id === id);
-    const member = memberName(alarmed ?? { id, name: "" });
-    const advice = alarmHelp[kind]?.(facts, alarmed) ?? {
-      meaning: "The cluster may reject requests.",
-      help: "See 'litectl alarm list'.",
-    };
-    const what = `${member} has an active ${kind} alarm`;
-    alarms.set(`${id} ${kind}`, { level: "critical", member, what, ...advice, helpWithoutQuorum: restoreQuorumAdvice });
-  }
-  return found(...alarms.values());
-}
-
-function dataDiffers(facts: Facts): Outcome {
-  const compared = facts.members.filter((member) => isResponding(member) && !isPaused(member));
-  if (compared.length < 2) return noFindings;
-  const { unseen } = checkEachMember(
-    { ...facts, members: compared },
-    ({ hash }) => hash,
-    () => undefined,
-  );
-  const groups = new Map<string, MemberFacts[]>();
-  for (const member of facts.members) {
-    if (member.hash.kind === "unknown") continue;
-    const { hash, compactRevision } = member.hash.value;
-    const group = `${compactRevision} ${hash}`;
-    groups.set(group, [...(groups.get(group) ?? []), member]);
-  }
-  const compactions = new Set([...groups.keys()].map((group) => group.split(" ")[0]));
-  // Identical data can hash differently while a compaction is in progress.
-  if (compactions.size > 1) return { findings: [], unseen: [...unseen, { why: "a compaction is in progress" }] };
-  const [largestGroup = [], ...others] = [...groups.values()].toSorted((left, right) => right.length - left.length);
-  if (others.length === 0) return { findings: [], unseen };
-  const differingNames = others.flat().map(memberName);
-  const finding: Finding = {
-    level: "critical",
-    what: `The data of ${listed(differingNames)} differs from that of ${listed(largestGroup.map(memberName))} at the same revision`,
-    meaning:
-      "Reads return different results depending on the member. This indicates corruption and does not repair itself.",
-    help: `Back up each member with 'litectl snapshot save'. Then remove the corrupt member and ${rejoinAdvice(facts)}.`,
-    helpWithoutQuorum: `Back up each member with 'litectl snapshot save'. ${restoreQuorumAdvice}`,
-  };
-  return { findings: [finding], unseen };
-}
-
 function memberLags({ members }: Facts): Outcome {
   const newest = highestCommitIndex(members);
   return found(
@@ -438,13 +254,7 @@ function downgradeOpen(facts: Facts): Outcome {
   });
 }
 
-export const clusterChecks: readonly Check[] = [
-  { name: "no-quorum", needs: "api", run: noQuorum },
-  { name: "no-leader", needs: "api", run: noLeader },
-  { name: "alarm", needs: "api", run: withStatus(alarm) },
-  { name: "clusters-differ", needs: "api", run: clustersDiffer },
-  { name: "separate-stores", needs: "api", run: separateStores },
-  { name: "data-differs", needs: "api", run: dataDiffers },
+export const memberChecks: readonly Check[] = [
   { name: "endpoint-silent", needs: "api", run: endpointSilent },
   { name: "writes-lost", needs: "more", run: writesLost },
   { name: "member-rolled-back", needs: "more", run: memberRolledBack },

@@ -1,0 +1,83 @@
+import { memberName } from "../members/member-name.js";
+import {
+  type Check,
+  deleteKeysAdvice,
+  describeLargestPrefixes,
+  found,
+  freeSpaceAdvice,
+  hasAutoMaintenance,
+  highQuotaUsage,
+  isResponding,
+  rejoinAdvice,
+  restoreQuorumAdvice,
+  statuses,
+  withStatus,
+} from "./check-support.js";
+import type { Facts, Finding, MemberFacts, Outcome } from "./facts-and-findings.js";
+
+type AlarmHelp = Pick<Finding, "meaning" | "help">;
+
+/**
+ * Returns the advice for a NOSPACE alarm. The alarm does not record its cause. It normally means that the quota was exceeded, but older
+ * versions of litecd also raised it for a nearly full disk.
+ */
+function noSpaceHelp(facts: Facts, member: MemberFacts | undefined): AlarmHelp {
+  // The other members clear the alarm of a member that is removed or down.
+  if ((member !== undefined && isResponding(member) ? [member] : facts.members).some(hasAutoMaintenance)) {
+    return {
+      meaning: `The whole cluster refuses writes that add data until less than 90 % of the quota is in use.${describeLargestPrefixes(facts)}`,
+      help: `${deleteKeysAdvice} The alarm then clears itself.`,
+    };
+  }
+  const share = member === undefined ? undefined : highQuotaUsage(member);
+  const refusal = "The whole cluster refuses writes until the alarm is disarmed.";
+  if (share?.kind === "known" && share.value === undefined) {
+    return {
+      meaning:
+        `${refusal} The member's database is well below its quota: either the database has shrunk since the alarm, or an older ` +
+        `litecd version raised the alarm because the disk was nearly full.${describeLargestPrefixes(facts)}`,
+      help: "Check the free space on the disk of the member's data directory. Then run 'litectl alarm disarm'.",
+    };
+  }
+  return {
+    meaning: `The member has run out of space. ${refusal}${describeLargestPrefixes(facts)}`,
+    help: `${freeSpaceAdvice(facts)} Then run 'litectl alarm disarm'.`,
+  };
+}
+
+const alarmHelp: Readonly<Record<string, (facts: Facts, member: MemberFacts | undefined) => AlarmHelp>> = {
+  NOSPACE: noSpaceHelp,
+  CORRUPT: (facts) => ({
+    meaning:
+      "The member's data differs from that of the other members. The cluster refuses all writes to keys and leases " +
+      "until the alarm is disarmed.",
+    help:
+      `Find the corrupt member with 'litectl endpoint hashkv --cluster', remove it, and ${rejoinAdvice(facts)}. ` +
+      "Then run 'litectl alarm disarm'.",
+  }),
+};
+
+/**
+ * Reports active alarms. Alarms are parsed from the `errors` field of Status responses, which is available even without a quorum. Every
+ * member lists all alarms in that field, in protobuf text format.
+ */
+function alarm(facts: Facts): Outcome {
+  const texts = statuses(facts).flatMap(([, { errors }]) => errors);
+  const alarms = new Map<string, Finding>();
+  for (const text of texts) {
+    const [, kind] = /\balarm:\s*(\w+)/.exec(text) ?? [];
+    if (kind === undefined) continue;
+    const id = BigInt(/\bmemberID:\s*(\d+)/.exec(text)?.[1] ?? 0);
+    const alarmed = facts.members.find((one) => one.id === id);
+    const member = memberName(alarmed ?? { id, name: "" });
+    const advice = alarmHelp[kind]?.(facts, alarmed) ?? {
+      meaning: "The cluster may reject requests.",
+      help: "See 'litectl alarm list'.",
+    };
+    const what = `${member} has an active ${kind} alarm`;
+    alarms.set(`${id} ${kind}`, { level: "critical", member, what, ...advice, helpWithoutQuorum: restoreQuorumAdvice });
+  }
+  return found(...alarms.values());
+}
+
+export const alarmChecks: readonly Check[] = [{ name: "alarm", needs: "api", run: withStatus(alarm) }];
