@@ -1,9 +1,7 @@
-/** Unit tests of the console's logic: partially loaded tree levels, sparklines, formatting, and cluster alerts. */
+/** Unit tests of the console's logic: partially loaded tree levels, sparklines and formatting. */
 
 import { describe, expect, it } from "vitest";
-import type { MemberLoad } from "../../src/admin/members/load-sampler.js";
 import { byteText } from "../../src/base/go/go-formats.js";
-import { buildAlerts } from "../../src/console/host/handlers/alerts.js";
 import type { KeyEvent } from "../../src/console/messages.js";
 import { duration, nameText } from "../../src/console/page/format.js";
 import { Level } from "../../src/console/page/key-tree-level.js";
@@ -19,18 +17,6 @@ const shown = (level: Level): string =>
     .join(" ");
 
 const nameFromHex = (hex: string): string => byteText(Buffer.from(hex, "hex"));
-
-const member = (at: number, more: Partial<MemberLoad> = {}): MemberLoad =>
-  ({
-    id: BigInt(at),
-    name: `m${at}`,
-    role: "follower",
-    isLearner: false,
-    readMs: 1,
-    sizeBytes: 1n,
-    quotaBytes: 100n,
-    ...more,
-  }) as MemberLoad;
 
 describe("a tree level", () => {
   it("shows a key before the preceding keys are loaded, and has no duplicates afterwards", () => {
@@ -106,59 +92,4 @@ it.each([
 
 it("makes leading and trailing spaces visible in each level of a key name", () => {
   expect(nameText(" a b  / /c ", "/")).toBe("␣a b␣␣/␣/c␣");
-});
-
-const alertsFor = (members: readonly Partial<MemberLoad>[], alarms: Parameters<typeof buildAlerts>[1] = []) =>
-  buildAlerts({ members: members.map((more, at) => member(at + 1, more)), revision: 7n }, alarms, {
-    name: "prod",
-    endpoints: [],
-  });
-
-describe("alerts", () => {
-  const [silent, stuck] = [{ role: "silent", readMs: undefined }, { readMs: undefined }] as const;
-
-  it.each([
-    [[{}, {}, {}], []],
-    [[{}, {}, {}, {}, silent], ["m5 is unreachable: the other members still have a quorum"]],
-    [[{}, silent, silent], ["m2 and m3 are unreachable from the console, but the cluster is available"]],
-    [
-      [stuck, { ...stuck, isLearner: true }, silent],
-      ["Only 1 of 2 members is reachable, but a quorum needs 2: writes are unavailable"],
-    ],
-    [
-      [stuck, { ...stuck, isPaused: true }, silent],
-      ["The cluster has no quorum, and m2 paused for lack of disk space: writes are unavailable"],
-    ],
-    [[stuck, stuck, stuck], ["The cluster has no leader: writes are unavailable"]],
-    [[{}, { sizeBytes: 90n }], ["m2 uses 90 % of its quota: writes fail at 100 %"]],
-    [[{ sizeBytes: 110n, inUseBytes: 50n, hasAutoMaintenance: true }], []],
-    [
-      [{ sizeBytes: 110n, inUseBytes: 85n, hasAutoMaintenance: true }],
-      ["m1 uses 85 % of its quota: writes fail at 100 %"],
-    ],
-  ])("state the problem and its consequence: %#", (members, expected) => {
-    expect(alertsFor(members).map(({ what }) => what)).toEqual(expected);
-  });
-
-  it("report a full store once and first, with the commands to run in order", () => {
-    const [first, ...others] = alertsFor([{ sizeBytes: 100n }, {}, silent], [{ alarm: "NOSPACE", member: "m1" }]);
-    expect(first?.commands).toEqual(
-      ["tree --sort history", "compaction 7", "defrag --cluster", "alarm disarm"].map(
-        (words) => `litectl ${words} --context prod`,
-      ),
-    );
-    expect(others).toMatchObject([{ what: expect.stringContaining("m3 is unreachable") }]);
-  });
-});
-
-it.each([
-  ["disk", "leader", ["although the cluster has a leader", "The disk has stalled on m1"]],
-  ["apply", "leader", ["although the cluster has a leader", "Requests take long to apply on m1"]],
-  ["apply", "follower", ["The cluster has no leader", "Requests take long to apply on m1"]],
-  [undefined, "leader", ["although the cluster has a leader"]],
-] as const)("reports reads that time out as an outage, with the bottleneck %s of a %s", (bottleneck, role, texts) => {
-  const members = [member(1, { bottleneck, role, readMs: undefined })];
-  const alerts = buildAlerts({ members, revision: 1n }, [], { name: "c", endpoints: [] });
-  expect(alerts).toMatchObject(texts.map((text) => ({ what: expect.stringContaining(text) })));
-  expect(alerts[0]?.level).toBe("critical");
 });

@@ -14,7 +14,6 @@ import {
   type Unknown,
   unknown,
 } from "./facts-and-findings.js";
-import { assessQuotaUsage } from "./rules.js";
 
 /** A `doctor` check. It is a pure function of the facts, which are the data that `doctor` has collected from the cluster beforehand. */
 export interface Check {
@@ -155,16 +154,11 @@ export function readsWaitedForApply({ isLearner, agreementMs, metrics, earlierMe
   return slowerThan(0.1) > 0 || slowerThan(0.003) >= 50;
 }
 
-/** Returns the work that delays a member's requests. Past requests explain nothing once the member has lost its leader. */
-export function findBottleneck(member: Pick<MemberFacts, "metrics">): "disk" | "apply" | undefined {
-  if (stalledSeconds(member) !== undefined) return "disk";
-  const wasBusy = repeatedLongApplies(member) !== undefined && metricOf(member, "etcd_server_has_leader") !== 0;
-  return wasBusy || slowApplySeconds(member) !== undefined ? "apply" : undefined;
-}
-
 /** Whether `disk-stalled` or `apply-slow` reports the member, and so explains its other symptoms. */
 export function isBlocked(member: MemberFacts): boolean {
-  return findBottleneck(member) !== undefined || readsWaitedForApply(member);
+  // Past requests explain nothing once the member has lost its leader.
+  const wasBusy = repeatedLongApplies(member) !== undefined && metricOf(member, "etcd_server_has_leader") !== 0;
+  return wasBusy || (stalledSeconds(member) ?? slowApplySeconds(member)) !== undefined || readsWaitedForApply(member);
 }
 
 /** Returns the hexadecimal IDs of the members that have reported to their peers that they, or the leader, lost log entries. */
@@ -213,7 +207,7 @@ export function highQuotaUsage({ status, metrics }: MemberFacts): Fetched<number
   if (status.kind === "unknown") return status;
   if (quota.kind === "unknown") return quota;
   const share = Number(countedSize(status.value, metrics)) / quota.value;
-  return known(assessQuotaUsage(share) === "normal" ? undefined : share);
+  return known(share >= 0.8 ? share : undefined);
 }
 
 /** Whether the member runs with `--auto-maintenance`. Only its metrics report that. */

@@ -13,7 +13,7 @@ import {
 } from "./check-support.js";
 import { type Finding, unknown } from "./facts-and-findings.js";
 import { peerCertificateCheck, rejectionsAtEndpoint } from "./peer-certificate-check.js";
-import { forceNewClusterAdvice } from "./rules.js";
+import { forceNewClusterAdvice } from "./quorum-checks.js";
 import { slowApplyFinding, slowRequests, stalledDiskFinding } from "./write-checks.js";
 
 type NamedFinding = Finding & { readonly name: string };

@@ -111,32 +111,34 @@ async function gatherFrom(probe: Probe, survey: Survey, separateStores: readonly
   };
 }
 
-async function probeMember(probe: Probe, { member, urls, endpoint, status }: SurveyedMember): Promise<MemberFacts> {
+/**
+ * Collects the facts that are cheap enough to poll: a member's status, one read and its metrics. With "read first", the metrics count the
+ * read and do not delay it.
+ */
+export async function sampleMember(
+  probe: Probe,
+  { member, urls, endpoint, status }: SurveyedMember,
+  order: "read first" | "at once",
+): Promise<MemberFacts> {
   const { ID: id, name, isLearner } = member;
   const silent = unknown("the member is not responding");
-  const isVoter = endpoint !== undefined && !isLearner;
-  const [certificates, read, page] = await Promise.all([
-    fetchCertificates(probe, member),
-    isVoter ? tryFetch(timeRead(probe, endpoint)) : silent,
-    endpoint === undefined ? undefined : scrapeMetrics(probe, endpoint),
+  const reading = endpoint === undefined || isLearner ? undefined : tryFetch(timeRead(probe, endpoint));
+  if (order === "read first") await reading;
+  const page =
+    endpoint === undefined ? { metrics: silent, clockAheadMs: silent } : await scrapeMetrics(probe, endpoint);
+  const read = (await reading) ?? silent;
+  const unprobed = { certificates: [], later: undefined, hash: silent, earlierMetrics: silent };
+  const agreementMs = read.kind === "known" ? known(0) : silent;
+  return { id, name, isLearner, urls, endpoint, status, read, agreementMs, ...page, ...unprobed };
+}
+
+async function probeMember(probe: Probe, surveyed: SurveyedMember): Promise<MemberFacts> {
+  const [certificates, facts] = await Promise.all([
+    fetchCertificates(probe, surveyed.member),
+    sampleMember(probe, surveyed, "at once"),
   ]);
-  return {
-    id,
-    name,
-    isLearner,
-    urls,
-    endpoint,
-    status,
-    read,
-    certificates,
-    later: undefined,
-    hash: silent,
-    agreementMs:
-      isVoter && read.kind === "known" ? await tryFetch(measureLinearizableOverhead(probe, endpoint)) : silent,
-    metrics: page?.metrics ?? silent,
-    earlierMetrics: silent,
-    clockAheadMs: page?.clockAheadMs ?? silent,
-  };
+  if (facts.endpoint === undefined || facts.read.kind === "unknown") return { ...facts, certificates };
+  return { ...facts, certificates, agreementMs: await tryFetch(measureLinearizableOverhead(probe, facts.endpoint)) };
 }
 
 /** Number of reads to time. The fastest is used, since a single read can be delayed by unrelated work. */

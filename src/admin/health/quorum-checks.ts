@@ -2,18 +2,34 @@ import { isPaused } from "../members/disk-shortage.js";
 import { memberName } from "../members/member-name.js";
 import { type Check, found, isBlocked, isResponding, mtuAdvice, noFindings } from "./check-support.js";
 import type { Facts, Finding, Outcome } from "./facts-and-findings.js";
-import { assessQuorum, forceNewClusterAdvice, type Quorum } from "./rules.js";
+
+export interface Quorum {
+  /** "working" if a linearizable read succeeded. Otherwise "no-leader" if enough voters are available, and "lost" if not. */
+  readonly state: "working" | "no-leader" | "lost";
+  readonly voters: number;
+  /** The number of voters that respond and are not paused. */
+  readonly available: number;
+  /** The number of voters that form a quorum. */
+  readonly needed: number;
+  /**
+   * How many more voters may fail. A negative number in a working cluster means that some voters are unreachable only from this machine,
+   * for example through a tunnel.
+   */
+  readonly spare: number;
+}
 
 export function getQuorum({ members }: Facts): Quorum {
-  return assessQuorum(
-    members.map((member) => ({
-      isLearner: member.isLearner,
-      isResponding: isResponding(member),
-      isPaused: isPaused(member),
-      isReadable: member.read.kind === "known",
-    })),
-  );
+  const voters = members.filter(({ isLearner }) => !isLearner);
+  const available = voters.filter((voter) => isResponding(voter) && !isPaused(voter)).length;
+  const needed = Math.floor(voters.length / 2) + 1;
+  const failure = available < needed ? "lost" : "no-leader";
+  const state = voters.some(({ read }) => read.kind === "known") ? "working" : failure;
+  return { state, voters: voters.length, available, needed, spare: available - needed };
 }
+
+/** The last resort after a quorum is permanently lost. Continues a sentence that states that condition. */
+export const forceNewClusterAdvice =
+  "restart one surviving member with --force-new-cluster to make it a single-member cluster. Remove that flag before the next restart.";
 
 function noQuorum(facts: Facts): Outcome {
   const { state, voters, available, needed } = getQuorum(facts);

@@ -26,7 +26,6 @@ import {
   withStatus,
 } from "./check-support.js";
 import { type Facts, type Finding, type MemberFacts, type Outcome, type SkippedCheck } from "./facts-and-findings.js";
-import { assessQuotaUsage } from "./rules.js";
 
 function spaceLow(facts: Facts): Outcome {
   return checkEachMember(facts, highQuotaUsage, (share, member) => {
@@ -37,7 +36,7 @@ function spaceLow(facts: Facts): Outcome {
     const isMaintained = hasAutoMaintenance(member);
     const url = shellQuote(member.endpoint ?? "");
     return {
-      level: assessQuotaUsage(share) === "critical" ? "critical" : "warning",
+      level: share >= 0.95 ? "critical" : "warning",
       member: memberName(member),
       what: `${memberName(member)} uses ${percent(share)} of its quota: ${humanSize(usedBytes)} of ${humanSize(BigInt(quota.value))}`,
       meaning: `At 100 % the whole cluster refuses writes.${describeLargestPrefixes(facts)}`,

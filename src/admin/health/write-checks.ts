@@ -82,7 +82,7 @@ export function slowApplyFinding(member: Pick<MemberFacts, "metrics">, name: str
   };
 }
 
-function isLeader({ id, status }: MemberFacts): boolean {
+export function isLeader({ id, status }: MemberFacts): boolean {
   return status.kind === "known" && status.value.leader === id;
 }
 

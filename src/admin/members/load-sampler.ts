@@ -1,13 +1,13 @@
 /** Samples the members' metrics and status repeatedly, and reports each member's load since the previous sample. */
 import type { StatusResponse } from "../../../proto/gen/etcd/rpc.js";
 import type { ConnectedCluster } from "../connected-cluster.js";
-import { findBottleneck } from "../health/check-support.js";
+import { hasAutoMaintenance } from "../health/check-support.js";
 import { type ReportedCertificate, reportedCertificates } from "../health/client-certificates.js";
+import { type Facts, type MemberFacts, unknown } from "../health/facts-and-findings.js";
+import { sampleMember } from "../health/gather-facts.js";
 import type { PrefixWrites, WriteCounter } from "../keys/write-counter.js";
-import { isPaused } from "./disk-shortage.js";
-import { readPage } from "./http-pages.js";
-import { type Probe, type SurveyedMember, surveyMembers, timeRead, tryFetch } from "./member-reachability.js";
-import { Metrics } from "./parse-metrics.js";
+import { type Probe, type SurveyedMember, surveyMembers } from "./member-reachability.js";
+import type { Metrics } from "./parse-metrics.js";
 
 /** The source of per-prefix write counts. */
 type Counter = Pick<WriteCounter, "problem" | "take">;
@@ -28,10 +28,6 @@ export interface MemberLoad {
   readonly role: "leader" | "follower" | "learner" | "silent" | "unknown";
   /** The reason why the role is "silent" or "unknown". */
   readonly problem: string | undefined;
-  /** Whether the member is paused for lack of disk space. */
-  readonly isPaused: boolean;
-  /** Set while a stalled disk or expensive requests delay the member. */
-  readonly bottleneck?: "disk" | "apply" | undefined;
   readonly version: string | undefined;
   /** The index of the last applied Raft log entry. */
   readonly appliedIndex: bigint | undefined;
@@ -58,6 +54,8 @@ export interface Measurement {
   /** The rate of write transactions. */
   readonly revisionsPerSecond: number | undefined;
   readonly members: readonly MemberLoad[];
+  /** The input for the `doctor` checks, without the facts that need writes, hashes, listings or further connections. */
+  readonly facts: Facts;
   readonly parts: readonly PrefixWrites[];
   /** The reason why writes per prefix cannot be counted, or undefined if they are counted. */
   readonly partsProblem: string | undefined;
@@ -65,12 +63,13 @@ export interface Measurement {
 
 interface MemberSample {
   readonly surveyed: SurveyedMember;
+  readonly facts: MemberFacts;
   readonly readMs: number | undefined;
   readonly metrics: Metrics | undefined;
   readonly atMs: number;
 }
 
-interface Sample {
+interface Sample extends Pick<Facts, "clusters" | "unreachableEndpoints"> {
   readonly atMs: number;
   readonly revision: bigint | undefined;
   readonly members: ReadonlyMap<bigint, MemberSample>;
@@ -113,6 +112,7 @@ export class LoadSampler {
       revision: now.revision,
       revisionsPerSecond: revisions === undefined ? undefined : Math.max(0, revisions) / seconds,
       members: [...now.members].map(([id, member]) => toMemberLoad(member, before.members.get(id))),
+      facts: toFacts(now, before),
       parts: now.parts,
       partsProblem: this.counter.problem,
     };
@@ -120,31 +120,35 @@ export class LoadSampler {
 }
 
 async function takeSample(probe: Probe, counter: Counter): Promise<Sample> {
-  const { members } = await surveyMembers(probe);
+  const { members, clusters, unreachableEndpoints } = await surveyMembers(probe);
   const revisions = members.flatMap(({ status }) => {
     return status.kind === "known" ? [status.value.header?.revision ?? 0n] : [];
   });
   const [atMs, parts] = [performance.now(), counter.take()];
-  const samples = await Promise.all(members.map((surveyed) => sampleMember(probe, surveyed)));
+  const samples = await Promise.all(members.map((surveyed) => takeMemberSample(probe, surveyed)));
   return {
     atMs,
     revision: revisions.toSorted((left, right) => Number(right - left))[0],
     members: new Map(samples.map((sample) => [sample.surveyed.member.ID, sample])),
     parts,
+    clusters,
+    unreachableEndpoints,
   };
 }
 
-async function sampleMember(probe: Probe, surveyed: SurveyedMember): Promise<MemberSample> {
-  const { endpoint, member } = surveyed;
-  if (endpoint === undefined) return { surveyed, readMs: undefined, metrics: undefined, atMs: performance.now() };
-  const read = member.isLearner ? undefined : await tryFetch(timeRead(probe, endpoint));
-  const page = await tryFetch(readPage(probe.cluster.web(endpoint), "/metrics", probe.timeoutMs));
-  return {
-    surveyed,
-    readMs: read?.kind === "known" ? read.value : undefined,
-    metrics: page.kind === "known" ? new Metrics(page.value.text) : undefined,
-    atMs: performance.now(),
-  };
+async function takeMemberSample(probe: Probe, surveyed: SurveyedMember): Promise<MemberSample> {
+  const facts = await sampleMember(probe, surveyed, "read first");
+  const readMs = facts.read.kind === "known" ? facts.read.value : undefined;
+  const metrics = facts.metrics.kind === "known" ? facts.metrics.value : undefined;
+  return { surveyed, facts, readMs, metrics, atMs: performance.now() };
+}
+
+function toFacts({ members: samples, clusters, unreachableEndpoints }: Sample, before: Sample): Facts {
+  const absent = unknown("not sampled");
+  const earlier = (id: bigint): MemberFacts["metrics"] => before.members.get(id)?.facts.metrics ?? absent;
+  const members = [...samples].map(([id, { facts }]) => ({ ...facts, earlierMetrics: earlier(id) }));
+  const unsampled = { leases: absent, writes: absent, largest: undefined, keys: undefined, ownCertificate: undefined };
+  return { nowMs: Date.now(), members, clusters, unreachableEndpoints, ...unsampled };
 }
 
 function toMemberLoad(now: MemberSample, before: MemberSample | undefined): MemberLoad {
@@ -159,11 +163,6 @@ function toMemberLoad(now: MemberSample, before: MemberSample | undefined): Memb
     peerUrls: member.peerURLs,
     role: getRole(now.surveyed, known),
     problem: status.kind === "unknown" ? status.why : undefined,
-    isPaused: isPaused({
-      status,
-      metrics: now.metrics ? { kind: "known", value: now.metrics } : { kind: "unknown", why: "" },
-    }),
-    bottleneck: now.metrics && findBottleneck({ metrics: { kind: "known", value: now.metrics } }),
     version: known?.version,
     appliedIndex: known?.raftAppliedIndex,
     callsPerSecond: callsPerSecond(now, before),
@@ -172,7 +171,7 @@ function toMemberLoad(now: MemberSample, before: MemberSample | undefined): Memb
     sizeBytes: known?.dbSize,
     inUseBytes: known?.dbSizeInUse,
     quotaBytes: known === undefined || !quota ? undefined : BigInt(quota),
-    hasAutoMaintenance: now.metrics?.sum("litecd_auto_maintenance") === 1,
+    hasAutoMaintenance: hasAutoMaintenance(now.facts),
     backup: getBackup(now.metrics),
     clientCertificates: now.metrics === undefined ? [] : reportedCertificates(now.metrics),
   };

@@ -4,10 +4,10 @@ import type { Measurement, MemberLoad } from "../../../src/admin/members/load-sa
 import { reportText } from "../../../src/admin/values/report-json.js";
 import { topLevelPrefix } from "../../../src/base/keys/keys.js";
 import { measurementLines, measurementReport } from "../../../src/cli/output/top-lines.js";
+import { cluster } from "../../admin/health/fake-facts.js";
 
 const unknownLoad = {
   problem: undefined,
-  isPaused: false,
   version: undefined,
   appliedIndex: undefined,
   callsPerSecond: undefined,
@@ -49,7 +49,7 @@ function measured(change: Partial<Measurement> = {}): Measurement {
   ];
   const time = new Date("2026-06-01T12:00:00Z");
   const rates = { time, seconds: 2, revision: 77n, revisionsPerSecond: 80.25 };
-  return { ...rates, members: [leader, silent], parts, partsProblem: undefined, ...change };
+  return { ...rates, members: [leader, silent], facts: cluster([]), parts, partsProblem: undefined, ...change };
 }
 
 describe("the prefix that groups a key", () => {

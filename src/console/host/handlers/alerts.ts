@@ -1,12 +1,18 @@
-/**
- * Builds the alerts that the console shows about a cluster. Each alert has a problem, its impact, and commands that help to fix it. No I/O.
- */
-
+/** Presents the findings of the `doctor` checks as the console's alerts: a problem, its impact, and commands that help to fix it. No I/O. */
 import type { ConnectedCluster } from "../../../admin/connected-cluster.js";
-import { listed, percent } from "../../../admin/health/check-support.js";
-import { assessQuorum, assessQuotaUsage, forceNewClusterAdvice, type Quorum } from "../../../admin/health/rules.js";
-import { slowRequests } from "../../../admin/health/write-checks.js";
-import type { Measurement, MemberLoad } from "../../../admin/members/load-sampler.js";
+import {
+  hasAutoMaintenance,
+  highQuotaUsage,
+  isResponding,
+  listed,
+  percent,
+} from "../../../admin/health/check-support.js";
+import { diagnose } from "../../../admin/health/diagnosis.js";
+import type { MemberFacts } from "../../../admin/health/facts-and-findings.js";
+import { forceNewClusterAdvice, getQuorum, type Quorum } from "../../../admin/health/quorum-checks.js";
+import { isLeader, slowRequests } from "../../../admin/health/write-checks.js";
+import { isPaused } from "../../../admin/members/disk-shortage.js";
+import type { Measurement } from "../../../admin/members/load-sampler.js";
 import { memberName } from "../../../admin/members/member-name.js";
 import { hexId } from "../../../base/text/format-numbers.js";
 import { shellQuote } from "../../../base/text/shell-quote.js";
@@ -90,44 +96,56 @@ function commandsToReclaim(revision: bigint | undefined): readonly string[] {
   return ["tree --sort history", `compaction ${revision ?? "REVISION"}`, "defrag --cluster"];
 }
 
+/** The findings for which the console has its own wording. `check-failed` is about the console's requests, which the Cluster view shows. */
+const worded =
+  /^(?:alarm|disk-stalled|apply-slow|member-(?:silent|unstarted)|space-low|client-certificate-expires|check-failed)$/;
+
 /** Returns the alerts, most severe first. A lost quorum is reported alone, because nothing else can be fixed without a quorum. */
 export function buildAlerts(
-  { members, revision }: Pick<Measurement, "members" | "revision">,
+  { facts, revision }: Pick<Measurement, "facts" | "revision">,
   alarms: Alarms,
   target: ClusterTarget,
 ): readonly Alert[] {
-  const quorum = assessQuorum(
-    members.map(({ isLearner, isPaused, role, readMs }) => ({
-      isLearner,
-      isPaused,
-      isResponding: role !== "silent",
-      isReadable: readMs !== undefined,
-    })),
-  );
-  const bottlenecks = bottleneckAlerts(members, target);
+  const { members } = facts;
+  const { findings } = diagnose(facts);
+  const affectedBy = (...checks: readonly string[]): readonly MemberFacts[] =>
+    members.filter((one) => findings.some(({ name, member }) => checks.includes(name) && member === memberName(one)));
+  const quorum = getQuorum(facts);
+  const commands = commandsFor(target, "doctor");
+  const bottlenecks = bottleneckTexts.flatMap(({ check, level, cause, remedy }) => {
+    const names = listed(affectedBy(check).map(memberName));
+    return names === ""
+      ? []
+      : { level, what: `${cause} on ${names}: writes and linearizable reads wait`, remedy, commands };
+  });
   if (quorum.state !== "working")
     return [outageAlert(quorum, members, target), ...(quorum.state === "lost" ? [] : bottlenecks)];
+  // The cluster is available, so no other finding is critical here. The advice is left to `doctor`, which has more facts.
+  const others = findings
+    .filter(({ name }) => !worded.test(name))
+    .map(({ what, meaning }): Alert => ({ level: "warning", what, remedy: meaning, commands }));
   const reclaimCommands = commandsToReclaim(revision);
   const raised = typeof alarms === "string" ? [] : alarms;
-  const isMaintained = members.every(({ role, hasAutoMaintenance }) => role === "silent" || hasAutoMaintenance);
+  const isMaintained = members.filter(isResponding).every(hasAutoMaintenance);
   const isFull = raised.some(({ alarm }) => alarm === "NOSPACE");
   return [
     ...alarmAlerts(raised, isMaintained ? undefined : reclaimCommands, target),
     ...bottlenecks,
-    ...unreachableMemberAlerts(quorum, members, target),
-    ...(isFull ? [] : quotaAlerts(members, reclaimCommands, target)),
+    ...unreachableMemberAlerts(quorum, affectedBy("member-silent", "member-unstarted"), target),
+    ...(isFull ? [] : quotaAlerts(affectedBy("space-low"), reclaimCommands, target)),
+    ...others,
     ...(typeof alarms === "string" ? [unknownAlarmsAlert(alarms, target)] : []),
   ];
 }
 
 function outageAlert(
   { state, voters, available, needed }: Quorum,
-  members: readonly MemberLoad[],
+  members: readonly MemberFacts[],
   target: ClusterTarget,
 ): Alert {
-  const missing = members.filter(({ isLearner, role }) => !isLearner && role === "silent");
+  const missing = members.filter((member) => !member.isLearner && !isResponding(member));
   const commands = commandsFor(target, "doctor", "endpoint status --cluster");
-  const paused = members.filter(({ isLearner, isPaused }) => !isLearner && isPaused).map(memberName);
+  const paused = members.filter((member) => !member.isLearner && isPaused(member)).map(memberName);
   if (state === "lost" && paused.length > 0) {
     const what = `The cluster has no quorum, and ${listed(paused)} paused for lack of disk space: writes are unavailable`;
     return {
@@ -138,7 +156,7 @@ function outageAlert(
     };
   }
   if (available === 0) return unreachableAlert(target);
-  if (state === "no-leader" && members.some(({ role }) => role === "leader")) {
+  if (state === "no-leader" && members.some(isLeader)) {
     const remedy = "The members are probably overloaded, or the network between them drops packets.";
     return {
       level: "critical",
@@ -162,22 +180,13 @@ function outageAlert(
 
 const bottleneckTexts = [
   {
-    kind: "disk",
+    check: "disk-stalled",
     level: "critical",
     cause: "The disk has stalled",
     remedy: "Check the disk with 'dmesg' and 'iostat -x 1'.",
   },
-  { kind: "apply", level: "warning", cause: "Requests take long to apply", remedy: slowRequests },
+  { check: "apply-slow", level: "warning", cause: "Requests take long to apply", remedy: slowRequests },
 ] as const;
-
-function bottleneckAlerts(members: readonly MemberLoad[], target: ClusterTarget): readonly Alert[] {
-  return bottleneckTexts.flatMap(({ kind, level, cause, remedy }) => {
-    const names = members.filter(({ bottleneck }) => bottleneck === kind).map(memberName);
-    if (names.length === 0) return [];
-    const what = `${cause} on ${listed(names)}: writes and linearizable reads wait`;
-    return [{ level, what, remedy, commands: commandsFor(target, "doctor") }];
-  });
-}
 
 const deleteKeysRemedy = "Find what uses the space, and delete keys or raise the quota.";
 
@@ -212,10 +221,9 @@ function alarmAlerts(
 
 function unreachableMemberAlerts(
   { spare }: Quorum,
-  members: readonly MemberLoad[],
+  silent: readonly MemberFacts[],
   target: ClusterTarget,
 ): readonly Alert[] {
-  const silent = members.filter(({ role }) => role === "silent");
   const [first] = silent;
   if (first === undefined) return [];
   const who = `${listed(silent.map(memberName))} ${silent.length === 1 ? "is" : "are"} unreachable`;
@@ -242,20 +250,20 @@ function unreachableMemberAlerts(
   ];
 }
 
-/** Returns the fraction of its quota that a member uses, or 0 if unknown. */
-function quotaUsage({ sizeBytes, inUseBytes, quotaBytes, hasAutoMaintenance }: MemberLoad): number {
-  return Number((hasAutoMaintenance ? inUseBytes : sizeBytes) ?? 0n) / Number(quotaBytes ?? Infinity);
+function quotaUsage(member: MemberFacts): number {
+  const share = highQuotaUsage(member);
+  return share.kind === "known" ? (share.value ?? 0) : 0;
 }
 
 function quotaAlerts(
-  members: readonly MemberLoad[],
+  members: readonly MemberFacts[],
   reclaimCommands: readonly string[],
   target: ClusterTarget,
 ): readonly Alert[] {
   const [fullest] = members.toSorted((one, other) => quotaUsage(other) - quotaUsage(one));
-  if (fullest === undefined || assessQuotaUsage(quotaUsage(fullest)) === "normal") return [];
+  if (fullest === undefined) return [];
   const what = `${memberName(fullest)} uses ${percent(quotaUsage(fullest))} of its quota: writes fail at 100 %`;
-  if (fullest.hasAutoMaintenance)
+  if (hasAutoMaintenance(fullest))
     return [{ level: "warning", what, remedy: deleteKeysRemedy, commands: commandsFor(target, "doctor") }];
   const remedy = "Find what uses the space, compact the history, and defragment.";
   return [{ level: "warning", what, remedy, commands: commandsFor(target, ...reclaimCommands) }];

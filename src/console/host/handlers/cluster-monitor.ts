@@ -48,7 +48,7 @@ const proxyNote =
 export class ClusterMonitor implements Disposable {
   private readonly cluster: ConnectedCluster;
   private readonly samples: ClusterSample[] = [];
-  private latest: { readonly measurement: Measurement; readonly alarms: Alarms } | undefined;
+  private latest: { readonly measurement: Measurement; readonly alerts: readonly Alert[] } | undefined;
   private problem: string | undefined;
   /**
    * Describes the lost quorum. Set when sampling fails and the endpoints' metrics show that no member has a leader. Valid only while
@@ -87,13 +87,13 @@ export class ClusterMonitor implements Disposable {
   private memberHealth(): Health | undefined {
     if (this.proxyAlerts !== undefined) return { troubles: this.proxyAlerts, ...unknownFigures };
     if (this.latest === undefined) return this.problem === undefined ? undefined : this.unreachableHealth();
-    const { measurement, alarms } = this.latest;
+    const { measurement, alerts } = this.latest;
     const { members, revision } = measurement;
     if (this.problem !== undefined) return { ...this.unreachableHealth(), members: members.length };
     const leader = members.find(({ role }) => role === "leader");
     const largest = members.toSorted((one, other) => Number((other.sizeBytes ?? 0n) - (one.sizeBytes ?? 0n)))[0];
     return {
-      troubles: buildAlerts(measurement, alarms, this.cluster),
+      troubles: alerts,
       members: members.length,
       leader: leader === undefined ? "" : memberName(leader),
       revision: toNumber(revision),
@@ -238,7 +238,7 @@ export class ClusterMonitor implements Disposable {
   }
 
   private record(measurement: Measurement, alarms: Alarms): void {
-    this.latest = { measurement, alarms };
+    this.latest = { measurement, alerts: buildAlerts(measurement, alarms, this.cluster) };
     const { members, time, revisionsPerSecond, revision = this.revision } = measurement;
     if (revision < this.revision) this.onReplaced();
     this.revision = revision;
