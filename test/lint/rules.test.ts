@@ -1,6 +1,6 @@
 /** Checks the repository against the rules, and shows with planted violations that each rule can fail. */
 import { readdirSync, readFileSync } from "node:fs";
-import { join, relative, sep } from "node:path";
+import { dirname, join, relative, sep } from "node:path";
 import { fileURLToPath } from "node:url";
 import { beforeAll, describe, expect, it } from "vitest";
 import { findCycles } from "./cycles.js";
@@ -67,6 +67,12 @@ describe("the repository", () => {
 
   it("has no import cycle, counting type-only and lazy imports", () => {
     expect(findCycles(sources, allKinds)).toEqual([]);
+  });
+
+  it("has at most 25 files in a folder, except for lists of commands", () => {
+    const counts = new Map<string, number>();
+    for (const { path } of files) counts.set(dirname(path), (counts.get(dirname(path)) ?? 0) + 1);
+    expect([...counts].filter(([folder, count]) => count > 25 && !folder.endsWith("cli/commands"))).toEqual([]);
   });
 
   it("is read completely", () => {

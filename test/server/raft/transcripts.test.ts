@@ -7,7 +7,7 @@ import { replay } from "./transcript.js";
 const folder = join(import.meta.dirname, "transcripts");
 
 describe("transcripts", () => {
-  const files = readdirSync(folder).filter((name) => name.endsWith(".txt"));
+  const files = readdirSync(folder, { recursive: true, encoding: "utf8" }).filter((name) => name.endsWith(".txt"));
 
   it("exist", () => {
     expect(files.length).toBeGreaterThan(10);
