@@ -50,6 +50,7 @@ export class Batcher<T> {
       try {
         yield await send(batch);
         at += batch.length;
+        countMax = Math.min(2 * countMax, items.length);
       } catch (error) {
         if (batch.length === 1 || !isRequestTooLarge(error)) throw error;
         countMax = Math.ceil(batch.length / 2);

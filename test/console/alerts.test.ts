@@ -24,6 +24,7 @@ const alertsFor = (members: readonly Partial<MemberFacts>[], alarms: Parameters<
 describe("alerts", () => {
   it.each([
     [[{}, {}, {}], []],
+    [[{ urls: [{ url: "http://m1:2379", problem: "no route" }] }, { isLearner: true }], []],
     [[{}, {}, {}, {}, silent], ["m5 is unreachable: the other members still have a quorum"]],
     [[{}, silent, silent], ["m2 and m3 are unreachable from the console, but the cluster is available"]],
     [

@@ -1,3 +1,4 @@
+/** The `doctor` check of active alarms. */
 import { memberName } from "../members/member-name.js";
 import {
   type Check,

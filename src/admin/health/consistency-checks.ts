@@ -1,3 +1,4 @@
+/** The `doctor` checks that all endpoints serve the same data. */
 import { isPaused } from "../members/disk-shortage.js";
 import { memberName } from "../members/member-name.js";
 import {

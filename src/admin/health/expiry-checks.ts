@@ -1,8 +1,9 @@
+/** The `doctor` check of the expiry of the certificates of members, CAs and this client. */
 import { assessExpiry } from "../../certificates/lifetime.js";
 import type { Certificate } from "../members/certificates.js";
 import { memberName } from "../members/member-name.js";
 import { type Check, formatUtc, found, isResponding, listed } from "./check-support.js";
-import { type Facts, type Finding, type MemberFacts, type Outcome, type SkippedCheck } from "./facts-and-findings.js";
+import type { Facts, Finding, MemberFacts, Outcome, SkippedCheck } from "./facts-and-findings.js";
 
 function certificateExpires({ nowMs, members, ownCertificate, isManaged = false }: Facts): Outcome {
   const unseen: SkippedCheck[] = [];

@@ -1,3 +1,4 @@
+/** The `doctor` checks of the machines and the network that the members run on. */
 import { memberName } from "../members/member-name.js";
 import type { Observations } from "../members/parse-metrics.js";
 import { agreementMsMax, type Check, checkEachMember, found, grouped, isBlocked, noFindings } from "./check-support.js";

@@ -1,3 +1,4 @@
+/** The `doctor` checks of the quorum and the leader. */
 import { isPaused } from "../members/disk-shortage.js";
 import { memberName } from "../members/member-name.js";
 import { type Check, found, isBlocked, isResponding, mtuAdvice, noFindings } from "./check-support.js";

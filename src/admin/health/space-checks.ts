@@ -25,7 +25,7 @@ import {
   statuses,
   withStatus,
 } from "./check-support.js";
-import { type Facts, type Finding, type MemberFacts, type Outcome, type SkippedCheck } from "./facts-and-findings.js";
+import type { Facts, Finding, MemberFacts, Outcome, SkippedCheck } from "./facts-and-findings.js";
 
 function spaceLow(facts: Facts): Outcome {
   return checkEachMember(facts, highQuotaUsage, (share, member) => {

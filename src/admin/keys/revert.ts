@@ -1,3 +1,7 @@
+/**
+ * Reverts keys to their state at a past revision. Uses a single transaction if possible, and several batches if that transaction is too
+ * large. Keys that are modified concurrently are never overwritten.
+ */
 import { goQuote } from "../../base/go/go-formats.js";
 import { formatCount } from "../../base/text/format-numbers.js";
 import {

@@ -99,6 +99,8 @@ function commandsToReclaim(revision: bigint | undefined): readonly string[] {
 /** The findings for which the console has its own wording. `check-failed` is about the console's requests, which the Cluster view shows. */
 const worded =
   /^(?:alarm|disk-stalled|apply-slow|member-(?:silent|unstarted)|space-low|client-certificate-expires|check-failed)$/;
+/** These would keep a banner open for a tunnel or a deliberate learner, or make it flicker with each sample. */
+const unsuited = /^(?:url-unreachable|learner|disk-slow)$/;
 
 /** Returns the alerts, most severe first. A lost quorum is reported alone, because nothing else can be fixed without a quorum. */
 export function buildAlerts(
@@ -120,10 +122,11 @@ export function buildAlerts(
   });
   if (quorum.state !== "working")
     return [outageAlert(quorum, members, target), ...(quorum.state === "lost" ? [] : bottlenecks)];
-  // The cluster is available, so no other finding is critical here. The advice is left to `doctor`, which has more facts.
-  const others = findings
-    .filter(({ name }) => !worded.test(name))
-    .map(({ what, meaning }): Alert => ({ level: "warning", what, remedy: meaning, commands }));
+  // The page shows "critical" as "Unavailable", so these are warnings. The advice is left to `doctor`, which has more facts.
+  const others = (severity: Alert["level"]): readonly Alert[] =>
+    findings
+      .filter(({ name, level }) => level === severity && !worded.test(name) && !unsuited.test(name))
+      .map(({ what, meaning }): Alert => ({ level: "warning", what, remedy: meaning, commands }));
   const reclaimCommands = commandsToReclaim(revision);
   const raised = typeof alarms === "string" ? [] : alarms;
   const isMaintained = members.filter(isResponding).every(hasAutoMaintenance);
@@ -131,9 +134,14 @@ export function buildAlerts(
   return [
     ...alarmAlerts(raised, isMaintained ? undefined : reclaimCommands, target),
     ...bottlenecks,
-    ...unreachableMemberAlerts(quorum, affectedBy("member-silent", "member-unstarted"), target),
+    ...others("critical"),
+    ...unreachableMemberAlerts(
+      quorum,
+      affectedBy("member-silent", "member-unstarted").filter((one) => !isResponding(one)),
+      target,
+    ),
     ...(isFull ? [] : quotaAlerts(affectedBy("space-low"), reclaimCommands, target)),
-    ...others,
+    ...others("warning"),
     ...(typeof alarms === "string" ? [unknownAlarmsAlert(alarms, target)] : []),
   ];
 }
