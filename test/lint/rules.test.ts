@@ -240,7 +240,7 @@ describe("import cycles", () => {
   it.each([
     ['export { a } from "./a.js";', true],
     ['import "./a.js";', true],
-    ['import { type A } from "./a.js";', true],
+    ['import type { A } from "./a.js";', true],
     ['import type { A } from "./a.js";', false],
     ['export type { A } from "./a.js";', false],
     ['const { a } = await import("./a.js");', false],

@@ -1,7 +1,7 @@
 /** Writes a mirror's changes to the destination, in transactions that fit the destination's request limits. */
 import type { DeepPartial, RequestOp, ResponseHeader } from "../../../proto/gen/etcd/rpc.js";
 import { Batcher, oversizedItem } from "../../admin/batcher.js";
-import { type RawClient } from "../../client/index.js";
+import type { RawClient } from "../../client/index.js";
 import { ExitCode, Failure } from "../failure.js";
 import { noDeadline } from "../session/each-endpoint.js";
 

@@ -2,7 +2,7 @@
  * Checks the space quota in the API layer, before a request is validated, as etcd does. The state machine also rejects writes while a
  * NOSPACE alarm is raised. Checking here keeps those writes out of the Raft log.
  */
-import { type PutRequest, type RequestOp, type TxnRequest } from "../../../proto/gen/etcd/rpc.js";
+import type { PutRequest, RequestOp, TxnRequest } from "../../../proto/gen/etcd/rpc.js";
 import type { CallContext } from "../../serving/grpc/handler-types.js";
 import type { GuardedDependencies } from "./dependencies.js";
 

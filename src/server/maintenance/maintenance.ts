@@ -256,7 +256,7 @@ export class Maintenance implements ReplicaMaintenance {
     this.compacting = this.needsAnotherStep || !this.hashes.isIdle;
     // If another compaction follows, the round has stopped just before its revision.
     this.compactedRevision = Math.max(this.compactedRevision, this.compacting ? revision - 1 : revision);
-    if (!this.compacting) this.waitedMs = 0;
+    this.waitedMs = 0;
     this.reportCompacted();
     for (const [done, awaited] of this.awaitingCompaction) {
       if (this.compacting && awaited >= revision) continue;

@@ -108,7 +108,9 @@ export function readMetricsFrom(
   const { policy } = replica.space;
   metrics.serverQuotaBackendBytes.readFrom(() => replica.space.quotaBytes);
   metrics.autoMaintenance.set(toGaugeValue(policy.isAutomatic));
-  metrics.quotaMemberBytes.readFrom(() => encodeLimit(policy.ownLimits.quotaBytes));
+  metrics.quotaMemberBytes.readFrom(() =>
+    policy.isAutomatic ? encodeLimit(policy.ownLimits.quotaBytes) : replica.space.quotaBytes,
+  );
   metrics.quotaUsedBytes.readFrom(() => state.size()[policy.isAutomatic ? "inUseBytes" : "allocatedBytes"]);
   metrics.quotaDelayedWrites.readFrom(() => policy.delayed.count);
   metrics.serverVersion.labels({ server_version: serverVersion }).set(1);

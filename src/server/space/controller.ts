@@ -41,6 +41,8 @@ type Job = "alarm" | "retention" | "pressure" | "defragmentation" | "scan";
 
 /** Approximate size of a stored change without its key and value. */
 const rowBytes = 32;
+/** A deleted key leaves at most a page that only a repack frees. */
+const deletedKeyBytesMax = 4096;
 /** Interval between decisions without auto-maintenance. With it, writes may be waiting, so the policy decides at every tick. */
 const decisionIntervalMs = 500;
 /** With auto-maintenance, the minimum time between two measurements for writes that seem not to fit. */
@@ -137,9 +139,10 @@ export class SpaceController implements Quota {
 
   applied(batch: readonly Applied[]): void {
     for (const { changes, request } of batch) {
-      if (changes === undefined || changes.counts.puts === 0) continue;
-      const { putBytes, puts } = changes.counts;
-      this.policy.written(putBytes + rowBytes * puts, request?.origin === this.options.memberId);
+      if (changes === undefined) continue;
+      const { putBytes, puts, deletes } = changes.counts;
+      this.policy.defragmentation.deletedBytes += deletedKeyBytesMax * deletes;
+      if (puts > 0) this.policy.written(putBytes + rowBytes * puts, request?.origin === this.options.memberId);
     }
   }
 
@@ -162,7 +165,10 @@ export class SpaceController implements Quota {
     this.decidedMs = nowMs;
     for (const [write, { call }] of this.waiting) {
       const error = errorIfAborted(call);
-      if (error !== undefined) this.settle(write, error);
+      if (error === undefined) continue;
+      this.settle(write, error);
+      // The first write keeps its place. Otherwise clients with short timeouts would never wait long enough to cause a repack.
+      if (write !== policy.delayed.first) policy.delayed.remove(write);
     }
     const [usage, { samples }] = [this.measure(), ages];
     const { verdicts, isExhausted, alarm, compact, defragment } = policy.decide(usage);
@@ -208,7 +214,6 @@ export class SpaceController implements Quota {
   }
 
   private settle(write: DelayedWrite, error: WireError | undefined): void {
-    this.policy.delayed.remove(write);
     this.waiting.get(write)?.settle(error);
     this.waiting.delete(write);
   }

@@ -1,3 +1,10 @@
+/**
+ * Lets routine defragmentations run on one member at a time.
+ *
+ * No coordinator is involved, so leader changes and restarts lose nothing. A member first marks itself as busy, and then requests a new
+ * report from every other member. It starts only if all of them are healthy and none is busy. Of two members that try at the same time, at
+ * least one therefore sees the other's mark. Followers go in the order of their ids, and the leader goes last.
+ */
 import type { Clock } from "../../runtime/clock.js";
 import type { Logger } from "../../runtime/logger.js";
 import type { RaftCore } from "../raft/core.js";

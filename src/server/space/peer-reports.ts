@@ -1,3 +1,7 @@
+/**
+ * Polls the other members for their space reports. A release that predates the request responds with "unknown method", and counts as a
+ * member without auto-maintenance.
+ */
 import { status, WireError } from "../../../proto/status.js";
 import type { Peers } from "../replica/types.js";
 import type { StateReader } from "../state/types.js";

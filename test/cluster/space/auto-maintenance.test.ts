@@ -93,6 +93,9 @@ describe.concurrent("auto-maintenance", { timeout: 180_000 }, () => {
         }
       };
       await Promise.all(clients.map(write));
+      // Only medium values fragment that much. Large ones have their own pages, and with small ones the key index takes much of the space.
+      if (valueBytes >= 500 && valueBytes < 4096)
+        expect(cluster.members.map(({ log }) => log).join()).toContain("defragmenting because the store is full");
       for (const { log } of cluster.members) expect(log).not.toContain("NOSPACE");
     },
   );

@@ -154,8 +154,12 @@ describe.each(modes)("maintenance of a state %s", (mode) => {
     const maintenance = createMaintenance(durable);
     await maintenance.compactionFinished();
     const { state } = durable;
-    const compactMore = async () =>
-      maintenance.compactionStarted(await overwrite(durable, state.reader.appliedIndex() + 1, 5));
+    const expected = new Map<number, number | undefined>();
+    const compactMore = async () => {
+      const compaction = await overwrite(durable, state.reader.appliedIndex() + 1, 5);
+      expected.set(compaction.revision, state.reader.hashCompaction(compaction)?.hash);
+      maintenance.compactionStarted(compaction);
+    };
     const hashCompaction = state.hashCompaction.bind(state);
     const lags: number[] = [];
     vi.spyOn(state, "hashCompaction").mockImplementation((compaction, done) => {
@@ -170,7 +174,10 @@ describe.each(modes)("maintenance of a state %s", (mode) => {
     // Ten compactions wait for their hash, and three arrive during one.
     expect(Math.max(...lags)).toBeLessThanOrEqual(14 * 5);
     const tenthLast = state.reader.revision() - 9 * 5;
-    expect(await maintenance.hashKv(tenthLast)).toMatchObject({ compactRevision: tenthLast - 5 });
+    expect(await maintenance.hashKv(tenthLast)).toMatchObject({
+      compactRevision: tenthLast - 5,
+      hash: expected.get(tenthLast),
+    });
     maintenance.close();
   });
 

@@ -19,10 +19,15 @@ const defaultRule: DefragmentationRule = {
   delayMs: 60_000,
   intervalMs: 600_000,
 };
-/** Minimum interval between attempts that were postponed, failed, or left the store full. */
+/** Minimum interval between attempts that were postponed or left the store full. */
 const retryMs = 2000;
-/** A store that stays full is not repacked for this multiple of the time that the last repack took. */
+/** A store that stays full is not repacked for this multiple of the time that the last repack took, unless keys are deleted. */
 const pauseFactor = 4;
+const deletedShare = 0.01;
+/** Writes keep waiting after a failed repack, because the next one succeeds more easily without them. After this many failures, they are refused. */
+const failuresMax = 3;
+/** A replaced file is freed in steps, at least at this rate. Until then, the disk looks fuller than it is. */
+const freedBytesPerMs = 30_000;
 /** Repacking a large store takes minutes. Writes wait for `afterMs`, and may then exceed the quota by `share` until the repack ends. */
 const overshoot = { afterMs: 1000, share: 0.1 } as const;
 /** A nearly full store is repacked routinely if it has grown by this share of the quota since the last repack. */
@@ -34,6 +39,10 @@ export class DefragmentationPolicy {
   wantedSinceMs: number | undefined;
   /** Whether a defragmentation is worthwhile, but its copy does not fit on the disk. */
   lacksDiskSpace = false;
+  /** An upper bound for the space that deletes have left since the last repack began. */
+  deletedBytes = 0;
+  private failures = 0;
+  private freedMs = -Infinity;
   /** The history that was already deleted when the last repack began. */
   private packedRevision = -Infinity;
   /** The lowest usage since the last repack. */
@@ -49,13 +58,15 @@ export class DefragmentationPolicy {
   /** Returns the size up to which writes are admitted. */
   limitBytes({ nowMs, quotaBytes }: Usage): number {
     const isSlow = this.shortage !== undefined && nowMs - this.shortage.sinceMs >= overshoot.afterMs;
-    return isSlow ? quotaBytes * (1 + overshoot.share) : quotaBytes;
+    return isSlow && this.failures === 0 ? quotaBytes * (1 + overshoot.share) : quotaBytes;
   }
 
   /** Whether a repack is possible, and could free space that the history up to `mark` has left. */
   mayRepack(usage: Usage, mark: WriteMark): boolean {
-    const isPossible = usage.nowMs >= this.notBeforeMs.full && !usage.isCorrupt && hasSpaceForCopy(usage);
-    return isPossible && this.packedRevision < mark.revision;
+    const { nowMs, quotaBytes, isCorrupt } = usage;
+    const isResting = nowMs < this.notBeforeMs.full && this.deletedBytes < deletedShare * quotaBytes;
+    const hasSpace = nowMs < this.freedMs || hasSpaceForCopy(usage);
+    return hasSpace && !isResting && !isCorrupt && this.packedRevision < mark.revision;
   }
 
   /** `needsRepack` is set if compaction did not free enough space. `floorBytes` is the usage after the last deep compaction. */
@@ -65,7 +76,10 @@ export class DefragmentationPolicy {
     if (!usage.isDefragmenting) this.shortage = undefined;
     if (needsRepack !== undefined) this.shortage ??= { sinceMs: nowMs, mark: needsRepack };
     if (usage.isDefragmenting) return undefined;
-    if (needsRepack !== undefined) return "full";
+    if (needsRepack !== undefined) {
+      this.deletedBytes = 0;
+      return "full";
+    }
     const isWorthwhile = nowMs >= this.notBeforeMs.routine && this.isWorthwhile(usage, floorBytes);
     this.lacksDiskSpace = isWorthwhile && !hasSpaceForCopy(usage);
     this.wantedSinceMs = isWorthwhile && !this.lacksDiskSpace ? (this.wantedSinceMs ?? nowMs) : undefined;
@@ -80,20 +94,26 @@ export class DefragmentationPolicy {
     const { before, after, isDone } = run;
     this.notBeforeMs.routine = after.nowMs + this.rule.intervalMs;
     this.wantedSinceMs = undefined;
-    if (isDone) [this.packedRevision, this.packedBytes] = [Math.max(before.compactedRevision, 0), after.usedBytes];
+    this.notBeforeMs.full = -Infinity;
+    this.failures = isDone ? 0 : this.failures + 1;
+    if (isDone) {
+      [this.packedRevision, this.packedBytes] = [Math.max(before.compactedRevision, 0), after.usedBytes];
+      this.freedMs = after.nowMs + retryMs + before.allocatedBytes / freedBytesPerMs;
+    }
     const mark = this.shortage?.mark;
     // A run that began before the mark was compacted has copied history, and says nothing about the live data.
     if (mark === undefined || Math.max(before.compactedRevision, 0) < mark.revision) return;
     // Later writes can take twice their size in pages. Up to the overshoot, that error cannot make a store of 80% look full.
     const laterBytes = after.writtenBytes - mark.writtenBytes;
     const liveBytes = after.usedBytes - laterBytes - Math.max(0, laterBytes - overshoot.share * after.quotaBytes);
-    if (!isDone || liveBytes >= (after.alarmed.length > 0 ? clearShare : raiseShare) * after.quotaBytes)
+    const isFull = liveBytes >= (after.alarmed.length > 0 ? clearShare : raiseShare) * after.quotaBytes;
+    if (isDone ? isFull : this.failures >= failuresMax)
       this.notBeforeMs.full = after.nowMs + Math.max(retryMs, pauseFactor * (after.nowMs - before.nowMs));
   }
 
   /** Must be called when a snapshot has replaced the state. */
   restored(): void {
-    [this.packedRevision, this.packedBytes] = [-Infinity, 0];
+    [this.packedRevision, this.packedBytes, this.notBeforeMs.full] = [-Infinity, 0, -Infinity];
   }
 
   private isWorthwhile(usage: Usage, floorBytes: number): boolean {

@@ -18,6 +18,8 @@ const setups = fc.record({
   /** The percentage of compacted bytes that stays in partly filled pages. */
   slackPercent: fc.nat(100),
   minAgeMs: fc.nat(3000),
+  /** The number of repacks that fail at first. */
+  failures: fc.nat(2),
   writeBytes: fc.integer({ min: 500, max: 0.05 * quota }),
   liveBytes: fc.integer({ min: 0.5 * quota, max: 0.8 * quota - 1 }),
 });
@@ -52,6 +54,7 @@ class Model {
   liveBytes: number;
   compactRevision = 0;
   repacks = 0;
+  failures = 0;
 
   constructor(setup: Setup, isAutomatic = true) {
     this.setup = setup;
@@ -90,6 +93,11 @@ class Model {
   }
 
   delete(bytes: number): void {
+    for (const { policy } of this.members) policy.defragmentation.deletedBytes += bytes;
+    this.addRevision(bytes);
+  }
+
+  private addRevision(bytes: number): void {
     this.liveBytes -= bytes;
     this.history.push({ atMs: this.nowMs, deadBytes: this.history.at(-1)!.deadBytes + bytes });
   }
@@ -112,7 +120,7 @@ class Model {
     const bytes = this.setup.writeBytes;
     const apply = (): void => {
       if (this.alarms.size > 0) return void this.refusals.add(status.NoSpace);
-      this.delete(workload === "overwrite" ? bytes : 0);
+      this.addRevision(workload === "overwrite" ? bytes : 0);
       this.liveBytes += bytes;
       for (const other of this.members) other.policy.written(bytes, other === member);
     };
@@ -135,8 +143,9 @@ class Model {
       [member.compacted, member.compaction] = [compaction.revision, undefined];
     }
     if (repack !== undefined && nowMs >= repack.endMs) {
-      [member.slackBytes, member.fileBytes] = [Math.max(0, member.slackBytes - repack.slackBytes), 0];
-      policy.defragmentation.ended({ before: repack.before, after: this.usage(member), isDone: true });
+      const isDone = this.failures++ >= setup.failures;
+      if (isDone) [member.slackBytes, member.fileBytes] = [Math.max(0, member.slackBytes - repack.slackBytes), 0];
+      policy.defragmentation.ended({ before: repack.before, after: this.usage(member), isDone });
       member.repack = undefined;
     }
     const before = this.usage(member);
@@ -163,6 +172,7 @@ const slowRepack = {
   members: [{ compactMs: 200, repackMs: 60_000 }],
   slackPercent: 50,
   minAgeMs: 1000,
+  failures: 0,
   writeBytes: 200,
   liveBytes: 0.79 * quota,
 };
@@ -174,9 +184,11 @@ describe("with auto-maintenance", () => {
       model.run(100_000, "overwrite");
       model.delete(deletedBytes);
       const { length } = model.history;
-      model.run(100_000, "overwrite");
+      model.run(900_000, "overwrite", () => model.history.length > length + 20);
       expect([...model.refusals]).not.toContain(status.NoSpace);
-      expect(model.history.length).toBeGreaterThan(length);
+      expect(model.history.length).toBeGreaterThan(length + 20);
+      const repacksMax = 3 + model.history.at(-1)!.deadBytes / (0.1 * quota);
+      expect(model.repacks).toBeLessThanOrEqual(setup.members.length * repacksMax);
     });
     fc.assert(property, runs);
   });
@@ -190,9 +202,14 @@ describe("with auto-maintenance", () => {
       expect(model.liveBytes).toBeLessThan(1.1 * quota + (setup.members.length - 1) * setup.writeBytes);
       const { repacks } = model;
       model.run(100_000);
-      expect(model.repacks - repacks).toBeLessThanOrEqual(2 * setup.members.length);
+      expect(model.repacks - repacks).toBeLessThanOrEqual(2 * setup.members.length + setup.failures);
       model.delete(model.liveBytes - leftBytes);
-      model.run(400_000, undefined, () => model.alarms.size === 0);
+      // A repack that began before the delete may have to end first.
+      model.run(
+        20_000 + 2 * Math.max(...setup.members.map(({ repackMs }) => repackMs)),
+        undefined,
+        () => model.alarms.size === 0,
+      );
       expect([...model.alarms]).toEqual([]);
     });
     fc.assert(property, runs);
@@ -214,6 +231,12 @@ describe("with auto-maintenance", () => {
     model.run(3_000_000, "overwrite");
     expect(model.repacks).toBeGreaterThan(1);
     expect(model.members[0]?.policy.delayed.count).toBe(0);
+  });
+
+  it("refuses writes if the repacks keep failing", () => {
+    const model = new Model({ ...slowRepack, failures: Infinity, writeBytes: 10_000 });
+    model.run(250_000, "overwrite");
+    expect([model.repacks, model.alarms.size]).toEqual([3, 1]);
   });
 
   it("lets a learner clear its own alarm", () => {
