@@ -86,7 +86,7 @@ export class AuditLog {
     const user = caller.kind === "user" ? caller.name : undefined;
     const fields = { ...changed, "by-user": truncateForLog(user), ...sourceFields(context) };
     // Check for the root role before applying the change, because the change may revoke that role.
-    const isAdmin = this.isAdmin(caller);
+    const isAdmin = this.replica.state.auth().isAdmin(caller);
     try {
       const result = await apply();
       this.logger[level ?? "info"](message, { ...resultFields?.(result), ...fields });
@@ -114,16 +114,6 @@ export class AuditLog {
   flush(): void {
     this.failedLogins.endWindow();
     this.unknownOutcomes.endWindow();
-  }
-
-  private isAdmin(caller: Caller): boolean {
-    try {
-      this.replica.state.auth().assertAdmin(caller);
-      return true;
-    } catch (error) {
-      if (error instanceof WireError) return false;
-      throw error;
-    }
   }
 }
 
