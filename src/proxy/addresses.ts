@@ -3,6 +3,7 @@ import { readFileSync } from "node:fs";
 import { checkServerIdentity, connect } from "node:tls";
 import { goQuote } from "../base/go/go-formats.js";
 import { isSystemError, openFailure, systemErrorMessage } from "../base/go/system-errors.js";
+import type { HostPort } from "../base/net/dns-lookup.js";
 import { srvRecords } from "../base/net/srv-records.js";
 import {
   discover,
@@ -14,20 +15,15 @@ import {
 import type { Logger } from "../runtime/logger.js";
 import { type CommonValues, StartRefused } from "./flags.js";
 
-export interface Address {
-  readonly host: string;
-  readonly port: number;
-}
-
 /** Parses `host:port`, where the host may be empty. Returns undefined for any other text. */
-export function parseAddress(text: string): Address | undefined {
+export function parseAddress(text: string): HostPort | undefined {
   const [, bracketed, plain, port] = /^(?:\[([^\]]+)\]|([^:/[\]]*)):(\d{1,5})$/.exec(text) ?? [];
   return port === undefined || Number(port) > 65_535
     ? undefined
     : { host: bracketed ?? plain ?? "", port: Number(port) };
 }
 
-export function addressText({ host, port }: Address): string {
+export function addressText({ host, port }: HostPort): string {
   return `${host.includes(":") ? `[${host}]` : host}:${port}`;
 }
 
@@ -124,7 +120,7 @@ const handshakeMsMax = 5_000;
  * or with undefined on success.
  */
 export function verifyMemberCertificate(
-  { host, port }: Address,
+  { host, port }: HostPort,
   domain: string,
   ca: Buffer | undefined,
 ): Promise<string | undefined> {

@@ -5,7 +5,7 @@
  */
 import { randomUUID } from "node:crypto";
 import { connect, type Socket } from "node:net";
-import type { Address } from "./addresses.js";
+import type { HostPort } from "../base/net/dns-lookup.js";
 
 /** Number of open connections without a response that triggers a probe. */
 const connectionsWithoutResponseMax = 64;
@@ -13,13 +13,13 @@ const probeMsMax = 5_000;
 
 /** Monitors one endpoint. */
 export class LoopDetector {
-  private readonly address: Address;
+  private readonly address: HostPort;
   /** The probe: an HTTP request that is harmless to a member. */
   private readonly request = Buffer.from(`GET /version HTTP/1.0\r\nLitecd-Gateway-Probe: ${randomUUID()}\r\n\r\n`);
   /** Open connections that were made since the endpoint last responded or was last probed. */
   private readonly connectionsWithoutResponse = new Set<Socket>();
 
-  constructor(address: Address) {
+  constructor(address: HostPort) {
     this.address = address;
   }
 

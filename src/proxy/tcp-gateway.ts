@@ -5,11 +5,11 @@ import { once } from "node:events";
 import { type AddressInfo, connect, createServer, type Socket } from "node:net";
 import { networkInterfaces } from "node:os";
 import { formatDuration, goQuote, milliseconds } from "../base/go/go-formats.js";
+import type { HostPort } from "../base/net/dns-lookup.js";
 import { parseEndpoint, withoutSecrets } from "../client/transport/endpoint-urls.js";
 import type { Logger } from "../runtime/logger.js";
 import { isWildcard, listenAt } from "../serving/listen/multiplexed-port.js";
 import {
-  type Address,
   addressText,
   listenFailure,
   parseAddress,
@@ -28,7 +28,7 @@ export interface Running {
 }
 
 export interface Remote extends Target {
-  readonly address: Address;
+  readonly address: HostPort;
   /** The endpoint is skipped until this time. */
   deadUntilMs: number;
 }
@@ -108,7 +108,7 @@ async function filterTrusted(
  * Rejects an endpoint that is the gateway's own address. The gateway would otherwise connect to itself until it ran out of file
  * descriptors.
  */
-async function refuseLoop(listen: Address, remotes: readonly Remote[]): Promise<void> {
+async function refuseLoop(listen: HostPort, remotes: readonly Remote[]): Promise<void> {
   const listensOnAllInterfaces = isWildcard(listen.host);
   const localIps = Object.values(networkInterfaces()).flatMap((all = []) => all.map(({ address }) => address));
   const own = listensOnAllInterfaces ? [...localIps, "0.0.0.0", "::"] : await resolveIps(listen.host);

@@ -9,7 +9,8 @@ import type * as X509 from "@peculiar/x509";
 import { afterAll, beforeAll, describe, expect, it } from "vitest";
 import { checkPurpose } from "../../src/certificates/key-usage-check.js";
 import { createClient } from "../../src/client/index.js";
-import { RefusalLog, type Secured, TlsAcceptor } from "../../src/serving/tls/acceptor.js";
+import type { SecuredConnection } from "../../src/serving/listen/multiplexed-port.js";
+import { RefusalLog, TlsAcceptor } from "../../src/serving/tls/acceptor.js";
 import type { Captured } from "../cli/captured.js";
 import { etcdctl } from "../cli/etcdctl.js";
 import { identityFromFiles, logTo, openTestTls, plainTls } from "../serving/tls/tls-fixtures.js";
@@ -185,7 +186,7 @@ function put(endpoint: string, { ca, presented, isAccepted }: Attempt): Promise<
   ]);
 }
 
-function onSecured({ socket }: Secured): void {
+function onSecured({ socket }: SecuredConnection): void {
   socket.end("in");
 }
 

@@ -25,7 +25,7 @@ export interface Change {
 /** A command that changes users or roles, or enables or disables authentication. */
 export type AuthChange = Exclude<AuthCommand["op"], { $case: "tokenAssign" } | undefined>;
 
-interface Requester {
+export interface Requester {
   readonly caller: Caller;
   readonly context: CallContext;
 }

@@ -6,8 +6,9 @@ import { errorMessage } from "../../base/error-values.js";
 import { writeAtomically } from "../../base/files/atomic-write.js";
 import { isSystemError } from "../../base/go/system-errors.js";
 import { type CaFile, caFilePath, formatCaFile, readCaFile } from "../../certificates/ca-file.js";
-import { BootstrapRefused, type FirstPeer } from "../member/bootstrap.js";
+import { BootstrapRefused } from "../member/bootstrap.js";
 import { logFile } from "../raft-log/log-store.js";
+import type { PeerAddress } from "../replica/types.js";
 import { createDirectory, isLink } from "../sqlite/data-directory-files.js";
 
 /** The contents of pki/member.json. */
@@ -15,7 +16,7 @@ export interface MemberFile {
   /** The member's private key, which never changes because the member id is derived from it. */
   readonly key: string;
   /** The other members at the time of joining. Present until this member has become a voter. */
-  readonly joining?: readonly FirstPeer[] | undefined;
+  readonly joining?: readonly PeerAddress[] | undefined;
 }
 
 export interface MemberFiles {
@@ -34,11 +35,11 @@ export interface JsonPeer {
   readonly peerUrls: readonly string[];
 }
 
-export function toJsonPeer({ id, peerUrls }: FirstPeer): JsonPeer {
+export function toJsonPeer({ id, peerUrls }: PeerAddress): JsonPeer {
   return { id: id.toString(16), peerUrls };
 }
 
-export function fromJsonPeer({ id, peerUrls }: JsonPeer): FirstPeer {
+export function fromJsonPeer({ id, peerUrls }: JsonPeer): PeerAddress {
   return { id: BigInt(`0x${id}`), peerUrls };
 }
 

@@ -5,7 +5,7 @@ import { Code, status, WireError } from "../../../proto/status.js";
 import { currentCa } from "../../certificates/ca-file.js";
 import { clientValidityMs, issueCertificate, validFor } from "../../certificates/issue.js";
 import type { CallContext } from "../../serving/grpc/handler-types.js";
-import { truncateForLog } from "../api/audit-log.js";
+import { type Requester, truncateForLog } from "../api/audit-log.js";
 import type { GuardedDependencies } from "../api/dependencies.js";
 import { headerNow, type TrustHandlers } from "../api/types.js";
 import type { Caller } from "../state/auth/auth-types.js";
@@ -38,14 +38,9 @@ export interface TrustParts extends GuardedDependencies {
   readonly clients: OpenConnections;
 }
 
-interface Call {
-  readonly caller: Caller;
-  readonly context: CallContext;
-}
-
 export function createTrustService(parts: TrustParts): TrustHandlers {
   const asRoot =
-    <Request, Response>(handle: (parts: TrustParts, request: Request, call: Call) => Promise<Response>) =>
+    <Request, Response>(handle: (parts: TrustParts, request: Request, call: Requester) => Promise<Response>) =>
     async (request: Request, context: CallContext) => {
       const caller = await requireRoot(parts, context);
       return { ...(await handle(parts, request, { caller, context })), header: headerNow(parts.replica) };
@@ -69,7 +64,7 @@ async function requireRoot({ store, guard }: TrustParts, context: CallContext): 
   return caller;
 }
 
-async function tokenCreate(parts: TrustParts, request: trust.TokenCreateRequest, call: Call) {
+async function tokenCreate(parts: TrustParts, request: trust.TokenCreateRequest, call: Requester) {
   const { store, audit, clock } = parts;
   const { description, ttlMs } = validDetails(request);
   const nowMs = clock.wallMs();
@@ -86,7 +81,7 @@ async function tokenCreate(parts: TrustParts, request: trust.TokenCreateRequest,
   return { token: formatToken(token), info: wireToken(record) };
 }
 
-async function tokenRevoke({ store, audit }: TrustParts, { id }: trust.TokenRevokeRequest, call: Call) {
+async function tokenRevoke({ store, audit }: TrustParts, { id }: trust.TokenRevokeRequest, call: Requester) {
   // Do not quote an invalid id, which may be a whole token.
   if (!/^[\da-f]{8}$/.test(id)) throw invalid("a token id has 8 hexadecimal digits; see 'litectl token list'");
   await audit.record({ message: "revoked a join token", fields: { "token-id": id } }, call, () =>
@@ -100,7 +95,7 @@ async function tokenRevoke({ store, audit }: TrustParts, { id }: trust.TokenRevo
   return {};
 }
 
-async function certificateIssue(parts: TrustParts, request: trust.CertificateIssueRequest, call: Call) {
+async function certificateIssue(parts: TrustParts, request: trust.CertificateIssueRequest, call: Requester) {
   const { replica, store, audit, certificates, clock } = parts;
   const { description, ttlMs } = validDetails(request);
   const { user } = request;
@@ -133,7 +128,7 @@ async function certificateIssue(parts: TrustParts, request: trust.CertificateIss
   return audit.record(change, call, issue, ({ info }) => ({ serial: info?.serial }));
 }
 
-async function certificateRevoke(parts: TrustParts, request: trust.CertificateRevokeRequest, call: Call) {
+async function certificateRevoke(parts: TrustParts, request: trust.CertificateRevokeRequest, call: Requester) {
   const { store, audit, clients, clock } = parts;
   const serial = normalizeSerial(request.serial);
   if (!/^[\da-f]{1,40}$/.test(serial)) throw invalid("a serial number is hexadecimal; see 'litectl cert list'");
@@ -165,7 +160,7 @@ function offlineRevocation(serial: string, { authorities: { current } }: TrustDo
   return { ...details, serial, expiresSeconds: expirySeconds(current.client), ca: caId(current.client) };
 }
 
-async function rotateCa(parts: TrustParts, { finish, force }: trust.RotateCaRequest, call: Call) {
+async function rotateCa(parts: TrustParts, { finish, force }: trust.RotateCaRequest, call: Requester) {
   const { rotation, audit, clients, clock } = parts;
   if (force && !finish) throw invalid("--force requires --finish");
   const own = clients.certificateOf(call.context.remote);
@@ -198,7 +193,7 @@ function assertSurvivesRotation(own: X509Certificate, { authorities, certificate
 async function trustStatus(
   { store, clock, replica }: TrustParts,
   _request: trust.TrustStatusRequest,
-  { context }: Call,
+  { context }: Requester,
 ) {
   const { authorities, rotatedSeconds = 0, tokens, certificates } = await store.latest(context);
   const isValid = (record: TokenRecord | CertificateRecord): boolean => !hasExpired(record, clock.wallMs());

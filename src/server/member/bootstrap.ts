@@ -25,6 +25,7 @@ import { resolveInitialCluster } from "../discovery/initial-members.js";
 import { PeerIsEtcd } from "../peer/client-connection.js";
 import { isValidOrigin } from "../raft-log/origin.js";
 import type { Bootstrap } from "../raft-log/types.js";
+import type { PeerAddress } from "../replica/types.js";
 import { peerAddressesIn } from "../state/file/offline-raft-log-rewrite.js";
 import type { Member } from "../state/types.js";
 import type { Durable } from "../workers/threaded-runners.js";
@@ -51,17 +52,12 @@ export interface BootstrapOptions {
 export interface BootstrapPlan {
   readonly bootstrap: Bootstrap;
   /** The peers that a joining member connects to until it has received the member list. Empty when bootstrapping a new cluster. */
-  readonly firstPeers: readonly FirstPeer[];
+  readonly firstPeers: readonly PeerAddress[];
   /**
    * The origin of the cluster being joined, if a peer reported one. An origin is an ID for a cluster's data history (raft-log/origin.ts).
    * `--force-new-cluster` creates a new origin.
    */
   readonly origin?: string | undefined;
-}
-
-export interface FirstPeer {
-  readonly id: bigint;
-  readonly peerUrls: readonly string[];
 }
 
 /** The member can neither bootstrap nor join a cluster, because its flags are invalid or the cluster rejects it. */
@@ -151,7 +147,7 @@ async function planJoin(options: BootstrapOptions): Promise<BootstrapPlan> {
 }
 
 /** Returns the other members, taken from every peer response (`ClusterView`) that lists this member. */
-function otherMembers(seen: readonly ClusterView[], memberId: bigint): readonly FirstPeer[] {
+function otherMembers(seen: readonly ClusterView[], memberId: bigint): readonly PeerAddress[] {
   const viewsWithMember = seen.filter(({ members }) => members.some(({ id }) => id === memberId));
   const byId = new Map(viewsWithMember.flatMap(({ members }) => members).map((member) => [member.id, member]));
   byId.delete(memberId);
@@ -159,7 +155,7 @@ function otherMembers(seen: readonly ClusterView[], memberId: bigint): readonly 
 }
 
 /** Returns the peers to connect to. Used by a member that joined earlier but stopped before it received the member list. */
-export async function findFirstPeers(options: BootstrapOptions, memberId: bigint): Promise<readonly FirstPeer[]> {
+export async function findFirstPeers(options: BootstrapOptions, memberId: bigint): Promise<readonly PeerAddress[]> {
   // A discovery service is used only to bootstrap a new cluster, so it is not queried here.
   if (options.config.discovery.kind === "service") return [];
   const config = await resolveInitialCluster(options.config, options);

@@ -25,6 +25,7 @@ import { prepareWalDirectory } from "../raft-log/wal-directory.js";
 import type { ReplicaLimits } from "../replica/options.js";
 import type { LocalReplica } from "../replica/replica.js";
 import { snapshotFilesIn } from "../replica/snapshots/snapshot-files.js";
+import type { PeerAddress } from "../replica/types.js";
 import { diskSpace, dropBallast } from "../space/ballast.js";
 import { RevisionHistoryFile } from "../space/revision-history.js";
 import { permissionProblem } from "../sqlite/data-directory-files.js";
@@ -39,7 +40,6 @@ import {
   type BootstrapPlan,
   BootstrapRefused,
   bootstrapMember,
-  type FirstPeer,
   findFirstPeers,
   hasData,
   warnOfContradictedFlags,
@@ -84,7 +84,7 @@ export interface KnownCluster {
   /** Required if the member has no data. */
   readonly plan: BootstrapPlan | undefined;
   /** The peers to connect to if the member has data, but has not received the member list yet. */
-  readonly firstPeers: readonly FirstPeer[];
+  readonly firstPeers: readonly PeerAddress[];
   /** The other members' peer URLs on the command line. */
   readonly seedUrls: readonly string[];
 }
@@ -232,7 +232,7 @@ interface Opened {
   /** The result of {@link memberDirectory}. */
   readonly dir: string;
   /** The peers that a joining member connects to until it has received the member list. */
-  readonly firstPeers: readonly FirstPeer[];
+  readonly firstPeers: readonly PeerAddress[];
   /** The origin of the cluster, if the member joined it during this start. */
   readonly joinedOrigin?: string | undefined;
 }

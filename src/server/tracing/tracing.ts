@@ -117,12 +117,6 @@ export class Tracing {
   }
 }
 
-interface ExporterOptions {
-  readonly config: TracingConfig;
-  readonly clock: Clock;
-  readonly logger: Logger;
-}
-
 const batchSpans = 512;
 /** Maximum queued spans. Further spans are dropped. */
 const waitingSpansMax = 4096;
@@ -133,7 +127,7 @@ const { path } = methodsOf(TraceServiceDefinition).export;
 
 /** Sends spans to a collector in batches, using OTLP over gRPC. Spans are dropped if the collector does not respond. */
 class Exporter {
-  private readonly options: ExporterOptions;
+  private readonly options: TracingOptions;
   private readonly client: Client;
   private waiting: Span[] = [];
   private sending: Promise<void> | undefined;
@@ -141,7 +135,7 @@ class Exporter {
   private reachable = true;
   private closed = false;
 
-  constructor(options: ExporterOptions) {
+  constructor(options: TracingOptions) {
     this.options = options;
     this.client = new Client(options.config.address, credentials.createInsecure());
   }

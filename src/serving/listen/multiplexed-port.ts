@@ -25,6 +25,7 @@ export interface SecuredConnection {
   readonly socket: TLSSocket;
   /** The underlying socket. */
   readonly plain: Socket;
+  /** The Common Name of the verified certificate. Undefined if no certificate was required, or if the certificate has no Common Name. */
   readonly commonName: string | undefined;
 }
 

@@ -8,6 +8,7 @@ import { TLSSocket } from "node:tls";
 import { formatRemoteAddress } from "../../base/net/sockets.js";
 import { verifyChain } from "../../certificates/verification.js";
 import type { Logger } from "../../runtime/logger.js";
+import type { SecuredConnection } from "../listen/multiplexed-port.js";
 import { AddressCheck, type NameService } from "./address-check.js";
 import { checkNameRule, getCommonName, walkChain } from "./certificate-names.js";
 import type { Credentials, LoadedCredentials } from "./certificate-reload.js";
@@ -37,15 +38,6 @@ export interface Admission {
   onDistrusted?: () => void;
 }
 
-/** An admitted TLS connection. */
-export interface Secured {
-  readonly socket: TLSSocket;
-  /** The underlying socket. */
-  readonly plain: Socket;
-  /** The Common Name of the verified certificate. Undefined if no certificate was required, or if the certificate has no Common Name. */
-  readonly commonName: string | undefined;
-}
-
 export interface AcceptorOptions {
   readonly admission: Admission;
   /** Protocols offered through ALPN. A client that does not use ALPN may use any protocol. */
@@ -53,7 +45,7 @@ export interface AcceptorOptions {
   /** The endpoint's name in log messages: "client" or "peer". */
   readonly endpoint: string;
   readonly refusalLog: RefusalLog;
-  readonly onSecured: (secured: Secured) => void;
+  readonly onSecured: (secured: SecuredConnection) => void;
   readonly handshakeTimeoutMs?: number;
 }
 

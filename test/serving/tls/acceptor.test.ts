@@ -5,7 +5,8 @@ import { writeFileSync } from "node:fs";
 import { connect as connectTcp, createServer, type Socket } from "node:net";
 import { type ConnectionOptions, connect } from "node:tls";
 import { afterAll, afterEach, beforeAll, describe, expect, it, vi } from "vitest";
-import { type Admission, RefusalLog, type Secured, TlsAcceptor } from "../../../src/serving/tls/acceptor.js";
+import type { SecuredConnection } from "../../../src/serving/listen/multiplexed-port.js";
+import { type Admission, RefusalLog, TlsAcceptor } from "../../../src/serving/tls/acceptor.js";
 import type { TlsConfig } from "../../../src/serving/tls/config-and-pem-parsing.js";
 import { TestCa } from "../../support/certificates.js";
 import { hourMs, useStallFreeClock } from "../../support/timing.js";
@@ -36,13 +37,13 @@ interface TestPort {
   readonly port: number;
   readonly admission: Admission;
   readonly lines: string[];
-  readonly accepted: Secured[];
+  readonly accepted: SecuredConnection[];
 }
 
 /** Opens a TLS port that sends "in" to every client that it accepts. */
 async function openPort(config: TlsConfig, handshakeTimeoutMs = 10_000): Promise<TestPort> {
   const lines: string[] = [];
-  const accepted: Secured[] = [];
+  const accepted: SecuredConnection[] = [];
   const logger = logTo(lines);
   const { admission } = await openTestTls(config, logger);
   if (admission === undefined) throw new Error("there is no certificate");
@@ -301,7 +302,7 @@ describe("a slow or misbehaving client", () => {
     const lines: string[] = [];
     const { admission } = await openTestTls(await server(), logTo(lines));
     if (admission === undefined) throw new Error("there is no certificate");
-    const accepted: Secured[] = [];
+    const accepted: SecuredConnection[] = [];
     const acceptor = new TlsAcceptor({
       admission,
       protocols: [],
