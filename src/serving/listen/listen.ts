@@ -5,7 +5,6 @@
 import {
   type Accept,
   type Admit,
-  isSecure,
   ListenError,
   Port,
   type ProtocolHandlers,
@@ -13,6 +12,7 @@ import {
   type Secure,
   withReusePort,
 } from "./multiplexed-port.js";
+import { isSecureUrl } from "./urls.js";
 
 /** A URL to listen on, and the handler for each protocol that the URL serves. A connection that uses any other protocol is reset. */
 export interface ListenRequest extends ProtocolHandlers {
@@ -86,7 +86,8 @@ function groupByAddress(requests: readonly ListenRequest[]): readonly (readonly 
   const groups: ListenRequest[][] = [];
   for (const request of requests) {
     const group = groups.find(([first, second]) => {
-      if (first === undefined || second !== undefined || isSecure(first.url) === isSecure(request.url)) return false;
+      if (first === undefined || second !== undefined || isSecureUrl(first.url) === isSecureUrl(request.url))
+        return false;
       return !request.url.endsWith(":0") && addressKey(first.url) === addressKey(request.url);
     });
     if (group === undefined) groups.push([request]);
@@ -103,8 +104,8 @@ function addressKey(url: string): string {
 function createPort(group: readonly ListenRequest[], options: ListenOptions): Port {
   const [first] = group;
   if (first === undefined) throw new ListenError("no URLs to listen on");
-  const plaintext = group.find(({ url }) => !isSecure(url));
-  const secured = group.find(({ url }) => isSecure(url));
+  const plaintext = group.find(({ url }) => !isSecureUrl(url));
+  const secured = group.find(({ url }) => isSecureUrl(url));
   const { secure } = options;
   if (secured !== undefined && secure === undefined) {
     throw new ListenError(`cannot listen on ${secured.url}: no certificate and key are configured`);

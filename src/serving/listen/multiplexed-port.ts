@@ -237,11 +237,6 @@ export class ListenError extends Error {
   override readonly name = "ListenError";
 }
 
-/** Whether a URL's scheme uses TLS. */
-export function isSecure(url: string): boolean {
-  return /^(https|unixs):/.test(url);
-}
-
 /**
  * Starts listening, replacing any stale Unix socket file. Rejects with the system error.
  *
