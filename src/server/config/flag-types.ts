@@ -1,5 +1,7 @@
 /** The server's flag types, and their parsers for strings (command line and environment) and for config file values. */
-import { InputError, parseBoolean, parseDuration } from "../../base/go/go-formats.js";
+
+import { goBoolean } from "../../base/go/go-boolean.js";
+import { InputError, parseDuration } from "../../base/go/go-formats.js";
 import type { Flag } from "../../serving/flags.js";
 
 /** A flag of the server. Its parsers throw {@link BadValue}. */
@@ -34,18 +36,8 @@ export function lateChoice<Word extends string>(words: readonly [Word, ...Word[]
 }
 
 export function toggle(initial: boolean, meaning: string): ServerFlag<boolean> {
-  const parse = (word: string): boolean => boolean(tryParse(() => parseBoolean(word)));
+  const parse = (word: string): boolean => boolean(goBoolean(word));
   return { argument: undefined, defaultText: String(initial), meaning, parse, fromFile: boolean };
-}
-
-/** Returns the result of a parser of Go's syntax, or undefined for invalid input. The server has its own error messages. */
-function tryParse<Value>(parse: () => Value): Value | undefined {
-  try {
-    return parse();
-  } catch (error) {
-    if (error instanceof InputError) return undefined;
-    throw error;
-  }
 }
 
 function boolean(given: unknown): boolean {
@@ -180,7 +172,13 @@ const msIn: Readonly<Record<Exclude<Unit, "bytes" | "MiB">, number>> = {
 
 /** Parses a duration in Go syntax (`1h30m`) to milliseconds. Returns undefined for any other string. */
 function durationMs(given: string): number | undefined {
-  return tryParse(() => Number(parseDuration(given, { unbounded: true })) / 1e6);
+  try {
+    return Number(parseDuration(given, { unbounded: true })) / 1e6;
+  } catch (error) {
+    // The server has its own error messages.
+    if (error instanceof InputError) return undefined;
+    throw error;
+  }
 }
 
 /**
