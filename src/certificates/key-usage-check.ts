@@ -46,14 +46,10 @@ export interface PresentedChain {
 }
 
 /**
- * Checks whether a certificate is valid for `purpose` at `nowMs`. Returns "unknown" if no trusted CA issued the certificate. Returns
+ * Checks whether a certificate is currently valid for `purpose`. Returns "unknown" if no trusted CA issued the certificate. Returns
  * "unfit" if the issuer is trusted, but the certificate has expired or does not allow the purpose.
  */
-export function checkPurpose(
-  purpose: Purpose,
-  { chain, ca }: PresentedChain,
-  nowMs: number = Date.now(),
-): "fit" | "unknown" | "unfit" {
+export function checkPurpose(purpose: Purpose, { chain, ca }: PresentedChain): "fit" | "unknown" | "unfit" {
   const [first = [], ...rest] = chain
     .slice(0, chainLengthMax)
     .map((der) => tryParseCertificate(() => new (nodeCrypto().X509Certificate)(der)));
@@ -62,7 +58,7 @@ export function checkPurpose(
   if (leaf === undefined) return "unknown";
   const paths = [...pathsFrom(leaf, { anchors: parseTrustedCas(ca), others: rest.flat() })];
   if (paths.length === 0) return "unknown";
-  return paths.some((path) => isValidPath(path, purpose, nowMs)) ? "fit" : "unfit";
+  return paths.some((path) => isValidPath(path, purpose, Date.now())) ? "fit" : "unfit";
 }
 
 /** Yields every signature path from a certificate to a trusted CA. */

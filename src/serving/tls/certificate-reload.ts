@@ -65,17 +65,15 @@ interface FileContents {
 export class Credentials {
   private readonly sources: CredentialSources;
   private readonly logger: Logger;
-  private readonly now: () => number;
   private bytes: FileContents;
   private loaded: LoadedCredentials;
   /** The last reload error. Stored so that a repeated error is logged only once. */
   private lastReloadError: string | undefined;
 
-  /** Throws {@link TlsRefused}. `now` returns the Unix time in ms. */
-  constructor(sources: CredentialSources, logger: Logger, now: () => number = Date.now) {
+  /** Throws {@link TlsRefused}. */
+  constructor(sources: CredentialSources, logger: Logger) {
     this.sources = sources;
     this.logger = logger;
-    this.now = now;
     this.bytes = this.read();
     this.loaded = this.load(this.bytes);
   }
@@ -129,7 +127,7 @@ export class Credentials {
     }
     const chain = pair === undefined || cert === undefined ? [] : parseCertificates(pair.cert, cert);
     const trusted = caFile === undefined || ca === undefined ? [] : parseCertificates(caFile, ca);
-    const renewedMs = this.sources.contents === undefined ? undefined : this.now();
+    const renewedMs = this.sources.contents === undefined ? undefined : Date.now();
     const options = { ...secureOptions(protocol), ...definedOptions({ cert, key, ca }) };
     try {
       return { context: createSecureContext(options), ca, chain, trusted, renewedMs, presentedChains: new Map() };
@@ -143,7 +141,7 @@ export class Credentials {
    * it.
    */
   private warnIfOutsideValidity({ flag, path }: NamedFile, validFrom: string, validTo: string): void {
-    const now = this.now();
+    const now = Date.now();
     if (Date.parse(validFrom) <= now && now <= Date.parse(validTo)) return;
     this.logger.warn("certificate is expired or not yet valid", {
       file: `${flag}=${path}`,
