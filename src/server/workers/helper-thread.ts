@@ -3,7 +3,6 @@
  * block the event loop or the thread that applies entries. The helper thread has its own SQLite connection.
  */
 import type { CheckStep } from "../sqlite/database.js";
-import { ExportFailed } from "../sqlite/storage-errors.js";
 import { hashAll, hashCompaction, hashKv } from "../state/checks/hash.js";
 import { SelfCheck } from "../state/checks/self-check.js";
 import { Counters } from "../state/counters.js";
@@ -17,7 +16,7 @@ import type { Compaction, CopyPace, HashResult } from "../state/types.js";
 import { type CopySignals, CopyThrottle } from "./copy-throttle.js";
 import { unpackEntries } from "./packed-batches.js";
 import type { CopyStep, HashOutcome, StateSummary, TimedCheck } from "./runner-interfaces.js";
-import { CopyUpdater, hashOutcome, summarizeCopy, timedCheck } from "./storage-work.js";
+import { CopyUpdater, catchExportFailure, hashOutcome, summarizeCopy, timedCheck } from "./storage-work.js";
 import { opened, serve } from "./thread-server.js";
 
 /** The result of an export. A failure is a plain value, because an error loses its class when it is sent between threads. */
@@ -47,12 +46,8 @@ function exportTo({
   readonly signals: CopySignals | undefined;
 }): ExportOutcome {
   throttle = signals === undefined ? undefined : new CopyThrottle(signals);
-  try {
-    opened(store).exportTo(path, throttle);
-  } catch (error) {
-    if (error instanceof ExportFailed) return { kind: "failed", message: error.message };
-    throw error;
-  }
+  const failure = catchExportFailure(() => opened(store).exportTo(path, throttle));
+  if (failure !== undefined) return { kind: "failed", message: failure.message };
   return { kind: "exported", facts: summarizeCopy(path) };
 }
 
