@@ -1,6 +1,6 @@
 /** Key ranges and their wire form: a start key and a range end, where a single zero byte means no upper bound. */
 import { rangeObjectInterval } from "../base/keys/key-range.js";
-import { type Interval, isEmpty, type KeyText, keyBytesAfter, prefixEnd } from "../base/keys/keys.js";
+import { type Interval, isEmpty, isOpenEnd, type KeyText, keyBytesAfter, prefixEnd } from "../base/keys/keys.js";
 import { type Bytes, describeType, isBytes, type Key, keyBytes } from "./bytes.js";
 
 /**
@@ -80,7 +80,7 @@ function checkedInterval(range: Exclude<KeyRange, Key>): Interval {
 
 /** Maps a range within a namespace to the store's key space by adding `prefix`. */
 export function rangeInside(prefix: Bytes, { key, rangeEnd }: WireRange): WireRange {
-  const end = rangeEnd.length === 0 ? emptyBytes : isNoEnd(rangeEnd) ? prefixEnd(prefix) : concat(prefix, rangeEnd);
+  const end = rangeEnd.length === 0 ? emptyBytes : isOpenEnd(rangeEnd) ? prefixEnd(prefix) : concat(prefix, rangeEnd);
   return { key: concat(prefix, key), rangeEnd: end };
 }
 
@@ -97,15 +97,5 @@ export function concat(first: Bytes, second: Bytes): Bytes {
 
 /** Whether the first range end sorts before the second. A single zero byte means no upper bound, and sorts last. */
 export function isBelowEnd(one: Bytes, other: Bytes): boolean {
-  return !isNoEnd(one) && (isNoEnd(other) || isBelow(one, other));
-}
-
-/** Compares keys bytewise, as servers do. */
-function isBelow(one: Bytes, other: Bytes): boolean {
-  const differs = other.findIndex((byte, index) => one[index] !== byte);
-  return differs >= 0 && (differs >= one.length || (one[differs] ?? 0) < (other[differs] ?? 0));
-}
-
-function isNoEnd(rangeEnd: Bytes): boolean {
-  return rangeEnd.length === 1 && rangeEnd[0] === 0;
+  return !isOpenEnd(one) && (isOpenEnd(other) || Buffer.compare(one, other) < 0);
 }

@@ -1,6 +1,6 @@
 /** Key ranges and a zero-copy codec for paginated scans. */
-import { rangeObjectInterval } from "../../base/keys/key-range.js";
-import { type Interval, keyBytes, rangeToInterval } from "../../base/keys/keys.js";
+import { rangeInterval } from "../../base/keys/key-range.js";
+import { type Interval, keyBytes } from "../../base/keys/keys.js";
 import type { Codec, EtcdClient, KeyRange, Kv, RangeResult } from "../../client/index.js";
 
 /**
@@ -26,9 +26,7 @@ export function scanRange(prefix: Uint8Array): { readonly all: true } | { readon
 
 /** Converts an SDK key range to an interval with a start and an exclusive end. */
 export function keyRangeToInterval(range: KeyRange): Interval {
-  if (typeof range === "string" || range instanceof Uint8Array)
-    return rangeToInterval(Buffer.from(range), new Uint8Array());
-  return rangeObjectInterval(range, (key) => Buffer.from(key));
+  return rangeInterval(range, (key) => Buffer.from(key));
 }
 
 /** Converts an interval to an SDK key range. */

@@ -1,5 +1,6 @@
 /** Decides which keys a revert must skip because of their leases. */
 import { mapConcurrently } from "../../base/async/map-concurrently.js";
+import { keyText } from "../../base/keys/keys.js";
 import { type CallOptions, type EtcdClient, formatId } from "../../client/index.js";
 import type { KeyChange } from "./compare-and-swap.js";
 
@@ -43,6 +44,6 @@ export async function skipReasons(
  * barriers add a suffix after the ID.
  */
 function isNamedAfter(key: Uint8Array, lease: bigint): boolean {
-  const [, id] = /\/0*(-?[0-9a-f]+)(?:-[^/]*)?$/.exec(Buffer.from(key).toString("latin1")) ?? [];
+  const [, id] = /\/0*(-?[0-9a-f]+)(?:-[^/]*)?$/.exec(keyText(key)) ?? [];
   return id === lease.toString(16) || id === formatId(lease);
 }

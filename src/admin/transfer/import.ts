@@ -1,6 +1,7 @@
 /** Writes the records of an export to a cluster, or computes the outcome in a dry run. */
 import { createHash } from "node:crypto";
 import { goQuote } from "../../base/go/go-formats.js";
+import { keyText } from "../../base/keys/keys.js";
 import type { ClusterCalls } from "../connected-cluster.js";
 import { OperationError } from "../operation-error.js";
 import { BatchWriter, type Entry, type Existing, entryBytes, type WriteOutcome } from "./batch-writer.js";
@@ -64,7 +65,7 @@ export async function rejectConflictingDuplicates({ move }: ImportPlan, input: R
     for (const { record, line } of records) {
       if (record.kind !== "key" || destinationKey(move, record.key) === undefined) continue;
       const content = createHash("sha256").update(`${record.lease} `).update(record.value).digest("base64");
-      const name = Buffer.from(record.key).toString("latin1");
+      const name = keyText(record.key);
       const first = seen.get(name);
       if (first === undefined) seen.set(name, { line, content });
       else if (first.content !== content) {
@@ -179,7 +180,7 @@ export class Import implements Disposable {
       this.counts.expired++;
       return;
     }
-    const name = Buffer.from(key).toString("latin1");
+    const name = keyText(key);
     if (this.pendingKeys.has(name)) await this.drain(); // write duplicate keys in input order
     this.pendingKeys.add(name);
     const { value } = record;
@@ -217,7 +218,7 @@ export class Import implements Disposable {
     } catch (error) {
       this.failure ??= { error };
     }
-    for (const { key } of waiting) this.pendingKeys.delete(Buffer.from(key).toString("latin1"));
+    for (const { key } of waiting) this.pendingKeys.delete(keyText(key));
   }
 
   private conflict(what: string): void {

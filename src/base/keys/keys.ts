@@ -26,8 +26,13 @@ export function keyBytes(key: KeyText): Uint8Array {
 export function rangeToInterval(key: Uint8Array, rangeEnd: Uint8Array): Interval {
   const start = keyText(key);
   if (rangeEnd.length === 0) return { start, end: keyAfter(start) };
-  if (rangeEnd.length === 1 && rangeEnd[0] === 0) return { start, end: undefined };
+  if (isOpenEnd(rangeEnd)) return { start, end: undefined };
   return { start, end: keyText(rangeEnd) };
+}
+
+/** Whether a `range_end` is a single zero byte, which means that the range has no upper bound. */
+export function isOpenEnd(rangeEnd: Uint8Array): boolean {
+  return rangeEnd.length === 1 && rangeEnd[0] === 0;
 }
 
 /** Returns the smallest key greater than `key`. */

@@ -9,6 +9,7 @@ import type { RangeRequest, RangeResponse, ResponseHeader } from "../../../proto
 import { deadlineText } from "../../admin/error-text.js";
 import { borrowed } from "../../admin/keys/ranges.js";
 import { after } from "../../base/async/timers.js";
+import { isOpenEnd } from "../../base/keys/keys.js";
 import { isEtcdError } from "../../client/index.js";
 import { ExitCode, Failure } from "../failure.js";
 import type { RangePart } from "../output/results.js";
@@ -90,7 +91,7 @@ async function* scanFromFirstPage(
 ): AsyncGenerator<Pairs> {
   yield first.kvs;
   const from = Buffer.concat([first.kvs.at(-1)?.key ?? request.key, Uint8Array.of(0)]);
-  const isOpen = request.rangeEnd.length === 1 && request.rangeEnd[0] === 0;
+  const isOpen = isOpenEnd(request.rangeEnd);
   const range = isOpen ? { from } : { from, to: request.rangeEnd };
   const pages = session.client
     .as(borrowed)

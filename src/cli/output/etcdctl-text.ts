@@ -2,7 +2,7 @@
 import type { Permission } from "../../../proto/gen/etcd/auth.js";
 import type { AlarmType, Member } from "../../../proto/gen/etcd/rpc.js";
 import { byteText, formatDuration } from "../../base/go/go-formats.js";
-import { prefixEnd } from "../../base/keys/keys.js";
+import { isOpenEnd, prefixEnd } from "../../base/keys/keys.js";
 import { hexId, humanSize } from "../../base/text/format-numbers.js";
 import type { EndpointHash, EndpointHealth, EndpointStatus, FileHash, SnapshotSummary } from "./results.js";
 
@@ -200,9 +200,4 @@ export function revokedText(role: string, key: string, rangeEnd: Uint8Array): st
   if (rangeEnd.length === 0) return `Permission of key ${key} is revoked from role ${role}`;
   const end = isOpenEnd(rangeEnd) ? "<open ended>" : `${byteText(rangeEnd)})`;
   return `Permission of range [${key}, ${end} is revoked from role ${role}`;
-}
-
-/** A single zero byte means that the range has no upper bound. */
-function isOpenEnd(rangeEnd: Uint8Array): boolean {
-  return rangeEnd.length === 1 && rangeEnd[0] === 0;
 }

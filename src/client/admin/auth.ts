@@ -1,6 +1,7 @@
 /** Implements `client.auth`: users, roles and permissions. */
 import { Permission_Type, type Permission as WirePermission } from "../../../proto/gen/etcd/auth.js";
 import { refuseRangeOptions } from "../../base/keys/key-range.js";
+import { isOpenEnd, keyText } from "../../base/keys/keys.js";
 import { type Bytes, type Key, sameBytes } from "../bytes.js";
 import type { CallOptions } from "../calls/options.js";
 import { authMethods } from "../calls/rpc-table.js";
@@ -172,7 +173,7 @@ const strictDecoder = new TextDecoder("utf-8", { fatal: true, ignoreBOM: true })
  */
 export function toKeyRange({ key, rangeEnd }: WireRange): KeyRange {
   if (rangeEnd.length === 0) return decodeKey(key);
-  if (isZero(rangeEnd)) return isZero(key) ? { all: true } : { from: decodeKey(key) };
+  if (isOpenEnd(rangeEnd)) return keyText(key) === "\0" ? { all: true } : { from: decodeKey(key) };
   if (sameBytes(wireRange({ prefix: key }).rangeEnd, rangeEnd)) return { prefix: decodeKey(key) };
   return { from: decodeKey(key), to: decodeKey(rangeEnd) };
 }
@@ -184,8 +185,4 @@ function decodeKey(bytes: Bytes): Key {
     // The key is not valid UTF-8, so a string could not represent it exactly.
     return bytes;
   }
-}
-
-function isZero(bytes: Bytes): boolean {
-  return bytes.length === 1 && bytes[0] === 0;
 }

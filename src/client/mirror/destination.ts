@@ -6,7 +6,7 @@
 
 import { createHash, randomUUID } from "node:crypto";
 import { sleep } from "../../base/async/abort.js";
-import { prefixEnd } from "../../base/keys/keys.js";
+import { isOpenEnd, prefixEnd } from "../../base/keys/keys.js";
 import {
   type Bytes,
   ConflictError,
@@ -311,5 +311,5 @@ export function remainingRange(prefix: Bytes, after: Bytes | undefined): KeyRang
   const from = Buffer.concat([after, Uint8Array.of(0)]);
   const to = prefixEnd(prefix);
   // A single zero byte means no upper bound.
-  return to.length === 1 && to[0] === 0 ? { from } : { from, to };
+  return isOpenEnd(to) ? { from } : { from, to };
 }
