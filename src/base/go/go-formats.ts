@@ -169,14 +169,18 @@ interface IntegerSyntax {
   readonly sign: "signed" | "unsigned";
 }
 
-/** Parses a 64-bit integer. Throws InputError with Go's message if the syntax is invalid or the value is out of range. */
-export function parseInteger(text: string, syntax: IntegerSyntax): bigint {
+/** Parses a 64-bit integer. For invalid syntax or a value out of range, throws the error that `toError` creates from Go's message. */
+export function parseInteger(
+  text: string,
+  syntax: IntegerSyntax,
+  toError = (problem: string): Error => new InputError(problem),
+): bigint {
   const { name, min, max } = limits[syntax.sign];
   const [, sign = "", magnitude = ""] = /^([+-]?)(.*)$/su.exec(text) ?? [];
   const literal = syntax.sign === "unsigned" && sign !== "" ? undefined : toBigIntLiteral(magnitude, syntax.base);
-  if (literal === undefined) throw new InputError(`${name}: parsing ${goQuote(text)}: invalid syntax`);
+  if (literal === undefined) throw toError(`${name}: parsing ${goQuote(text)}: invalid syntax`);
   const value = sign === "-" ? -BigInt(literal) : BigInt(literal);
-  if (value < min || value > max) throw new InputError(`${name}: parsing ${goQuote(text)}: value out of range`);
+  if (value < min || value > max) throw toError(`${name}: parsing ${goQuote(text)}: value out of range`);
   return value;
 }
 

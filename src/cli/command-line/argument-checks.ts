@@ -1,7 +1,7 @@
 /** Validation of arguments and flag values that several commands share: keys and ranges, IDs, peer URLs and versions. */
 
 import * as Flags from "@oclif/core/flags";
-import { byteTextToBytes, goQuote, InputError, parseInteger } from "../../base/go/go-formats.js";
+import { byteTextToBytes, goQuote, parseInteger } from "../../base/go/go-formats.js";
 import { prefixEnd } from "../../base/keys/keys.js";
 import { badArguments, ExitCode, Failure } from "../failure.js";
 import type { FlagValues } from "./flags.js";
@@ -79,12 +79,7 @@ export function transfereeArgument(text: string): bigint {
 }
 
 function hexArgument(text: string, sign: "signed" | "unsigned", formatError: (problem: string) => string): bigint {
-  try {
-    return parseInteger(text, { base: 16, sign });
-  } catch (error) {
-    if (!(error instanceof InputError)) throw error;
-    throw badArguments(formatError(error.message));
-  }
+  return parseInteger(text, { base: 16, sign }, (problem) => badArguments(formatError(problem)));
 }
 
 /** Parses `--peer-urls`. Throws Failure with exit code 128 if it is empty, or 1 if a URL is invalid. */

@@ -2,7 +2,7 @@
 
 import * as Args from "@oclif/core/args";
 import * as Flags from "@oclif/core/flags";
-import { InputError, parseInteger } from "../../base/go/go-formats.js";
+import { parseInteger } from "../../base/go/go-formats.js";
 import { BaseCommand, type Call } from "../base-command.js";
 import { badArguments, ExitCode, Failure } from "../failure.js";
 import { writeOut } from "../terminal/streams.js";
@@ -28,10 +28,5 @@ export default class Compaction extends BaseCommand<typeof Compaction> {
 
 /** Parses the revision. An invalid revision exits with code 1, whereas other invalid arguments exit with 128. */
 function parseRevision(text: string): bigint {
-  try {
-    return parseInteger(text, { base: 10, sign: "signed" });
-  } catch (error) {
-    if (!(error instanceof InputError)) throw error;
-    throw new Failure(ExitCode.Error, error.message);
-  }
+  return parseInteger(text, { base: 10, sign: "signed" }, (problem) => new Failure(ExitCode.Error, problem));
 }

@@ -6,7 +6,7 @@
 import * as Args from "@oclif/core/args";
 import * as Flags from "@oclif/core/flags";
 import type { PutRequest } from "../../../proto/gen/etcd/rpc.js";
-import { byteTextToBytes, InputError, parseInteger } from "../../base/go/go-formats.js";
+import { byteTextToBytes, parseInteger } from "../../base/go/go-formats.js";
 import { leaseId } from "../../base/text/format-numbers.js";
 import { BaseCommand, type Call } from "../base-command.js";
 import { duration, type FlagValues } from "../command-line/flags.js";
@@ -124,10 +124,7 @@ async function resolveValue(argument: string | undefined, readValue: () => Promi
 }
 
 function attachedLease(hex: string): bigint {
-  try {
-    return parseInteger(hex, { base: 16, sign: "signed" });
-  } catch (error) {
-    if (!(error instanceof InputError)) throw error;
-    throw badArguments(`bad lease ID (${error.message}), expecting ID in Hex`);
-  }
+  return parseInteger(hex, { base: 16, sign: "signed" }, (problem) =>
+    badArguments(`bad lease ID (${problem}), expecting ID in Hex`),
+  );
 }

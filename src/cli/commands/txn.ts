@@ -146,12 +146,7 @@ function comparison(target: string, value: string, line: string): Pick<Compare, 
 }
 
 function parseCompareNumber(text: string, base: 10 | 16, line: string): bigint {
-  try {
-    return parseInteger(text, { base, sign: "signed" });
-  } catch (error) {
-    if (!(error instanceof InputError)) throw error;
-    throw invalid(`invalid txn compare request: ${line}`);
-  }
+  return parseInteger(text, { base, sign: "signed" }, () => invalid(`invalid txn compare request: ${line}`));
 }
 
 /** A parsed request. `warning` is set if the request deletes a range without `--range`. */

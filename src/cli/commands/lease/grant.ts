@@ -1,7 +1,7 @@
 /** `lease grant`: creates a lease. */
 
 import * as Args from "@oclif/core/args";
-import { InputError, parseInteger } from "../../../base/go/go-formats.js";
+import { parseInteger } from "../../../base/go/go-formats.js";
 import { BaseCommand, type Call } from "../../base-command.js";
 import { badArguments, ExitCode } from "../../failure.js";
 
@@ -26,10 +26,5 @@ export default class LeaseGrant extends BaseCommand<typeof LeaseGrant> {
 function seconds(args: readonly string[]): bigint {
   const [text] = args;
   if (text === undefined || args.length !== 1) throw badArguments("lease grant command needs TTL argument");
-  try {
-    return parseInteger(text, { base: 10, sign: "signed" });
-  } catch (error) {
-    if (!(error instanceof InputError)) throw error;
-    throw badArguments(`bad TTL (${error.message})`);
-  }
+  return parseInteger(text, { base: 10, sign: "signed" }, (problem) => badArguments(`bad TTL (${problem})`));
 }
