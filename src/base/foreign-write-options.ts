@@ -72,11 +72,11 @@ function isBareValue(given: unknown): boolean {
 }
 
 function isExpiry(name: string, value: unknown): boolean {
-  return Boolean(value) && value !== Infinity && expiryName.test(normalize(name));
+  return Boolean(value) && value !== Infinity && expiryName.test(normalizeName(name));
 }
 
 function isCondition(name: string, value: unknown): boolean {
-  const normal = normalize(name);
+  const normal = normalizeName(name);
   if (permissionName.test(normal)) return value === false;
   // The `prevExist` option of etcd v2 is a condition whether it is true or false.
   if (normal === "prevexist") return typeof value === "boolean";
@@ -86,6 +86,6 @@ function isCondition(name: string, value: unknown): boolean {
   return value !== undefined && value !== false && (ifPrefix.test(name) || conditionName.test(normal));
 }
 
-function normalize(name: string): string {
+export function normalizeName(name: string): string {
   return name.replace(/[-_]/g, "").toLowerCase();
 }

@@ -4,7 +4,7 @@
  * causes one warning, because applications often pass whole configuration objects. A strict validator refuses those names too.
  */
 
-import { adviceForOption, refuseStrayArguments, type WriteAdvice } from "./foreign-write-options.js";
+import { adviceForOption, normalizeName, refuseStrayArguments, type WriteAdvice } from "./foreign-write-options.js";
 import { refuseRangeOption } from "./keys/key-range.js";
 import { editDistance } from "./text/did-you-mean.js";
 
@@ -164,8 +164,4 @@ function isSimilarName(name: string, known: string): boolean {
   // Short words often resemble unrelated words, and the first letter is rarely mistyped: `port` is not `sort`, and `lock` is not `clock`.
   if (one[0] !== other[0] || Math.min(one.length, other.length) < 4) return false;
   return editDistance(one, other, 1) <= 1;
-}
-
-function normalizeName(name: string): string {
-  return name.replace(/[-_]/g, "").toLowerCase();
 }

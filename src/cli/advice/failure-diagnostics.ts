@@ -9,11 +9,10 @@ import { endpointUrls, needsTerminal } from "../../admin/connection/endpoints.js
 import { describePause, getDiskShortage, isPaused } from "../../admin/members/disk-shortage.js";
 import { diagnoseEndpoint } from "../../admin/members/endpoint-probe.js";
 import { lookUpHost, withLookupTime } from "../../admin/members/host-lookup.js";
-import { type HttpTarget, readPage } from "../../admin/members/http-pages.js";
+import type { HttpTarget } from "../../admin/members/http-pages.js";
 import { describeLostQuorum, metricsAt } from "../../admin/members/leader-from-metrics.js";
 import { memberName } from "../../admin/members/member-name.js";
 import { tryFetch } from "../../admin/members/member-reachability.js";
-import { Metrics } from "../../admin/members/parse-metrics.js";
 import { describeShortage } from "../../base/files/disk-shortage.js";
 import { createClient, type RawClient } from "../../client/index.js";
 import { acceptedFlags, type CommandLine, parseCommandLine, resolveCommand } from "../command-line/etcdctl-grammar.js";
@@ -161,14 +160,14 @@ export function findFullDisks(line: FailedLine): Promise<FullDisks | undefined> 
       members.flatMap((member) =>
         member.clientURLs.slice(0, 1).map(async (url) => {
           const target = httpTarget(url);
-          const [status, metrics] = await Promise.all([
+          const [status, { metrics }] = await Promise.all([
             tryFetch(
               raw.maintenance.status(
                 {},
                 { timeoutMs: await withLookupTime(timeoutMs, [target.url]), target: { endpoint: target.url } },
               ),
             ),
-            tryFetch(readPage(target, "/metrics", timeoutMs).then(({ text }) => new Metrics(text))),
+            metricsAt(url, target, timeoutMs),
           ]);
           return { name: memberName({ id: member.ID, name: member.name }), status, metrics };
         }),

@@ -1,6 +1,7 @@
 /** Argument handling and output that the `token` and `cert` commands share. */
 import * as Flags from "@oclif/core/flags";
 import type { InputFile } from "../../admin/credentials/certificate-facts.js";
+import { formatUtc } from "../../base/text/format-numbers.js";
 import type { FlagValue } from "../command-line/flags.js";
 import { badArguments } from "../failure.js";
 import { escapeLineFeeds } from "../terminal/control-characters.js";
@@ -48,8 +49,7 @@ export async function readFileOrStdin(path: string): Promise<InputFile> {
 
 /** Formats a date or a Unix time in seconds as RFC 3339, in UTC. */
 export function timestamp(time: Date | bigint): string {
-  const date = typeof time === "bigint" ? new Date(Number(time) * 1000) : time;
-  return date.toISOString().replace(/\.\d+Z$/, "Z");
+  return formatUtc(typeof time === "bigint" ? new Date(Number(time) * 1000) : time);
 }
 
 /** Describes the holder of a certificate with this common name. */

@@ -6,7 +6,7 @@
 import { once } from "node:events";
 import { connect, isIP, type Socket } from "node:net";
 import { Code } from "../../../proto/status.js";
-import { linkSignals, onAbort, sleep } from "../../base/async/abort.js";
+import { linkSignals, onAbort, sleep, unlessAborted } from "../../base/async/abort.js";
 import { errorMessage } from "../../base/error-values.js";
 import { tlsAlertRecordType } from "../../base/net/plaintext-probe.js";
 import { sharedLookup } from "../../base/net/shared-lookup.js";
@@ -56,10 +56,10 @@ export async function dial(url: EndpointUrl, options: DialOptions): Promise<Dial
   try {
     // Stop waiting as soon as the signal aborts, even if the work continues. A DNS lookup cannot be cancelled, and a handshake may keep
     // waiting after its socket is destroyed.
-    const candidates = await unlessAborted(signal, resolveAddresses(url));
+    const candidates = await unlessAborted(resolveAddresses(url), signal);
     const openAt = (candidate: DialAddress): Promise<DialResult> => open(candidate, options, linked.signal);
     opening = raceConnections(candidates, openAt, decided.signal);
-    return await unlessAborted(signal, opening);
+    return await unlessAborted(opening, signal);
   } catch (error) {
     opening?.then(({ http2 }) => http2.destroy(), ignore);
     signal.throwIfAborted();
@@ -75,13 +75,6 @@ function toNotSentError(cause: unknown): TransportError {
   if (cause instanceof TransportError) return cause;
   const message = errorMessage(cause);
   return new TransportError(message, { grpcStatus: Code.UNAVAILABLE, sent: false, cause });
-}
-
-function unlessAborted<T>(signal: AbortSignal, work: Promise<T>): Promise<T> {
-  return new Promise((resolve, reject) => {
-    const unsubscribe = onAbort(signal, () => reject(signal.reason));
-    work.then(resolve, reject).finally(unsubscribe);
-  });
 }
 
 /**
