@@ -36,12 +36,13 @@ function characterBytes(character: string): Uint8Array {
 
 /** Yields the characters of UTF-8 input. A byte that does not start a valid sequence is yielded as a number. */
 export function* utf8Characters(bytes: Uint8Array): Generator<string | number> {
-  const decoder = new TextDecoder("utf-8", { fatal: true, ignoreBOM: true });
+  const decoder = new TextDecoder("utf-8", { ignoreBOM: true });
   let at = 0;
   while (at < bytes.length) {
     const lead = bytes[at] ?? 0;
     const length = sequenceLength(lead);
-    const character = length === 0 ? undefined : tryDecode(decoder, bytes.subarray(at, at + length));
+    const sequence = bytes.subarray(at, at + length);
+    const character = length > 0 && isUtf8(sequence) ? decoder.decode(sequence) : undefined;
     yield character ?? lead;
     at += character === undefined ? 1 : length;
   }
@@ -53,14 +54,6 @@ function sequenceLength(lead: number): number {
   if (lead >= 0xc2 && lead < 0xe0) return 2;
   if (lead >= 0xe0 && lead < 0xf0) return 3;
   return lead >= 0xf0 && lead < 0xf5 ? 4 : 0;
-}
-
-function tryDecode(decoder: InstanceType<typeof TextDecoder>, bytes: Uint8Array): string | undefined {
-  try {
-    return decoder.decode(bytes);
-  } catch {
-    return undefined; // invalid UTF-8: the caller yields the raw byte
-  }
 }
 
 // Quoting: Go's %q, and the string literals of the txn language.

@@ -1,4 +1,6 @@
 /** Implements `client.auth`: users, roles and permissions. */
+
+import { isUtf8 } from "node:buffer";
 import { Permission_Type, type Permission as WirePermission } from "../../../proto/gen/etcd/auth.js";
 import { refuseRangeOptions } from "../../base/keys/key-range.js";
 import { isOpenEnd, keyText } from "../../base/keys/keys.js";
@@ -165,8 +167,6 @@ function toPermissionKind(type: Permission_Type): Permission["kind"] {
   throw new RangeError(`the server returned an unknown permission type: ${String(type)}`);
 }
 
-const strictDecoder = new TextDecoder("utf-8", { fatal: true, ignoreBOM: true });
-
 /**
  * Converts a permission's wire range to an equivalent `KeyRange`, preferring a key or a prefix. Keys are returned as
  * strings if they are valid UTF-8, and as bytes otherwise.
@@ -178,11 +178,7 @@ export function toKeyRange({ key, rangeEnd }: WireRange): KeyRange {
   return { from: decodeKey(key), to: decodeKey(rangeEnd) };
 }
 
+/** A string cannot represent invalid UTF-8 exactly, so such a key stays in bytes. */
 function decodeKey(bytes: Bytes): Key {
-  try {
-    return strictDecoder.decode(bytes);
-  } catch {
-    // The key is not valid UTF-8, so a string could not represent it exactly.
-    return bytes;
-  }
+  return isUtf8(bytes) ? Buffer.from(bytes).toString() : bytes;
 }

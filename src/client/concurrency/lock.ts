@@ -110,15 +110,17 @@ export async function withLock<T>(
   const scope = new WaitScope(`work under lock ${keyToString(name)}`, { signal, timeoutMs: workTimeoutMs });
   scope.abortOn(held.signal);
   const working = (async () => await work(held, scope.signal))();
-  const outcome = await settled(() => withGracePeriod(working, scope.signal, held.lease.ttl * 1000));
+  const [outcome] = await Promise.allSettled([withGracePeriod(working, scope.signal, held.lease.ttl * 1000)]);
   scope.dispose();
   const lossBeforeRelease = lockLostError(held);
-  const released = await settled(() => held.release());
+  const [released] = await Promise.allSettled([held.release()]);
   // Check again, because the release may have discovered that the key was already deleted.
   const loss = lossBeforeRelease ?? lockLostError(held);
-  if (loss !== undefined) throw new LockLostError(held, loss.reason, "error" in outcome ? outcome.error : loss.cause);
-  if ("error" in outcome) throw outcome.error === scope.signal.reason ? withCurrentStack(outcome.error) : outcome.error;
-  if ("error" in released) throw released.error;
+  if (loss !== undefined)
+    throw new LockLostError(held, loss.reason, outcome.status === "rejected" ? outcome.reason : loss.cause);
+  if (outcome.status === "rejected")
+    throw outcome.reason === scope.signal.reason ? withCurrentStack(outcome.reason) : outcome.reason;
+  if (released.status === "rejected") throw released.reason;
   return outcome.value;
 }
 
@@ -139,14 +141,6 @@ function withGracePeriod<T>(work: Promise<T>, signal: AbortSignal, graceMs: numb
     };
     void work.then(resolve, reject).finally(done);
   });
-}
-
-async function settled<T>(work: () => Promise<T>): Promise<{ readonly value: T } | { readonly error: unknown }> {
-  try {
-    return { value: await work() };
-  } catch (error) {
-    return { error };
-  }
 }
 
 /** Returns the error if the lock was lost. Returns undefined if the lock is still held, or if `work` released it. */
