@@ -12,7 +12,7 @@ import { reportText } from "./report-json.js";
 /** How a value is decoded before display. "none" leaves it unchanged. */
 export type Decoding = "json" | "k8s" | "gzip" | "none";
 
-interface Pair {
+export interface Pair {
   readonly key: Uint8Array;
   readonly value: Uint8Array;
 }

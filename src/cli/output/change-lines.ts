@@ -5,6 +5,7 @@ import type { WatchResponse } from "../../../proto/gen/etcd/rpc.js";
 import type { ChangeKind, HistoryEntry } from "../../admin/keys/key-history.js";
 import { intervalToKeyRange } from "../../admin/keys/ranges.js";
 import { changeSummary, summarizeDiff } from "../../admin/values/change-summary.js";
+import type { Pair } from "../../admin/values/decode-for-display.js";
 import type { ReportData } from "../../admin/values/report-json.js";
 import { rangeToInterval } from "../../base/keys/keys.js";
 import { formatCount, formatUtc, leaseId } from "../../base/text/format-numbers.js";
@@ -40,11 +41,6 @@ function changeLine(formatter: TextFormatter, { kind, revision, lease, author }:
   const leaseText = lease === 0n ? "" : formatter(`, lease ${leaseId(lease)}`, "dim");
   const by = author === undefined ? "" : `, by ${formatter(Buffer.from(author))}`;
   return `revision ${revision}: ${formatter(kind, changeStyles[kind])}${name}${by}${leaseText}\n`;
-}
-
-interface Pair {
-  readonly key: Uint8Array;
-  readonly value: Uint8Array;
 }
 
 /** Formats a line diff between two values, after decoding both for display. */

@@ -1,7 +1,7 @@
 /** The `--decode` flag. By default, values are printed raw to a pipe, as in etcdctl, and formatted for reading on a terminal. */
 
 import * as Flags from "@oclif/core/flags";
-import type { Decoding } from "../../admin/values/decode-for-display.js";
+import type { Decoding, Pair } from "../../admin/values/decode-for-display.js";
 import { badFeature } from "../failure.js";
 import type { OutputSettings } from "./report.js";
 
@@ -20,10 +20,6 @@ export const decodeText =
   "indents, gzip decompresses, none prints raw values, and k8s shows a Kubernetes object as JSON (fields outside the\n" +
   "metadata are numbered, not named). Values in another format are not decoded.";
 
-interface Pair {
-  readonly key: Uint8Array;
-  readonly value: Uint8Array;
-}
 /** Returns the key-value pair with its value converted for display. Throws Failure (exit code 1) if the value cannot be decompressed. */
 export type PairView = <Kv extends Pair>(pair: Kv) => Kv;
 

@@ -5,6 +5,7 @@
 
 import type { KeyReader } from "../../admin/keys/ranges.js";
 import { everything, isEverything, ReadablePart, rangeText, readableBy } from "../../admin/keys/readable-keys.js";
+import type { PrefixMapping } from "../../admin/transfer/prefix-mapping.js";
 import { type Interval, intersectIntervals, isEmpty, keyText, prefixInterval } from "../../base/keys/keys.js";
 import { isEtcdError } from "../../client/index.js";
 import { isStderrInteractive, writeError, writeLog } from "../terminal/streams.js";
@@ -15,12 +16,6 @@ export async function readerForPrefix(session: Session, prefix: Uint8Array): Pro
   return createReader(session, await readableIntervals(session, prefixInterval(keyText(prefix))));
 }
 
-/** The source and destination prefixes of a comparison. */
-interface PrefixPair {
-  readonly prefix: Uint8Array;
-  readonly destPrefix: Uint8Array;
-}
-
 /**
  * Returns readers for both sides of a comparison. Both readers return only the keys that are readable on both sides. Otherwise a key that
  * is readable on only one side would show as a difference.
@@ -28,7 +23,7 @@ interface PrefixPair {
 export async function comparisonReaders(
   here: Session,
   there: Session,
-  { prefix, destPrefix }: PrefixPair,
+  { prefix, destPrefix }: PrefixMapping,
 ): Promise<{ readonly here: KeyReader; readonly there: KeyReader }> {
   const [from, to] = [keyText(prefix), keyText(destPrefix)];
   const ours = await readableIntervals(here, prefixInterval(from));

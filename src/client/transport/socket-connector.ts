@@ -8,6 +8,7 @@ import type { Socket } from "node:net";
 import { Code } from "../../../proto/status.js";
 import { errorCode, errorMessage, toError } from "../../base/error-values.js";
 import { nodeTls } from "../../base/lazy-builtins.js";
+import type { HostPort } from "../../base/net/dns-lookup.js";
 import { withoutZone } from "../../base/net/ipv6-zones.js";
 import { probePlaintext } from "../../base/net/plaintext-probe.js";
 import { type RejectionTimeout, rejectionTimeoutMs } from "../../base/net/rejection-timeout.js";
@@ -173,7 +174,7 @@ class TlsConnector implements SocketConnector {
    * Returns an error if the server uses plaintext, and undefined otherwise. Some plaintext servers, including etcd, just close the
    * connection when they receive a TLS ClientHello. To identify such a server, this method connects again in plaintext.
    */
-  private async diagnosePlaintext(error: unknown, address: Address | undefined): Promise<TransportError | undefined> {
+  private async diagnosePlaintext(error: unknown, address: HostPort | undefined): Promise<TransportError | undefined> {
     const code = error instanceof HandshakeError && error.certificate === undefined ? errorCode(error.cause) : "";
     if (code !== "ECONNRESET" || address === undefined) return undefined;
     if ((await probePlaintext(address, probeMs)) !== "http2") return undefined;
@@ -192,7 +193,7 @@ class TlsConnector implements SocketConnector {
 class PlainConnector implements SocketConnector {
   readonly secure = false;
   /** The address of a server that accepted the connection and then closed it without an HTTP/2 response. */
-  private silent: Address | undefined;
+  private silent: HostPort | undefined;
 
   attempt(): Attempt {
     return {
@@ -228,13 +229,8 @@ function connectError({ message, lasting }: Explanation, cause: unknown): Transp
   return new TransportError(message, { grpcStatus: Code.UNAVAILABLE, sent: false, lasting, cause });
 }
 
-interface Address {
-  readonly host: string;
-  readonly port: number;
-}
-
 /** Returns the remote address, or undefined for a Unix socket or a closed socket. */
-function getRemoteAddress({ remoteAddress: host, remotePort: port }: Socket): Address | undefined {
+function getRemoteAddress({ remoteAddress: host, remotePort: port }: Socket): HostPort | undefined {
   return host === undefined || port === undefined ? undefined : { host, port };
 }
 
@@ -247,7 +243,7 @@ function looksLikeAlert(socket: Socket): boolean {
 }
 
 /** Whether the server uses TLS. Also true if the server rejects this client with a TLS alert. Sends no application data. */
-function acceptsTls(address: Address): Promise<boolean> {
+function acceptsTls(address: HostPort): Promise<boolean> {
   return new Promise((resolve) => {
     const socket = nodeTls().connect({ ...address, ALPNProtocols: ["h2"], rejectUnauthorized: false });
     const settle = (result: boolean): void => {
