@@ -108,11 +108,6 @@ export class WatchSession implements Watcher {
     this.running = this.start();
   }
 
-  /** The watch's first revision. For a watch without a start revision, this is 0n until the store's current revision has been read. */
-  get firstRevision(): bigint {
-    return this.position?.first ?? this.create.startRevision;
-  }
-
   /** The first revision that the reader has not read. A new watch that starts at this revision misses no events. */
   get unreadRevision(): bigint {
     return this.buffer.oldestRevision ?? this.droppedRevision ?? this.position?.resume ?? this.create.startRevision;
