@@ -1,8 +1,7 @@
 /** The base class of the `utl` commands, which replace etcdutl. */
 import type { Command } from "@oclif/core/command";
-import * as Flags from "@oclif/core/flags";
 import { BaseCommand } from "./base-command.js";
-import { duration, type FlagTable, type FlagValues, flagValues, seconds } from "./command-line/flags.js";
+import { duration, type FlagTable, type FlagValues, flagValues, seconds, writeOutFlag } from "./command-line/flags.js";
 import { loadPrinter, parseFormat, ResultPrinter } from "./output/formats.js";
 import type { ResultKind } from "./output/results.js";
 
@@ -12,11 +11,7 @@ export const utlGlobalFlags = {
     summary: "time to wait for a database locked by another process; 0 waits forever",
     default: seconds(10n),
   }),
-  "write-out": Flags.string({
-    summary: "output format: simple, fields, json, protobuf, table, or wide (all columns)",
-    char: "w",
-    default: "simple",
-  }),
+  "write-out": writeOutFlag,
 };
 
 /** Base class of the `utl` commands. They work on files and ignore the ETCDCTL_* variables. */

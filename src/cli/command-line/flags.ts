@@ -80,6 +80,12 @@ export const atFlag = Flags.string({
   default: "",
 });
 
+export const writeOutFlag = Flags.string({
+  summary: "output format: simple, fields, json, protobuf, table, or wide (all columns)",
+  char: "w",
+  default: "simple",
+});
+
 /** Flags accepted before or after any command. Each has an ETCDCTL_* environment variable. */
 export const globalFlags = asGlobal(
   withVariables({
@@ -106,11 +112,7 @@ export const globalFlags = asGlobal(
     "max-request-bytes": integer({ summary: "maximum request size in bytes; 0 means 2 MiB" }),
     password: Flags.string({ summary: "password; --user is then just the user name", default: "" }),
     user: Flags.string({ summary: "name[:password]; prompts if the password is omitted", default: "" }),
-    "write-out": Flags.string({
-      summary: "output format: simple, fields, json, protobuf, table, or wide (all columns)",
-      char: "w",
-      default: "simple",
-    }),
+    "write-out": writeOutFlag,
   }),
 );
 
