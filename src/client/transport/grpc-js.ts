@@ -24,6 +24,7 @@ import {
   type ConnectionEvent,
   type ConnectionSettings,
   type Duplex,
+  encodeWithinLimit,
   type Method,
   notSent,
   TransportError,
@@ -148,7 +149,8 @@ class GrpcJsConnection implements Connection {
 
   unary<Req, Res>(method: Method<Req, Res>, request: Req, call: WireCall): Promise<Res> {
     if (this.closed) return Promise.reject(notSent("the connection is closed"));
-    const sending = { body: this.encode(method, request), metadata: this.metadata.get(call.metadata), call };
+    const body = encodeWithinLimit(method, request, this.settings.requestBytesMax);
+    const sending = { body, metadata: this.metadata.get(call.metadata), call };
     return this.intercepted ? stubUnary(this.client, method, sending) : channelUnary(this.channel, method, sending);
   }
 
@@ -158,7 +160,7 @@ class GrpcJsConnection implements Connection {
       method.path,
       asBuffer,
       (bytes) => method.decode(bytes),
-      this.encode(method, request),
+      encodeWithinLimit(method, request, this.settings.requestBytesMax),
       this.metadata.get(call.metadata),
       deadlineOption(call),
     );
@@ -247,13 +249,6 @@ class GrpcJsConnection implements Connection {
     const fullEvent = { ...event, endpoint: this.endpoint };
     publishConnection(fullEvent);
     this.settings.onConnection?.(fullEvent);
-  }
-
-  private encode<Req, Res>(method: Method<Req, Res>, request: Req): Uint8Array {
-    const body = method.encode(request);
-    if (body.length <= this.settings.requestBytesMax) return body;
-    const text = `trying to send message larger than max (${body.length} vs. ${this.settings.requestBytesMax})`;
-    throw notSent(text, Code.RESOURCE_EXHAUSTED);
   }
 }
 

@@ -20,6 +20,7 @@ import {
   type Connection,
   type ConnectionEvent,
   type ConnectionSettings,
+  encodeWithinLimit,
   type Method,
   notSent,
   TransportError,
@@ -128,12 +129,7 @@ class GrpcConnection implements Connection {
 
   /** Encodes and frames a request. Throws a TransportError if it is too large. */
   private encodeRequest<Req, Res>(method: Method<Req, Res>, request: Req): Uint8Array {
-    const body = method.encode(request);
-    const { requestBytesMax } = this.settings;
-    if (body.length > requestBytesMax) {
-      const text = `trying to send message larger than max (${body.length} vs. ${requestBytesMax})`;
-      throw notSent(text, Code.RESOURCE_EXHAUSTED);
-    }
+    const body = encodeWithinLimit(method, request, this.settings.requestBytesMax);
     const frame = Buffer.allocUnsafe(frameHeaderBytes + body.length);
     frame.set(body, frameHeaderBytes);
     return writeFrameHeader(frame);

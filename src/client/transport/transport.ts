@@ -228,3 +228,10 @@ export const deadlineEarlyMsMax = 5;
 export function notSent(message: string, grpcStatus: number = Code.UNAVAILABLE): TransportError {
   return new TransportError(message, { grpcStatus, sent: false });
 }
+
+/** Encodes a request. Throws a TransportError if it is too large. */
+export function encodeWithinLimit<Req, Res>(method: Method<Req, Res>, request: Req, bytesMax: number): Uint8Array {
+  const body = method.encode(request);
+  if (body.length <= bytesMax) return body;
+  throw notSent(`trying to send message larger than max (${body.length} vs. ${bytesMax})`, Code.RESOURCE_EXHAUSTED);
+}
