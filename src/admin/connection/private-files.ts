@@ -8,8 +8,6 @@ import { isSystemError, systemErrorMessage } from "../../base/go/system-errors.j
 import { shellQuote } from "../../base/text/shell-quote.js";
 import { OperationError } from "../operation-error.js";
 
-type Environment = Readonly<Record<string, string | undefined>>;
-
 /** The file's category in the XDG Base Directory Specification. */
 type Purpose = "config" | "state";
 
@@ -19,10 +17,10 @@ const xdgDirectories = {
 } as const;
 
 /** Returns the path of a per-user litectl file, whether or not it exists. Undefined if there is no home directory. */
-export function privateFilePath(purpose: Purpose, name: string, env: Environment = process.env): string | undefined {
+export function privateFilePath(purpose: Purpose, name: string): string | undefined {
   const { variable, folder } = xdgDirectories[purpose];
-  const given = env[variable] ?? "";
-  const home = env["HOME"] ?? env["USERPROFILE"] ?? "";
+  const given = process.env[variable] ?? "";
+  const home = process.env["HOME"] ?? process.env["USERPROFILE"] ?? "";
   const base = isAbsolute(given) ? given : home === "" ? undefined : join(home, folder);
   return base === undefined ? undefined : join(base, "litectl", name);
 }

@@ -10,8 +10,10 @@ import { ExitCode, Failure } from "../failure.js";
 import { runCommand } from "./run-command.js";
 
 /** Returns `VISUAL`, else `EDITOR`, or undefined if neither is set. The value may include flags. */
-export function chosenEditor(env: NodeJS.ProcessEnv = process.env): string | undefined {
-  return [env["VISUAL"], env["EDITOR"]].find((command) => command !== undefined && command.trim() !== "");
+export function chosenEditor(): string | undefined {
+  return [process.env["VISUAL"], process.env["EDITOR"]].find(
+    (command) => command !== undefined && command.trim() !== "",
+  );
 }
 
 const lineFeed = 0x0a;
