@@ -10,15 +10,9 @@ import type { LogFields, Logger } from "../../runtime/logger.js";
 import { type CallContext, Encoded, type Unary } from "../../serving/grpc/handler-types.js";
 import type { Metrics } from "../../serving/metrics/definitions.js";
 import type { Histogram } from "../../serving/metrics/instruments.js";
+import { serviceMethods } from "../api/service-methods.js";
 import type { Services } from "../api/types.js";
-import {
-  capitalize,
-  describeKeys,
-  describePut,
-  describeRange,
-  describeTxn,
-  durationText,
-} from "./describe-requests.js";
+import { describeKeys, describePut, describeRange, describeTxn, durationText } from "./describe-requests.js";
 
 export interface CallObserverOptions {
   readonly metrics: Metrics;
@@ -65,32 +59,6 @@ function recordOversized({ metrics, logger, clock }: CallObserverOptions, error:
   logger.warn("a request read too much data", { remote: call.remote, error: error.message });
 }
 
-/** Streaming handlers. They are not wrapped, because the duration of a stream is not a meaningful latency. */
-const streams: ReadonlySet<string> = new Set([
-  "kv.rangeStream",
-  "watch.watch",
-  "watch.watchEncoded",
-  "lease.leaseKeepAlive",
-  "maintenance.snapshot",
-  "election.observe",
-  "health.watch",
-]);
-
-const packages: Readonly<Record<keyof Services, string>> = {
-  kv: "etcdserverpb.KV",
-  watch: "etcdserverpb.Watch",
-  lease: "etcdserverpb.Lease",
-  cluster: "etcdserverpb.Cluster",
-  maintenance: "etcdserverpb.Maintenance",
-  auth: "etcdserverpb.Auth",
-  lock: "v3lockpb.Lock",
-  election: "v3electionpb.Election",
-  health: "grpc.health.v1.Health",
-  times: "litecdpb.Times",
-  trust: "litecdpb.Trust",
-  backup: "litecdpb.Backup",
-};
-
 type AnyUnary = Unary<unknown, unknown>;
 
 /** Wraps a handler. `path` is the gRPC method path. */
@@ -100,18 +68,14 @@ export type HandlerWrapper = (path: string, handler: AnyUnary) => AnyUnary;
 export function wrapUnaryHandlers(services: Services, wrap: HandlerWrapper): Services {
   const wrapped = Object.entries(services).map(([service, handlers]: [string, Record<string, AnyUnary>]) => {
     const wrappedHandlers = Object.entries(handlers).map(([name, handler]) => {
-      const path = `/${packages[service as keyof Services]}/${methodName(name)}`;
-      return [name, streams.has(`${service}.${name}`) ? handler : wrap(path, handler)];
+      const method = serviceMethods[service as keyof Services][name.replace(/Encoded$/, "")];
+      // Streaming handlers are not wrapped, because the duration of a stream is not a meaningful latency.
+      return [name, method?.responseStream === false ? wrap(method.path, handler) : handler];
     });
     return [service, Object.fromEntries(wrappedHandlers)];
   });
   // The cast restores the keys of `services`, which the return type of `Object.fromEntries` loses.
   return Object.fromEntries(wrapped) as Services;
-}
-
-/** Returns the gRPC method name for a handler. */
-function methodName(handler: string): string {
-  return capitalize(handler.replace(/Encoded$/, ""));
 }
 
 /** Returns the success and failure histograms for a method. Only KV, Lease, Auth and Alarm methods have histograms. */
