@@ -4,6 +4,7 @@
  */
 import { closeSync, fstatSync, openSync, readFileSync } from "node:fs";
 import { rm } from "node:fs/promises";
+import { join } from "node:path";
 import { setImmediate as nextTurn } from "node:timers/promises";
 import { Permission_Type, Role, User } from "../../../proto/gen/etcd/auth.js";
 import { KeyValue } from "../../../proto/gen/etcd/kv.js";
@@ -12,7 +13,7 @@ import { keyText } from "../../base/keys/keys.js";
 import { createScratchDirectory, firstStateFile } from "../sqlite/data-directory-files.js";
 import { permissionTypes } from "../state/auth/auth-store.js";
 import { crc32c } from "../state/checks/crc32c.js";
-import { openStateReader } from "../state/file/open-reader.js";
+import { withStateReader } from "../state/file/open-reader.js";
 import { fitsInRowId, type LoadedAuth, type LoadedChange, StateLoader } from "../state/file/restore-and-import.js";
 import type { Lease, StateReader } from "../state/types.js";
 import { BboltDamaged, BboltDatabase, type Bucket, type ByteSource, fileByteSource, type Item } from "./bbolt.js";
@@ -55,12 +56,7 @@ export async function withBackendReader<T>(backend: EtcdBackend, work: (reader: 
   const dir = createScratchDirectory();
   try {
     await convertBackend(backend, { dir, file: firstStateFile });
-    const handle = openStateReader({ dir, file: firstStateFile });
-    try {
-      return work(handle.reader);
-    } finally {
-      handle.close();
-    }
+    return withStateReader(join(dir, firstStateFile), work);
   } finally {
     await rm(dir, { recursive: true, force: true });
   }

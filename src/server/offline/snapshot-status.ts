@@ -1,12 +1,11 @@
 /** Offline inspection of a snapshot, state file or data directory: status, verification and HashKV. */
 
 import { existsSync, statSync } from "node:fs";
-import { basename, dirname } from "node:path";
 import { RangeRequest } from "../../../proto/gen/etcd/rpc.js";
 import { storageVersionFor } from "../../base/versions.js";
 import { readOffline } from "../sqlite/read-offline.js";
 import { checkStateFile } from "../state/file/inspect-state-file.js";
-import { openStateReader } from "../state/file/open-reader.js";
+import { withStateReader } from "../state/file/open-reader.js";
 import { stateSchema } from "../state/schema.js";
 import type { HashResult, StateReader } from "../state/types.js";
 import { lockContainingDirectory, ReadLock } from "./directory-lock.js";
@@ -104,12 +103,3 @@ export function damagedError(path: string, why = "it is damaged or not a state f
 
 const everyKey = Uint8Array.of(0);
 const countAll = RangeRequest.fromPartial({ key: everyKey, rangeEnd: everyKey, countOnly: true });
-
-function withStateReader<T>(path: string, work: (reader: StateReader) => T): T {
-  const handle = openStateReader({ dir: dirname(path), file: basename(path) });
-  try {
-    return work(handle.reader);
-  } finally {
-    handle.close();
-  }
-}

@@ -1,6 +1,6 @@
 /** Opens a read-only connection to a state file. It sees the latest SQLite commit, and the batches that were applied after that commit. */
 
-import { join } from "node:path";
+import { basename, dirname, join } from "node:path";
 import { Database, readOnlyOptions } from "../../sqlite/database.js";
 import type { StorageFailure } from "../../sqlite/storage-errors.js";
 import { toAlarms } from "../alarms.js";
@@ -50,6 +50,16 @@ export interface StateReaderHandle {
   /** Switches to another file in the directory. The new file must not hold an older state. */
   switchFile(file: string): void;
   close(): void;
+}
+
+/** Opens a state file, runs `work` with its reader, and closes the file. */
+export function withStateReader<T>(path: string, work: (reader: StateReader) => T): T {
+  const handle = openStateReader({ dir: dirname(path), file: basename(path) });
+  try {
+    return work(handle.reader);
+  } finally {
+    handle.close();
+  }
 }
 
 /** Throws StorageRefused (`unsupportedVersion`) and StorageFailure. */
