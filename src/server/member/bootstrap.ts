@@ -6,7 +6,6 @@ import { existsSync, readdirSync } from "node:fs";
 import type { Answer, Question } from "../../../proto/gen/internal/peer.js";
 import { onAbort } from "../../base/async/abort.js";
 import { isError } from "../../base/error-values.js";
-import type { NameService } from "../../base/net/dns-lookup.js";
 import { memberVersion } from "../../base/versions.js";
 import type { Clock } from "../../runtime/clock.js";
 import type { Logger } from "../../runtime/logger.js";
@@ -42,8 +41,6 @@ export interface BootstrapOptions {
   readonly logger: Logger;
   readonly clock: Clock;
   readonly requestPeer: PeerUrlRequester;
-  /** Default: the system resolver. */
-  readonly names?: NameService;
   /** Aborts startup. Any pending wait then rejects with the signal's reason. */
   readonly signal: AbortSignal;
 }
