@@ -6,10 +6,7 @@ export function responseTo(request: ClientRequest): Promise<IncomingMessage> {
 }
 
 /** Returns as much of the body as has arrived. `error` is set if that is not all of it. */
-export async function readBody(
-  response: IncomingMessage,
-  bytesMax: number,
-): Promise<{ text: string; error?: unknown }> {
+export async function readBody(response: IncomingMessage, bytesMax: number): Promise<{ text: string; error?: Error }> {
   const parts: Buffer[] = [];
   let bytes = 0;
   try {
@@ -20,6 +17,6 @@ export async function readBody(
     }
     return { text: Buffer.concat(parts).toString() };
   } catch (error) {
-    return { text: Buffer.concat(parts).toString(), error };
+    return { text: Buffer.concat(parts).toString(), error: error as Error };
   }
 }

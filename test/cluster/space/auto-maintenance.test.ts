@@ -75,10 +75,10 @@ describe.concurrent("auto-maintenance", { timeout: 180_000 }, () => {
       // Only a defragmentation shows the size of the live data, because the key index lags.
       for (let live = 0; live < 0.75 * quotaBytes; live = Number((await first.status()).dbSizeInUse)) {
         const wanted = keys + (0.77 * quotaBytes - live) / (1.15 * valueBytes + 100);
-        while (keys < wanted)
+        for (; keys < wanted; keys += batch)
           await put(
             first,
-            Array.from({ length: batch }, () => keys++),
+            Array.from({ length: batch }, (_, at) => keys + at),
           );
         await first.defragment();
       }

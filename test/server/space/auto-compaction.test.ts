@@ -91,6 +91,8 @@ describe("a member with a retention period", () => {
 
   afterEach(() => rmSync(dir, { recursive: true }));
 
+  const revision = () => 1000 + Math.floor((wallMs - 1e12) / minuteMs);
+
   function compactor(revisionHistory?: RevisionHistoryFile): SpaceController {
     const core = {
       membership: {},
@@ -98,7 +100,6 @@ describe("a member with a retention period", () => {
         return role;
       },
     };
-    const revision = () => 1000 + Math.floor((wallMs - 1e12) / minuteMs);
     const state = { revision, alarms: () => [], size: () => ({ allocatedBytes: 0, inUseBytes: 0 }) };
     const idle = { core, state, limits: {}, maintenance: {}, defragmentation: {}, lowDisk: {}, proposals: {} };
     return new SpaceController({
