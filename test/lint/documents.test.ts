@@ -25,7 +25,9 @@ const scripts = Object.keys((JSON.parse(read("package.json")) as { scripts: Reco
 function pathsIn(text: string): string[] {
   const quoted = [...text.matchAll(/`([\w./-]+(?:\/|\.(?:ts|mjs|json|md)))`/g)].map(([, path]) => path ?? "");
   // These files are in a member's data directory.
-  return quoted.filter((path) => !path.startsWith("/") && !/(?:origin|peer-moves|admin|ca|member)\.json$/.test(path));
+  return quoted.filter(
+    (path) => !path.startsWith("/") && !/(?:origin|revision-history|peer-moves|admin|ca|member)\.json$/.test(path),
+  );
 }
 
 /** The anchors that GitHub makes from the headings. */

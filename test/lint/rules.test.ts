@@ -99,7 +99,7 @@ describe("layering", () => {
     ["src/server/main.ts", 'const proxy = await import("../proxy/main.js");'],
     ["src/serving/http/health.ts", 'const replica = await import("../../server/replica/replica.js");'],
     ["src/serving/listen/multiplexed-port.ts", 'import { Logger } from "../../runtime/logger.js";'],
-    ["src/client/kv/kv.ts", 'import { startServer } from "../server/index.js";'],
+    ["src/client/kv.ts", 'import { startServer } from "../server/index.js";'],
     ["src/cli/commands/get.ts", 'import { kv } from "../../client/kv.js";'],
     ["src/cli/main.ts", 'import { startServer } from "../server/index.js";'],
     ["src/server/server.ts", 'import { connect } from "../client/index.js";'],
@@ -120,7 +120,7 @@ describe("layering", () => {
   it.each([
     ["src/server/raft/core.ts", 'import { invariant } from "../../base/invariant.js";'],
     ["src/server/raft-log/log-store.ts", 'import type { Entry } from "../raft/types.js";'],
-    ["src/server/state/kv/put-and-delete.ts", 'import { statuses } from "../../../proto/status.js";'],
+    ["src/server/state/put-and-delete.ts", 'import { statuses } from "../../../proto/status.js";'],
     ["src/admin/connection/connection.ts", 'import { connect } from "../client/index.js";'],
     ["src/server/server.ts", 'import { Hub } from "./watch/hub.js";'],
     ["src/server/api/kv.ts", '// import { serve } from "../grpc/server.js";'],
@@ -131,14 +131,14 @@ describe("layering", () => {
 
   it("assigns a file to the module with the longest prefix", () => {
     expect(findModule("src/server/server.ts")?.prefix).toBe("src/server/server.ts");
-    expect(findModule("src/server/state/kv/range.ts")?.prefix).toBe("src/server/state/");
+    expect(findModule("src/server/state/range.ts")?.prefix).toBe("src/server/state/");
   });
 });
 
 describe("packages", () => {
   it.each([
     ["src/server/api/kv.ts", 'import { status } from "@grpc/grpc-js";'],
-    ["src/client/kv/kv.ts", 'import type { ServiceError } from "@grpc/grpc-js";'],
+    ["src/client/kv.ts", 'import type { ServiceError } from "@grpc/grpc-js";'],
     ["src/serving/grpc/server.ts", 'import { Server } from "@grpc/grpc-js";'],
     ["proto/gen/etcd/rpc.ts", 'import { Client } from "@grpc/grpc-js";'],
     ["src/server/state/state-machine.ts", 'import Database from "better-sqlite3";'],
@@ -170,7 +170,7 @@ describe("purity", () => {
     ["src/server/state/state-machine.ts", "const started = new Date();"],
     ["src/server/state/lease.ts", "const id = crypto.randomUUID();"],
     ["src/server/state/lease.ts", 'console.log("granted");'],
-    ["src/server/state/kv/range.ts", "keys.sort((a, b) => a.localeCompare(b));"],
+    ["src/server/state/range.ts", "keys.sort((a, b) => a.localeCompare(b));"],
     ["src/server/raft/in-memory-log.ts", 'import { readFileSync } from "node:fs";'],
     ["src/server/state/state-machine.ts", 'import { randomBytes } from "node:crypto";'],
     ["src/server/state/state-machine.ts", "const text = `at ${Date.now()}`;"],
@@ -189,7 +189,7 @@ describe("purity", () => {
     ["src/server/raft/core.ts", "// Not a Date, not a process: the tick comes in as an event."],
     ["src/server/raft/core.ts", 'invariant(ok, "process the Date of performance");'],
     ["src/server/raft/core.ts", "this.process(event); const row = { process: 1 };"],
-    ["src/server/state/kv/range.ts", "interface Source { fetch(order: Order, rowsMax: number): Row[] }"],
+    ["src/server/state/range.ts", "interface Source { fetch(order: Order, rowsMax: number): Row[] }"],
     ["src/server/replica/replica.ts", "const now = Date.now();"],
   ])("accepts in %s: %s", (path, text) => {
     expect(broken(path, text)).toEqual([]);
@@ -240,7 +240,7 @@ describe("import cycles", () => {
   it.each([
     ['export { a } from "./a.js";', true],
     ['import "./a.js";', true],
-    ['import type { A } from "./a.js";', true],
+    ['import { type A } from "./a.js";', true],
     ['import type { A } from "./a.js";', false],
     ['export type { A } from "./a.js";', false],
     ['const { a } = await import("./a.js");', false],
@@ -271,7 +271,7 @@ describe("file headers", () => {
     expect(broken("src/server/raft/core.ts", text)).toEqual(["header"]);
   });
 
-  it.each(["src/client/kv/kv.ts", "src/console/page/app.tsx"])("rejects %s if it starts with code", (path) => {
+  it.each(["src/client/kv.ts", "src/console/page/app.tsx"])("rejects %s if it starts with code", (path) => {
     expect(check({ path, text: "export const a = 1;\n" }).map(({ rule }) => rule)).toEqual(["header"]);
   });
 
@@ -314,7 +314,7 @@ describe("commands", () => {
     ["src/cli/commands/get.ts", command("const { stdout } = process;")],
     ["src/cli/commands/get.ts", command('class Other { run() { this.log("x"); } }')],
     ["src/cli/commands/get.ts", command('const { jsonPrinter } = await import("../output/json.js");')],
-    ["src/cli/check/performance-check.ts", 'process.stderr.write("x");'],
+    ["src/cli/tasks/performance-check.ts", 'process.stderr.write("x");'],
     ["src/cli/output/table.ts", 'process.stdout.write("x");'],
   ])("rejects direct output in %s: %s", (path, text) => {
     expect(broken(path, text)).toEqual(["printing"]);
@@ -347,13 +347,13 @@ describe("commands", () => {
 
 describe("text", () => {
   it.each(["work", "opt", "root", "home", "tmp", "Users"])("rejects a machine-specific path under %s", (top) => {
-    expect(broken("src/client/kv/kv.ts", `const path = "/${top}/somewhere/file";`)).toEqual(["local-path"]);
+    expect(broken("src/client/kv.ts", `const path = "/${top}/somewhere/file";`)).toEqual(["local-path"]);
     expect(broken("CONTRIBUTING.md", `Look in /${top}/somewhere.`)).toEqual(["local-path"]);
   });
 
   it.each(["server.md", "cli.md"])("rejects a reference to a specification outside the repository: %s", (name) => {
     const spec = ["spec", name].join("/");
-    expect(broken("src/client/kv/kv.ts", `// As ${spec} 4.5 says.`)).toEqual(["missing-spec"]);
+    expect(broken("src/client/kv.ts", `// As ${spec} 4.5 says.`)).toEqual(["missing-spec"]);
     expect(broken("README.md", `See ${spec}.`)).toEqual(["missing-spec"]);
   });
 

@@ -4,7 +4,7 @@ import { Member } from "../../../proto/gen/etcd/rpc.js";
 import type { ConnectedCluster } from "../../../src/admin/connected-cluster.js";
 import { diagnose } from "../../../src/admin/health/diagnosis.js";
 import { findWithoutLogin } from "../../../src/admin/health/diagnosis-without-login.js";
-import { readPage } from "../../../src/admin/members/http-pages.js";
+import { readMetricsPage, readPage } from "../../../src/admin/members/http-pages.js";
 import { LoadSampler } from "../../../src/admin/members/load-sampler.js";
 import { surveyMembers, timeRead } from "../../../src/admin/members/member-reachability.js";
 import * as facts from "./fake-facts.js";
@@ -14,22 +14,25 @@ vi.mock("../../../src/admin/members/member-reachability.js", { spy: true });
 
 const cluster = {
   endpoints: ["m1"],
-  web: () => ({}),
+  web: () => ({ url: "http://127.0.0.1:1" }),
   deadline: () => ({ timeoutMs: 1 }),
 } as unknown as ConnectedCluster;
 
 it.each([
-  ["litecd_recent_long_applies 1", undefined, ["critical writes-fail"]],
-  ["litecd_recent_long_applies 2", "apply", ["critical writes-fail", "warning apply-slow"]],
-  ["litecd_apply_pending_seconds 3", "apply", ["critical apply-slow"]],
-  ["litecd_disk_write_pending_seconds 3", "disk", ["critical disk-stalled"]],
-])("reports %s", async (metric, bottleneck, findings) => {
-  vi.mocked(readPage).mockResolvedValue({ text: `etcd_server_has_leader 1\n${metric}\n` } as never);
-  const members = [{ member: Member.create({ ID: 1n }), endpoint: "m1", status: { kind: "unknown", why: "denied" } }];
-  vi.mocked(surveyMembers).mockResolvedValue({ members } as never);
+  ["litecd_recent_long_applies 1", [], ["critical writes-fail"]],
+  ["litecd_recent_long_applies 2", ["apply-slow"], ["critical writes-fail", "warning apply-slow"]],
+  ["litecd_apply_pending_seconds 3", ["apply-slow"], ["critical apply-slow"]],
+  ["litecd_disk_write_pending_seconds 3", ["disk-stalled"], ["critical disk-stalled"]],
+])("reports %s", async (metric, sampled, findings) => {
+  for (const read of [readPage, readMetricsPage])
+    vi.mocked(read).mockResolvedValue({ text: `etcd_server_has_leader 1\n${metric}\n` } as never);
+  const members = [
+    { member: Member.create({ ID: 1n }), urls: [], endpoint: "m1", status: { kind: "unknown", why: "denied" } },
+  ];
+  vi.mocked(surveyMembers).mockResolvedValue({ members, clusters: [], unreachableEndpoints: [] } as never);
   vi.mocked(timeRead).mockResolvedValue(1);
   const sampler = await LoadSampler.start(cluster, { problem: undefined, take: () => [] });
-  expect((await sampler.measure()).members).toMatchObject([{ bottleneck }]);
+  expect(diagnose((await sampler.measure()).facts).findings.map(({ name }) => name)).toEqual(sampled);
   expect((await findWithoutLogin(cluster, true))?.findings.map(({ level, name }) => `${level} ${name}`)).toEqual(
     findings,
   );

@@ -56,7 +56,7 @@ describe.concurrent("auto-maintenance", { timeout: 180_000 }, () => {
   it.for([
     { size: 1, down: 0, valueBytes: 20 },
     { size: 1, down: 0, valueBytes: 100_000 },
-    { size: 3, down: 0, valueBytes: 1200 },
+    { size: 3, down: 0, valueBytes: 900 },
     { size: 3, down: 1, valueBytes: 500 },
   ])(
     "refuses no overwrite or delete of $valueBytes bytes with nearly 80% live data on $size member(s), $down down",
@@ -95,7 +95,9 @@ describe.concurrent("auto-maintenance", { timeout: 180_000 }, () => {
       await Promise.all(clients.map(write));
       // Only medium values fragment that much. Large ones have their own pages, and with small ones the key index takes much of the space.
       if (valueBytes >= 500 && valueBytes < 4096)
-        expect(cluster.members.map(({ log }) => log).join()).toContain("defragmenting because the store is full");
+        await expect
+          .poll(() => cluster.members.map(({ log }) => log).join(), soon)
+          .toContain("defragmenting because the store is full");
       for (const { log } of cluster.members) expect(log).not.toContain("NOSPACE");
     },
   );
