@@ -11,7 +11,7 @@ import type { Logger } from "../runtime/logger.js";
 import type { DurableMode } from "../runtime/os-integration.js";
 import { assertSocketPathFits } from "../serving/listen/multiplexed-port.js";
 import { createMetrics, type Metrics } from "../serving/metrics/definitions.js";
-import { AuditLog } from "./api/audit-log.js";
+import { AuditLog } from "./api/auth/audit-log.js";
 import type { ApiDependencies } from "./api/dependencies.js";
 import { createServices } from "./api/services.js";
 import type { ApiLimits } from "./api/types.js";

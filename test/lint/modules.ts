@@ -337,7 +337,7 @@ export const packages: Readonly<Record<string, readonly string[]>> = {
   diff: ["src/admin/values/line-diff.ts"],
   inquirer: ["src/cli/terminal/prompts.ts"],
   // A server without JWT authentication never loads jose.
-  jose: ["src/server/api/jwt-tokens.ts"],
+  jose: ["src/server/api/auth/jwt-tokens.ts"],
   "js-yaml": ["src/admin/config/formats/yaml.ts"],
   "prom-client": ["src/serving/metrics/prometheus-text.ts"],
   "reflect-metadata": ["src/certificates/issue.ts"],

@@ -7,7 +7,7 @@ import { Code, status, WireError } from "../../../proto/status.js";
 import type { LogFields } from "../../runtime/logger.js";
 import type { CallContext } from "../../serving/grpc/handler-types.js";
 import type { Member } from "../state/types.js";
-import { truncateForLog } from "./audit-log.js";
+import { truncateForLog } from "./auth/audit-log.js";
 import type { GuardedDependencies } from "./dependencies.js";
 import { type ClusterHandlers, headerAt } from "./types.js";
 

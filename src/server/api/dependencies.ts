@@ -6,10 +6,10 @@ import type { Logger } from "../../runtime/logger.js";
 import type { Replica, WaitOptions } from "../replica/types.js";
 import type { EncodedRead, RangeChunk, RangeResult, StateReader } from "../state/types.js";
 import type { WatchHub } from "../watch/hub.js";
-import type { AuditLog } from "./audit-log.js";
-import type { Guard } from "./guard.js";
-import type { Passwords } from "./passwords.js";
-import type { TokenProvider } from "./tokens.js";
+import type { AuditLog } from "./auth/audit-log.js";
+import type { Guard } from "./auth/guard.js";
+import type { Passwords } from "./auth/passwords.js";
+import type { TokenProvider } from "./auth/tokens.js";
 import type { ApiLimits, TrustHandlers } from "./types.js";
 
 /** The kinds of successful calls that are counted in metrics. */

@@ -1,11 +1,11 @@
 /** Creates all API services of the server. */
-import { AuditLog } from "./audit-log.js";
-import { createAuth } from "./auth.js";
+import { AuditLog } from "./auth/audit-log.js";
+import { createAuth } from "./auth/auth.js";
+import { Guard } from "./auth/guard.js";
 import { createBackup } from "./backup.js";
 import { createCluster } from "./cluster.js";
 import type { ApiDependencies } from "./dependencies.js";
 import { createElection } from "./election.js";
-import { Guard } from "./guard.js";
 import { createKv } from "./kv.js";
 import { createLease } from "./lease.js";
 import { createLock } from "./lock.js";

@@ -14,7 +14,7 @@ import { systemClock } from "../../runtime/clock.js";
 import { silentLogger } from "../../runtime/logger.js";
 import { createMetrics } from "../../serving/metrics/definitions.js";
 import { defaultDialer } from "../../serving/tls/setup.js";
-import { PasswordThreads } from "../api/passwords.js";
+import { PasswordThreads } from "../api/auth/passwords.js";
 import type { ServerConfig } from "../config/config.js";
 import { type BootstrapPlan, BootstrapRefused, hasData } from "../member/bootstrap.js";
 import { assertUsable } from "../member/directory-checks.js";

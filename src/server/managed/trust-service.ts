@@ -5,7 +5,7 @@ import { Code, status, WireError } from "../../../proto/status.js";
 import { currentCa } from "../../certificates/ca-file.js";
 import { clientValidityMs, issueCertificate, validFor } from "../../certificates/issue.js";
 import type { CallContext } from "../../serving/grpc/handler-types.js";
-import { type Requester, truncateForLog } from "../api/audit-log.js";
+import { type Requester, truncateForLog } from "../api/auth/audit-log.js";
 import type { GuardedDependencies } from "../api/dependencies.js";
 import { headerNow, type TrustHandlers } from "../api/types.js";
 import type { Caller } from "../state/auth/auth-types.js";

@@ -2,9 +2,9 @@
 
 import { systemClock } from "../../runtime/clock.js";
 import type { Logger } from "../../runtime/logger.js";
-import { JwtTokens } from "../api/jwt-tokens.js";
-import { bcryptCostDefault, isBcryptCost, type Passwords, PasswordThreads } from "../api/passwords.js";
-import { SimpleTokens, type TokenProvider, TokenStore } from "../api/tokens.js";
+import { JwtTokens } from "../api/auth/jwt-tokens.js";
+import { bcryptCostDefault, isBcryptCost, type Passwords, PasswordThreads } from "../api/auth/passwords.js";
+import { SimpleTokens, type TokenProvider, TokenStore } from "../api/auth/tokens.js";
 import type { ServerConfig } from "../config/config.js";
 import type { Replica } from "../replica/types.js";
 import type { Applied } from "../state/types.js";

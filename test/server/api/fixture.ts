@@ -7,10 +7,10 @@ import { join } from "node:path";
 import { WireError, type WireStatus } from "../../../proto/status.js";
 import { type Clock, systemClock } from "../../../src/runtime/clock.js";
 import { type Logger, silentLogger } from "../../../src/runtime/logger.js";
+import { PasswordThreads } from "../../../src/server/api/auth/passwords.js";
+import { SimpleTokens, TokenStore } from "../../../src/server/api/auth/tokens.js";
 import type { ApiDependencies } from "../../../src/server/api/dependencies.js";
-import { PasswordThreads } from "../../../src/server/api/passwords.js";
 import { createServices } from "../../../src/server/api/services.js";
-import { SimpleTokens, TokenStore } from "../../../src/server/api/tokens.js";
 import type { ApiLimits, Services } from "../../../src/server/api/types.js";
 import type {
   LeaseClock,

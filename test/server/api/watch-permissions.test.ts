@@ -3,7 +3,7 @@ import { afterEach, describe, expect, it } from "vitest";
 import { WatchCreateRequest, type WatchRequest } from "../../../proto/gen/etcd/rpc.js";
 import type { Auth } from "../../../proto/gen/internal/command.js";
 import { status } from "../../../proto/status.js";
-import { SimpleTokens } from "../../../src/server/api/tokens.js";
+import { SimpleTokens } from "../../../src/server/api/auth/tokens.js";
 import { serverCaller } from "../../../src/server/state/auth/auth-types.js";
 import type { Applied } from "../../../src/server/state/types.js";
 import type { CallContext } from "../../../src/serving/grpc/handler-types.js";

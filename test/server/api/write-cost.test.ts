@@ -2,7 +2,7 @@
 import { afterEach, describe, expect, it, vi } from "vitest";
 import type { Auth } from "../../../proto/gen/internal/command.js";
 import { status } from "../../../proto/status.js";
-import { Guard } from "../../../src/server/api/guard.js";
+import { Guard } from "../../../src/server/api/auth/guard.js";
 import { ReadSlices } from "../../../src/server/api/read-slices.js";
 import { KeyIndex } from "../../../src/server/state/index/key-index.js";
 import type { ReadOnWorker } from "../../../src/server/state/types.js";

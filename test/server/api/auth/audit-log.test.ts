@@ -1,10 +1,10 @@
 /** Audit log lines for user, role and membership changes and for failed logins. */
 import { afterEach, describe, expect, it } from "vitest";
-import { status } from "../../../proto/status.js";
-import { systemClock } from "../../../src/runtime/clock.js";
-import { createLogger } from "../../../src/runtime/logger.js";
-import { startTestServer } from "../../../src/server/testing/index.js";
-import { memberId, useFixtures } from "./fixture.js";
+import { status } from "../../../../proto/status.js";
+import { systemClock } from "../../../../src/runtime/clock.js";
+import { createLogger } from "../../../../src/runtime/logger.js";
+import { startTestServer } from "../../../../src/server/testing/index.js";
+import { memberId, useFixtures } from "../fixture.js";
 
 const openFixture = useFixtures(afterEach);
 const remote = "192.0.2.7:4711";

@@ -1,10 +1,10 @@
 /** The Auth service while authentication is disabled, and the Health service. */
 import { afterEach, describe, expect, it, vi } from "vitest";
-import { HealthCheckResponse_ServingStatus as Serving } from "../../../proto/gen/etcd/health.js";
-import { status } from "../../../proto/status.js";
-import { WakeUp } from "../../../src/base/async/wake-up.js";
-import { clusterId, memberId, useFixtures } from "./fixture.js";
-import { bytes, like, next, open } from "./wire.js";
+import { HealthCheckResponse_ServingStatus as Serving } from "../../../../proto/gen/etcd/health.js";
+import { status } from "../../../../proto/status.js";
+import { WakeUp } from "../../../../src/base/async/wake-up.js";
+import { clusterId, memberId, useFixtures } from "../fixture.js";
+import { bytes, like, next, open } from "../wire.js";
 
 const openFixture = useFixtures(afterEach);
 const header = { clusterId, memberId, revision: 1n, raftTerm: 2n };

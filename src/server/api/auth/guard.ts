@@ -7,11 +7,11 @@
  *   the request.
  * - A watch is checked when it is created, and again after every change of users or roles. (etcd checks a watch only at first.)
  */
-import { status, WireError } from "../../../proto/status.js";
-import type { CallContext } from "../../serving/grpc/handler-types.js";
-import type { Replica } from "../replica/types.js";
-import { anonymousCaller, type Caller, type KeyRange } from "../state/auth/auth-types.js";
-import type { WatchPermission } from "../watch/watcher.js";
+import { status, WireError } from "../../../../proto/status.js";
+import type { CallContext } from "../../../serving/grpc/handler-types.js";
+import type { Replica } from "../../replica/types.js";
+import { anonymousCaller, type Caller, type KeyRange } from "../../state/auth/auth-types.js";
+import type { WatchPermission } from "../../watch/watcher.js";
 import type { TokenProvider } from "./tokens.js";
 
 const bearer = "Bearer ";

@@ -5,11 +5,11 @@
 
 import { availableParallelism } from "node:os";
 import { Worker } from "node:worker_threads";
-import { Code, status, WireError, type WireStatus } from "../../../proto/status.js";
-import { abortError } from "../../base/async/cancellation.js";
-import { resolveBcrypt } from "../../base/lazy-packages.js";
-import { ensureWorkingDirectory } from "../../runtime/os-integration.js";
-import type { WaitOptions } from "../replica/types.js";
+import { Code, status, WireError, type WireStatus } from "../../../../proto/status.js";
+import { abortError } from "../../../base/async/cancellation.js";
+import { resolveBcrypt } from "../../../base/lazy-packages.js";
+import { ensureWorkingDirectory } from "../../../runtime/os-integration.js";
+import type { WaitOptions } from "../../replica/types.js";
 
 export interface Passwords {
   /** Rejects with TooManyRequests if the queue is full. */

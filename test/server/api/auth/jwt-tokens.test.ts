@@ -5,10 +5,10 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { decodeJwt, decodeProtectedHeader } from "jose";
 import { afterAll, describe, expect, it, vi } from "vitest";
-import { status } from "../../../proto/status.js";
-import { JwtTokens, type JwtTokensOptions } from "../../../src/server/api/jwt-tokens.js";
-import { markedEncodings } from "../../support/files/text-encodings.js";
-import { like } from "./wire.js";
+import { status } from "../../../../proto/status.js";
+import { JwtTokens, type JwtTokensOptions } from "../../../../src/server/api/auth/jwt-tokens.js";
+import { markedEncodings } from "../../../support/files/text-encodings.js";
+import { like } from "../wire.js";
 
 const dir = mkdtempSync(join(tmpdir(), "litecd-jwt-"));
 afterAll(() => rmSync(dir, { recursive: true, force: true }));

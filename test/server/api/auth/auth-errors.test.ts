@@ -5,15 +5,15 @@ import { createRequire } from "node:module";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { afterAll, afterEach, describe, expect, it, onTestFinished, vi } from "vitest";
-import { AuthUserAddRequest } from "../../../proto/gen/etcd/rpc.js";
-import type { Auth as AuthCommand } from "../../../proto/gen/internal/command.js";
-import { Code, status } from "../../../proto/status.js";
-import { systemClock } from "../../../src/runtime/clock.js";
-import { JwtTokens } from "../../../src/server/api/jwt-tokens.js";
-import { PasswordThreads } from "../../../src/server/api/passwords.js";
-import { throwing } from "../../support/files/system-error.js";
-import { root } from "../state/auth/auth-fixture.js";
-import { useFixtures } from "./fixture.js";
+import { AuthUserAddRequest } from "../../../../proto/gen/etcd/rpc.js";
+import type { Auth as AuthCommand } from "../../../../proto/gen/internal/command.js";
+import { Code, status } from "../../../../proto/status.js";
+import { systemClock } from "../../../../src/runtime/clock.js";
+import { JwtTokens } from "../../../../src/server/api/auth/jwt-tokens.js";
+import { PasswordThreads } from "../../../../src/server/api/auth/passwords.js";
+import { throwing } from "../../../support/files/system-error.js";
+import { root } from "../../state/auth/auth-fixture.js";
+import { useFixtures } from "../fixture.js";
 
 vi.mock("node:module", { spy: true });
 

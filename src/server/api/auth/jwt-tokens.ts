@@ -5,10 +5,10 @@
 import { createHash, createPrivateKey, createPublicKey, createSecretKey, type KeyObject } from "node:crypto";
 import { readFile } from "node:fs/promises";
 import type * as Jose from "jose";
-import { status, WireError } from "../../../proto/status.js";
-import { errorMessage } from "../../base/error-values.js";
-import { decodeText } from "../../base/text/text-encoding.js";
-import type { Clock } from "../../runtime/clock.js";
+import { status, WireError } from "../../../../proto/status.js";
+import { errorMessage } from "../../../base/error-values.js";
+import { decodeText } from "../../../base/text/text-encoding.js";
+import type { Clock } from "../../../runtime/clock.js";
 import type { Identity, TokenProvider } from "./tokens.js";
 
 export interface JwtTokensOptions {

@@ -1,8 +1,8 @@
 /** Password hashing and verification on worker threads. */
 import { afterEach, describe, expect, it } from "vitest";
-import { status } from "../../../proto/status.js";
-import { isBcryptCost, PasswordThreads } from "../../../src/server/api/passwords.js";
-import { like } from "./wire.js";
+import { status } from "../../../../proto/status.js";
+import { isBcryptCost, PasswordThreads } from "../../../../src/server/api/auth/passwords.js";
+import { like } from "../wire.js";
 
 const open: PasswordThreads[] = [];
 afterEach(async () => {

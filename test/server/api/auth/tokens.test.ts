@@ -1,12 +1,12 @@
 /** Simple tokens: issuing, expiry, invalidation, and how calls carry them. */
 import { afterEach, beforeEach, describe, expect, it } from "vitest";
-import { AuthUserAddRequest } from "../../../proto/gen/etcd/rpc.js";
-import { Command } from "../../../proto/gen/internal/command.js";
-import { status } from "../../../proto/status.js";
-import { systemClock } from "../../../src/runtime/clock.js";
-import type { CallContext } from "../../../src/serving/grpc/handler-types.js";
-import { type ApiFixture, useFixtures } from "./fixture.js";
-import { like } from "./wire.js";
+import { AuthUserAddRequest } from "../../../../proto/gen/etcd/rpc.js";
+import { Command } from "../../../../proto/gen/internal/command.js";
+import { status } from "../../../../proto/status.js";
+import { systemClock } from "../../../../src/runtime/clock.js";
+import type { CallContext } from "../../../../src/serving/grpc/handler-types.js";
+import { type ApiFixture, useFixtures } from "../fixture.js";
+import { like } from "../wire.js";
 
 const ttlMs = 1000;
 let nowMs = 0;

@@ -5,14 +5,14 @@
  */
 
 import { isUtf8 } from "node:buffer";
-import { Permission_Type } from "../../../proto/gen/etcd/auth.js";
-import type { Auth as AuthCommand } from "../../../proto/gen/internal/command.js";
-import { Code, status, WireError } from "../../../proto/status.js";
-import type { Clock } from "../../runtime/clock.js";
-import type { LogFields, Logger } from "../../runtime/logger.js";
-import type { CallContext } from "../../serving/grpc/handler-types.js";
-import type { Replica } from "../replica/types.js";
-import type { Caller } from "../state/auth/auth-types.js";
+import { Permission_Type } from "../../../../proto/gen/etcd/auth.js";
+import type { Auth as AuthCommand } from "../../../../proto/gen/internal/command.js";
+import { Code, status, WireError } from "../../../../proto/status.js";
+import type { Clock } from "../../../runtime/clock.js";
+import type { LogFields, Logger } from "../../../runtime/logger.js";
+import type { CallContext } from "../../../serving/grpc/handler-types.js";
+import type { Replica } from "../../replica/types.js";
+import type { Caller } from "../../state/auth/auth-types.js";
 
 /** Log message and fields for an administrative change. */
 export interface Change {

@@ -3,7 +3,7 @@
  * entry is applied. Passwords are hashed before they are proposed. The Raft log never contains a password or a token secret.
  */
 import { createHash } from "node:crypto";
-import { Permission_Type, type Permission as WirePermission } from "../../../proto/gen/etcd/auth.js";
+import { Permission_Type, type Permission as WirePermission } from "../../../../proto/gen/etcd/auth.js";
 import type {
   AuthenticateRequest,
   AuthenticateResponse,
@@ -11,16 +11,16 @@ import type {
   AuthUserAddRequest,
   AuthUserChangePasswordRequest,
   ResponseHeader,
-} from "../../../proto/gen/etcd/rpc.js";
-import { status, WireError } from "../../../proto/status.js";
-import type { CallContext } from "../../serving/grpc/handler-types.js";
-import type { AuthView, Caller, Permission, Role } from "../state/auth/auth-types.js";
+} from "../../../../proto/gen/etcd/rpc.js";
+import { status, WireError } from "../../../../proto/status.js";
+import type { CallContext } from "../../../serving/grpc/handler-types.js";
+import type { AuthView, Caller, Permission, Role } from "../../state/auth/auth-types.js";
+import { CallOptions } from "../call-options.js";
+import type { GuardedDependencies } from "../dependencies.js";
+import { type AuthHandlers, headerAt, headerNow } from "../types.js";
 import { type AuthChange, describeAuthChange } from "./audit-log.js";
-import { CallOptions } from "./call-options.js";
-import type { GuardedDependencies } from "./dependencies.js";
 import { passwordBytesMax } from "./passwords.js";
 import type { Identity } from "./tokens.js";
-import { type AuthHandlers, headerAt, headerNow } from "./types.js";
 
 export function createAuth(deps: GuardedDependencies): AuthHandlers {
   return { ...createAuthControl(deps), ...createUsers(deps), ...createRoles(deps) };

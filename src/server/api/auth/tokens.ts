@@ -1,8 +1,8 @@
 /** Auth tokens: the `TokenProvider` interface, and etcd's simple tokens. */
 import { createHash, randomInt, timingSafeEqual } from "node:crypto";
-import type { Clock } from "../../runtime/clock.js";
-import type { Replica, WaitOptions } from "../replica/types.js";
-import type { Applied } from "../state/types.js";
+import type { Clock } from "../../../runtime/clock.js";
+import type { Replica, WaitOptions } from "../../replica/types.js";
+import type { Applied } from "../../state/types.js";
 
 /** A user whose credentials are valid. */
 export interface Identity {
