@@ -53,8 +53,10 @@ export class Batcher<T> {
         countMax = Math.min(2 * countMax, items.length);
       } catch (error) {
         if (batch.length === 1 || !isRequestTooLarge(error)) throw error;
-        countMax = Math.ceil(batch.length / 2);
-        this.learn(batch, error);
+        // The refusal of a batch beyond the known limit does not show that the limit is lower.
+        const isBeyond = batch.length > this.limits.items;
+        countMax = isBeyond ? this.limits.items : Math.ceil(batch.length / 2);
+        if (!isBeyond) this.learn(batch, error);
       }
     }
   }

@@ -10,6 +10,7 @@ import { LoadSampler } from "../../src/admin/members/load-sampler.js";
 import { createClient, EtcdError } from "../../src/client/index.js";
 import { BackupMonitor } from "../../src/console/host/handlers/backup-monitor.js";
 import { ClusterMonitor } from "../../src/console/host/handlers/cluster-monitor.js";
+import { cluster, member as memberFacts } from "../admin/health/fake-facts.js";
 import { litectl } from "../cli/captured.js";
 import { startProxiedS3 } from "../support/backup/proxied-s3.js";
 import { s3Error } from "../support/backup/s3-proxy.js";
@@ -128,7 +129,7 @@ it.skipIf(!canRun)("shows one verdict everywhere", { timeout: 300_000 }, async (
 
 it("reports the members' health while the backup's status is pending", async () => {
   const members = [{ id: 1n, name: "m1", role: "leader", readMs: 1, backup: "healthy" }];
-  const measure = async () => ({ members, seconds: 0 });
+  const measure = async () => ({ members, facts: cluster([memberFacts(1)]), seconds: 0 });
   using _ = vi.spyOn(LoadSampler, "start").mockResolvedValue({ measure } as never);
   const backup = { backupStatus: () => new Promise(() => {}) };
   const client = { raw: { backup }, maintenance: { alarms: async () => [] } };
