@@ -2,7 +2,7 @@
 import type { KeyValue } from "../../../proto/gen/etcd/kv.js";
 import * as rpc from "../../../proto/gen/etcd/rpc.js";
 import { goQuote } from "../../base/go/go-formats.js";
-import { Batcher, defaultLimits, oversizedItem } from "../batcher.js";
+import { oversizedItem } from "../batcher.js";
 import type { ClusterCalls } from "../connected-cluster.js";
 import { OperationError } from "../operation-error.js";
 
@@ -42,32 +42,26 @@ const attemptsMax = 100;
 export class BatchWriter {
   private readonly cluster: ClusterCalls;
   private readonly existing: Existing;
-  readonly batcher: Batcher<Entry>;
 
-  constructor(cluster: ClusterCalls, existing: Existing, opsMax: number = defaultLimits.items) {
-    this.batcher = new Batcher<Entry>(entryBytes, { items: opsMax });
+  constructor(cluster: ClusterCalls, existing: Existing) {
     this.cluster = cluster;
     this.existing = existing;
   }
 
   /** Returns the outcomes that `write` would have, without writing. */
   async preview(entries: readonly Entry[]): Promise<readonly WriteOutcome[]> {
-    const seen = (await this.batcher.all(entries, (batch) => this.read(batch))).flat();
+    const seen = await this.read(entries);
     return entries.map((entry, index) => writeOutcome(entry, seen[index], this.existing));
   }
 
   /**
-   * Writes the entries that differ from the destination. Uses one transaction, and splits the batch if the server rejects it as too large.
-   * If an entry conflicts, nothing in that transaction is written. The outcome is then undefined for the entries that still need to be
-   * written. Propagates RPC errors.
+   * Writes the entries that differ from the destination, in one transaction. If an entry conflicts, nothing is written. The outcome is then
+   * undefined for the entries that still need to be written. Propagates RPC errors, so that a batcher can split a batch that is too large.
    */
-  async write(entries: readonly Entry[]): Promise<readonly (WriteOutcome | undefined)[]> {
-    const outcomes = await this.batcher.all(entries, (batch) =>
-      this.writeWithRetries(batch).catch(async (error: unknown) => [
-        await this.putWithoutCompare(oversizedItem(batch, error)),
-      ]),
-    );
-    return outcomes.flat();
+  write(entries: readonly Entry[]): Promise<readonly (WriteOutcome | undefined)[]> {
+    return this.writeWithRetries(entries).catch(async (error: unknown) => [
+      await this.putWithoutCompare(oversizedItem(entries, error)),
+    ]);
   }
 
   /**

@@ -89,11 +89,12 @@ export class RelocationRun implements Disposable {
     const batcher = new Batcher((entry: SourceEntry) => entryBytes(entry) + 3 * entry.from.length, { items });
     for await (const taken of batcher.group(this.sourceEntries())) {
       const batch = this.leases === undefined ? taken : await this.withLeases(taken, this.leases);
-      const outcomes = (await batcher.all(batch, (part) => this.transferBatch(part))).flat();
-      for (const [at, outcome] of outcomes.entries()) {
-        if (outcome !== undefined) this.counts[outcome]++;
-        if (outcome === "conflict") this.firstConflict ??= batch[at]?.key;
-      }
+      await batcher.all(batch, async (part) => {
+        for (const [at, outcome] of (await this.transferBatch(part)).entries()) {
+          if (outcome !== undefined) this.counts[outcome]++;
+          if (outcome === "conflict") this.firstConflict ??= part[at]?.key;
+        }
+      });
       if (this.firstConflict !== undefined && this.plan.mode === "write") break;
     }
   }

@@ -2,6 +2,7 @@
 import { createHash } from "node:crypto";
 import { goQuote } from "../../base/go/go-formats.js";
 import { keyText } from "../../base/keys/keys.js";
+import { Batcher } from "../batcher.js";
 import type { ClusterCalls } from "../connected-cluster.js";
 import { OperationError } from "../operation-error.js";
 import { BatchWriter, type Entry, type Existing, entryBytes, type WriteOutcome } from "./batch-writer.js";
@@ -18,6 +19,8 @@ export interface ImportPlan {
   readonly withAuth: boolean;
   /** Maximum operations per transaction. */
   readonly opsMax: number;
+  /** The limit on the size of a request, if it is known. */
+  readonly requestBytesMax?: number | undefined;
   /** "dry-run" writes nothing and only counts the outcomes. */
   readonly mode: "dry-run" | "write";
 }
@@ -30,7 +33,6 @@ export interface ImportCounts extends Record<WriteOutcome, number> {
 
 const batchesInFlightMax = 4;
 
-const emptyKey = "has a key that is empty once its prefix is removed";
 const unknownLease = "refers to a lease that no earlier line defines (use --no-leases to import keys without leases)";
 
 type Records = AsyncIterable<readonly Numbered<ContentRecord>[]>;
@@ -39,7 +41,8 @@ type Records = AsyncIterable<readonly Numbered<ContentRecord>[]>;
  * Validates all records without contacting the cluster, and returns the number of keys. Throws OperationError for a record that `Import`
  * would reject.
  */
-export async function checkRecords({ move, leaseTime }: ImportPlan, input: Records): Promise<number> {
+export async function checkRecords(plan: ImportPlan, input: Records): Promise<number> {
+  const { move, leaseTime } = plan;
   const leases = new Set([0n]);
   let keys = 0;
   for await (const records of input) {
@@ -47,7 +50,7 @@ export async function checkRecords({ move, leaseTime }: ImportPlan, input: Recor
       if (record.kind === "lease") leases.add(record.id);
       const key = record.kind === "key" ? destinationKey(move, record.key) : undefined;
       if (record.kind !== "key" || key === undefined) continue;
-      if (key.length === 0) throw lineError(line, emptyKey);
+      checkEntry(plan, { key, value: record.value }, line);
       if (leaseTime !== "none" && !leases.has(record.lease)) throw lineError(line, unknownLease);
       keys++;
     }
@@ -96,6 +99,7 @@ export class Import implements Disposable {
   firstConflict = "";
   private readonly plan: ImportPlan;
   private readonly writer: BatchWriter;
+  private readonly batcher: Batcher<Entry>;
   private readonly leases: LeaseImporter;
   private readonly auth: AuthImporter;
   private batch: PendingEntry[] = [];
@@ -107,7 +111,8 @@ export class Import implements Disposable {
 
   constructor(cluster: ClusterCalls, plan: ImportPlan) {
     this.plan = plan;
-    this.writer = new BatchWriter(cluster, plan.existing, plan.opsMax);
+    this.writer = new BatchWriter(cluster, plan.existing);
+    this.batcher = new Batcher<Entry>(entryBytes, { items: plan.opsMax });
     this.leases = new LeaseImporter(cluster, { time: plan.leaseTime, mode: plan.mode });
     this.auth = new AuthImporter(cluster, plan);
   }
@@ -171,7 +176,7 @@ export class Import implements Disposable {
       this.outsideCount++;
       return;
     }
-    if (key.length === 0) throw lineError(line, emptyKey);
+    checkEntry(this.plan, { key, value: record.value }, line);
     const lease = this.leases.destinationId(record.lease);
     if (lease === "unknown") {
       throw lineError(line, unknownLease);
@@ -185,7 +190,7 @@ export class Import implements Disposable {
     this.pendingKeys.add(name);
     const { value } = record;
     const sizeBytes = entryBytes({ key, value });
-    if (!this.writer.batcher.fits(this.batch.length + 1, this.batchBytes + sizeBytes)) await this.dispatch();
+    if (!this.batcher.fits(this.batch.length + 1, this.batchBytes + sizeBytes)) await this.dispatch();
     this.batch.push({ key, value, lease });
     this.batchBytes += sizeBytes;
   }
@@ -210,11 +215,13 @@ export class Import implements Disposable {
   private async writeBatch(waiting: readonly PendingEntry[]): Promise<void> {
     try {
       const entries = await Promise.all(waiting.map(async (entry) => ({ ...entry, lease: await entry.lease })));
-      const outcomes = await (this.plan.mode === "dry-run" ? this.writer.preview(entries) : this.writer.write(entries));
-      for (const [index, outcome] of outcomes.entries()) {
-        if (outcome === "conflict") this.conflict(`key ${goQuote(entries[index]?.key ?? "")}`);
-        else if (outcome !== undefined) this.counts[outcome]++;
-      }
+      await this.batcher.all(entries, async (part) => {
+        const outcomes = await (this.plan.mode === "dry-run" ? this.writer.preview(part) : this.writer.write(part));
+        for (const [index, outcome] of outcomes.entries()) {
+          if (outcome === "conflict") this.conflict(`key ${goQuote(part[index]?.key ?? "")}`);
+          else if (outcome !== undefined) this.counts[outcome]++;
+        }
+      });
     } catch (error) {
       this.failure ??= { error };
     }
@@ -236,6 +243,19 @@ export class Import implements Disposable {
 export function conflictFailure({ firstConflict, counts }: Pick<Import, "firstConflict" | "counts">): OperationError {
   const others = counts.conflict > 1 ? `, as do ${counts.conflict - 1} more` : "";
   return new OperationError("failed", `${firstConflict} already exists at the destination and differs${others}`);
+}
+
+function checkEntry(
+  { requestBytesMax = Infinity }: ImportPlan,
+  { key, value }: Omit<Entry, "lease">,
+  line: number,
+): void {
+  if (key.length === 0) throw lineError(line, "has a key that is empty once its prefix is removed");
+  if (key.length + value.length >= requestBytesMax)
+    throw lineError(
+      line,
+      `sets ${goQuote(key)} to ${value.length} bytes, but --max-request-bytes is ${requestBytesMax}`,
+    );
 }
 
 function lineError(line: number, problem: string): OperationError {

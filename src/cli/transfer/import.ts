@@ -50,7 +50,8 @@ export async function importFrom(session: Session, path: string, { plan, hash, f
     name: source.name,
     records: () => (entries === undefined ? readExport(source.chunks(), { hash, onEnd }) : toRecords(entries)),
   };
-  await importRecords(session, plan, input).catch((error: unknown) => {
+  const requestBytesMax = Number(session.values["max-request-bytes"]) || undefined;
+  await importRecords(session, { ...plan, requestBytesMax }, input).catch((error: unknown) => {
     throw withFormatAdvice(error, source);
   });
 }

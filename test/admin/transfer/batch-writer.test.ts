@@ -1,9 +1,14 @@
 /** Tests that batches stay within the server's limits and never overwrite a concurrent write unless requested. */
-import { afterAll, beforeAll, beforeEach, describe, expect, it } from "vitest";
+
+import { mkdtempSync, rmSync, writeFileSync } from "node:fs";
+import { tmpdir } from "node:os";
+import { join } from "node:path";
+import { afterAll, beforeAll, beforeEach, describe, expect, it, onTestFinished } from "vitest";
 import type { ClusterCalls } from "../../../src/admin/connected-cluster.js";
 import { BatchWriter, type Entry, type Existing } from "../../../src/admin/transfer/batch-writer.js";
 import type { EtcdClient } from "../../../src/client/index.js";
 import { startTestServer, type TestServer } from "../../../src/server/testing/index.js";
+import { litectl } from "../../cli/captured.js";
 
 const limits = { maxTxnOps: 4, maxRequestBytes: 10_000 };
 let server: TestServer;
@@ -37,18 +42,35 @@ const storedPairs = async (): Promise<string[]> => {
   return (await client.list({ all: true })).kvs.map(({ key, value }) => `${key}=${value}`);
 };
 
+function importValues(values: readonly string[], ...flags: string[]) {
+  const dir = mkdtempSync(join(tmpdir(), "litecd-import-"));
+  onTestFinished(() => rmSync(dir, { recursive: true }));
+  const file = join(dir, "keys.jsonl");
+  writeFileSync(file, values.map((value, at) => `${JSON.stringify({ key: `k${at}`, value })}\n`).join(""));
+  return litectl(["import", file, `--endpoints=${server.endpoint}`, ...flags]);
+}
+
 describe("a batch", () => {
   it("is split until the server accepts each transaction", async () => {
     const names = ["a", "b", "c", "d", "e", "f", "g", "h", "i"];
-    const outcomes = await writer("refuse").write(names.map((name) => entry(name, name.repeat(4_000))));
-    expect(outcomes).toEqual(names.map(() => "written"));
+    expect((await importValues(names.map((name) => name.repeat(4_000)))).stdout).toContain("Imported 9 keys");
     await expect(client.count({ all: true })).resolves.toBe(names.length);
   });
 
   it("is split in a dry run too", async () => {
-    await client.put("e", "new");
-    const outcomes = await writer("refuse").preview(["a", "b", "c", "d", "e"].map((name) => entry(name)));
-    expect(outcomes).toEqual(["written", "written", "written", "written", "unchanged"]);
+    await client.put("k4", "e");
+    expect((await importValues(["a", "b", "c", "d", "e"], "--dry-run")).stdout).toContain("5 keys (unchanged: 1)");
+  });
+
+  it("counts the parts that were written before a failure", async () => {
+    expect((await importValues(["a", "b", "c", "d".repeat(20_000)])).stderr).toContain("3 keys had been written");
+    await expect(client.count({ all: true })).resolves.toBe(3);
+  });
+
+  it.each(["--dry-run", "--dry-run=false"])("is not sent if a value exceeds --max-request-bytes: %s", async (flag) => {
+    const { stderr } = await importValues(["a", "b".repeat(20_000)], "--max-request-bytes=10000", flag);
+    expect(stderr).toContain('line 2 sets "k1" to 20000 bytes');
+    await expect(client.count({ all: true })).resolves.toBe(0);
   });
 
   it("accepts the largest value that fits in a put", async () => {
