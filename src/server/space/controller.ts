@@ -283,7 +283,11 @@ export class SpaceController implements Quota {
 
   private async defragment(reason: DefragmentationReason, before: Usage): Promise<void> {
     const { maintenance, logger } = this.options;
-    const when = { startup: "after startup", routine: "automatically", full: "because the store is full" }[reason];
+    const when = {
+      startup: "after startup",
+      routine: "automatically",
+      full: "automatically because the store is full",
+    }[reason];
     const run = async (): Promise<void> => {
       logger.info(`defragmenting ${when}`, { "free-bytes": before.allocatedBytes - before.inUseBytes });
       let isDone = true;

@@ -97,7 +97,7 @@ describe.concurrent("auto-maintenance", { timeout: 180_000 }, () => {
       if (valueBytes >= 500 && valueBytes < 4096)
         await expect
           .poll(() => cluster.members.map(({ log }) => log).join(), soon)
-          .toContain("defragmenting because the store is full");
+          .toContain("defragmenting automatically because the store is full");
       for (const { log } of cluster.members) expect(log).not.toContain("NOSPACE");
     },
   );

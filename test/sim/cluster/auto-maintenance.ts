@@ -20,7 +20,8 @@ function observe(member: SimMember, process: SimProcess, message: string): void 
   if (message === "compacted history to free space") world.tally("pressure compactions");
   const other = defragmenting.get(world);
   // The repack of a full store does not wait for other members.
-  const isOver = message === "finished defragmenting" || message === "defragmenting because the store is full";
+  const isOver =
+    message === "finished defragmenting" || message === "defragmenting automatically because the store is full";
   if (isOver && other?.process === process) defragmenting.delete(world);
   if (message !== "defragmenting automatically") return;
   world.tally("automatic defragmentations");
