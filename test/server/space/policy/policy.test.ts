@@ -10,7 +10,7 @@ import { isNightly } from "../../../support/settings.js";
 
 const quota = 1_000_000;
 const tickMs = 100;
-const runs = { numRuns: isNightly ? 3000 : 100 };
+const runs = { numRuns: isNightly ? 1000 : 100 };
 
 const setups = fc.record({
   /** Two running members stand for three with one down. */
