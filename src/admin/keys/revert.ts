@@ -65,15 +65,12 @@ export async function* revertKeys(client: EtcdClient, plan: RevertPlan): AsyncGe
   let isAtomic = true;
   let [requestBytes, heldBytes] = [0, 0];
   async function* flush(): AsyncGenerator<Reverted> {
-    // With `until`, a key that changed after that revision conflicts on every attempt. Skip such keys instead of failing the revert.
-    const send = (batch: readonly KeyChange[]): Promise<readonly Reverted[]> =>
-      write(
-        client,
-        plan,
-        batch,
-        isAtomic && batch.length === changes.length && plan.until === undefined ? "fail" : "skip",
-      );
-    for await (const outcomes of batcher.each(changes, send, isAtomic ? "together" : undefined)) yield* outcomes;
+    const send = (batch: readonly KeyChange[]): Promise<Attempt> => attempt(client, plan, batch);
+    for await (const first of batcher.each(changes, send, isAtomic ? "together" : undefined)) {
+      // With `until`, a key that changed after that revision conflicts on every attempt. Skip such keys instead of failing the revert.
+      const mustFail = isAtomic && first.changes.length === changes.length && plan.until === undefined;
+      yield* finishBatch(client, plan, first, mustFail ? "fail" : "skip");
+    }
     [changes, requestBytes] = [[], 0];
   }
   for await (const { change, skipped } of changesSince(client, plan)) {
@@ -116,44 +113,44 @@ async function* changesSince(
   }
 }
 
-/**
- * Writes the changes in one transaction that compares the mod revision of each key. If some keys fail because of a conflict or a lease,
- * retries without those keys. If `onConflict` is "fail", a conflict throws instead.
- */
-async function write(
-  client: EtcdClient,
-  plan: RevertPlan,
-  batch: readonly KeyChange[],
-  onConflict: "fail" | "skip",
-): Promise<readonly Reverted[]> {
-  const skipped: Reverted[] = [];
-  for (let changes = batch; changes.length > 0; ) {
-    const result = await attempt(client, plan, changes);
-    if (typeof result === "bigint") {
-      plan.onCommit?.(changes.length);
-      return [...skipped, ...changes.map((one) => ({ ...one, outcome: successOutcome(one), revision: result }))];
-    }
-    const conflicts = changes.filter((_, at) => result[at] === "conflict");
-    if (onConflict === "fail" && conflicts.length > 0) throw conflictFailure(conflicts);
-    for (const [at, change] of changes.entries()) {
-      const outcome = result[at];
-      if (outcome === undefined) continue;
-      skipped.push({ ...change, outcome, revision: outcome === "conflict" ? undefined : change.before?.modRevision });
-    }
-    changes = changes.filter((_, at) => result[at] === undefined);
-  }
-  return skipped;
+interface Attempt {
+  readonly changes: readonly KeyChange[];
+  /**
+   * The revision of the transaction if it succeeded. Otherwise one entry per change: the reason why that change made the transaction fail,
+   * or undefined. At least one change has a reason.
+   */
+  readonly result: bigint | readonly (Skipped | "conflict" | undefined)[];
 }
 
 /**
- * Sends one transaction. Returns its revision on success. Otherwise returns one entry per change: the reason why that change made the
- * transaction fail, or undefined. At least one change has a reason.
+ * Yields the outcomes of a batch. If some keys failed because of a conflict or a lease, retries without those keys. If `onConflict` is
+ * "fail", a conflict throws instead.
  */
-async function attempt(
+async function* finishBatch(
   client: EtcdClient,
   plan: RevertPlan,
-  changes: readonly KeyChange[],
-): Promise<bigint | readonly (Skipped | "conflict" | undefined)[]> {
+  { changes, result }: Attempt,
+  onConflict: "fail" | "skip",
+): AsyncGenerator<Reverted> {
+  while (typeof result !== "bigint") {
+    const reasons = result;
+    const conflicts = changes.filter((_, at) => reasons[at] === "conflict");
+    if (onConflict === "fail" && conflicts.length > 0) throw conflictFailure(conflicts);
+    for (const [at, change] of changes.entries()) {
+      const outcome = reasons[at];
+      if (outcome === undefined) continue;
+      yield { ...change, outcome, revision: outcome === "conflict" ? undefined : change.before?.modRevision };
+    }
+    const rest = changes.filter((_, at) => reasons[at] === undefined);
+    if (rest.length === 0) return;
+    ({ changes, result } = await attempt(client, plan, rest));
+  }
+  plan.onCommit?.(changes.length);
+  for (const change of changes) yield { ...change, outcome: successOutcome(change), revision: result };
+}
+
+/** Sends one transaction, which compares the mod revision of each key. */
+async function attempt(client: EtcdClient, plan: RevertPlan, changes: readonly KeyChange[]): Promise<Attempt> {
   const spec = {
     if: changes.map(({ key, before }) => cmp.modRevision(key).equal(before?.modRevision ?? 0n)),
     then: changes.map(toOperation),
@@ -163,17 +160,18 @@ async function attempt(
   };
   try {
     const result = await client.as(bytes).txn(spec, { ...plan.options, retry: "idempotent" });
-    if (result.succeeded) return result.header.revision;
-    return changes.map(({ before }, at) => {
+    if (result.succeeded) return { changes, result: result.header.revision };
+    const reasons = changes.map(({ before }, at) => {
       const isUnchanged = changes.length > 1 && result.results[at]?.kvs[0]?.modRevision === before?.modRevision;
       return isUnchanged ? undefined : "conflict";
     });
+    return { changes, result: reasons };
   } catch (error) {
     if (!isEtcdError(error, "LeaseNotFound")) throw error;
     // A lease ended after the earlier check, so check the leases again.
     const reasons = await skipReasons(client, changes, plan.options);
     if (reasons.every((reason) => reason === undefined)) throw error;
-    return reasons;
+    return { changes, result: reasons };
   }
 }
 

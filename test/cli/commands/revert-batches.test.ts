@@ -93,6 +93,20 @@ describe.each(serverTargets)("with $name", ({ program }) => {
   });
 });
 
+it("reports a conflict before the retry without that key, which may fail", async () => {
+  await using member = await Member.create(residentLitecd);
+  await member.start();
+  await using client = createClient({ endpoints: member.endpoint });
+  const revision = await deletedKeys(client, 3);
+  await client.put(keyName(1), "theirs");
+  const stop = new AbortController();
+  const plan = { range: { prefix: "k/" }, revision, until: revision + 1n, deletesNew: false, isDryRun: false };
+  const outcomes = revertKeys(client, { ...plan, options: { signal: stop.signal } });
+  expect((await outcomes.next()).value).toMatchObject({ outcome: "conflict" });
+  stop.abort();
+  await expect(outcomes.next()).rejects.toMatchObject({ code: "Aborted" });
+});
+
 /** Starts a revert of 300 keys. The output of its first batch exceeds the pipe buffer, so it cannot continue until the test reads it. */
 async function startBlockedRevert(client: EtcdClient, endpoint: string) {
   const revision = await deletedKeys(client, 300, "line\n".repeat(2000));
