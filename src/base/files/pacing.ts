@@ -8,10 +8,10 @@ const mebibyte = 1024 * 1024;
 export const pace = {
   /** The copy of a defragmentation, while writes arrive. */
   copy: { bytesPerMs: (64 * mebibyte) / 1000, stepMs: 2 },
-  /** Reading all snapshots together, while writes arrive. */
-  snapshotRead: { bytesPerMs: (128 * mebibyte) / 1000 },
-  /** One transfer to a peer, also without writes. On a machine with few CPUs, an unthrottled transfer doubles the leader's latency. */
-  snapshotSend: { bytesPerMs: (160 * mebibyte) / 1000, burstMs: 10 },
+  /** All snapshots together, while writes arrive. */
+  snapshotWhileBusy: { bytesPerMs: (128 * mebibyte) / 1000 },
+  /** One transfer to a peer, while no writes arrive. On a machine with few CPUs, an unthrottled transfer doubles the leader's latency. */
+  snapshotToPeer: { bytesPerMs: (160 * mebibyte) / 1000, burstMs: 10 },
   /** A step takes about 2 ms. The pause after it is `pauseFactor` times as long. */
   scrub: { bytesPerMs: 20_000, stepRows: 200, pauseFactor: 9 },
   /** Physical compaction and merges of the key index. No entries are applied during a step. */

@@ -1,12 +1,11 @@
 /**
- * Snapshot transfer between peers: chunking, rate limiting and verification. The sender streams its state file in chunks, and the receiver
+ * Snapshot transfer between peers: chunking and verification. The sender streams its state file in chunks, and the receiver
  * verifies the size and SHA-256.
  */
 import { createHash } from "node:crypto";
 import { type SnapshotEnd, SnapshotPart, type SnapshotStart } from "../../../proto/gen/internal/raft.js";
 import { Code } from "../../../proto/status.js";
 import { linkSignals, onAbort } from "../../base/async/abort.js";
-import { pace, RateLimiter } from "../../base/files/pacing.js";
 import { invariant } from "../../base/invariant.js";
 import { encodeFrame, frameHeaderBytes, writeFrameHeader } from "../../grpc/frames.js";
 import { framePayloadBytes } from "../../http2/protocol.js";
@@ -94,7 +93,6 @@ async function sendData(call: SnapshotCall, chunks: FileChunks): Promise<void> {
     const messages = await chunks.next(slot.chunk);
     if (messages === undefined) return;
     slot.taken = call.write(messages);
-    await call.throttle(messages.length);
   }
 }
 
@@ -160,17 +158,13 @@ class SnapshotCall {
   private readonly call: OutgoingCall;
   private readonly onSent: (bytes: number) => void;
   private readonly completed: Promise<void>;
-  private readonly clock: Clock;
   private failure: SnapshotSendError | undefined;
   private isOver = false;
   /** Callbacks that resolve the pending writes. */
   private readonly waiting = new Set<() => void>();
-  /** The time at which all bytes so far would have been sent if the transfer ran exactly at the rate limit. */
-  private readonly limiter = new RateLimiter(pace.snapshotSend);
 
   constructor(route: SnapshotRoute) {
-    const { connection, headers, clock, onSent } = route;
-    this.clock = clock;
+    const { connection, headers, onSent } = route;
     this.onSent = onSent;
     this.call = new OutgoingCall({
       connection,
@@ -198,13 +192,6 @@ class SnapshotCall {
       this.waiting.add(taken);
       this.call.write(message, taken);
     });
-  }
-
-  /** Waits as long as the rate limit requires after sending `sentBytes`. */
-  async throttle(sentBytes: number): Promise<void> {
-    const nowMs = this.clock.monotonicMs();
-    const waitMs = this.limiter.reserve(sentBytes, nowMs) - nowMs;
-    if (waitMs > 0) await new Promise<void>((resolve) => void this.clock.after(waitMs, resolve));
   }
 
   /** Throws {@link SnapshotSendError} if the call has failed. */

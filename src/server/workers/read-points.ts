@@ -6,11 +6,9 @@
  * main thread reads the pinned pages directly from the state file and its WAL, so a slow snapshot transfer blocks no thread.
  */
 
-import { setTimeout as delay } from "node:timers/promises";
 import { limitGarbage } from "../../runtime/bun-garbage.js";
 import { PageReader, pageBytes } from "./page-reader.js";
 import type { StateImage } from "./runner-interfaces.js";
-import { SnapshotRate } from "./snapshot-rate.js";
 import type { StoreWork } from "./store-thread.js";
 import type { ThreadLink } from "./thread-link.js";
 import type { Checkpoints } from "./wal-checkpoints.js";
@@ -26,7 +24,6 @@ interface ReadPoint {
 }
 
 export class ReadPoints {
-  readonly rate: SnapshotRate = new SnapshotRate();
   private readonly store: ThreadLink<StoreWork>;
   private readonly currentCheckpoints: () => Checkpoints;
   private readonly held = new Set<ReadPoint>();
@@ -57,18 +54,10 @@ export class ReadPoints {
         term: info.term,
         revision: info.revision,
         sizeBytes: info.pageCount * pageBytes,
-        read: (target, position) => this.read(point, target, position),
+        read: (target, position) => point.pages.read(target, position).then(() => limitGarbage()),
         close: () => this.release(point),
       });
     });
-  }
-
-  private async read({ pages }: ReadPoint, target: Uint8Array, position: number): Promise<void> {
-    const dueMs = this.rate.reserve(target.length, performance.now());
-    await pages.read(target, position);
-    limitGarbage();
-    const waitMs = dueMs - performance.now();
-    if (waitMs > 0) await delay(waitMs);
   }
 
   /**

@@ -225,7 +225,6 @@ class ThreadedState implements StateRunner {
         this.appliesMs.shift();
         const { applied, durationMs, times } = this.wrote(written);
         this.options.observer?.stateApplied({ entries, durationMs, times });
-        this.readPoints.rate.applied(performance.now());
         const { reader } = this.options;
         const batch = unpackApplied(applied, reader);
         reader.invalidate(batch.some(({ auth }) => auth !== undefined) ? "auth" : "no auth");

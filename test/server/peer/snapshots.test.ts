@@ -169,17 +169,6 @@ describe("a snapshot", () => {
     expect(pair.sink.bytes).toBe(64 * 1024 * 1024);
   });
 
-  it("is rate-limited to 160 MiB/s", async () => {
-    await using pair = await startPair();
-    const large = join(folder, "thirty-two");
-    writeFileSync(large, Buffer.alloc(32 * 1024 * 1024));
-    const startedMs = performance.now();
-    await pair.a.transport.sendSnapshot(2n, createSnapshot(1n, large));
-    // The time for all bytes except the last chunk and the allowed burst.
-    expect(performance.now() - startedMs).toBeGreaterThan(180);
-    expect(pair.sink.bytes).toBe(32 * 1024 * 1024);
-  });
-
   it("is intact at lengths around the message size and the read size", async () => {
     await using pair = await startPair();
     const message = 16_384 - 8;

@@ -102,7 +102,7 @@ export class SnapshotSender {
   private async deliver(peer: MemberId): Promise<number> {
     const { core, memberId, peers, source } = this.options;
     this.pins.set(peer, { index: core.appliedIndex });
-    const content = await source.open();
+    const content = await source.open({}, "peer");
     try {
       const { index, term, sizeBytes } = content;
       if (core.role !== "leader") throw new Error("this member is no longer the leader");

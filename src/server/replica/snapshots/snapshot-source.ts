@@ -9,6 +9,7 @@
 import { join } from "node:path";
 import { Code, status, WireError } from "../../../../proto/status.js";
 import { errorIfAborted, pause } from "../../../base/async/cancellation.js";
+import { pace, RateLimiter } from "../../../base/files/pacing.js";
 import type { Clock } from "../../../runtime/clock.js";
 import type { Logger } from "../../../runtime/logger.js";
 import type { StateUpkeep } from "../../maintenance/state-upkeep.js";
@@ -41,6 +42,8 @@ const checkMs = 50;
  * this process is not mistaken for a stalled receiver.
  */
 export const stallMs = 60_000;
+/** The member counts as busy for this long after it has applied an entry. */
+const busyMs = 250;
 const queuedMsMax = 5 * 60_000;
 /**
  * Above this WAL size, new transfers wait for the open transfers to finish. Otherwise overlapping read points could prevent a WAL reset
@@ -58,6 +61,8 @@ export class SnapshotCancelled extends WireError {
   }
 }
 
+type Receiver = "client" | "peer";
+
 /** An image and the transfers that read it. The image is closed when the last transfer ends. */
 interface SharedImage {
   readonly image: StateImage;
@@ -72,6 +77,7 @@ export class SnapshotSource {
   private readonly closing = new Map<SharedImage, Promise<void>>();
   /** The sizes of the WAL and the state just before the oldest of the overlapping read points was opened. */
   private baseline = { walBytes: 0, stateBytes: 0 };
+  private readonly busyLimiter = new RateLimiter(pace.snapshotWhileBusy);
   private isOpening = false;
   private copyNumber = 0;
   private cancelCheck: (() => void) | undefined;
@@ -87,15 +93,15 @@ export class SnapshotSource {
   }
 
   /** Opens a snapshot that includes everything applied before the call. The caller must close it. Rejects with a WireError. */
-  async open(wait: Partial<WaitOptions> = {}): Promise<SnapshotStream> {
+  async open(wait: Partial<WaitOptions> = {}, receiver: Receiver = "client"): Promise<SnapshotStream> {
     const { core, clock, callbacks } = this.options;
     const index = core.appliedIndex;
     for (let waitedMs = 0; waitedMs < queuedMsMax; waitedMs += checkMs) {
       const refusal = callbacks.closed ? new WireError(status.Stopped) : errorIfAborted(wait);
       if (refusal !== undefined) throw refusal;
       const recent = [...this.images].find(({ image }) => image.index >= index);
-      if (recent !== undefined) return this.join(recent);
-      if (!this.isOpening && !this.isWalHeldTooLong()) return this.openImage();
+      if (recent !== undefined) return this.join(recent, receiver);
+      if (!this.isOpening && !this.isWalHeldTooLong()) return this.openImage(receiver);
       await pause(clock, checkMs);
     }
     throw new WireError(status.TooManyRequests);
@@ -115,7 +121,7 @@ export class SnapshotSource {
     return this.images.size + this.closing.size > 0 && this.options.state.walBytes() > longWalBytes;
   }
 
-  private async openImage(): Promise<SnapshotStream> {
+  private async openImage(receiver: Receiver): Promise<SnapshotStream> {
     const { state, upkeep, callbacks, clock, observer } = this.options;
     const startedMs = clock.monotonicMs();
     this.isOpening = true;
@@ -131,7 +137,7 @@ export class SnapshotSource {
       }
       observer?.exported(clock.monotonicMs() - startedMs);
       if (this.liveImages().length === 0) this.baseline = before;
-      return this.join({ image, isLive: live !== undefined, transfers: new Set() });
+      return this.join({ image, isLive: live !== undefined, transfers: new Set() }, receiver);
     } finally {
       this.isOpening = false;
     }
@@ -173,8 +179,28 @@ export class SnapshotSource {
     );
   }
 
-  private join(shared: SharedImage): SnapshotStream {
-    const transfer = new Transfer(shared.image, () => {
+  /**
+   * Limits the rate of one transfer. At full speed, hashing and sending a snapshot fills the main thread, and every put has to wait for it.
+   * The limit is a rate and not a fixed pause, so that it adds no delay when a heavy load already slows down the transfer.
+   */
+  private paced(image: StateImage, receiver: Receiver): StateImage {
+    const { core, clock } = this.options;
+    const idleLimiter = receiver === "peer" ? new RateLimiter(pace.snapshotToPeer) : undefined;
+    let applied = { index: core.appliedIndex, seenMs: -Infinity };
+    const read: StateImage["read"] = async (target, position) => {
+      const startMs = clock.monotonicMs();
+      if (core.appliedIndex !== applied.index) applied = { index: core.appliedIndex, seenMs: startMs };
+      const limiter = startMs - applied.seenMs < busyMs ? this.busyLimiter : idleLimiter;
+      const dueMs = limiter?.reserve(target.length, startMs) ?? startMs;
+      await image.read(target, position);
+      const waitMs = dueMs - clock.monotonicMs();
+      if (waitMs > 0) await pause(clock, waitMs);
+    };
+    return { ...image, read };
+  }
+
+  private join(shared: SharedImage, receiver: Receiver): SnapshotStream {
+    const transfer = new Transfer(this.paced(shared.image, receiver), () => {
       shared.transfers.delete(transfer);
       if (shared.transfers.size === 0) this.release(shared);
     });

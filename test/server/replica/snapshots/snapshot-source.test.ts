@@ -5,13 +5,14 @@ import { Code, status } from "../../../../proto/status.js";
 import { silentLogger } from "../../../../src/runtime/logger.js";
 import { RunnerCallbacks } from "../../../../src/server/replica/runner-callbacks.js";
 import { longWalBytes, SnapshotSource, stallMs } from "../../../../src/server/replica/snapshots/snapshot-source.js";
+import type { SnapshotStream } from "../../../../src/server/replica/types.js";
 import type { StateReader } from "../../../../src/server/state/types.js";
 import { ManualClock } from "../../../serving/grpc/harness.js";
 
 const mebibyte = 1024 * 1024;
 
 /** Simulates a store of 100 MiB on a disk of 400 MiB with a reserve of 20 MiB. */
-function setUp(needsCopy = false) {
+function setUp(needsCopy = false, sizeBytes = 100) {
   const clock = new ManualClock();
   const fake = { appliedIndex: 1, walBytes: 0, stateBytes: 100 * mebibyte, freeBytes: 80 * mebibyte, held: 0 };
   const exportTo = vi.fn();
@@ -30,7 +31,7 @@ function setUp(needsCopy = false) {
           fake.held -= 1;
           if (fake.held === 0) fake.walBytes = 0;
         };
-        done({ index: fake.appliedIndex, term: 1, revision: 1, sizeBytes: 100, read: async () => undefined, close });
+        done({ index: fake.appliedIndex, term: 1, revision: 1, sizeBytes, read: async () => undefined, close });
       },
     },
     clock,
@@ -144,5 +145,40 @@ describe("snapshots", () => {
     await expect(stream.read(new Uint8Array(1))).rejects.toMatchObject(status.Stopped);
     await expect(source.open()).rejects.toMatchObject(status.Stopped);
     expect(fake.held).toBe(0);
+  });
+});
+
+describe("the rate of snapshots", () => {
+  const chunk = new Uint8Array(16 * mebibyte);
+
+  /** Reads a chunk from all streams at once, and returns how long each read took. */
+  async function readMs(clock: ManualClock, ...streams: SnapshotStream[]): Promise<number[]> {
+    const [startMs, times] = [clock.monotonicMs(), [] as number[]];
+    for (const stream of streams) void stream.read(chunk).then(() => times.push(clock.monotonicMs() - startMs));
+    for (await setImmediate(); times.length < streams.length; await setImmediate()) clock.advance(5);
+    return times;
+  }
+
+  it.each([
+    { receiver: "client", idleMs: 0 },
+    { receiver: "peer", idleMs: 90 },
+  ] as const)("to a $receiver is 128 MiB/s only shortly after a write", async ({ receiver, idleMs }) => {
+    const { source, fake, clock, advance } = setUp(false, 100 * mebibyte);
+    const stream = await source.open({}, receiver);
+    expect(await readMs(clock, stream)).toEqual([idleMs]);
+    fake.appliedIndex += 1;
+    expect([await readMs(clock, stream), await readMs(clock, stream)]).toEqual([[125], [125]]);
+    await advance(50);
+    expect(await readMs(clock, stream)).toEqual([idleMs]);
+  });
+
+  it("is shared by concurrent transfers while writes arrive, and saves up no unused time", async () => {
+    const { source, fake, clock, advance } = setUp(false, 100 * mebibyte);
+    const streams = [await source.open(), await source.open({}, "peer")];
+    for (const index of [2, 3]) {
+      fake.appliedIndex = index;
+      expect(await readMs(clock, ...streams)).toEqual([125, 250]);
+      await advance(4000);
+    }
   });
 });
