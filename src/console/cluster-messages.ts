@@ -41,6 +41,12 @@ export interface Alert {
   readonly commands: readonly string[];
 }
 
+export interface DoctorResponse {
+  readonly findings: readonly (Pick<Alert, "level" | "what"> & { readonly meaning: string; readonly help: string })[];
+  /** The skipped checks and the summary, as `doctor` prints them. */
+  readonly notes: readonly string[];
+}
+
 /** A member's request rate and latencies. Undefined means unknown. */
 export interface Load {
   readonly callsPerSecond: number | undefined;

@@ -5,7 +5,7 @@
  * surrogate. IDs are hex strings, as litectl prints them. Revisions are numbers.
  */
 import type { KeyPart } from "../base/keys/key-parts.js";
-import type { ClusterResponse, Health } from "./cluster-messages.js";
+import type { ClusterResponse, DoctorResponse, Health } from "./cluster-messages.js";
 
 /** The API methods by name, each with its request and response types. */
 export interface Api {
@@ -51,6 +51,8 @@ export interface Api {
   change: { request: { readonly key: string; readonly revision: number }; response: Change };
   /** Returns the members and the cluster's load samples. */
   cluster: { request: { readonly since: number }; response: ClusterResponse };
+  /** Runs all checks of `litectl doctor`, including those that are too expensive to poll. */
+  doctor: { request: EmptyRequest; response: DoctorResponse };
   /** Lists leases with their keys, and the holders and waiters of locks and elections. */
   leases: { request: EmptyRequest; response: LeasesResponse };
   /** Returns one lease with all of its keys, or undefined if it no longer exists. Revoking it needs write permission on those keys. */

@@ -1,5 +1,6 @@
 /** Typical operator tasks in the console, against both servers, with the mouse and with the keyboard alone. axe checks every view. */
 import { describe, expect, it } from "vitest";
+import { mapConcurrently } from "../../src/base/async/map-concurrently.js";
 import { createClient, op } from "../../src/client/index.js";
 import { Cluster, quickTicks } from "../support/cluster.js";
 import { residentLitecd } from "../support/member.js";
@@ -170,6 +171,10 @@ describe.skipIf(!hasBrowser).each(variants)("on $program.name with $hand.name, a
       .filter({ hasText: /Calls [\d.,]+\/s.*Read latency [\d.,]+ ms/ })
       .waitFor();
     await page.getByRole("heading", { name: "Continuous backup not configured" }).waitFor();
+    // Polling does not count leases, so only the full checks can report these.
+    await mapConcurrently(Array(1100).fill(600n), (TTL) => client.raw.lease.leaseGrant({ TTL }));
+    await press("Run all checks");
+    await page.getByRole("region", { name: "Checks" }).getByText("There are 1,100 leases").waitFor();
     await third?.stop();
     const banner = page.getByRole("banner");
     await banner.getByText("m3 is unreachable: if one more member fails, writes become unavailable").waitFor();

@@ -1,11 +1,9 @@
 /** `doctor`: checks a cluster for common problems. */
 
-import { listed } from "../../admin/health/check-support.js";
-import type { Diagnosis, Named } from "../../admin/health/diagnosis.js";
-import type { SkippedCheck } from "../../admin/health/facts-and-findings.js";
+import type { Diagnosis } from "../../admin/health/diagnosis.js";
+import { skippedCheckLines, summarize } from "../../admin/health/diagnosis-summary.js";
 import type { ReportData } from "../../admin/values/report-json.js";
 import { byteTextToBytes } from "../../base/go/go-formats.js";
-import { formatCount } from "../../base/text/format-numbers.js";
 import { BaseCommand, type Call, toErrorExitCode } from "../base-command.js";
 import { badArguments, quietFailure } from "../failure.js";
 import { maxLineWidth, wrapParagraphs } from "../output/help-text.js";
@@ -149,9 +147,10 @@ function formatDiagnosis(diagnosis: Diagnosis, paint: Paint): string {
     const lines = [`${what}.`, meaning, help].map((line) => paint(undefined, `  ${line}`));
     return `${head}\n${lines.join("\n")}\n`;
   });
-  const unseen = skippedCheckLines(diagnosis.unseen).map((line) => paint("dim", line));
+  const unseen = skippedCheckLines(diagnosis).map((line) => paint("dim", line));
   const backup = backupLines(diagnosis).map((line) => paint(undefined, line));
-  return [...found, ...[...unseen, ...backup, summary(diagnosis, paint)].map((line) => `${line}\n`)].join("");
+  const summary = diagnosisExitCode(diagnosis) === 0 ? paint("green", summarize(diagnosis)) : summarize(diagnosis);
+  return [...found, ...[...unseen, ...backup, summary].map((line) => `${line}\n`)].join("");
 }
 
 function backupLines({ backup }: Diagnosis): readonly string[] {
@@ -161,28 +160,4 @@ function backupLines({ backup }: Diagnosis): readonly string[] {
     ...backup.warnings.map((message) => `Backup warning: ${message}`),
     ...backup.earlierProblems.map((message) => `Earlier backup problem: ${message}`),
   ];
-}
-
-/** Lists the skipped checks, one line per reason. */
-function skippedCheckLines(unseen: readonly Named<SkippedCheck>[]): readonly string[] {
-  const names = new Map<string, string[]>();
-  for (const { name, member, why } of unseen) {
-    const reason = `${member === undefined ? "" : `${member}, `}${why}`;
-    names.set(reason, [...(names.get(reason) ?? []), name]);
-  }
-  return [...names].map(([reason, checked]) => `not checked (${reason}): ${checked.join(", ")}`);
-}
-
-function summary(diagnosis: Diagnosis, paint: Paint): string {
-  const { findings, memberCount } = diagnosis;
-  const members = memberCount === 0 ? "The cluster" : formatCount(memberCount, "member");
-  const critical = findings.filter(({ level }) => level === "critical").length;
-  const warnings = findings.length - critical;
-  const parts = [
-    ...(critical === 0 ? [] : [`${critical} critical`]),
-    ...(warnings === 0 ? [] : [formatCount(warnings, "warning")]),
-  ];
-  if (parts.length > 0) return `${members}: ${listed(parts)}.`;
-  if (diagnosisExitCode(diagnosis) === 0) return paint("green", `${members}: no problems found.`);
-  return `${members}: some checks could not run; the others found no problems.`;
 }

@@ -77,6 +77,7 @@ export async function createHandlers(config: HandlerOptions): Promise<Handlers> 
     },
     changes: (context, request) => listChanges(context, request, (revision) => feed.observedAt(revision)),
     cluster: (_, { since }) => monitor.since(since),
+    doctor: () => monitor.runAllChecks(),
     snapshot: (context) => downloads.snapshot(context),
     download: (context, request) => downloads.value(context, request),
     export: (context, request) => downloads.export(context, request),

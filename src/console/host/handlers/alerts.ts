@@ -99,7 +99,7 @@ function commandsToReclaim(revision: bigint | undefined): readonly string[] {
 /** The findings for which the console has its own wording. `check-failed` is about the console's requests, which the Cluster view shows. */
 const worded =
   /^(?:alarm|disk-stalled|apply-slow|member-(?:silent|unstarted)|space-low|client-certificate-expires|check-failed)$/;
-/** These would keep a banner open for a tunnel or a deliberate learner, or make it flicker with each sample. */
+/** These would keep a banner open for a tunnel or a deliberate learner, or make it flicker. "Run all checks" shows them. */
 const unsuited = /^(?:url-unreachable|learner|disk-slow)$/;
 
 /** Returns the alerts, most severe first. A lost quorum is reported alone, because nothing else can be fixed without a quorum. */

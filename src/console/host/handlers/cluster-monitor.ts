@@ -5,6 +5,8 @@
 
 import { setTimeout as delay } from "node:timers/promises";
 import type { ConnectedCluster } from "../../../admin/connected-cluster.js";
+import { type Diagnosis, examine, examineWithoutLogin } from "../../../admin/health/diagnosis.js";
+import { skippedCheckLines, summarize } from "../../../admin/health/diagnosis-summary.js";
 import { describeLostQuorum, metricsAt } from "../../../admin/members/leader-from-metrics.js";
 import { LoadSampler, type Measurement, type MemberLoad } from "../../../admin/members/load-sampler.js";
 import { memberName } from "../../../admin/members/member-name.js";
@@ -16,6 +18,7 @@ import type {
   CertificateView,
   ClusterResponse,
   ClusterSample,
+  DoctorResponse,
   Health,
   Load,
   MemberView,
@@ -63,6 +66,7 @@ export class ClusterMonitor implements Disposable {
   private stop: AbortController | undefined;
   private readonly onReplaced: () => void;
   private revision = 0n;
+  private examining: Promise<Diagnosis> | undefined;
 
   /**
    * `onReplaced` is called when the cluster's revision decreases. A decrease means that the data was replaced, for example by a restore.
@@ -127,6 +131,15 @@ export class ClusterMonitor implements Disposable {
       certificates: this.certificates.slice(0, certificatesShownMax),
       note: this.proxyAlerts === undefined ? undefined : proxyNote,
     };
+  }
+
+  /** Concurrent callers share one run, because every member hashes its whole store. */
+  async runAllChecks(): Promise<DoctorResponse> {
+    this.examining ??= examine(this.cluster)
+      .catch((error: unknown) => examineWithoutLogin(this.cluster, error, false))
+      .finally(() => (this.examining = undefined));
+    const diagnosis = await this.examining;
+    return { findings: diagnosis.findings, notes: [...skippedCheckLines(diagnosis), summarize(diagnosis)] };
   }
 
   [Symbol.dispose](): void {

@@ -3,17 +3,18 @@
  * started.
  */
 import type { JSX } from "preact";
-import { useRef } from "preact/hooks";
+import { useRef, useState } from "preact/hooks";
 import type {
   BackupView,
   CertificateView,
   ClusterResponse,
   ClusterSample,
+  DoctorResponse,
   Load,
   MemberView,
 } from "../../cluster-messages.js";
 import { callApi, download } from "../api-client.js";
-import { ErrorMessage } from "../controls/dialog.js";
+import { ErrorMessage, useWork } from "../controls/dialog.js";
 import { Icon } from "../controls/icon.js";
 import { notifyFailure } from "../controls/notices.js";
 import { counted, duration, number, printable, size } from "../format.js";
@@ -100,6 +101,7 @@ export function ClusterView(): JSX.Element {
           <Member key={member.id} member={member} moments={moments} />
         ))}
       </ul>
+      {note === undefined && <Checks />}
     </main>
   );
 }
@@ -126,14 +128,41 @@ function Backup({ backup: { state, facts, faults, warnings } }: { readonly backu
   );
 }
 
-const certificateClasses = { critical: "problem", warning: "caution" };
+const levelClasses = { critical: "problem", warning: "caution" };
+
+function Checks(): JSX.Element {
+  const [report, setReport] = useState<DoctorResponse>();
+  const { isBusy, problem, begin } = useWork();
+  const run = async (): Promise<void> => {
+    setReport(undefined);
+    const { findings, notes } = await callApi("doctor", {});
+    setReport({ findings, notes: [...notes, `Checked on ${new Date().toLocaleString()}.`] });
+  };
+  return (
+    <section class="card tile checks" aria-label="Checks" aria-live="polite">
+      <p>
+        <button type="button" onClick={() => begin(run)}>
+          {isBusy ? "Checking …" : "Run all checks"}
+        </button>
+      </p>
+      <ErrorMessage text={problem} />
+      {report?.findings.map(({ level, what, meaning, help }) =>
+        paragraphs([`${what}. ${meaning} ${help}`], levelClasses[level]),
+      )}
+      {paragraphs(
+        report?.notes ?? ["Runs litectl doctor. Each member reads all its keys. No data is changed."],
+        "note",
+      )}
+    </section>
+  );
+}
 
 function Certificates({ certificates }: { readonly certificates: readonly CertificateView[] }): JSX.Element {
   return (
     <section class="card tile certificates" aria-label="Client certificates">
       <h2>Client certificates that expire next</h2>
       {certificates.map(({ level, what, help }) => (
-        <p key={what + help} class={level === undefined ? "note" : certificateClasses[level]}>
+        <p key={what + help} class={level === undefined ? "note" : levelClasses[level]}>
           {printable(level === undefined ? what : `${what}. ${help}`)}
         </p>
       ))}
