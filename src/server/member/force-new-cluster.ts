@@ -60,7 +60,7 @@ export async function forceOnce(
     // The origin is an ID for the data's history, and peers reject a member whose origin differs from theirs. Write the new origin only
     // after rewriting the log. Otherwise a crash could leave the new origin with the old log, which would lock this member out of its
     // cluster.
-    writeOriginRecord(durable.dir, { origin: forcedOrigin(systemRandom.below(2 ** 32)), forceFlagUsed: true });
+    await writeOriginRecord(durable.dir, { origin: forcedOrigin(systemRandom.below(2 ** 32)), forceFlagUsed: true });
     logger.warn("forced a new cluster that contains only this member", { "forgotten-members": forgotten });
   } finally {
     state.close();
@@ -72,11 +72,11 @@ export async function forceOnce(
  * Records in origin.json whether this start uses `--force-new-cluster`, and returns the updated record. The caller must hold the
  * directory's lock.
  */
-export function recordForceFlag(dir: string, isSet: boolean): OriginRecord {
+export async function recordForceFlag(dir: string, isSet: boolean): Promise<OriginRecord> {
   const stored = readOriginRecord(dir);
   if ((stored.forceFlagUsed === true) === isSet) return stored;
   const record = { origin: stored.origin, forceFlagUsed: isSet };
-  writeOriginRecord(dir, record);
+  await writeOriginRecord(dir, record);
   return record;
 }
 

@@ -130,7 +130,7 @@ export async function openMember(given: MemberOptions): Promise<Member> {
     warnIfRemoved(options, opened.durable);
     assertVersion(opened.durable);
     warnOfContradictedFlags(options, opened.durable, options.known !== undefined);
-    const origin = updateOrigin(options, opened);
+    const origin = await updateOrigin(options, opened);
     assertNoLostEntries(memberPlace(options, opened));
     const removals = removalsFromState(opened.durable);
     peers = await listenForPeers(options, opened, removals, origin);
@@ -169,9 +169,12 @@ function assertVersion({ state: { reader } }: Durable): void {
  * Updates origin.json for this start, and returns the member's origin. The origin is an ID for the history of the member's data
  * (raft-log/origin.ts).
  */
-function updateOrigin({ config }: MemberOptions, { dir, durable, joinedOrigin }: Opened): string | undefined {
-  if (joinedOrigin !== undefined) writeOriginRecord(dir, { origin: joinedOrigin });
-  return memberOrigin(recordForceFlag(dir, config.forceNewCluster), durable.initial);
+async function updateOrigin(
+  { config }: MemberOptions,
+  { dir, durable, joinedOrigin }: Opened,
+): Promise<string | undefined> {
+  if (joinedOrigin !== undefined) await writeOriginRecord(dir, { origin: joinedOrigin });
+  return memberOrigin(await recordForceFlag(dir, config.forceNewCluster), durable.initial);
 }
 
 function memberPlace({ known }: MemberOptions, { dir, durable }: Opened): MemberPlace {

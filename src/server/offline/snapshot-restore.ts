@@ -117,7 +117,7 @@ export async function finishMember(
   const { clusterId } = identity;
   const digest = restoreState({ dir, file: firstStateFile, clusterId, members, bumpRevision, timeline });
   const origin = timeline === undefined ? restoredOrigin(digest) : backupOrigin(digest, Number(bumpRevision));
-  writeOriginRecord(dir, { origin });
+  await writeOriginRecord(dir, { origin });
   syncDirectory(dir);
   await throwIfInterrupted(signal);
   target.finish(restoredBootstrap(identity, members));

@@ -7,9 +7,9 @@
  * The origin has its own file so that older versions of litecd can run on the same directory. If the origin were in the state file,
  * snapshots would contain it. A restore by an older version would then give the new cluster the old cluster's origin.
  */
-import { existsSync, readFileSync, renameSync, writeFileSync } from "node:fs";
+import { existsSync, readFileSync } from "node:fs";
 import { join } from "node:path";
-import { syncDirectory, syncFile } from "../sqlite/data-directory-files.js";
+import { writeAtomically } from "../../base/files/atomic-write.js";
 import { StorageRefused } from "../sqlite/storage-errors.js";
 import type { InitialState } from "./types.js";
 
@@ -94,11 +94,6 @@ function parseRecord(text: string): OriginRecord | undefined {
 }
 
 /** Replaces origin.json atomically and durably. The caller must hold the lock on the directory, or be creating the directory. */
-export function writeOriginRecord(dir: string, record: OriginRecord): void {
-  const path = join(dir, originFile);
-  const temporary = `${path}.tmp`;
-  writeFileSync(temporary, `${JSON.stringify(record)}\n`, { mode: 0o600 });
-  syncFile(temporary);
-  renameSync(temporary, path);
-  syncDirectory(dir);
+export function writeOriginRecord(dir: string, record: OriginRecord): Promise<void> {
+  return writeAtomically(join(dir, originFile), ".tmp", (file) => file.write(`${JSON.stringify(record)}\n`));
 }

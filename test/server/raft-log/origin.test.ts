@@ -11,10 +11,10 @@ beforeEach(() => {
 });
 afterEach(() => rmSync(dir, { recursive: true, force: true }));
 
-it("reads an empty record if there is no file, and recovers from an interrupted write", () => {
+it("reads an empty record if there is no file, and recovers from an interrupted write", async () => {
   writeFileSync(join(dir, "origin.json.tmp"), '{"orig');
   expect(readOriginRecord(dir)).toEqual({});
-  writeOriginRecord(dir, { origin: "forced-1", forceFlagUsed: true });
+  await writeOriginRecord(dir, { origin: "forced-1", forceFlagUsed: true });
   expect(readOriginRecord(dir)).toEqual({ origin: "forced-1", forceFlagUsed: true });
   expect(readdirSync(dir)).toEqual(["origin.json"]);
 });
