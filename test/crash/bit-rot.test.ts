@@ -41,8 +41,7 @@ it.each(targetingModes.flatMap((targeted) => halves(flips, strictSeed).map((half
       console.log(`${repeatCommand("test/crash/bit-rot")}\n${summary(outcomes)}`);
       expect(outcomes.filter(({ verdict }) => verdict === "wrong" || verdict === "unclear")).toEqual([]);
       // Pointers inside a page have no checksum. In rare cases only the scrubber detects their corruption.
-      // That is about one flip in 500, so two in a small sample can be chance.
-      const scrubbedMax = seed === strictSeed && !isNightly ? 0 : Math.max(2, count / 100);
+      const scrubbedMax = seed === strictSeed && !isNightly ? 0 : Math.ceil(count / 100);
       expect(outcomes.filter(({ verdict }) => verdict === "scrubbed").length).toBeLessThanOrEqual(scrubbedMax);
     } finally {
       rmSync(dir, { recursive: true });

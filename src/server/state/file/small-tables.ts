@@ -189,7 +189,9 @@ export class MarkTable {
   /** Oldest first. */
   all(): readonly StateMark[] {
     this.#check.assertPages();
-    return this.#all.all().map(({ index, hash, crc }) => {
+    return this.#all.all().map(({ index, hash, crc }, at, rows) => {
+      // A damaged record header can shift the columns, which leaves no checksum. Only the oldest marks can predate checksums.
+      if (crc === null && at > 0 && rows[at - 1]?.crc !== null) this.#check.fail("has no checksum");
       this.#check.assert(crc, [index, hash]);
       return { index, hash };
     });
@@ -258,6 +260,8 @@ export class LeaseTable {
 
   #checked([id, ttl, remaining, crc]: LeaseRow): Lease {
     this.#check.assert(crc, [id, ttl, remaining]);
+    // A damaged record header can shift the checksum into `remaining`. A leader change extends a lease by far less than a day.
+    if (crc === null && remaining > ttl + 86_400n) this.#check.fail("has no checksum");
     return { id, ttlSeconds: Number(ttl), remainingSeconds: Number(remaining) };
   }
 

@@ -153,7 +153,7 @@ export class KeyTable {
     const readable =
       isInteger(id) && isInteger(createRevision) && isInteger(version) && isInteger(lease) && isInteger(dead);
     // A row written by an older litecd has no checksum until the row is next updated.
-    const isIntact = readable && (crc === null || Number(crc) === keyChecksum(key, row));
+    const isIntact = readable && key instanceof Uint8Array && (crc === null || Number(crc) === keyChecksum(key, row));
     if (!isIntact) this.#check.fail("has a wrong checksum");
     return row;
   }

@@ -7,6 +7,7 @@ import { join } from "node:path";
 import { isDeepStrictEqual } from "node:util";
 import BetterSqlite3 from "better-sqlite3";
 import { afterEach, beforeEach, describe, expect, it } from "vitest";
+import { rowChecksum } from "../../../../src/server/sqlite/checksum.js";
 import { StorageFailure } from "../../../../src/server/sqlite/storage-errors.js";
 import { SelfCheck } from "../../../../src/server/state/checks/self-check.js";
 import { openStateReader } from "../../../../src/server/state/file/open-reader.js";
@@ -104,6 +105,12 @@ it("a corrupt key in the staging table is detected instead of being moved to the
 describe("a corrupt row", () => {
   it.each([
     ["lease", "UPDATE lease SET ttl = 61 WHERE id = 5", () => fixture.reader.lease(5n)],
+    ["lease header", "UPDATE lease SET ttl = remaining, remaining = crc, crc = NULL", () => fixture.reader.lease(5n)],
+    [
+      "mark header",
+      `INSERT INTO mark VALUES (1, 7, ${rowChecksum([1, 7])}), (2, 8, NULL)`,
+      () => fixture.reader.stateMarks(),
+    ],
     ["lease ID", "UPDATE lease SET id = 7 WHERE id = 5", () => fixture.reader.lease(5n)],
     ["member", "UPDATE member SET peer_urls = '[]'", () => fixture.reader.members()],
     ["cluster ID", "UPDATE meta SET v = x'0000000000000001' WHERE k = 'cluster_id'", () => fixture.reopen()],
@@ -112,6 +119,12 @@ describe("a corrupt row", () => {
   ])("with a wrong %s fails to read", (_what, sql, read) => {
     damage(sql);
     expect(read).toThrow(corrupt);
+  });
+
+  it("whose key has become an integer fails to read", () => {
+    const store = new StateStore({ dir: fixture.dir, file: fixture.state.file, mode: "secondary" });
+    expect(() => store.tables.storedKeys.checked([7n as never, 1n, 1n, 1n, 0n, 0n, 1n])).toThrow(corrupt);
+    store.close();
   });
 
   it("without a checksum, from an older litecd, is readable and gets a checksum when it changes", () => {
