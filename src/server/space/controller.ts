@@ -4,6 +4,7 @@ import type { SpaceAnswer } from "../../../proto/gen/internal/peer.js";
 import { status, WireError } from "../../../proto/status.js";
 import { errorIfAborted, pause } from "../../base/async/cancellation.js";
 import { isSystemError } from "../../base/go/system-errors.js";
+import type { LogFields, Logger } from "../../runtime/logger.js";
 import type { Defragmentation } from "../maintenance/defragmentation.js";
 import type { Maintenance } from "../maintenance/maintenance.js";
 import type { ReplicaOptions } from "../replica/options.js";
@@ -116,7 +117,7 @@ export class SpaceController implements Quota {
   }
 
   async admit(costBytes: number, call: WaitOptions): Promise<void> {
-    const { memberId, lowDisk, logger } = this.options;
+    const { memberId, lowDisk } = this.options;
     if (this.stopped.signal.aborted) throw new WireError(status.Stopped);
     if (this.delaysWrites && lowDisk.isPaused) throw new WireError(status.NoLeader);
     const usage = this.measure();
@@ -128,10 +129,11 @@ export class SpaceController implements Quota {
     }
     // As in etcd, the alarm is active by the time the client gets the refusal.
     if (!this.delaysWrites && !usage.alarmed.includes(memberId)) {
+      const logger = this.options.logger.in("server");
       logger.warn("quota exceeded, raising the NOSPACE alarm", { sizeBytes: usage.usedBytes, costBytes });
       // After a failure, the next write tries again.
       await this.proposeAlarm({ kind: "raise", memberId }, { signal: call.signal }).catch((error: unknown) =>
-        this.warn("failed to raise the NOSPACE alarm", error),
+        this.warn(logger, "failed to raise the NOSPACE alarm", { error }),
       );
     }
     throw new WireError(write);
@@ -191,13 +193,13 @@ export class SpaceController implements Quota {
     const { core, state, clock, maintenance, defragmentation, lowDisk, proposals } = this.options;
     this.stopped.signal.throwIfAborted();
     this.measuredMs = clock.monotonicMs();
-    const revision = state.revision();
+    const { compactedRevision } = maintenance;
     return this.policy.observe({
       ...state.size(),
       nowMs: this.measuredMs,
-      revision,
-      tombstoneBytes: maintenance.compactedRevision === revision ? state.tombstoneBytes() : 0,
-      compactedRevision: maintenance.compactedRevision,
+      revision: state.revision(),
+      tombstoneBytes: this.policy.isAutomatic && compactedRevision > 0 ? state.tombstoneBytes(compactedRevision) : 0,
+      compactedRevision,
       isCompacting: maintenance.isCompacting,
       isDefragmenting: defragmentation.isRunning || this.jobs.has("defragmentation"),
       pendingBytes: proposals.pendingBytes,
@@ -230,9 +232,9 @@ export class SpaceController implements Quota {
   }
 
   /** Logs a rejected request or a failed system call. Throws any other error. */
-  private warn(message: string, error: unknown, fields: object = {}): void {
-    if (!(error instanceof WireError) && !isSystemError(error)) throw error;
-    if (!this.stopped.signal.aborted) this.options.logger.warn(message, { ...fields, error });
+  private warn(logger: Logger, message: string, fields: LogFields & { readonly error: unknown }): void {
+    if (!(fields.error instanceof WireError) && !isSystemError(fields.error)) throw fields.error;
+    if (!this.stopped.signal.aborted) logger.warn(message, fields);
   }
 
   private sizeFields({ usedBytes }: Usage): Record<string, number> {
@@ -240,8 +242,9 @@ export class SpaceController implements Quota {
   }
 
   private async changeAlarm(change: AlarmChange): Promise<void> {
-    const { linearizableRead, clock, logger } = this.options;
+    const { linearizableRead, clock } = this.options;
     const { isAutomatic } = this.policy;
+    const logger = isAutomatic ? this.options.logger : this.options.logger.in("space");
     try {
       // A lagging member would act on a state that is long gone.
       if (isAutomatic) await linearizableRead();
@@ -253,7 +256,7 @@ export class SpaceController implements Quota {
       else logger.info("clearing the NOSPACE alarm", { "member-id": change.memberId, ...fields });
       await this.proposeAlarm(change);
     } catch (error) {
-      this.warn("failed to change the NOSPACE alarm", error);
+      this.warn(logger, isAutomatic ? "failed to change the NOSPACE alarm" : "failed to check the quota", { error });
       await pause(clock, alarmRetryMs, this.stopped.signal);
     }
   }
@@ -276,25 +279,25 @@ export class SpaceController implements Quota {
     } catch (error) {
       // If a client has already compacted further, treat that as success.
       if (!(error instanceof WireError) || error.message !== status.Compacted.message)
-        return this.warn("auto-compaction failed", error, { revision });
+        return this.warn(logger, "auto-compaction failed", { revision, error });
     }
     this.policy.retention.compacted(revision, clock.monotonicMs());
   }
 
   private async defragment(reason: DefragmentationReason, before: Usage): Promise<void> {
-    const { maintenance, logger } = this.options;
-    const when = {
-      startup: "after startup",
-      routine: "automatically",
-      full: "automatically because the store is full",
-    }[reason];
+    const { maintenance } = this.options;
+    const isStartup = reason === "startup";
+    const logger = isStartup ? this.options.logger.in("space") : this.options.logger;
     const run = async (): Promise<void> => {
-      logger.info(`defragmenting ${when}`, { "free-bytes": before.allocatedBytes - before.inUseBytes });
+      if (isStartup)
+        logger.info("defragmenting after startup", { "free-bytes": before.allocatedBytes - before.inUseBytes });
+      else logger.info(`defragmenting automatically${reason === "full" ? " because the store is full" : ""}`);
       let isDone = true;
       await maintenance.defragment().catch((error: unknown) => {
         isDone = false;
+        if (isStartup) this.warn(logger, "failed to defragment after startup", { error });
         // The defragmentation logs a WireError itself. The old file is still in use.
-        if (!(error instanceof WireError)) this.warn("failed to defragment", error);
+        else if (!(error instanceof WireError)) this.warn(logger, "failed to defragment", { error });
       });
       this.policy.defragmentation.ended({ before, after: this.measure(), isDone });
     };

@@ -86,8 +86,8 @@ export class LocalReader implements StateReader {
     return this.#counters.compactRevision;
   }
 
-  tombstoneBytes(): number {
-    return this.#store.read(() => this.#store.tables.revisions.tombstoneBytes(this.#counters.revision));
+  tombstoneBytes(revision: number): number {
+    return this.#store.read(() => this.#store.tables.revisions.tombstoneBytes(revision));
   }
 
   sweptRevision(): number {

@@ -270,8 +270,8 @@ export interface StateReader {
   compactRevision(): number;
   /** The revision that physical compaction has reached on this member. All changes from there on are still stored. */
   sweptRevision(): number;
-  /** Approximate size of the latest revision's tombstones, as far as they are committed. */
-  tombstoneBytes(): number;
+  /** Approximate size of a revision's tombstones, as far as they are committed and still stored. */
+  tombstoneBytes(revision: number): number;
   appliedIndex(): number;
   appliedTerm(): number;
   range(request: RangeRequest, caller?: Caller): RangeResult;

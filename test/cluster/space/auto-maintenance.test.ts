@@ -167,3 +167,18 @@ describe.concurrent("auto-maintenance", { timeout: 180_000 }, () => {
     },
   );
 });
+
+it("defragments after startup with --bootstrap-defrag-threshold-megabytes", async ({ expect, onTestFinished }) => {
+  const threshold = ["--bootstrap-defrag-threshold-megabytes=1"];
+  await using cluster = await Cluster.start({ program: litecd, size: 1, flags: threshold });
+  const member = cluster.member(1);
+  const client = connect(onTestFinished, member);
+  await overwrite([client], 200 * value.length);
+  await client.compact({ revision: 200n, physical: true });
+  await member.end("SIGTERM");
+  await member.start();
+  await expect
+    .poll(() => member.log, soon)
+    .toMatch(/"caller":"space","msg":"defragmenting after startup".*finished defragmenting/s);
+  expect((await connect(onTestFinished, member).status()).dbSize).toBeLessThan(mebibyte);
+});

@@ -462,3 +462,19 @@ it("leaves compacted changes readable for delayed watchers for 20 s, and then de
   expect(readable).toEqual(Array(200).fill(5));
   expect(read).toThrow(status.Compacted.message);
 });
+
+it("gives the watchers of each compaction their own time, even if the compactions overlap", async () => {
+  const durable = await start("inline");
+  let polls = 0;
+  const after = (ms: number, run: () => void) => {
+    if (ms === 100) polls += 1;
+    return systemClock.after(0, run);
+  };
+  const needsHistory = (at: number) => durable.state.reader.sweptRevision() < at;
+  const maintenance = createMaintenance(durable, { needsHistory, clock: { ...systemClock, after } });
+  await maintenance.compactionFinished();
+  const compactions = [await overwrite(durable, 2, 5), await overwrite(durable, 8, 5)];
+  for (const compaction of compactions) maintenance.compactionStarted(compaction);
+  await maintenance.compactionFinished();
+  expect([polls, changesLeft(durable)]).toEqual([400, 1]);
+});

@@ -137,6 +137,18 @@ describe("compaction under pressure", () => {
     await cluster.until(() => alarmed().length === 0, "the alarm is cleared", 10_000);
   });
 
+  it("repacks for a write whose client has given up, so that the client's retry fits", async () => {
+    await start(1, () => ({ autoMaintenance: { minAgeMs: 1000 } }));
+    const put = (n: number, bytes: number) => write(1n, `k${n}`, "x".repeat(bytes));
+    await cluster.settle(Promise.all(Array.from({ length: 600 }, (_, n) => put(n, 900))));
+    await cluster.settle(Promise.all(Array.from({ length: 300 }, (_, n) => put(2 * n, 1))));
+    const { space } = cluster.replica(1n);
+    const cancelled = space.admit(550 * kibibyte, { signal: AbortSignal.abort() });
+    await expect(cluster.settle(cancelled)).rejects.toThrow(status.Canceled.message);
+    await cluster.run(5000);
+    expect([steps(), space.tryAdmit(550 * kibibyte)]).toEqual([inOrder([1n]), true]);
+  });
+
   it("fails a delayed write if the cluster has lost its quorum", async () => {
     await start(3);
     await cluster.settle(writeMany(1n, 30, (n) => `k${n}`));
@@ -199,13 +211,18 @@ describe("the NOSPACE alarm", () => {
     await cluster.until(() => alarmed().length === 0, "the alarm is cleared", 20_000);
   });
 
-  it("is cleared after a delete whose tombstones are as large as the deleted keys", async () => {
-    await start(1);
-    await fillUntilAlarm((n) => [String(n).padStart(900), ""]);
-    await deleteAll(1n);
-    await cluster.until(() => alarmed().length === 0, "the alarm is cleared", 20_000);
-    await cluster.settle(writeMany(1n, 30, (n) => `k${n}`));
-  });
+  it.each([1000, 10_000])(
+    "stays cleared after a delete with very large tombstones, at a minimum age of %i ms",
+    async (minAgeMs) => {
+      await start(1, () => ({ autoMaintenance: { minAgeMs } }));
+      await fillUntilAlarm((n) => [String(n).padStart(900), ""]);
+      await deleteAll(1n);
+      await cluster.until(() => alarmed().length === 0, "the alarm is cleared", 20_000);
+      await cluster.settle(write(1n, "first"));
+      await cluster.run(500);
+      await cluster.settle(writeMany(1n, 30, (n) => `k${n}`));
+    },
+  );
 
   it("is cleared for a member that is removed or down, but not for one that runs without auto-maintenance", async () => {
     await start(3, (id) => (id === 3n ? { autoMaintenance: undefined } : {}));

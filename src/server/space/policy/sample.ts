@@ -51,8 +51,8 @@ export interface SpaceSample extends StateSize {
   /** The compact revision up to which rows have been deleted. */
   readonly compactedRevision: number;
   /**
-   * The size of the tombstones that remain although all history is compacted. They can be deleted only after the next write, so they must
-   * not block that write.
+   * The size of the tombstones of `compactedRevision`, which a watch can still start at. Only the compaction of a later write deletes them,
+   * so they must not block writes.
    */
   readonly tombstoneBytes: number;
   readonly isCompacting: boolean;

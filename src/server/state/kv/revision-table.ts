@@ -111,7 +111,7 @@ export class RevisionTable {
   readonly #atOffset: Statement<[bigint, number], [bigint]>;
   readonly #countFrom: Statement<[bigint], [bigint]>;
   readonly #last: Statement<[], [bigint | null]>;
-  readonly #tombstoneBytes: Statement<[bigint, bigint], [number | null]>;
+  readonly #tombstoneBytes: Statement<[bigint, bigint, bigint], [number | null]>;
 
   constructor(database: Database, recent: { readonly pending: UncommittedRows | undefined }) {
     this.#path = database.path;
@@ -134,15 +134,15 @@ export class RevisionTable {
     this.#countFrom = database.rawStatement("SELECT count(*) FROM rev WHERE id >= ?");
     this.#last = database.rawStatement("SELECT max(id) FROM rev");
     this.#tombstoneBytes = database.rawStatement(
-      `SELECT avg(bytes) * (SELECT max(id) + 1 - ? FROM rev)
-       FROM (SELECT del * (2 * length(kv) + 32) AS bytes FROM rev WHERE id >= ? LIMIT 100)`,
+      `SELECT avg(bytes) * ((SELECT max(id) FROM rev WHERE id < ?) + 1 - min(id))
+       FROM (SELECT id, del * (2 * length(kv) + 32) AS bytes FROM rev WHERE id >= ? AND id < ? LIMIT 100)`,
     );
   }
 
   /** See `StateReader.tombstoneBytes`. Extrapolates from the first changes of the revision. The key index holds each key too. */
-  tombstoneBytes(latestRevision: number): number {
-    const first = revisionId(latestRevision, 0);
-    return Math.round(this.#tombstoneBytes.get(first, first)?.[0] ?? 0);
+  tombstoneBytes(revision: number): number {
+    const [first, end] = [revisionId(revision, 0), revisionId(revision + 1, 0)];
+    return Math.round(this.#tombstoneBytes.get(end, first, end)?.[0] ?? 0);
   }
 
   /** Inserts a change. Returns the checksum of the pair alone, not the checksum of the whole row. */

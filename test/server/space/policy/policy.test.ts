@@ -179,8 +179,9 @@ const slowRepack = {
 
 describe("with auto-maintenance", () => {
   it("refuses no overwrite for lack of space while live data is under 80% of the quota", () => {
-    const property = fc.property(setups, fc.nat(0.4 * quota), (setup, deletedBytes) => {
-      const model = new Model(setup);
+    const property = fc.property(setups, fc.nat(0.4 * quota), fc.constantFrom(1, 3), (setup, deletedBytes, scale) => {
+      // The promise covers requests of up to 15% of the quota.
+      const model = new Model({ ...setup, writeBytes: scale * setup.writeBytes - 1 });
       model.run(100_000, "overwrite");
       model.delete(deletedBytes);
       const { length } = model.history;
@@ -237,6 +238,18 @@ describe("with auto-maintenance", () => {
     const model = new Model({ ...slowRepack, failures: Infinity, writeBytes: 10_000 });
     model.run(250_000, "overwrite");
     expect([model.repacks, model.alarms.size]).toEqual([3, 1]);
+  });
+
+  it("does not take the disk for full while the file that a repack replaced is being freed", () => {
+    const model = new Model(slowRepack);
+    const [member] = model.members as [Member];
+    const { defragmentation } = member.policy;
+    const disk = { totalBytes: 100 * quota, freeBytes: 0 };
+    const mayRepack = (nowMs: number) =>
+      defragmentation.mayRepack(model.usage(member, { disk, nowMs }), { revision: 1, writtenBytes: 0 });
+    expect(mayRepack(100)).toBe(false);
+    defragmentation.ended({ before: model.usage(member), after: model.usage(member), isDone: true });
+    expect([mayRepack(1000), mayRepack(5000)]).toEqual([true, false]);
   });
 
   it("lets a learner clear its own alarm", () => {
