@@ -95,7 +95,6 @@ export interface DerValue {
 export const tags = {
   boolean: 0x01,
   integer: 0x02,
-  octetString: 0x04,
   objectIdentifier: 0x06,
   sequence: 0x30,
   utcTime: 0x17,

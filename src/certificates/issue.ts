@@ -92,11 +92,15 @@ export function issueCertificate(ca: KeyPair, request: CertificateRequest): Prom
   });
 }
 
-/** Creates a key and a client certificate for a user, or without a common name if `user` is undefined. */
-export async function createClientPair(ca: KeyPair, user: string | undefined, validity: Validity): Promise<KeyPair> {
+/** Creates a key, and issues a certificate for it. */
+export async function createPair(ca: KeyPair, request: Omit<CertificateRequest, "publicKey">): Promise<KeyPair> {
   const key = createKey();
-  const request = { ...validity, publicKey: publicKeyOf(key), commonName: user, hosts: [] };
-  return { key, cert: await issueCertificate(ca, { ...request, usages: ["client"] }) };
+  return { cert: await issueCertificate(ca, { ...request, publicKey: publicKeyOf(key) }), key };
+}
+
+/** Creates a key and a client certificate for a user, or without a common name if `user` is undefined. */
+export function createClientPair(ca: KeyPair, user: string | undefined, validity: Validity): Promise<KeyPair> {
+  return createPair(ca, { ...validity, commonName: user, hosts: [], usages: ["client"] });
 }
 
 /**

@@ -50,9 +50,7 @@ export interface PresentedChain {
  * "unfit" if the issuer is trusted, but the certificate has expired or does not allow the purpose.
  */
 export function checkPurpose(purpose: Purpose, { chain, ca }: PresentedChain): "fit" | "unknown" | "unfit" {
-  const [first = [], ...rest] = chain
-    .slice(0, chainLengthMax)
-    .map((der) => tryParseCertificate(() => new (nodeCrypto().X509Certificate)(der)));
+  const [first = [], ...rest] = chain.slice(0, chainLengthMax).map(tryParseCertificate);
   // The handshake proves that the peer owns only the first certificate, so no other may take its place.
   const [leaf] = first;
   if (leaf === undefined) return "unknown";
@@ -117,11 +115,10 @@ function isSame(one: ChainCertificate, other: ChainCertificate): boolean {
 
 /** Parses the trusted CAs. Skips "TRUSTED CERTIFICATE" blocks, because they may mark a CA as untrusted for some purposes. */
 function parseTrustedCas(ca: string | Uint8Array | undefined): readonly ChainCertificate[] {
-  if (ca === undefined)
-    return nodeRoots().flatMap((pem) => tryParseCertificate(() => new (nodeCrypto().X509Certificate)(pem)));
+  if (ca === undefined) return nodeRoots().flatMap(tryParseCertificate);
   const text = typeof ca === "string" ? ca : Buffer.from(ca).toString("latin1");
   const blocks = text.match(/-----BEGIN CERTIFICATE-----[^-]*-----END CERTIFICATE-----/g) ?? [];
-  return blocks.flatMap((pem) => tryParseCertificate(() => new (nodeCrypto().X509Certificate)(pem)));
+  return blocks.flatMap(tryParseCertificate);
 }
 
 /** Returns Node's default root CAs. Includes CAs added through environment variables, if this version of Node can list them. */
@@ -131,9 +128,9 @@ function nodeRoots(): readonly string[] {
 }
 
 /** Returns the parsed certificate as a one-element array, or an empty array if it cannot be parsed. */
-function tryParseCertificate(read: () => X509Certificate): readonly ChainCertificate[] {
+function tryParseCertificate(pemOrDer: string | Uint8Array): readonly ChainCertificate[] {
   try {
-    const certificate = read();
+    const certificate = new (nodeCrypto().X509Certificate)(pemOrDer);
     return [{ certificate, facts: parseCertificateFields(certificate.raw) }];
   } catch {
     return [];

@@ -14,10 +14,8 @@ import {
   caValidityMs,
   createCa,
   createClientPair,
-  createKey,
-  issueCertificate,
+  createPair,
   type KeyPair,
-  publicKeyOf,
   type Validity,
   validFor,
 } from "../../certificates/issue.js";
@@ -212,20 +210,18 @@ async function ensureFolder(path: string, certificate: string, files: () => Prom
 }
 
 async function memberFiles({ name, hosts }: Member, cas: PerCa<KeyPair>, validity: Validity): Promise<OutputFile[]> {
-  const createPair = async (
-    ca: KeyPair,
-    commonName: string | undefined,
-    extra: readonly string[],
-  ): Promise<KeyPair> => {
-    const key = createKey();
-    const request = { ...validity, publicKey: publicKeyOf(key), commonName, hosts: [...new Set([...hosts, ...extra])] };
-    return { key, cert: await issueCertificate(ca, { ...request, usages: ["server", "client"] }) };
-  };
+  const issue = (ca: KeyPair, commonName: string | undefined, extra: readonly string[]): Promise<KeyPair> =>
+    createPair(ca, {
+      ...validity,
+      commonName,
+      hosts: [...new Set([...hosts, ...extra])],
+      usages: ["server", "client"],
+    });
   return [
     // etcd's JSON gateway presents the server certificate as a client. A common name would make that certificate a user's credential.
-    ...pairFiles("server", await createPair(cas.client, undefined, localHosts)),
+    ...pairFiles("server", await issue(cas.client, undefined, localHosts)),
     // Peers check a connection's source address, which is 127.0.0.1 for every IPv4 loopback destination.
-    ...pairFiles("peer", await createPair(cas.peer, name, hosts.some(isLoopback) ? localHosts : [])),
+    ...pairFiles("peer", await issue(cas.peer, name, hosts.some(isLoopback) ? localHosts : [])),
     { path: "client-ca.crt", text: cas.client.cert, isPublic: true },
     { path: "peer-ca.crt", text: cas.peer.cert, isPublic: true },
   ];

@@ -8,7 +8,7 @@
 import { useRealTimers } from "../../base/async/real-timers.js";
 import { optionNames } from "../../base/option-names.js";
 import { type ClientOptions, createClient, type EtcdClient } from "../../client/index.js";
-import { type LocalServer, startLocalServer, wipe, wipePrefix } from "./local-server.js";
+import { type LocalServer, startLocalServer, wipe } from "./local-server.js";
 import { noFaults, ProxyFaults } from "./proxy.js";
 import type { TestServer, TestServerOptions } from "./types.js";
 
@@ -109,7 +109,8 @@ async function useExistingServer(options: TestServerOptions, running: readonly s
   const removeKeys = async (): Promise<void> => {
     faults?.heal();
     await using client = createClient({ ...options.access, endpoints });
-    await wipePrefix(client, namespace);
+    // Leases are left to expire.
+    await client.delete({ prefix: namespace });
   };
   const server: TestServer = {
     endpoint: new URL(endpoints[0] ?? "").host,

@@ -4,14 +4,7 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { performance } from "node:perf_hooks";
 import { isError } from "../../base/error-values.js";
-import {
-  createCa,
-  createKey,
-  issueCertificate,
-  type KeyPair,
-  publicKeyOf,
-  type Validity,
-} from "../../certificates/issue.js";
+import { createCa, createPair, type KeyPair, type Validity } from "../../certificates/issue.js";
 import { type EtcdClient, isEtcdError } from "../../client/index.js";
 import { type Logger, silentLogger } from "../../runtime/logger.js";
 import type { KeyPairFiles } from "../../serving/tls/config-and-pem-parsing.js";
@@ -66,7 +59,8 @@ async function startOnce(options: TestServerOptions): Promise<LocalServer> {
     }
   };
   try {
-    const certificates = secured(options) ? await makeCertificates(directory) : undefined;
+    const { tls = false } = options;
+    const certificates = tls === false ? undefined : await makeCertificates(directory);
     const configs = await buildConfigs(options, { directory, certificates, faults });
     const logger = options.logger ?? silentLogger;
     members.push(...configs.map((config, at) => new LocalMember({ config, logger, proxy: faults?.proxy(at) })));
@@ -84,21 +78,15 @@ async function startOnce(options: TestServerOptions): Promise<LocalServer> {
   }
 }
 
-function secured({ tls = false }: TestServerOptions): boolean {
-  return tls !== false;
-}
-
-interface ServerSetup {
+interface ServerSetup extends Pick<LocalServer, "certificates" | "faults"> {
   readonly directory: string;
-  readonly certificates: ServerCertificates | undefined;
-  readonly faults: ProxyFaults | undefined;
 }
 
 async function buildConfigs(options: TestServerOptions, setup: ServerSetup): Promise<ServerConfig[]> {
   const { members: count = 1 } = options;
   const peers = await choosePeers(count);
   return peers.map((peer, at) => {
-    const scheme = secured(options) ? "https" : "http";
+    const scheme = setup.certificates === undefined ? "http" : "https";
     const proxied = setup.faults?.proxy(at).endpoint.replace("http:", `${scheme}:`);
     return {
       ...defaultConfig(),
@@ -254,10 +242,8 @@ export async function makeCertificates(directory: string): Promise<ServerCertifi
   return { client: { ca, ...root }, server: pair, caFile };
 }
 
-async function issue(issuer: KeyPair, commonName: string): Promise<KeyPair> {
-  const key = createKey();
-  const request = { ...validity(), publicKey: publicKeyOf(key), commonName, hosts: loopback };
-  return { cert: await issueCertificate(issuer, { ...request, usages: ["server", "client"] }), key };
+function issue(issuer: KeyPair, commonName: string): Promise<KeyPair> {
+  return createPair(issuer, { ...validity(), commonName, hosts: loopback, usages: ["server", "client"] });
 }
 
 /**
@@ -295,9 +281,4 @@ async function wipeUsers({ auth }: EtcdClient): Promise<void> {
   const [users, roles] = await Promise.all([auth.users.list(), auth.roles.list()]);
   await Promise.all(users.filter((name) => name !== "root").map((name) => auth.users.delete(name)));
   await Promise.all(roles.filter((name) => name !== "root").map((name) => auth.roles.delete(name)));
-}
-
-/** Deletes the keys under a prefix. Leases are left to expire. */
-export async function wipePrefix(client: EtcdClient, prefix: string): Promise<void> {
-  await client.delete({ prefix });
 }
