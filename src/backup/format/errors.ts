@@ -35,6 +35,12 @@ export class DamagedObject extends Error {
   }
 }
 
+/** Returns a DamagedObject, and rethrows any other error. */
+export function asDamage(error: unknown): DamagedObject {
+  if (error instanceof DamagedObject) return error;
+  throw error;
+}
+
 export class MissingObject extends DamagedObject {
   constructor(object: string) {
     super(object, "is missing");

@@ -11,19 +11,23 @@ import type { Segment } from "./names.js";
 
 export type Chunks = AsyncIterable<Uint8Array>;
 
-export interface ReadOptions {
+export interface StoreAccess {
   readonly store: ObjectStore;
-  /** The age identities for encrypted objects. */
-  readonly identities: readonly string[];
   readonly signal: AbortSignal;
 }
 
-export interface WriteOptions {
-  readonly store: ObjectStore;
+export interface TimelineAccess extends StoreAccess {
   readonly timeline: string;
+}
+
+export interface ReadOptions extends StoreAccess {
+  /** The age identities for encrypted objects. */
+  readonly identities: readonly string[];
+}
+
+export interface WriteOptions extends TimelineAccess {
   /** The age recipients. Without any, objects are not encrypted. */
   readonly recipients: readonly string[];
-  readonly signal: AbortSignal;
 }
 
 /** Each chunk is one round trip to the thread pool. */
@@ -114,11 +118,7 @@ export async function collect(chunks: Chunks): Promise<Buffer> {
 }
 
 /** Reads an object of at most `bytesMax`. Throws DamagedObject if it is missing, archived or larger. */
-export async function* readObject(
-  name: string,
-  bytesMax: number,
-  { store, signal }: Omit<ReadOptions, "identities">,
-): Chunks {
+export async function* readObject(name: string, bytesMax: number, { store, signal }: StoreAccess): Chunks {
   let bytes = 0;
   try {
     for await (const chunk of store.get(name, signal)) {

@@ -1,7 +1,8 @@
 /** Deletes the objects of one timeline that no restore point within the retention period needs. */
-import { type ObjectStore, StoreError } from "../store/types.js";
+import { StoreError } from "../store/types.js";
 import { listStartMarkers, type SnapshotListing } from "./catalog.js";
 import { logFolder, parseSegmentName, type Snapshot, startMarkerName } from "./names.js";
+import type { TimelineAccess } from "./payload.js";
 
 export interface RetentionRule {
   readonly nowMs: number;
@@ -24,17 +25,14 @@ export function oldestNeeded(
 
 const namesPerDelete = 1000;
 
-export interface DeleteOptions {
-  readonly store: ObjectStore;
-  readonly timeline: string;
+export interface DeleteOptions extends TimelineAccess {
   readonly listing: SnapshotListing;
-  readonly signal: AbortSignal;
 }
 
 /** Records that the points before a snapshot are no longer expected in the store. Resolves to the names of the markers that this replaces. */
 export async function markStart(
   index: number,
-  { store, timeline, signal }: Omit<DeleteOptions, "listing">,
+  { store, timeline, signal }: TimelineAccess,
 ): Promise<readonly string[]> {
   const markers = await listStartMarkers(store, timeline, signal);
   if (markers.every((other) => other < index))

@@ -4,8 +4,8 @@ import { formatVersion, nameChecksum, type Segment, type SegmentInfo, segmentNam
 import {
   collect,
   fromChunks,
-  type ReadOptions,
   readObject,
+  type StoreAccess,
   sealBytes,
   unseal,
   type WriteOptions,
@@ -89,7 +89,7 @@ export async function writeSegment(draft: SegmentDraft, options: WriteOptions): 
 }
 
 /** Downloads a segment and checks its checksum, which needs no key. Rejects with DamagedObject or StoreError. */
-export async function fetchSegment(segment: Segment, options: Omit<ReadOptions, "identities">): Promise<Uint8Array> {
+export async function fetchSegment(segment: Segment, options: StoreAccess): Promise<Uint8Array> {
   const bytes = await collect(readObject(segment.name, segment.sizeBytes, options));
   if (nameChecksum(await sha256Of(bytes)) !== segment.checksum) throw wrongChecksum(segment.name);
   return bytes;

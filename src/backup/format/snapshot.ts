@@ -4,7 +4,14 @@
  */
 import { createHash } from "node:crypto";
 import { litecdVersion } from "../../base/versions.js";
-import { BackupRefused, DamagedObject, describePoint, type RestorePoint, UndecryptableSnapshot } from "./errors.js";
+import {
+  asDamage,
+  BackupRefused,
+  DamagedObject,
+  describePoint,
+  type RestorePoint,
+  UndecryptableSnapshot,
+} from "./errors.js";
 import {
   formatVersion,
   manifestName,
@@ -19,6 +26,7 @@ import {
   collect,
   type ReadOptions,
   readObject,
+  type StoreAccess,
   sealStream,
   unseal,
   type WriteOptions,
@@ -108,7 +116,7 @@ export async function writeSnapshot(
 }
 
 /** Rejects with DamagedObject or StoreError. */
-export async function readManifest(snapshot: Snapshot, options: Omit<ReadOptions, "identities">): Promise<Manifest> {
+export async function readManifest(snapshot: Snapshot, options: StoreAccess): Promise<Manifest> {
   const { manifestName: name } = snapshot;
   const bytes = await collect(readObject(name, manifestBytesMax, options));
   if (nameChecksum(await sha256Of(bytes)) !== snapshot.manifestChecksum) throw wrongChecksum(name);
@@ -118,16 +126,9 @@ export async function readManifest(snapshot: Snapshot, options: Omit<ReadOptions
 }
 
 /** Resolves to undefined if the manifest is damaged, or if retention has just deleted it. Rejects with StoreError. */
-export async function findManifest(
-  snapshot: Snapshot,
-  options: Omit<ReadOptions, "identities">,
-): Promise<Manifest | undefined> {
-  try {
-    return await readManifest(snapshot, options);
-  } catch (error) {
-    if (error instanceof DamagedObject) return undefined;
-    throw error;
-  }
+export async function findManifest(snapshot: Snapshot, options: StoreAccess): Promise<Manifest | undefined> {
+  const manifest = await readManifest(snapshot, options).catch(asDamage);
+  return manifest instanceof DamagedObject ? undefined : manifest;
 }
 
 /** Describes the loss if the chain before a base snapshot no longer reaches as far as it did. `end` is where it ends now, if it exists. */
@@ -140,7 +141,7 @@ export function explainShortenedChain(
   return `the backup had reached ${describePoint(reached)}, but objects up to that point were deleted or cannot be read`;
 }
 
-export interface SnapshotRead extends Omit<ReadOptions, "identities"> {
+export interface SnapshotRead extends StoreAccess {
   readonly manifest: Manifest;
   /** Called with the size of each downloaded chunk. */
   readonly onBytes?: ((bytes: number) => void) | undefined;

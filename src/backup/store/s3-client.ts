@@ -13,7 +13,7 @@ import { HttpConnections, type HttpResponse, readText } from "./http-exchange.js
 import { findProxy } from "./http-proxy.js";
 import { AttemptError, defaultStallMs } from "./retry.js";
 import type { BucketAddress } from "./s3-address.js";
-import { entryError, mayHaveExpired, notS3Error, responseError } from "./s3-errors.js";
+import { entryError, mayHaveExpired, responseError } from "./s3-errors.js";
 import { rootName } from "./s3-xml.js";
 import type { StoreOptions } from "./types.js";
 
@@ -150,7 +150,8 @@ export class S3Client {
   }
 
   unexpected(): AttemptError {
-    return notS3Error(this.#host);
+    const message = `${this.#host} sent an unexpected response; check that the endpoint is an S3 server`;
+    return new AttemptError("refused", message);
   }
 
   entryError(entry: string): AttemptError {

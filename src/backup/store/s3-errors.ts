@@ -75,10 +75,6 @@ export function entryError(entry: string, secrets: readonly string[]): AttemptEr
   return new AttemptError(temporaryCodes.includes(code) ? "unavailable" : kind, `${key}: ${code}: ${message}`, code);
 }
 
-export function notS3Error(host: string): AttemptError {
-  return new AttemptError("refused", `${host} sent an unexpected response; check that the endpoint is an S3 server`);
-}
-
 function codeAdvice(code: string, { credentials }: ErrorContext): string | undefined {
   if (code === "NoSuchBucket") return "create the bucket, or check its name";
   if (code === "AccessDenied") return `check ${credentials}, and their permissions on the bucket`;

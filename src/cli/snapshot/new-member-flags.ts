@@ -34,10 +34,7 @@ export function parseNewMember(values: NewMemberValues): NewMember {
 }
 
 /** A member of the new cluster; its URLs are sorted. */
-interface ClusterMember {
-  readonly name: string;
-  readonly peerUrls: readonly string[];
-}
+type ClusterMember = NewMember["initialCluster"][number];
 
 /** Parses and validates the initial cluster as etcdutl does. Throws Failure (exit code 1) with etcdutl's messages. */
 function initialCluster(given: NewMemberValues): readonly ClusterMember[] {

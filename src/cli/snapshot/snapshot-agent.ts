@@ -42,13 +42,7 @@ export async function startAgent(facts: SessionConfig, plan: AgentPlan): Promise
     writeOut(facts.printer.print({ kind: "event", level, message, time: new Date(), facts: details }));
   const destination = await openDestination(plan.destination, () => Session.open(facts), report);
   using _ = { [Symbol.dispose]: () => destination.close?.() };
-  const agent = new SnapshotAgent({
-    destination,
-    intervalMs: plan.intervalMs,
-    retention: plan.retention,
-    afterSave: plan.afterSave,
-    report,
-  });
+  const agent = new SnapshotAgent({ ...plan, destination, report });
   const signal = abortOnInterrupt();
   if (plan.span === "until interrupted") return await agent.run(signal);
   await agent.once(signal).catch((error: unknown) => {
@@ -71,11 +65,8 @@ async function openDestination(
   });
 }
 
-interface AgentOptions {
+interface AgentOptions extends Omit<AgentPlan, "destination"> {
   readonly destination: Destination;
-  readonly intervalMs: number;
-  readonly retention: Retention;
-  readonly afterSave: AfterSave | undefined;
   readonly report: (level: "info" | "warn", message: string, facts: EventFields) => Promise<void>;
 }
 

@@ -1,7 +1,7 @@
 /** Compares the newest chain in the object store with the leader's own log, and decides how the backup continues. */
 import { hasEncryptedTimeline, readTimeline, type Timeline } from "../../backup/format/catalog.js";
 import { type Chain, explainEnd, findConflict, followChain, lastIndex } from "../../backup/format/chains.js";
-import { DamagedObject, describePoint, type RestorePoint } from "../../backup/format/errors.js";
+import { asDamage, DamagedObject, describePoint, type RestorePoint } from "../../backup/format/errors.js";
 import { newTimelineId, type Snapshot } from "../../backup/format/names.js";
 import { type Manifest, readManifest } from "../../backup/format/snapshot.js";
 import { litecdVersion } from "../../base/versions.js";
@@ -83,10 +83,7 @@ export class Inspector {
     // If the clock was set back, a replacement sorts before the damaged snapshot with the same index.
     const { newest } = this.#chain.schedule;
     const snapshot = snapshots.find(({ name, index }) => name === newest?.name && index === last.index) ?? last;
-    const manifest = await readManifest(snapshot, { store: this.#options.store, signal }).catch((error: unknown) => {
-      if (error instanceof DamagedObject) return error;
-      throw error;
-    });
+    const manifest = await readManifest(snapshot, { store: this.#options.store, signal }).catch(asDamage);
     return { snapshot, manifest };
   }
 

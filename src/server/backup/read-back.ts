@@ -2,14 +2,13 @@
  * Finds listed objects that cannot be read. The leader downloads the newest chain and every object that is new or modified, once. Older
  * objects are read a few at a time. Checksums need no key.
  */
-import { ArchivedObject, DamagedObject, MissingObject } from "../../backup/format/errors.js";
+import { ArchivedObject, asDamage, type DamagedObject, MissingObject } from "../../backup/format/errors.js";
 import type { Segment, Snapshot } from "../../backup/format/names.js";
-import { type ReadOptions, readObject } from "../../backup/format/payload.js";
+import { readObject, type StoreAccess } from "../../backup/format/payload.js";
 import { fetchSegment } from "../../backup/format/segment.js";
 import { checkSnapshot, readManifest } from "../../backup/format/snapshot.js";
 import type { StoredObject } from "../../backup/store/types.js";
 
-type Access = Omit<ReadOptions, "identities">;
 type Listed = Pick<StoredObject, "modifiedMs" | "isArchived">;
 
 /** One audit's limits for reading older snapshots, and again for segments, and for failed reads of archived segments. The last object may exceed `bytes`. */
@@ -63,7 +62,7 @@ export class ReadBack {
   async checkSegment(
     segment: Segment,
     listed: Listed,
-    access: Access,
+    access: StoreAccess,
     isSample: boolean,
   ): Promise<DamagedObject | undefined> {
     const { name, last } = segment;
@@ -81,12 +80,12 @@ export class ReadBack {
   }
 
   /** Reads a segment only if its last read failed. Rejects with StoreError. */
-  async recheck(segment: Segment, access: Access): Promise<DamagedObject | undefined> {
+  async recheck(segment: Segment, access: StoreAccess): Promise<DamagedObject | undefined> {
     return this.unreadable.has(segment.name) ? await findDamage(fetchSegment(segment, access)) : undefined;
   }
 
   /** `listed` covers both the data and the manifest. Rejects with StoreError. */
-  async checkSnapshot(snapshot: Snapshot, listed: Listed, access: Access): Promise<DamagedObject | undefined> {
+  async checkSnapshot(snapshot: Snapshot, listed: Listed, access: StoreAccess): Promise<DamagedObject | undefined> {
     const { name, index } = snapshot;
     const { modifiedMs } = listed;
     this.#run.names.add(name);
@@ -108,14 +107,14 @@ export class ReadBack {
   }
 
   /** Some archive tiers, and a revoked key, change nothing in the listing. Rejects with StoreError. */
-  async checkAccess(object: Segment | Snapshot, access: Access): Promise<DamagedObject | undefined> {
+  async checkAccess(object: Segment | Snapshot, access: StoreAccess): Promise<DamagedObject | undefined> {
     const damage = await findDamage(readStart(object, access));
     if (damage !== undefined) this.#snapshots.delete(object.name);
     return this.#record(object, damage);
   }
 
   /** A retrieved copy is still listed as archived. After a few failed reads, the remaining segments are assumed to have none. */
-  async #isArchived(object: Segment | Snapshot, access: Access): Promise<boolean> {
+  async #isArchived(object: Segment | Snapshot, access: StoreAccess): Promise<boolean> {
     const run = this.#run;
     if ("first" in object && run.archived <= 0) return true;
     const damage = await findDamage(readStart(object, access));
@@ -159,17 +158,11 @@ interface Run extends Record<keyof typeof budget | "modifiedMs" | "retrieved", n
   readonly names: Set<string>;
 }
 
-async function readStart(object: Segment | Snapshot, access: Access): Promise<void> {
+async function readStart(object: Segment | Snapshot, access: StoreAccess): Promise<void> {
   if ("manifestName" in object) await readManifest(object, access);
   for await (const _ of readObject(object.name, object.sizeBytes, access)) break;
 }
 
-async function findDamage(read: Promise<unknown>): Promise<DamagedObject | undefined> {
-  try {
-    await read;
-    return undefined;
-  } catch (error) {
-    if (error instanceof DamagedObject) return error;
-    throw error;
-  }
+function findDamage(read: Promise<unknown>): Promise<DamagedObject | undefined> {
+  return read.then(() => undefined, asDamage);
 }

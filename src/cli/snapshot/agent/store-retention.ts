@@ -2,7 +2,8 @@
 import { basename } from "node:path/posix";
 import { listSnapshots, type SnapshotListing } from "../../../backup/format/catalog.js";
 import { formatFolder, isAgentTimeline, type Snapshot, snapshotFolder } from "../../../backup/format/names.js";
-import { type ObjectStore, StoreError } from "../../../backup/store/types.js";
+import type { TimelineAccess } from "../../../backup/format/payload.js";
+import { StoreError } from "../../../backup/store/types.js";
 import { type Retention, selectExpired } from "../snapshot-retention.js";
 import { type AgentWarning, type RemovedSnapshot, warnAbout } from "./destination.js";
 
@@ -10,12 +11,6 @@ import { type AgentWarning, type RemovedSnapshot, warnAbout } from "./destinatio
 const unfinishedAgeMsMax = 24 * 60 * 60 * 1000;
 /** The oldest snapshots are archived first, so the search among them ends after this many readable ones. */
 const readableProbesMax = 50;
-
-export interface TimelineAccess {
-  readonly store: ObjectStore;
-  readonly timeline: string;
-  readonly signal: AbortSignal;
-}
 
 interface Removal {
   readonly name: string;

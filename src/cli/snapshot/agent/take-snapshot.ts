@@ -36,19 +36,21 @@ export async function takeSnapshot(session: Session, path: string, signal: Abort
   const { endpoint, status } = await selectSource(session, signal);
   await assertCurrent(session, { endpoint, status }, signal);
   await assertDiskSpace(path, status);
-  const idle = new IdleTimeout(signal);
+  const idle = new AbortController();
+  const idleOrStopped = AbortSignal.any([signal, idle.signal]);
+  const timer = setTimeout(() => idle.abort(snapshotFailure("the server stopped sending snapshot data")), idleMsMax);
   let facts: SnapshotSummary | undefined;
   let timeMs = 0;
   try {
     await saveSnapshot(session, {
       path,
-      call: session.at(endpoint, { timeoutMs: Number.POSITIVE_INFINITY, signal: idle.signal }),
+      call: session.at(endpoint, { timeoutMs: Number.POSITIVE_INFINITY, signal: idleOrStopped }),
       onProgress: () => {
         timeMs ||= Date.now();
-        idle.renew();
+        timer.refresh();
       },
       examine: async (part) => {
-        idle.stop();
+        clearTimeout(timer);
         facts = await withOfflineTools(async (tools) => {
           const verified = await tools.verifySnapshot(part, signal);
           return { ...verified, revision: await tools.restoredRevision(part, verified) };
@@ -56,7 +58,7 @@ export async function takeSnapshot(session: Session, path: string, signal: Abort
       },
     });
   } finally {
-    idle.stop();
+    clearTimeout(timer);
   }
   if (facts === undefined) throw snapshotFailure("the snapshot was not verified");
   const clusterId = status.header?.clusterId ?? 0n;
@@ -92,27 +94,4 @@ async function assertDiskSpace(path: string, { dbSize }: StatusResponse): Promis
   throw snapshotFailure(
     `not enough disk space: the snapshot may need ${humanSize(dbSize)}, and ${humanSize(free)} is free`,
   );
-}
-
-/** An idle timeout for the snapshot stream. `signal` aborts when the agent stops or the stream is idle for too long. */
-class IdleTimeout {
-  readonly signal: AbortSignal;
-  readonly #idle = new AbortController();
-  readonly #timer: NodeJS.Timeout;
-
-  constructor(ending: AbortSignal) {
-    this.signal = AbortSignal.any([ending, this.#idle.signal]);
-    this.#timer = setTimeout(
-      () => this.#idle.abort(snapshotFailure("the server stopped sending snapshot data")),
-      idleMsMax,
-    );
-  }
-
-  renew(): void {
-    this.#timer.refresh();
-  }
-
-  stop(): void {
-    clearTimeout(this.#timer);
-  }
 }
