@@ -4,7 +4,7 @@ import type { ObjectStore } from "../../backup/store/types.js";
 import { mapConcurrently } from "../../base/async/map-concurrently.js";
 import { hexId } from "../../base/text/format-numbers.js";
 import { shellQuote } from "../../base/text/shell-quote.js";
-import type { NewMember, ReachedPoint, Restored, RestoredBackup } from "../../server/offline/index.js";
+import type { Identity, NewMember, ReachedPoint, RestoredBackup } from "../../server/offline/index.js";
 import { joinLines, pointData, type Report, timeData } from "./backup-report.js";
 import { type BackupSource, printWarnings, withBackupProgress, withBackupSource } from "./backup-source.js";
 import { findTimelines, readLastRevision } from "./backup-timelines.js";
@@ -42,7 +42,7 @@ function roundRevisionAbove(revision: number): bigint {
   return ((BigInt(revision) + 2n * revisionMargin - 1n) / revisionMargin) * revisionMargin;
 }
 
-function toReport(restored: RestoredBackup & Partial<Restored>, destination: NewMember | string): Report {
+function toReport(restored: RestoredBackup & Partial<Identity>, destination: NewMember | string): Report {
   const { point, bumpRevision, clusterId, memberId } = restored;
   const newRevision = BigInt(point.revision) + bumpRevision;
   const isFile = typeof destination === "string";

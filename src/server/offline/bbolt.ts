@@ -46,8 +46,7 @@ export class BboltDatabase {
   /** Returns the root bucket. It can be traversed only once: visiting a page twice is an error. */
   walk(): Bucket {
     const visited = new Uint8Array(Math.ceil(this.#meta.pages / 8));
-    const pages: PageReader = { read: (number) => this.#read(number, visited) };
-    return new Bucket(pages, { kind: "page", number: this.#meta.root });
+    return new Bucket((number) => this.#read(number, visited), { kind: "page", number: this.#meta.root });
   }
 
   #read(number: number, visited: Uint8Array): Page {
@@ -75,18 +74,16 @@ function markVisited(visited: Uint8Array, page: number): void {
   visited[page >> 3] = byte | bit;
 }
 
-interface PageReader {
-  read(number: number): Page;
-}
+type PageReader = (number: number) => Page;
 
 type Root = { readonly kind: "page"; readonly number: number } | { readonly kind: "inline"; readonly page: Page };
 
 export class Bucket {
-  readonly #pages: PageReader;
+  readonly #readPage: PageReader;
   readonly #root: Root;
 
-  constructor(pages: PageReader, root: Root) {
-    this.#pages = pages;
+  constructor(readPage: PageReader, root: Root) {
+    this.#readPage = readPage;
     this.#root = root;
   }
 
@@ -105,7 +102,7 @@ export class Bucket {
 
   /** Yields the leaves in key order. Avoids recursion, because a malicious file could make the tree very deep. */
   *#leaves(): Generator<Page> {
-    const root = this.#root.kind === "inline" ? this.#root.page : this.#pages.read(this.#root.number);
+    const root = this.#root.kind === "inline" ? this.#root.page : this.#readPage(this.#root.number);
     const path = [{ page: root, next: 0 }];
     for (let top = path.at(-1); top !== undefined; top = path.at(-1)) {
       if (top.page.kind === "leaf") yield top.page;
@@ -114,7 +111,7 @@ export class Bucket {
         continue;
       }
       if (path.length === heightMax) throw new BboltDamaged(`a tree has more than ${heightMax} levels`);
-      path.push({ page: this.#pages.read(top.page.child(top.next)), next: 0 });
+      path.push({ page: this.#readPage(top.page.child(top.next)), next: 0 });
       top.next += 1;
     }
   }
@@ -122,11 +119,11 @@ export class Bucket {
   #nested(value: Buffer): Bucket {
     if (value.length < bucketHeaderBytes) throw new BboltDamaged("a bucket has no header");
     const number = readUint64(value, 0);
-    if (number !== 0) return new Bucket(this.#pages, { kind: "page", number });
+    if (number !== 0) return new Bucket(this.#readPage, { kind: "page", number });
     if (value.length < bucketHeaderBytes + pageHeaderBytes) throw new BboltDamaged("an inline bucket has no page");
     const page = new Page(value.subarray(bucketHeaderBytes), "the page of an inline bucket");
     if (page.kind !== "leaf") throw new BboltDamaged("the page of an inline bucket is not a leaf");
-    return new Bucket(this.#pages, { kind: "inline", page });
+    return new Bucket(this.#readPage, { kind: "inline", page });
   }
 }
 

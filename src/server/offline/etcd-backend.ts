@@ -166,41 +166,29 @@ export function backendStatus(
   backend: EtcdBackend,
 ): Omit<SnapshotStatus, "keys"> & { readonly keys: number | undefined } {
   const { meta, sizeBytes } = backend;
-  const liveKeys = new LiveKeyCounter(meta.compactRevision);
-  let [hash, revision] = [0, 0];
+  let [hash, revision, liveKeys] = [0, 0, 0];
   for (const [name, bucket] of backend.buckets()) {
     hash = crc32c(Buffer.from(name, "latin1"), hash);
     for (const pair of readPairs(bucket)) {
       hash = crc32c(pair.value, crc32c(pair.key, hash));
       if (name !== "key") continue;
       revision = parseRevisionKey(pair.key).revision;
-      liveKeys.add(pair);
+      const change = parseChange(pair);
+      if (change !== undefined) liveKeys += liveKeyDelta(change, meta.compactRevision);
     }
   }
-  const keys = meta.isCompacting ? undefined : liveKeys.count;
+  const keys = meta.isCompacting ? undefined : liveKeys;
   return { hash, revision, keys, sizeBytes, version: meta.storageVersion };
 }
 
 /**
- * Counts live keys in constant memory. Compaction leaves one put per live key, so each put up to the compact revision counts as one key.
- * After the compact revision, a put with version 1 adds a key and a tombstone removes a key.
+ * Returns a change's effect on the number of live keys, so that counting takes constant memory. Compaction leaves one put per live key, so
+ * each put up to the compact revision counts as one key. After that revision, a put with version 1 adds a key and a tombstone removes a key.
  */
-class LiveKeyCounter {
-  readonly #compactRevision: number;
-  count = 0;
-
-  constructor(compactRevision: number) {
-    this.#compactRevision = compactRevision;
-  }
-
-  add(pair: { readonly key: Buffer; readonly value: Buffer }): void {
-    const change = parseChange(pair);
-    if (change === undefined) return;
-    const { revision, deleted, kv } = change;
-    const isCompacted = revision <= this.#compactRevision;
-    if (deleted) this.count -= isCompacted ? 0 : 1;
-    else if (isCompacted || kv.version === 1n) this.count += 1;
-  }
+function liveKeyDelta({ revision, deleted, kv }: EtcdChange, compactRevision: number): number {
+  const isCompacted = revision <= compactRevision;
+  if (deleted) return isCompacted ? 0 : -1;
+  return isCompacted || kv.version === 1n ? 1 : 0;
 }
 
 /** Revision of a store that was never written to. */
@@ -227,19 +215,22 @@ export async function convertBackend(backend: EtcdBackend, options: ConvertOptio
   const buckets = backend.buckets();
   const loader = new StateLoader(options);
   try {
-    const batch = new Batch(loader);
-    let [newest, doneBytes] = [firstRevision, 0];
+    const batch: LoadedChange[] = [];
+    let [newest, doneBytes, writtenBytes] = [firstRevision, 0, 0];
     for (const pair of readPairs(buckets.get("key"))) {
       newest = parseRevisionKey(pair.key).revision;
       const change = parseChange(pair);
       doneBytes += pair.value.length;
-      if (change === undefined || !batch.add(toLoadedChange(change), pair.value.length)) continue;
-      batch.write();
+      if (change === undefined) continue;
+      batch.push(toLoadedChange(change));
+      if (batch.length < batchChangesMax && doneBytes - writtenBytes < batchBytesMax) continue;
+      loader.add(batch.splice(0));
+      writtenBytes = doneBytes;
       options.onProgress?.(doneBytes, sizeBytes);
       // Yield to the event loop so that signals are handled and the progress line is updated.
       await nextTurn();
     }
-    batch.write();
+    loader.add(batch);
     const revision = Math.max(newest, meta.compactRevision);
     const leases = readLeases(buckets.get("lease"));
     loader.finish({ revision, compactRevision: meta.compactRevision, leases, auth: readAuth(buckets) });
@@ -266,29 +257,6 @@ function toLoadedChange({ revision, position, deleted, kv }: EtcdChange): Loaded
     version: Number(kv.version),
   };
   return { kind: deleted ? "delete" : "put", position, pair };
-}
-
-class Batch {
-  readonly #loader: StateLoader;
-  #changes: LoadedChange[] = [];
-  #bytes = 0;
-
-  constructor(loader: StateLoader) {
-    this.#loader = loader;
-  }
-
-  /** Returns true if the batch is full and should be written. */
-  add(change: LoadedChange, bytes: number): boolean {
-    this.#changes.push(change);
-    this.#bytes += bytes;
-    return this.#changes.length >= batchChangesMax || this.#bytes >= batchBytesMax;
-  }
-
-  write(): void {
-    this.#loader.add(this.#changes);
-    this.#changes = [];
-    this.#bytes = 0;
-  }
 }
 
 /** Length of a key in the `key` bucket: 8 bytes of revision, `_`, 8 bytes of sub-revision. A tombstone's key has an extra `t`. */

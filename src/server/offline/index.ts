@@ -1,6 +1,7 @@
 /** Entry point for offline operations on snapshots and data directories, used by `litectl utl`. Importing it loads the storage layer. */
 export { WireError } from "../../../proto/status.js";
 export { boundNewSpace } from "../../runtime/v8-new-space.js";
+export type { Identity } from "../raft-log/types.js";
 export { StorageFailure, StorageRefused } from "../sqlite/storage-errors.js";
 export type { StateReader } from "../state/types.js";
 export {
@@ -15,5 +16,5 @@ export { defragDirectory, migrateDirectory } from "./defrag-and-downgrade.js";
 export { mayLackWrites, wasKilled } from "./killed-member.js";
 export type { SnapshotStatus } from "./snapshot-files.js";
 export { OfflineRefused } from "./snapshot-files.js";
-export { type NewMember, type Restored, type RestoreOptions, restoreSnapshot } from "./snapshot-restore.js";
+export { type NewMember, type RestoreOptions, restoreSnapshot } from "./snapshot-restore.js";
 export { hashKvAt, restoredRevision, snapshotStatus, verifySnapshot } from "./snapshot-status.js";

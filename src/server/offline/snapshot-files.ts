@@ -83,23 +83,6 @@ export async function copyDatabase({ from, hashCheck, onProgress, prepare }: Cop
   const databaseBytes = hasTrailingDigest ? size - digestBytes : size;
   if (to === undefined && hashCheck === "skip") return;
   await using target = to === undefined ? undefined : await open(to, "wx", 0o600);
-  const digest = await copyBytes(source, target, { from, databaseBytes, onProgress });
-  if (target !== undefined) await syncHandle(target);
-  if (!hasTrailingDigest || hashCheck === "skip") return;
-  const stored = await readBytesAt(source, from, { at: databaseBytes, length: digestBytes });
-  if (timingSafeEqual(stored, digest)) return;
-  throw new OfflineRefused("damaged", `expected sha256 ${formatGoBytes(stored)}, got ${formatGoBytes(digest)}`);
-}
-
-interface CopyJob {
-  readonly from: string;
-  readonly databaseBytes: number;
-  readonly onProgress: CopyOptions["onProgress"];
-}
-
-/** Returns the digest of the copied bytes. */
-async function copyBytes(source: FileHandle, target: FileHandle | undefined, job: CopyJob): Promise<Buffer> {
-  const { from, databaseBytes, onProgress } = job;
   const hash = createHash("sha256");
   for (let done = 0; done < databaseBytes; ) {
     const chunk = await readBytesAt(source, from, { at: done, length: Math.min(chunkBytes, databaseBytes - done) });
@@ -108,7 +91,12 @@ async function copyBytes(source: FileHandle, target: FileHandle | undefined, job
     done += chunk.length;
     onProgress?.(done, databaseBytes);
   }
-  return hash.digest();
+  if (target !== undefined) await syncHandle(target);
+  if (!hasTrailingDigest || hashCheck === "skip") return;
+  const stored = await readBytesAt(source, from, { at: databaseBytes, length: digestBytes });
+  const digest = hash.digest();
+  if (timingSafeEqual(stored, digest)) return;
+  throw new OfflineRefused("damaged", `expected sha256 ${formatGoBytes(stored)}, got ${formatGoBytes(digest)}`);
 }
 
 async function readBytesAt(source: FileHandle, from: string, part: { at: number; length: number }): Promise<Buffer> {

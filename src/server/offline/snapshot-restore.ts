@@ -1,12 +1,12 @@
 /** Snapshot restore: creates the data directory for one member of a new cluster, with the snapshot's keys, leases and users. */
 import { existsSync, statSync } from "node:fs";
 import { join } from "node:path";
-import { setImmediate as nextTick } from "node:timers/promises";
+import { drainPendingEvents } from "../../base/async/timers.js";
 import { compareVersions, serverVersion } from "../../base/versions.js";
 import { computeClusterId, computeMemberId } from "../config/bootstrap-checks.js";
 import type { InitialMember } from "../config/config.js";
 import { backupOrigin, restoredOrigin, writeOriginRecord } from "../raft-log/origin.js";
-import type { Bootstrap } from "../raft-log/types.js";
+import type { Bootstrap, Identity } from "../raft-log/types.js";
 import { firstStateFile, syncDirectory } from "../sqlite/data-directory-files.js";
 import { copyWal } from "../sqlite/read-offline.js";
 import { findDamage, migrateStateFile } from "../state/file/inspect-state-file.js";
@@ -14,23 +14,19 @@ import { type RestoreStateOptions, RevisionLimit, restoreState } from "../state/
 import type { Member } from "../state/types.js";
 import { lockContainingDirectory } from "./directory-lock.js";
 import { type ConvertOptions, convertBackend, type EtcdBackend, withBackend } from "./etcd-backend.js";
-import { NewDirectory } from "./restore-directory.js";
+import { NewDirectory, type NewDirectoryPaths } from "./restore-directory.js";
 import { assertLitecdFile, copyDatabase, hasDigest, isBboltFile, OfflineRefused } from "./snapshot-files.js";
 import { damagedError } from "./snapshot-status.js";
 
 /** One member of the cluster that a restore creates. */
-export interface NewMember {
-  /** The data directory. If it exists, it must be empty. */
-  readonly dataDir: string;
-  /** Directory for the Raft log, if separate from the data directory. Must not exist. */
-  readonly walDir: string | undefined;
+export interface NewMember extends NewDirectoryPaths {
   /** All members of the new cluster. */
   readonly initialCluster: readonly InitialMember[];
   /** Name of the member to restore; must be in `initialCluster`. */
   readonly name: string;
   readonly clusterToken: string;
   /** The ids of a single-member cluster. By default, ids are derived from the peer URLs and `clusterToken`. */
-  readonly identity?: Restored;
+  readonly identity?: Identity;
 }
 
 export interface RestoreOptions extends NewMember {
@@ -45,17 +41,11 @@ export interface RestoreOptions extends NewMember {
   readonly signal?: AbortSignal | undefined;
 }
 
-/** Identity of the restored member. */
-export interface Restored {
-  readonly clusterId: bigint;
-  readonly memberId: bigint;
-}
-
 /**
  * Creates the data directory, and leaves nothing behind on failure. Every member of the new cluster must be restored from the same snapshot
  * with the same cluster flags. Rejects with OfflineRefused, StorageRefused, StorageFailure or a system error.
  */
-export async function restoreSnapshot(options: RestoreOptions): Promise<Restored> {
+export async function restoreSnapshot(options: RestoreOptions): Promise<Identity> {
   const target = new NewDirectory(options);
   try {
     await copyState(target, options);
@@ -109,7 +99,7 @@ function assertSound(path: string, snapshot: string): void {
 export async function finishMember(
   target: NewDirectory,
   options: NewMember & Pick<RestoreOptions, "bumpRevision" | "signal"> & Pick<RestoreStateOptions, "timeline">,
-): Promise<Restored> {
+): Promise<Identity> {
   const { bumpRevision, timeline, signal } = options;
   const { dir } = target;
   const { identity, members } = newCluster(options);
@@ -124,13 +114,9 @@ export async function finishMember(
   return identity;
 }
 
-/**
- * Throws if the restore was aborted. Waits two event-loop iterations first, because an OS signal that arrived during synchronous work can
- * take that long to be delivered.
- */
+/** Throws if the restore was aborted, even by an OS signal that arrived during synchronous work. */
 export async function throwIfInterrupted(signal: AbortSignal | undefined): Promise<void> {
-  await nextTick();
-  await nextTick();
+  await drainPendingEvents();
   signal?.throwIfAborted();
 }
 
@@ -150,7 +136,7 @@ function majorMinor(version: string): string {
 }
 
 function newCluster({ initialCluster, name, clusterToken, identity }: NewMember): {
-  identity: Restored;
+  identity: Identity;
   members: Member[];
 } {
   const self = initialCluster.find((member) => member.name === name);
@@ -172,7 +158,7 @@ function newCluster({ initialCluster, name, clusterToken, identity }: NewMember)
  * Returns the settings that bootstrap the Raft log. They are the same as for a new cluster, except that `initialMembers` is empty. If the
  * list were filled in, the member would rebuild a lost state file from the log alone, without the snapshot's keys.
  */
-function restoredBootstrap(identity: Restored, members: readonly Member[]): Bootstrap {
+function restoredBootstrap(identity: Identity, members: readonly Member[]): Bootstrap {
   const membership = { voters: members.map(({ id }) => id), learners: [] };
   const createdSeconds = Math.floor(Date.now() / 1000);
   return { kind: "initial", identity, membership, initialMembers: [], createdSeconds };

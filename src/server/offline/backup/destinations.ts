@@ -7,6 +7,7 @@ import { isAgentTimeline } from "../../../backup/format/names.js";
 import { errorCode } from "../../../base/error-values.js";
 import { syncHandle } from "../../../base/files/disk-sync.js";
 import { isSystemError, systemErrorMessage } from "../../../base/go/system-errors.js";
+import type { Identity } from "../../raft-log/types.js";
 import { createScratchDirectory, firstStateFile, syncDirectory, syncFile } from "../../sqlite/data-directory-files.js";
 import { leaveWalMode } from "../../sqlite/journal-mode.js";
 import { hasWal } from "../../sqlite/read-offline.js";
@@ -16,7 +17,7 @@ import { RevisionLimit, raiseRevision } from "../../state/file/restore-and-impor
 import type { StateReader } from "../../state/types.js";
 import { NewDirectory } from "../restore-directory.js";
 import { OfflineRefused } from "../snapshot-files.js";
-import { finishMember, type NewMember, type Restored, throwIfInterrupted } from "../snapshot-restore.js";
+import { finishMember, type NewMember, throwIfInterrupted } from "../snapshot-restore.js";
 import { rebuildState } from "./rebuild.js";
 import type { BackupRequest, ReachedPoint } from "./types.js";
 
@@ -34,7 +35,7 @@ export interface RestoredBackup {
 export async function restoreBackupToDirectory(
   request: RestoreRequest,
   member: NewMember,
-): Promise<RestoredBackup & Restored> {
+): Promise<RestoredBackup & Identity> {
   const target = new NewDirectory(member);
   try {
     target.lock();
