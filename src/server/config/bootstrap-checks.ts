@@ -63,14 +63,6 @@ export function newClusterProblem(config: ServerConfig, view: ClusterView): stri
 }
 
 /**
- * Returns an error message if the member has started before, which its client URLs show. After losing its data, such a member must be added
- * again under a new id.
- */
-function lostDataProblem({ id, clientUrls }: ViewedMember): string | undefined {
-  return clientUrls.length > 0 ? `member ${id.toString(16)} has already been bootstrapped` : undefined;
-}
-
-/**
  * Returns the ids of a joining member, or the reason why it cannot join. `ours` is this member's version.
  *
  * Some views may be stale, so one view that lists the member is enough to accept it. However, the member is rejected if any view shows that
@@ -100,9 +92,11 @@ export function joiningIdentity(
 
 /** Returns the reason why the member with this id must not start with an empty data directory, if any. */
 function rejoinProblem(view: ClusterView, memberId: bigint): string | undefined {
-  if (view.removed.includes(memberId)) return removedText(memberId);
+  const member = `member ${memberId.toString(16)}`;
+  if (view.removed.includes(memberId)) return `${member} has been permanently removed from the cluster`;
   const known = view.members.find(({ id }) => id === memberId);
-  return known === undefined ? undefined : lostDataProblem(known);
+  // A member with client URLs has started before. After losing its data, it must be added again under a new id.
+  return known !== undefined && known.clientUrls.length > 0 ? `${member} has already been bootstrapped` : undefined;
 }
 
 /** Finds the joining member in the cluster by its peer URLs. */
@@ -116,10 +110,6 @@ function findIdentity(config: ServerConfig, view: ClusterView, ours: string): Jo
   const self = view.members.find(({ peerUrls }) => sameUrls(peerUrls, config.initialAdvertisePeerUrls));
   if (self === undefined) return `the cluster has no member at ${config.initialAdvertisePeerUrls.join(",")}`;
   return { clusterId: view.clusterId, memberId: self.id };
-}
-
-function removedText(id: bigint): string {
-  return `member ${id.toString(16)} has been permanently removed from the cluster`;
 }
 
 /** Returns an error message unless --initial-cluster lists exactly the members of the running cluster. */

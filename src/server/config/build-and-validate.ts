@@ -86,7 +86,7 @@ function memberConfig(values: FlagValues, settings: Settings) {
     electionTimeoutMs: values["election-timeout"],
     preVote: values["pre-vote"],
     initialElectionTickAdvance: values["initial-election-tick-advance"],
-    leaseCheckpoint: values["feature-gates"].get("LeaseCheckpoint") === true,
+    leaseCheckpoint: isOn(values, "LeaseCheckpoint"),
   };
 }
 
@@ -278,8 +278,7 @@ function isBindable(host: string): boolean {
 }
 
 function checkCombinations(values: FlagValues): void {
-  const gates = values["feature-gates"];
-  if (gates.get("LeaseCheckpointPersist") === true && gates.get("LeaseCheckpoint") !== true) {
+  if (isOn(values, "LeaseCheckpointPersist") && !isOn(values, "LeaseCheckpoint")) {
     throw new ConfigError("--feature-gates: LeaseCheckpointPersist requires LeaseCheckpoint");
   }
   if (values["compact-hash-check-time"] <= 0) throw new ConfigError("--compact-hash-check-time must be greater than 0");

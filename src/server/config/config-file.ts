@@ -1,6 +1,6 @@
 /** Reads the config file (YAML or JSON) the way etcd does. */
 
-import type { Document, Scalar } from "yaml";
+import type { Scalar } from "yaml";
 import { errorMessage } from "../../base/error-values.js";
 import { requirePackage } from "../../base/lazy-packages.js";
 import { closestMatch } from "../../base/text/did-you-mean.js";
@@ -38,7 +38,7 @@ function readMapping(keys: Mapping, prefix: string, settings: Settings): readonl
     const target = position === undefined ? undefined : findTarget(position.name);
     if (target === undefined) return [unrecognized(path)];
     if (!isSet) return [];
-    setValue({ path, target, value }, settings);
+    setValue(path, target, value, settings);
     return [];
   });
 }
@@ -49,13 +49,7 @@ function unrecognized(path: string): ConfigWarning {
   return { message: "unrecognized key in the config file", fields };
 }
 
-interface Assignment {
-  readonly path: string;
-  readonly target: Target;
-  readonly value: unknown;
-}
-
-function setValue({ path, target, value }: Assignment, settings: Settings): void {
+function setValue(path: string, target: Target, value: unknown, settings: Settings): void {
   const isSecret = /password/i.test(path);
   const subject = `${path}: ${isSecret ? "..." : formatAsWritten(value)} in the config file`;
   withErrorPrefix(subject, 1, () => {
@@ -112,7 +106,8 @@ function parseDocument(content: string): Parsed {
     const problem = [...document.errors, ...document.warnings].find((one) => one.code !== "DUPLICATE_KEY");
     if (problem !== undefined) throw problem;
     yaml.visit(document, { Scalar: preserveSourceText });
-    return { root: rootMapping(document), repeated: repeated.map(({ message }) => firstLine(message)) };
+    const root = mapping(document.toJS() ?? {}, "the config file");
+    return { root, repeated: repeated.map(({ message }) => firstLine(message)) };
   } catch (error) {
     if (error instanceof ConfigError) throw error;
     throw new ConfigError(`failed to read the config file: ${firstLine(errorMessage(error))}`);
@@ -128,10 +123,6 @@ function preserveSourceText(position: unknown, node: Scalar): void {
 
 function isUnsupportedTag({ tag, format }: { readonly tag: string; readonly format?: string }): boolean {
   return format === "TIME" || /:(timestamp|binary)$/.test(tag);
-}
-
-function rootMapping(document: Document.Parsed): Mapping {
-  return mapping(document.toJS() ?? {}, "the config file");
 }
 
 function firstLine(text: string): string {

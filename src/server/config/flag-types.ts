@@ -58,7 +58,7 @@ export function integer(initial: number, meaning: string, bounds: Bounds = {}): 
   const { min = 0, max = Number.MAX_SAFE_INTEGER, unit } = bounds;
   const check = (value: number, written: string): number => {
     if (Number.isInteger(value) && value >= min && value <= max) return value;
-    throw new BadValue(`must be ${describeInteger({ min, max, unit }, written)}`);
+    throw new BadValue(`must be ${describeInteger(min, max, unit, written)}`);
   };
   const parse = (word: string): number => check(/^[+-]?(\d+|0[xX][0-9a-fA-F]+)$/.test(word) ? Number(word) : NaN, word);
   const fromFile = (given: unknown): number => {
@@ -68,14 +68,8 @@ export function integer(initial: number, meaning: string, bounds: Bounds = {}): 
   return { argument: "number", defaultText: String(initial), meaning, parse, fromFile };
 }
 
-interface IntegerConstraints {
-  readonly min: number;
-  readonly max: number;
-  readonly unit: Unit | undefined;
-}
-
 /** Describes the expected value, for an error message. `written` is the rejected input. */
-function describeInteger({ min, max, unit }: IntegerConstraints, written: string): string {
+function describeInteger(min: number, max: number, unit: Unit | undefined, written: string): string {
   const advice = unit === undefined ? undefined : unitHint(written, unit);
   if (advice !== undefined) return `an integer number of ${unit}, without a unit suffix: ${advice}`;
   if (min === Number.MIN_SAFE_INTEGER) return "an integer between -2^53 and 2^53";
@@ -114,8 +108,7 @@ function nanosecondsToMs(given: unknown): number {
 
 /** A flag that takes `*` or comma-separated CORS origins. A config file may also use a list. */
 export function origins(defaultText: string, meaning: string): ServerFlag<readonly string[]> {
-  const fromFile = commaSeparated(parseOrigins);
-  return { argument: "urls", defaultText, meaning, parse: parseOrigins, fromFile };
+  return { argument: "urls", defaultText, meaning, ...commaSeparated(parseOrigins) };
 }
 
 function parseOrigins(words: string): readonly string[] {
@@ -127,14 +120,12 @@ function parseOrigins(words: string): readonly string[] {
 
 /** A flag that takes comma-separated URLs. A config file may also use a list. */
 export function urls(defaultText: string, meaning: string): ServerFlag<readonly string[]> {
-  const fromFile = commaSeparated(parseUrls);
-  return { argument: "urls", defaultText, meaning, parse: parseUrls, fromFile };
+  return { argument: "urls", defaultText, meaning, ...commaSeparated(parseUrls) };
 }
 
 /** A flag that takes comma-separated strings. A config file may also use a list. */
 export function list(defaultText: string, meaning: string): ServerFlag<readonly string[]> {
-  const fromFile = commaSeparated(parseList);
-  return { argument: "list", defaultText, meaning, parse: parseList, fromFile };
+  return { argument: "list", defaultText, meaning, ...commaSeparated(parseList) };
 }
 
 /** Like `list`, but shown as a comma-separated string in the sample config file. */
@@ -146,8 +137,8 @@ function parseList(words: string): readonly string[] {
   return words === "" ? [] : [...new Set(words.split(",").map((word) => word.trim()))];
 }
 
-function commaSeparated<Value>(parse: (text: string) => Value): (value: unknown) => Value {
-  return (value) => parseWritten(Array.isArray(value) ? value : [value], parse);
+function commaSeparated<Value>(parse: (text: string) => Value): Pick<ServerFlag<Value>, "parse" | "fromFile"> {
+  return { parse, fromFile: (value) => parseWritten(Array.isArray(value) ? value : [value], parse) };
 }
 
 /** Parses a duration in Go syntax to milliseconds. Throws {@link BadValue}. */

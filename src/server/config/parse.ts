@@ -109,7 +109,7 @@ export function parseConfigWith(
       const path = configFile(env, settings);
       return path === undefined
         ? fromFlags(env, settings, build)
-        : fromFile({ path, readFile, ignored: ignoredBecauseOfFile(env, settings) }, build);
+        : fromFile(path, readConfigText(path, readFile), ignoredBecauseOfFile(env, settings), build);
     }
   }
 }
@@ -131,15 +131,10 @@ function fromFlags(env: Environment, settings: Settings, build: Build): ParsedCo
   return { kind: "config", config, warnings: [...unknown, ...noEffectWarnings(settings), ...configWarnings(config)] };
 }
 
-interface FileSource extends Pick<ConfigSources, "readFile"> {
-  readonly path: string;
-  /** Flags and variables that are set but ignored because of the file. */
-  readonly ignored: readonly string[];
-}
-
-function fromFile({ path, readFile, ignored }: FileSource, build: Build): ParsedConfig {
+/** `ignored` holds the flags and variables that are set but ignored because of the file. */
+function fromFile(path: string, content: string, ignored: readonly string[], build: Build): ParsedConfig {
   const settings = new Settings("file");
-  const found = readConfigFile(readConfigText(path, readFile), settings);
+  const found = readConfigFile(content, settings);
   const config = build(settings);
   const ignoredWarning = {
     message: "using a config file: other flags and environment variables are ignored",
@@ -184,7 +179,7 @@ function readArguments(argv: readonly string[], settings: Settings): Request {
       if (name === "help" || name === "h") return "help";
       if (name === "version") return "version";
     }
-    if (!obsoleteFlags.has(name)) setArgument({ name, text }, rest, settings);
+    if (!obsoleteFlags.has(name)) setArgument(name, text, rest, settings);
   }
   if (rest[0] === "init" || rest[0] === "join")
     throw new ConfigError(`${rest[0]} must come first: litecd ${rest[0]} [flags]`);
@@ -196,13 +191,8 @@ function readArguments(argv: readonly string[], settings: Settings): Request {
   return "start";
 }
 
-interface Argument {
-  readonly name: string;
-  readonly text: string | undefined;
-}
-
 /** Sets one flag. If the flag was given without `=value` and takes a value, consumes that value from `rest` (the remaining arguments). */
-function setArgument({ name, text }: Argument, rest: string[], settings: Settings): void {
+function setArgument(name: string, text: string | undefined, rest: string[], settings: Settings): void {
   const target = findTarget(name);
   if (target === undefined) throw unknownFlag(name);
   const value = text ?? takeValue(target, rest);

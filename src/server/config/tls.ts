@@ -15,8 +15,8 @@ export function tlsConfig(values: FlagValues) {
     peerTls: peerTlsConfig(values, protocol),
     clientCertAuth: values["client-cert-auth"],
   };
-  checkListenFlags(values, clientListenFlags, { flag: "--cert-file", tls: config.clientTls });
-  checkListenFlags(values, ["listen-peer-urls"], { flag: "--peer-cert-file", tls: config.peerTls });
+  checkListenFlags(values, clientListenFlags, config.clientTls);
+  checkListenFlags(values, ["listen-peer-urls"], config.peerTls);
   return config;
 }
 
@@ -59,23 +59,18 @@ function parseNameRule(values: FlagValues, cnFlag: ListFlag, hostFlag: ListFlag)
 
 const clientListenFlags = ["listen-client-urls", "listen-client-http-urls", "listen-metrics-urls"] as const;
 
-interface Served {
-  readonly flag: string;
-  readonly tls: TlsConfig;
-}
-
 function checkListenFlags(
   values: FlagValues,
   flags: readonly ((typeof clientListenFlags)[number] | "listen-peer-urls")[],
-  { flag: certFlag, tls }: Served,
+  tls: TlsConfig,
 ): void {
   if (tls.identity !== undefined) return;
-  const auto = tls.side === "peer" ? "--peer-auto-tls" : "--auto-tls";
+  const prefix = tls.side === "peer" ? "--peer-" : "--";
   for (const flag of flags) {
     const url = values[flag].find(isSecureUrl);
     if (url === undefined) continue;
     throw new ConfigError(
-      `--${flag} contains ${url}, which requires ${certFlag} and ${certFlag.replace("cert", "key")}, or ${auto}`,
+      `--${flag} contains ${url}, which requires ${prefix}cert-file and ${prefix}key-file, or ${prefix}auto-tls`,
     );
   }
 }

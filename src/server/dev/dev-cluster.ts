@@ -24,7 +24,9 @@ export interface DevOptions {
 export async function runDev(options: DevOptions): Promise<void> {
   const startedMs = performance.now();
   const layout = await createLayout(options.config);
-  const children = layout.members.map((member) => start(options, layout, member));
+  const children = layout.members.map((member) =>
+    startChild(options, member.name, buildFlags(options.config, layout, member)),
+  );
   try {
     const ready = Promise.all(children.map((child) => child.ready)).then(() => "ready" as const);
     const outcome = await Promise.race([ready, options.shutdown]);
@@ -70,7 +72,7 @@ async function fetchStatus({ clientUrl }: DevMember, signal: AbortSignal): Promi
   }
 }
 
-function start({ config, program, report }: DevOptions, { members }: DevLayout, member: DevMember): DevChild {
+function buildFlags(config: DevConfig, { members }: DevLayout, member: DevMember): readonly string[] {
   const { name, dataDir, clientUrl, peerUrl } = member;
   const flags = {
     name,
@@ -81,16 +83,11 @@ function start({ config, program, report }: DevOptions, { members }: DevLayout, 
     "initial-advertise-peer-urls": peerUrl,
     "initial-cluster": members.map((each) => `${each.name}=${each.peerUrl}`).join(","),
   };
-  return startChild({
-    name,
-    program,
-    flags: [
-      ...Object.entries(flags).map(([flag, value]) => `--${flag}=${value}`),
-      ...logFlags(config),
-      ...config.memberFlags,
-    ],
-    onLine: (line) => report(`${name} | ${line}`),
-  });
+  return [
+    ...Object.entries(flags).map(([flag, value]) => `--${flag}=${value}`),
+    ...logFlags(config),
+    ...config.memberFlags,
+  ];
 }
 
 /**
@@ -138,17 +135,13 @@ async function watch(children: readonly DevChild[], { shutdown, report }: DevOpt
   );
 }
 
-async function waitForExit(children: readonly DevChild[]): Promise<void> {
-  await Promise.all(children.map(({ exited }) => exited));
-}
-
 /** Members that take longer than this to stop are killed. */
 const stopMsMax = 10_000;
 
 async function stopAll(children: readonly DevChild[]): Promise<void> {
   for (const child of children) child.signal("SIGTERM");
   const killTimer = setTimeout(() => children.forEach((child) => child.signal("SIGKILL")), stopMsMax);
-  await waitForExit(children);
+  await Promise.all(children.map(({ exited }) => exited));
   clearTimeout(killTimer);
 }
 
@@ -170,16 +163,8 @@ interface DevChild {
   signal(signal: "SIGTERM" | "SIGKILL"): void;
 }
 
-interface DevChildOptions {
-  readonly name: string;
-  readonly program: DevProgram;
-  readonly flags: readonly string[];
-  /** Called with each line that the member writes to stderr. */
-  readonly onLine: (line: string) => void;
-}
-
 /** Starts a member as a child process. The child stops whenever its parent exits, even if the parent is killed. */
-function startChild({ name, program, flags, onLine }: DevChildOptions): DevChild {
+function startChild({ program, report }: DevOptions, name: string, flags: readonly string[]): DevChild {
   const child = spawn(program.command, [...program.args, ...flags], {
     env: program.env,
     // The member uses the IPC channel to report that it is ready and to detect that its parent has exited. stdin and stdout are unused.
@@ -190,7 +175,7 @@ function startChild({ name, program, flags, onLine }: DevChildOptions): DevChild
   });
   child.stdin?.end();
   child.stdout?.resume();
-  forwardLines(child, onLine);
+  forwardLines(child, (line) => report(`${name} | ${line}`));
   const exited = new Promise<string>((resolve) => {
     child.once("error", (error) => resolve(error.message));
     child.once("close", (code, signal) => resolve(signal ?? `exit code ${code}`));

@@ -26,19 +26,16 @@ export class DevRefused extends Error {
   readonly reason = "dev";
 }
 
-/** The cluster's ports, saved in its directory. A restart must reuse them, because the members have stored each other's peer URLs. */
-interface SavedPorts {
-  readonly ports: readonly number[];
-}
-
+/** Holds the cluster's ports, in its directory. A restart must reuse them, because the members have stored each other's peer URLs. */
 const portsFile = "dev.json";
 const host = "127.0.0.1";
 
 /** Creates the directory and chooses the ports. Throws DevRefused if the directory holds a different cluster or a port is in use. */
 export async function createLayout(
-  { memberCount, portBase, dataDir }: DevConfig,
+  config: DevConfig,
   isTaken: (port: number) => Promise<boolean> = hasListener,
 ): Promise<DevLayout> {
+  const { memberCount, portBase, dataDir } = config;
   const persistent = dataDir !== undefined;
   const directory = persistent ? resolve(dataDir) : mkdtempSync(join(tmpdir(), "litecd-dev-"));
   if (persistent) makeDirectory(directory);
@@ -49,8 +46,8 @@ export async function createLayout(
         "run without --dev, or use another directory",
     );
   }
-  if (saved !== undefined) assertSameCluster(saved, { memberCount, portBase, directory });
-  const ports = saved?.ports ?? (await choosePorts(2 * memberCount, portBase));
+  if (saved !== undefined) assertSameCluster(directory, saved, config);
+  const ports = saved ?? (await choosePorts(2 * memberCount, portBase));
   const taken = await findPortInUse(ports, isTaken);
   if (taken !== undefined) {
     if (!persistent) rmSync(directory, { recursive: true });
@@ -61,7 +58,7 @@ export async function createLayout(
   }
   if (persistent && saved === undefined)
     writeFileSync(join(directory, portsFile), `${JSON.stringify({ ports })}\n`, { mode: 0o600 });
-  const members = Array.from({ length: memberCount }, (_, at) => memberAt(directory, { at, ports }));
+  const members = Array.from({ length: memberCount }, (_, at) => memberAt(directory, ports, at));
   return { directory, persistent, members };
 }
 
@@ -75,31 +72,22 @@ function makeDirectory(directory: string): void {
   }
 }
 
-function memberAt(
-  directory: string,
-  { at, ports }: { readonly at: number; readonly ports: readonly number[] },
-): DevMember {
+function memberAt(directory: string, ports: readonly number[], at: number): DevMember {
   const name = `m${at + 1}`;
   const [clientUrl, peerUrl] = [ports[2 * at], ports[2 * at + 1]].map((port) => `http://${host}:${port}`);
   return { name, dataDir: join(directory, name), clientUrl: clientUrl ?? "", peerUrl: peerUrl ?? "" };
 }
 
-function readSavedPorts(directory: string): SavedPorts | undefined {
+function readSavedPorts(directory: string): readonly number[] | undefined {
   const path = join(directory, portsFile);
   if (!existsSync(path)) return undefined;
-  const { ports } = JSON.parse(readFileSync(path, "utf8")) as Partial<SavedPorts>;
+  const { ports } = JSON.parse(readFileSync(path, "utf8")) as { readonly ports?: number[] };
   if (!Array.isArray(ports) || !ports.every(Number.isInteger))
     throw new DevRefused(`${path} does not contain a valid list of ports`);
-  return { ports };
+  return ports;
 }
 
-interface Wanted {
-  readonly memberCount: number;
-  readonly portBase: number;
-  readonly directory: string;
-}
-
-function assertSameCluster({ ports }: SavedPorts, { memberCount, portBase, directory }: Wanted): void {
+function assertSameCluster(directory: string, ports: readonly number[], { memberCount, portBase }: DevConfig): void {
   const count = ports.length / 2;
   if (count !== memberCount)
     throw new DevRefused(`${directory} holds a ${count}-member cluster, but --dev is ${memberCount}`);
