@@ -72,13 +72,13 @@ export class Settings {
 
   /** Sets a flag from a string. Throws {@link BadValue}, or {@link ConfigError} if the flag is set under two spellings. */
   setText(target: Target, text: string): void {
-    if (target.kind === "gate") this.setGate(target, gateSwitch.parse(text));
+    if (target.kind === "gate") this.addGates(target, new Map([[target.gate, gateSwitch.parse(text)]]));
     else this.set(target, flags[target.flag].parse(text));
   }
 
   /** Sets a flag from a config file value. Throws the same errors as {@link setText}. */
   setFileValue(target: Target, value: unknown): void {
-    if (target.kind === "gate") this.setGate(target, parseFileValue(gateSwitch, value));
+    if (target.kind === "gate") this.addGates(target, new Map([[target.gate, parseFileValue(gateSwitch, value)]]));
     else this.set(target, parseFileValue<unknown>(flags[target.flag], value));
   }
 
@@ -108,15 +108,16 @@ export class Settings {
   private set(target: Target & { kind: "flag" }, value: unknown): void {
     const before = this.spellings.get(target.flag);
     if (before !== undefined && before !== target.spelling) {
+      if (target.flag === "feature-gates") return this.addGates(target, value as FlagValues["feature-gates"]);
       throw new ConfigError(`--${before} and --${target.spelling} are the same flag; set only one of them`);
     }
     this.given.set(target.flag, value);
     this.spellings.set(target.flag, target.spelling);
   }
 
-  private setGate(target: Target & { kind: "gate" }, on: boolean): void {
+  private addGates(target: Target, added: FlagValues["feature-gates"]): void {
     const gates = this.given.get("feature-gates") as FlagValues["feature-gates"] | undefined;
-    this.given.set("feature-gates", new Map([...(gates ?? []), [target.gate, on]]));
+    this.given.set("feature-gates", new Map([...(gates ?? []), ...added]));
     this.spellings.set("feature-gates", target.spelling);
   }
 }

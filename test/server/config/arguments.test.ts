@@ -115,6 +115,7 @@ describe("a command line", () => {
   it("accepts a boolean flag that became a feature gate, also together with --feature-gates", () => {
     const line = "--feature-gates=LeaseCheckpointPersist=true --experimental-enable-lease-checkpoint=true";
     expect(parse(line).kind).toBe("config");
+    expect(configOf(line.split(" ").toReversed().join(" ")).features).toEqual(configOf(line).features);
     expect(errorOf("--experimental-enable-lease-checkpoint-persist")).toBe(
       "1 --feature-gates: LeaseCheckpointPersist requires LeaseCheckpoint",
     );
