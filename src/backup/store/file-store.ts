@@ -5,7 +5,7 @@ import { type FileHandle, mkdir, open, readdir, rename, stat, unlink } from "nod
 import { dirname, join } from "node:path";
 import { promisify } from "node:util";
 import { errorCode } from "../../base/error-values.js";
-import { syncHandle } from "../../base/files/disk-sync.js";
+import { syncFolder, syncHandle } from "../../base/files/disk-sync.js";
 import { DirectoryReader } from "./directory-names.js";
 import { DiskGate } from "./disk-gate.js";
 import { afterWithin, assertFolderName, assertObjectName } from "./object-names.js";
@@ -188,7 +188,7 @@ export class FileStore implements ObjectStore {
       await gate.cleanUp(signal, () => discard(file));
       throw error;
     }
-    await gate.run(signal, () => syncDirectory(dirname(path)));
+    await gate.run(signal, () => syncFolder(dirname(path)));
   }
 
   /** Creates the temporary file of an object, and the object's folders if necessary. */
@@ -253,19 +253,5 @@ async function makeDirectory(path: string): Promise<void> {
     if (errorCode(error) === "EEXIST") return;
     throw error;
   }
-  await syncDirectory(dirname(path));
-}
-
-async function syncDirectory(path: string): Promise<void> {
-  // Windows cannot sync a directory.
-  if (process.platform === "win32") return;
-  const directory = await open(path, "r");
-  try {
-    await syncHandle(directory);
-  } catch (error) {
-    // Nor can SMB mounts and some FUSE file systems.
-    if (!["EINVAL", "ENOTSUP", "ENOSYS"].includes(errorCode(error))) throw error;
-  } finally {
-    await directory.close();
-  }
+  await syncFolder(dirname(path));
 }

@@ -7,7 +7,7 @@ import { type FileHandle, lstat, open, readlink, rename, rm, stat } from "node:f
 import { dirname, isAbsolute } from "node:path";
 import { errorCode } from "../error-values.js";
 import { nodeCrypto } from "../lazy-builtins.js";
-import { syncHandle } from "./disk-sync.js";
+import { syncFolder, syncHandle } from "./disk-sync.js";
 
 /**
  * Calls `work` to write the temporary file `name` + `suffix`, and then renames that file to `name`. On failure, removes the temporary file,
@@ -164,17 +164,3 @@ async function followSymlinks(name: Buffer): Promise<Buffer> {
 function parentDirectory(name: Buffer): Buffer {
   return Buffer.from(dirname(name.toString("latin1")), "latin1");
 }
-
-/** Syncs a directory to make a rename durable. Skipped on Windows, which cannot open directories. */
-export async function syncFolder(name: Buffer): Promise<void> {
-  if (process.platform === "win32") return;
-  try {
-    await using folder = await open(name, "r");
-    await syncHandle(folder);
-  } catch (error) {
-    if (!ignoredSyncErrors.includes(errorCode(error))) throw error;
-  }
-}
-
-/** Errors to ignore: the directory is writable but not readable, or the file system cannot sync directories. */
-const ignoredSyncErrors: readonly string[] = ["EACCES", "EPERM", "EINVAL", "ENOTSUP", "EISDIR"];

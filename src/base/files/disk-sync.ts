@@ -6,8 +6,9 @@
  * by `PRAGMA fullfsync`.
  */
 import { fdatasync, fdatasyncSync, fsyncSync } from "node:fs";
-import type { FileHandle } from "node:fs/promises";
+import { type FileHandle, open } from "node:fs/promises";
 import { constants } from "node:os";
+import { errorCode } from "../error-values.js";
 
 /** Makes the content and metadata of a file, or the names in a directory, durable. Throws the system's error. */
 export function syncDescriptor(descriptor: number): void {
@@ -37,6 +38,20 @@ export async function syncHandle(file: FileHandle): Promise<void> {
   await file.sync();
   flushDriveCache(file.fd);
 }
+
+/** Syncs a directory to make a rename durable. Skipped on Windows, which cannot open directories. */
+export async function syncFolder(name: string | Buffer): Promise<void> {
+  if (process.platform === "win32") return;
+  try {
+    await using folder = await open(name, "r");
+    await syncHandle(folder);
+  } catch (error) {
+    if (!ignoredSyncErrors.includes(errorCode(error))) throw error;
+  }
+}
+
+/** Errors to ignore: the directory is writable but not readable, or the file system cannot sync directories (SMB, some FUSE). */
+const ignoredSyncErrors: readonly string[] = ["EACCES", "EPERM", "EINVAL", "ENOTSUP", "ENOSYS", "EISDIR"];
 
 /** The part of `bun:ffi` that is used here. */
 interface Ffi {

@@ -1,7 +1,6 @@
 /** Manages the snapshot directory of `snapshot agent` and applies the retention policy. */
 import { mkdir, open, readdir, rm, stat } from "node:fs/promises";
 import { join } from "node:path";
-import { syncHandle } from "../../base/files/disk-sync.js";
 import { fileName, utf8Path } from "../../base/files/file-names.js";
 
 export interface SnapshotFile {
@@ -71,16 +70,6 @@ export class SnapshotDirectory {
       const path = join(this.path, name);
       const { mtimeMs } = await stat(path);
       if (nowMs - mtimeMs > partAgeMsMax) await rm(path, { force: true });
-    }
-  }
-
-  /** Fsyncs the directory. An old snapshot may be removed only after the new one is durable. */
-  async sync(): Promise<void> {
-    const directory = await open(this.path, "r");
-    try {
-      await syncHandle(directory);
-    } finally {
-      await directory.close();
     }
   }
 }

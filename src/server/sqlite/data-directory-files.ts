@@ -14,7 +14,7 @@ import {
 } from "node:fs";
 import { tmpdir } from "node:os";
 import { dirname, join } from "node:path";
-import { makeDirectories } from "../../base/files/directories.js";
+import { hasExited, listIfPermitted, makeDirectories } from "../../base/files/directories.js";
 import { syncDescriptor } from "../../base/files/disk-sync.js";
 import { isSystemError } from "../../base/go/system-errors.js";
 import { invariant } from "../../base/invariant.js";
@@ -92,25 +92,6 @@ export function createScratchDirectory(parent = tmpdir()): string {
     if (isOwn && hasExited(Number(pid))) rmSync(path, { recursive: true, force: true });
   }
   return created;
-}
-
-function listIfPermitted(dir: string): readonly string[] {
-  try {
-    return readdirSync(dir);
-  } catch (error) {
-    // Some systems let users write to the temporary directory, but not list it.
-    if (isSystemError(error) && error.code === "EACCES") return [];
-    throw error;
-  }
-}
-
-function hasExited(pid: number): boolean {
-  try {
-    return !process.kill(pid, 0);
-  } catch (error) {
-    // The other possible error, EPERM, means that the process exists.
-    return isSystemError(error) && error.code === "ESRCH";
-  }
 }
 
 const reservedBytesMax = 64 * 1024 * 1024;

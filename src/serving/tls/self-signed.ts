@@ -4,8 +4,9 @@ import { webcrypto, X509Certificate } from "node:crypto";
 import { existsSync, readFileSync, rmSync } from "node:fs";
 import { isIP } from "node:net";
 import { dirname, join } from "node:path";
-import { syncFolder, writeAtomically } from "../../base/files/atomic-write.js";
+import { writeAtomically } from "../../base/files/atomic-write.js";
 import { makeDirectories } from "../../base/files/directories.js";
+import { syncFolder } from "../../base/files/disk-sync.js";
 import { certificateLibrary } from "../../certificates/issue.js";
 import type { Logger } from "../../runtime/logger.js";
 import { errorReason, type KeyPairFiles, TlsRefused } from "./config-and-pem-parsing.js";
@@ -32,11 +33,11 @@ export async function selfSignedPair(options: SelfSignedOptions): Promise<KeyPai
   const files = { certFile: join(directory, "cert.pem"), keyFile: join(directory, "key.pem") };
   if (isUsable(files)) return files;
   try {
-    for (const created of makeDirectories(directory, 0o700)) await syncFolder(Buffer.from(dirname(created)));
+    for (const created of makeDirectories(directory, 0o700)) await syncFolder(dirname(created));
     const { cert, key } = await makePair(options);
     // The certificate is written last, so that a crash cannot leave an old certificate beside a new key.
     rmSync(files.certFile, { force: true });
-    await syncFolder(Buffer.from(directory));
+    await syncFolder(directory);
     await writeAtomically(files.keyFile, ".new", ({ write }) => write(key));
     await writeAtomically(files.certFile, ".new", ({ write }) => write(cert));
   } catch (error) {

@@ -2,6 +2,7 @@
 import { existsSync } from "node:fs";
 import { basename } from "node:path";
 import { setTimeout as delay } from "node:timers/promises";
+import { syncFolder } from "../../../base/files/disk-sync.js";
 import { systemErrorMessage } from "../../../base/go/system-errors.js";
 import { ExitCode, Failure } from "../../failure.js";
 import type { Session } from "../../session/session.js";
@@ -73,7 +74,8 @@ export class DirectoryDestination implements Destination {
     savedName: string,
     protectedNames: ReadonlySet<string>,
   ): AsyncIterable<RemovedSnapshot> {
-    await this.#directory.sync();
+    // An old snapshot may be removed only after the new one is durable.
+    await syncFolder(this.#directory.path);
     const snapshots = (await this.#directory.snapshots()).filter(({ name }) => !protectedNames.has(name));
     for (const old of selectExpired(snapshots, retention, Date.now())) {
       // The new snapshot is not the newest by its name if the clock was set back.

@@ -1,7 +1,7 @@
 /** The private temporary folder in which `snapshot agent` verifies a snapshot before the upload. The snapshot is plaintext there. */
-import { lstatSync, mkdtempSync, readdirSync, rmSync } from "node:fs";
+import { lstatSync, mkdtempSync, rmSync } from "node:fs";
 import { join } from "node:path";
-import { errorCode } from "../../../base/error-values.js";
+import { hasExited, listIfPermitted } from "../../../base/files/directories.js";
 import { systemErrorMessage } from "../../../base/go/system-errors.js";
 import { signalSource, terminationSignals } from "../../../base/signals.js";
 import { ExitCode, Failure } from "../../failure.js";
@@ -58,23 +58,5 @@ function removeLeftovers(parent: string): void {
     // An agent has one folder at a time. In a restarted container, it has the process ID of its predecessor.
     const isAbandoned = Number(pid) === process.pid || hasExited(Number(pid)) || Date.now() - stats.mtimeMs > ageMsMax;
     if (isAbandoned) rmSync(path, { recursive: true, force: true });
-  }
-}
-
-function listIfPermitted(directory: string): readonly string[] {
-  try {
-    return readdirSync(directory);
-  } catch (error) {
-    // Some systems let users write to the temporary directory, but not list it.
-    if (errorCode(error) === "EACCES") return [];
-    throw error;
-  }
-}
-
-function hasExited(pid: number): boolean {
-  try {
-    return !process.kill(pid, 0);
-  } catch (error) {
-    return errorCode(error) === "ESRCH";
   }
 }
