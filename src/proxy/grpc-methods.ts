@@ -18,10 +18,10 @@ import { type Interval, rangeToInterval } from "../base/keys/keys.js";
 import { EtcdError } from "../client/errors.js";
 import { prefixMappingFor } from "../client/kv/namespace.js";
 import type { Method as MemberMethod } from "../client/transport/transport.js";
-import { type Codec, decodeMessage, verbatim } from "../grpc/frames.js";
+import { decodeMessage, verbatim } from "../grpc/frames.js";
 import { type CallContext, clientId, Encoded, proxyClientKey } from "../serving/grpc/handler-types.js";
 import { decodeRequest } from "../serving/grpc/handlers.js";
-import { duplex, type Method, serverStream, unary } from "../serving/grpc/types.js";
+import { type Definition, duplex, type Method, serverStream, unary } from "../serving/grpc/types.js";
 import { getCaller, toWireError } from "./caller-metadata.js";
 import { forwardedMetadata, isFromProxy } from "./grpc-proxy-loop-detection.js";
 import type { Renewals } from "./lease-renewals.js";
@@ -45,10 +45,7 @@ export interface ProxyParts {
   readonly listed: (() => rpc.Member[]) | undefined;
 }
 
-interface Definition {
-  readonly path: string;
-  readonly requestType: Codec<unknown>;
-  readonly responseType: Codec<unknown>;
+interface ForwardedMethod extends Definition<unknown, unknown> {
   readonly responseStream: boolean;
 }
 
@@ -66,7 +63,7 @@ const otherServices = [
   BackupDefinition,
 ];
 const definitions = [kv, lease, cluster, maintenance, ...otherServices.map((service) => methodsOf(service))].flatMap(
-  (service): Definition[] => Object.values(service),
+  (service): ForwardedMethod[] => Object.values(service),
 );
 
 export function proxyMethods(parts: ProxyParts): ReadonlyMap<string, Method> {
@@ -124,7 +121,7 @@ class Forwarder {
     this.parts = parts;
   }
 
-  method(definition: Definition): Method {
+  method(definition: ForwardedMethod): Method {
     const { path } = definition;
     const raw = { path, requestType: verbatim, responseType: verbatim };
     const route = { ...definition, member: rawMethod(path) };
@@ -233,7 +230,7 @@ class Forwarder {
   }
 }
 
-interface Route extends Definition {
+interface Route extends ForwardedMethod {
   readonly member: MemberMethod<Uint8Array, Uint8Array>;
 }
 

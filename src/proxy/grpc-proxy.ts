@@ -2,7 +2,6 @@
 import type { RequestListener } from "node:http";
 import type { Socket } from "node:net";
 import { goQuote, milliseconds } from "../base/go/go-formats.js";
-import { prefixWatch } from "../client/kv/namespace.js";
 import { withoutSecrets } from "../client/transport/endpoint-urls.js";
 import { type SharedTlsOptions, sharedIdentity, TlsIdentity } from "../client/transport/tls.js";
 import type { ConnectionSettings } from "../client/transport/transport.js";
@@ -183,17 +182,10 @@ async function loadMemberTls(
 
 function createComponents(values: GrpcProxyValues, members: Members, metrics: Metrics, logger: Logger) {
   const namespace = Buffer.from(values.namespace);
-  const hasNoNamespace = namespace.length === 0;
   const feeds = new Feeds(members, namespace);
   const [cache, renewals, sharedEvents] = [new Cache(feeds), new Renewals(members), new Counter()];
   const memoryByConnection = new Map<string, WatchMemory>();
-  const watch = createWatch({
-    memoryByConnection,
-    feeds,
-    sharedEvents,
-    logger,
-    enter: (request) => (hasNoNamespace ? request : prefixWatch(request, namespace)),
-  });
+  const watch = createWatch({ memoryByConnection, feeds, sharedEvents, logger });
   // These metrics are gauges to match etcd, even though some names end in `_total`.
   const gauge = (name: string, help: string, read: () => number): void =>
     metrics.add({

@@ -4,9 +4,9 @@ import { readPage } from "../admin/members/http-pages.js";
 import { parseEndpoint } from "../client/transport/endpoint-urls.js";
 import { type SharedTlsOptions, sharedIdentity } from "../client/transport/tls.js";
 import type { Logger } from "../runtime/logger.js";
-import { type Endpoint, onlyGet, profileEndpoints, serveEndpoints } from "../serving/http/handler.js";
+import { type Endpoint, metricsReply, onlyGet, profileEndpoints, serveEndpoints } from "../serving/http/handler.js";
 import { errorReply, type Reply, textReply } from "../serving/http/reply.js";
-import type { Metric, Metrics } from "../serving/metrics/definitions.js";
+import type { Metrics } from "../serving/metrics/definitions.js";
 import type { Members } from "./member-selection.js";
 import { Coalescer } from "./request-coalescer.js";
 
@@ -20,7 +20,6 @@ export interface HttpHandlerOptions {
 
 const healthMsMax = 1_000;
 const metricsMsMax = 5_000;
-const metricsType = { "Content-Type": "text/plain; version=0.0.4; charset=utf-8" };
 const proxyMetricNames = /^(?:etcd|litecd)_grpc_proxy_/;
 
 export function createHttpHandler(options: HttpHandlerOptions): RequestListener {
@@ -48,16 +47,11 @@ async function checkHealth(members: Members): Promise<Reply> {
   }
 }
 
-async function render(metrics: readonly Metric[]): Promise<string> {
-  const { renderMetrics } = await import("../serving/metrics/prometheus-text.js");
-  return renderMetrics(metrics);
-}
-
 async function ownMetrics(metrics: Metrics): Promise<Reply> {
   const own = metrics
     .all()
     .filter(({ name }) => proxyMetricNames.test(name) || /^grpc_server_|_client_grpc_/.test(name));
-  return textReply(await render(own), metricsType);
+  return metricsReply({ all: () => own });
 }
 
 /**
@@ -78,8 +72,9 @@ async function memberMetrics({ members, tls, metrics }: HttpHandlerOptions): Pro
   );
   if (page instanceof Error) return errorReply(502, `failed to read the metrics of ${endpoint}: ${page.message}`);
   const memberLines = nonEmptyLines(page.text).filter((line) => !isProxyMetricLine(line));
-  const own = nonEmptyLines(await render(metrics.all())).filter(isProxyMetricLine);
-  return textReply(`${[...memberLines, ...own].join("\n")}\n`, metricsType);
+  const reply = await metricsReply(metrics);
+  const own = nonEmptyLines(reply.body).filter(isProxyMetricLine);
+  return { ...reply, body: `${[...memberLines, ...own].join("\n")}\n` };
 }
 
 function nonEmptyLines(text: string): readonly string[] {

@@ -9,6 +9,7 @@ import { onAbort } from "../base/async/abort.js";
 import { abortErrorOr } from "../base/async/cancellation.js";
 import { after } from "../base/async/timers.js";
 import { WakeUp } from "../base/async/wake-up.js";
+import { prefixWatch } from "../client/kv/namespace.js";
 import type { Logger } from "../runtime/logger.js";
 import { type CallContext, type Duplex, Encoded } from "../serving/grpc/handler-types.js";
 import type { Counter } from "../serving/metrics/instruments.js";
@@ -22,8 +23,6 @@ import { WatchMemory } from "./watch-memory.js";
 export interface WatchOptions {
   readonly feeds: Feeds;
   readonly logger: Logger;
-  /** Adds the namespace to a client's watch request. */
-  readonly enter: (request: WatchCreateRequest) => WatchCreateRequest;
   /** Counts events that were delivered to additional watchers from a shared feed. */
   readonly sharedEvents: Counter;
   /** Memory use by remote address, for each connection that has a watch stream. */
@@ -153,9 +152,9 @@ class ClientStream {
   }
 
   private async create(request: WatchCreateRequest): Promise<void> {
-    const { feeds, enter } = this.shared;
+    const { feeds } = this.shared;
     const { caller } = this;
-    const shape = toShape(enter(request), caller);
+    const shape = toShape(feeds.namespace.length === 0 ? request : prefixWatch(request, feeds.namespace), caller);
     // Check the memory limit before `feeds.check`, which opens a feed. `rejectionReason` checks the limit again afterwards.
     if (!this.memory.fits(shape)) return this.refuse(tooManyWatchesReason);
     const response = await this.trackOutage(() => feeds.check(shape, caller, request.startRevision));

@@ -39,7 +39,6 @@ function openProxy() {
   const serve = createWatch({
     feeds,
     logger: silentLogger,
-    enter: (request) => request,
     sharedEvents: new Counter(),
     memoryByConnection: new Map(),
   });

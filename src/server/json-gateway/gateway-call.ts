@@ -86,7 +86,7 @@ export class GatewayCall implements CallStream {
   constructor(options: GatewayCallOptions) {
     this.options = options;
     const { connection, method } = options;
-    this.splitter = new JsonSplitter(jsonFactor * connection.messageBytesMax);
+    this.splitter = new JsonSplitter(jsonFactor * connection.options.messageBytesMax);
     if (method.kind === "duplex") this.startCall();
     else this.cancelTimeout = this.startTimeout();
   }
@@ -274,7 +274,7 @@ export class GatewayCall implements CallStream {
     const { connection, requestMsMax } = this.options;
     const message = `litecd: the request took longer than ${requestMsMax} ms to arrive`;
     const timeoutError = new WireError({ code: Code.DEADLINE_EXCEEDED, message });
-    return connection.clock.after(requestMsMax, () => this.refuse(timeoutError));
+    return connection.options.clock.after(requestMsMax, () => this.refuse(timeoutError));
   }
 
   private startCall(): void {
@@ -313,9 +313,9 @@ export class GatewayCall implements CallStream {
     if (error instanceof WireError) return error;
     if (error instanceof TooLong) return { code: Code.RESOURCE_EXHAUSTED, message: error.message };
     if (error instanceof JsonProblem) return { code: Code.INVALID_ARGUMENT, message: error.message };
-    const { connection } = this.options;
-    if (error instanceof InvariantError) connection.onFatal(error);
-    connection.logger.error("gateway call failed with an unexpected error", { error });
+    const { onFatal, logger } = this.options.connection.options;
+    if (error instanceof InvariantError) onFatal(error);
+    logger.error("gateway call failed with an unexpected error", { error });
     return { code: Code.UNKNOWN, message: errorMessage(error) };
   }
 }

@@ -14,6 +14,7 @@ import { parseTimeoutMs } from "../../grpc/frames.js";
 import type { VirtualConnection } from "../../serving/grpc/connection.js";
 import type { RpcServer } from "../../serving/grpc/server.js";
 import type { CallStream } from "../../serving/grpc/server-call.js";
+import { send } from "../../serving/http/reply.js";
 import {
   type AcceptSocket,
   createHttpWriter,
@@ -78,7 +79,7 @@ export class Gateway {
   /** Upgrades to a WebSocket and serves one call on it. Rejects if the optional package `ws` is not installed. */
   async accept(handshake: Handshake, path: string): Promise<void> {
     const { request } = handshake;
-    this.webSockets ??= loadWebSockets(this.getConnection(request).messageBytesMax * jsonFactor);
+    this.webSockets ??= loadWebSockets(this.getConnection(request).options.messageBytesMax * jsonFactor);
     (await this.webSockets)(handshake, (socket) => this.serveSocket(request, socket, path));
   }
 
@@ -128,10 +129,5 @@ function findTarget(path: string): Target | undefined {
 
 /** Sends an error for a request that is rejected before it becomes a call. */
 function reply(response: ServerResponse, httpStatus: number, status: WireStatus): void {
-  const body = errorBody(status);
-  response.writeHead(httpStatus, {
-    "Content-Type": "application/json",
-    "Content-Length": String(Buffer.byteLength(body)),
-  });
-  response.end(body);
+  send(response, { httpStatus, body: errorBody(status), headers: { "Content-Type": "application/json" } });
 }

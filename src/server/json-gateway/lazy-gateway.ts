@@ -1,7 +1,7 @@
 /** Entry point of the JSON gateway: recognizes gateway requests, checks access and loads the gateway on the first request. */
 import { type IncomingMessage, type ServerResponse, STATUS_CODES } from "node:http";
 import type { Socket } from "node:net";
-import { isError } from "../../base/error-values.js";
+import { errorCode } from "../../base/error-values.js";
 import type { Logger } from "../../runtime/logger.js";
 import { type AccessRules, checkWebSocketAccess } from "../../serving/http/handler.js";
 import { errorReply, type Reply, send } from "../../serving/http/reply.js";
@@ -47,7 +47,7 @@ export class LazyGateway implements Upgrades {
     socket.on("error", () => socket.destroy());
     const { access, hasCertificateName } = this.options;
     const refusal = hasCertificateName(request) ? errorReply(400, nameIgnored) : checkWebSocketAccess(access, request);
-    if (refusal === undefined) void this.serveSocket(request, socket, { head, path });
+    if (refusal === undefined) void this.serveSocket(request, socket, head, path);
     else refuse(socket, refusal);
   }
 
@@ -59,15 +59,11 @@ export class LazyGateway implements Upgrades {
     }
   }
 
-  private async serveSocket(
-    request: IncomingMessage,
-    socket: Socket,
-    { head, path }: { readonly head: Buffer; readonly path: string },
-  ): Promise<void> {
+  private async serveSocket(request: IncomingMessage, socket: Socket, head: Buffer, path: string): Promise<void> {
     try {
       await (await this.load()).accept({ request, socket, head }, path);
     } catch (error) {
-      refuse(socket, isMissing(error) ? socketsMissing : this.failed(error));
+      refuse(socket, errorCode(error) === "ERR_MODULE_NOT_FOUND" ? socketsMissing : this.failed(error));
     }
   }
 
@@ -89,10 +85,6 @@ function getGatewayPath({ url = "" }: IncomingMessage): string | undefined {
 }
 
 const socketsMissing = errorReply(501, "WebSockets require the ws package: run 'npm install ws' on the server");
-
-function isMissing(error: unknown): boolean {
-  return isError(error) && "code" in error && error.code === "ERR_MODULE_NOT_FOUND";
-}
 
 /** Writes an HTTP error response directly to the socket of an upgrade request. Node's HTTP server has already released that socket. */
 function refuse(socket: Socket, { httpStatus, body, headers }: Reply): void {

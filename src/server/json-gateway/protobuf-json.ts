@@ -137,16 +137,12 @@ export function decodeToJson(type: string, bytes: Uint8Array): string {
 }
 
 function readMessage(reader: BinaryReader, end: number, typeName: string | undefined): string {
-  const { byNumber, name } = messageType(typeName);
+  const type = messageType(typeName);
   let text = "";
   let list: JsonField | undefined;
   while (reader.pos < end) {
     const tag = reader.uint32();
-    const field = byNumber.get(tag >>> 3);
-    invariant(field !== undefined, "every response field must be in the generated JSON field table", {
-      message: name,
-      tag,
-    });
+    const field = responseField(type, tag);
     const value = readAny(reader, field, tag);
     if (field === list) text += `,${value}`;
     else {
@@ -156,6 +152,12 @@ function readMessage(reader: BinaryReader, end: number, typeName: string | undef
     }
   }
   return `{${text}${list === undefined ? "" : "]"}}`;
+}
+
+function responseField({ byNumber, name: message }: MessageType, tag: number): JsonField {
+  const field = byNumber.get(tag >>> 3);
+  invariant(field !== undefined, "every response field must be in the generated JSON field table", { message, tag });
+  return field;
 }
 
 function readAny(reader: BinaryReader, field: JsonField, tag: number): string {
@@ -260,11 +262,7 @@ class ObjectText {
   *fields(reader: BinaryReader, end: number): Generator<string, void> {
     while (reader.pos < end) {
       const tag = reader.uint32();
-      const field = this.type.byNumber.get(tag >>> 3);
-      invariant(field !== undefined, "every response field must be in the generated JSON field table", {
-        message: this.type.name,
-        tag,
-      });
+      const field = responseField(this.type, tag);
       if (field.repeated !== true && this.list !== undefined) {
         this.deferred += `,"${field.name}":${readValue(reader, field)}`;
       } else if (field.kind === "message") {
@@ -311,36 +309,29 @@ export interface EnumType {
   readonly words: ReadonlyMap<number, string>;
 }
 
-const knownMessages = new Map<string, MessageType>();
-const knownEnums = new Map<string, EnumType>();
-
-export function messageType(name: string | undefined): MessageType {
-  const known = knownMessages.get(name ?? "");
-  if (known !== undefined) return known;
-  const fields = messages[name ?? ""];
-  invariant(
-    name !== undefined && fields !== undefined,
-    "every message type must be in the generated JSON field table",
-    { name },
-  );
-  const type: MessageType = {
+const messageTypes = new Map<string | undefined, MessageType>();
+for (const [name, fields] of Object.entries(messages)) {
+  messageTypes.set(name, {
     name,
     byNumber: new Map(fields.map((field) => [field.number, field])),
     byName: new Map(fields.flatMap((field) => [field.name, field.alias ?? field.name].map((word) => [word, field]))),
-  };
-  knownMessages.set(name, type);
+  });
+}
+
+const enumTypes = new Map<string | undefined, EnumType>();
+for (const [name, values] of Object.entries(enums)) {
+  const pairs = Object.entries(values);
+  enumTypes.set(name, { numbers: new Map(pairs), words: new Map(pairs.map(([word, number]) => [number, word])) });
+}
+
+export function messageType(name: string | undefined): MessageType {
+  const type = messageTypes.get(name);
+  invariant(type !== undefined, "every message type must be in the generated JSON field table", { name });
   return type;
 }
 
 export function enumType(name: string | undefined): EnumType {
-  const known = knownEnums.get(name ?? "");
-  if (known !== undefined) return known;
-  const values = enums[name ?? ""];
-  invariant(name !== undefined && values !== undefined, "every enum type must be in the generated JSON field table", {
-    name,
-  });
-  const pairs = Object.entries(values);
-  const type = { numbers: new Map(pairs), words: new Map(pairs.map(([word, number]) => [number, word])) };
-  knownEnums.set(name, type);
+  const type = enumTypes.get(name);
+  invariant(type !== undefined, "every enum type must be in the generated JSON field table", { name });
   return type;
 }

@@ -9,13 +9,10 @@ import type { OutputBudget } from "../../http2/output-budget.js";
 import { errorCode } from "../../http2/protocol.js";
 import { ServerConnection } from "../../http2/server.js";
 import type { Stream } from "../../http2/stream.js";
-import type { Clock } from "../../runtime/clock.js";
-import type { Logger } from "../../runtime/logger.js";
 import { ConnectionLoad, type LoadLimits } from "./connection-memory-limits.js";
 import type { LeaderWatch } from "./degraded-member.js";
 import { pausedListener } from "./hold-calls-during-election.js";
-import type { CallMetrics } from "./metrics.js";
-import type { Call, CallHost } from "./server-call.js";
+import type { Call, CallHost, CallSettings } from "./server-call.js";
 import { StallDetector } from "./stall-detector.js";
 
 export interface KeepaliveLimits {
@@ -28,18 +25,13 @@ export interface KeepaliveLimits {
 }
 
 /** Settings shared by all connections of a server. */
-export interface ConnectionOptions {
-  readonly clock: Clock;
-  readonly logger: Logger;
-  readonly metrics: CallMetrics;
-  readonly messageBytesMax: number;
+export interface ConnectionOptions extends CallSettings {
   /** `--max-concurrent-streams`. */
   readonly concurrentStreamsMax: number;
   readonly keepalive: KeepaliveLimits;
   readonly load: LoadLimits;
   readonly outputBudget: OutputBudget;
   readonly leaderWatch: LeaderWatch;
-  readonly onFatal: (error: unknown) => void;
 }
 
 /** Callbacks from a connection to the server. */
@@ -64,24 +56,14 @@ const streamsMax = 10_000;
 
 /** Base class of `Connection` and `VirtualConnection`. Holds the state that the calls of one connection share. */
 class CallSource implements CallHost {
-  readonly clock: Clock;
-  readonly logger: Logger;
-  readonly metrics: CallMetrics;
-  readonly messageBytesMax: number;
   readonly remote: string;
   readonly certificateName: string | undefined;
-  readonly onFatal: (error: unknown) => void;
   readonly load: ConnectionLoad;
-  protected readonly options: ConnectionOptions;
+  readonly options: ConnectionOptions;
   protected readonly calls = new Set<Call>();
 
   constructor(options: ConnectionOptions, caller: Pick<CallHost, "remote" | "certificateName">) {
     this.options = options;
-    this.clock = options.clock;
-    this.logger = options.logger;
-    this.metrics = options.metrics;
-    this.messageBytesMax = options.messageBytesMax;
-    this.onFatal = options.onFatal;
     this.load = new ConnectionLoad(options.load);
     this.remote = caller.remote;
     this.certificateName = caller.certificateName;
@@ -94,6 +76,11 @@ class CallSource implements CallHost {
   callEnded(call: Call): void {
     this.calls.delete(call);
     this.options.leaderWatch.remove(call);
+  }
+
+  /** Aborts streaming calls, which would otherwise never end. Unary calls may finish. */
+  drain(): void {
+    for (const call of this.calls) if (call.streaming) call.abort(status.Stopped);
   }
 }
 
@@ -116,7 +103,7 @@ export class Connection extends CallSource {
     this.socket = socket;
     this.events = events;
     this.pings = new PingGuard(options.keepalive.clientMinTimeMs);
-    this.idleSinceMs = this.clock.monotonicMs();
+    this.idleSinceMs = this.options.clock.monotonicMs();
     this.http2 = new ServerConnection(socket, {
       streamWindowBytes,
       connectionWindowBytes,
@@ -129,18 +116,18 @@ export class Connection extends CallSource {
       onClose: (failure) => this.closed(failure),
     });
     this.scheduleKeepalive(this.idleMsMax);
-    this.output = new StallDetector(socket, this.http2, this.clock);
+    this.output = new StallDetector(socket, this.http2, this.options.clock);
   }
 
   override callStarted(call: Call): void {
     super.callStarted(call);
-    this.idleSinceMs = this.clock.monotonicMs();
+    this.idleSinceMs = this.options.clock.monotonicMs();
   }
 
-  /** Stops accepting calls and aborts streaming calls, which would otherwise never end. Unary calls may finish. */
-  drain(): void {
+  /** Also stops accepting calls. */
+  override drain(): void {
     this.http2.close();
-    for (const call of this.calls) if (call.streaming) call.abort(status.Stopped);
+    super.drain();
   }
 
   destroy(): void {
@@ -161,17 +148,18 @@ export class Connection extends CallSource {
 
   private handlePing(): void {
     const state = {
-      nowMs: this.clock.monotonicMs(),
+      nowMs: this.options.clock.monotonicMs(),
       activeCalls: this.calls.size,
       sentFrames: this.http2.messageFramesSent,
     };
     if (this.pings.ping(state) === "fine") return;
-    this.logger.warn("disconnecting client: too many pings", { remote: this.remote });
+    this.options.logger.warn("disconnecting client: too many pings", { remote: this.remote });
     this.http2.closeWithError(errorCode.enhanceYourCalm, "too_many_pings");
   }
 
   private closed(failure: string | undefined): void {
-    if (failure !== undefined) this.logger.debug("client connection failed", { remote: this.remote, error: failure });
+    if (failure !== undefined)
+      this.options.logger.debug("client connection failed", { remote: this.remote, error: failure });
     this.cancelKeepalive?.();
     this.output.close();
     this.load.close();
@@ -185,8 +173,8 @@ export class Connection extends CallSource {
 
   private scheduleKeepalive(afterMs: number): void {
     if (afterMs === Infinity || this.http2.hasEnded) return;
-    this.cancelKeepalive = this.clock.after(Math.min(afterMs, timerMsMax), () => {
-      const idleMs = this.clock.monotonicMs() - this.idleSinceMs;
+    this.cancelKeepalive = this.options.clock.after(Math.min(afterMs, timerMsMax), () => {
+      const idleMs = this.options.clock.monotonicMs() - this.idleSinceMs;
       if (idleMs < this.idleMsMax) this.scheduleKeepalive(this.idleMsMax - idleMs);
       else this.sendPing();
     });
@@ -196,7 +184,7 @@ export class Connection extends CallSource {
     const mark = this.http2.waitingBytes > 0 ? this.output.progressMark : undefined;
     this.http2.ping(() => {
       this.cancelKeepalive?.();
-      this.idleSinceMs = this.clock.monotonicMs();
+      this.idleSinceMs = this.options.clock.monotonicMs();
       this.scheduleKeepalive(this.idleMsMax);
     });
     this.awaitPingAck(this.movedBytes(), mark);
@@ -209,7 +197,7 @@ export class Connection extends CallSource {
   private awaitPingAck(movedBytes: number, mark: string | undefined): void {
     const { timeoutMs } = this.options.keepalive;
     if (timeoutMs <= 0) return;
-    this.cancelKeepalive = this.clock.after(Math.min(timeoutMs, timerMsMax), () => {
+    this.cancelKeepalive = this.options.clock.after(Math.min(timeoutMs, timerMsMax), () => {
       const nowBytes = this.movedBytes();
       const nowMark = this.output.progressMark;
       if (nowBytes === movedBytes && (mark === undefined || nowMark === mark)) this.destroy();
@@ -244,11 +232,6 @@ export class VirtualConnection extends CallSource {
   override callEnded(call: Call): void {
     super.callEnded(call);
     if (this.calls.size === 0) this.inUse.delete(this);
-  }
-
-  /** Aborts streaming calls, which would otherwise never end. Unary calls may finish. */
-  drain(): void {
-    for (const call of this.calls) if (call.streaming) call.abort(status.Stopped);
   }
 
   /** Call when the client disconnects. */

@@ -1,7 +1,6 @@
 /** Runs a method's handler for a unary, server-streaming or bidirectional call. */
 import { Code, WireError } from "../../../proto/status.js";
 import { type Codec, decodeMessage, decodeProblem, okStatus } from "../../grpc/frames.js";
-import { Encoded } from "./handler-types.js";
 import { RequestQueue } from "./request-queue.js";
 import type { Call, Receiver } from "./server-call.js";
 import type { DuplexMethod, Method, ServerStreamMethod, UnaryMethod } from "./types.js";
@@ -15,9 +14,9 @@ export type Admit = (call: Call, request: unknown) => void;
 export function serve(method: Method, call: Call, admit: Admit): void {
   switch (method.kind) {
     case "unary":
-      return call.receive(new UnaryReceiver(method, call, admit));
+      return call.receive(new SingleRequestReceiver(method, call, admit));
     case "serverStream":
-      call.receive(new ServerStreamReceiver(method, call));
+      call.receive(new SingleRequestReceiver(method, call, admit));
       return admitStream(call, admit);
     case "duplex": {
       const receiver = new DuplexReceiver(method, call);
@@ -37,13 +36,24 @@ function admitStream(call: Call, admit: Admit): void {
   }
 }
 
-class UnaryReceiver implements Receiver {
-  private readonly method: UnaryMethod;
+const streamDecodeFailure = "grpc: failed to unmarshal the received message";
+
+/** grpc-go's errors for a call that ends without a request. */
+const noRequest = {
+  unary: { code: Code.UNKNOWN, message: "EOF" },
+  serverStream: {
+    code: Code.INTERNAL,
+    message: "cardinality violation: received no request message from non-client-streaming RPC",
+  },
+};
+
+class SingleRequestReceiver implements Receiver {
+  private readonly method: UnaryMethod | ServerStreamMethod;
   private readonly call: Call;
   private readonly admit: Admit;
   private received = false;
 
-  constructor(method: UnaryMethod, call: Call, admit: Admit) {
+  constructor(method: UnaryMethod | ServerStreamMethod, call: Call, admit: Admit) {
     this.method = method;
     this.call = call;
     this.admit = admit;
@@ -52,15 +62,21 @@ class UnaryReceiver implements Receiver {
   message(bytes: Uint8Array): void {
     if (this.received) return; // ignore extra requests
     this.received = true;
-    const request = decodeRequest(this.method.request, bytes);
-    this.admit(this.call, request);
-    void runUnary(this.method, this.call, { request, bytes: bytes.length });
+    const { method, call } = this;
+    if (method.kind === "unary") {
+      const request = decodeRequest(method.request, bytes);
+      this.admit(call, request);
+      void runUnary(method, call, request, bytes.length);
+    } else {
+      const request = decodeRequest(method.request, bytes, streamDecodeFailure);
+      void sendResponses(method.response, call, () => method.handler(request, call));
+    }
   }
 
   end(where: "between messages" | "within a message"): void {
     if (this.received) return;
-    const message = where === "within a message" ? "unexpected EOF" : "EOF";
-    this.call.fail(new WireError({ code: Code.UNKNOWN, message }));
+    const { code, message } = noRequest[this.method.kind];
+    this.call.fail(new WireError({ code, message: where === "within a message" ? "unexpected EOF" : message }));
   }
 
   abort(): void {
@@ -68,52 +84,17 @@ class UnaryReceiver implements Receiver {
   }
 }
 
-interface Received {
-  readonly request: unknown;
-  readonly bytes: number;
-}
-
-async function runUnary(method: UnaryMethod, call: Call, { request, bytes }: Received): Promise<void> {
+async function runUnary(method: UnaryMethod, call: Call, request: unknown, bytes: number): Promise<void> {
   const done = call.trackHandler();
   try {
     if (call.mustWait) await call.waitForCapacity(bytes);
     if (call.finished) return;
     const response = await method.handler(request, call);
-    if (response instanceof Encoded) call.finishWithEncoded(response.chunks);
-    else call.finishWith(method.response, response);
+    call.finishWith(method.response, response);
   } catch (error) {
     call.fail(error);
   } finally {
     done();
-  }
-}
-
-class ServerStreamReceiver implements Receiver {
-  private readonly method: ServerStreamMethod;
-  private readonly call: Call;
-  private received = false;
-
-  constructor(method: ServerStreamMethod, call: Call) {
-    this.method = method;
-    this.call = call;
-  }
-
-  message(bytes: Uint8Array): void {
-    if (this.received) return;
-    this.received = true;
-    const request = decodeRequest(this.method.request, bytes, "grpc: failed to unmarshal the received message");
-    void sendResponses(this.method.response, this.call, () => this.method.handler(request, this.call));
-  }
-
-  end(where: "between messages" | "within a message"): void {
-    if (this.received) return;
-    const noRequest = "cardinality violation: received no request message from non-client-streaming RPC";
-    const message = where === "within a message" ? "unexpected EOF" : noRequest;
-    this.call.fail(new WireError({ code: Code.INTERNAL, message }));
-  }
-
-  abort(): void {
-    // The handler observes the call's abort signal; there is nothing else to stop.
   }
 }
 
@@ -129,7 +110,7 @@ class DuplexReceiver implements Receiver {
   }
 
   message(bytes: Uint8Array): void {
-    this.requests.push(decodeRequest(this.method.request, bytes, "grpc: failed to unmarshal the received message"));
+    this.requests.push(decodeRequest(this.method.request, bytes, streamDecodeFailure));
   }
 
   end(where: "between messages" | "within a message"): void {
@@ -147,8 +128,7 @@ async function sendResponses(codec: Codec<unknown>, call: Call, start: () => Asy
   const done = call.trackHandler();
   try {
     for await (const response of start()) {
-      const writable = response instanceof Encoded ? call.sendEncoded(response.chunks) : call.send(codec, response);
-      if (!writable) await call.drained();
+      if (!call.send(codec, response)) await call.drained();
       if (call.finished) return;
     }
     call.finish(okStatus);

@@ -22,7 +22,7 @@ import type { Stream, StreamListener } from "../../http2/stream.js";
 import type { Clock } from "../../runtime/clock.js";
 import type { Logger } from "../../runtime/logger.js";
 import type { ConnectionLoad } from "./connection-memory-limits.js";
-import type { CallContext } from "./handler-types.js";
+import { type CallContext, Encoded } from "./handler-types.js";
 import type { CallMetrics, MethodCounts } from "./metrics.js";
 import type { Method } from "./types.js";
 
@@ -94,14 +94,11 @@ export class Call implements CallContext, StreamListener {
     this.incoming = incoming;
     this.host = host;
     this.method = method;
-    const counts = host.metrics.of(method);
+    const counts = host.options.metrics.of(method);
     this.counts = counts;
     const encoding = incoming.headers["grpc-encoding"];
-    this.reader = new MessageReader({
-      encoding: typeof encoding === "string" ? encoding : undefined,
-      bytesMax: host.messageBytesMax,
-    });
-    this.startedMs = counts.handlingSeconds === undefined ? 0 : host.clock.monotonicMs();
+    this.reader = new MessageReader({ encoding, bytesMax: host.options.messageBytesMax });
+    this.startedMs = counts.handlingSeconds === undefined ? 0 : host.options.clock.monotonicMs();
     counts.started += 1;
     host.callStarted(this);
   }
@@ -194,20 +191,11 @@ export class Call implements CallContext, StreamListener {
   }
 
   /** Sends one message of a stream. Returns false under backpressure: await {@link drained} before sending the next. */
-  send<Message>(codec: Codec<Message>, message: Message): boolean {
+  send<Message>(codec: Codec<Message>, message: Message | Encoded): boolean {
     if (this.gone) return true;
     const frame = this.frame(codec, message);
     this.respond();
-    return this.incoming.stream.write(frame, this.trackResponse(frame));
-  }
-
-  /** {@link send} for a message that is already encoded. */
-  sendEncoded(chunks: readonly Uint8Array[]): boolean {
-    if (this.gone) return true;
-    const frame = frameChunks(chunks);
-    this.count(frame.reduce((sum, { length }) => sum + length, 0));
-    this.respond();
-    return frame.map((chunk) => this.incoming.stream.write(chunk, this.trackResponse(chunk))).at(-1) ?? true;
+    return this.write(frame);
   }
 
   /** Resolves when more can be sent or the call has ended. */
@@ -219,26 +207,13 @@ export class Call implements CallContext, StreamListener {
   }
 
   /** Sends the single response and ends the call with OK. */
-  finishWith<Message>(codec: Codec<Message>, message: Message): void {
+  finishWith<Message>(codec: Codec<Message>, message: Message | Encoded): void {
     if (this.gone) return; // The call is counted as cancelled when its stream closes.
     const frame = this.frame(codec, message);
     this.respond();
     this.settle(okStatus);
-    const { stream } = this.incoming;
-    stream.write(frame, this.trackResponse(frame));
-    stream.end(statusFields(okStatus));
-  }
-
-  /** {@link finishWith} for a message that is already encoded. */
-  finishWithEncoded(chunks: readonly Uint8Array[]): void {
-    if (this.gone) return;
-    const frame = frameChunks(chunks);
-    this.count(frame.reduce((sum, { length }) => sum + length, 0));
-    this.respond();
-    this.settle(okStatus);
-    const { stream } = this.incoming;
-    for (const chunk of frame) stream.write(chunk, this.trackResponse(chunk));
-    stream.end(statusFields(okStatus));
+    this.write(frame);
+    this.incoming.stream.end(statusFields(okStatus));
   }
 
   /** Ends the call with a status. Does nothing if the call has already ended. */
@@ -253,8 +228,8 @@ export class Call implements CallContext, StreamListener {
   /** Ends the call with an error. A WireError is sent unchanged; any other error is a server bug and becomes UNKNOWN. */
   fail(error: unknown): void {
     if (error instanceof WireError) return this.finish(error);
-    if (error instanceof InvariantError) this.host.onFatal(error);
-    this.host.logger.error("gRPC call failed with an unexpected error", {
+    if (error instanceof InvariantError) this.host.options.onFatal(error);
+    this.host.options.logger.error("gRPC call failed with an unexpected error", {
       ...this.counts.labels,
       error: describe(error),
     });
@@ -270,7 +245,8 @@ export class Call implements CallContext, StreamListener {
 
   resetIfUnread(idleMs: number): boolean {
     const { stream } = this.incoming;
-    if (this.gone || !stream.hasBackpressure || this.host.clock.monotonicMs() - this.movedMs < idleMs) return false;
+    if (this.gone || !stream.hasBackpressure || this.host.options.clock.monotonicMs() - this.movedMs < idleMs)
+      return false;
     // etcd's clients resume a watch after this code.
     stream.reset(errorCode.internalError);
     return true;
@@ -304,14 +280,14 @@ export class Call implements CallContext, StreamListener {
     try {
       for (let bytes = reader.next(); bytes !== undefined; bytes = this.isPaused ? undefined : reader.next()) {
         this.counts.received += 1;
-        this.host.metrics.receivedBytes.inc(bytes.length);
+        this.host.options.metrics.receivedBytes.inc(bytes.length);
         this.receiver?.message(bytes);
         if (this.hasEnded) return;
       }
       reader.detach();
       this.setChargedBytes(this.waitingBytes + reader.bufferedBytes);
     } catch (error) {
-      this.host.metrics.countReceiveFailure(this.method);
+      this.host.options.metrics.countReceiveFailure(this.method);
       this.fail(error);
       this.notifyAborted(error instanceof WireError ? error : unknownStatus(error));
     }
@@ -327,9 +303,9 @@ export class Call implements CallContext, StreamListener {
   private trackResponse({ length }: Uint8Array): (() => void) | undefined {
     if (length < largeResponseBytes) return undefined;
     this.host.load.chargeResponse(length);
-    this.movedMs = this.host.clock.monotonicMs();
+    this.movedMs = this.host.options.clock.monotonicMs();
     return () => {
-      this.movedMs = this.host.clock.monotonicMs();
+      this.movedMs = this.host.options.clock.monotonicMs();
       this.host.load.releaseResponse(length);
     };
   }
@@ -351,20 +327,24 @@ export class Call implements CallContext, StreamListener {
     this.setChargedBytes(0); // Releasing bytes cannot throw.
     const { handled, handlingSeconds } = this.counts;
     handled[wireStatus.code] = (handled[wireStatus.code] ?? 0) + 1;
-    handlingSeconds?.observe((this.host.clock.monotonicMs() - this.startedMs) / 1000);
+    handlingSeconds?.observe((this.host.options.clock.monotonicMs() - this.startedMs) / 1000);
     this.host.callEnded(this);
     if (this.wasDequeued) this.host.load.next();
   }
 
-  private frame<Message>(codec: Codec<Message>, message: Message): Uint8Array {
-    const frame = encodeFrame(codec, message);
-    this.count(frame.length);
+  /** Returns the chunks of a message's frame, and counts the message as sent. */
+  private frame<Message>(codec: Codec<Message>, message: Message | Encoded): readonly Uint8Array[] {
+    const frame = message instanceof Encoded ? frameChunks(message.chunks) : [encodeFrame(codec, message)];
+    this.counts.sent += 1;
+    this.host.options.metrics.sentBytes.inc(frame.reduce((sum, { length }) => sum + length, 0) - frameHeaderBytes);
     return frame;
   }
 
-  private count(frameBytes: number): void {
-    this.counts.sent += 1;
-    this.host.metrics.sentBytes.inc(frameBytes - frameHeaderBytes);
+  /** Returns false under backpressure. */
+  private write(frame: readonly Uint8Array[]): boolean {
+    let isWritable = true;
+    for (const chunk of frame) isWritable = this.incoming.stream.write(chunk, this.trackResponse(chunk));
+    return isWritable;
   }
 
   private startDeadline(timeoutMs: number): void {
@@ -372,7 +352,7 @@ export class Call implements CallContext, StreamListener {
     // The deadline expired before any work started, so a retry is safe.
     if (timeoutMs <= 0) return this.abort(status.ContextDeadlineExceeded);
     const endMs = timeoutMs + graceMs(timeoutMs);
-    this.cancelDeadline = this.host.clock.after(endMs, () => this.abort(status.ContextDeadlineExceeded));
+    this.cancelDeadline = this.host.options.clock.after(endMs, () => this.abort(status.ContextDeadlineExceeded));
   }
 
   private notifyAborted(wireStatus: WireStatus): void {
@@ -390,19 +370,24 @@ function describe(error: unknown): string {
   return isError(error) ? (error.stack ?? error.message) : String(error);
 }
 
-/** The parts of the server and the connection that a call depends on. */
-export interface CallHost {
+/** The parts of the server that a call depends on. */
+export interface CallSettings {
   readonly clock: Clock;
   readonly logger: Logger;
   readonly metrics: CallMetrics;
   /** Maximum size of a request message. */
   readonly messageBytesMax: number;
+  /** Called when an invariant is violated. The process must exit. */
+  readonly onFatal: (error: unknown) => void;
+}
+
+/** The connection that a call belongs to. */
+export interface CallHost {
+  readonly options: CallSettings;
   readonly remote: string;
   readonly certificateName: string | undefined;
   /** Memory accounting for the connection's calls. */
   readonly load: ConnectionLoad;
   callStarted(call: Call): void;
   callEnded(call: Call): void;
-  /** Called when an invariant is violated. The process must exit. */
-  onFatal(error: unknown): void;
 }

@@ -29,7 +29,7 @@ export interface DuplexMethod<Request = unknown, Response = unknown> extends Met
 export type Method = UnaryMethod | ServerStreamMethod | DuplexMethod;
 
 /** A generated method definition with its path. */
-interface Definition<Request, Response> {
+export interface Definition<Request, Response> {
   readonly path: string;
   readonly requestType: Codec<Request>;
   readonly responseType: Codec<Response>;

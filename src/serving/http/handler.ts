@@ -6,7 +6,14 @@ import { litecdVersion } from "../../base/versions.js";
 import type { Logger } from "../../runtime/logger.js";
 import { openFilesMax } from "../../runtime/os-integration.js";
 import type { Metrics } from "../metrics/definitions.js";
-import { type CheckKind, checksByKind, type HttpHealth, healthVerdict, runChecks } from "./health-checks.js";
+import {
+  type Check,
+  type CheckKind,
+  checksByKind,
+  type HttpHealth,
+  healthVerdict,
+  runChecks,
+} from "./health-checks.js";
 import { errorReply, jsonReply, methodNotAllowed, notFound, type Reply, send, textReply } from "./reply.js";
 
 /** The versions reported by /version. They have the form x.y.z without a suffix, because clients parse them. */
@@ -97,7 +104,7 @@ function route(endpoints: Routing["endpoints"], request: EndpointRequest): Promi
 /** Returns the metrics and health endpoints. */
 function monitoringEndpoints(options: HttpHandlerOptions): [string, Endpoint][] {
   return [
-    ["/metrics", () => metricsReply(options)],
+    ["/metrics", () => metricsReply(options.metrics)],
     ["/health", onlyGet((request) => healthReply(request, options))],
     ...checkEndpoints("livez", options),
     ...checkEndpoints("readyz", options),
@@ -117,7 +124,7 @@ export function onlyGet(endpoint: Endpoint): Endpoint {
   return (request) => (request.method === "GET" ? endpoint(request) : methodNotAllowed);
 }
 
-async function metricsReply({ metrics }: HttpHandlerOptions): Promise<Reply> {
+export async function metricsReply(metrics: Pick<Metrics, "all">): Promise<Reply> {
   // Load the metrics library on the first scrape rather than at startup.
   const { renderMetrics } = await import("../metrics/prometheus-text.js");
   const type = { "Content-Type": "text/plain; version=0.0.4; charset=utf-8" };
@@ -154,26 +161,23 @@ async function healthReply(
 
 /** /livez and /readyz run all of their checks; /livez/<check> and /readyz/<check> run a single check. */
 function checkEndpoints(kind: CheckKind, options: HttpHandlerOptions): [string, Endpoint][] {
-  const single = checksByKind[kind].map(({ name }): [string, Endpoint] => [
-    `/${kind}/${name}`,
-    onlyGet((request) => checkReply(kind, { request, names: [name] }, options)),
-  ]);
-  const names = checksByKind[kind].map((check) => check.name);
-  return [[`/${kind}`, onlyGet((request) => checkReply(kind, { request, names }, options))], ...single];
-}
-
-interface CheckRequest {
-  readonly request: EndpointRequest;
-  readonly names: readonly string[];
+  const all = checksByKind[kind];
+  const endpoint = (checks: readonly Check[]): Endpoint =>
+    onlyGet((request) => checkReply(kind, checks, request, options));
+  return [
+    [`/${kind}`, endpoint(all)],
+    ...all.map((check): [string, Endpoint] => [`/${kind}/${check.name}`, endpoint([check])]),
+  ];
 }
 
 async function checkReply(
   kind: CheckKind,
-  { request, names }: CheckRequest,
+  offered: readonly Check[],
+  request: EndpointRequest,
   options: HttpHandlerOptions,
 ): Promise<Reply> {
   const excluded = request.query.getAll("exclude");
-  const checks = checksByKind[kind].filter(({ name }) => names.includes(name) && !excluded.includes(name));
+  const checks = offered.filter(({ name }) => !excluded.includes(name));
   const results = await runChecks(options.health, { kind, checks, signal: request.signal }, options.metrics);
   const lines = results.map(({ name, verdict }) =>
     verdict === undefined ? `[+]${name} ok\n` : `[-]${name} failed: ${verdict}\n`,

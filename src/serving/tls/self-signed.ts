@@ -86,10 +86,6 @@ async function makePair({ hosts, validityYears }: SelfSignedOptions) {
   const pkcs8 = await webcrypto.subtle.exportKey("pkcs8", keys.privateKey);
   return {
     cert: `${certificate.toString("pem")}\n`,
-    key: pem("PRIVATE KEY", Buffer.from(pkcs8).toString("base64")),
+    key: `${x509.PemConverter.encode(pkcs8, "PRIVATE KEY")}\n`,
   };
-}
-
-function pem(label: string, base64: string): string {
-  return `-----BEGIN ${label}-----\n${base64.replace(/.{1,64}/g, "$&\n")}-----END ${label}-----\n`;
 }
