@@ -4,20 +4,22 @@
  */
 import type * as election from "../../../proto/gen/etcd/election.js";
 import { Event_EventType } from "../../../proto/gen/etcd/kv.js";
-import { RangeRequest, type RequestOp } from "../../../proto/gen/etcd/rpc.js";
+import type { RequestOp } from "../../../proto/gen/etcd/rpc.js";
 import { status, WireError } from "../../../proto/status.js";
 import { prefixEnd } from "../../base/keys/keys.js";
 import type { CallContext } from "../../serving/grpc/handler-types.js";
 import {
+  assertKeyExists,
   enqueue,
   ensureLease,
   type LockDependencies,
   leaveQueue,
-  plainPut,
+  putOp,
   type QueueEntry,
   queuePrefix,
   readOldestKey,
   runIfHeld,
+  waitForEvent,
   waitForOlderKeys,
   watchEvents,
   withWrappedErrors,
@@ -46,7 +48,7 @@ async function campaign(
   try {
     const header = await ensureValue(deps, entry, { lease, value }, context);
     await waitForOlderKeys(deps, queuePrefix(name), entry, context);
-    await assertKeyExists(deps, entry, context);
+    await assertKeyExists(deps, entry, status.ElectionNotLeader, context);
     return { header, leader: { name, key: entry.key, rev: entry.createRevision, lease } };
   } catch (error) {
     if (context.signal.aborted) await leaveQueue(deps, entry, context);
@@ -65,12 +67,6 @@ async function ensureValue(
   const { held, header } = await runIfHeld(deps, entry, putOp(entry.key, wanted), context);
   if (!held) throw new WireError(status.ElectionNotLeader);
   return header;
-}
-
-/** Checks that the candidate's key still exists: its lease may have expired during the wait. */
-async function assertKeyExists(deps: LockDependencies, entry: QueueEntry, context: CallContext): Promise<void> {
-  const { kvs } = await deps.kv.range(RangeRequest.create({ key: entry.key }), context);
-  if (kvs[0]?.createRevision !== entry.createRevision) throw new WireError(status.ElectionNotLeader);
 }
 
 async function proclaim(
@@ -121,7 +117,8 @@ async function* observe(
       const { kv, header } = await readOldestKey(deps, prefix, context);
       const startRevision = header.revision + 1n;
       if (kv === undefined) {
-        await waitForPut(deps, prefix, startRevision, context);
+        const watched = { key: prefix, rangeEnd: prefixEnd(prefix), startRevision };
+        await waitForEvent(deps, watched, Event_EventType.PUT, context);
         continue;
       }
       yield { header, kv };
@@ -137,18 +134,4 @@ async function* observe(
   } catch (error) {
     throw wrapError(error, context);
   }
-}
-
-async function waitForPut(
-  deps: LockDependencies,
-  prefix: Uint8Array,
-  startRevision: bigint,
-  context: CallContext,
-): Promise<void> {
-  const watched = { key: prefix, rangeEnd: prefixEnd(prefix), startRevision };
-  for await (const event of watchEvents(deps, watched, context)) if (event.type === Event_EventType.PUT) return;
-}
-
-function putOp(key: Uint8Array, { lease, value }: { readonly lease: bigint; readonly value: Uint8Array }): RequestOp {
-  return { request: { $case: "requestPut", value: { ...plainPut, key, lease, value } } };
 }

@@ -8,6 +8,7 @@ import type { LockRequest, LockResponse } from "../../../proto/gen/etcd/lock.js"
 import {
   Compare,
   Compare_CompareTarget,
+  PutRequest,
   RangeRequest,
   RangeRequest_SortOrder,
   RangeRequest_SortTarget,
@@ -15,7 +16,7 @@ import {
   type ResponseHeader,
   type TxnResponse,
 } from "../../../proto/gen/etcd/rpc.js";
-import { Code, status, WireError } from "../../../proto/status.js";
+import { Code, status, WireError, type WireStatus } from "../../../proto/status.js";
 import { abortError } from "../../base/async/cancellation.js";
 import { invariant } from "../../base/invariant.js";
 import { prefixEnd, rangeToInterval } from "../../base/keys/keys.js";
@@ -45,14 +46,19 @@ async function lock(deps: LockDependencies, request: LockRequest, context: CallC
     await leaveQueue(deps, entry, context);
     throw error;
   }
-  return confirmLock(deps, entry, context);
+  return { header: await assertKeyExists(deps, entry, status.MutexSessionExpired, context), key: entry.key };
 }
 
-/** Checks that the caller's key still exists. If the lease expired during the wait, the key is gone and the lock is not held. */
-async function confirmLock(deps: LockDependencies, entry: QueueEntry, context: CallContext): Promise<LockResponse> {
+/** Throws `lost` if the caller's key is gone, as when its lease expired during the wait. Returns the header of the read. */
+export async function assertKeyExists(
+  deps: LockDependencies,
+  entry: QueueEntry,
+  lost: WireStatus,
+  context: CallContext,
+): Promise<ResponseHeader | undefined> {
   const { header, kvs } = await deps.kv.range(RangeRequest.create({ key: entry.key }), context);
-  if (kvs[0]?.createRevision !== entry.createRevision) throw new WireError(status.MutexSessionExpired);
-  return { header, key: entry.key };
+  if (kvs[0]?.createRevision !== entry.createRevision) throw new WireError(lost);
+  return header;
 }
 
 /** Deletes the key of a caller that stopped waiting. Ignores the caller's signal, which may already be aborted. */
@@ -139,7 +145,7 @@ export async function enqueue(
   const response = await kv.txn(
     {
       compare: [createRevisionIs(key, 0n)],
-      success: [{ request: { $case: "requestPut", value: { ...plainPut, key, lease, value } } }, queue],
+      success: [putOp(key, { lease, value }), queue],
       failure: [{ request: { $case: "requestRange", value: RangeRequest.create({ key }) } }, queue],
     },
     context,
@@ -150,7 +156,9 @@ export async function enqueue(
   return { key, createRevision, header, found, oldestCreateRevision: firstKeyValue(response, 1)?.createRevision };
 }
 
-export const plainPut = { prevKv: false, ignoreValue: false, ignoreLease: false };
+export function putOp(key: Uint8Array, { lease, value }: Pick<Candidate, "lease" | "value">): RequestOp {
+  return { request: { $case: "requestPut", value: PutRequest.create({ key, lease, value }) } };
+}
 
 /** Returns a compare that succeeds if the key has this create revision. */
 function createRevisionIs(key: Uint8Array, createRevision: bigint): Compare {
@@ -198,7 +206,8 @@ export async function waitForOlderKeys(
     const response = await deps.kv.range(request, context);
     const before = response.kvs[0];
     if (before === undefined) return;
-    await waitForDelete(deps, before.key, getHeader(response).revision, context);
+    const watched = { key: before.key, rangeEnd: new Uint8Array(), startRevision: getHeader(response).revision + 1n };
+    await waitForEvent(deps, watched, Event_EventType.DELETE, context);
   }
 }
 
@@ -242,14 +251,14 @@ export async function* watchEvents(
   }
 }
 
-async function waitForDelete(
+/** Resolves at the first event of this type, or when {@link watchEvents} ends. */
+export async function waitForEvent(
   deps: LockDependencies,
-  key: Uint8Array,
-  revision: bigint,
+  watched: WatchedRange,
+  type: Event_EventType,
   context: CallContext,
 ): Promise<void> {
-  const watched = { key, rangeEnd: new Uint8Array(), startRevision: revision + 1n };
-  for await (const event of watchEvents(deps, watched, context)) if (event.type === Event_EventType.DELETE) return;
+  for await (const event of watchEvents(deps, watched, context)) if (event.type === type) return;
 }
 
 function rangeByCreateRevision(prefix: Uint8Array, sortOrder: RangeRequest_SortOrder): RangeRequest {

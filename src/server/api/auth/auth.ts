@@ -23,14 +23,6 @@ import { passwordBytesMax } from "./passwords.js";
 import type { Identity } from "./tokens.js";
 
 export function createAuth(deps: GuardedDependencies): AuthHandlers {
-  return { ...createAuthControl(deps), ...createUsers(deps), ...createRoles(deps) };
-}
-
-type AuthControlHandlers = Pick<AuthHandlers, "authEnable" | "authDisable" | "authStatus" | "authenticate">;
-type UserHandlers = Pick<AuthHandlers, Extract<keyof AuthHandlers, `user${string}`>>;
-type RoleHandlers = Pick<AuthHandlers, Extract<keyof AuthHandlers, `role${string}`>>;
-
-function createAuthControl(deps: GuardedDependencies): AuthControlHandlers {
   return {
     authEnable: (value, context) => proposeAuthChange(deps, { $case: "enable", value }, context),
     authDisable: (value, context) => proposeAuthChange(deps, { $case: "disable", value }, context),
@@ -39,11 +31,7 @@ function createAuthControl(deps: GuardedDependencies): AuthControlHandlers {
       return { header, enabled: auth.enabled, authRevision: BigInt(auth.revision) };
     },
     authenticate: (request, context) => authenticate(deps, request, context),
-  };
-}
 
-function createUsers(deps: GuardedDependencies): UserHandlers {
-  return {
     userAdd: (request, context) => userAdd(deps, request, context),
     userGet: async ({ name }, context) => {
       const { auth, caller, header } = await readAuthState(deps, context);
@@ -61,11 +49,7 @@ function createUsers(deps: GuardedDependencies): UserHandlers {
     userChangePassword: (request, context) => userChangePassword(deps, request, context),
     userGrantRole: (value, context) => proposeAuthChange(deps, { $case: "userGrantRole", value }, context),
     userRevokeRole: (value, context) => proposeAuthChange(deps, { $case: "userRevokeRole", value }, context),
-  };
-}
 
-function createRoles(deps: GuardedDependencies): RoleHandlers {
-  return {
     roleAdd: (value, context) => proposeAuthChange(deps, { $case: "roleAdd", value }, context),
     roleGet: async ({ role: name }, context) => {
       const { auth, caller, header } = await readAuthState(deps, context);
