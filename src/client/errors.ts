@@ -106,6 +106,16 @@ export class EtcdError extends Error {
   }
 }
 
+/**
+ * Returns an error's fields, for building a variant of that error.
+ *
+ * @internal
+ */
+export function errorFacts(error: EtcdError): EtcdErrorFacts {
+  const { code, grpcStatus, outcome, endpoint, attempts, retryable, serverMessage, cause } = error;
+  return { code, grpcStatus, outcome, endpoint, attempts, retryable, serverMessage, cause };
+}
+
 /** The request needs history that has been compacted. */
 export class CompactedError extends EtcdError {
   override readonly name = "CompactedError";

@@ -1,7 +1,7 @@
 /** Client options and their defaults. See `calls/options.ts` for per-call options. */
 import { type Bytes, describeType } from "./bytes.js";
 import { type SrvResolver, splitEndpoints } from "./transport/endpoint-urls.js";
-import type { GrpcInterceptor, LogEntry, TlsOptions, Transport } from "./transport/transport.js";
+import type { ConnectionSettings, GrpcInterceptor, LogEntry, TlsOptions, Transport } from "./transport/transport.js";
 
 /**
  * The policy for routing calls to endpoints.
@@ -113,9 +113,8 @@ export interface ClientOptions {
 }
 
 /** Client options with all defaults applied. */
-export interface Settings {
+export interface Settings extends Omit<ConnectionSettings, "onConnection"> {
   readonly endpoints: readonly string[];
-  readonly tls: TlsOptions | undefined;
   readonly auth: PasswordAuth | TokenAuth | undefined;
   readonly routing: Routing;
   readonly syncIntervalMs: number | undefined;
@@ -124,14 +123,8 @@ export interface Settings {
   readonly timeoutMs: number;
   /** True if `timeoutMs` was not set, in which case a call's deadline is extended while data is being transferred. */
   readonly hasDefaultTimeout: boolean;
-  readonly connectTimeoutMs: number;
-  readonly keepAlive: { readonly timeMs: number; readonly timeoutMs: number } | false;
   readonly retry: RetryPolicy;
-  readonly requestBytesMax: number;
-  readonly responseBytesMax: number | undefined;
   readonly clock: MonotonicClock;
-  readonly interceptors: readonly GrpcInterceptor[];
-  readonly log: (entry: LogEntry) => void;
 }
 
 /** The default endpoint of etcdctl. */

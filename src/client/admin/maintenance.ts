@@ -9,7 +9,7 @@ import type { Bytes } from "../bytes.js";
 import type { CallOptions } from "../calls/options.js";
 import { alarmAs, maintenanceMethods, streamMethods } from "../calls/rpc-table.js";
 import type { Calls } from "../calls/send-rpc.js";
-import { isEtcdError, SnapshotError } from "../errors.js";
+import { errorFacts, isEtcdError, SnapshotError } from "../errors.js";
 import { withJson } from "../json/json-form.js";
 import { copyBytes, toHeader, toRevision, toSafeNumber } from "../kv/convert.js";
 import type { RevisionInput } from "../kv/key-value.js";
@@ -208,13 +208,8 @@ export async function* verifiedSnapshot(
 /** Wraps the error of an interrupted download in a SnapshotError. If no data was received, returns the error unchanged. */
 function interruptedError(error: unknown, receivedBytes: number): unknown {
   if (!isEtcdError(error) || receivedBytes === 0) return error;
-  const { code, grpcStatus, endpoint, attempts, retryable, serverMessage } = error;
-  const details = { code, grpcStatus, endpoint, attempts, retryable, serverMessage, cause: error };
-  return new SnapshotError(
-    `the snapshot download was interrupted after ${receivedBytes} bytes: ${error.message}`,
-    receivedBytes,
-    details,
-  );
+  const message = `the snapshot download was interrupted after ${receivedBytes} bytes: ${error.message}`;
+  return new SnapshotError(message, receivedBytes, { ...errorFacts(error), cause: error });
 }
 
 function corruptSnapshotError(receivedBytes: number): SnapshotError {

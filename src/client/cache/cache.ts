@@ -109,7 +109,7 @@ class RangeCache<V> implements Cache<V> {
       this.closer.abort();
       throw error;
     }
-    if (signal !== undefined) this.unlisten = onAbort(signal, () => this.stop());
+    if (signal !== undefined) this.unlisten = onAbort(signal, () => this.closer.abort());
     this.running = this.run();
   }
 
@@ -161,16 +161,12 @@ class RangeCache<V> implements Cache<V> {
   }
 
   async close(): Promise<void> {
-    this.stop();
+    this.closer.abort();
     await this.running;
   }
 
   async [Symbol.asyncDispose](): Promise<void> {
     await this.close();
-  }
-
-  private stop(): void {
-    this.closer.abort();
   }
 
   /** Runs until the cache is closed. Never rejects: an error is stored in `failure` and passed on to readers. */
@@ -185,7 +181,7 @@ class RangeCache<V> implements Cache<V> {
     this.closer.abort();
     this.feed.end(this.endError());
     const { failure } = this;
-    for (const subscription of this.subscriptions) subscription.end(failure === undefined ? "end" : { error: failure });
+    for (const subscription of this.subscriptions) subscription.end(failure);
   }
 
   /** Returns an iterator over the changes. Subscribes immediately, so no change is missed if the caller starts iterating later. */
@@ -195,14 +191,13 @@ class RangeCache<V> implements Cache<V> {
     if (options.initial === "state") subscription.begin(this.asPuts(range));
     this.subscriptions.add(subscription);
     const { signal } = options;
-    const onAborted = (): void =>
-      subscription.end({ error: aborted("cache.watch(): aborted by the caller", signal?.reason) });
+    const onAborted = (): void => subscription.end(aborted("cache.watch(): aborted by the caller", signal?.reason));
     const unlisten = signal === undefined ? undefined : onAbort(signal, onAborted);
     const unsubscribe = (): void => {
       unlisten?.();
       this.subscriptions.delete(subscription);
       // End the subscription first, because a pending `next()` would otherwise block `return()`.
-      subscription.end("end");
+      subscription.end();
     };
     const batches = subscription.batches(unsubscribe);
     return {
@@ -331,7 +326,7 @@ class Subscription<V> {
     if (events.length === 0) return;
     // An empty queue accepts a batch of any size.
     if (this.queuedEvents > 0 && this.queuedEvents + events.length > this.eventsMax) {
-      this.end({ error: new SlowConsumerError(batch.revision) });
+      this.end(new SlowConsumerError(batch.revision));
       return;
     }
     this.queuedEvents += events.length;
@@ -339,9 +334,9 @@ class Subscription<V> {
   }
 
   /** Ends the subscription. Batches that are already queued are still delivered. */
-  end(ending: { readonly error: unknown } | "end"): void {
-    if (ending === "end") this.queue.end();
-    else this.queue.fail(ending.error);
+  end(error?: Error): void {
+    if (error === undefined) this.queue.end();
+    else this.queue.fail(error);
   }
 
   /** Yields the batches to a single consumer, and calls `unsubscribe` when iteration ends. */

@@ -1,6 +1,13 @@
 /** Builds the errors for failed calls. Where possible, a message names the SDK method, the cause and the fix. */
 import { Code } from "../../../proto/status.js";
-import { CompactedError, EtcdError, type EtcdErrorFacts, parseOversizeError, UnsupportedError } from "../errors.js";
+import {
+  CompactedError,
+  EtcdError,
+  type EtcdErrorFacts,
+  errorFacts,
+  parseOversizeError,
+  UnsupportedError,
+} from "../errors.js";
 import type { Endpoint } from "../transport/endpoint-balancer.js";
 import type { TransportError } from "../transport/transport.js";
 import type { FailureClassification } from "./retry.js";
@@ -137,9 +144,8 @@ export function unknownMember(memberId: bigint, details: CallFacts): EtcdError {
 
 /** Returns a copy of the error with its outcome set to "unknown". Used when an earlier attempt of the call may have been applied. */
 export function asUnknown(error: EtcdError): EtcdError {
-  const { message, code, grpcStatus, endpoint, attempts, serverMessage, cause } = error;
-  const details = { grpcStatus, endpoint, attempts, serverMessage, cause, outcome: "unknown" } as const;
+  const details = { ...errorFacts(error), retryable: false, outcome: "unknown" } as const;
   return error instanceof UnsupportedError
     ? new UnsupportedError(error.method, details)
-    : new EtcdError(message, { ...details, code });
+    : new EtcdError(error.message, details);
 }

@@ -11,7 +11,7 @@ import type { Settings } from "../options.js";
 import type { ClientState, ConnectionTracker, StatusPublisher } from "../status-events.js";
 import type { Credentials } from "../transport/auth-tokens.js";
 import { type Endpoint, type Endpoints, type Preference, wrongCluster } from "../transport/endpoint-balancer.js";
-import { type MethodFacts, TransportError } from "../transport/transport.js";
+import { interrupted, type MethodFacts, TransportError } from "../transport/transport.js";
 import type { CallOptions, Target } from "./options.js";
 import { authMethods, serializableRange } from "./rpc-table.js";
 import { StoreCheck } from "./separate-stores-check.js";
@@ -211,10 +211,7 @@ export class ClientContext {
       this.highestReadRevision = header.revision;
       return;
     }
-    throw new TransportError("the member's revision is older than that of a previous read", {
-      grpcStatus: Code.UNAVAILABLE,
-      sent: true,
-    });
+    throw interrupted("the member's revision is older than that of a previous read");
   }
 
   /** Marks the endpoint as failed, so that other endpoints are preferred for a while. */

@@ -9,7 +9,7 @@
 import type { KeyValue } from "../../../proto/gen/etcd/kv.js";
 import * as rpc from "../../../proto/gen/etcd/rpc.js";
 import { sameBytes } from "../bytes.js";
-import { EtcdError, isEtcdError } from "../errors.js";
+import { EtcdError, errorFacts, isEtcdError } from "../errors.js";
 
 /** Maximum number of the key's versions to examine, newest first. */
 const changesMax = 64;
@@ -131,12 +131,8 @@ function reconstructResponse(
   const header = response.header && { ...response.header, revision: change.revision };
   const responses = request.success.map((operation) => responseTo(operation, compared, change));
   if (responses.every((each) => each !== undefined)) return { header, succeeded: true, responses };
-  const { message, code, grpcStatus, endpoint, attempts, serverMessage, cause } = ambiguousError;
-  const details = { code, grpcStatus, endpoint, attempts, serverMessage, cause };
-  throw new EtcdError(`the transaction was applied, but its results were lost: ${message}`, {
-    ...details,
-    outcome: "applied",
-  });
+  const message = `the transaction was applied, but its results were lost: ${ambiguousError.message}`;
+  throw new EtcdError(message, { ...errorFacts(ambiguousError), retryable: false, outcome: "applied" });
 }
 
 /** Reconstructs one operation's response. Returns undefined if the key's history is not enough to do so. */

@@ -6,7 +6,7 @@
  * `name/ready` again after an outage, a crash or a compaction.
  */
 import { throwIfAborted } from "../../base/stack-traces.js";
-import { cmp, formatId, isHistoryGone, type KeyRange, type KeyValue, type Kv, op, type RangeResult } from "../index.js";
+import { cmp, formatId, type KeyRange, type KeyValue, type Kv, op, type RangeResult } from "../index.js";
 import { acquire, Claim } from "./claim.js";
 import type { LockOptions, Name } from "./types.js";
 import { allUnder, checkWaitOptions, keyToString, keyUnder, type Patience, textView, WaitScope } from "./wait-scope.js";
@@ -112,15 +112,7 @@ async function admit(
 
 /** Waits until a key in the range changes. Also returns if the watched history was compacted, because a change may have been missed. */
 async function waitForChange(client: Kv, range: KeyRange, from: bigint, scope: WaitScope): Promise<void> {
-  const watch = client.watch(range, { from, signal: scope.signal });
-  try {
-    for await (const { events } of watch) if (events.length > 0) return;
-  } catch (error) {
-    throwIfAborted(scope.signal);
-    if (!isHistoryGone(error)) throw error;
-  } finally {
-    await watch.close();
-  }
+  await scope.watchUntil(client.watch(range, { from, signal: scope.signal }), (events) => events.length > 0);
 }
 
 class Party implements Entered {

@@ -390,8 +390,7 @@ class Attempt {
 
   private async fetch(range: KeyRange, revision?: bigint): Promise<RangeResult<Bytes>> {
     try {
-      const at = revision === undefined ? {} : { revision };
-      return await this.scope.call((call) => this.kv.list(range, { ...at, ...call }));
+      return await this.scope.call((call) => this.kv.list(range, { revision, ...call }));
     } catch (error) {
       this.stale ||= isEtcdError(error, "Compacted");
       throw error;

@@ -4,7 +4,7 @@
  * tracks all of them.
  */
 import { throwIfAborted } from "../../base/stack-traces.js";
-import { isHistoryGone, type Key, type KeyRange, type Kv, op, type RangeResult } from "../index.js";
+import { type Key, type KeyRange, type Kv, op, type RangeResult } from "../index.js";
 import type { Claim } from "./claim.js";
 import { keyIdentity, type WaitScope } from "./wait-scope.js";
 
@@ -66,15 +66,8 @@ async function waitForDeletes(
   const [next] = wait.older;
   const range = permits === 1 && next !== undefined ? next : wait.ahead;
   const watch = client.watch(range, { from, only: "delete", signal: scope.signal });
-  try {
-    for await (const { events } of watch) {
-      for (const event of events) if (event.type === "delete") remaining.delete(keyIdentity(event.keyBytes));
-      if (remaining.size < permits) return;
-    }
-  } catch (error) {
-    throwIfAborted(scope.signal);
-    if (!isHistoryGone(error)) throw error;
-  } finally {
-    await watch.close();
-  }
+  await scope.watchUntil(watch, (events) => {
+    for (const event of events) if (event.type === "delete") remaining.delete(keyIdentity(event.keyBytes));
+    return remaining.size < permits;
+  });
 }

@@ -7,7 +7,18 @@ import { onAbort, sleep } from "../../base/async/abort.js";
 import { timerMsMax } from "../../base/async/timers.js";
 import { optionNames } from "../../base/option-names.js";
 import { throwIfAborted } from "../../base/stack-traces.js";
-import { EtcdError, isEtcdError, type Key, type KeyRange, type Kv, keyBytes, utf8 } from "../index.js";
+import {
+  EtcdError,
+  isEtcdError,
+  isHistoryGone,
+  type Key,
+  type KeyRange,
+  type Kv,
+  keyBytes,
+  utf8,
+  type Watch,
+  type WatchEvent,
+} from "../index.js";
 import type { LockOptions, Name } from "./types.js";
 
 /** Maximum delay between retries. Each delay is a random fraction of this value. */
@@ -99,6 +110,21 @@ export class WaitScope {
     }
   }
 
+  /**
+   * Reads a watch until `isDone` returns true, and closes the watch. Also returns if the watched history is no longer available, because
+   * a change may have been missed. The watch must have been created with this scope's signal.
+   */
+  async watchUntil(watch: Watch<string>, isDone: (events: readonly WatchEvent<string>[]) => boolean): Promise<void> {
+    try {
+      for await (const { events } of watch) if (isDone(events)) return;
+    } catch (error) {
+      throwIfAborted(this.signal);
+      if (!isHistoryGone(error)) throw error;
+    } finally {
+      await watch.close();
+    }
+  }
+
   /** Sleeps for `ms`, or until the wait ends. */
   sleep(ms: number): Promise<void> {
     return sleep(ms, this.signal);
@@ -133,11 +159,7 @@ export class WaitScope {
 /** Returns `name/part`. As in Go's concurrency package, all keys of a lock, election or barrier have the prefix `name/`. */
 export function keyUnder(name: Name, part: string): Key {
   if (typeof name === "string") return `${name}/${part}`;
-  const [head, tail] = [keyBytes(name), utf8.encode(`/${part}`)];
-  const key = new Uint8Array(head.length + tail.length);
-  key.set(head);
-  key.set(tail, head.length);
-  return key;
+  return new Uint8Array(Buffer.concat([keyBytes(name), utf8.encode(`/${part}`)]));
 }
 
 /** Returns the range of all keys under `name/`. */

@@ -1,6 +1,6 @@
 /** Registers service addresses and lists a service's endpoints. */
 import { optionNames } from "../../base/option-names.js";
-import { type Kv, keepRegistered, type Lease, type Registration, type WatchEvent } from "../index.js";
+import { type Kv, keepRegistered, type Lease, type Registration } from "../index.js";
 
 /** Options of `register`. */
 export interface RegisterOptions {
@@ -156,21 +156,13 @@ export async function* endpoints(
         break;
       case "delta":
         if (step.events.length === 0) continue;
-        for (const event of step.events) applyEvent(found, event);
+        for (const event of step.events) {
+          if (event.type === "put") setEndpoint(found, event.kv.key, event.kv.value);
+          else found.delete(event.key);
+        }
         break;
     }
     yield [...found.values()].toSorted((a, b) => (a.key < b.key ? -1 : 1));
-  }
-}
-
-function applyEvent(found: Map<string, ServiceEndpoint>, event: WatchEvent<string>): void {
-  switch (event.type) {
-    case "put":
-      setEndpoint(found, event.kv.key, event.kv.value);
-      return;
-    case "delete":
-      found.delete(event.key);
-      return;
   }
 }
 

@@ -29,19 +29,9 @@ export function registerEtcdResolver(
   } = {},
 ): void {
   known.check(options, client);
-  const resolver: ResolverClass = class {
-    private readonly resolution: Resolution;
-
+  const resolver: ResolverClass = class extends Resolution {
     constructor(target: experimental.GrpcUri, listener: Listener) {
-      this.resolution = new Resolution(client, target.path, listener);
-    }
-
-    updateResolution(): void {
-      this.resolution.begin();
-    }
-
-    destroy(): void {
-      this.resolution.end();
+      super(client, target.path, listener);
     }
 
     static getDefaultAuthority({ path }: experimental.GrpcUri): string {
@@ -65,18 +55,18 @@ class Resolution {
   }
 
   /** Starts watching the service's endpoints. gRPC calls this method repeatedly, and it does nothing while the watch is running. */
-  begin(): void {
+  updateResolution(): void {
     if (this.following !== undefined) return;
     this.following = new AbortController();
     void this.follow(this.following);
   }
 
-  end(): void {
+  destroy(): void {
     this.following?.abort();
     this.following = undefined;
   }
 
-  /** Runs until `end` is called. Never rejects: a failure is reported to the channel, which retries after a backoff. */
+  /** Runs until `destroy` is called. Never rejects: a failure is reported to the channel, which retries after a backoff. */
   private async follow(following: AbortController): Promise<void> {
     const { signal } = following;
     let failure: unknown = new Error("the client is closed");

@@ -10,12 +10,12 @@ import type { ClientContext } from "../calls/client-context.js";
 import type { CallOptions } from "../calls/options.js";
 import { rangeAs, streamMethods } from "../calls/rpc-table.js";
 import type { Calls } from "../calls/send-rpc.js";
-import type { Codec } from "../codecs.js";
-import { CompactedError, EtcdError, isEtcdError } from "../errors.js";
+import { CompactedError, EtcdError, errorFacts, isEtcdError } from "../errors.js";
 import { withJson } from "../json/json-form.js";
 import { isBelowEnd, type KeyRange, wireRange } from "../ranges.js";
 import { WatchSession } from "../watch/session/resumable-session.js";
 import { rememberCount, rememberKeys } from "../watch/stream/restore-detection.js";
+import type { View } from "./conditional-writes.js";
 import { rangeRequest, toKeyValue } from "./convert.js";
 import type { KeyValue } from "./key-value.js";
 import type { ReadOptions, Scan, ScanOptions, ScanPage } from "./read-write-types.js";
@@ -63,11 +63,10 @@ async function readOnce<Response>(
     return await send(request);
   } catch (error) {
     if (!isEtcdError(error, "Compacted")) throw error;
-    const { grpcStatus, endpoint, attempts, serverMessage } = error;
     const compactRevision = await compactRevisionAt(calls, request, options);
     throw new CompactedError(
       { compactRevision, resumeRevision: request.revision },
-      { grpcStatus, endpoint, attempts, serverMessage, cause: error },
+      { ...errorFacts(error), cause: error },
     );
   }
 }
@@ -132,12 +131,7 @@ const pageKeysMaxDefault = 512;
 const withoutStream = new WeakMap<ClientContext, Set<bigint>>();
 
 /** Creates a lazy scan. Nothing is read until it is iterated, and each iteration is a separate scan. */
-export function startScan<V>(
-  view: { readonly calls: Calls; readonly codec: Codec<V> },
-  range: KeyRange,
-  options: ScanOptions,
-): Scan<V> {
-  const { calls, codec } = view;
+export function startScan<V>({ calls, codec }: View<V>, range: KeyRange, options: ScanOptions): Scan<V> {
   const pages = async function* (): AsyncGenerator<ScanPage<V>> {
     let newest: wire.KeyValue | undefined;
     let total: bigint | undefined;

@@ -4,7 +4,7 @@ import { findRevision } from "../../base/revisions/revision-at.js";
 import type { CallOptions } from "../calls/options.js";
 import { timesMethods } from "../calls/rpc-table.js";
 import type { Calls } from "../calls/send-rpc.js";
-import { isEtcdError, TimeUnknownError, UnsupportedError } from "../errors.js";
+import { errorFacts, isEtcdError, TimeUnknownError, UnsupportedError } from "../errors.js";
 import { withJson } from "../json/json-form.js";
 import { silent } from "../options.js";
 import { type KeyRange, wireRange } from "../ranges.js";
@@ -41,13 +41,8 @@ export async function resolveAtOption<Options extends ReadOptions>(calls: Calls,
   const { at, revision, ...otherOptions } = options;
   if (at === undefined) return options;
   if (revision !== undefined) throw new TypeError('the "at" and "revision" options cannot be used together');
-  const bounds: CallOptions = {
-    signal: otherOptions.signal,
-    timeoutMs: otherOptions.timeoutMs,
-    target: otherOptions.target,
-    retry: otherOptions.retry,
-  };
-  return { ...(otherOptions as Options), revision: await revisionAt(calls, at, bounds) };
+  const { signal, timeoutMs, target, retry } = otherOptions;
+  return { ...(otherOptions as Options), revision: await revisionAt(calls, at, { signal, timeoutMs, target, retry }) };
 }
 
 /** Returns timestamps and authors by revision. Omits revisions that changed no key in the range or have been compacted. */
@@ -81,12 +76,7 @@ async function explainUnsupported<Response>(response: Promise<Response>): Promis
     return await response;
   } catch (error) {
     if (!isEtcdError(error, "Unsupported")) throw error;
-    const { grpcStatus, endpoint, attempts, serverMessage } = error;
-    const details = { grpcStatus, endpoint, attempts, serverMessage, cause: error };
-    throw new UnsupportedError(
-      error.method,
-      details,
-      "this server does not record revision timestamps, which are a litecd feature",
-    );
+    const message = "this server does not record revision timestamps, which are a litecd feature";
+    throw new UnsupportedError(error.method, { ...errorFacts(error), cause: error }, message);
   }
 }

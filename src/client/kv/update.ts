@@ -7,7 +7,7 @@ import { formatCount } from "../../base/text/format-numbers.js";
 import { type Bytes, type Key, keyBytes } from "../bytes.js";
 import type { AttemptOptions } from "../calls/failover.js";
 import type { Codec } from "../codecs.js";
-import { DecodeError, EtcdError, isEtcdError } from "../errors.js";
+import { DecodeError, EtcdError, errorFacts, isEtcdError } from "../errors.js";
 import { leasesInPuts, writeWithLeases } from "../lease/leased-writes.js";
 import { TtlLease } from "../lease/put-with-ttl.js";
 import type { SpareLeases } from "../lease/spare-leases.js";
@@ -113,18 +113,8 @@ export async function update<V>(
 
 /** Adds the number of conflicts to a timeout, since they may be its cause. */
 function withContention(error: EtcdError, conflicts: number): EtcdError {
-  const { code, grpcStatus, outcome, endpoint, attempts, retryable, serverMessage, cause } = error;
   const why = `after ${formatCount(conflicts, "conflict")} with other writers of the key`;
-  return new EtcdError(`${error.message}, ${why}`, {
-    code,
-    grpcStatus,
-    outcome,
-    endpoint,
-    attempts,
-    retryable,
-    serverMessage,
-    cause,
-  });
+  return new EtcdError(`${error.message}, ${why}`, errorFacts(error));
 }
 
 /** Decodes the entry that an update starts from. Throws a DecodeError with the outcome "not-applied". */

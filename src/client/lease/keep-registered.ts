@@ -182,7 +182,7 @@ class KeyRegistration implements Registration {
 
   /** Grants a lease if necessary and puts the latest value. The put is idempotent. */
   private async register(): Promise<void> {
-    const call = this.call();
+    const call: CallOptions = { signal: this.closer.signal, timeoutMs: this.options.timeoutMs };
     if (this.held === undefined || this.held.signal.aborted) {
       this.held = await getViewInternals<Leases>(this.client).leases.grant(this.options.ttl ?? ttlDefault, call);
     }
@@ -204,11 +204,6 @@ class KeyRegistration implements Registration {
       this.held?.release();
       this.revokeFailure = { error };
     }
-  }
-
-  private call(): CallOptions {
-    const { timeoutMs } = this.options;
-    return { signal: this.closer.signal, ...(timeoutMs === undefined ? {} : { timeoutMs }) };
   }
 
   private endError(): EtcdError {

@@ -10,7 +10,7 @@ import type { AttemptOptions } from "../calls/failover.js";
 import type { CallOptions } from "../calls/options.js";
 import { grantAs, leaseMethods } from "../calls/rpc-table.js";
 import type { Calls } from "../calls/send-rpc.js";
-import { EtcdError, isEtcdError } from "../errors.js";
+import { EtcdError, errorFacts, isEtcdError } from "../errors.js";
 import { fullKey } from "../kv/namespace.js";
 import { putsIn } from "../kv/txn-puts.js";
 import type { Op } from "../kv/txn-types.js";
@@ -177,9 +177,7 @@ async function grant(
     if (!isEtcdError(error) || error.outcome === "not-applied") throw error;
     void revoke(calls, request.ID, { metadata: options.metadata });
     // The grant's outcome is unknown, but the put was never sent. Report "not-applied" to the caller.
-    const { message, code, grpcStatus, endpoint, attempts, retryable, serverMessage } = error;
-    const details = { code, grpcStatus, endpoint, attempts, retryable, serverMessage, cause: error };
-    throw new EtcdError(message, { ...details, outcome: "not-applied" });
+    throw new EtcdError(error.message, { ...errorFacts(error), cause: error, outcome: "not-applied" });
   }
 }
 

@@ -7,7 +7,6 @@
  * stream uses any member instead of waiting for an election.
  */
 import type { LeaseKeepAliveRequest, LeaseKeepAliveResponse } from "../../../proto/gen/etcd/rpc.js";
-import { Code } from "../../../proto/status.js";
 import { timerMsMax } from "../../base/async/timers.js";
 import { CallScope } from "../calls/call-deadline.js";
 import { Attempts } from "../calls/failover.js";
@@ -16,7 +15,7 @@ import type { Calls } from "../calls/send-rpc.js";
 import { EtcdError } from "../errors.js";
 import { toSafeNumber } from "../kv/convert.js";
 import type { Endpoint } from "../transport/endpoint-balancer.js";
-import { type Duplex, TransportError } from "../transport/transport.js";
+import { type Duplex, interrupted, TransportError } from "../transport/transport.js";
 
 /** Initial bounds of the renewal timeout. Within them, the timeout is a third of the TTL. See `renewalTimeoutMs` for the backoff. */
 const responseTimeoutMs = { max: 3_000, min: 500 };
@@ -151,7 +150,7 @@ export class Renewals {
             attempts = this.begin(scope);
           },
         });
-        if (outcome === "broken") throw unavailable("the server ended the keepalive stream");
+        if (outcome === "broken") throw interrupted("the server ended the keepalive stream");
       } catch (error) {
         // Report the error to the leases but keep retrying. If a lease expires first, this error becomes the cause of its LeaseLostError.
         if (error instanceof TransportError && !scope.signal.aborted)
@@ -230,7 +229,7 @@ export class Renewals {
     const waitMs = this.renewalTimeoutMs(renewal);
     renewal.timer = setTimeout(() => {
       if (stream.abandonedFor === undefined) this.timedOutStreams++;
-      stream.abandonedFor ??= unavailable(`lease renewal timed out after ${Math.round(waitMs)} ms`);
+      stream.abandonedFor ??= interrupted(`lease renewal timed out after ${Math.round(waitMs)} ms`);
       stream.duplex.cancel();
     }, waitMs);
   }
@@ -276,10 +275,6 @@ export class Renewals {
 
 function newRenewal(id: bigint, ttlMs: number, listener: RenewalListener): Renewal {
   return { id, listener, ttlMs, inFlight: false, due: false, timer: undefined };
-}
-
-function unavailable(message: string): TransportError {
-  return new TransportError(message, { grpcStatus: Code.UNAVAILABLE, sent: true });
 }
 
 function transientError({ name }: Endpoint, cause: TransportError): EtcdError {

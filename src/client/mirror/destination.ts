@@ -57,7 +57,7 @@ export class Destination {
   async position(): Promise<Position | undefined> {
     const { checkpoint: key } = this.options;
     if (key === undefined) return undefined;
-    const kv = await this.kv.get(key, this.call());
+    const kv = await this.kv.get(key, { signal: this.options.signal });
     if (kv === undefined) return undefined;
     this.modRevision = kv.modRevision;
     const found = decodeCheckpoint(kv.value);
@@ -69,7 +69,7 @@ export class Destination {
   async write(operations: readonly Op[], position: Position): Promise<void> {
     const { checkpoint: key } = this.options;
     if (key !== undefined) await this.writeWithCheckpoint(key, operations, position);
-    else if (operations.length > 0) await this.kv.txn({ then: operations }, this.call());
+    else if (operations.length > 0) await this.kv.txn({ then: operations }, { signal: this.options.signal });
   }
 
   /**
@@ -96,10 +96,10 @@ export class Destination {
           then: [...operations, put],
           else: [op.get(key)] as const,
         },
-        { ...this.call(), retry: "idempotent" },
+        { signal: this.options.signal, retry: "idempotent" },
       ),
     );
-    this.modRevision = result.succeeded ? result.header.revision : ownRevision(result, checkpoint);
+    this.modRevision = ownRevision(result, checkpoint);
     this.writtenAtMs = performance.now();
   }
 
@@ -118,11 +118,6 @@ export class Destination {
         await sleep(retryMs, signal);
       }
     }
-  }
-
-  private call(): { readonly signal?: AbortSignal } {
-    const { signal } = this.options;
-    return signal === undefined ? {} : { signal };
   }
 }
 
@@ -235,11 +230,12 @@ export async function* diffRange(
   resume: { readonly revision: bigint; readonly after: Bytes } | undefined,
 ): AsyncGenerator<DiffPage> {
   const { from, to, prefix, toPrefix, signal } = sides;
-  const call = signal === undefined ? {} : { signal };
-  const pinned = resume === undefined ? call : { ...call, revision: resume.revision };
+  const pinned = { signal, revision: resume?.revision };
   const after = resume === undefined || resume.after.length === 0 ? undefined : resume.after;
   const target = after === undefined ? undefined : toDestinationKey(after, prefix, toPrefix);
-  await using destinationCursor = new Cursor(to.scan(remainingRange(toPrefix, target), call)[Symbol.asyncIterator]());
+  await using destinationCursor = new Cursor(
+    to.scan(remainingRange(toPrefix, target), { signal })[Symbol.asyncIterator](),
+  );
   let revision = 0n;
   for await (const page of from.scan(remainingRange(prefix, after), pinned).pages()) {
     revision = page.revision;

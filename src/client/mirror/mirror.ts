@@ -24,6 +24,7 @@ import {
   diffRange,
   type KeyDiff,
   type Position,
+  remainingRange,
   type Sides,
   toDestinationKey,
   valueDigest,
@@ -93,7 +94,7 @@ async function identifySource(
   signal?: AbortSignal,
 ): Promise<{ readonly of: string; readonly revision: bigint }> {
   const key = prefixes[0]?.length === 0 ? "\0" : (prefixes[0] ?? "\0");
-  const { header } = await source.list(key, { keysOnly: true, ...(signal === undefined ? {} : { signal }) });
+  const { header } = await source.list(key, { keysOnly: true, signal });
   const names = [formatId(header.clusterId), ...prefixes.map((prefix) => Buffer.from(prefix).toString("hex"))];
   return { of: names.join("/"), revision: header.revision };
 }
@@ -158,7 +159,7 @@ class Mirror {
     if (last === undefined) return true;
     const { from, signal } = this.sides;
     try {
-      const kv = await from.get(last.key, { revision: last.revision, ...(signal === undefined ? {} : { signal }) });
+      const kv = await from.get(last.key, { revision: last.revision, signal });
       return kv?.modRevision === last.revision && valueDigest(kv.value) === last.digest;
     } catch (error) {
       if (isEtcdError(error, "Compacted")) return true;
@@ -195,16 +196,12 @@ class Mirror {
   private async *follow({ revision }: Position): AsyncGenerator<MirrorProgress, void, undefined> {
     const { maxDisconnectedMs } = this.options;
     const { from, prefix, signal } = this.sides;
-    await using watch = from.watch(prefix.length === 0 ? { all: true } : { prefix }, {
-      from: revision + 1n,
-      progress: true,
-      ...(signal === undefined ? {} : { signal }),
-      ...(maxDisconnectedMs === undefined ? {} : { maxDisconnectedMs }),
-    });
+    const range = remainingRange(prefix, undefined);
+    await using watch = from.watch(range, { from: revision + 1n, progress: true, signal, maxDisconnectedMs });
     for await (const batch of watch) {
-      for (const events of byRevision(batch.events)) {
-        for (const step of this.split(events)) await this.write(step);
-        yield this.progress("follow", groupRevision(events));
+      for (const [eventsRevision, events] of byRevision(batch.events)) {
+        for (const step of this.split(eventsRevision, events)) await this.write(step);
+        yield this.progress("follow", eventsRevision);
       }
       if (batch.events.length > 0) continue;
       await this.destination.checkpointIfDue({ revision: batch.revision, last: this.last });
@@ -240,8 +237,7 @@ class Mirror {
   }
 
   /** Yields the transactions that apply one revision's events. There are several only if the events exceed the transaction limits. */
-  private *split(events: readonly WatchEvent<Bytes>[]): Generator<Step> {
-    const revision = groupRevision(events);
+  private *split(revision: bigint, events: readonly WatchEvent<Bytes>[]): Generator<Step> {
     const batch = new Batch(this.options);
     for (const event of events) {
       const operation = this.eventToOperation(event);
@@ -325,9 +321,9 @@ function estimateSizeBytes(operation: Op): number {
   const frameBytes = 24;
   switch (operation.kind) {
     case "put":
-      return frameBytes + byteLength(operation.key) + byteLength(operation.value ?? "");
+      return frameBytes + Buffer.byteLength(operation.key) + Buffer.byteLength(operation.value ?? "");
     case "delete":
-      return frameBytes + (isKey(operation.range) ? byteLength(operation.range) : 0);
+      return frameBytes + (isKey(operation.range) ? Buffer.byteLength(operation.range) : 0);
     case "range":
     case "txn":
       return frameBytes;
@@ -338,19 +334,9 @@ function isKey(range: KeyRange): range is Key {
   return typeof range === "string" || range instanceof Uint8Array;
 }
 
-function byteLength(key: Key): number {
-  return typeof key === "string" ? Buffer.byteLength(key) : key.length;
-}
-
 /** Returns the position only if its initial copy is incomplete. */
 function unfinished(position: Position | undefined): Position | undefined {
   return position?.after === undefined ? undefined : position;
-}
-
-function groupRevision(events: readonly WatchEvent<Bytes>[]): bigint {
-  const [first] = events;
-  if (first === undefined) throw new RangeError("a revision must have at least one event");
-  return eventRevision(first);
 }
 
 function lastPut(events: readonly WatchEvent<Bytes>[]): CopiedPut | undefined {
@@ -361,13 +347,12 @@ function lastPut(events: readonly WatchEvent<Bytes>[]): CopiedPut | undefined {
 }
 
 /** Groups events by revision. The input must be sorted by revision. */
-function byRevision(events: readonly WatchEvent<Bytes>[]): WatchEvent<Bytes>[][] {
-  const groups: WatchEvent<Bytes>[][] = [];
-  let revision = -1n;
+function byRevision(events: readonly WatchEvent<Bytes>[]): ReadonlyMap<bigint, readonly WatchEvent<Bytes>[]> {
+  const groups = new Map<bigint, WatchEvent<Bytes>[]>();
   for (const event of events) {
-    if (eventRevision(event) !== revision) groups.push([]);
-    revision = eventRevision(event);
-    groups.at(-1)?.push(event);
+    const group = groups.get(eventRevision(event));
+    if (group === undefined) groups.set(eventRevision(event), [event]);
+    else group.push(event);
   }
   return groups;
 }

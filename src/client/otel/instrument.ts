@@ -17,16 +17,7 @@ import {
 } from "@opentelemetry/api";
 import { isError } from "../../base/error-values.js";
 import { optionNames } from "../../base/option-names.js";
-import {
-  type CallAttempt,
-  type CallEnd,
-  type CallFacts,
-  type CallStart,
-  type ConnectionMessage,
-  isEtcdError,
-  type LeaseLost,
-  observe,
-} from "../index.js";
+import { type CallAttempt, type CallEnd, type CallFacts, type CallStart, isEtcdError, observe } from "../index.js";
 
 /** Options of `instrument`. */
 export interface InstrumentOptions {
@@ -49,20 +40,26 @@ const scope = "litecd";
 export function instrument(options: InstrumentOptions = {}): Disposable {
   known.check(options);
   const spans = new CallSpans(options.tracer ?? trace.getTracer(scope));
-  const callMetrics = new CallMetrics(options.meter ?? metrics.getMeter(scope));
+  const instruments = createInstruments(options.meter ?? metrics.getMeter(scope));
   const listening = [
     observe("litecd:call:start", (message) => spans.started(message)),
     observe("litecd:call:attempt", (message) => {
       spans.attempted(message);
-      callMetrics.attempted(message);
+      const { call, endpoint, error } = message;
+      const result = error === undefined ? "answered" : "failed";
+      instruments.attempts.add(1, { ...callAttributes(call), ...serverAttributes(endpoint), "litecd.result": result });
     }),
     observe("litecd:call:end", (message) => {
       spans.ended(message);
-      callMetrics.ended(message);
+      const { call, endpoint, durationMs, error } = message;
+      const attributes = { ...callAttributes(call), ...serverAttributes(endpoint), ...resultAttributes(error) };
+      instruments.duration.record(durationMs, attributes);
     }),
-    observe("litecd:watch:resume", () => callMetrics.watchResumed()),
-    observe("litecd:lease:lost", (message) => callMetrics.leaseLost(message)),
-    observe("litecd:connection", (message) => callMetrics.connection(message)),
+    observe("litecd:watch:resume", () => instruments.resumes.add(1)),
+    observe("litecd:lease:lost", ({ reason }) => instruments.leasesLost.add(1, { "litecd.reason": reason })),
+    observe("litecd:connection", ({ type, endpoint }) =>
+      instruments.connections.add(1, { ...serverAttributes(endpoint), "litecd.event": type }),
+    ),
   ];
   return {
     [Symbol.dispose]: () => {
@@ -71,47 +68,27 @@ export function instrument(options: InstrumentOptions = {}): Disposable {
   };
 }
 
-class CallMetrics {
-  private readonly duration: Histogram;
-  private readonly attempts: Counter;
-  private readonly resumes: Counter;
-  private readonly leasesLost: Counter;
-  private readonly connections: Counter;
+interface Instruments {
+  readonly duration: Histogram;
+  readonly attempts: Counter;
+  readonly resumes: Counter;
+  readonly leasesLost: Counter;
+  readonly connections: Counter;
+}
 
-  constructor(meter: Meter) {
-    this.duration = meter.createHistogram("rpc.client.duration", {
+function createInstruments(meter: Meter): Instruments {
+  const count = (name: string, unit: string, description: string): Counter =>
+    meter.createCounter(`litecd.client.${name}`, { unit, description });
+  return {
+    duration: meter.createHistogram("rpc.client.duration", {
       description: "Duration of calls, including retries",
       unit: "ms",
-    });
-    const count = (name: string, unit: string, description: string): Counter =>
-      meter.createCounter(`litecd.client.${name}`, { unit, description });
-    this.attempts = count("attempts", "{attempt}", "Call attempts, by endpoint and result");
-    this.resumes = count("watch.resumes", "{watch}", "Watches resumed after a disconnect");
-    this.leasesLost = count("leases.lost", "{lease}", "Leases lost, by reason");
-    this.connections = count("connections", "{event}", "Connections established, lost and failed");
-  }
-
-  attempted({ call, endpoint, error }: CallAttempt): void {
-    const result = error === undefined ? "answered" : "failed";
-    this.attempts.add(1, { ...callAttributes(call), ...serverAttributes(endpoint), "litecd.result": result });
-  }
-
-  ended({ call, endpoint, durationMs, error }: CallEnd): void {
-    const attributes = { ...callAttributes(call), ...serverAttributes(endpoint), ...resultAttributes(error) };
-    this.duration.record(durationMs, attributes);
-  }
-
-  watchResumed(): void {
-    this.resumes.add(1);
-  }
-
-  leaseLost({ reason }: LeaseLost): void {
-    this.leasesLost.add(1, { "litecd.reason": reason });
-  }
-
-  connection({ type, endpoint }: ConnectionMessage): void {
-    this.connections.add(1, { ...serverAttributes(endpoint), "litecd.event": type });
-  }
+    }),
+    attempts: count("attempts", "{attempt}", "Call attempts, by endpoint and result"),
+    resumes: count("watch.resumes", "{watch}", "Watches resumed after a disconnect"),
+    leasesLost: count("leases.lost", "{lease}", "Leases lost, by reason"),
+    connections: count("connections", "{event}", "Connections established, lost and failed"),
+  };
 }
 
 /** Creates a client span for every call, with failed attempts as span events. */

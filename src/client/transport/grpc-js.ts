@@ -350,28 +350,18 @@ function messages<Res>(
     failure ??= error;
   });
   const unlisten = signal === undefined ? undefined : onAbort(signal, () => stream.cancel());
-  return readAll(stream, {
-    failure: () => failure,
-    done: () => {
+  async function* read(): AsyncGenerator<Res> {
+    try {
+      if (failure !== undefined) throw failure;
+      for await (const message of stream) yield message as Res;
+    } catch (error) {
+      throw isStatus(error) ? transportError(error, error) : error;
+    } finally {
       unlisten?.();
       stream.cancel();
-    },
-  });
-}
-
-async function* readAll<Res>(
-  stream: ClientReadableStream<Res> | ClientDuplexStream<unknown, Res>,
-  { failure, done }: { readonly failure: () => Error | undefined; readonly done: () => void },
-): AsyncGenerator<Res> {
-  try {
-    const failed = failure();
-    if (failed !== undefined) throw failed;
-    for await (const message of stream) yield message as Res;
-  } catch (error) {
-    throw isStatus(error) ? transportError(error, error) : error;
-  } finally {
-    done();
+    }
   }
+  return read();
 }
 
 /**

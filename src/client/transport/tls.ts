@@ -380,8 +380,9 @@ function trustStoreLabel(tls: TlsOptions): string {
 
 /** Explains the server's rejection based on its TLS alert. */
 function explainAlert(alert: string, { tls, host, clientCert: certificate }: Handshake): string | undefined {
-  const clientCert = tls.cert === undefined ? undefined : describeClientCert(tls, certificate);
+  const clientCert = describeClientCert(tls, certificate);
   const certificateRequired = "the server requires a client certificate: set tls.cert and tls.key";
+  const rejected = (why: string): string => (tls.cert === undefined ? certificateRequired : why);
   switch (alert) {
     case "CERTIFICATE_REQUIRED":
       return certificateRequired;
@@ -391,20 +392,14 @@ function explainAlert(alert: string, { tls, host, clientCert: certificate }: Han
     case "UNSUPPORTED_CERTIFICATE":
     case "ACCESS_DENIED":
     case "DECRYPT_ERROR":
-      return clientCert === undefined
-        ? certificateRequired
-        : `the server does not accept the client certificate ${clientCert}`;
+      return rejected(`the server does not accept the client certificate ${clientCert}`);
     case "UNKNOWN_CA":
-      return clientCert === undefined
-        ? certificateRequired
-        : `the server does not trust the issuer of the client certificate ${clientCert}`;
+      return rejected(`the server does not trust the issuer of the client certificate ${clientCert}`);
     case "CERTIFICATE_EXPIRED":
       // Servers also send this alert for a certificate that is not valid yet.
-      return clientCert === undefined
-        ? certificateRequired
-        : `the client certificate ${clientCert} has expired, or is not valid yet`;
+      return rejected(`the client certificate ${clientCert} has expired, or is not valid yet`);
     case "CERTIFICATE_REVOKED":
-      return clientCert === undefined ? certificateRequired : `the client certificate ${clientCert} was revoked`;
+      return rejected(`the client certificate ${clientCert} was revoked`);
     case "PROTOCOL_VERSION":
     case "INSUFFICIENT_SECURITY":
       return "server and client have no TLS version or cipher in common";
@@ -436,22 +431,20 @@ function inOneLine(name: string | undefined): string {
 /** Describes the first certificate in the chain that is outside its validity period. */
 function describeInvalidDates(leaf: DetailedPeerCertificate | undefined): string {
   const nowMs = Date.now();
-  for (const { certificate, depth } of issuerChain(leaf)) {
+  for (const certificate of issuerChain(leaf)) {
     const inTime = Date.parse(certificate.valid_from) <= nowMs && nowMs <= Date.parse(certificate.valid_to);
     if (!inTime)
-      return `${depth === 0 ? "the server's certificate" : "its issuer's certificate"}${describeCert(certificate)}`;
+      return `${certificate === leaf ? "the server's certificate" : "its issuer's certificate"}${describeCert(certificate)}`;
   }
   return `the server's certificate${describeCert(leaf)}, or one of its issuers,`;
 }
 
-function issuerChain(
-  leaf: DetailedPeerCertificate | undefined,
-): { certificate: DetailedPeerCertificate; depth: number }[] {
-  const chain: { certificate: DetailedPeerCertificate; depth: number }[] = [];
+function issuerChain(leaf: DetailedPeerCertificate | undefined): DetailedPeerCertificate[] {
+  const chain: DetailedPeerCertificate[] = [];
   let certificate: DetailedPeerCertificate | undefined = leaf;
   // A root certificate is its own issuer, so stop when a certificate repeats.
-  while (certificate?.valid_to !== undefined && !chain.some((link) => link.certificate === certificate)) {
-    chain.push({ certificate, depth: chain.length });
+  while (certificate?.valid_to !== undefined && !chain.includes(certificate)) {
+    chain.push(certificate);
     certificate = certificate.issuerCertificate;
   }
   return chain;

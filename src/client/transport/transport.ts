@@ -229,6 +229,11 @@ export function notSent(message: string, grpcStatus: number = Code.UNAVAILABLE):
   return new TransportError(message, { grpcStatus, sent: false });
 }
 
+/** Returns the error for a call or stream that reached a server, but cannot continue there. */
+export function interrupted(message: string): TransportError {
+  return new TransportError(message, { grpcStatus: Code.UNAVAILABLE, sent: true });
+}
+
 /** Encodes a request. Throws a TransportError if it is too large. */
 export function encodeWithinLimit<Req, Res>(method: Method<Req, Res>, request: Req, bytesMax: number): Uint8Array {
   const body = method.encode(request);

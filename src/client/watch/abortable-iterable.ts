@@ -14,34 +14,27 @@ export function abortableIterable<T>(
   run: (signal: AbortSignal) => Steps<T>,
   caller: AbortSignal | undefined,
 ): AsyncIterable<T> {
-  return { [Symbol.asyncIterator]: () => new AbortableIterator(run, caller) };
-}
-
-class AbortableIterator<T> implements AsyncIterator<T, undefined> {
-  private readonly controller = new AbortController();
-  private readonly steps: Steps<T>;
-
-  constructor(run: (signal: AbortSignal) => Steps<T>, caller: AbortSignal | undefined) {
-    this.steps = this.runWithSignal(run, caller);
-  }
-
-  next(): Promise<IteratorResult<T, undefined>> {
-    return this.steps.next() as Promise<IteratorResult<T, undefined>>;
-  }
-
-  return(): Promise<IteratorResult<T, undefined>> {
-    this.controller.abort();
-    return this.steps.return() as Promise<IteratorResult<T, undefined>>;
-  }
-
-  private async *runWithSignal(run: (signal: AbortSignal) => Steps<T>, caller: AbortSignal | undefined): Steps<T> {
-    const link = linkSignals(this.controller.signal, caller);
+  async function* runUntil(stopped: AbortSignal): Steps<T> {
+    const link = linkSignals(stopped, caller);
     try {
       yield* run(link.signal);
     } catch (error) {
-      if (!this.controller.signal.aborted) throw error;
+      if (!stopped.aborted) throw error;
     } finally {
       link.dispose();
     }
   }
+  return {
+    [Symbol.asyncIterator]: (): AsyncIterator<T, void> => {
+      const stop = new AbortController();
+      const steps = runUntil(stop.signal);
+      return {
+        next: () => steps.next(),
+        return: () => {
+          stop.abort();
+          return steps.return();
+        },
+      };
+    },
+  };
 }

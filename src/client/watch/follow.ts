@@ -77,13 +77,12 @@ class Follower<V> {
   /** Reads all pages at one revision. If that revision is compacted during the scan, restarts the scan at a newer revision. */
   private async snapshot(signal: AbortSignal, resync: boolean): Promise<Snapshot<V>> {
     const { timeoutMs, target, requireLeader, metadata, pageSize } = this.options;
-    const given = { timeoutMs, target, requireLeader, metadata, pageSize };
-    const scanOptions = Object.fromEntries(Object.entries(given).filter(([, value]) => value !== undefined));
+    const scanOptions = { timeoutMs, target, requireLeader, metadata, pageSize, signal };
     for (;;) {
       try {
         const kvs = new Map<string, KeyValue<V>>();
         let revision = 0n;
-        for await (const page of this.source.scan(this.range, { ...scanOptions, signal }).pages()) {
+        for await (const page of this.source.scan(this.range, scanOptions).pages()) {
           revision = page.revision;
           for (const kv of page.kvs) kvs.set(kv.key, kv);
         }

@@ -39,6 +39,7 @@ import type { Calls } from "../calls/send-rpc.js";
 import { type Codec, utf8 } from "../codecs.js";
 import { EtcdError } from "../errors.js";
 import { withJson } from "../json/json-form.js";
+import type { View } from "../kv/conditional-writes.js";
 import { copyBytes, toKeyValue, toRevision } from "../kv/convert.js";
 import { type KeyRange, wireRange } from "../ranges.js";
 import { WatchSession } from "./session/resumable-session.js";
@@ -48,11 +49,7 @@ import type { Watch, WatchBatch, WatchEvent, WatchOptions, WatchState } from "./
 const progressRetryMs = 500;
 
 /** Starts a watch. The watch runs immediately, even if nothing reads from it. */
-export function startWatch<V>(
-  view: { readonly calls: Calls; readonly codec: Codec<V> },
-  range: KeyRange,
-  options: WatchOptions,
-): Watch<V> {
+export function startWatch<V>(view: View<V>, range: KeyRange, options: WatchOptions): Watch<V> {
   const { NOPUT, NODELETE } = rpc.WatchCreateRequest_FilterType;
   const filters = { put: [NODELETE], delete: [NOPUT] };
   const create = rpc.WatchCreateRequest.fromPartial({
@@ -73,7 +70,7 @@ class TypedWatch<V> implements Watch<V> {
   private readonly codec: Codec<V>;
   private readonly session: WatchSession;
 
-  constructor(view: { readonly calls: Calls; readonly codec: Codec<V> }, session: WatchSession) {
+  constructor(view: View<V>, session: WatchSession) {
     this.calls = view.calls;
     this.codec = view.codec;
     this.session = session;

@@ -89,7 +89,8 @@ export class WatchSession implements Watcher {
     this.pool = getWatchPool(calls);
     this.create = calls.mapWatchRequest(create);
     this.options = options;
-    this.streamOptions = toStreamOptions(options);
+    const { target, requireLeader, metadata } = options;
+    this.streamOptions = { target, requireLeader, metadata };
     this.kind = options.stream ?? "shared";
     this.observed = historyBefore(calls, create.startRevision);
     this.buffer = new EventBuffer({
@@ -345,14 +346,6 @@ export class WatchSession implements Watcher {
 }
 
 const noopResolvers = { resolve: (): void => {}, reject: (): void => {} };
-
-function toStreamOptions({ target, requireLeader, metadata }: CallOptions): StreamOptions {
-  return {
-    ...(target === undefined ? {} : { target }),
-    ...(requireLeader === undefined ? {} : { requireLeader }),
-    ...(metadata === undefined ? {} : { metadata }),
-  };
-}
 
 /** A failed attempt to reach a server. */
 interface Failure {

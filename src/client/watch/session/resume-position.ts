@@ -1,5 +1,5 @@
 /** Exactly-once delivery for a watch: the revision to resume from, and deduplication of events. */
-import type { ResponseHeader, WatchResponse } from "../../../../proto/gen/etcd/rpc.js";
+import { type ResponseHeader, WatchResponse } from "../../../../proto/gen/etcd/rpc.js";
 import { rawEventRevision } from "../../../base/revisions/event-revision.js";
 import { SlowConsumerError } from "../../errors.js";
 import { broadcastId, type Coverage } from "../stream/responses.js";
@@ -141,14 +141,5 @@ export class ResumePosition {
 
 /** Creates a progress message on the client. A server sends no progress while its revision is below the watch's start revision. */
 export function progressMessage(header: ResponseHeader): WatchResponse {
-  return {
-    header,
-    watchId: broadcastId,
-    created: false,
-    canceled: false,
-    compactRevision: 0n,
-    cancelReason: "",
-    fragment: false,
-    events: [],
-  };
+  return { ...WatchResponse.create(), header, watchId: broadcastId };
 }

@@ -25,11 +25,11 @@ import {
   type WatchRequest,
   type WatchResponse,
 } from "../../../../proto/gen/etcd/rpc.js";
-import { Code, type StatusName, status } from "../../../../proto/status.js";
+import { type StatusName, status } from "../../../../proto/status.js";
 import { after, backoffMs, type Timer } from "../../../base/async/timers.js";
 import { isError } from "../../../base/error-values.js";
 import { statusName } from "../../errors.js";
-import { type Duplex, TransportError } from "../../transport/transport.js";
+import { type Duplex, interrupted } from "../../transport/transport.js";
 import { broadcastId } from "./responses.js";
 
 type WatchDuplex = Duplex<WatchRequest, WatchResponse>;
@@ -201,8 +201,7 @@ export class CheckedProgress implements WatchDuplex {
   private onMarkerRefused(reason: string): readonly WatchResponse[] {
     if (!reason.endsWith(status.Compacted.message)) {
       this.#options.onTokenRefused?.();
-      const message = `the server rejected a watcher used to verify progress: ${reason}`;
-      throw new TransportError(message, { grpcStatus: Code.UNAVAILABLE, sent: true });
+      throw interrupted(`the server rejected a watcher used to verify progress: ${reason}`);
     }
     // The server rejected the marker's negative revision at creation, so its progress responses can be trusted. Only two kinds of server do
     // this: etcd versions that report progress correctly, and litecd's proxy, which runs these checks itself.

@@ -12,7 +12,7 @@ import type { Calls } from "../../calls/send-rpc.js";
 import { isEtcdError, statusName } from "../../errors.js";
 import type { MonotonicClock } from "../../options.js";
 import type { Endpoint } from "../../transport/endpoint-balancer.js";
-import { type Duplex, TransportError } from "../../transport/transport.js";
+import { type Duplex, interrupted, TransportError } from "../../transport/transport.js";
 import { WatcherMultiplexer } from "./multiplexer.js";
 import { CheckedProgress, statusMsMax } from "./progress-verification.js";
 import { ObservedHistory } from "./restore-detection.js";
@@ -214,7 +214,6 @@ export class WatchStream {
       status: () => this.statusAt(endpoint),
       onTokenRefused: () => attempts.dropToken(),
     });
-    let first = true;
     let term: bigint | undefined;
     try {
       await this.verifyHistory();
@@ -224,8 +223,7 @@ export class WatchStream {
       this.liveness.reset();
       this.watchers.open(this.messages);
       for await (const response of duplex) {
-        if (first) onResponse();
-        first = false;
+        onResponse();
         // `attempts.succeeded` records the endpoint's health and the current leader. The leader cannot change within a Raft term, so one
         // call per term is enough.
         if (response.header !== undefined && response.header.raftTerm !== term) attempts.succeeded(endpoint, response);
@@ -238,7 +236,7 @@ export class WatchStream {
       this.watchers.close();
       duplex.cancel();
     }
-    throw new TransportError("the server ended the watch stream", { grpcStatus: Code.UNAVAILABLE, sent: true });
+    throw interrupted("the server ended the watch stream");
   }
 
   /** Calls Status on the connection that carries streams, because another connection to the same address may reach a different member. */
@@ -330,7 +328,7 @@ export class WatchStream {
     if (this.watchers.awaitsCreated) {
       if (!this.liveness.isCreateOverdue) return;
       this.attempts?.renewToken();
-      return this.abandon(unresponsiveError("did not confirm a watch in time"));
+      return this.abandon(interrupted("the server did not confirm a watch in time"));
     }
     if (this.liveness.isDead) return this.abandonAsStale();
     const { tickMs, revisionPollMs, idleProgressMs } = this.parts.timings;
@@ -346,7 +344,7 @@ export class WatchStream {
   private abandonAsStale(): void {
     this.liveness.extendTimeout();
     for (const watcher of this.watchers.all()) watcher.stale();
-    this.abandon(unresponsiveError("stopped responding"));
+    this.abandon(interrupted("the server stopped responding"));
   }
 
   /** Gets the store's revision with a read. If the read fails, a later `tick` tries again. */
@@ -388,10 +386,6 @@ function isTooLarge(error: unknown): boolean {
  */
 function ignoreLearner(error: unknown): void {
   if (!isEtcdError(error, "NotSupportedForLearner")) throw error;
-}
-
-function unresponsiveError(what: string): TransportError {
-  return new TransportError(`the server ${what}`, { grpcStatus: Code.UNAVAILABLE, sent: true });
 }
 
 /** Minimum number of progress requests without a response before a stream counts as dead. */

@@ -3,7 +3,7 @@
  * if the watcher would block other watchers on a shared stream.
  */
 import type { ResponseHeader } from "../../../../proto/gen/etcd/rpc.js";
-import { onAbort } from "../../../base/async/abort.js";
+import { unlessAborted } from "../../../base/async/abort.js";
 import type { ClientContext } from "../../calls/client-context.js";
 import { kvMethods } from "../../calls/rpc-table.js";
 import { Calls } from "../../calls/send-rpc.js";
@@ -26,7 +26,8 @@ export function getWatchPool({ context }: Calls): WatchPool {
 export class WatchPool {
   private readonly calls: Calls;
   private readonly timings: WatchTimings;
-  private readonly revisions: RevisionReader;
+  /** Reads of `now` that have not been sent yet. A caller can share an unsent read, because that read starts after the call. */
+  private readonly unsent = new Map<string, SharedRead<ResponseHeader | undefined>>();
   /** Streams that new watchers may join, keyed by the streams' options. */
   private readonly shared = new Map<string, readonly WatchStream[]>();
 
@@ -34,7 +35,6 @@ export class WatchPool {
     // Use no namespace, because watchers of different namespaces share streams.
     this.calls = new Calls(context);
     this.timings = timings;
-    this.revisions = new RevisionReader(this.calls);
   }
 
   /** Adds the watcher to a shared or dedicated stream, and returns that stream. */
@@ -42,11 +42,6 @@ export class WatchPool {
     const stream = kind === "own" ? this.open(kind, options) : this.sharedStream(options);
     stream.add(watcher);
     return stream;
-  }
-
-  /** Reads the store's current revision. See `RevisionReader` for details. `range` includes the namespace prefix. */
-  now(range: ReadRange, options: StreamOptions, signal: AbortSignal): Promise<ResponseHeader | undefined> {
-    return this.revisions.read(range, options, signal);
   }
 
   private sharedStream(options: StreamOptions): WatchStream {
@@ -76,26 +71,13 @@ export class WatchPool {
     };
     return new WatchStream({ calls: this.calls, options, kind, timings: this.timings, now, contradicts });
   }
-}
-
-/**
- * Reads the store's current revision, for watchers that have no start revision. Watchers that are created in the same synchronous block of
- * code share one linearizable read.
- */
-class RevisionReader {
-  private readonly calls: Calls;
-  /** Reads that have not been sent yet. A caller can share an unsent read, because that read starts after the call. */
-  private readonly unsent = new Map<string, SharedRead<ResponseHeader | undefined>>();
-
-  constructor(calls: Calls) {
-    this.calls = calls;
-  }
 
   /**
    * Returns a response header whose revision was current at some time after this call began. Returns undefined if the client may not read
-   * the range. Rejects with an EtcdError if no server is reachable.
+   * the range, which includes the namespace prefix. Rejects with an EtcdError if no server is reachable. Watchers that are created in the
+   * same synchronous block of code share one linearizable read.
    */
-  async read(range: ReadRange, options: StreamOptions, signal: AbortSignal): Promise<ResponseHeader | undefined> {
+  async now(range: ReadRange, options: StreamOptions, signal: AbortSignal): Promise<ResponseHeader | undefined> {
     const { auth } = this.calls.context.settings;
     // Permissions differ by range, so with authentication each watcher reads its own range.
     if (auth !== undefined) return this.readHeader(range, options, signal);
@@ -162,19 +144,10 @@ class SharedRead<T> {
   /** Settles with the read's result, or rejects with the signal's reason, whichever comes first. */
   join(signal: AbortSignal): Promise<T> {
     this.waiting++;
-    return new Promise<T>((resolve, reject) => {
-      let unsubscribe: (() => void) | undefined;
-      const leave = (): void => {
-        unsubscribe?.();
-        this.waiting--;
-        if (this.waiting === 0) this.controller.abort();
-      };
-      this.result.then(resolve, reject).finally(() => unsubscribe?.());
-      unsubscribe = onAbort(signal, () => {
-        leave();
-        // oxlint-disable-next-line typescript/prefer-promise-reject-errors -- the abort reason is passed through unchanged
-        reject(signal.reason);
-      });
+    return unlessAborted(this.result, signal, ({ reason }) => {
+      this.waiting--;
+      if (this.waiting === 0) this.controller.abort();
+      return reason;
     });
   }
 }
