@@ -18,6 +18,7 @@ import {
 } from "../../../proto/gen/etcd/rpc.js";
 import { Code, status, WireError, type WireStatus } from "../../../proto/status.js";
 import { abortError } from "../../base/async/cancellation.js";
+import { errorMessage } from "../../base/error-values.js";
 import { invariant } from "../../base/invariant.js";
 import { prefixEnd, rangeToInterval } from "../../base/keys/keys.js";
 import type { CallContext } from "../../serving/grpc/handler-types.js";
@@ -42,11 +43,12 @@ async function lock(deps: LockDependencies, request: LockRequest, context: CallC
   if (entry.oldestCreateRevision === entry.createRevision) return { header: entry.header, key: entry.key };
   try {
     await waitForOlderKeys(deps, queuePrefix(request.name), entry, context);
+    return { header: await assertKeyExists(deps, entry, status.MutexSessionExpired, context), key: entry.key };
   } catch (error) {
-    await leaveQueue(deps, entry, context);
+    // After an expiry, a key of the same name would belong to a later call.
+    if (errorMessage(error) !== status.MutexSessionExpired.message) await leaveQueue(deps, entry, context);
     throw error;
   }
-  return { header: await assertKeyExists(deps, entry, status.MutexSessionExpired, context), key: entry.key };
 }
 
 /** Throws `lost` if the caller's key is gone, as when its lease expired during the wait. Returns the header of the read. */

@@ -1,5 +1,5 @@
 /** The Lock and Election services, which the server builds on KV, Lease and Watch. */
-import { afterEach, describe, expect, it } from "vitest";
+import { afterEach, describe, expect, it, vi } from "vitest";
 import { Code, status } from "../../../proto/status.js";
 import { type ApiFixture, useFixtures } from "./fixture.js";
 import { bytes, del, like, next, open, put, range, text } from "./wire.js";
@@ -45,6 +45,21 @@ describe("a lock", () => {
     const [lease] = replica.state.leases();
     expect(lease?.ttlSeconds).toBe(60);
     expect(text(key)).toBe(`L/${lease?.id.toString(16)}`);
+  });
+
+  it("is released if the call fails after its wait", async () => {
+    const fixture = openFixture();
+    const { services, context } = fixture;
+    for (const lease of [1n, 2n]) await grant(fixture, lease);
+    const held = await services.lock.lock({ name: bytes("L"), lease: 1n }, context());
+    const read = services.kv.range;
+    vi.spyOn(services.kv, "range").mockImplementation((request, call) =>
+      text(request.key) === "L/2" ? Promise.reject(new Error("no read")) : read(request, call),
+    );
+    const failure = services.lock.lock({ name: bytes("L"), lease: 2n }, context()).catch(String);
+    await waitUntilQueued(fixture, "L/2");
+    await services.lock.unlock(held, context());
+    expect([await failure, await keys(fixture)]).toEqual(["Error: no read", []]);
   });
 
   it("is granted to waiters in arrival order", async () => {
