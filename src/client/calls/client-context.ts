@@ -13,7 +13,7 @@ import type { Credentials } from "../transport/auth-tokens.js";
 import { type Endpoint, type Endpoints, type Preference, wrongCluster } from "../transport/endpoint-balancer.js";
 import { interrupted, type MethodFacts, TransportError } from "../transport/transport.js";
 import type { CallOptions, Target } from "./options.js";
-import { authMethods, serializableRange } from "./rpc-table.js";
+import { authMethods, isLocalRead } from "./rpc-table.js";
 import { StoreCheck } from "./separate-stores-check.js";
 import { type LeaderTracker, StatusProbe } from "./topology.js";
 
@@ -159,7 +159,7 @@ export class ClientContext {
     if (nearest || this.statusProbe.hasLearners) this.probePeriodically();
     if (nearest) return "nearest";
     // Serializable reads stick to one member while it is healthy, so that they are monotonic.
-    return methodInfo === serializableRange && this.settings.routing !== "spread" ? "same" : "round-robin";
+    return isLocalRead(methodInfo) && this.settings.routing !== "spread" ? "same" : "round-robin";
   }
 
   /**

@@ -56,7 +56,7 @@ import { type ClientContext, ForeignClusterError } from "./client-context.js";
 import { connectEndpoint, LostConnectRace } from "./connect-race.js";
 import type { CallOptions, Target } from "./options.js";
 import { classifyFailure, type FailureClassification } from "./retry.js";
-import { authMethods, kvMethods, queues, sdkMethodName, serializableRange } from "./rpc-table.js";
+import { authMethods, isLocalRead, kvMethods, queues, sdkMethodName } from "./rpc-table.js";
 
 /** Maximum time to retry a write that gets "no leader". Lets an election finish, but fails a call to a minority partition quickly. */
 const leaderlessMsMax = 600;
@@ -225,7 +225,7 @@ export class Attempts {
     }
     this.#context.accept(endpoint, header, this.method);
     this.#context.storeCheck.observeResponse(endpoint, header, this.method, this.revisionBefore);
-    if (this.method === serializableRange) this.#context.checkReadOrder(endpoint, header);
+    if (isLocalRead(this.method)) this.#context.checkReadOrder(endpoint, header);
   }
 
   /** Waits for the store check, if one is running. Throws if the endpoints lead to separate stores that have the same cluster ID. */

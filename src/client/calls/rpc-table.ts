@@ -258,6 +258,7 @@ export function classifyCall<Req, Res>(called: Method<Req, Res>, message: Req): 
     case streamMethods.rangeStream.path:
       return (message as rpc.RangeRequest).serializable ? serializableFacts(called.path) : called;
     case kvMethods.txn.path:
+      if (isSerializableTxn(message as rpc.TxnRequest)) return serializableTxn;
       return hasWrites(message as rpc.TxnRequest) ? called : readTxn;
     case clusterMethods.memberList.path:
       return (message as rpc.MemberListRequest).linearizable ? called : serializableFacts(called.path);
@@ -270,7 +271,19 @@ export function classifyCall<Req, Res>(called: Method<Req, Res>, message: Req): 
 const readTxn: MethodFacts = { path: kvMethods.txn.path, kind: "read", leader: "known" };
 const readAlarms: MethodFacts = { path: maintenanceMethods.alarm.path, kind: "read", leader: "known" };
 
-export const serializableRange: MethodFacts = { path: kvMethods.range.path, kind: "read", leader: "irrelevant" };
+const serializableTxn: MethodFacts = { ...readTxn, leader: "irrelevant" };
+const serializableRange: MethodFacts = { path: kvMethods.range.path, kind: "read", leader: "irrelevant" };
+
+/** Whether the call reads keys from one member's local state. The client keeps such reads monotonic. */
+export function isLocalRead(facts: MethodFacts): boolean {
+  return facts === serializableRange || facts === serializableTxn;
+}
+
+function isSerializableTxn({ success, failure }: rpc.TxnRequest): boolean {
+  const isSerializable = ({ request }: rpc.RequestOp): boolean =>
+    request?.$case === "requestRange" && request.value.serializable;
+  return success.length + failure.length > 0 && success.every(isSerializable) && failure.every(isSerializable);
+}
 
 function serializableFacts(path: string): MethodFacts {
   return path === serializableRange.path ? serializableRange : { path, kind: "read", leader: "irrelevant" };

@@ -20,7 +20,7 @@ import type { ClientContext } from "./client-context.js";
 import { type AttemptOptions, Attempts, type FastPathAttempt, getResponseHeader } from "./failover.js";
 import { resolveLostResponse } from "./lost-response.js";
 import type { CallOptions } from "./options.js";
-import { classifyCall, kvMethods, serializableRange, waitsWithoutLimit } from "./rpc-table.js";
+import { classifyCall, isLocalRead, kvMethods, waitsWithoutLimit } from "./rpc-table.js";
 
 /**
  * The result of a call, with details of its attempts. `sentAtMs` is the send time of the successful attempt. `ambiguousError` is set if an
@@ -211,7 +211,7 @@ export class Calls {
       }
       context.accept(endpoint, getResponseHeader(response), facts);
       context.storeCheck.observeResponse(endpoint, getResponseHeader(response), facts, revisionBefore);
-      if (facts === serializableRange) context.checkReadOrder(endpoint, getResponseHeader(response));
+      if (isLocalRead(facts)) context.checkReadOrder(endpoint, getResponseHeader(response));
       if (facts.kind === "read" && !context.storeCheck.isClear) await this.confirmStore(request, attempt.sentAtMs);
       return response;
     } catch (error) {

@@ -41,8 +41,9 @@ export async function resolveAtOption<Options extends ReadOptions>(calls: Calls,
   const { at, revision, ...otherOptions } = options;
   if (at === undefined) return options;
   if (revision !== undefined) throw new TypeError('the "at" and "revision" options cannot be used together');
-  const { signal, timeoutMs, target, retry } = otherOptions;
-  return { ...(otherOptions as Options), revision: await revisionAt(calls, at, { signal, timeoutMs, target, retry }) };
+  const { signal, timeoutMs, target, retry, metadata, requireLeader } = otherOptions;
+  const call = { signal, timeoutMs, target, retry, metadata, requireLeader };
+  return { ...(otherOptions as Options), revision: await revisionAt(calls, at, call) };
 }
 
 /** Returns timestamps and authors by revision. Omits revisions that changed no key in the range or have been compacted. */

@@ -169,16 +169,16 @@ class GrpcJsConnection implements Connection {
 
   duplex<Req, Res>(method: Method<Req, Res>, call: WireCall): Duplex<Req, Res> {
     if (this.closed) throw notSent("the connection is closed");
-    const stream = this.client.makeBidiStreamRequest<Req, Res>(
+    const stream = this.client.makeBidiStreamRequest<Uint8Array, Res>(
       method.path,
-      (request) => asBuffer(method.encode(request)),
+      asBuffer,
       (bytes) => method.decode(bytes),
       this.metadata.get(call.metadata),
       deadlineOption(call),
     );
     const responses = messages(stream, call.signal);
     return {
-      write: (request) => void stream.write(request),
+      write: (request) => void stream.write(encodeWithinLimit(method, request, this.settings.requestBytesMax)),
       end: () => void stream.end(),
       cancel: () => stream.cancel(),
       [Symbol.asyncIterator]: () => responses,

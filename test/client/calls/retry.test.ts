@@ -247,6 +247,23 @@ describe("a write", () => {
   });
 });
 
+describe("a read", () => {
+  it.each([
+    ["linearizable", "true"],
+    ["serializable", undefined],
+  ] as const)("of many keys that is %s sends hasleader: %s", async (consistency, hasleader) => {
+    const { transport, client } = scripted([serverError("PermissionDenied")]);
+    await catchError(client.getMany(["a", "b"], { consistency }));
+    expect(transport.attempts.map(({ metadata }) => metadata["hasleader"])).toEqual([hasleader]);
+  });
+
+  it("at a time looks up the revision with the caller's metadata", async () => {
+    const { transport, client } = scripted([serverError("PermissionDenied")]);
+    await catchError(client.get("k", { at: new Date(1000), metadata: { tenant: "a" } }));
+    expect(transport.attempts).toMatchObject([{ metadata: { tenant: "a" } }]);
+  });
+});
+
 describe("a server error that has its own error class", () => {
   it("is an instance of that class for every method", async () => {
     const { client } = scripted([serverError("Compacted"), serverError("Compacted")]);

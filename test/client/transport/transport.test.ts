@@ -148,6 +148,7 @@ describe.each([
       const put = kvMethods.put.fromPartial({ value: new Uint8Array(101) });
       const sent = async () => connection.unary(kvMethods.put, put, plainCall);
       await expect(sent()).rejects.toThrow("trying to send message larger than max");
+      expect(() => connection.duplex(kvMethods.put, plainCall).write(put)).toThrow("larger than max");
       connection.close();
     });
 
