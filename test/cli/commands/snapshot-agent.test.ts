@@ -1,8 +1,19 @@
 /** Tests `snapshot agent` and `snapshot verify` end to end. Needs `dist`. */
 import { existsSync, readdirSync } from "node:fs";
-import { copyFile, mkdir, readdir, readFile, rm, stat, utimes, writeFile } from "node:fs/promises";
+import {
+  copyFile,
+  type FileHandle,
+  mkdir,
+  open,
+  readdir,
+  readFile,
+  rm,
+  stat,
+  utimes,
+  writeFile,
+} from "node:fs/promises";
 import { join } from "node:path";
-import { afterAll, beforeAll, describe, expect, it, vi } from "vitest";
+import { afterAll, beforeAll, describe, expect, it, onTestFinished, vi } from "vitest";
 import { SnapshotDirectory } from "../../../src/cli/snapshot/snapshot-retention.js";
 import { startTestServer } from "../../../src/server/testing/index.js";
 import { startRealEtcd } from "../../support/real-etcd.js";
@@ -48,6 +59,20 @@ describe("snapshot agent --once", () => {
     const path = join(directory, file);
     expect((await stat(path)).mode & 0o777).toBe(0o600);
     await run("snapshot", "restore", path, "--data-dir", source.path("from-agent"));
+  });
+
+  it("removes old snapshots on a file system that cannot sync directories", async () => {
+    const directory = await directoryWithSnapshots("smb", ["01"]);
+    await using handle = await open(directory);
+    const sync = vi.spyOn(Object.getPrototypeOf(handle) as FileHandle, "sync").mockImplementation(async function (
+      this: FileHandle,
+    ) {
+      if ((await this.stat()).isDirectory()) throw Object.assign(new Error("EINVAL"), { code: "EINVAL" });
+    });
+    onTestFinished(() => sync.mockRestore());
+    const { exitCode } = await once(directory, "--keep=1", ...at(source.member.endpoint));
+    expect([exitCode, (await visibleFiles(directory)).length]).toEqual([0, 1]);
+    expect(sync.mock.settledResults.map(({ type }) => type)).toContain("rejected");
   });
 
   it("removes snapshots older than --keep-for, regardless of their number", async () => {
