@@ -6,6 +6,13 @@ import { prefixEnd } from "../../base/keys/keys.js";
 import { badArguments, ExitCode, Failure } from "../failure.js";
 import type { FlagValues } from "./flags.js";
 
+/** Returns a command's only argument. Throws Failure (exit code 128) with `message` unless there is exactly one. */
+export function singleArgument(args: readonly string[], message: string): string {
+  const [text] = args;
+  if (text === undefined || args.length !== 1) throw badArguments(message);
+  return text;
+}
+
 /** A key range as given on the command line. */
 interface RangeSelection {
   readonly key: string;
@@ -60,9 +67,7 @@ export function leaseIdArgument(text: string): bigint {
  * exactly one argument.
  */
 export function singleMember(args: readonly string[]): string {
-  const [text] = args;
-  if (text === undefined || args.length !== 1) throw badArguments("member ID is not provided");
-  return text;
+  return singleArgument(args, "member ID is not provided");
 }
 
 /** Parses a hexadecimal member ID. Throws Failure (exit code 128) with etcdctl's message. */

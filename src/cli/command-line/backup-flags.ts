@@ -1,6 +1,6 @@
 /** The flags of the commands that read a backup from an object store. */
 import * as Flags from "@oclif/core/flags";
-import { badArguments } from "../failure.js";
+import { singleArgument } from "./argument-checks.js";
 import { atFlag, integer, list } from "./flags.js";
 
 export const identityVariable = "LITECTL_IDENTITY";
@@ -28,7 +28,6 @@ export const tempDirFlag = Flags.string({
 });
 
 /** Returns a command's only argument. Throws Failure (exit code 128). */
-export function backupUrl(command: string, [url, ...more]: readonly string[]): string {
-  if (url !== undefined && more.length === 0) return url;
-  throw badArguments(`${command} expects one argument: the backup's URL, s3://BUCKET/PREFIX or file:///PATH`);
+export function backupUrl(command: string, args: readonly string[]): string {
+  return singleArgument(args, `${command} expects one argument: the backup's URL, s3://BUCKET/PREFIX or file:///PATH`);
 }

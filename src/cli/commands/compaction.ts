@@ -4,7 +4,8 @@ import * as Args from "@oclif/core/args";
 import * as Flags from "@oclif/core/flags";
 import { parseInteger } from "../../base/go/go-formats.js";
 import { BaseCommand, type Call } from "../base-command.js";
-import { badArguments, ExitCode, Failure } from "../failure.js";
+import { singleArgument } from "../command-line/argument-checks.js";
+import { ExitCode, Failure } from "../failure.js";
 import { writeOut } from "../terminal/streams.js";
 
 export default class Compaction extends BaseCommand<typeof Compaction> {
@@ -17,9 +18,7 @@ export default class Compaction extends BaseCommand<typeof Compaction> {
   };
 
   protected async execute({ args, flags: { physical } }: Call<typeof Compaction>): Promise<void> {
-    const [text] = args;
-    if (text === undefined || args.length !== 1) throw badArguments("compaction command needs 1 argument");
-    const revision = parseRevision(text);
+    const revision = parseRevision(singleArgument(args, "compaction command needs 1 argument"));
     await using session = await this.connect();
     await session.raw.kv.compact({ revision, physical }, session.deadline());
     await writeOut(`compacted revision ${revision}\n`);

@@ -5,6 +5,7 @@ import * as Flags from "@oclif/core/flags";
 import type { HistoryEntry } from "../../admin/keys/key-history.js";
 import { byteTextToBytes } from "../../base/go/go-formats.js";
 import { BaseCommand, type Call } from "../base-command.js";
+import { singleArgument } from "../command-line/argument-checks.js";
 import { integer } from "../command-line/flags.js";
 import { badArguments, badFeature } from "../failure.js";
 import { decodeFlags, decodeText, pairView, parseDecoding } from "../output/decode-flag.js";
@@ -42,9 +43,7 @@ export default class History extends BaseCommand<typeof History> {
   };
 
   protected async execute({ args, flags }: Call<typeof History>): Promise<void> {
-    const [name] = args;
-    if (name === undefined || args.length > 1)
-      throw badArguments(`'history' takes one argument: the ${flags.prefix ? "prefix" : "key"}`);
+    const name = singleArgument(args, `'history' takes one argument: the ${flags.prefix ? "prefix" : "key"}`);
     if (name === "" && !flags.prefix) throw badArguments("the key is empty: to show all keys, add --prefix");
     const decoding = parseDecoding(flags.decode);
     const findStart = await this.startResolver(flags);

@@ -3,7 +3,7 @@
 import * as Args from "@oclif/core/args";
 import { hexId } from "../../base/text/format-numbers.js";
 import { BaseCommand, type Call } from "../base-command.js";
-import { transfereeArgument } from "../command-line/argument-checks.js";
+import { singleArgument, transfereeArgument } from "../command-line/argument-checks.js";
 import { badArguments } from "../failure.js";
 import { resolveMemberId } from "../session/member-argument.js";
 import type { Session } from "../session/session.js";
@@ -14,8 +14,7 @@ export default class MoveLeader extends BaseCommand<typeof MoveLeader> {
   static override args = { "transferee-member-id": Args.string({ required: true }) };
 
   protected async execute({ args }: Call<typeof MoveLeader>): Promise<void> {
-    const [text] = args;
-    if (text === undefined || args.length !== 1) throw badArguments("move-leader command needs 1 argument");
+    const text = singleArgument(args, "move-leader command needs 1 argument");
     await using session = await this.connect("moveLeader");
     const targetID = await resolveMemberId(session, text, transfereeArgument);
     const remaining = session.remaining(); // one deadline for all the steps

@@ -5,6 +5,7 @@ import * as Flags from "@oclif/core/flags";
 import { fileName } from "../../../base/files/file-names.js";
 import { BaseCommand, type Call } from "../../base-command.js";
 import { readFileOrStdin } from "../../cluster/trust-commands.js";
+import { singleArgument } from "../../command-line/argument-checks.js";
 import { badArguments } from "../../failure.js";
 
 export default class CertRevoke extends BaseCommand<typeof CertRevoke> {
@@ -20,9 +21,7 @@ export default class CertRevoke extends BaseCommand<typeof CertRevoke> {
   };
 
   protected async execute({ args, flags }: Call<typeof CertRevoke>): Promise<void> {
-    const [argument] = args;
-    if (argument === undefined || args.length !== 1)
-      throw badArguments("'cert revoke' takes one argument: a serial number or a file");
+    const argument = singleArgument(args, "'cert revoke' takes one argument: a serial number or a file");
     const { certificateFacts } = await import("../../../admin/credentials/certificate-facts.js");
     const { clientCertificateIn, isUnrecorded } = await import("../../../admin/credentials/client-certificates.js");
     const { trustCall, trustService } = await import("../../../admin/credentials/trust-calls.js");

@@ -2,6 +2,7 @@
 
 import * as Args from "@oclif/core/args";
 import { BaseCommand, type Call } from "../../base-command.js";
+import { singleArgument } from "../../command-line/argument-checks.js";
 import {
   buildContext,
   checkContextName,
@@ -35,9 +36,7 @@ export default class ContextAdd extends BaseCommand<typeof ContextAdd> {
   static override flags = contextOwnFlags;
 
   protected async execute({ args }: Call<typeof ContextAdd>): Promise<void> {
-    const [name] = args;
-    if (name === undefined || args.length !== 1)
-      throw badArguments("'context add' takes one argument: the context name");
+    const name = singleArgument(args, "'context add' takes one argument: the context name");
     checkContextName(name);
     const printer = await this.reportPrinter();
     if (this.given.has("from")) {

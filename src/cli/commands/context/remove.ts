@@ -2,8 +2,8 @@
 
 import * as Args from "@oclif/core/args";
 import { BaseCommand, type Call } from "../../base-command.js";
+import { singleArgument } from "../../command-line/argument-checks.js";
 import { recordClusterIdentity } from "../../context/context-flags.js";
-import { badArguments } from "../../failure.js";
 import { writeOut } from "../../terminal/streams.js";
 
 export default class ContextRemove extends BaseCommand<typeof ContextRemove> {
@@ -13,9 +13,7 @@ export default class ContextRemove extends BaseCommand<typeof ContextRemove> {
   static override args = { context: Args.string({ required: true }) };
 
   protected async execute({ args }: Call<typeof ContextRemove>): Promise<void> {
-    const [name] = args;
-    if (name === undefined || args.length !== 1)
-      throw badArguments("'context remove' takes one argument: the context name");
+    const name = singleArgument(args, "'context remove' takes one argument: the context name");
     const printer = await this.reportPrinter();
     const { getContext } = await import("../../../admin/connection/contexts.js");
     const { changeContextsAndFiles } = await import("../../../admin/credentials/context-files.js");

@@ -2,13 +2,13 @@
 
 import * as Args from "@oclif/core/args";
 import { BaseCommand, type Call } from "../../base-command.js";
+import { singleArgument } from "../../command-line/argument-checks.js";
 import {
   buildContext,
   contextOwnFlags,
   recordClusterIdentity,
   unreachableNotice,
 } from "../../context/context-flags.js";
-import { badArguments } from "../../failure.js";
 import { isStderrInteractive, writeError, writeOut } from "../../terminal/streams.js";
 
 export default class ContextSet extends BaseCommand<typeof ContextSet> {
@@ -26,9 +26,7 @@ export default class ContextSet extends BaseCommand<typeof ContextSet> {
   static override flags = contextOwnFlags;
 
   protected async execute({ args }: Call<typeof ContextSet>): Promise<void> {
-    const [name] = args;
-    if (name === undefined || args.length !== 1)
-      throw badArguments("'context set' takes one argument: the context name");
+    const name = singleArgument(args, "'context set' takes one argument: the context name");
     const printer = await this.reportPrinter();
     const { getContext, readContexts } = await import("../../../admin/connection/contexts.js");
     const { changeContextsAndFiles } = await import("../../../admin/credentials/context-files.js");

@@ -2,8 +2,8 @@
 
 import * as Args from "@oclif/core/args";
 import { BaseCommand, type Call } from "../../base-command.js";
+import { singleArgument } from "../../command-line/argument-checks.js";
 import { globalFlags } from "../../command-line/flags.js";
-import { badArguments } from "../../failure.js";
 import { resolveSettings } from "../../session/resolve-settings.js";
 import { isStderrInteractive, writeError, writeOut } from "../../terminal/streams.js";
 
@@ -17,9 +17,7 @@ export default class ContextUse extends BaseCommand<typeof ContextUse> {
   static override args = { context: Args.string({ required: true }) };
 
   protected async execute({ args }: Call<typeof ContextUse>): Promise<void> {
-    const [name] = args;
-    if (name === undefined || args.length !== 1)
-      throw badArguments("'context use' takes one argument: the context name");
+    const name = singleArgument(args, "'context use' takes one argument: the context name");
     const printer = await this.reportPrinter();
     const print = (text: string): Promise<void> => {
       return writeOut(printer.print({ kind: "report", text, data: { context: name, outcome: "used" } }));

@@ -3,6 +3,7 @@
 import * as Args from "@oclif/core/args";
 import { parseInteger } from "../../../base/go/go-formats.js";
 import { BaseCommand, type Call } from "../../base-command.js";
+import { singleArgument } from "../../command-line/argument-checks.js";
 import { badArguments, ExitCode } from "../../failure.js";
 
 export default class LeaseGrant extends BaseCommand<typeof LeaseGrant> {
@@ -12,7 +13,8 @@ export default class LeaseGrant extends BaseCommand<typeof LeaseGrant> {
   static override args = { ttl: Args.string({ required: true }) };
 
   protected async execute({ args }: Call<typeof LeaseGrant>): Promise<void> {
-    const TTL = seconds(args);
+    const ttl = singleArgument(args, "lease grant command needs TTL argument");
+    const TTL = parseInteger(ttl, { base: 10, sign: "signed" }, (problem) => badArguments(`bad TTL (${problem})`));
     await using session = await this.connect("leaseGrant");
     try {
       const response = await session.raw.lease.leaseGrant({ TTL }, session.deadline());
@@ -21,10 +23,4 @@ export default class LeaseGrant extends BaseCommand<typeof LeaseGrant> {
       throw session.failure(error, ExitCode.Error, (text) => `failed to grant lease (${text})`);
     }
   }
-}
-
-function seconds(args: readonly string[]): bigint {
-  const [text] = args;
-  if (text === undefined || args.length !== 1) throw badArguments("lease grant command needs TTL argument");
-  return parseInteger(text, { base: 10, sign: "signed" }, (problem) => badArguments(`bad TTL (${problem})`));
 }

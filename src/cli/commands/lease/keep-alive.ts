@@ -5,8 +5,8 @@ import * as Flags from "@oclif/core/flags";
 import { status } from "../../../../proto/status.js";
 import { leaseId } from "../../../base/text/format-numbers.js";
 import { BaseCommand, type Call } from "../../base-command.js";
-import { leaseIdArgument } from "../../command-line/argument-checks.js";
-import { badArguments, ExitCode, Failure } from "../../failure.js";
+import { leaseIdArgument, singleArgument } from "../../command-line/argument-checks.js";
+import { ExitCode, Failure } from "../../failure.js";
 import { noDeadline } from "../../session/each-endpoint.js";
 import type { Session } from "../../session/session.js";
 import { writeOut } from "../../terminal/streams.js";
@@ -18,11 +18,7 @@ export default class LeaseKeepAlive extends BaseCommand<typeof LeaseKeepAlive> {
   static override flags = { once: Flags.boolean({ summary: "renew the lease once and exit" }) };
 
   protected async execute({ args, flags: { once } }: Call<typeof LeaseKeepAlive>): Promise<void> {
-    const [text] = args;
-    if (text === undefined || args.length !== 1) {
-      throw badArguments("lease keep-alive command needs lease ID as argument");
-    }
-    const id = leaseIdArgument(text);
+    const id = leaseIdArgument(singleArgument(args, "lease keep-alive command needs lease ID as argument"));
     await using session = await this.connect("leaseKeepAlive");
     try {
       await (once ? renewOnce(session, id) : renewUntilGone(session, id));

@@ -4,8 +4,8 @@ import * as Args from "@oclif/core/args";
 import * as Flags from "@oclif/core/flags";
 import { leaseId } from "../../../base/text/format-numbers.js";
 import { BaseCommand, type Call } from "../../base-command.js";
-import { leaseIdArgument } from "../../command-line/argument-checks.js";
-import { badArguments, ExitCode } from "../../failure.js";
+import { leaseIdArgument, singleArgument } from "../../command-line/argument-checks.js";
+import { ExitCode } from "../../failure.js";
 
 export default class LeaseRevoke extends BaseCommand<typeof LeaseRevoke> {
   static override summary = "Revokes leases";
@@ -18,9 +18,7 @@ export default class LeaseRevoke extends BaseCommand<typeof LeaseRevoke> {
   };
 
   protected async execute({ args, flags: { "dry-run": isDryRun } }: Call<typeof LeaseRevoke>): Promise<void> {
-    const [text] = args;
-    if (text === undefined || args.length !== 1) throw badArguments("lease revoke command needs 1 argument");
-    const ID = leaseIdArgument(text);
+    const ID = leaseIdArgument(singleArgument(args, "lease revoke command needs 1 argument"));
     if (isDryRun) {
       await using session = await this.connect("report");
       const { dryRunRevocation } = await import("../../keys/dry-run.js");

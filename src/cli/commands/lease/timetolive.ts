@@ -3,8 +3,8 @@
 import * as Args from "@oclif/core/args";
 import * as Flags from "@oclif/core/flags";
 import { BaseCommand, type Call } from "../../base-command.js";
-import { leaseIdArgument } from "../../command-line/argument-checks.js";
-import { badArguments, ExitCode } from "../../failure.js";
+import { leaseIdArgument, singleArgument } from "../../command-line/argument-checks.js";
+import { ExitCode } from "../../failure.js";
 import { noDeadline } from "../../session/each-endpoint.js";
 
 export default class LeaseTimeToLive extends BaseCommand<typeof LeaseTimeToLive> {
@@ -14,11 +14,7 @@ export default class LeaseTimeToLive extends BaseCommand<typeof LeaseTimeToLive>
   static override flags = { keys: Flags.boolean({ summary: "get the keys attached to this lease" }) };
 
   protected async execute({ args, flags: { keys } }: Call<typeof LeaseTimeToLive>): Promise<void> {
-    const [text] = args;
-    if (text === undefined || args.length !== 1) {
-      throw badArguments("lease timetolive command needs lease ID as argument");
-    }
-    const ID = leaseIdArgument(text);
+    const ID = leaseIdArgument(singleArgument(args, "lease timetolive command needs lease ID as argument"));
     await using session = await this.connect("leaseTimeToLive");
     try {
       const response = await session.raw.lease.leaseTimeToLive({ ID, keys }, noDeadline);

@@ -2,7 +2,7 @@
 
 import * as Args from "@oclif/core/args";
 import { BaseCommand, type Call } from "../../base-command.js";
-import { badArguments } from "../../failure.js";
+import { singleArgument } from "../../command-line/argument-checks.js";
 import { noDeadline } from "../../session/each-endpoint.js";
 
 export default class RoleAdd extends BaseCommand<typeof RoleAdd> {
@@ -10,9 +10,7 @@ export default class RoleAdd extends BaseCommand<typeof RoleAdd> {
   static override args = { "new role name": Args.string({ required: true }) };
 
   protected async execute({ args }: Call<typeof RoleAdd>): Promise<void> {
-    const [name] = args;
-    if (name === undefined || args.length !== 1)
-      throw badArguments("role add command requires role name as its argument");
+    const name = singleArgument(args, "role add command requires role name as its argument");
     await using session = await this.connect("change");
     const response = await session.raw.auth.roleAdd({ name }, noDeadline);
     await session.print({ kind: "change", response, message: `Role ${name} created` });

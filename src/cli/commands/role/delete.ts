@@ -2,7 +2,7 @@
 
 import * as Args from "@oclif/core/args";
 import { BaseCommand, type Call } from "../../base-command.js";
-import { badArguments } from "../../failure.js";
+import { singleArgument } from "../../command-line/argument-checks.js";
 import { noDeadline } from "../../session/each-endpoint.js";
 
 export default class RoleDelete extends BaseCommand<typeof RoleDelete> {
@@ -10,9 +10,7 @@ export default class RoleDelete extends BaseCommand<typeof RoleDelete> {
   static override args = { "role name": Args.string({ required: true }) };
 
   protected async execute({ args }: Call<typeof RoleDelete>): Promise<void> {
-    const [role] = args;
-    if (role === undefined || args.length !== 1)
-      throw badArguments("role delete command requires role name as its argument");
+    const role = singleArgument(args, "role delete command requires role name as its argument");
     await using session = await this.connect("change");
     const response = await session.raw.auth.roleDelete({ role }, noDeadline);
     await session.print({ kind: "change", response, message: `Role ${role} deleted` });

@@ -2,7 +2,7 @@
 
 import * as Args from "@oclif/core/args";
 import { BaseCommand, type Call } from "../../base-command.js";
-import { badArguments } from "../../failure.js";
+import { singleArgument } from "../../command-line/argument-checks.js";
 import { noDeadline } from "../../session/each-endpoint.js";
 
 export default class RoleGet extends BaseCommand<typeof RoleGet> {
@@ -11,9 +11,7 @@ export default class RoleGet extends BaseCommand<typeof RoleGet> {
   static override args = { "role name": Args.string({ required: true }) };
 
   protected async execute({ args }: Call<typeof RoleGet>): Promise<void> {
-    const [role] = args;
-    if (role === undefined || args.length !== 1)
-      throw badArguments("role get command requires role name as its argument");
+    const role = singleArgument(args, "role get command requires role name as its argument");
     await using session = await this.connect("roleGet");
     const response = await session.raw.auth.roleGet({ role }, noDeadline);
     await session.print({ kind: "roleGet", response, role });

@@ -4,6 +4,7 @@ import * as Args from "@oclif/core/args";
 import * as Flags from "@oclif/core/flags";
 import { milliseconds } from "../../../base/go/go-formats.js";
 import { BaseCommand, type Call } from "../../base-command.js";
+import { singleArgument } from "../../command-line/argument-checks.js";
 import { duration, integer, list, seconds } from "../../command-line/flags.js";
 import { badArguments } from "../../failure.js";
 import type { StorePlan } from "../../snapshot/agent/store-destination.js";
@@ -50,9 +51,7 @@ export default class SnapshotAgentCommand extends BaseCommand<typeof SnapshotAge
   };
 
   protected async execute({ args, flags: values }: Call<typeof SnapshotAgentCommand>): Promise<void> {
-    const [directory] = args;
-    if (directory === undefined || args.length !== 1)
-      throw badArguments("snapshot agent expects one argument <directory>");
+    const directory = singleArgument(args, "snapshot agent expects one argument <directory>");
     if (values.interval <= 0n) throw badArguments("--interval must be longer than 0s");
     const command = values["after-save"];
     if (values["after-save-timeout"] <= 0n) throw badArguments("--after-save-timeout must be longer than 0s");

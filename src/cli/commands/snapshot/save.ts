@@ -3,6 +3,7 @@
 import * as Args from "@oclif/core/args";
 import { isStandardOutput } from "../../../base/files/file-names.js";
 import { BaseCommand, type Call } from "../../base-command.js";
+import { singleArgument } from "../../command-line/argument-checks.js";
 import { badArguments } from "../../failure.js";
 import { noDeadline } from "../../session/each-endpoint.js";
 import type { Session } from "../../session/session.js";
@@ -24,8 +25,7 @@ export default class SnapshotSave extends BaseCommand<typeof SnapshotSave> {
   static override args = { filename: Args.string({ required: true }) };
 
   protected async execute({ args }: Call<typeof SnapshotSave>): Promise<void> {
-    const [path] = args;
-    if (path === undefined || args.length !== 1) throw badArguments("snapshot save expects one argument <filename>");
+    const path = singleArgument(args, "snapshot save expects one argument <filename>");
     await using session = await this.connect();
     const { endpoints } = session;
     if (endpoints.length !== 1 && !session.isNamed) {

@@ -6,8 +6,9 @@ import { join } from "node:path";
 import * as Args from "@oclif/core/args";
 import { utf8Path } from "../../../base/files/file-names.js";
 import { BaseCommand, type Call } from "../../base-command.js";
+import { singleArgument } from "../../command-line/argument-checks.js";
 import { duration, type FlagTable } from "../../command-line/flags.js";
-import { badArguments, ExitCode, Failure } from "../../failure.js";
+import { ExitCode, Failure } from "../../failure.js";
 import { ageProblem, futureProblem } from "../../snapshot/max-age.js";
 import { withOfflineTools } from "../../snapshot/offline-tools.js";
 import { newestSnapshot, type SnapshotFile } from "../../snapshot/snapshot-retention.js";
@@ -32,8 +33,7 @@ export default class SnapshotVerify extends UtlCommand<typeof SnapshotVerify> {
   static override baseFlags: FlagTable = BaseCommand.baseFlags;
 
   protected async execute({ args, flags: { "max-age": ageNsMax } }: Call<typeof SnapshotVerify>): Promise<void> {
-    const [given] = args;
-    if (given === undefined || args.length !== 1) throw badArguments("snapshot verify expects one argument <filename>");
+    const given = singleArgument(args, "snapshot verify expects one argument <filename>");
     const printer = await this.printer("snapshotStatus");
     const path = utf8Path(given);
     const { name, takenMs } = await snapshotAt(path);

@@ -2,6 +2,7 @@
 import * as Args from "@oclif/core/args";
 import { decodeText } from "../../../base/text/text-encoding.js";
 import { BaseCommand, type Call } from "../../base-command.js";
+import { singleArgument } from "../../command-line/argument-checks.js";
 import { badArguments } from "../../failure.js";
 import { standardInput } from "../../terminal/streams.js";
 
@@ -15,9 +16,7 @@ export default class TokenRevoke extends BaseCommand<typeof TokenRevoke> {
   static override args = { "token ID": Args.string({ required: true }) };
 
   protected async execute({ args }: Call<typeof TokenRevoke>): Promise<void> {
-    const [argument] = args;
-    if (argument === undefined || args.length !== 1)
-      throw badArguments("'token revoke' takes one argument: the token ID");
+    const argument = singleArgument(args, "'token revoke' takes one argument: the token ID");
     const id = tokenId(argument === "-" ? decodeText(await standardInput.rest()) : argument);
     const { trustCall, trustService } = await import("../../../admin/credentials/trust-calls.js");
     await using session = await this.connect("report");

@@ -3,6 +3,7 @@
 import * as Args from "@oclif/core/args";
 import * as Flags from "@oclif/core/flags";
 import { BaseCommand, type Call } from "../../base-command.js";
+import { singleArgument } from "../../command-line/argument-checks.js";
 import type { FlagValues } from "../../command-line/flags.js";
 import { badArguments } from "../../failure.js";
 import { noDeadline } from "../../session/each-endpoint.js";
@@ -21,10 +22,7 @@ export default class UserAdd extends BaseCommand<typeof UserAdd> {
   };
 
   protected async execute({ args, flags: given }: Call<typeof UserAdd>): Promise<void> {
-    const [argument] = args;
-    if (argument === undefined || args.length !== 1) {
-      throw badArguments("user add command requires user name as its argument");
-    }
+    const argument = singleArgument(args, "user add command requires user name as its argument");
     const { name, password } = await newUser(argument, given);
     assertValidUtf8(password);
     await using session = await this.connect("change");

@@ -2,7 +2,7 @@
 
 import * as Args from "@oclif/core/args";
 import { BaseCommand, type Call } from "../../base-command.js";
-import { badArguments } from "../../failure.js";
+import { singleArgument } from "../../command-line/argument-checks.js";
 import { noDeadline } from "../../session/each-endpoint.js";
 
 export default class UserDelete extends BaseCommand<typeof UserDelete> {
@@ -10,9 +10,7 @@ export default class UserDelete extends BaseCommand<typeof UserDelete> {
   static override args = { "user name": Args.string({ required: true }) };
 
   protected async execute({ args }: Call<typeof UserDelete>): Promise<void> {
-    const [name] = args;
-    if (name === undefined || args.length !== 1)
-      throw badArguments("user delete command requires user name as its argument");
+    const name = singleArgument(args, "user delete command requires user name as its argument");
     await using session = await this.connect("change");
     const response = await session.raw.auth.userDelete({ name }, noDeadline);
     await session.print({ kind: "change", response, message: `User ${name} deleted` });

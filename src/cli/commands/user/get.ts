@@ -3,7 +3,7 @@
 import * as Args from "@oclif/core/args";
 import * as Flags from "@oclif/core/flags";
 import { BaseCommand, type Call } from "../../base-command.js";
-import { badArguments } from "../../failure.js";
+import { singleArgument } from "../../command-line/argument-checks.js";
 import { noDeadline } from "../../session/each-endpoint.js";
 import { oneLineOnTerminal, writeOut } from "../../terminal/streams.js";
 
@@ -16,10 +16,7 @@ export default class UserGet extends BaseCommand<typeof UserGet> {
   };
 
   protected async execute({ args, flags: { detail } }: Call<typeof UserGet>): Promise<void> {
-    const [user] = args;
-    if (user === undefined || args.length !== 1) {
-      throw badArguments("user get command requires user name as its argument");
-    }
+    const user = singleArgument(args, "user get command requires user name as its argument");
     await using session = await this.connect(detail ? "roleGet" : "userGet");
     const { auth } = session.raw;
     const response = await auth.userGet({ name: user }, noDeadline);

@@ -3,7 +3,7 @@
 import * as Args from "@oclif/core/args";
 import * as Flags from "@oclif/core/flags";
 import { BaseCommand, type Call } from "../../base-command.js";
-import { badArguments } from "../../failure.js";
+import { singleArgument } from "../../command-line/argument-checks.js";
 import { noDeadline } from "../../session/each-endpoint.js";
 import { assertValidUtf8, promptForNewPassword, readPassword } from "../../terminal/passwords.js";
 
@@ -18,10 +18,7 @@ export default class UserPasswd extends BaseCommand<typeof UserPasswd> {
   };
 
   protected async execute({ args, flags: { interactive } }: Call<typeof UserPasswd>): Promise<void> {
-    const [name] = args;
-    if (name === undefined || args.length !== 1) {
-      throw badArguments("user passwd command requires user name as its argument");
-    }
+    const name = singleArgument(args, "user passwd command requires user name as its argument");
     const password = await (interactive ? promptForNewPassword(name) : readPassword());
     assertValidUtf8(password);
     await using session = await this.connect("change");

@@ -6,6 +6,7 @@ import { utf8Path } from "../../../../base/files/file-names.js";
 import { abortOnInterrupt, reraiseSignal } from "../../../../base/signals.js";
 import { hexId } from "../../../../base/text/format-numbers.js";
 import type { Call } from "../../../base-command.js";
+import { singleArgument } from "../../../command-line/argument-checks.js";
 import { integer } from "../../../command-line/flags.js";
 import { badArguments } from "../../../failure.js";
 import { newMemberFlags, parseNewMember } from "../../../snapshot/new-member-flags.js";
@@ -36,10 +37,7 @@ export default class UtlSnapshotRestore extends UtlCommand<typeof UtlSnapshotRes
   static override flags = restoreFlags;
 
   protected async execute({ args, flags: values }: Call<typeof UtlSnapshotRestore>): Promise<void> {
-    const [snapshot] = args;
-    if (snapshot === undefined || args.length !== 1) {
-      throw badArguments("snapshot restore requires exactly one argument");
-    }
+    const snapshot = singleArgument(args, "snapshot restore requires exactly one argument");
     if (values["bump-revision"] > 0n !== values["mark-compacted"]) {
       throw badArguments("--mark-compacted required if --revision-bump > 0");
     }

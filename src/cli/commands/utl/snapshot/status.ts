@@ -3,7 +3,7 @@
 import * as Args from "@oclif/core/args";
 import { utf8Path } from "../../../../base/files/file-names.js";
 import type { Call } from "../../../base-command.js";
-import { badArguments } from "../../../failure.js";
+import { singleArgument } from "../../../command-line/argument-checks.js";
 import { warnIfIncomplete, withOfflineTools } from "../../../snapshot/offline-tools.js";
 import { writeOut } from "../../../terminal/streams.js";
 import { UtlCommand } from "../../../utl-command.js";
@@ -16,10 +16,7 @@ export default class UtlSnapshotStatus extends UtlCommand<typeof UtlSnapshotStat
   static override args = { filename: Args.string({ required: true }) };
 
   protected async execute({ args }: Call<typeof UtlSnapshotStatus>): Promise<void> {
-    const [path] = args;
-    if (path === undefined || args.length !== 1) {
-      throw badArguments("snapshot status requires exactly one argument");
-    }
+    const path = singleArgument(args, "snapshot status requires exactly one argument");
     const printer = await this.printer("snapshotStatus");
     const status = await withOfflineTools((tools) => tools.snapshotStatus(utf8Path(path)), "stat");
     await warnIfIncomplete(path);
