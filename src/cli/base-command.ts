@@ -21,7 +21,7 @@ import {
   valueType,
 } from "./command-line/flags.js";
 import { asFailure, ExitCode, Failure, quietFailure } from "./failure.js";
-import { loadPrinter, parseFormat, ResultPrinter } from "./output/formats.js";
+import { ResultPrinter } from "./output/formats.js";
 import type { ResultKind } from "./output/results.js";
 import { resolveSettings, type Settings } from "./session/resolve-settings.js";
 import type { RevisionFlags } from "./session/revision-at-time.js";
@@ -113,9 +113,7 @@ export abstract class BaseCommand<Class extends typeof Command> extends Command 
     const { given, context } = await this.settings();
     const values = flagValues(globalFlags, given);
     if (values.debug) await showFlags({ ...this.ctor.flags, ...globalFlags }, given);
-    const format = parseFormat(values["write-out"]);
-    const printer = new ResultPrinter(format, await loadPrinter(format), { hex: values.hex });
-    if (kind !== undefined) printer.mustSupport(kind);
+    const printer = await ResultPrinter.load(values["write-out"], kind, { hex: values.hex });
     return { values, given, context, printer };
   }
 
@@ -126,10 +124,7 @@ export abstract class BaseCommand<Class extends typeof Command> extends Command 
   protected async reportPrinter(): Promise<ResultPrinter> {
     const formatFlags = new Map([...this.given].filter(([name]) => name === "write-out")).set("context", "");
     const { given } = await resolveSettings(formatFlags, globalFlags);
-    const format = parseFormat(flagValues(globalFlags, given)["write-out"]);
-    const printer = new ResultPrinter(format, await loadPrinter(format), { hex: false });
-    printer.mustSupport("report");
-    return printer;
+    return ResultPrinter.load(flagValues(globalFlags, given)["write-out"], "report");
   }
 
   private async parseArgv(): Promise<CommandLine> {

@@ -2,7 +2,7 @@
 import type { Command } from "@oclif/core/command";
 import { BaseCommand } from "./base-command.js";
 import { duration, type FlagTable, type FlagValues, flagValues, seconds, writeOutFlag } from "./command-line/flags.js";
-import { loadPrinter, parseFormat, ResultPrinter } from "./output/formats.js";
+import { ResultPrinter } from "./output/formats.js";
 import type { ResultKind } from "./output/results.js";
 
 /** The global flags of etcdutl. */
@@ -19,11 +19,8 @@ export abstract class UtlCommand<Class extends typeof Command> extends BaseComma
   static override baseFlags: FlagTable = utlGlobalFlags;
 
   /** Returns the printer. Throws Failure (exit code 4) if the format is unknown or does not support `kind`. */
-  protected async printer(kind: ResultKind): Promise<ResultPrinter> {
-    const format = parseFormat(this.globalValues["write-out"]);
-    const printer = new ResultPrinter(format, await loadPrinter(format), { hex: false });
-    printer.mustSupport(kind);
-    return printer;
+  protected printer(kind: ResultKind): Promise<ResultPrinter> {
+    return ResultPrinter.load(this.globalValues["write-out"], kind);
   }
 
   /** `--timeout` in milliseconds. */

@@ -13,7 +13,7 @@ import { type FlagValue, globalFlags } from "../command-line/flags.js";
 import { badArguments, ExitCode, Failure } from "../failure.js";
 import type { ResultPrinter } from "../output/formats.js";
 import { resolveSettings } from "../session/resolve-settings.js";
-import { writeError, writeOut } from "../terminal/streams.js";
+import { writeError } from "../terminal/streams.js";
 import { buildContext, connectionValues, recordClusterIdentity } from "./context-flags.js";
 
 type Given = ReadonlyMap<string, FlagValue>;
@@ -151,7 +151,7 @@ export async function addFromBundle(name: string, given: Given, printer: ResultP
     `endpoints: ${context.endpoints.join(",")}\n` +
     `certificate: ${formatUser(user)}, expires ${timestamp(expires)}\n`;
   const data = { context: name, outcome, endpoints: context.endpoints, default: isDefault };
-  await writeOut(printer.print({ kind: "report", text, data }));
+  await printer.write({ kind: "report", text, data });
   if (warning !== undefined) await writeError(warning);
   if (isDefault && (await resolveSettings(new Map(), globalFlags).catch(() => undefined))?.context?.name !== name)
     await writeError("Note: a flag, LITECTL_CONTEXT or ETCDCTL_ENDPOINTS currently overrides the default context.");

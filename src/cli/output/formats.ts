@@ -1,5 +1,6 @@
 /** The output formats (etcdctl's five, plus `wide`) and their printers. */
 import { badFeature } from "../failure.js";
+import { writeBytes, writeOut } from "../terminal/streams.js";
 import type { Printer, Result, ResultKind, ResultOf, Style } from "./results.js";
 
 export const formats = ["simple", "fields", "json", "protobuf", "table", "wide"] as const;
@@ -42,6 +43,14 @@ export class ResultPrinter {
     this.style = style;
   }
 
+  /** Loads the printer for a value of `--write-out`. Throws Failure (exit code 4) if the format is unknown or cannot show `kind`. */
+  static async load(name: string, kind?: ResultKind, style: Style = { hex: false }): Promise<ResultPrinter> {
+    const format = parseFormat(name);
+    const printer = new ResultPrinter(format, await loadPrinter(format), style);
+    if (kind !== undefined) printer.mustSupport(kind);
+    return printer;
+  }
+
   /** Throws Failure (exit code 4) if the format cannot show results of this kind. Call this method before sending the request. */
   mustSupport(kind: ResultKind): void {
     if (this.printer[kind] === undefined) throw badFeature(`${this.format} not supported as output format`);
@@ -51,5 +60,11 @@ export class ResultPrinter {
     this.mustSupport(result.kind);
     const render = this.printer[result.kind] as (result: Result, style: Style) => string | Uint8Array;
     return render(result, this.style);
+  }
+
+  /** Writes a result to stdout. */
+  async write(result: Result): Promise<void> {
+    const printed = this.print(result);
+    await (typeof printed !== "string" && this.format === "protobuf" ? writeBytes(printed) : writeOut(printed));
   }
 }

@@ -27,7 +27,7 @@ import {
 import { asFailure, ExitCode, Failure } from "../failure.js";
 import type { ResultPrinter } from "../output/formats.js";
 import type { Result } from "../output/results.js";
-import { isAtTerminal, writeBytes, writeOut } from "../terminal/streams.js";
+import { isAtTerminal } from "../terminal/streams.js";
 import { createPrompter, OutageNotice } from "./outage-notice.js";
 import { currentShellState, type ShellState } from "./shell-state.js";
 
@@ -236,9 +236,8 @@ export class Session implements AsyncDisposable, ConnectedCluster {
     return errorText(error) === deadlineText;
   }
 
-  async print(result: Result): Promise<void> {
-    const printed = this.printer.print(result);
-    await (typeof printed !== "string" && this.printer.format === "protobuf" ? writeBytes(printed) : writeOut(printed));
+  print(result: Result): Promise<void> {
+    return this.printer.write(result);
   }
 
   /** Stops the outage notices, for example while the command draws a full-screen view. */

@@ -4,7 +4,6 @@ import { BaseCommand, type Call } from "../../base-command.js";
 import { backupUrl, timelineFlag } from "../../command-line/backup-flags.js";
 import { integer } from "../../command-line/flags.js";
 import { badArguments } from "../../failure.js";
-import { writeOut } from "../../terminal/streams.js";
 
 export default class BackupAcceptLoss extends BaseCommand<typeof BackupAcceptLoss> {
   static override summary = "Accepts that older restore points of a backup are lost";
@@ -28,8 +27,6 @@ export default class BackupAcceptLoss extends BaseCommand<typeof BackupAcceptLos
     if (revision === 0) throw badArguments("--before-rev is required: 'litectl backup status' prints its value");
     const printer = await this.reportPrinter();
     const { acceptLoss } = await import("../../backup/backup-accept-loss.js");
-    await writeOut(
-      printer.print(await acceptLoss(url, { prefix: flags.timeline, revision, index: Number(flags.index) })),
-    );
+    await printer.write(await acceptLoss(url, { prefix: flags.timeline, revision, index: Number(flags.index) }));
   }
 }

@@ -3,7 +3,6 @@ import * as Args from "@oclif/core/args";
 import * as Flags from "@oclif/core/flags";
 import { BaseCommand, type Call } from "../../base-command.js";
 import { backupUrl, timelineFlag } from "../../command-line/backup-flags.js";
-import { writeOut } from "../../terminal/streams.js";
 
 export default class BackupList extends BaseCommand<typeof BackupList> {
   static override summary = "Lists the times and revisions that a backup can restore";
@@ -26,6 +25,6 @@ export default class BackupList extends BaseCommand<typeof BackupList> {
     const url = backupUrl("backup list", args);
     const printer = await this.reportPrinter();
     const { listBackup } = await import("../../backup/backup-list.js");
-    await writeOut(printer.print(await listBackup(url, flags)));
+    await printer.write(await listBackup(url, flags));
   }
 }

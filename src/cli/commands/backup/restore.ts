@@ -6,7 +6,6 @@ import { backupPointFlags, backupSourceFlags, backupUrl } from "../../command-li
 import { integer } from "../../command-line/flags.js";
 import { badArguments } from "../../failure.js";
 import { newMemberFlags, parseNewMember } from "../../snapshot/new-member-flags.js";
-import { writeOut } from "../../terminal/streams.js";
 
 export default class BackupRestore extends BaseCommand<typeof BackupRestore> {
   static override summary = "Restores a backup to its latest state, a time or a revision";
@@ -47,7 +46,7 @@ export default class BackupRestore extends BaseCommand<typeof BackupRestore> {
     const { parseTarget } = await import("../../backup/backup-source.js");
     const { restoreBackup } = await import("../../backup/backup-restore.js");
     const source = { url, identity: flags.identity, timeline: flags.timeline, target: parseTarget(flags, this.given) };
-    await writeOut(printer.print(await restoreBackup(source, destination, bumpRevision)));
+    await printer.write(await restoreBackup(source, destination, bumpRevision));
   }
 
   private outputFile(path: string): string {

@@ -5,7 +5,6 @@ import { BaseCommand, type Call } from "../../base-command.js";
 import { backupPointFlags, backupSourceFlags, backupUrl, tempDirFlag } from "../../command-line/backup-flags.js";
 import { duration, list } from "../../command-line/flags.js";
 import { badArguments, ExitCode, quietFailure } from "../../failure.js";
-import { writeOut } from "../../terminal/streams.js";
 
 export default class BackupVerify extends BaseCommand<typeof BackupVerify> {
   static override summary = "Verifies a backup with a trial restore";
@@ -53,7 +52,7 @@ export default class BackupVerify extends BaseCommand<typeof BackupVerify> {
       tempDir: flags["temp-dir"],
       ageNsMax: flags["max-age"],
     });
-    await writeOut(printer.print(report));
+    await printer.write(report);
     if (!isSound) throw quietFailure(ExitCode.Error);
   }
 }

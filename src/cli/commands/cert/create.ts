@@ -15,7 +15,6 @@ import {
 } from "../../cluster/trust-commands.js";
 import { duration, integer, list, seconds } from "../../command-line/flags.js";
 import { badArguments } from "../../failure.js";
-import { writeOut } from "../../terminal/streams.js";
 
 export default class CertCreate extends BaseCommand<typeof CertCreate> {
   static override summary = "Creates CAs and certificates for members that use etcd's flags";
@@ -74,7 +73,7 @@ export default class CertCreate extends BaseCommand<typeof CertCreate> {
         ];
       }),
     );
-    await writeOut(printer.print({ kind: "report", text: [folders, ...instructions(created)].join("\n"), data }));
+    await printer.write({ kind: "report", text: [folders, ...instructions(created)].join("\n"), data });
   }
 }
 

@@ -95,7 +95,7 @@ export default class CertIssue extends BaseCommand<typeof CertIssue> {
     if (isBundle) lines.push(`endpoints: ${endpoints.join(",")}\n`);
     const data = { serial, user, expires: timestamp(expires), ...paths, ...(isBundle ? { endpoints } : {}) };
     const text = `Certificate ${serial} issued: ${formatUser(user)}, expires ${timestamp(expires)}\n${lines.join("")}`;
-    await writeOut(printer.print({ kind: "report", text, data }));
+    await printer.write({ kind: "report", text, data });
   }
 
   private async askCluster(request: IssueRequest, flags: Values): Promise<Issued> {

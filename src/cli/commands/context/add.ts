@@ -11,7 +11,7 @@ import {
   unreachableNotice,
 } from "../../context/context-flags.js";
 import { badArguments } from "../../failure.js";
-import { isStderrInteractive, writeError, writeOut } from "../../terminal/streams.js";
+import { isStderrInteractive, writeError } from "../../terminal/streams.js";
 
 export default class ContextAdd extends BaseCommand<typeof ContextAdd> {
   static override summary = "Saves connection settings under a name";
@@ -51,7 +51,7 @@ export default class ContextAdd extends BaseCommand<typeof ContextAdd> {
     });
     const isKnown = await recordClusterIdentity(name, added);
     const sentence = `Context ${name} added. To make it the default, run: litectl context use ${name}\n`;
-    await writeOut(printer.print({ kind: "report", text: sentence, data: { context: name, outcome: "added" } }));
+    await printer.write({ kind: "report", text: sentence, data: { context: name, outcome: "added" } });
     if (!isKnown && isStderrInteractive()) await writeError(unreachableNotice);
   }
 }

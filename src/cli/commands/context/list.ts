@@ -6,7 +6,7 @@ import { BaseCommand, type Call } from "../../base-command.js";
 import { globalFlags } from "../../command-line/flags.js";
 import { badArguments } from "../../failure.js";
 import { resolveSettings } from "../../session/resolve-settings.js";
-import { isStderrInteractive, writeError, writeOut } from "../../terminal/streams.js";
+import { isStderrInteractive, writeError } from "../../terminal/streams.js";
 
 /** One entry of the list. */
 interface ContextEntry {
@@ -30,7 +30,7 @@ export default class ContextList extends BaseCommand<typeof ContextList> {
       .toSorted(([left], [right]) => (left < right ? -1 : 1))
       .map(([name, context]): ContextEntry => ({ name, isUsed: name === used, context }));
     const data = { contexts: entries.map(toJson) };
-    await writeOut(printer.print({ kind: "report", text: formatList(entries), data, ...toTable(entries) }));
+    await printer.write({ kind: "report", text: formatList(entries), data, ...toTable(entries) });
     if (!isStderrInteractive()) return;
     if (entries.length === 0)
       await writeError("No contexts yet. To learn how to add one, run: litectl help context add");

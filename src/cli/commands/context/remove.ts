@@ -4,7 +4,6 @@ import * as Args from "@oclif/core/args";
 import { BaseCommand, type Call } from "../../base-command.js";
 import { singleArgument } from "../../command-line/argument-checks.js";
 import { recordClusterIdentity } from "../../context/context-flags.js";
-import { writeOut } from "../../terminal/streams.js";
 
 export default class ContextRemove extends BaseCommand<typeof ContextRemove> {
   static override summary = "Removes a context";
@@ -24,6 +23,6 @@ export default class ContextRemove extends BaseCommand<typeof ContextRemove> {
     });
     await recordClusterIdentity(name, undefined);
     const data = { context: name, outcome: "removed" };
-    await writeOut(printer.print({ kind: "report", text: `Context ${name} removed\n`, data }));
+    await printer.write({ kind: "report", text: `Context ${name} removed\n`, data });
   }
 }

@@ -4,7 +4,6 @@ import * as Args from "@oclif/core/args";
 import { BaseCommand, type Call } from "../../base-command.js";
 import { checkContextName } from "../../context/context-flags.js";
 import { badArguments } from "../../failure.js";
-import { writeOut } from "../../terminal/streams.js";
 
 export default class ContextRename extends BaseCommand<typeof ContextRename> {
   static override summary = "Renames a context";
@@ -30,6 +29,6 @@ export default class ContextRename extends BaseCommand<typeof ContextRename> {
     const { renameCluster } = await import("../../../admin/connection/protected-clusters.js");
     await renameCluster(from, to);
     const data = { context: to, outcome: "renamed" };
-    await writeOut(printer.print({ kind: "report", text: `Context ${from} renamed to ${to}\n`, data }));
+    await printer.write({ kind: "report", text: `Context ${from} renamed to ${to}\n`, data });
   }
 }

@@ -9,7 +9,7 @@ import {
   recordClusterIdentity,
   unreachableNotice,
 } from "../../context/context-flags.js";
-import { isStderrInteractive, writeError, writeOut } from "../../terminal/streams.js";
+import { isStderrInteractive, writeError } from "../../terminal/streams.js";
 
 export default class ContextSet extends BaseCommand<typeof ContextSet> {
   static override summary = "Changes the settings of a context";
@@ -42,9 +42,7 @@ export default class ContextSet extends BaseCommand<typeof ContextSet> {
     });
     if (imported?.warning !== undefined) await writeError(imported.warning);
     const isKnown = await recordClusterIdentity(name, context);
-    await writeOut(
-      printer.print({ kind: "report", text: `Context ${name} set\n`, data: { context: name, outcome: "set" } }),
-    );
+    await printer.write({ kind: "report", text: `Context ${name} set\n`, data: { context: name, outcome: "set" } });
     if (!isKnown && isStderrInteractive()) await writeError(unreachableNotice);
   }
 }

@@ -5,7 +5,6 @@ import { BaseCommand, type Call } from "../../base-command.js";
 import { globalFlags } from "../../command-line/flags.js";
 import { badArguments, ExitCode, Failure } from "../../failure.js";
 import { resolveSettings } from "../../session/resolve-settings.js";
-import { writeOut } from "../../terminal/streams.js";
 
 export default class ContextShow extends BaseCommand<typeof ContextShow> {
   static override summary = "Shows the settings of a context";
@@ -28,7 +27,7 @@ export default class ContextShow extends BaseCommand<typeof ContextShow> {
     })
       .filter(([, value]) => value !== undefined)
       .map(([what, value]) => `${what.replace("_", " ")}: ${String(value)}\n`);
-    await writeOut(printer.print({ kind: "report", text: lines.join(""), data }));
+    await printer.write({ kind: "report", text: lines.join(""), data });
   }
 
   /** Returns the named context, or else the active one. Throws Failure (exit code 1) if none is active. */

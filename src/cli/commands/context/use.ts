@@ -5,7 +5,7 @@ import { BaseCommand, type Call } from "../../base-command.js";
 import { singleArgument } from "../../command-line/argument-checks.js";
 import { globalFlags } from "../../command-line/flags.js";
 import { resolveSettings } from "../../session/resolve-settings.js";
-import { isStderrInteractive, writeError, writeOut } from "../../terminal/streams.js";
+import { isStderrInteractive, writeError } from "../../terminal/streams.js";
 
 export default class ContextUse extends BaseCommand<typeof ContextUse> {
   static override summary = "Sets the default context";
@@ -20,7 +20,7 @@ export default class ContextUse extends BaseCommand<typeof ContextUse> {
     const name = singleArgument(args, "'context use' takes one argument: the context name");
     const printer = await this.reportPrinter();
     const print = (text: string): Promise<void> => {
-      return writeOut(printer.print({ kind: "report", text, data: { context: name, outcome: "used" } }));
+      return printer.write({ kind: "report", text, data: { context: name, outcome: "used" } });
     };
     const { changeContexts, getContext, readContexts } = await import("../../../admin/connection/contexts.js");
     if (name === "") {

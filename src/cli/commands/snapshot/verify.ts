@@ -12,7 +12,7 @@ import { ExitCode, Failure } from "../../failure.js";
 import { ageProblem, futureProblem } from "../../snapshot/max-age.js";
 import { withOfflineTools } from "../../snapshot/offline-tools.js";
 import { newestSnapshot, type SnapshotFile } from "../../snapshot/snapshot-retention.js";
-import { writeError, writeOut } from "../../terminal/streams.js";
+import { writeError } from "../../terminal/streams.js";
 import { UtlCommand } from "../../utl-command.js";
 
 export default class SnapshotVerify extends UtlCommand<typeof SnapshotVerify> {
@@ -45,7 +45,7 @@ export default class SnapshotVerify extends UtlCommand<typeof SnapshotVerify> {
     if (warning !== undefined) await writeError(`Warning: ${name} ${warning}`);
     if (name !== path) await warnOfProtected(path);
     const status = await withOfflineTools((tools) => tools.verifySnapshot(name));
-    await writeOut(printer.print({ kind: "snapshotStatus", status }));
+    await printer.write({ kind: "snapshotStatus", status });
   }
 }
 

@@ -4,7 +4,6 @@ import { utf8Path } from "../../../base/files/file-names.js";
 import type { Call } from "../../base-command.js";
 import { integer } from "../../command-line/flags.js";
 import { warnIfIncomplete, withOfflineTools } from "../../snapshot/offline-tools.js";
-import { writeOut } from "../../terminal/streams.js";
 import { UtlCommand } from "../../utl-command.js";
 
 export default class UtlHashKv extends UtlCommand<typeof UtlHashKv> {
@@ -22,6 +21,6 @@ export default class UtlHashKv extends UtlCommand<typeof UtlHashKv> {
     const printer = await this.printer("hashKv");
     const hash = await withOfflineTools((tools) => tools.hashKvAt(utf8Path(path), Number(rev)), "stat");
     await warnIfIncomplete(path);
-    await writeOut(printer.print({ kind: "hashKv", hash }));
+    await printer.write({ kind: "hashKv", hash });
   }
 }

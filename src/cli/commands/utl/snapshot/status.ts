@@ -5,7 +5,6 @@ import { utf8Path } from "../../../../base/files/file-names.js";
 import type { Call } from "../../../base-command.js";
 import { singleArgument } from "../../../command-line/argument-checks.js";
 import { warnIfIncomplete, withOfflineTools } from "../../../snapshot/offline-tools.js";
-import { writeOut } from "../../../terminal/streams.js";
 import { UtlCommand } from "../../../utl-command.js";
 
 export default class UtlSnapshotStatus extends UtlCommand<typeof UtlSnapshotStatus> {
@@ -20,6 +19,6 @@ export default class UtlSnapshotStatus extends UtlCommand<typeof UtlSnapshotStat
     const printer = await this.printer("snapshotStatus");
     const status = await withOfflineTools((tools) => tools.snapshotStatus(utf8Path(path)), "stat");
     await warnIfIncomplete(path);
-    await writeOut(printer.print({ kind: "snapshotStatus", status }));
+    await printer.write({ kind: "snapshotStatus", status });
   }
 }
