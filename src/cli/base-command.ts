@@ -46,6 +46,10 @@ export abstract class BaseCommand<Class extends typeof Command> extends Command 
   /** Whether the command may delete or overwrite data. Such a command needs confirmation in a protected context. */
   static isDestructive = true;
   protected given: ReadonlyMap<string, FlagValue> = new Map();
+  /** Whether exit code 1 is reserved for a negative result, as in diff(1). An error then exits with 2 or more. */
+  protected readonly exitsLikeDiff: boolean = false;
+  /** Set by `execute` for a result that exits with code 1, such as a difference or a search without matches. */
+  protected isResultNegative = false;
   private args: readonly string[] = [];
 
   /** Runs the command with the loaded configuration. oclif's own method would load it a second time. */
@@ -64,6 +68,15 @@ export abstract class BaseCommand<Class extends typeof Command> extends Command 
   protected abstract execute(call: Call<Class>): Promise<void>;
 
   override async run(): Promise<void> {
+    try {
+      await this.parseAndExecute();
+    } catch (error) {
+      throw this.exitsLikeDiff ? await toErrorExitCode(error) : error;
+    }
+    if (this.isResultNegative) throw quietFailure(ExitCode.Error);
+  }
+
+  private async parseAndExecute(): Promise<void> {
     const { given, args, argsBeforeDashes, wantsHelp } = await this.parseArgv();
     if (wantsHelp) return this.showHelp({ sendToStderr: false });
     const own: Class["flags"] = this.ctor.flags ?? {};

@@ -3,8 +3,8 @@
 import * as Flags from "@oclif/core/flags";
 import { inputFormats } from "../../admin/config/detect-format.js";
 import { byteTextToBytes } from "../../base/go/go-formats.js";
-import { BaseCommand, type Call, toErrorExitCode } from "../base-command.js";
-import { badArguments, ExitCode, quietFailure } from "../failure.js";
+import { BaseCommand, type Call } from "../base-command.js";
+import { badArguments } from "../failure.js";
 import { canPrompt } from "../terminal/prompts.js";
 import { checkPrefixEnd, inputFormatFlag, parseFormatFlag } from "../transfer/config-flags.js";
 
@@ -41,17 +41,8 @@ export default class Apply extends BaseCommand<typeof Apply> {
     yes: Flags.boolean({ summary: "do not ask for confirmation; required for --prune in a script" }),
   };
 
-  private hasDrift = false;
-
-  override async run(): Promise<void> {
-    try {
-      await super.run();
-    } catch (error) {
-      // The command line itself may be invalid, so its flags may not have been parsed.
-      throw this.argv.some((word) => word.startsWith("--exit-code")) ? await toErrorExitCode(error) : error;
-    }
-    if (this.hasDrift) throw quietFailure(ExitCode.Error);
-  }
+  // The command line itself may be invalid, so its flags may not have been parsed.
+  protected override readonly exitsLikeDiff = this.argv.some((word) => word.startsWith("--exit-code"));
 
   protected async execute({ args, flags: values }: Call<typeof Apply>): Promise<void> {
     const { "dry-run": isDryRun, "exit-code": reportsDrift, prune: prunes } = values;
@@ -74,6 +65,6 @@ export default class Apply extends BaseCommand<typeof Apply> {
     await using session = await this.connect("report");
     const { applyConfig } = await import("../transfer/apply.js");
     const changes = await applyConfig(session, { path, format, prefix, prunes, isDryRun, asks, showsValues });
-    this.hasDrift = reportsDrift && changes > 0;
+    this.isResultNegative = reportsDrift && changes > 0;
   }
 }

@@ -4,9 +4,9 @@ import * as Args from "@oclif/core/args";
 import * as Flags from "@oclif/core/flags";
 import type { Comparison, ComparisonState, KeyDifference } from "../../admin/keys/compare-keys.js";
 import { formatCount } from "../../base/text/format-numbers.js";
-import { BaseCommand, type Call, toErrorExitCode } from "../base-command.js";
+import { BaseCommand, type Call } from "../base-command.js";
 import { atFlag, integer } from "../command-line/flags.js";
-import { badArguments, ExitCode, quietFailure } from "../failure.js";
+import { badArguments } from "../failure.js";
 import { decodeFlags, parseDecoding } from "../output/decode-flag.js";
 import type { ValueText } from "../output/value-diff.js";
 import type { Session } from "../session/session.js";
@@ -51,16 +51,7 @@ export default class DiffCommand extends BaseCommand<typeof DiffCommand> {
     values: Flags.boolean({ summary: "show a line diff of the values" }),
   };
 
-  private isDifferent = false;
-
-  override async run(): Promise<void> {
-    try {
-      await super.run();
-    } catch (error) {
-      throw await toErrorExitCode(error);
-    }
-    if (this.isDifferent) throw quietFailure(ExitCode.Error);
-  }
+  protected override readonly exitsLikeDiff = true;
 
   protected async execute({ args, flags: values }: Call<typeof DiffCommand>): Promise<void> {
     const isHistorical = values.at !== "" || values.rev !== 0n;
@@ -91,7 +82,7 @@ export default class DiffCommand extends BaseCommand<typeof DiffCommand> {
     await report(source, diff, toText);
     const { state } = diff;
     await source.print({ kind: "summary", message: formatSummary(state), counts: { ...state } });
-    this.isDifferent = state.missing + state.surplus + state.changed > 0;
+    this.isResultNegative = state.missing + state.surplus + state.changed > 0;
   }
 
   private refuseDestinationFlags(): void {

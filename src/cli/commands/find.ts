@@ -5,9 +5,9 @@ import * as Flags from "@oclif/core/flags";
 import type { FindPlan, Found, Search } from "../../admin/keys/search.js";
 import { byteTextToBytes, InputError } from "../../base/go/go-formats.js";
 import { shellQuote } from "../../base/text/shell-quote.js";
-import { BaseCommand, type Call, toErrorExitCode } from "../base-command.js";
+import { BaseCommand, type Call } from "../base-command.js";
 import { atFlag, type FlagValues, integer } from "../command-line/flags.js";
-import { badArguments, ExitCode, quietFailure } from "../failure.js";
+import { badArguments } from "../failure.js";
 import { printNote, type ReportItem } from "../output/report.js";
 import type { Session } from "../session/session.js";
 import { ProgressLine, ProgressMeter } from "../terminal/progress-line.js";
@@ -37,16 +37,7 @@ export default class Find extends BaseCommand<typeof Find> {
     value: Flags.string({ summary: "find values that match this regular expression, and show the match", default: "" }),
   };
 
-  private isMissing = false;
-
-  override async run(): Promise<void> {
-    try {
-      await super.run();
-    } catch (error) {
-      throw await toErrorExitCode(error);
-    }
-    if (this.isMissing) throw quietFailure(ExitCode.Error);
-  }
+  protected override readonly exitsLikeDiff = true;
 
   protected async execute({ args, flags: values }: Call<typeof Find>): Promise<void> {
     const plan = await parsePlan(args, values);
@@ -56,8 +47,9 @@ export default class Find extends BaseCommand<typeof Find> {
     const { readerForPrefix } = await import("../session/readable-keys.js");
     const reader = await readerForPrefix(session, byteTextToBytes(plan.prefix + plan.pattern.start));
     const limit = values.limit === 0n ? Number.POSITIVE_INFINITY : Number(values.limit);
-    this.isMissing = (await print(session, new SearchClass(reader, plan), limit, await resolveRevision(session))) === 0;
-    if (this.isMissing) await printNote(session, noMatchHint(args[0] ?? "", plan));
+    this.isResultNegative =
+      (await print(session, new SearchClass(reader, plan), limit, await resolveRevision(session))) === 0;
+    if (this.isResultNegative) await printNote(session, noMatchHint(args[0] ?? "", plan));
   }
 }
 
