@@ -67,6 +67,12 @@ export class Comparison {
     this.rules = rules;
   }
 
+  /** Number of keys compared so far. */
+  get done(): number {
+    const { same, missing, surplus, changed } = this.state;
+    return same + missing + surplus + changed;
+  }
+
   /** Yields the differences in key order, in batches that may be empty. Propagates RPC errors. */
   async *run(): AsyncGenerator<readonly KeyDifference[]> {
     const { rename = (key: Uint8Array): Uint8Array => key } = this.rules;

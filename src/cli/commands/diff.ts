@@ -2,7 +2,7 @@
 
 import * as Args from "@oclif/core/args";
 import * as Flags from "@oclif/core/flags";
-import type { Comparison, ComparisonState, KeyDifference } from "../../admin/keys/compare-keys.js";
+import type { Comparison, KeyDifference } from "../../admin/keys/compare-keys.js";
 import { formatCount } from "../../base/text/format-numbers.js";
 import { BaseCommand, type Call } from "../base-command.js";
 import { atFlag, integer } from "../command-line/flags.js";
@@ -11,7 +11,7 @@ import { decodeFlags, parseDecoding } from "../output/decode-flag.js";
 import type { ValueText } from "../output/value-diff.js";
 import type { Session } from "../session/session.js";
 import { escapeToOneLine } from "../terminal/control-characters.js";
-import { ProgressLine, ProgressMeter } from "../terminal/progress-line.js";
+import { keyProgress, ProgressLine } from "../terminal/progress-line.js";
 import {
   createComparison,
   destinationAddress,
@@ -81,7 +81,7 @@ export default class DiffCommand extends BaseCommand<typeof DiffCommand> {
     const diff = await createComparison(source, other ?? source, plan, readers);
     await report(source, diff, toText);
     const { state } = diff;
-    await source.print({ kind: "summary", message: formatSummary(state), counts: { ...state } });
+    await source.print({ kind: "summary", message: formatSummary(diff), counts: { ...state } });
     this.isResultNegative = state.missing + state.surplus + state.changed > 0;
   }
 
@@ -97,10 +97,7 @@ const missingSideText =
 
 /** Prints the differences as they are found, and shows progress on a terminal. `toText` is set if values are shown. */
 async function report(session: Session, diff: Comparison, toText: ValueText | undefined): Promise<void> {
-  const meter = new ProgressMeter(String);
-  using progress = new ProgressLine(() => {
-    return `comparing keys: ${meter.text({ done: comparedKeys(diff.state), total: undefined })}`;
-  });
+  using progress = new ProgressLine(keyProgress("comparing", () => diff));
   for await (const differences of diff.run()) {
     if (differences.length > 0) progress.clear();
     for (const difference of differences) await printDifference(session, difference, toText);
@@ -120,13 +117,9 @@ async function printDifference(session: Session, found: KeyDifference, toText: V
   await printReport(session, [{ text: (formatter) => indentedDiff(formatter, shownLines(diff), diff.note), data: {} }]);
 }
 
-function comparedKeys({ same, missing, surplus, changed }: ComparisonState): number {
-  return same + missing + surplus + changed;
-}
-
-function formatSummary(state: ComparisonState): string {
+function formatSummary({ state, done }: Comparison): string {
   const { same, missing, surplus, changed } = state;
-  if (comparedKeys(state) === same) return `${formatCount(same, "key")} compared, all identical`;
+  if (done === same) return `${formatCount(same, "key")} compared, all identical`;
   const parts = [`${missing} missing`, `${surplus} surplus`, `${changed} changed`];
-  return `${formatCount(comparedKeys(state), "key")} compared: ${same} identical, ${parts.join(", ")}`;
+  return `${formatCount(done, "key")} compared: ${same} identical, ${parts.join(", ")}`;
 }

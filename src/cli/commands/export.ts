@@ -11,7 +11,7 @@ import { BaseCommand, type Call } from "../base-command.js";
 import { atFlag, type FlagValues, integer } from "../command-line/flags.js";
 import { badArguments } from "../failure.js";
 import type { Session } from "../session/session.js";
-import { ProgressLine, ProgressMeter } from "../terminal/progress-line.js";
+import { keyProgress, ProgressLine } from "../terminal/progress-line.js";
 import { writeError, writeOut } from "../terminal/streams.js";
 import { checkPrefixEnd, parseFormatFlag } from "../transfer/config-flags.js";
 
@@ -91,8 +91,7 @@ async function run(
     { prefix: byteTextToBytes(prefix), revision: rev, withAuth: auth, withTimes: times },
     sink,
   );
-  const meter = new ProgressMeter(String);
-  const progress = (): string => `exporting keys: ${meter.text({ done: lines.state.keys, total: lines.state.total })}`;
+  const progress = keyProgress("exporting", () => ({ done: lines.state.keys, total: lines.state.total }));
   await ProgressLine.during(progress, () => lines.run(), onSignal);
   return lines.state;
 }

@@ -10,7 +10,7 @@ import { atFlag, type FlagValues, integer } from "../command-line/flags.js";
 import { badArguments } from "../failure.js";
 import { printNote, type ReportItem } from "../output/report.js";
 import type { Session } from "../session/session.js";
-import { ProgressLine, ProgressMeter } from "../terminal/progress-line.js";
+import { keyProgress, ProgressLine } from "../terminal/progress-line.js";
 
 export default class Find extends BaseCommand<typeof Find> {
   static override summary = "Finds keys by name and by value";
@@ -81,8 +81,7 @@ function noMatchHint(pattern: string, { value }: FindPlan): string {
 /** Prints the matches and returns how many were printed. */
 async function print(session: Session, search: Search, limit: number, revision: bigint): Promise<number> {
   const { printReport } = await import("../output/report.js");
-  const meter = new ProgressMeter(String);
-  using progress = new ProgressLine(() => `searching keys: ${meter.text(search.state)}`);
+  using progress = new ProgressLine(keyProgress("searching", () => search.state));
   let count = 0;
   for await (const page of search.run({ ...session.longDeadline(), revision })) {
     const found = page.slice(0, limit - count);

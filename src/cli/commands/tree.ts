@@ -12,7 +12,7 @@ import { atFlag, type FlagValues, integer } from "../command-line/flags.js";
 import { badArguments, badFeature } from "../failure.js";
 import type { ReportItem, TextFormatter } from "../output/report.js";
 import type { Session } from "../session/session.js";
-import { ProgressLine, ProgressMeter } from "../terminal/progress-line.js";
+import { keyProgress, ProgressLine } from "../terminal/progress-line.js";
 
 const orders: readonly Order[] = ["name", "count", "size", "history"];
 
@@ -86,8 +86,7 @@ const linesPerWrite = 256;
 
 async function print(session: Session, tree: Tree, plan: TreePlan): Promise<void> {
   const { printNote, printReport } = await import("../output/report.js");
-  const meter = new ProgressMeter(String);
-  using progress = new ProgressLine(() => `scanning keys: ${meter.text(tree.state)}`);
+  using progress = new ProgressLine(keyProgress("scanning", () => tree.state));
   let lines: ReportItem[] = [];
   const flush = async (): Promise<void> => {
     progress.clear();

@@ -35,12 +35,8 @@ export class ProgressLine implements Disposable {
 
   /** Shows the line while `work` runs. */
   static async during<T>(text: () => string, work: () => Promise<T>, onSignal: OnSignal = "dies"): Promise<T> {
-    const line = new ProgressLine(text, onSignal);
-    try {
-      return await work();
-    } finally {
-      line[Symbol.dispose]();
-    }
+    using _ = new ProgressLine(text, onSignal);
+    return await work();
   }
 
   /** Erases the line until the next redraw, so that other output can be written. */
@@ -86,7 +82,7 @@ export class ProgressLine implements Disposable {
 export interface Amount {
   readonly done: number;
   /** The total amount of work, or undefined if it is unknown. */
-  readonly total: number | undefined;
+  readonly total?: number | undefined;
 }
 
 /** Formats progress and the average rate since the meter was created. Adds the remaining time if the total is known. */
@@ -107,6 +103,12 @@ export class ProgressMeter {
     const left = hasEnd ? `, ${humanSeconds((total - done) / perSecond)} left` : "";
     return `${this.format(done)}${of}, ${this.format(Math.round(perSecond))}/s${left}`;
   }
+}
+
+/** Returns the text function of a progress line that counts keys. `doing` is a verb, such as "comparing". */
+export function keyProgress(doing: string, amount: () => Amount): () => string {
+  const meter = new ProgressMeter(String);
+  return () => `${doing} keys: ${meter.text(amount())}`;
 }
 
 /** Creates a meter that formats amounts as byte sizes. */

@@ -11,7 +11,7 @@ import { printNote, printReport } from "../output/report.js";
 import { valueTextFor } from "../output/value-diff.js";
 import { revertCommand } from "../session/revert-command.js";
 import type { Session } from "../session/session.js";
-import { ProgressLine, ProgressMeter } from "../terminal/progress-line.js";
+import { keyProgress, ProgressLine, ProgressMeter } from "../terminal/progress-line.js";
 import { requireConfirmation } from "../terminal/prompts.js";
 import { writeError } from "../terminal/streams.js";
 import { type Input, loadConfig, openInput, withRequestLimit } from "./input.js";
@@ -60,8 +60,7 @@ async function makePlan(session: Session, input: Input, options: ApplyOptions): 
   const entries = await loadConfig(input, prefix);
   const toText = showsValues ? await valueTextFor(session, undefined) : undefined;
   const planner = new Planner(session, entries, { prefix, prunes });
-  const meter = new ProgressMeter(String);
-  using _ = new ProgressLine(() => `comparing keys: ${meter.text({ done: planner.done, total: entries.length })}`);
+  using _ = new ProgressLine(keyProgress("comparing", () => ({ done: planner.done, total: entries.length })));
   let allowance = session.isHumanReadable && !isDryRun ? listedMax : Number.POSITIVE_INFINITY;
   for await (const changes of planner.run()) {
     if (changes.length === 0) continue;

@@ -6,7 +6,7 @@ import { onFatalSignal } from "../../base/signals.js";
 import { formatCount } from "../../base/text/format-numbers.js";
 import { ExitCode, Failure } from "../failure.js";
 import type { Session } from "../session/session.js";
-import { ProgressLine, ProgressMeter } from "../terminal/progress-line.js";
+import { keyProgress, ProgressLine } from "../terminal/progress-line.js";
 import { writeError } from "../terminal/streams.js";
 import { warnOfUnevenPrefixes } from "./destination.js";
 
@@ -30,7 +30,6 @@ export async function relocate(session: Session, plan: Relocation, destination =
 
 async function run(ends: ClusterPair, plan: Relocation): Promise<RelocationRun> {
   using work = new RelocationRun(ends, plan);
-  const meter = new ProgressMeter(String);
   const doing = plan.mode === "dry-run" ? "comparing" : plan.kind === "copy" ? "copying" : "moving";
   const unfinished = (why: string): string => {
     if (plan.mode === "dry-run" || work.done === 0) return "";
@@ -38,7 +37,7 @@ async function run(ends: ClusterPair, plan: Relocation): Promise<RelocationRun> 
     return `The ${plan.kind} is incomplete: ${done}. Run the command again to resume.\n`;
   };
   using progress = new ProgressLine(
-    () => `${doing} keys: ${meter.text({ done: work.done, total: undefined })}`,
+    keyProgress(doing, () => work),
     "ends-itself",
   );
   const unregister = onFatalSignal(() => {

@@ -7,7 +7,7 @@ import { formatCount } from "../../base/text/format-numbers.js";
 import { ExitCode, Failure } from "../failure.js";
 import { readerForPrefix } from "../session/readable-keys.js";
 import type { Session } from "../session/session.js";
-import { ProgressLine, ProgressMeter } from "../terminal/progress-line.js";
+import { keyProgress, ProgressLine } from "../terminal/progress-line.js";
 import { writeError, writeOut } from "../terminal/streams.js";
 import { toFailure, writeLines } from "./export.js";
 
@@ -26,9 +26,8 @@ export async function exportConfig(session: Session, { prefix, revision, format,
   const snapshot = new ConfigSnapshot();
   const { entries } = snapshot;
   try {
-    const meter = new ProgressMeter(String);
     await ProgressLine.during(
-      () => `exporting keys: ${meter.text({ done: entries.length + snapshot.leased, total: snapshot.total })}`,
+      keyProgress("exporting", () => ({ done: entries.length + snapshot.leased, total: snapshot.total })),
       () => snapshot.read(reader, prefix, { ...session.longDeadline(), revision }),
     );
     if (format === "dir") await exportFolder(path ?? "", entries);

@@ -18,7 +18,7 @@ import { keyBytes } from "../../base/keys/keys.js";
 import { formatCount } from "../../base/text/format-numbers.js";
 import { keyRange } from "../command-line/argument-checks.js";
 import type { Session } from "../session/session.js";
-import { ProgressLine, ProgressMeter } from "../terminal/progress-line.js";
+import { keyProgress, ProgressLine } from "../terminal/progress-line.js";
 import { writeError } from "../terminal/streams.js";
 import { checkPrefixEnd } from "./config-flags.js";
 import { loadConfig, openInput, withFormatAdvice, withRequestLimit } from "./input.js";
@@ -138,14 +138,9 @@ async function run(
   input: Input,
   { doing, total }: { readonly doing: string; readonly total: number | undefined },
 ): Promise<void> {
-  const meter = new ProgressMeter(String);
-  await ProgressLine.during(
-    () => `${doing} keys: ${meter.text({ done: work.done, total })}`,
-    async () => {
-      for await (const records of input.records()) await work.take(records);
-      await work.finish();
-    },
-  );
+  using _ = new ProgressLine(keyProgress(doing, () => ({ done: work.done, total })));
+  for await (const records of input.records()) await work.take(records);
+  await work.finish();
 }
 
 function formatCounts({ counts, authCounts, leaseCount: leases }: Import): string {

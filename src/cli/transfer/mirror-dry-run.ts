@@ -8,18 +8,16 @@ import { closeWatchAt } from "../../base/revisions/close-watch-at.js";
 import { formatCount } from "../../base/text/format-numbers.js";
 import { ExitCode, Failure } from "../failure.js";
 import type { Session } from "../session/session.js";
-import { ProgressLine, ProgressMeter } from "../terminal/progress-line.js";
+import { keyProgress, ProgressLine } from "../terminal/progress-line.js";
 import { createComparison } from "./destination.js";
 import type { MirrorPlan } from "./mirror.js";
 
 /** Prints how many keys would be written, replaced and deleted. If a real mirror would fail on startup, rejects with the same error. */
 export async function dryRunMirror(source: Session, destination: Session, plan: MirrorPlan): Promise<void> {
   const diff = await createComparison(source, destination, plan);
-  const meter = new ProgressMeter(String);
-  const done = (): number => diff.state.same + diff.state.missing + diff.state.surplus + diff.state.changed;
-  const deleted = await ProgressLine.during(
-    () => `comparing keys: ${meter.text({ done: done(), total: undefined })}`,
-    async () => deletions(diff, plan.since === undefined ? new Set() : await deletedSince(source, plan, plan.since)),
+  const progress = keyProgress("comparing", () => diff);
+  const deleted = await ProgressLine.during(progress, async () =>
+    deletions(diff, plan.since === undefined ? new Set() : await deletedSince(source, plan, plan.since)),
   );
   const { same: unchanged, missing, changed: replaced } = diff.state;
   const written = missing + replaced + unchanged;
