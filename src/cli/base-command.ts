@@ -104,7 +104,7 @@ export abstract class BaseCommand<Class extends typeof Command> extends Command 
     const session = await SessionClass.open(resolvedConfig);
     if (!areAnyProtected()) return session;
     const { confirmChangeByAddress } = await import("./session/confirm-destructive-command.js");
-    return confirmChangeByAddress(line, session);
+    return session.closeUnless(() => confirmChangeByAddress(line, session));
   }
 
   /**

@@ -11,24 +11,6 @@ import { promptForLine, requireConfirmation } from "../terminal/prompts.js";
 import { isStderrInteractive, writeError } from "../terminal/streams.js";
 import type { Session, SessionConfig } from "./session.js";
 
-/** The confirmation that a change requires. */
-type Confirmation =
-  /** No confirmation. */
-  | { readonly kind: "none" }
-  /** A yes/no prompt. Used in the interactive shell, where a typo would otherwise take effect immediately. */
-  | { readonly kind: "yes" }
-  /** The user must type the name of the protected context. */
-  | { readonly kind: "name"; readonly name: string };
-
-/** Returns the confirmation that a change requires. A protected context needs none if `--confirm-context` names it. */
-function requiredConfirmation({ context, given }: Pick<SessionConfig, "context" | "given">): Confirmation {
-  if (context?.protected === true) {
-    return given.get("confirm-context") === context.name ? { kind: "none" } : { kind: "name", name: context.name };
-  }
-  const isInteractiveShell = virtualProcess()?.input !== undefined;
-  return isInteractiveShell ? { kind: "yes" } : { kind: "none" };
-}
-
 /** The parts of a command line that determine the confirmation. */
 interface CommandInvocation {
   readonly id: string;
@@ -46,39 +28,35 @@ function isDestructive({ isDestructive: isDeclared, given }: CommandInvocation):
 }
 
 /** Prompts for confirmation if required. Throws Failure if the command must not proceed. */
-export async function confirmChange(line: CommandInvocation, config: SessionConfig): Promise<void> {
-  const confirmation = requiredConfirmation(config);
-  const isDeletion = line.id === "del";
-  if (confirmation.kind === "none" || !isDestructive(line)) return;
-  const action = isDeletion ? describeDeletion(line.args, line.given) : "";
-  if (confirmation.kind === "name") await promptForName({ name: confirmation.name, action, isNamed: true });
-  else if (isDeletion) await requireConfirmation({ description: action, isConfirmed: line.given.get("yes") === true });
+export async function confirmChange(line: CommandInvocation, { context, given }: SessionConfig): Promise<void> {
+  if (!isDestructive(line)) return;
+  const action = describeAction(line);
+  if (context?.protected === true) return confirmContext(context.name, given, action);
+  // In the interactive shell, a typo would otherwise take effect immediately.
+  const isInteractiveShell = virtualProcess()?.input !== undefined;
+  if (isInteractiveShell && line.id === "del")
+    await requireConfirmation({ description: action, isConfirmed: line.given.get("yes") === true });
+}
+
+/** Prompts for the name of a protected context, unless `--confirm-context` names it. */
+async function confirmContext(name: string, given: CommandInvocation["given"], action: string): Promise<void> {
+  if (given.get("confirm-context") !== name) await promptForName({ name, action, isNamed: true });
 }
 
 /**
  * Like `confirmChange`, for a cluster selected by address instead of by context. Prompts if the cluster belongs to a protected context.
- * Returns the session if the command may proceed. Otherwise closes the session and throws.
+ * Throws if the command must not proceed.
  */
-export async function confirmChangeByAddress(line: CommandInvocation, session: Session): Promise<Session> {
-  try {
-    if (session.isNamed) await recordIdentity(session);
-    else if (isDestructive(line)) {
-      const action = line.id === "del" ? describeDeletion(line.args, line.given) : "";
-      await confirmIfProtected(session, line.given, action);
-    }
-    return session;
-  } catch (error) {
-    await session.close();
-    throw error;
-  }
+export async function confirmChangeByAddress(line: CommandInvocation, session: Session): Promise<void> {
+  if (session.isNamed) await recordIdentity(session);
+  else if (isDestructive(line)) await confirmIfProtected(session, line.given, describeAction(line));
 }
 
 /** Prompts for confirmation if a command's destination cluster is protected. The destination may be given by context or by address. */
 export async function confirmDestinationChange(destination: Session, given: CommandInvocation["given"]): Promise<void> {
   const { context } = destination;
   if (context === undefined) return confirmIfProtected(destination, given, "");
-  if (context.protected !== true || given.get("confirm-context") === context.name) return;
-  await promptForName({ name: context.name, action: "", isNamed: true });
+  if (context.protected === true) await confirmContext(context.name, given, "");
 }
 
 /**
@@ -89,15 +67,12 @@ const protectedContextCache = new WeakMap<EtcdClient, readonly string[]>();
 
 async function confirmIfProtected(session: Session, given: CommandInvocation["given"], action: string): Promise<void> {
   if (session.endpoints.length === 0) return;
-  const { fetchIdentity: fetchClusterIdentity, findProtectedContexts } = await import(
-    "../../admin/connection/protected-clusters.js"
-  );
+  const { fetchIdentity, findProtectedContexts } = await import("../../admin/connection/protected-clusters.js");
   const { readContexts } = await import("../../admin/connection/contexts.js");
-  const fetchIdentity = (): ReturnType<typeof fetchClusterIdentity> =>
-    fetchClusterIdentity(session.client, session.deadline());
+  const getIdentity = (): ReturnType<typeof fetchIdentity> => fetchIdentity(session.client, session.deadline());
   const names =
     protectedContextCache.get(session.client) ??
-    (await findProtectedContexts(session.endpoints, readContexts(), fetchIdentity));
+    (await findProtectedContexts(session.endpoints, readContexts(), getIdentity));
   protectedContextCache.set(session.client, names);
   const [name] = names;
   if (name === undefined || names.includes(String(given.get("confirm-context")))) return;
@@ -154,7 +129,9 @@ async function promptForName({ name, action, isNamed: wasNamed }: NamePrompt): P
   throw quietFailure(ExitCode.Error);
 }
 
-function describeDeletion([key = "", end]: readonly string[], given: CommandInvocation["given"]): string {
+/** Describes what `del` would delete. Returns an empty string for any other command. */
+function describeAction({ id, args: [key = "", end], given }: CommandInvocation): string {
+  if (id !== "del") return "";
   if (key === "" && (given.get("prefix") === true || given.get("from-key") === true)) return "Delete all keys";
   if (given.get("prefix") === true) return `Delete every key that starts with ${key}`;
   if (given.get("from-key") === true) return `Delete every key from ${key} onward`;

@@ -245,6 +245,17 @@ export class Session implements AsyncDisposable, ConnectedCluster {
     this.outage?.[Symbol.dispose]();
   }
 
+  /** Runs a check on a new session, and returns the session. If the check fails, closes the session and rethrows the error. */
+  async closeUnless(check: () => Promise<unknown>): Promise<this> {
+    try {
+      await check();
+      return this;
+    } catch (error) {
+      await this.close();
+      throw error;
+    }
+  }
+
   async close(): Promise<void> {
     this.muteNotices();
     if (this.shellState === undefined) await this.openedClient?.close();

@@ -131,13 +131,7 @@ export async function openDestination(
       ? await settingsFromContext(values, source.values)
       : await settingsFromAddress(address, values, source.values);
   const destination = await SessionClass.open({ ...settings, printer: source.printer });
-  try {
-    await Promise.all([source.waitUntilReachable(), destination.waitUntilReachable()]);
-    return destination;
-  } catch (error) {
-    await destination.close();
-    throw error;
-  }
+  return destination.closeUnless(() => Promise.all([source.waitUntilReachable(), destination.waitUntilReachable()]));
 }
 
 /**
@@ -152,14 +146,10 @@ export async function openDestinationForWrite(
   const destination = await openDestination(source, address, values);
   const mayBeProtected = destination.context?.protected === true || areAnyProtected();
   if (!mayBeProtected) return destination;
-  try {
+  return destination.closeUnless(async () => {
     const { confirmDestinationChange } = await import("../session/confirm-destructive-command.js");
     await confirmDestinationChange(destination, source.given);
-    return destination;
-  } catch (error) {
-    await destination.close();
-    throw error;
-  }
+  });
 }
 
 /** Opens a session with the cluster of the named context. The caller must close the session. Throws Failure. */
