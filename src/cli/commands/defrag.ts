@@ -2,12 +2,12 @@
 
 import * as Flags from "@oclif/core/flags";
 import { formatDuration } from "../../base/go/go-formats.js";
-import { BaseCommand, type Call } from "../base-command.js";
+import { BaseCommand } from "../base-command.js";
 import type { DefragProgress } from "../cluster/defrag-progress.js";
 import { ExitCode, quietFailure } from "../failure.js";
-import { chosenEndpoints, elapsedNs, reportTlsFailure } from "../session/each-endpoint.js";
+import { chosenEndpoints, elapsedNs, reportEndpointFailure } from "../session/each-endpoint.js";
 import type { Session } from "../session/session.js";
-import { writeError, writeLog, writeOut } from "../terminal/streams.js";
+import { writeLog, writeOut } from "../terminal/streams.js";
 
 export default class Defrag extends BaseCommand<typeof Defrag> {
   static override summary = "Defragments the storage of the etcd members with given endpoints";
@@ -17,9 +17,9 @@ export default class Defrag extends BaseCommand<typeof Defrag> {
     cluster: Flags.boolean({ summary: "defragment every member in the cluster's member list" }),
   };
 
-  protected async execute({ flags: { cluster } }: Call<typeof Defrag>): Promise<void> {
+  protected async execute(): Promise<void> {
     await using session = await this.connect();
-    const endpoints = await chosenEndpoints(session, cluster);
+    const endpoints = await chosenEndpoints(session);
     const { DefragProgress } = await import("../cluster/defrag-progress.js");
     using progress = await DefragProgress.begin(session, endpoints);
     let isFailed = false;
@@ -42,9 +42,7 @@ async function defragment(session: Session, endpoint: string, progress: DefragPr
     return true;
   } catch (error) {
     progress.done();
-    const { message } = session.failure(error, ExitCode.Error);
-    await writeError(`Failed to defragment etcd member[${endpoint}]. took ${took()}. (${message})`);
-    await reportTlsFailure(error);
+    await reportEndpointFailure(session, `Failed to defragment etcd member[${endpoint}]. took ${took()}.`, error);
     if (session.isDeadline(error) && !session.isError(error, "ConnectFailed")) {
       await writeLog("info", "the member may still be defragmenting; raise --command-timeout to wait longer");
     }

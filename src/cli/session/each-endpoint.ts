@@ -1,14 +1,14 @@
 /** Support for commands that call each endpoint separately: endpoint selection, timing and deadlines. */
-import { badArguments, ExitCode } from "../failure.js";
+import { badArguments, ExitCode, type Failure } from "../failure.js";
 import { isStderrInteractive, writeError, writeLog } from "../terminal/streams.js";
 import type { Session } from "./session.js";
 
 /**
- * Returns the configured endpoints. If `cluster` is true, returns the client URLs of all members instead. Throws Failure (exit code 1) if
+ * Returns the configured endpoints. With `--cluster`, returns the client URLs of all members instead. Throws Failure (exit code 1) if
  * the member list is unavailable.
  */
-export async function chosenEndpoints(session: Session, cluster: boolean): Promise<readonly string[]> {
-  if (!cluster) return session.endpoints;
+export async function chosenEndpoints(session: Session): Promise<readonly string[]> {
+  if (session.given.get("cluster") !== true) return session.endpoints;
   if (session.given.has("member"))
     throw badArguments("--cluster and --member cannot be set at the same time, choose one");
   try {
@@ -19,6 +19,14 @@ export async function chosenEndpoints(session: Session, cluster: boolean): Promi
       return `failed to fetch endpoints from etcd cluster member list: ${text}`;
     });
   }
+}
+
+/** Prints the message `what`, followed by the error of a call to an endpoint. Returns the error as a Failure. */
+export async function reportEndpointFailure(session: Session, what: string, error: unknown): Promise<Failure> {
+  const failure = session.failure(error, ExitCode.Error);
+  await writeError(`${what} (${failure.message})`);
+  await reportTlsFailure(error);
+  return failure;
 }
 
 /** Reports the cause of a TLS failure, which etcdctl's message shows only as a timeout. Does nothing for other errors. */

@@ -17,13 +17,7 @@ import {
   type Kv,
   type RawClient,
 } from "../../client/index.js";
-import {
-  type FlagTable,
-  type FlagValue,
-  type FlagValues,
-  flagValues,
-  type GlobalValues,
-} from "../command-line/flags.js";
+import type { FlagValue, GlobalValues } from "../command-line/flags.js";
 import { asFailure, ExitCode, Failure } from "../failure.js";
 import type { ResultPrinter } from "../output/formats.js";
 import type { Result } from "../output/results.js";
@@ -142,11 +136,6 @@ export class Session implements AsyncDisposable, ConnectedCluster {
   /** The raw RPC client, which uses etcd's protobuf messages. */
   get raw(): RawClient {
     return this.client.raw;
-  }
-
-  /** Returns the values of flags inherited from the command's group, such as `--cluster`. */
-  inherited<Table extends FlagTable>(table: Table): FlagValues<Table> {
-    return flagValues(table, this.given);
   }
 
   /** True if the endpoints come from a context and no flag overrides them. */

@@ -2,10 +2,9 @@
 
 import { BaseCommand, type Call } from "../../base-command.js";
 import { atFlag, endpointFlags, integer } from "../../command-line/flags.js";
-import { ExitCode, type Failure } from "../../failure.js";
+import type { Failure } from "../../failure.js";
 import type { EndpointHash } from "../../output/results.js";
-import { chosenEndpoints, reportTlsFailure } from "../../session/each-endpoint.js";
-import { writeError } from "../../terminal/streams.js";
+import { chosenEndpoints, reportEndpointFailure } from "../../session/each-endpoint.js";
 
 export default class EndpointHashKv extends BaseCommand<typeof EndpointHashKv> {
   static override summary = "Prints the KV history hash for each endpoint in --endpoints";
@@ -19,18 +18,15 @@ export default class EndpointHashKv extends BaseCommand<typeof EndpointHashKv> {
   protected async execute({ flags: { rev, at } }: Call<typeof EndpointHashKv>): Promise<void> {
     const resolveRevision = await this.revisionResolver({ revision: rev, at });
     await using session = await this.connect("endpointHash");
-    const { cluster } = session.inherited(endpointFlags);
     const revision = await resolveRevision(session);
     const endpoints: EndpointHash[] = [];
     let failed: Failure | undefined;
-    for (const endpoint of await chosenEndpoints(session, cluster)) {
+    for (const endpoint of await chosenEndpoints(session)) {
       try {
         const options = session.at(endpoint, session.deadline());
         endpoints.push({ endpoint, hash: await session.raw.maintenance.hashKV({ revision }, options) });
       } catch (error) {
-        failed = session.failure(error, ExitCode.Error);
-        await writeError(`Failed to get the hash of endpoint ${endpoint} (${failed.message})`);
-        await reportTlsFailure(error);
+        failed = await reportEndpointFailure(session, `Failed to get the hash of endpoint ${endpoint}`, error);
       }
     }
     await session.print({ kind: "endpointHash", endpoints });

@@ -16,9 +16,8 @@ export default class EndpointHealthCheck extends BaseCommand<typeof EndpointHeal
 
   protected async execute(): Promise<void> {
     await using session = await this.connect("endpointHealth");
-    const { cluster } = session.inherited(endpointFlags);
     const endpoints: EndpointHealth[] = [];
-    const checks = (await chosenEndpoints(session, cluster)).map(async (endpoint) => {
+    const checks = (await chosenEndpoints(session)).map(async (endpoint) => {
       endpoints.push(await check(session, endpoint)); // in the order of completion
     });
     await Promise.all(checks);

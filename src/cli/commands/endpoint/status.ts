@@ -5,7 +5,7 @@ import { BaseCommand, type Call } from "../../base-command.js";
 import { endpointFlags } from "../../command-line/flags.js";
 import { ExitCode, quietFailure } from "../../failure.js";
 import type { EndpointStatus } from "../../output/results.js";
-import { chosenEndpoints, reportTlsFailure } from "../../session/each-endpoint.js";
+import { chosenEndpoints, reportEndpointFailure } from "../../session/each-endpoint.js";
 import type { Session } from "../../session/session.js";
 import { isAtTerminal, writeError } from "../../terminal/streams.js";
 
@@ -21,10 +21,9 @@ export default class EndpointStatusList extends BaseCommand<typeof EndpointStatu
 
   protected async execute({ flags: given }: Call<typeof EndpointStatusList>): Promise<void> {
     await using session = await this.connect("endpointStatus");
-    const { cluster } = session.inherited(endpointFlags);
     const endpoints: EndpointStatus[] = [];
     let isFailed = false;
-    for (const endpoint of await chosenEndpoints(session, cluster)) {
+    for (const endpoint of await chosenEndpoints(session)) {
       try {
         const status = await session.raw.maintenance.status({}, session.at(endpoint, session.deadline()));
         const litecdVersion = given["litecd-version"] ? await readLitecdVersion(session, endpoint) : undefined;
@@ -32,9 +31,7 @@ export default class EndpointStatusList extends BaseCommand<typeof EndpointStatu
         endpoints.push({ endpoint, status, litecdVersion });
       } catch (error) {
         isFailed = true;
-        const { message } = session.failure(error, ExitCode.Error);
-        await writeError(`Failed to get the status of endpoint ${endpoint} (${message})`);
-        await reportTlsFailure(error);
+        await reportEndpointFailure(session, `Failed to get the status of endpoint ${endpoint}`, error);
       }
     }
     const isTable = session.printer.format === "table" && isAtTerminal();
