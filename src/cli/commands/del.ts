@@ -45,10 +45,7 @@ export default class Del extends BaseCommand<typeof Del> {
       const { dryRunDeletion } = await import("../keys/dry-run.js");
       return await dryRunDeletion(session, request);
     }
-    if (warning !== undefined) {
-      await writeError(warning);
-      await sleep(rangeDeleteDelayMs);
-    }
+    await warnAndPause(warning);
     await using session = await this.connect("deleteRange");
     const response = await session.raw.kv.deleteRange(request, session.deadline());
     if (!session.isHumanReadable || request.rangeEnd.length === 0) {
@@ -72,7 +69,14 @@ function restoreHint(session: Session, prefix: string, revision: bigint): string
 }
 
 /** Delay before a range deletion without `--range`, so that the user can interrupt it. */
-export const rangeDeleteDelayMs = 2_000;
+const rangeDeleteDelayMs = 2_000;
+
+/** Prints the warning, if there is one, and pauses so that the user can interrupt. */
+export async function warnAndPause(warning: string | undefined): Promise<void> {
+  if (warning === undefined) return;
+  await writeError(warning);
+  await sleep(rangeDeleteDelayMs);
+}
 
 interface Deletion {
   readonly request: DeleteRangeRequest;

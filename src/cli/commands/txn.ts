@@ -1,6 +1,5 @@
 /** `txn`: reads compares and requests from stdin, one per line, and sends them as one transaction. */
 
-import { setTimeout as sleep } from "node:timers/promises";
 import * as Flags from "@oclif/core/flags";
 import type { Compare, RequestOp } from "../../../proto/gen/etcd/rpc.js";
 import { byteTextToBytes, goQuote, InputError, leadingLiteral, parseInteger } from "../../base/go/go-formats.js";
@@ -10,8 +9,8 @@ import { type FlagTable, flagValues } from "../command-line/flags.js";
 import { splitWords } from "../command-line/split-etcdctl-words.js";
 import { badArguments, ExitCode, Failure } from "../failure.js";
 import { noDeadline } from "../session/each-endpoint.js";
-import { standardInput, writeError, writeOut } from "../terminal/streams.js";
-import { deleteFlags, parseDeletion, rangeDeleteDelayMs } from "./del.js";
+import { standardInput, writeOut } from "../terminal/streams.js";
+import { deleteFlags, parseDeletion, warnAndPause } from "./del.js";
 import { getFlags, getRequest } from "./get.js";
 import { putFlags, putRequest } from "./put.js";
 
@@ -34,7 +33,11 @@ export default class Txn extends BaseCommand<typeof Txn> {
     await prompt("compares:");
     const compare = await readSection((line) => Promise.resolve(parseCompare(line)), "compares");
     await prompt("success requests (get, put, del):");
-    const requestOp = isDryRun ? parseWithoutWarning : parseWithWarning;
+    const requestOp = async (line: string): Promise<RequestOp> => {
+      const { op, warning } = await parseRequest(line);
+      if (!isDryRun) await warnAndPause(warning);
+      return op;
+    };
     const success = await readSection(requestOp, "success requests");
     await prompt("failure requests (get, put, del):");
     const failure = await readSection(requestOp, "failure requests");
@@ -68,20 +71,6 @@ async function readSection<T>(
     if (text === undefined || text === "") return parsed;
     parsed.push(await parse(text));
   }
-}
-
-async function parseWithoutWarning(line: string): Promise<RequestOp> {
-  return (await parseRequest(line)).op;
-}
-
-/** Parses a request. If the request has a warning, prints the warning and pauses so that the user can interrupt. */
-async function parseWithWarning(line: string): Promise<RequestOp> {
-  const { op, warning } = await parseRequest(line);
-  if (warning !== undefined) {
-    await writeError(warning);
-    await sleep(rangeDeleteDelayMs);
-  }
-  return op;
 }
 
 /** Parses `TARGET("KEY") OP "VALUE"` from a trimmed line. Throws Failure (exit code 3) if it is malformed. */

@@ -3,6 +3,7 @@ import type {
   DeleteRangeRequest,
   PutRequest,
   RangeRequest,
+  RangeResponse,
   RequestOp,
   ResponseOp,
   TxnRequest,
@@ -63,9 +64,7 @@ function deletionReport(session: Session, { keys, count }: KeysToDelete): DryRun
 
 export async function dryRunPut(session: Session, request: PutRequest): Promise<void> {
   const { header, kvs } = await session.raw.kv.range({ key: request.key, keysOnly: true }, session.deadline());
-  const keyRevision = kvs[0]?.modRevision;
-  await checkPut(session, request, keyRevision);
-  await print(session, putReport(request, { keyRevision, store: header?.revision ?? 0n }));
+  await print(session, await putReport(session, request, { header, kvs }));
 }
 
 /**
@@ -82,15 +81,17 @@ async function checkPut(session: Session, request: PutRequest, keyRevision: bigi
   if (TTL < 0n) throw new Failure(ExitCode.Error, status.LeaseNotFound.message);
 }
 
-/** The key's mod revision, if the key exists, and the store's revision. */
-interface PutRevisions {
-  readonly keyRevision: bigint | undefined;
-  readonly store: bigint;
-}
-
-function putReport({ key }: PutRequest, { keyRevision, store }: PutRevisions): DryRunReport {
+/** Checks a put and describes its effect, given a read of its key. */
+async function putReport(
+  session: Session,
+  request: PutRequest,
+  { header, kvs }: Pick<RangeResponse, "header" | "kvs">,
+): Promise<DryRunReport> {
+  const { key } = request;
+  const keyRevision = kvs[0]?.modRevision;
+  await checkPut(session, request, keyRevision);
   return keyRevision === undefined
-    ? { lines: [`Would create ${byteText(key)}`], data: { key, outcome: "created", revision: store } }
+    ? { lines: [`Would create ${byteText(key)}`], data: { key, outcome: "created", revision: header?.revision ?? 0n } }
     : {
         lines: [`Would replace ${byteText(key)}, which is at revision ${keyRevision}`],
         data: { key, outcome: "replaced", revision: keyRevision },
@@ -121,9 +122,7 @@ export async function dryRunTxn(session: Session, request: Pick<TxnRequest, "com
     if (change?.$case === "requestDeleteRange") {
       changes.push(deletionReport(session, { keys: kvs.map(({ key }) => key), count }));
     } else if (change?.$case === "requestPut") {
-      const keyRevision = kvs[0]?.modRevision;
-      await checkPut(session, change.value, keyRevision);
-      changes.push(putReport(change.value, { keyRevision, store: header?.revision ?? 0n }));
+      changes.push(await putReport(session, change.value, { header, kvs }));
     }
   }
   const verdict = succeeded ? "SUCCESS: all compares are true" : "FAILURE: at least one compare is false";
