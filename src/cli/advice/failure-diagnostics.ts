@@ -16,7 +16,7 @@ import { tryFetch } from "../../admin/members/member-reachability.js";
 import { describeShortage } from "../../base/files/disk-shortage.js";
 import { createClient, type RawClient } from "../../client/index.js";
 import { acceptedFlags, type CommandLine, parseCommandLine, resolveCommand } from "../command-line/etcdctl-grammar.js";
-import { type FlagTable, type FlagValue, flagValues, type GlobalValues, globalFlags } from "../command-line/flags.js";
+import { type FlagValue, flagValues, type GlobalValues, globalFlags } from "../command-line/flags.js";
 import { resolveSettings } from "../session/resolve-settings.js";
 import type { FailedCommand } from "./error-hints.js";
 
@@ -51,7 +51,7 @@ export async function parseFailedLine(config: Config, argv: readonly string[]): 
       args: args.slice(0, args.length - commandWords),
       rangeFlag,
       given: onLine,
-      flags: flagNames(table),
+      flags: [...Object.keys(table), "help"],
       user,
       format,
     },
@@ -62,10 +62,6 @@ export async function parseFailedLine(config: Config, argv: readonly string[]): 
 }
 
 const emptyLine: CommandLine = { given: new Map(), args: [], argsBeforeDashes: undefined, wantsHelp: false };
-
-function flagNames(table: FlagTable): readonly string[] {
-  return [...Object.keys(table), "help"];
-}
 
 /** Timeout of each probe. It is short because the user is waiting. */
 const timeoutMs = 1_000;

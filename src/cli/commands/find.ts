@@ -8,7 +8,7 @@ import { shellQuote } from "../../base/text/shell-quote.js";
 import { BaseCommand, type Call } from "../base-command.js";
 import { atFlag, type FlagValues, integer } from "../command-line/flags.js";
 import { badArguments } from "../failure.js";
-import { printNote, type ReportItem } from "../output/report.js";
+import { printNote, printReport, type ReportItem } from "../output/report.js";
 import type { Session } from "../session/session.js";
 import { keyProgress, ProgressLine } from "../terminal/progress-line.js";
 
@@ -80,7 +80,6 @@ function noMatchHint(pattern: string, { value }: FindPlan): string {
 
 /** Prints the matches and returns how many were printed. */
 async function print(session: Session, search: Search, limit: number, revision: bigint): Promise<number> {
-  const { printReport } = await import("../output/report.js");
   using progress = new ProgressLine(keyProgress("searching", () => search.state));
   let count = 0;
   for await (const page of search.run({ ...session.longDeadline(), revision })) {

@@ -86,9 +86,10 @@ export default class MakeMirror extends BaseCommand<typeof MakeMirror> {
     if (plan.until !== undefined && (await source.client.count(plan.until, source.longDeadline())) > 0) {
       await writeError(`Warning: ${goQuote(plan.until)} already exists; the mirror exits when the key is put again`);
     }
+    const { refuseMirrorOntoItself } = await import("../transfer/mirror-loop-check.js");
+    await refuseMirrorOntoItself({ source, destination }, plan);
     const { Mirror } = await import("../transfer/mirror.js");
     const mirror = new Mirror({ source, destination }, plan);
-    await mirror.refuseLoop();
     await runWithProgress(mirror, plan);
     await summarize(source, mirror);
   }

@@ -2,7 +2,7 @@
 
 import * as Args from "@oclif/core/args";
 import * as Flags from "@oclif/core/flags";
-import { intervalToKeyRange, type KeyReader } from "../../admin/keys/ranges.js";
+import { intervalToKeyRange } from "../../admin/keys/ranges.js";
 import type { Branch, OmittedBranches, Order, Tree, TreePlan } from "../../admin/keys/tree.js";
 import { byteTextToBytes } from "../../base/go/go-formats.js";
 import { type KeyText, keyBytes, keyText, prefixInterval } from "../../base/keys/keys.js";
@@ -52,10 +52,12 @@ export default class TreeCommand extends BaseCommand<typeof TreeCommand> {
     const { readerForPrefix } = await import("../session/readable-keys.js");
     const reader = await readerForPrefix(session, keyBytes(plan.prefix));
     const options = { ...session.longDeadline(), ...revisionOption };
-    const withHistory = plan.order === "history";
-    const fullPlan = withHistory
-      ? { ...plan, compactRevision: await fetchCompactRevision(session, reader, plan.prefix) }
-      : plan;
+    const { fetchCompactRevision } = await import("../../admin/keys/history-size.js");
+    const range = intervalToKeyRange(prefixInterval(plan.prefix));
+    const fullPlan =
+      plan.order === "history"
+        ? { ...plan, compactRevision: await fetchCompactRevision(reader, range, session.longDeadline()) }
+        : plan;
     await print(session, new TreeClass(reader, fullPlan, options), fullPlan);
   }
 }
@@ -74,11 +76,6 @@ function parsePlan(args: readonly string[], values: FlagValues<typeof TreeComman
     order,
     withSizes: values.sizes || order === "size" || order === "history",
   };
-}
-
-async function fetchCompactRevision(session: Session, reader: KeyReader, prefix: KeyText): Promise<bigint> {
-  const { fetchCompactRevision: fetchForRange } = await import("../../admin/keys/history-size.js");
-  return fetchForRange(reader, intervalToKeyRange(prefixInterval(prefix)), session.longDeadline());
 }
 
 /** Number of lines to buffer before each write. On a terminal, each line is written immediately. */

@@ -11,7 +11,7 @@ import { exactEnvironment } from "../../base/raw-arguments.js";
 import type { RawWatch } from "../../client/index.js";
 import { BaseCommand, type Call } from "../base-command.js";
 import { keyRange } from "../command-line/argument-checks.js";
-import { parseCommandLine } from "../command-line/etcdctl-grammar.js";
+import { type CommandLine, parseCommandLine } from "../command-line/etcdctl-grammar.js";
 import { atFlag, type FlagValues, flagValues, integer } from "../command-line/flags.js";
 import { splitWords } from "../command-line/split-etcdctl-words.js";
 import { badArguments, ExitCode, Failure, quietFailure } from "../failure.js";
@@ -254,11 +254,7 @@ interface WatchSpec {
   readonly command: readonly string[];
 }
 
-/** The arguments of a command line. `argsBeforeDashes` counts the arguments before `--`, and is undefined if there is no `--`. */
-interface DashedArguments {
-  readonly args: readonly string[];
-  readonly argsBeforeDashes: number | undefined;
-}
+type DashedArguments = Pick<CommandLine, "args" | "argsBeforeDashes">;
 
 /** Reads the watch environment variables. Throws Failure (exit code 128) for a range end without a key. */
 export function watchEnvironment(env: Readonly<Record<string, string | undefined>>): WatchEnvironment {

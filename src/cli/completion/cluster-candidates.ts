@@ -10,7 +10,8 @@ import { type Connection, openConnection } from "../../admin/connection/connecti
 import { needsTerminal } from "../../admin/connection/endpoints.js";
 import { trustService } from "../../admin/credentials/trust-calls.js";
 import { deadlineText, errorText } from "../../admin/error-text.js";
-import { byteText, byteTextToBytes } from "../../base/go/go-formats.js";
+import { byteTextToBytes } from "../../base/go/go-formats.js";
+import { isOpenEnd, keyBytesAfter, prefixEnd } from "../../base/keys/keys.js";
 import { hexId, leaseId } from "../../base/text/format-numbers.js";
 import { createClient, type EtcdClient, type RawClient } from "../../client/index.js";
 import { keyRange } from "../command-line/argument-checks.js";
@@ -135,9 +136,7 @@ async function fetchPage({ raw, typedBytes, endMs }: Search, range: Range) {
 
 /** Returns the first key that sorts after `last`. If `last` ends in a slash, also skips all keys with that prefix. */
 function keyAfter(last: Uint8Array): Uint8Array {
-  return last.at(-1) === slash
-    ? keyRange({ key: byteText(last), prefix: true }).rangeEnd
-    : Buffer.concat([last, Buffer.of(0)]);
+  return last.at(-1) === slash ? prefixEnd(last) : keyBytesAfter(last);
 }
 
 const asciiMax = 0x7f;
@@ -146,10 +145,9 @@ const asciiMax = 0x7f;
 function splitRange({ key, rangeEnd }: Range, sharedBytes: number): readonly Range[] {
   const shared = key.subarray(0, sharedBytes);
   const next = key[sharedBytes] ?? 0;
-  const isUnbounded = Buffer.compare(rangeEnd, Buffer.of(0)) === 0;
   const boundaries = Array.from({ length: Math.max(0, asciiMax - next) }, (_, at) => {
     return Buffer.concat([shared, Buffer.of(next + 1 + at)]);
-  }).filter((boundary) => isUnbounded || Buffer.compare(boundary, rangeEnd) < 0);
+  }).filter((boundary) => isOpenEnd(rangeEnd) || Buffer.compare(boundary, rangeEnd) < 0);
   return [key, ...boundaries].map((from, at) => ({ key: from, rangeEnd: boundaries[at] ?? rangeEnd }));
 }
 

@@ -28,21 +28,10 @@ export function scriptFor(args: readonly string[], program: Program, called: "et
   if (shell === undefined) {
     return { kind: "refused", message: `invalid argument "${args[0]}" for "${called} completion"` };
   }
-  return { kind: "script", text: completionScript(shell, program) };
+  return { kind: "script", text: scripts[shell](program) };
 }
 
-function completionScript(shell: Shell, program: Program): string {
-  switch (shell) {
-    case "bash":
-      return bash(program);
-    case "zsh":
-      return zsh(program);
-    case "fish":
-      return fish(program);
-    case "powershell":
-      return powershell(program);
-  }
-}
+const scripts: Readonly<Record<Shell, (program: Program) => string>> = { bash, zsh, fish, powershell };
 
 function call(helper: string, { prefix }: Program): string {
   return ["litectl", helper, ...prefix].join(" ");

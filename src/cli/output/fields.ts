@@ -34,7 +34,7 @@ export const fieldsPrinter: Printer = {
   },
   leaseKeepAlive: ({ response }, style) => text([...lease(response, style), ["TTL", response.TTL]]),
   alarm: ({ response }, style) => {
-    return text(header(response.header ?? noHeader, style)) + response.alarms.map((one) => item(alarm(one))).join("");
+    return text(header(response.header, style)) + response.alarms.map((one) => item(alarm(one))).join("");
   },
   memberList: ({ response }, style) => {
     return text(header(response.header, style)) + response.members.map((one) => item(member(one, style))).join("");
@@ -108,10 +108,6 @@ function previous(kvs: readonly KeyValue[], style: Style): Line[] {
   return kvs.flatMap((kv) => keyValue(kv, style, "Prev"));
 }
 
-function range(response: rpc.RangeResponse, style: Style): Line[] {
-  return rangePart({ response }, style);
-}
-
 function rangePart({ response, ...part }: Omit<ResultOf<"range">, "kind">, style: Style): Line[] {
   const { begins, ends } = partEdges(part);
   const totals: Line[] = [
@@ -139,7 +135,7 @@ function txn(response: rpc.TxnResponse, style: Style): Line[] {
 function op({ response }: rpc.ResponseOp, style: Style): Line[] {
   switch (response?.$case) {
     case "responseRange":
-      return range(response.value, style);
+      return rangePart({ response: response.value }, style);
     case "responsePut":
       return put(response.value, style);
     case "responseDeleteRange":

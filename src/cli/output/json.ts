@@ -114,18 +114,23 @@ function names(values: readonly string[]): string | undefined {
   return optional.array(values.map(jsonString));
 }
 
-function headerMembers(from: Header): JsonMember[] {
+/** With `--hex`, the cluster and member IDs are hex strings. Only membership responses pass a `style`. */
+function id(value: bigint, style?: Style): string | undefined {
+  return style?.hex === true ? jsonString(hexId(value)) : optional.number(value);
+}
+
+function headerMembers(from: Header, style?: Style): JsonMember[] {
   if (from === undefined) return [];
   return [
-    ["cluster_id", optional.number(from.clusterId)],
-    ["member_id", optional.number(from.memberId)],
+    ["cluster_id", id(from.clusterId, style)],
+    ["member_id", id(from.memberId, style)],
     ["revision", optional.number(from.revision)],
     ["raft_term", optional.number(from.raftTerm)],
   ];
 }
 
-function header(from: Header): JsonMember {
-  return ["header", from === undefined ? undefined : jsonObject(headerMembers(from))];
+function header(from: Header, style?: Style): JsonMember {
+  return ["header", from === undefined ? undefined : jsonObject(headerMembers(from, style))];
 }
 
 function keyValue(kv: KeyValue): string {
@@ -242,27 +247,12 @@ function memberListMembers(
   style: Style,
 ): readonly [JsonMember, JsonMember] {
   const members = response.members.map((one) => member(one, style));
-  return [
-    ["header", memberHeader(response.header, style)],
-    ["members", optional.array(members)],
-  ];
-}
-
-/** Formats the header of a membership response. With `--hex`, the cluster and member IDs are hex strings. */
-function memberHeader(from: Header, style: Style): string | undefined {
-  if (from === undefined) return undefined;
-  if (!style.hex) return jsonObject(headerMembers(from));
-  return jsonObject([
-    ["cluster_id", jsonString(hexId(from.clusterId))],
-    ["member_id", jsonString(hexId(from.memberId))],
-    ["revision", optional.number(from.revision)],
-    ["raft_term", optional.number(from.raftTerm)],
-  ]);
+  return [header(response.header, style), ["members", optional.array(members)]];
 }
 
 function member({ ID, name, peerURLs, clientURLs, isLearner }: rpc.Member, style: Style): string {
   return jsonObject([
-    ["ID", style.hex ? jsonString(hexId(ID)) : optional.number(ID)],
+    ["ID", id(ID, style)],
     ["name", optional.string(name)],
     ["peerURLs", names(peerURLs)],
     ["clientURLs", names(clientURLs)],

@@ -15,7 +15,7 @@ const linesMax = 1_000;
 
 export class History {
   /** The path of the history file, or undefined if history is disabled. */
-  private path: string | undefined = privateFilePath("state", "history");
+  private path: string | undefined;
   /** The saved lines, oldest first. */
   readonly lines: readonly string[];
 

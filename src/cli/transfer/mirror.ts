@@ -4,7 +4,7 @@ import type { WatchResponse } from "../../../proto/gen/etcd/rpc.js";
 import { status } from "../../../proto/status.js";
 import type { ClusterCalls } from "../../admin/connected-cluster.js";
 import { scanRange } from "../../admin/keys/ranges.js";
-import type { PrefixMapping } from "../../admin/transfer/prefix-mapping.js";
+import { destinationKey, type PrefixMapping } from "../../admin/transfer/prefix-mapping.js";
 import { AuthMirror } from "../../admin/transfer/users-and-roles.js";
 import { after, type Timer } from "../../base/async/timers.js";
 import { byteText } from "../../base/go/go-formats.js";
@@ -15,7 +15,7 @@ import { keyRange } from "../command-line/argument-checks.js";
 import { ExitCode, Failure } from "../failure.js";
 import { noDeadline } from "../session/each-endpoint.js";
 import { LeaseMirror } from "./mirror-leases.js";
-import { type MirrorClusters, refuseMirrorOntoItself } from "./mirror-loop-check.js";
+import type { MirrorClusters } from "./mirror-loop-check.js";
 import { type Change, MirrorWriter } from "./mirror-writer.js";
 
 export interface MirrorPlan extends PrefixMapping {
@@ -58,7 +58,6 @@ const leaseSyncMs = 10_000;
 export class Mirror {
   readonly state: MirrorState = { phase: "base", baseKeys: undefined, changes: 0, sizeBytes: 0, revision: 0n };
   private readonly source: ClusterCalls["client"];
-  private readonly ends: MirrorClusters;
   private readonly plan: MirrorPlan;
   private readonly writer: MirrorWriter;
   private readonly leases: LeaseMirror | undefined;
@@ -68,7 +67,6 @@ export class Mirror {
   constructor(ends: MirrorClusters, plan: MirrorPlan) {
     const [source, destination] = [ends.source.client, ends.destination.client];
     this.source = source;
-    this.ends = ends;
     this.plan = plan;
     this.writer = new MirrorWriter(destination.raw, plan.opsMax);
     const withIdle = plan.prefix.length === 0;
@@ -79,11 +77,6 @@ export class Mirror {
   /** Numbers of copied leases, users and roles. */
   get counts(): { readonly leases: number; readonly users: number; readonly roles: number } {
     return { leases: this.leases?.count ?? 0, users: 0, roles: 0, ...this.auth?.counts };
-  }
-
-  /** Throws Failure (exit code 128) if the mirror would copy its own writes. */
-  refuseLoop(): Promise<void> {
-    return refuseMirrorOntoItself(this.ends, this.plan);
   }
 
   /**
@@ -193,15 +186,11 @@ export class Mirror {
     const copied = changes.filter(({ key }) => !this.isMarker(key));
     await this.leases?.grant(copied.map(({ lease }) => lease));
     return copied.map(({ key: sourceKey, value, lease }) => {
-      const key = this.moved(sourceKey);
+      const key = destinationKey(this.plan, sourceKey) ?? sourceKey;
       if (this.leases === undefined || lease === 0n) return { key, value, lease: 0n };
       // If the lease was not copied, it has ended at the source. Delete the key, since a later event deletes or replaces it anyway.
       return this.leases.has(lease) ? { key, value, lease } : { key, value: undefined, lease: 0n };
     });
-  }
-
-  private moved(key: Uint8Array): Uint8Array {
-    return Buffer.concat([this.plan.destPrefix, key.subarray(this.plan.prefix.length)]);
   }
 
   private isMarker(key: Uint8Array): boolean {
